@@ -10,6 +10,7 @@ const EFFECTIVE: &[&str] = &[
     "auto.leader.rebalance.enable",
     "broker.id",
     "broker.rack",
+    "config.providers",
     "connection.failed.authentication.delay.ms",
     "connections.max.idle.ms",
     "connections.max.reauth.ms",

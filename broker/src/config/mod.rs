@@ -12,6 +12,7 @@ mod join;
 mod listeners;
 mod login_file;
 mod near_replicas;
+mod providers;
 mod reachable;
 mod report;
 pub(crate) mod shares;
@@ -118,7 +119,7 @@ impl BrokerConfig {
                 cause,
             })?;
         }
-        let cluster_id = settings.add_environment(environment);
+        let cluster_id = settings.add_environment(environment.iter().cloned());
         for (key, value) in &options.overrides {
             settings.set(key, value, Origin::CommandLine("--override"));
         }
@@ -133,11 +134,14 @@ impl BrokerConfig {
             let data = data.display().to_string();
             settings.set("log.dirs", &data, Origin::CommandLine("--data"));
         }
+        let warnings =
+            providers::resolve(&mut settings, &environment).map_err(ConfigError::Invalid)?;
         if !options.join.is_empty() {
             join::join(&mut settings, &options.join);
         }
         let mut config = Self::of(settings, cluster_id, login_file.as_deref())?;
         config.report.notices.extend_from_slice(&options.notices);
+        config.report.notices.extend(warnings);
         config.awaited = options.awaited;
         Ok(config)
     }

@@ -63,6 +63,7 @@ impl ConfigReport {
 /// Settings of plug-ins and of Kafka's past, which are no mistakes.
 fn belongs_elsewhere(key: &str) -> bool {
     const PREFIXES: &[&str] = &[
+        "config.providers.",
         "listener.name.",
         "rsm.config.",
         "rlmm.config.",

@@ -163,7 +163,7 @@ fn position(broker: &Broker) -> Result<Option<i64>, String> {
 fn start_anywhere(dir: &Path) -> Result<Broker, String> {
     loop {
         match Broker::start_on(dir, next_port(), &["offsets.topic.num.partitions=1"]) {
-            Err(said) if said.contains("Address already in use") => {}
+            Err(said) if said.contains("listener PLAINTEXT cannot listen") => {}
             outcome => return outcome,
         }
     }

@@ -24,6 +24,7 @@ fn start(folders: &[&Path]) -> Result<Broker, String> {
         let port = next_port();
         let plain = Broker::command(Path::new("data"), port, &[]);
         let mut command = Command::new(plain.get_program());
+        command.envs([crate::harness::METRICS_DEFAULT]);
         let arguments: Vec<_> = plain.get_args().collect();
         let named = arguments.iter().position(|argument| *argument == "--data");
         let (before, after) = arguments.split_at(named.unwrap());

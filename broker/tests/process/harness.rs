@@ -25,6 +25,11 @@ use thalweg_wire::messages::{
 };
 use thalweg_wire::{Request, Str};
 
+use crate::time_limit;
+
+/// The variable that replaces the default address of the metrics listener, and a value for any free port.
+pub(crate) const METRICS_DEFAULT: (&str, &str) = ("THALWEG_METRICS", "127.0.0.1:0");
+
 /// Ports of this process's brokers: tests of one file run side by side.
 static NEXT_PORT: AtomicU16 = AtomicU16::new(0);
 
@@ -43,6 +48,7 @@ pub(crate) struct Broker {
 
 /// A port that this process did not use of late; others may have it. The system gives none of these to connections.
 pub(crate) fn next_port() -> u16 {
+    time_limit::start();
     let offset = NEXT_PORT.fetch_add(1, Ordering::Relaxed);
     let base = 27_000 + u16::try_from(std::process::id() % 10).unwrap() * 500;
     base + offset % 500
@@ -91,17 +97,20 @@ impl Broker {
             .arg(format!("{line}; exec \"$@\""))
             .arg("sh");
         command.arg(plain.get_program()).args(plain.get_args());
+        command.envs([METRICS_DEFAULT]);
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         Self::await_ready(command, data, port)
     }
 
     /// What starts a broker.
     pub(crate) fn command(data: &Path, port: u16, overrides: &[&str]) -> Command {
+        time_limit::start();
         // Another build can be tested instead, as the one that is shipped.
         let binary = std::env::var_os("THALWEG_BIN");
         let mut command =
             Command::new(binary.unwrap_or_else(|| env!("CARGO_BIN_EXE_thalweg").into()));
         command.arg("start").arg("--data").arg(data);
+        command.envs([METRICS_DEFAULT]);
         command
             .arg("--override")
             .arg(format!("listeners=PLAINTEXT://127.0.0.1:{port}"));
@@ -584,11 +593,12 @@ fn crc32c(bytes: &[u8]) -> u32 {
     })
 }
 
-/// A number that can be set from outside.
+/// A number that can be set from outside, for a long run without the time limit.
 pub(crate) fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name)
         .ok()
         .and_then(|value| value.parse().ok())
+        .inspect(|_| time_limit::lift())
         .unwrap_or(default)
 }
 

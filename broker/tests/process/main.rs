@@ -6,6 +6,7 @@
     reason = "what a process takes is measured from outside"
 )]
 
+mod authorization;
 mod bucket;
 mod chains;
 mod commands;
@@ -31,6 +32,7 @@ mod old_data;
 mod pipelined;
 mod quotas;
 mod records;
+mod secrets;
 mod secure;
 mod sequences;
 mod shares;
@@ -39,6 +41,7 @@ mod soak;
 mod start;
 mod streams;
 mod tiered;
+mod time_limit;
 mod tokens;
 mod transactions;
 mod trio;

@@ -256,21 +256,17 @@ fn a_door_that_was_asked_for_must_open_and_the_default_gives_way() {
     assert!(said.contains(&address.to_string()), "{said}");
     let none = Broker::start_with(dir.path(), &["thalweg.metrics.listener="]);
     assert_eq!(none.metrics, None);
-    // Brokers of other tests have the default address and leave: it is taken from them, unless somebody keeps it.
-    let mut other = None;
-    becomes(|| {
-        other = TcpListener::bind("127.0.0.1:9644").ok();
-        other.is_some()
-    });
     let dir = tempfile::tempdir().unwrap();
-    let default = Broker::start(dir.path());
+    let port = free_port();
+    let mut command = Broker::command(dir.path(), port, &[]);
+    command.env(crate::harness::METRICS_DEFAULT.0, address.to_string());
+    let default = Broker::await_ready(command, dir.path(), port).unwrap();
     assert_eq!(default.metrics, None);
     assert!(default.connect().create("t").is_ok());
-    let told = "metrics are not offered: 127.0.0.1:9644";
+    let told = &format!("metrics are not offered: {address}");
     assert!(
         becomes(|| default.said().contains(told)),
         "{}",
         default.said()
     );
-    drop(other);
 }

@@ -4,6 +4,7 @@
 //! that nobody has is unknown first: ids are no secrets, the names behind them are.
 
 mod cluster;
+mod configs;
 mod groups;
 mod records;
 mod shares;

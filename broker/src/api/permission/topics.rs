@@ -21,10 +21,13 @@ use thalweg_wire::messages::{
 };
 use thalweg_wire::{Str, messages};
 
+use super::configs::TOPIC;
 use super::{Guarded, Leave, May, all_or_nothing, completed, take_out, words};
 use crate::api::security::authorized_operations::{
     CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS,
 };
+use crate::api::topics::metadata::choose_name_or_id;
+use crate::errors;
 
 const REFUSED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 
@@ -56,6 +59,7 @@ impl Guarded for MetadataRequest {
     fn ask(&mut self, may: &May) -> Leave<MetadataResponse> {
         /// First version that says whether topics are to be made.
         const CREATION_FROM: i16 = 4;
+        choose_name_or_id(self, may.version);
         let makes_missing = (may.version < CREATION_FROM || self.allow_auto_topic_creation)
             && may.node.config.auto_create_topics_enable();
         let mut refused = Vec::new();
@@ -185,6 +189,22 @@ impl Hide for DescribeTopicPartitionsResponse {
 impl Guarded for CreateTopicsRequest {
     fn ask(&mut self, may: &May) -> Leave<CreateTopicsResponse> {
         let refused = take_out(&mut self.topics, |topic| may.makes(&topic.name));
+        let mut refused_configs = Vec::new();
+        self.topics.retain(|topic| {
+            let authorized = topic.configs.iter().try_for_each(|config| {
+                may.authorize_config(&topic.name, &config.name, config.value.as_deref())
+            });
+            if let Err(refusal) = &authorized {
+                let (error_code, error_message) = errors::refusal(refusal);
+                refused_configs.push(CreatableTopicResult {
+                    name: topic.name.clone(),
+                    error_code,
+                    error_message,
+                    ..CreatableTopicResult::default()
+                });
+            }
+            authorized.is_ok()
+        });
         let may = may.clone();
         Leave::Partly(Box::new(move |response: &mut CreateTopicsResponse| {
             for made in &mut response.topics {
@@ -201,7 +221,7 @@ impl Guarded for CreateTopicsRequest {
                 error_message: Some(Str::from("Authorization failed.")),
                 ..CreatableTopicResult::default()
             });
-            response.topics.extend(refused);
+            response.topics.extend(refused.chain(refused_configs));
         }))
     }
 }
@@ -268,7 +288,6 @@ impl Guarded for CreatePartitionsRequest {
 impl May {
     /// Why something may not be done to settings, by Kafka's number of what has them.
     fn refuses_configs(&self, operation: Operation, kind: i8, name: &str) -> Option<ErrorCode> {
-        const TOPIC: i8 = 2;
         const OF_CLUSTER: [i8; 3] = [4, 8, 16];
         const GROUP: i8 = 32;
         let (is_allowed, code) = match kind {

@@ -4,7 +4,10 @@
 //! Behaviour: each resource is changed or refused by itself.
 //! Not done: log levels; Kafka does not change them by this request either.
 
-use thalweg_metadata::controller::{AlterConfigs, AlteredResource, ConfigUpdates, ResourceUpdate};
+use thalweg_metadata::Controller;
+use thalweg_metadata::controller::{
+    AlterConfigs, AlteredResource, ConfigUpdates, Outcome, ResourceUpdate,
+};
 use thalweg_model::ErrorCode;
 use thalweg_wire::messages::alter_configs_request::AlterConfigsResource;
 use thalweg_wire::messages::alter_configs_response::AlterConfigsResourceResponse;
@@ -12,6 +15,7 @@ use thalweg_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use thalweg_wire::{ApiKey, Str};
 
 use crate::api::Api;
+use crate::api::permission::May;
 use crate::errors;
 use crate::net::answer::{Call, Caller, Reply};
 
@@ -56,9 +60,13 @@ fn update(resource: &AlterConfigsResource) -> ResourceUpdate {
 
 /// Changes settings; if nothing could be committed, every resource says so.
 pub(super) async fn alter(command: AlterConfigs, caller: &Caller) -> Vec<AlteredResource> {
+    let may = May::of(&caller.node, &caller.peer, caller.version);
     let altered = caller
         .node
-        .command(|controller| controller.alter_configs(&command))
+        .command(|controller| match &may {
+            Some(may) => alter_authorized(controller, &command, may),
+            None => controller.alter_configs(&command),
+        })
         .await;
     altered.unwrap_or_else(|error| {
         let refusal = errors::command(&error);
@@ -69,6 +77,38 @@ pub(super) async fn alter(command: AlterConfigs, caller: &Caller) -> Vec<Altered
         };
         command.resources.into_iter().map(refused).collect()
     })
+}
+
+/// Applies the updates whose configs the principal may set. The replies keep the order of the request.
+fn alter_authorized(
+    controller: &Controller<'_>,
+    command: &AlterConfigs,
+    may: &May,
+) -> Outcome<Vec<AlteredResource>> {
+    let updates = command.resources.iter();
+    let checked: Vec<_> = updates
+        .map(|update| (update, may.authorize_update(update)))
+        .collect();
+    let allowed = checked.iter().filter(|(_, result)| result.is_ok());
+    let Outcome { records, reply } = controller.alter_configs(&AlterConfigs {
+        resources: allowed.map(|(update, _)| (*update).clone()).collect(),
+        validate_only: command.validate_only,
+    });
+    let mut applied = reply.into_iter();
+    let replies = checked
+        .into_iter()
+        .filter_map(|(update, result)| match result {
+            Ok(()) => applied.next(),
+            Err(_) => Some(AlteredResource {
+                kind: update.kind,
+                name: update.name.clone(),
+                result,
+            }),
+        });
+    Outcome {
+        records,
+        reply: replies.collect(),
+    }
 }
 
 /// Code and text for a resource.

@@ -6,12 +6,14 @@
 //! Not done: the time limit of the request does not end the wait; deletion takes one group commit.
 
 use thalweg_metadata::controller::{DeletedTopic, TopicTarget};
+use thalweg_model::acl::Operation;
 use thalweg_model::{ErrorCode, Uuid};
 use thalweg_wire::messages::delete_topics_response::DeletableTopicResult;
 use thalweg_wire::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use thalweg_wire::{ApiKey, Str};
 
 use crate::api::Api;
+use crate::api::permission::May;
 use crate::errors;
 use crate::net::answer::{Call, Caller, Reply};
 
@@ -31,7 +33,11 @@ async fn answer(request: DeleteTopicsRequest, caller: Caller) -> DeleteTopicsRes
     let targets = targets(&request, caller.version);
     let deleted = caller
         .node
-        .command(|controller| controller.delete_topics(&targets))
+        .command(|controller| {
+            let mut outcome = controller.delete_topics(&targets);
+            hide_views(&mut outcome.reply, &caller);
+            outcome
+        })
         .await;
     let replies = deleted.unwrap_or_else(|error| {
         let refusal = errors::command(&error);
@@ -48,6 +54,27 @@ async fn answer(request: DeleteTopicsRequest, caller: Caller) -> DeleteTopicsRes
             .map(|reply| result(reply, caller.version))
             .collect(),
         ..DeleteTopicsResponse::default()
+    }
+}
+
+/// The refusal to delete a topic with views lists them, unless the principal may not describe them all.
+fn hide_views(replies: &mut [DeletedTopic], caller: &Caller) {
+    let Some(may) = May::of(&caller.node, &caller.peer, caller.version) else {
+        return;
+    };
+    let image = caller.node.cluster.image();
+    for reply in replies {
+        let named = reply.name.as_deref().and_then(|name| image.topic(name));
+        if let Some(refusal) = &mut reply.refusal
+            && refusal.code == ErrorCode::InvalidRequest
+            && let Some(topic) = named.or_else(|| image.topic_by_id(reply.id))
+            && image
+                .views_of(topic.id)
+                .any(|view| !may.topic(Operation::Describe, &view.name))
+        {
+            let message = "The topic has views that the client is not authorized to describe: an administrator must delete them first.";
+            refusal.message = Some(message.to_owned());
+        }
     }
 }
 

@@ -34,7 +34,21 @@ fn handle(call: Call) -> Reply {
     call.answer_later(answer)
 }
 
-async fn answer(request: MetadataRequest, caller: Caller) -> MetadataResponse {
+/// Leaves each topic with a name or an id, so that authorization and lookup mean the same topic. The id wins in the versions
+/// that look ids up: the Java client sends it with an empty name.
+pub(in crate::api) fn choose_name_or_id(request: &mut MetadataRequest, version: i16) {
+    const IDS_FROM: i16 = 12;
+    for topic in request.topics.iter_mut().flatten() {
+        if version >= IDS_FROM && !topic.topic_id.is_nil() {
+            topic.name = None;
+        } else if topic.name.is_some() {
+            topic.topic_id = Uuid::NIL;
+        }
+    }
+}
+
+async fn answer(mut request: MetadataRequest, caller: Caller) -> MetadataResponse {
+    choose_name_or_id(&mut request, caller.version);
     let topic_operations = request.include_topic_authorized_operations;
     let cluster_operations = request.include_cluster_authorized_operations;
     let mut response = describe(request, caller).await;

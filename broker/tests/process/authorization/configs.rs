@@ -1,0 +1,278 @@
+//! Topic configs that name another resource, on every path that sets them.
+
+use thalweg_metadata::config::topic_keys;
+use thalweg_model::ErrorCode;
+use thalweg_model::acl::Operation::{self, All, AlterConfigs, Create, Describe, Read, Write};
+use thalweg_model::acl::ResourceType;
+use thalweg_wire::messages::{
+    AlterConfigsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest,
+    StreamsGroupHeartbeatRequest, alter_configs_request as legacy,
+    incremental_alter_configs_request as incremental, streams_group_heartbeat_request as streams,
+};
+
+use super::{Secured, create_request, topic};
+use crate::harness::{batch, becomes};
+
+const DENIED: i16 = ErrorCode::TopicAuthorizationFailed.code();
+const SOURCE: &str = "view.source";
+const DEAD_LETTERS: &str = "produce.errors.deadletterqueue.topic.name";
+const MASK: (&str, &str) = ("view.transforms", "mask-json(field: card)");
+
+/// Configs that name a topic, with the right that they need on it and one that is not enough.
+const NAMING_TOPICS: [(&str, Operation, Operation); 2] =
+    [(SOURCE, Read, Write), (DEAD_LETTERS, Write, Read)];
+
+/// Configs that name SmartModules, which every principal may run.
+const NAMING_MODULES: [&str; 2] = ["view.transforms", "produce.transforms"];
+
+/// Configs that name no resource with ACLs.
+const NAMING_NOTHING: &str = "
+    cleanup.policy compression.gzip.level compression.lz4.level compression.type
+    compression.zstd.level delete.retention.ms errors.deadletterqueue.group.enable
+    file.delete.delay.ms flush.messages flush.ms follower.replication.throttled.replicas
+    index.interval.bytes internal.segment.bytes leader.replication.throttled.replicas
+    local.retention.bytes local.retention.ms max.compaction.lag.ms max.decompressed.message.bytes
+    max.message.bytes message.timestamp.after.max.ms message.timestamp.before.max.ms
+    message.timestamp.type min.cleanable.dirty.ratio min.compaction.lag.ms min.insync.replicas
+    preallocate produce.errors.tolerance record.validation remote.copy.lag.bytes remote.copy.lag.ms
+    remote.log.copy.disable remote.log.delete.on.disable remote.storage.enable retention.bytes
+    retention.ms segment.bytes segment.index.bytes segment.jitter.ms segment.ms
+    unclean.leader.election.enable";
+
+#[test]
+fn every_topic_config_is_classified() {
+    let mut classified: Vec<_> = NAMING_NOTHING.split_whitespace().collect();
+    classified.extend(NAMING_MODULES);
+    classified.extend(NAMING_TOPICS.map(|(key, ..)| key));
+    for key in topic_keys().iter() {
+        assert!(
+            classified.contains(&key.name),
+            "classify {} in {}",
+            key.name,
+            file!()
+        );
+    }
+}
+
+impl Secured {
+    /// AlterConfigs by alice.
+    fn replace(&self, name: &str, configs: &[(&str, &str)]) -> i16 {
+        let configs = configs
+            .iter()
+            .map(|&(name, value)| legacy::AlterableConfig {
+                name: name.into(),
+                value: Some(value.into()),
+            });
+        let request = AlterConfigsRequest {
+            resources: vec![legacy::AlterConfigsResource {
+                resource_type: 2,
+                resource_name: name.into(),
+                configs: configs.collect(),
+            }],
+            validate_only: false,
+        };
+        self.ask("alice", &request, 2).responses[0].error_code
+    }
+
+    /// IncrementalAlterConfigs by alice; without a value it deletes the config.
+    fn update(&self, name: &str, key: &str, value: Option<&str>) -> i16 {
+        let config = incremental::AlterableConfig {
+            name: key.into(),
+            config_operation: i8::from(value.is_none()),
+            value: value.map(Into::into),
+        };
+        let request = IncrementalAlterConfigsRequest {
+            resources: vec![incremental::AlterConfigsResource {
+                resource_type: 2,
+                resource_name: name.into(),
+                configs: vec![config],
+            }],
+            validate_only: false,
+        };
+        self.ask("alice", &request, 1).responses[0].error_code
+    }
+}
+
+#[test]
+fn a_config_that_names_a_topic_needs_a_right_on_it_whether_or_not_it_exists() {
+    for (key, needed, insufficient) in NAMING_TOPICS {
+        let node = Secured::start(&[]);
+        node.create("secret", &[]);
+        node.create("old", &[]);
+        let grant = |right| {
+            node.grant(
+                "alice",
+                &[topic(All, "old"), topic(All, "new"), topic(right, "secret")],
+            )
+        };
+        grant(insufficient);
+        for other in ["secret", "absent", " secret "] {
+            for validate_only in [true, false] {
+                let mut request = create_request("new", &[(key, "old"), (key, other)]);
+                request.validate_only = validate_only;
+                let result = node.ask("alice", &request, 7).topics.remove(0);
+                assert_eq!(result.error_code, DENIED, "{key}={other}");
+                let right = format!("{needed:?}").to_uppercase();
+                let message = format!("{key} requires {right} on topic '{}'.", other.trim());
+                assert_eq!(result.error_message.as_deref(), Some(&*message));
+            }
+            assert_eq!(node.replace("old", &[(key, other)]), DENIED);
+            assert_eq!(node.update("old", key, Some(other)), DENIED);
+        }
+        grant(needed);
+        let created = node.ask("alice", &create_request("new", &[(key, "secret")]), 7);
+        assert_eq!(created.topics[0].error_code, 0, "{created:?}");
+    }
+}
+
+#[test]
+fn a_streams_topology_sets_configs_with_the_rights_of_its_member() {
+    for (key, needed, insufficient) in NAMING_TOPICS {
+        let node = Secured::start(&[]);
+        node.create("secret", &[]);
+        node.create("input", &[]);
+        node.connect("admin").create("__consumer_offsets").unwrap();
+        let subtopology = streams::Subtopology {
+            subtopology_id: "0".into(),
+            source_topics: vec!["input".into()],
+            state_changelog_topics: vec![streams::TopicInfo {
+                name: "state".into(),
+                topic_configs: vec![streams::KeyValue {
+                    key: key.into(),
+                    value: "secret".into(),
+                }],
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let request = StreamsGroupHeartbeatRequest {
+            group_id: "g".into(),
+            member_id: "m".into(),
+            process_id: Some("p".into()),
+            rebalance_timeout_ms: 60_000,
+            topology: Some(streams::Topology {
+                epoch: 0,
+                subtopologies: vec![subtopology],
+            }),
+            active_tasks: Some(Vec::new()),
+            standby_tasks: Some(Vec::new()),
+            warmup_tasks: Some(Vec::new()),
+            ..Default::default()
+        };
+        let group = (Read, ResourceType::Group, "g");
+        let grant = |right| {
+            node.grant(
+                "alice",
+                &[
+                    group,
+                    topic(Read, "input"),
+                    topic(All, "state"),
+                    topic(right, "secret"),
+                ],
+            )
+        };
+        let join = || format!("{:?}", node.ask("alice", &request, 0));
+        let exists = || node.connect("admin").read_all("state", 0).is_ok();
+        grant(insufficient);
+        assert!(
+            becomes(|| join().contains(&format!("{key} requires"))),
+            "{}",
+            join()
+        );
+        assert!(!exists());
+        grant(needed);
+        assert!(
+            becomes(|| !join().contains("requires") && exists()),
+            "{}",
+            join()
+        );
+    }
+}
+
+#[test]
+fn the_owner_of_a_view_reads_it_but_cannot_unmask_it() {
+    let node = Secured::start(&[]);
+    node.create("secret", &[]);
+    node.create("view", &[(SOURCE, "secret"), MASK]);
+    let record = batch(&[br#"{"card":"4111"}"#.to_vec()], None);
+    assert_eq!(
+        node.connect("admin").produce("secret", 0, record).unwrap(),
+        (0, 0)
+    );
+    let shows_card = || {
+        let mut records = Vec::new();
+        assert!(becomes(|| {
+            records = node.connect("alice").read_all("view", 0).unwrap();
+            !records.is_empty()
+        }));
+        String::from_utf8_lossy(&records[0].1).contains("4111")
+    };
+    node.grant("alice", &[topic(All, "view"), topic(Describe, "secret")]);
+    assert_eq!(node.update("view", MASK.0, None), DENIED);
+    assert_eq!(node.update("view", MASK.0, Some("")), DENIED);
+    assert_eq!(node.replace("view", &[(SOURCE, "secret")]), DENIED);
+    assert_eq!(node.replace("view", &[]), DENIED);
+    node.grant("alice", &[topic(Read, "view")]);
+    assert!(!shows_card());
+    node.grant("alice", &[topic(All, "view"), topic(Read, "secret")]);
+    assert_eq!(node.update("view", MASK.0, None), 0);
+    assert!(shows_card());
+}
+
+#[test]
+fn dead_letters_neither_reach_nor_leak_a_forbidden_topic() {
+    let node = Secured::start(&[]);
+    node.create("ledger", &[]);
+    node.create("orders", &[(DEAD_LETTERS, "ledger")]);
+    node.grant("alice", &[topic(All, "orders")]);
+    assert_eq!(
+        node.update("orders", "produce.errors.tolerance", Some("all")),
+        DENIED
+    );
+    assert_eq!(
+        node.update("orders", "produce.transforms", Some(MASK.1)),
+        DENIED
+    );
+    assert_eq!(node.update("orders", "retention.ms", Some("-1")), 0);
+    assert_eq!(node.update("orders", DEAD_LETTERS, None), 0);
+
+    node.grant(
+        "alice",
+        &[
+            topic(AlterConfigs, "orders"),
+            topic(Create, "new"),
+            topic(All, "ledger"),
+        ],
+    );
+    assert_eq!(node.update("orders", DEAD_LETTERS, Some("ledger")), DENIED);
+    let created = node.ask(
+        "alice",
+        &create_request("new", &[(DEAD_LETTERS, "ledger")]),
+        7,
+    );
+    assert_eq!(created.topics[0].error_code, DENIED);
+
+    node.grant("alice", &[topic(All, "orders"), topic(Write, "ledger")]);
+    assert_eq!(node.replace("orders", &[(DEAD_LETTERS, "ledger")]), 0);
+    assert_eq!(
+        node.update("orders", "produce.errors.tolerance", Some("all")),
+        0
+    );
+}
+
+#[test]
+fn a_refused_deletion_names_no_hidden_view() {
+    let node = Secured::start(&[]);
+    node.create("orders", &[]);
+    node.create("audit", &[(SOURCE, "orders")]);
+    let request = DeleteTopicsRequest {
+        topic_names: vec!["orders".into()],
+        ..Default::default()
+    };
+    for (visible, is_named) in [("orders", false), ("audit", true)] {
+        node.grant("alice", &[topic(All, "orders"), topic(Describe, visible)]);
+        let result = node.ask("alice", &request, 5).responses.remove(0);
+        assert_eq!(result.error_code, ErrorCode::InvalidRequest.code());
+        assert_eq!(result.error_message.unwrap().contains("audit"), is_named);
+    }
+}

@@ -1,0 +1,103 @@
+//! Secrets in the settings: config providers supply them, and no message repeats them.
+
+use std::fs;
+use std::path::Path;
+
+use crate::authorization::authenticate;
+use crate::harness::{Broker, becomes};
+use crate::trio::free_port;
+
+const PACKAGE: &str = "org.apache.kafka.common.config.provider";
+
+/// Starts a broker with SASL/PLAIN for these users, and with `APP_SECRET` in its environment.
+fn start(data: &Path, users: &str, more: &[&str]) -> Result<Broker, String> {
+    let port = free_port();
+    let settings: [&str; 3] = [
+        &format!("listeners=SASL_PLAINTEXT://127.0.0.1:{port}"),
+        "sasl.enabled.mechanisms=PLAIN",
+        &format!(
+            "listener.name.sasl_plaintext.plain.sasl.jaas.config=PlainLoginModule required {users};"
+        ),
+    ];
+    let mut command = Broker::command(data, port, &[&settings, more].concat());
+    command.env("APP_SECRET", "$1${env:HOME}");
+    Broker::await_ready(command, data, port)
+}
+
+#[test]
+fn providers_supply_passwords() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().display();
+    fs::write(
+        dir.path().join("users"),
+        "\u{feff}b=old\r\nb = from file\r\n",
+    )
+    .unwrap();
+    fs::write(dir.path().join("c"), "from directory").unwrap();
+    fs::write(dir.path().join("count"), "3\n").unwrap();
+    let users = format!(
+        r#"user_a="${{env:APP_SECRET}}" user_b="${{f:{path}/users:b}}" user_c="${{d:{path}:c}}" user_d="${{x:y}}""#
+    );
+    let settings: [&str; 5] = [
+        "config.providers=env,f,d,unused",
+        &format!("config.providers.f.class={PACKAGE}.FileConfigProvider"),
+        &format!("config.providers.f.param.allowed.paths={path}"),
+        &format!("config.providers.d.class={PACKAGE}.DirectoryConfigProvider"),
+        &format!("num.partitions=${{d:{path}:count}}"),
+    ];
+    let broker = start(&dir.path().join("data"), &users, &settings).unwrap();
+    for (user, password) in [
+        ("a", "$1${env:HOME}"),
+        ("b", "from file"),
+        ("c", "from directory"),
+        ("d", "${x:y}"),
+    ] {
+        assert!(
+            authenticate(broker.port, user, password).is_some(),
+            "{user}"
+        );
+    }
+    assert!(authenticate(broker.port, "a", "${env:APP_SECRET}").is_none());
+    assert!(becomes(|| broker
+        .said()
+        .contains("does not list its provider")));
+}
+
+#[test]
+fn an_unresolved_placeholder_stops_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().display();
+    fs::create_dir(dir.path().join("open")).unwrap();
+    fs::write(dir.path().join("users"), "a=hunter2").unwrap();
+    let settings: [&str; 5] = [
+        "config.providers=env,file,dir,vault",
+        "config.providers.vault.class=com.example.Vault",
+        &format!("config.providers.env.class={PACKAGE}.EnvVarConfigProvider"),
+        "config.providers.env.param.allowlist.pattern=APP|UNSET_.*",
+        &format!("config.providers.dir.param.allowed.paths={path}/open"),
+    ];
+    for (placeholder, cause) in [
+        ("env:UNSET_SECRET", "is not set"),
+        ("env:APP_SECRET", "does not allow the variable"),
+        ("vault:a:b", "config.providers.vault.class must be"),
+        ("file:a", "the path is missing"),
+        (&format!("file:{path}/users:b"), "has no such key"),
+        (&format!("file:{path}/absent:a"), "No such file"),
+        (&format!("dir:{path}/open:absent"), "No such file"),
+        (
+            &format!("dir:{path}/open/..:users"),
+            "does not allow the path",
+        ),
+        (
+            &format!("dir:{path}/open:../users"),
+            "a file in the directory",
+        ),
+    ] {
+        let users = format!(r#"user_a="${{{placeholder}}}" user_b="hunter2""#);
+        let said = start(&dir.path().join("data"), &users, &settings)
+            .err()
+            .unwrap();
+        assert!(said.contains(placeholder) && said.contains(cause), "{said}");
+        assert!(!said.contains("hunter2"), "{said}");
+    }
+}
