@@ -22,6 +22,7 @@ use crate::api::transactions::between_nodes;
 use crate::clock::Clock;
 use crate::cluster::boot::{boot, random_bytes};
 use crate::cluster::first_topics::create_first_topics;
+use crate::cluster::principals::authorize_peers;
 use crate::cluster::{Cluster, others};
 use crate::config::{BrokerConfig, Listener};
 use crate::coordinators;
@@ -36,7 +37,7 @@ use crate::partition::{compaction, elsewhere, housekeeping, worker};
 use crate::peers::{ClusterName, Identity, Peers, Transport, protected};
 use crate::security::watch_certificates;
 use crate::shares;
-use crate::storage::data_dir::{DataDir, refuse_foreign};
+use crate::storage::data_dir::{DataDir, predates_class_check, refuse_foreign};
 use crate::storage::further;
 use crate::storage::owner::become_ordinary;
 use crate::tiered::{Tiered, keep_copying, keep_removing};
@@ -94,6 +95,8 @@ fn run(options: &StartOptions, clock: Clock) -> anyhow::Result<()> {
         refuse_foreign(folder)?;
     }
     refuse_foreign(config.data())?;
+    let is_upgraded = predates_class_check(config.data());
+    config.unsupported_classes().check(is_upgraded)?;
     if let Err(error) = become_ordinary(config.data()) {
         tracing::warn!("this node goes on as a superuser: {error}");
     }
@@ -170,6 +173,7 @@ async fn serve(
     let node = Rc::new(node);
     worker::spawn(&node, finished);
     others::listen(&node);
+    authorize_peers(&node, &data.path)?;
     node.cluster.serve_for_others(forward::serve);
     if let Some(listener) = config.peer_listener() {
         open_to_peers(&node, listener)?;

@@ -225,9 +225,6 @@ pub(crate) const PEER_STRANGERS_MAX: usize = 256;
 /// Questions of one connection that are being answered.
 pub(crate) const PEER_QUESTIONS_MAX: usize = 1_024;
 
-/// Former processes of a node that are remembered, to tell two that run at the same time.
-pub(crate) const PEER_FORMER_MAX: usize = 8;
-
 /// What a message of a peer may have beside the largest request that it may pass on or carry the records of: the
 /// beginning of a log of 1 MiB, and as much.
 pub(crate) const PEER_HEAD_BYTES_MAX: usize = 2 << 20;

@@ -65,6 +65,7 @@ impl Broker {
         let log = std::fs::File::create(data.with_extension("log"))?;
         let mut command = Command::new(binary);
         command.arg("start").arg("--data").arg(data.join("data"));
+        command.env("THALWEG_METRICS", "127.0.0.1:0");
         command.args(["--override", &format!("listeners=PLAINTEXT://{address}")]);
         let fluvio = format!("127.0.0.1:{}", free_port()?);
         for (door, at) in [

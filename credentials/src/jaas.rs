@@ -39,7 +39,7 @@ pub enum JaasError {
     Misplaced(usize),
     /// `required` or one of its kind is missing.
     #[error(
-        "the login module {0} needs one of required, requisite, sufficient, optional behind it"
+        "a login module needs one of required, requisite, sufficient, optional after its name; quote values that contain a semicolon"
     )]
     NoFlag(String),
 }

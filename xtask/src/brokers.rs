@@ -174,6 +174,7 @@ fn thalweg(place: &Place, address: SocketAddr) -> Result<Running> {
     let log = File::create(place.home.join("server.log"))?;
     let started = Stopwatch::start();
     let child = Command::new(binary)
+        .env("THALWEG_METRICS", "127.0.0.1:0")
         .arg("start")
         .arg("--data")
         .arg(place.home.join("data"))

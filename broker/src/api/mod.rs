@@ -3,6 +3,7 @@
 pub(crate) mod cluster;
 mod groups;
 pub(crate) mod permission;
+mod re2;
 pub(crate) mod records;
 pub(crate) mod security;
 mod smartmodules;

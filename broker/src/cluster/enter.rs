@@ -2,6 +2,7 @@
 //! is none.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -57,8 +58,9 @@ pub(super) async fn enter(node: &Rc<Node>, data: &DataDir) -> Result<PartitionSp
     let search = Rc::new(RefCell::new(Search::new(own, wish)));
     answer_others(node, search.borrow().wish());
     let mut said = String::new();
+    let mut refusals = BTreeSet::new();
     loop {
-        ask_all(node, &search).await;
+        ask_all(node, &search, &mut refusals).await;
         let step = search.borrow().next();
         match step {
             Step::Wait(why) => {
@@ -123,8 +125,8 @@ pub(super) async fn meet_seeds(node: Rc<Node>) {
     }
 }
 
-/// Asks at every address who is there.
-async fn ask_all(node: &Rc<Node>, search: &Rc<RefCell<Search>>) {
+/// Asks at every address who is there. Each refusal is logged once.
+async fn ask_all(node: &Rc<Node>, search: &Rc<RefCell<Search>>, refusals: &mut BTreeSet<String>) {
     let wish = search.borrow().wish().clone();
     let question = Bytes::from(Seeking::from(&wish).encode_to_vec());
     let mut asked = JoinSet::new();
@@ -147,7 +149,9 @@ async fn ask_all(node: &Rc<Node>, search: &Rc<RefCell<Search>>) {
             Ok(Some(heard)) => search.hear(&address, heard),
             Ok(None) => search.lose(&address),
             Err(AskError::Refused(why)) => {
-                tracing::warn!("{why}");
+                if refusals.insert(why.clone()) {
+                    tracing::warn!("{why}");
+                }
                 search.lose(&address);
             }
             Err(AskError::NotSent | AskError::NotAnswered | AskError::Lost) => {

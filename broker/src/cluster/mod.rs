@@ -14,6 +14,7 @@ mod moves;
 pub(crate) mod others;
 mod pace;
 mod preferred;
+pub(crate) mod principals;
 mod routes;
 mod upkeep;
 

@@ -29,6 +29,13 @@ impl Cluster {
 
 /// Listens to what other nodes say and ask.
 pub(crate) fn listen(node: &Rc<Node>) {
+    if let Some((host, port)) = node.config.peer_address() {
+        let seeds = node.config.quorum().seeds.iter();
+        node.peers.configure(
+            format!("{host}:{port}"),
+            seeds.map(|seed| seed.address.clone()),
+        );
+    }
     let here = Rc::downgrade(node);
     node.peers.on_tell(LEADS, move |caller, said| {
         if let Some(node) = here.upgrade() {
@@ -111,14 +118,15 @@ impl Node {
                     .push(member.address.to_string());
             }
         }
-        for seed in &self.config.quorum().seeds {
-            if let Some(node) = seed.node {
-                known.entry(node).or_default().push(seed.address.clone());
-            }
+        let seeds = &self.config.quorum().seeds;
+        for node in seeds.iter().filter_map(|seed| seed.node) {
+            known.entry(node).or_default();
         }
         known.remove(&self.cluster.broker);
-        for (&node, addresses) in &known {
-            self.peers.meet(node, addresses);
+        for (&node, stored) in &known {
+            let configured = seeds.iter().filter(|seed| seed.node == Some(node));
+            let configured = configured.map(|seed| seed.address.clone()).collect();
+            self.peers.locate(node, configured, stored.clone());
         }
         let mut others = self.cluster.others.borrow_mut();
         for gone in others.iter().filter(|node| !known.contains_key(node)) {

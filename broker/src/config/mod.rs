@@ -4,6 +4,7 @@
 //! The result is a flat map with the origin of each value. Settings that change while the node runs are the controller's:
 //! they lie over these, see `thalweg_metadata::config::ConfigLayers`.
 
+mod classes;
 mod compaction;
 mod effects;
 mod error;
@@ -45,6 +46,7 @@ pub(crate) use error::ConfigError;
 pub(crate) use listeners::Listener;
 pub(crate) use report::ConfigReport;
 
+use classes::UnsupportedClasses;
 use reachable::Surroundings;
 pub(crate) use streams::StreamsSettings;
 
@@ -63,6 +65,7 @@ pub(crate) struct BrokerConfig {
     /// What they ask of those who connect, by their names.
     guards: BTreeMap<String, Guard>,
     access: Option<Access>,
+    unsupported_classes: UnsupportedClasses,
     surroundings: Surroundings,
     quorum: QuorumSettings,
     /// Where other nodes come in.
@@ -228,10 +231,15 @@ impl BrokerConfig {
                 "access is controlled, and without super.users nobody can make the first rule";
             report.notices.push(notice.to_owned());
         }
+        if access.is_some() && peer_listener.is_some() && between_nodes.is_none() {
+            let notice = "the controller listener has no TLS, so ACLs do not protect it: any process that reaches it can join the cluster";
+            report.notices.push(notice.to_owned());
+        }
         let data = directories.first().map_or_else(default_data, PathBuf::from);
         let id = settings.integer("node.id");
         Ok(Self {
             id: BrokerId(i32::try_from(id).expect("the value was checked as an int")),
+            unsupported_classes: UnsupportedClasses::of(&settings),
             start: settings.into_static(),
             listeners,
             guards,
@@ -281,6 +289,11 @@ impl BrokerConfig {
     /// How access is controlled, if it is.
     pub(crate) fn access(&self) -> Option<&Access> {
         self.access.as_ref()
+    }
+
+    /// The security classes that the settings name and that cannot run.
+    pub(crate) fn unsupported_classes(&self) -> &UnsupportedClasses {
+        &self.unsupported_classes
     }
 
     /// `delegation.token.secret.key`: of what the secrets of delegation tokens are made. Without it there are none.

@@ -91,8 +91,21 @@ fn unknown(key: &str, origin: &Origin) -> String {
         Some((distance, name)) if distance <= key.len() / 5 + 1 => {
             format!("{key} ({origin}) is no setting and is ignored; did you mean {name}?")
         }
+        // A line of a private key or of a JAAS text whose line before lacks the backslash.
+        Some(_) | None if matches!(origin, Origin::File(..)) && !is_setting_name(key) => {
+            format!(
+                "{origin} is no setting and is ignored; a value continues on the next line only after a backslash"
+            )
+        }
         Some(_) | None => format!("{key} ({origin}) is no setting and is ignored"),
     }
+}
+
+fn is_setting_name(key: &str) -> bool {
+    key.contains('.')
+        && key
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
 }
 
 /// How many letters must be changed, added or removed.

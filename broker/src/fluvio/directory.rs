@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::neighbours::Neighbours;
 use super::objects::{self, View};
+use crate::api::permission::May;
 use crate::node::Node;
 
 /// Changes within this time are told together: a start or a lost node changes all partitions.
@@ -57,6 +58,22 @@ struct List {
     all: Bytes,
     /// What the last revision changed, as it is sent.
     changes: Bytes,
+}
+
+/// The list of one client that ACLs restrict: it cannot share the common one.
+#[derive(Debug)]
+pub(super) struct Restricted {
+    may: May,
+    list: List,
+}
+
+impl Restricted {
+    pub(super) fn new(may: May) -> Self {
+        Self {
+            may,
+            list: List::default(),
+        }
+    }
 }
 
 /// What a client that watches is to be told.
@@ -145,16 +162,20 @@ impl Directory {
         (kind, version): (Kind, i16),
         reached: SocketAddr,
         known: Option<i64>,
+        restricted: Option<&mut Restricted>,
     ) -> Option<News> {
         let address = (kind == Kind::Spu).then(|| {
             let Address { host, port } = self.data_address(reached);
             (host, port)
         });
         let mut lists = self.lists.borrow_mut();
-        let list = lists.entry((kind, version, address)).or_default();
+        let (may, list) = match restricted {
+            Some(Restricted { may, list }) => (Some(&*may), list),
+            None => (None, lists.entry((kind, version, address)).or_default()),
+        };
         if list.epoch != self.epoch.get() {
             list.epoch = self.epoch.get();
-            list.renew(kind, version, self.objects(kind, version, reached));
+            list.renew(kind, version, self.objects(kind, version, reached, may));
         }
         let body = match known {
             Some(known) if known == list.revision => return None,
@@ -168,12 +189,18 @@ impl Directory {
     }
 
     /// The objects of a kind as they are now.
-    fn objects(&self, kind: Kind, version: i16, reached: SocketAddr) -> BTreeMap<Str, Bytes> {
+    fn objects(
+        &self,
+        kind: Kind,
+        version: i16,
+        reached: SocketAddr,
+        may: Option<&May>,
+    ) -> BTreeMap<Str, Bytes> {
         match kind {
-            Kind::Topic => encoded(objects::topics(&self.node, View::Way), version),
-            Kind::Partition => encoded(objects::partitions(&self.node, View::Way), version),
+            Kind::Topic => encoded(objects::topics(&self.node, may, View::Way), version),
+            Kind::Partition => encoded(objects::partitions(&self.node, may, View::Way), version),
             Kind::Spu => encoded(self.spus(reached), version),
-            Kind::SmartModule => encoded(objects::smart_modules(&self.node), version),
+            Kind::SmartModule => encoded(objects::smart_modules(&self.node, may), version),
             Kind::CustomSpu | Kind::SpuGroup | Kind::TableFormat | Kind::Mirror => BTreeMap::new(),
         }
     }

@@ -17,6 +17,7 @@ use thalweg_wire::{Request, Str};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
+use crate::api::permission::May;
 use crate::net::answer::{Answer, Call, Order, Reply};
 use crate::net::connection::Peer;
 use crate::net::dispatch::{perform, receive};
@@ -65,6 +66,11 @@ impl Kafka {
             peer: Rc::new(peer),
             client_id: Some(Str::from_static("fluvio")),
         }
+    }
+
+    /// The client's rights, for responses that no Kafka handler builds; `None` if it has all.
+    pub(super) fn may(&self) -> Option<May> {
+        May::of(&self.node, &self.peer, 0)
     }
 
     fn header<R: Request>(&self, version: i16) -> RequestHeader {

@@ -11,6 +11,7 @@ use thalweg_metadata::config::{ConfigLayers, TopicCompression, TopicConfig};
 use thalweg_metadata::image::TopicImage;
 use thalweg_metadata::start::Address;
 use thalweg_model::BrokerId;
+use thalweg_model::acl::Operation;
 use thalweg_model::compression::Compression;
 use thalweg_wire::Str;
 use thalweg_wire::fluvio::Pairs;
@@ -21,6 +22,7 @@ use thalweg_wire::fluvio::objects::{
 };
 
 use super::neighbours::Neighbours;
+use crate::api::permission::May;
 use crate::node::Node;
 
 /// Where clients look for who keeps their consumers' offsets. There is no such topic, but without one that they see, clients wait for
@@ -83,12 +85,24 @@ fn shape(topic: &Arc<TopicImage>, config: &TopicConfig) -> Shape {
     }
 }
 
-fn shapes(node: &Node) -> Vec<Shape> {
+/// The topics that the client may describe.
+fn shapes(node: &Node, may: Option<&May>) -> Vec<Shape> {
     let image = node.cluster.image();
     let layers = ConfigLayers::new(&image, node.cluster.broker, &node.cluster.start);
-    let shape = |topic: &Arc<TopicImage>| shape(topic, &layers.topic_config(&topic.name));
-    let mut shapes: Vec<_> = image.topics().map(shape).collect();
-    if image.topic(CONSUMERS_TOPIC).is_none() {
+    let allows = |operation, name: &str| may.is_none_or(|may| may.topic(operation, name));
+    let shape = |topic: &Arc<TopicImage>| {
+        let mut shape = shape(topic, &layers.topic_config(&topic.name));
+        // The codec stays: producers need it.
+        if !allows(Operation::DescribeConfigs, &topic.name) {
+            (shape.cleanup, shape.storage) = (None, None);
+        }
+        shape
+    };
+    let visible = image
+        .topics()
+        .filter(|topic| allows(Operation::Describe, &topic.name));
+    let mut shapes: Vec<_> = visible.map(shape).collect();
+    if shapes.iter().all(|shape| &*shape.name != CONSUMERS_TOPIC) {
         shapes.push(Shape {
             name: Str::from_static(CONSUMERS_TOPIC),
             partitions: 1,
@@ -128,8 +142,12 @@ impl Shape {
 }
 
 /// All topics.
-pub(super) fn topics(node: &Node, view: View) -> Vec<Object<TopicSpec, TopicStatus>> {
-    let topics = shapes(node).into_iter().map(|shape| {
+pub(super) fn topics(
+    node: &Node,
+    may: Option<&May>,
+    view: View,
+) -> Vec<Object<TopicSpec, TopicStatus>> {
+    let topics = shapes(node, may).into_iter().map(|shape| {
         let homes = |partition| (partition, shape.homes(node, partition, view));
         let replicas: Vec<_> = (0..shape.partitions).map(homes).collect();
         Object {
@@ -157,8 +175,12 @@ pub(super) fn topics(node: &Node, view: View) -> Vec<Object<TopicSpec, TopicStat
 }
 
 /// All partitions.
-pub(super) fn partitions(node: &Node, view: View) -> Vec<Object<PartitionSpec, PartitionStatus>> {
-    let partitions = shapes(node).into_iter().flat_map(|shape| {
+pub(super) fn partitions(
+    node: &Node,
+    may: Option<&May>,
+    view: View,
+) -> Vec<Object<PartitionSpec, PartitionStatus>> {
+    let partitions = shapes(node, may).into_iter().flat_map(|shape| {
         (0..shape.partitions).map(move |partition| {
             let leader = shape.leader(node, partition, view);
             let homes = shape.homes(node, partition, view);
@@ -257,7 +279,13 @@ pub(super) fn spus(
 }
 
 /// All SmartModules, without their code.
-pub(super) fn smart_modules(node: &Node) -> Vec<Object<SmartModuleSpec, NoStatus>> {
+pub(super) fn smart_modules(
+    node: &Node,
+    may: Option<&May>,
+) -> Vec<Object<SmartModuleSpec, NoStatus>> {
+    if may.is_some_and(|may| !may.cluster(Operation::Describe)) {
+        return Vec::new();
+    }
     let image = node.cluster.image();
     let modules = image
         .smart_modules()
@@ -283,7 +311,7 @@ pub(super) fn smart_module(
 }
 
 /// Names of the system's topics.
-pub(super) fn system_topics(node: &Node) -> BTreeSet<Str> {
-    let system = shapes(node).into_iter().filter(|shape| shape.system);
+pub(super) fn system_topics(node: &Node, may: Option<&May>) -> BTreeSet<Str> {
+    let system = shapes(node, may).into_iter().filter(|shape| shape.system);
     system.map(|shape| shape.name).collect()
 }

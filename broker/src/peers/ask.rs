@@ -68,9 +68,9 @@ async fn exchange(
     is_sent: &mut bool,
 ) -> Result<(Identity, Option<Bytes>), HelloError> {
     let own = peers.identity();
-    let mut stream = peers.transport.dial(address).await?;
-    hello::say(&mut stream, &own, Purpose::Question, "").await?;
-    let heard = hello::hear(&mut stream).await?;
+    let (mut stream, _) = peers.transport.dial(address).await?;
+    hello::say(&mut stream, &own, Purpose::Question, "", &peers.announced()).await?;
+    let (heard, _) = hello::hear(&mut stream).await?;
     let may_talk = own.may_talk_to(&heard.identity);
     may_talk.map_err(HelloError::refused)?;
     *is_sent = true;

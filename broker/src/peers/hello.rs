@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use thalweg_cluster::peer::{self, HELLO_BYTES_MAX, Hello, Identity, MAGIC, Purpose};
+use thalweg_cluster::peer::{self, Addresses, HELLO_BYTES_MAX, Hello, Identity, MAGIC, Purpose};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -39,18 +39,21 @@ pub(super) async fn say(
     identity: &Identity,
     purpose: Purpose,
     refusal: &str,
+    addresses: &Addresses,
 ) -> Result<(), HelloError> {
     let identity = identity.clone();
-    let bytes = Hello { identity, purpose }.encode(refusal);
+    let bytes = Hello { identity, purpose }.encode_with(refusal, addresses);
     stream.write_all(&bytes).await?;
     Ok(stream.flush().await?)
 }
 
 /// Hears who the other one is.
-pub(super) async fn hear(stream: &mut (impl AsyncRead + Unpin)) -> Result<Hello, HelloError> {
+pub(super) async fn hear(
+    stream: &mut (impl AsyncRead + Unpin),
+) -> Result<(Hello, Addresses), HelloError> {
     let heard = timeout(PEER_HELLO_TIME_MAX, read(stream)).await;
     let bytes = heard.map_err(|_late| HelloError::Silent(PEER_HELLO_TIME_MAX))??;
-    Ok(Hello::decode(&bytes)?)
+    Ok(Hello::decode_with(&bytes)?)
 }
 
 async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Vec<u8>, HelloError> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_cluster::peer::{Lane, Outgoing, Purpose, Subject};
-use thalweg_model::BrokerId;
+use thalweg_model::{BrokerId, Uuid};
 use tokio::io::{ReadHalf, split};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{AbortHandle, spawn_local};
@@ -17,9 +17,10 @@ use tokio::time::{sleep, timeout};
 use super::ask::{AskError, read_answer};
 use super::frame::Frames;
 use super::hello::{self, HelloError};
+use super::location::Location;
 use super::outbox::{Outbox, bytes_max, lane_of};
 use super::stream::ByteStream;
-use super::{LinkEvent, Peers};
+use super::{Claim, LinkEvent, Peers};
 use crate::limits::{PEER_REDIAL_MAX, PEER_REDIAL_MIN};
 
 /// Who waits for an answer: none comes where the node does not answer such questions.
@@ -29,7 +30,7 @@ type Waiting = oneshot::Sender<Option<Bytes>>;
 #[derive(Debug)]
 pub(super) struct Link {
     node: BrokerId,
-    addresses: RefCell<Vec<String>>,
+    location: RefCell<Location>,
     urgent: Way,
     bulk: Way,
     is_up: Cell<bool>,
@@ -47,14 +48,15 @@ pub(super) struct Link {
 #[derive(Debug, Default)]
 struct Way {
     outbox: Outbox,
-    is_open: Cell<bool>,
+    /// The incarnation at the other end, while the connection is open.
+    process: Cell<Option<Uuid>>,
 }
 
 impl Link {
-    pub(super) fn start(peers: &Rc<Peers>, node: BrokerId, addresses: &[String]) -> Rc<Self> {
+    pub(super) fn start(peers: &Rc<Peers>, node: BrokerId) -> Rc<Self> {
         let link = Rc::new(Self {
             node,
-            addresses: RefCell::new(addresses.to_vec()),
+            location: RefCell::default(),
             urgent: Way::default(),
             bulk: Way::default(),
             is_up: Cell::new(false),
@@ -80,11 +82,19 @@ impl Link {
         }
     }
 
-    pub(super) fn set_addresses(&self, addresses: &[String]) {
-        if *self.addresses.borrow() != addresses {
-            *self.addresses.borrow_mut() = addresses.to_vec();
+    pub(super) fn location(&self) -> Location {
+        self.location.borrow().clone()
+    }
+
+    pub(super) fn set_location(&self, location: Location) {
+        if self.location.replace(location) != *self.location.borrow() {
             self.heard_of.notify_waiters();
         }
+    }
+
+    /// The incarnation that runs at the peer's address, if this node is connected to it.
+    pub(super) fn process(&self) -> Option<Uuid> {
+        self.urgent.process.get().or(self.bulk.process.get())
     }
 
     /// This node is somebody else now.
@@ -154,9 +164,9 @@ impl Link {
         loop {
             let dialled = self.dial(&peers, lane).await;
             let end = match dialled {
-                Ok(stream) => {
+                Ok((stream, process)) => {
                     pause = PEER_REDIAL_MIN;
-                    self.opened(&peers, lane);
+                    self.opened(&peers, lane, process);
                     self.talk(stream, lane).await
                 }
                 Err(error) => error,
@@ -175,9 +185,12 @@ impl Link {
         &self,
         peers: &Weak<Peers>,
         lane: Lane,
-    ) -> Result<Box<dyn ByteStream>, HelloError> {
+    ) -> Result<(Box<dyn ByteStream>, Uuid), HelloError> {
         let mut last = HelloError::refused("no address of it is known");
-        let addresses = self.addresses.borrow().clone();
+        let announced = peers
+            .upgrade()
+            .and_then(|peers| peers.announced_by(self.node));
+        let addresses = self.location.borrow().candidates(announced.as_ref());
         for address in addresses {
             match self.dial_one(peers, lane, &address).await {
                 Ok(stream) => return Ok(stream),
@@ -192,23 +205,31 @@ impl Link {
         peers: &Weak<Peers>,
         lane: Lane,
         address: &str,
-    ) -> Result<Box<dyn ByteStream>, HelloError> {
+    ) -> Result<(Box<dyn ByteStream>, Uuid), HelloError> {
         let here = || {
             let peers = peers.upgrade();
             peers.ok_or_else(|| HelloError::refused("this node is stopping"))
         };
         let transport = here()?.transport.clone();
-        let mut stream = transport.dial(address).await?;
+        let (mut stream, remote) = transport.dial(address).await?;
+        let authorize = |claim| {
+            here()?
+                .authorize(self.node, remote.as_ref(), claim)
+                .map_err(HelloError::refused)
+        };
+        authorize(Claim::Listens)?;
+        let announced = here()?.announced();
         let own = here()?.identity();
-        hello::say(&mut stream, &own, Purpose::Lane(lane), "").await?;
-        let there = hello::hear(&mut stream).await?.identity;
+        hello::say(&mut stream, &own, Purpose::Lane(lane), "", &announced).await?;
+        let there = hello::hear(&mut stream).await?.0.identity;
         if let Err(mismatch) = own.is_peer_of(&there) {
             return Err(HelloError::refused(mismatch));
         }
         if there.node != self.node {
             return Err(HelloError::refused(format!("this is node {}", there.node)));
         }
-        Ok(stream)
+        authorize(Claim::Confirmed)?;
+        Ok((stream, there.incarnation))
     }
 
     async fn talk(&self, stream: Box<dyn ByteStream>, lane: Lane) -> HelloError {
@@ -238,11 +259,11 @@ impl Link {
         }
     }
 
-    fn opened(&self, peers: &Weak<Peers>, lane: Lane) {
+    fn opened(&self, peers: &Weak<Peers>, lane: Lane, process: Uuid) {
         let way = self.way(lane);
         way.outbox.clear();
-        way.is_open.set(true);
-        let are_open = self.urgent.is_open.get() && self.bulk.is_open.get();
+        way.process.set(Some(process));
+        let are_open = self.urgent.process.get().is_some() && self.bulk.process.get().is_some();
         if are_open && !self.is_up.replace(true) {
             self.trouble.borrow_mut().take();
             tracing::info!("node {} is connected", self.node);
@@ -253,7 +274,7 @@ impl Link {
     }
 
     fn closed(&self, peers: &Weak<Peers>, lane: Lane, end: &HelloError) {
-        self.way(lane).is_open.set(false);
+        self.way(lane).process.set(None);
         let trouble = end.to_string();
         if self.is_up.replace(false) {
             tracing::warn!("node {} is not connected any more: {trouble}", self.node);

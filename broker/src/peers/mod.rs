@@ -23,10 +23,12 @@
 //!
 //! A node that is alone has no peers: it opens no port for them, runs no task for them and sends nothing.
 
+mod admission;
 mod ask;
 mod frame;
 mod hello;
 mod link;
+mod location;
 mod outbox;
 mod protected;
 mod stream;
@@ -50,13 +52,15 @@ use thalweg_model::{BrokerId, TopicPartition};
 use thalweg_replica::PeerMessage;
 use tokio::net::TcpListener;
 
+pub(crate) use self::admission::Claim;
+use self::admission::{Authorizer, Present};
 pub(crate) use self::ask::AskError;
 use self::link::Link;
+use self::location::Location;
 use self::outbox::lane_of;
 pub(crate) use self::protected::protected;
-pub(crate) use self::stream::Transport;
+pub(crate) use self::stream::{Remote, Transport};
 use self::talk::Talk;
-use self::visit::Present;
 
 /// Who says something.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,6 +96,9 @@ pub(crate) struct Peers {
     frame_bytes_max: usize,
     links: RefCell<BTreeMap<BrokerId, Rc<Link>>>,
     present: RefCell<BTreeMap<BrokerId, Present>>,
+    /// This node's controller address, then those in its quorum settings.
+    addresses: RefCell<Vec<String>>,
+    authorizer: RefCell<Option<Authorizer>>,
     /// Connections that have not said who they are.
     strangers: Cell<usize>,
     /// Why connections were refused, as far as it was said: whoever is refused comes again and again.
@@ -122,6 +129,8 @@ impl Peers {
             frame_bytes_max,
             links: RefCell::default(),
             present: RefCell::default(),
+            addresses: RefCell::default(),
+            authorizer: RefCell::default(),
             strangers: Cell::new(0),
             refusals: RefCell::default(),
             on_tell: RefCell::default(),
@@ -145,18 +154,39 @@ impl Peers {
         }
     }
 
-    /// Says where a node may be found, as `host:port`, the best guess first. Its links are kept from now on;
-    /// addresses that change are used when it has to be dialled again.
+    /// Notes the bootstrap servers, as `host:port`, at which a node responded. Its links are kept from now on; addresses that
+    /// change are used when it has to be dialled again.
     pub(crate) fn meet(self: &Rc<Self>, node: BrokerId, addresses: &[String]) {
-        if node == self.identity.borrow().node {
-            return;
+        if let Some(link) = self.link_or_new(node) {
+            link.set_location(Location {
+                discovered: addresses.to_vec(),
+                ..link.location()
+            });
         }
-        if let Some(link) = self.links.borrow().get(&node) {
-            link.set_addresses(addresses);
-            return;
+    }
+
+    /// As [`Self::meet`], with the node's addresses in `controller.quorum.voters` and in the metadata log.
+    pub(crate) fn locate(
+        self: &Rc<Self>,
+        node: BrokerId,
+        configured: Vec<String>,
+        stored: Vec<String>,
+    ) {
+        if let Some(link) = self.link_or_new(node) {
+            link.set_location(Location {
+                configured,
+                stored,
+                ..link.location()
+            });
         }
-        let link = Link::start(self, node, addresses);
-        self.links.borrow_mut().insert(node, link);
+    }
+
+    /// There is no link to this node itself.
+    fn link_or_new(self: &Rc<Self>, node: BrokerId) -> Option<Rc<Link>> {
+        (node != self.identity.borrow().node).then(|| {
+            let mut links = self.links.borrow_mut();
+            Rc::clone(links.entry(node).or_insert_with(|| Link::start(self, node)))
+        })
     }
 
     /// Ends the links to a node that left the cluster.

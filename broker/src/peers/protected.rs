@@ -4,7 +4,8 @@ use std::io;
 use std::rc::Rc;
 
 use rustls::pki_types::ServerName;
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use thalweg_credentials::subject::subject;
+use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::stream::{ByteStream, Side, Transport};
 use crate::security::Certificates;
@@ -16,10 +17,10 @@ pub(crate) fn protected(certificates: &Rc<Certificates>) -> Transport {
         let certificates = Rc::clone(&certificates);
         let address = address.to_owned();
         Box::pin(async move {
-            let stream: Box<dyn ByteStream> = match side {
+            let stream = match side {
                 Side::Accepts => {
                     let acceptor = TlsAcceptor::from(certificates.current());
-                    Box::new(acceptor.accept(stream).await?)
+                    TlsStream::Server(acceptor.accept(stream).await?)
                 }
                 Side::Dials => {
                     let going = certificates.going();
@@ -27,10 +28,16 @@ pub(crate) fn protected(certificates: &Rc<Certificates>) -> Transport {
                     let host = address.rsplit_once(':').map_or(&*address, |(host, _)| host);
                     let host = host.trim_matches(['[', ']']).to_owned();
                     let name = ServerName::try_from(host).map_err(io::Error::other)?;
-                    Box::new(TlsConnector::from(going).connect(name, stream).await?)
+                    TlsStream::Client(TlsConnector::from(going).connect(name, stream).await?)
                 }
             };
-            Ok(stream)
+            let (_, session) = stream.get_ref();
+            let certificate = session.peer_certificates().and_then(<[_]>::first);
+            // Mapping rules that were written for clients need not cover the nodes.
+            let name = certificate.and_then(|own| certificates.name(own).or_else(|| subject(own)));
+            let principal = format!("User:{}", name.unwrap_or_default());
+            let stream: Box<dyn ByteStream> = Box::new(stream);
+            Ok((stream, Some(principal)))
         })
     })
 }

@@ -6,6 +6,7 @@
 use std::fmt;
 use std::future::{Future, ready};
 use std::io;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -31,8 +32,20 @@ pub(crate) enum Side {
     Accepts,
 }
 
-/// A stream that is being made ready.
-pub(crate) type Making = Pin<Box<dyn Future<Output = io::Result<Box<dyn ByteStream>>>>>;
+/// A stream that is being made ready, and the principal that the other side authenticated as.
+pub(crate) type Making =
+    Pin<Box<dyn Future<Output = io::Result<(Box<dyn ByteStream>, Option<String>)>>>>;
+
+/// The authenticated other side of a connection.
+#[derive(Debug)]
+pub(crate) struct Remote {
+    /// As in `User:CN=node`.
+    pub(crate) principal: String,
+    pub(crate) address: IpAddr,
+}
+
+/// A stream that is ready. Without TLS the other side is unknown.
+type Connection = (Box<dyn ByteStream>, Option<Remote>);
 
 /// What is put around connections.
 type Make = Rc<dyn Fn(Side, &str, Box<dyn ByteStream>) -> Making>;
@@ -50,7 +63,7 @@ impl fmt::Debug for Transport {
 impl Transport {
     /// Connections as they are.
     pub(crate) fn plain() -> Self {
-        Self::new(|_, _, stream| Box::pin(ready(Ok(stream))))
+        Self::new(|_, _, stream| Box::pin(ready(Ok((stream, None)))))
     }
 
     /// Connections with something around them.
@@ -58,23 +71,28 @@ impl Transport {
         Self(Rc::new(make))
     }
 
+    async fn open(&self, side: Side, name: &str, stream: TcpStream) -> io::Result<Connection> {
+        let address = stream.peer_addr()?.ip().to_canonical();
+        let (stream, principal) = (self.0)(side, name, Box::new(prepare(stream)?)).await?;
+        Ok((
+            stream,
+            principal.map(|principal| Remote { principal, address }),
+        ))
+    }
+
     /// Dials `host:port`.
-    pub(super) async fn dial(&self, address: &str) -> io::Result<Box<dyn ByteStream>> {
+    pub(super) async fn dial(&self, address: &str) -> io::Result<Connection> {
         let dialled = async {
-            let stream = prepare(TcpStream::connect(address).await?)?;
-            (self.0)(Side::Dials, address, Box::new(stream)).await
+            let stream = TcpStream::connect(address).await?;
+            self.open(Side::Dials, address, stream).await
         };
         let dialled = timeout(PEER_DIAL_TIME_MAX, dialled).await;
         dialled.map_err(|_late| io::Error::from(io::ErrorKind::TimedOut))?
     }
 
     /// Takes a connection that came from an address.
-    pub(super) async fn accept(
-        &self,
-        stream: TcpStream,
-        address: &str,
-    ) -> io::Result<Box<dyn ByteStream>> {
-        let accepted = (self.0)(Side::Accepts, address, Box::new(prepare(stream)?));
+    pub(super) async fn accept(&self, stream: TcpStream, address: &str) -> io::Result<Connection> {
+        let accepted = self.open(Side::Accepts, address, stream);
         let accepted = timeout(PEER_DIAL_TIME_MAX, accepted).await;
         accepted.map_err(|_late| io::Error::from(io::ErrorKind::TimedOut))?
     }

@@ -236,7 +236,7 @@ fn other_clusters_and_nodes_of_one_id_are_refused_with_the_reason() {
             panic!("{asked:?}");
         };
         assert!(why.contains("two running nodes have node.id 1"), "{why}");
-        // Two processes that both speak as node 2: the one that was there before learns of it.
+        // Two processes that both speak as node 2: the one that was there before stays.
         let (first, second) = (
             node(2, 4, Some(cluster(1))).await,
             node(2, 5, Some(cluster(1))).await,
@@ -244,9 +244,13 @@ fn other_clusters_and_nodes_of_one_id_are_refused_with_the_reason() {
         first.meet(&one);
         until("the link is up", || first.peers.is_up(BrokerId(1))).await;
         second.meet(&one);
-        let reason = || first.peers.trouble(BrokerId(1)).unwrap_or_default();
+        let reason = || second.peers.trouble(BrokerId(1)).unwrap_or_default();
         until("it is refused", || reason().contains("have node.id 2")).await;
-        assert!(second.peers.is_up(BrokerId(1)));
+        assert_eq!(*first.events.borrow(), [(1, LinkEvent::Up)]);
+        // The process at the node's address has priority.
+        one.meet(&second);
+        until("it is accepted", || second.peers.is_up(BrokerId(1))).await;
+        until("the other is cut off", || !first.peers.is_up(BrokerId(1))).await;
     });
 }
 
@@ -294,7 +298,7 @@ fn peers_talk_over_whatever_is_put_around_their_connections() {
         let seen = Rc::clone(&sides);
         let transport = Transport::new(move |side, address, stream| {
             seen.borrow_mut().push((side, address.to_owned()));
-            Box::pin(async { Ok(Box::new(Disguised(stream)) as Box<dyn ByteStream>) })
+            Box::pin(async { Ok((Box::new(Disguised(stream)) as Box<dyn ByteStream>, None)) })
         });
         let one = node_over(1, 1, Some(cluster(1)), transport.clone()).await;
         let two = node_over(2, 2, Some(cluster(1)), transport).await;

@@ -1,72 +1,23 @@
 //! What other nodes say to this one.
 
 use std::cell::Cell;
-use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use thalweg_cluster::peer::{Frame, Hello, Lane, Mismatch, Outgoing, Purpose, Said};
-use thalweg_model::{BrokerId, Uuid};
+use thalweg_cluster::peer::{Addresses, Frame, Hello, Lane, Outgoing, Purpose, Said};
 use tokio::io::split;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Notify;
 use tokio::task::{spawn_local, yield_now};
 use tokio::time::sleep;
 
+use super::admission::{Visit, Visits};
 use super::frame::{Frames, damaged};
 use super::hello::{self, HelloError};
 use super::outbox::{Outbox, bytes_max};
 use super::stream::ByteStream;
 use super::{Caller, Peers};
-use crate::limits::{
-    ACCEPT_PAUSE, PEER_FORMER_MAX, PEER_QUESTIONS_MAX, PEER_STRANGERS_MAX, PEER_TURN_BYTES,
-};
-
-/// The process that speaks as a node.
-#[derive(Debug)]
-pub(super) struct Present {
-    incarnation: Uuid,
-    visits: Rc<Visits>,
-    /// Processes that spoke as that node before, the last ones.
-    former: Vec<Uuid>,
-}
-
-/// The connections of one process.
-#[derive(Debug, Default)]
-struct Visits {
-    count: Cell<usize>,
-    /// It made another connection for small things, and for the rest, or another process took its place: a node has one of each, whatever
-    /// the network still thinks.
-    urgent_again: Notify,
-    bulk_again: Notify,
-}
-
-impl Visits {
-    fn again(&self, lane: Lane) -> &Notify {
-        match lane {
-            Lane::Urgent => &self.urgent_again,
-            Lane::Bulk => &self.bulk_again,
-        }
-    }
-
-    /// Ends when a connection has to make room for another one.
-    async fn ended(&self, purpose: Purpose) {
-        match purpose {
-            Purpose::Lane(lane) => self.again(lane).notified().await,
-            Purpose::Question => pending().await,
-        }
-    }
-}
-
-/// One of them, as long as it is there.
-struct Visit(Rc<Visits>);
-
-impl Drop for Visit {
-    fn drop(&mut self) {
-        self.0.count.set(self.0.count.get() - 1);
-    }
-}
+use crate::limits::{ACCEPT_PAUSE, PEER_QUESTIONS_MAX, PEER_STRANGERS_MAX, PEER_TURN_BYTES};
 
 /// Reasons for refusals that are said once each, until there are so many.
 const REFUSALS_MAX: usize = 100;
@@ -142,60 +93,22 @@ async fn greet(
     stream: TcpStream,
     address: &str,
 ) -> Result<(Box<dyn ByteStream>, Hello, Visit), HelloError> {
-    let mut stream = peers.transport.accept(stream, address).await?;
-    let hello = hello::hear(&mut stream).await?;
-    let own = peers.identity();
-    let judged = match hello.purpose {
-        Purpose::Question => own.may_talk_to(&hello.identity).map(|()| {
-            let visits = Rc::new(Visits::default());
-            visits.count.set(1);
-            Visit(visits)
-        }),
-        Purpose::Lane(lane) => own
-            .is_peer_of(&hello.identity)
-            .and_then(|()| peers.arrive(hello.identity.node, hello.identity.incarnation, lane)),
-    };
-    let refusal = judged.as_ref().err().map(ToString::to_string);
-    let said = refusal.as_deref().unwrap_or_default();
-    hello::say(&mut stream, &own, hello.purpose, said).await?;
-    match judged {
-        Ok(visit) => Ok((stream, hello, visit)),
-        Err(mismatch) => Err(HelloError::refused(mismatch)),
-    }
-}
-
-impl Peers {
-    /// A process speaks as a node. The newest one is believed; one that it took the place of and that speaks again
-    /// still runs.
-    fn arrive(&self, node: BrokerId, incarnation: Uuid, lane: Lane) -> Result<Visit, Mismatch> {
-        let mut present = self.present.borrow_mut();
-        let here = present.entry(node).or_insert_with(|| Present {
-            incarnation,
-            visits: Rc::default(),
-            former: Vec::new(),
-        });
-        if here.incarnation != incarnation {
-            if here.former.contains(&incarnation) && here.visits.count.get() > 0 {
-                return Err(Mismatch::SameNode(node));
-            }
-            for lane in Lane::ALL {
-                here.visits.again(lane).notify_waiters();
-            }
-            here.former.push(here.incarnation);
-            let many = here.former.len().saturating_sub(PEER_FORMER_MAX);
-            here.former.drain(..many);
-            here.incarnation = incarnation;
-            here.visits = Rc::default();
-        }
-        let visits = Rc::clone(&here.visits);
-        visits.again(lane).notify_waiters();
-        visits.count.set(visits.count.get() + 1);
-        drop(present);
-        if let Some(link) = self.link(node) {
-            link.heard_of();
-        }
-        Ok(Visit(visits))
-    }
+    let (mut stream, remote) = peers.transport.accept(stream, address).await?;
+    let (hello, announced) = hello::hear(&mut stream).await?;
+    let admitted = peers.admit(&hello, announced, remote.as_ref());
+    let mut own = peers.identity();
+    // A refused caller does not learn the ids with which it could pass for a member.
+    own.cluster.take_if(|_| admitted.is_err());
+    let refusal = admitted.as_ref().err().map_or("", String::as_str);
+    hello::say(
+        &mut stream,
+        &own,
+        hello.purpose,
+        refusal,
+        &Addresses::default(),
+    )
+    .await?;
+    Ok((stream, hello, admitted.map_err(HelloError::refused)?))
 }
 
 async fn talk(

@@ -184,7 +184,10 @@ impl Recipe {
     }
 
     fn identity(&self) -> Result<Identity, Failure> {
-        let key = "ssl.keystore.location";
+        let key = match self.keystore {
+            Store::File(_) => "ssl.keystore.location",
+            Store::Text(_) => "ssl.keystore.key",
+        };
         let passwords = Passwords {
             store: self.keystore_password.as_deref(),
             key: self.key_password.as_deref(),
@@ -239,9 +242,21 @@ impl Recipe {
 fn read(key: &'static str, store: &Store) -> Result<Vec<u8>, Failure> {
     match store {
         Store::Text(text) => Ok(text.clone().into_bytes()),
+        Store::File(path) if !path.exists() && is_key_material(&path.to_string_lossy()) => Err((
+            key,
+            "it must be the path of a file, not the file's content".to_owned(),
+        )),
         Store::File(path) => std::fs::read(path)
             .map_err(|error| (key, format!("{} cannot be read: {error}", path.display()))),
     }
+}
+
+/// Whether text is PEM, or the base64 of PEM, PKCS12 or JKS.
+fn is_key_material(text: &str) -> bool {
+    text.contains("-----BEGIN")
+        || ["LS0tLS1", "MII", "/u3+7"]
+            .iter()
+            .any(|start| text.starts_with(start))
 }
 
 fn told(store: &Store, error: &keystore::KeystoreError) -> String {

@@ -239,7 +239,7 @@ fn place(own: &Own<'_>, options: &Options) -> Result<(Place, KeySet), Problem> {
             own.problem(&own.named(JAAS), &why, remedy)
         }
         UrlError::Scheme | UrlError::Host => {
-            let why = format!("{url} is no address of a key set: {error}");
+            let why = format!("it is no address of a key set: {error}");
             let remedy = "use the provider's own (jwks_uri), or file:PATH";
             own.problem_of(MECHANISM, KEYS, &why, remedy)
         }

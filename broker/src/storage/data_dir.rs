@@ -14,6 +14,8 @@ use super::{filling, foreign, further};
 pub(super) const META: &str = "meta.properties";
 /// Kafka's name for the file that a running broker holds locked.
 pub(super) const LOCK: &str = ".lock";
+/// The key in [`META`] of a directory whose node has always refused unsupported security classes.
+const CLASSES_CHECKED: &str = "security.classes.checked";
 
 /// A data directory in use by this process; the lock goes with it.
 #[derive(Debug)]
@@ -314,7 +316,16 @@ pub(super) fn write_identity(
     if let Some(founding) = founding {
         text.push_str(&format!("founding.id={founding}\n"));
     }
+    if !predates_class_check(dir) {
+        text.push_str(&format!("{CLASSES_CHECKED}=true\n"));
+    }
     write_meta(dir, &text)
+}
+
+/// Whether the directory has data of a release that ignored unsupported security classes.
+pub(crate) fn predates_class_check(dir: &Path) -> bool {
+    let meta = fs::read_to_string(dir.join(META));
+    holds_data(dir) && meta.is_ok_and(|text| value(&text, CLASSES_CHECKED).is_none())
 }
 
 /// Writes an identity.

@@ -32,6 +32,7 @@ mod old_data;
 mod pipelined;
 mod quotas;
 mod records;
+mod restore_drill;
 mod secrets;
 mod secure;
 mod sequences;

@@ -101,3 +101,80 @@ fn an_unresolved_placeholder_stops_the_start() {
         assert!(!said.contains("hunter2"), "{said}");
     }
 }
+
+#[test]
+fn no_message_repeats_a_secret() {
+    const SECRET: &str = "aHVudGVyMmh1bnRlcjI0";
+    let as_numbers = format!("{:?}", SECRET.as_bytes());
+    let pem = |label: &str, newline: &str| {
+        format!("-----BEGIN {label}-----{newline}{SECRET}{newline}-----END {label}-----{newline}")
+    };
+    let inline = |key: String| format!("ssl.keystore.certificate.chain=x\nssl.keystore.key={key}");
+    let plain = "sasl.enabled.mechanisms=PLAIN\nlistener.name.sasl_plaintext.plain.sasl.jaas.config=PlainLoginModule required";
+    let oauth = "sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url";
+    for (protocol, text, expected) in [
+        ("SSL", inline(pem("PRIVATE KEY", r"\\n")), r"a literal \n"),
+        (
+            "SSL",
+            inline(pem("ENCRYPTED PRIVATE KEY", r"\\n")),
+            r"a literal \n",
+        ),
+        ("SSL", inline(pem("PRIVATE KEY", " ")), "a BEGIN line"),
+        (
+            "SSL",
+            format!("ssl.keystore.location={}", pem("PRIVATE KEY", r"\n")),
+            "the path of a file",
+        ),
+        (
+            "PLAINTEXT",
+            inline(pem("PRIVATE KEY", "\n")),
+            "line 3 is no setting",
+        ),
+        (
+            "PLAINTEXT",
+            format!("ssl.key.password={SECRET} #{SECRET}"),
+            "belongs to the value",
+        ),
+        (
+            "PLAINTEXT",
+            format!("thalweg.tiered.s3.secret.key={SECRET} # old"),
+            "belongs to the value",
+        ),
+        (
+            "SASL_PLAINTEXT",
+            format!("{plain} user_a=x;{SECRET} user_b=y;"),
+            "quote values",
+        ),
+        (
+            "SASL_PLAINTEXT",
+            format!("{oauth}=htps://user:{SECRET}@127.0.0.1/"),
+            "no address of a key set",
+        ),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let (data, file) = (
+            dir.path().join("data"),
+            dir.path().join("server.properties"),
+        );
+        fs::write(&file, &text).unwrap();
+        let port = free_port();
+        let mut command = Broker::command(
+            &data,
+            port,
+            &[&format!("listeners={protocol}://127.0.0.1:{port}")],
+        );
+        command.arg("-f").arg(file).env("THALWEG_LOG", "trace");
+        let said = match Broker::await_ready(command, &data, port) {
+            Ok(broker) => {
+                assert!(becomes(|| broker.said().contains("Kafka Server started")));
+                broker.said()
+            }
+            Err(said) => said,
+        };
+        assert!(said.contains(expected), "{text}: {said}");
+        assert!(
+            !said.contains(SECRET) && !said.contains(&as_numbers[1..30]),
+            "{said}"
+        );
+    }
+}

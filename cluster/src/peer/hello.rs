@@ -9,7 +9,7 @@
 use prost::Message;
 use thalweg_model::BrokerId;
 
-use super::{ClusterName, Identity};
+use super::{Addresses, ClusterName, Identity};
 use crate::message::uuid;
 
 /// What every hello begins with.
@@ -92,6 +92,9 @@ struct HelloBytes {
     /// Why the one who answers does not want to talk; empty if it does.
     #[prost(string, tag = "9")]
     refusal: String,
+    /// See [`Addresses`]. Releases that do not know the field skip it.
+    #[prost(fixed64, repeated, tag = "15")]
+    addresses: Vec<u64>,
 }
 
 /// A hello that came.
@@ -110,6 +113,15 @@ impl Hello {
     /// Never: ids and a sentence are short.
     #[must_use]
     pub fn encode(&self, refusal: &str) -> Vec<u8> {
+        self.encode_with(refusal, &Addresses::default())
+    }
+
+    /// As [`Self::encode`], with the addresses in the sender's settings.
+    ///
+    /// # Panics
+    /// Never: ids, addresses and a sentence are short.
+    #[must_use]
+    pub fn encode_with(&self, refusal: &str, addresses: &Addresses) -> Vec<u8> {
         let Self { identity, purpose } = self;
         let cluster = identity.cluster.as_ref();
         let hello = HelloBytes {
@@ -126,6 +138,7 @@ impl Hello {
                 Purpose::Question => 2,
             },
             refusal: refusal.chars().take(1_000).collect(),
+            addresses: addresses.0.clone(),
         };
         let length = u16::try_from(hello.encoded_len()).expect("ids and a sentence are short");
         let mut out = MAGIC.to_vec();
@@ -139,6 +152,14 @@ impl Hello {
     /// # Errors
     /// They are those of no node, or of one that does not want to talk or cannot.
     pub fn decode(bytes: &[u8]) -> Result<Self, HelloError> {
+        Self::decode_with(bytes).map(|(hello, _)| hello)
+    }
+
+    /// As [`Self::decode`], with the addresses in the sender's settings.
+    ///
+    /// # Errors
+    /// As [`Self::decode`].
+    pub fn decode_with(bytes: &[u8]) -> Result<(Self, Addresses), HelloError> {
         let hello = HelloBytes::decode(bytes).map_err(|_malformed| HelloError::NoNode)?;
         if !hello.refusal.is_empty() {
             return Err(HelloError::Refused(hello.refusal));
@@ -168,7 +189,7 @@ impl Hello {
             1 => Purpose::Lane(Lane::Bulk),
             _ => Purpose::Question,
         };
-        Ok(Self { identity, purpose })
+        Ok((Self { identity, purpose }, Addresses(hello.addresses)))
     }
 }
 
@@ -222,6 +243,19 @@ mod tests {
                 assert_eq!(hex, GOLDEN);
             }
         }
+    }
+
+    #[test]
+    fn addresses_follow_the_fields_of_version_1() {
+        let hello = Hello {
+            identity: identity(Some("clust")),
+            purpose: Purpose::Lane(Lane::Bulk),
+        };
+        let addresses = Addresses::of(["a"]);
+        let bytes = hello.encode_with("", &addresses);
+        let field = [&[0x7a, 8][..], &0xaf63_dc4c_8601_ec8c_u64.to_le_bytes()].concat();
+        assert_eq!(bytes[10..], [&hello.encode("")[10..], &field].concat());
+        assert_eq!(Hello::decode_with(&bytes[10..]), Ok((hello, addresses)));
     }
 
     #[test]

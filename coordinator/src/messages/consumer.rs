@@ -76,6 +76,10 @@ pub trait Topics {
     fn find(&self, name: &TopicName) -> Option<(Uuid, i32)>;
     /// Names that a pattern takes.
     fn matching(&self, pattern: &str) -> Vec<TopicName>;
+    /// Whether the member that sent the request may describe a topic. Its pattern leaves the others out.
+    fn is_visible(&self, _name: &TopicName) -> bool {
+        true
+    }
 }
 
 /// No topics at all.

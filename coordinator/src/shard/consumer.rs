@@ -28,7 +28,11 @@ const LEAVES: i32 = -1;
 pub(super) struct Seen<'a> {
     pub(super) looked_at: &'a mut Option<Tick>,
     pub(super) names: &'a mut Names,
+    pub(super) matches: &'a mut Matches,
 }
+
+/// For each member with a pattern: the topics that match, and whether the member may describe them.
+pub(super) type Matches = BTreeMap<MemberId, BTreeMap<TopicName, bool>>;
 
 impl Changing<'_, ConsumerGroup> {
     pub(super) fn next_epoch(&mut self) {
@@ -105,6 +109,7 @@ impl Turn<'_> {
         let mut seen = Seen {
             looked_at: &mut working.looked_at,
             names: &mut working.names,
+            matches: &mut working.matches,
         };
         let Some(group) = working.group.consumers_mut() else {
             let why = format!("Group {} is not a consumer group.", request.group);
@@ -158,10 +163,11 @@ impl Turn<'_> {
                 changing.apply(change);
             }
         }
-        let (mut looked_at, mut names) = (None, Names::new());
+        let (mut looked_at, mut names, mut matches) = (None, Names::new(), Matches::new());
         let mut seen = Seen {
             looked_at: &mut looked_at,
             names: &mut names,
+            matches: &mut matches,
         };
         let reply = self.live(&mut changing, &mut seen, request, topics)?;
         let records = changing.records;
@@ -172,7 +178,7 @@ impl Turn<'_> {
         }
         self.await_joined(request, &reply.member, &group.members[&reply.member]);
         let mut working = Working::new(ModernGroup::Consumer(group));
-        (working.looked_at, working.names) = (looked_at, names);
+        (working.looked_at, working.names, working.matches) = (looked_at, names, matches);
         moderns.insert(id.clone(), working);
         Ok((records, reply))
     }
@@ -243,9 +249,11 @@ impl Turn<'_> {
         let is_due = seen
             .looked_at
             .is_none_or(|at| self.now.tick >= at.after_ms(every));
-        if reads_other || is_due || was_called {
+        let mut matches = seen.matches.get(id).into_iter().flatten();
+        let has_other_rights = matches.any(|(name, &was)| topics.is_visible(name) != was);
+        if reads_other || is_due || was_called || has_other_rights {
             *seen.looked_at = Some(self.now.tick);
-            let known = Known::of(changing.group, topics);
+            let known = Known::of(changing.group, topics, id, seen.matches);
             *seen.names = known.names();
             if known.hash != changing.group.topics_hash {
                 let epoch = changing.group.epoch + i32::from(!reads_other);
@@ -254,6 +262,7 @@ impl Turn<'_> {
             if changing.group.epoch > changing.group.target_epoch {
                 retarget(changing, &known);
             }
+            *seen.matches = known.matches;
         }
         let member = &changing.group.members[id];
         let current = reconcile(changing.group, id, member, owned);
@@ -503,33 +512,54 @@ fn about(before: &ConsumerAbout, request: &ConsumerHeartbeat) -> ConsumerAbout {
 /// The topics of a group that there are.
 struct Known {
     topics: BTreeMap<TopicName, (Uuid, i32)>,
-    /// What each pattern takes.
-    matching: BTreeMap<Arc<str>, BTreeSet<TopicName>>,
+    matches: Matches,
     hash: i64,
 }
 
 impl Known {
-    fn of(group: &ConsumerGroup, topics: &dyn Topics) -> Self {
+    /// Only the rights of the `sender` of the request are known. Other members keep theirs from `before`, and are assumed
+    /// to have the sender's on new topics. Their own heartbeat corrects that before it gives them an assignment.
+    fn of(group: &ConsumerGroup, topics: &dyn Topics, sender: &MemberId, before: &Matches) -> Self {
+        let mut matching: BTreeMap<&str, Vec<TopicName>> = BTreeMap::new();
+        let mut matches = Matches::new();
+        for (id, member) in &group.members {
+            let Some(pattern) = &member.about.pattern else {
+                continue;
+            };
+            let is_visible = |name: &TopicName| {
+                if id == sender {
+                    return topics.is_visible(name);
+                }
+                let known = before.get(id).and_then(|names| names.get(name).copied());
+                let is_target = |(topic, _)| member.target.contains_key(&topic);
+                known.unwrap_or_else(|| {
+                    topics.is_visible(name) || topics.find(name).is_some_and(is_target)
+                })
+            };
+            let names = matching
+                .entry(pattern)
+                .or_insert_with(|| topics.matching(pattern));
+            let names = names.iter().map(|name| (name.clone(), is_visible(name)));
+            matches.insert(id.clone(), names.collect());
+        }
         let members = group.members.values();
-        let patterns = members
-            .clone()
-            .filter_map(|member| member.about.pattern.clone());
-        let matching: BTreeMap<Arc<str>, BTreeSet<TopicName>> = patterns
-            .map(|pattern| {
-                let names = topics.matching(&pattern);
-                (pattern, names.into_iter().collect())
-            })
-            .collect();
         let named = members.flat_map(|member| &member.about.topics);
         let names: BTreeSet<&TopicName> = named.chain(matching.values().flatten()).collect();
         let found = names
             .into_iter()
             .filter_map(|name| Some((name.clone(), topics.find(name)?)));
         let topics: BTreeMap<TopicName, (Uuid, i32)> = found.collect();
-        let hash = topics_hash(topics.values().copied());
+        // A change of a member's rights changes the hash, and so starts a new epoch.
+        let hidden = matches.values().zip(0..).flat_map(|(names, member)| {
+            let hidden = names.iter().filter(|(_, is_visible)| !**is_visible);
+            hidden
+                .filter_map(|(name, _)| topics.get(name))
+                .map(move |(id, _)| (*id, member))
+        });
+        let hash = topics_hash(topics.values().copied().chain(hidden));
         Self {
             topics,
-            matching,
+            matches,
             hash,
         }
     }
@@ -539,10 +569,10 @@ impl Known {
         topics.map(|(name, (id, _))| (*id, name.clone())).collect()
     }
 
-    fn ids_of(&self, about: &ConsumerAbout) -> BTreeSet<Uuid> {
-        let matching = about.pattern.as_ref();
-        let matching = matching.and_then(|pattern| self.matching.get(pattern));
-        let names = about.topics.iter().chain(matching.into_iter().flatten());
+    fn ids_of(&self, member: &MemberId, about: &ConsumerAbout) -> BTreeSet<Uuid> {
+        let matches = self.matches.get(member).into_iter().flatten();
+        let visible = matches.filter_map(|(name, is_visible)| is_visible.then_some(name));
+        let names = about.topics.iter().chain(visible);
         names
             .filter_map(|name| self.topics.get(name))
             .map(|(id, _)| *id)
@@ -556,7 +586,7 @@ fn retarget(changing: &mut Changing<'_, ConsumerGroup>, known: &Known) {
     let subscribers: BTreeMap<MemberId, Subscriber> = members
         .map(|(id, member)| {
             let subscriber = Subscriber {
-                topics: known.ids_of(&member.about),
+                topics: known.ids_of(id, &member.about),
                 target: member.target.clone(),
             };
             (id.clone(), subscriber)

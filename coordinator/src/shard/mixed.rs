@@ -181,6 +181,7 @@ impl Turn<'_> {
         let mut seen = Seen {
             looked_at: &mut working.looked_at,
             names: &mut working.names,
+            matches: &mut working.matches,
         };
         let Some(group) = working.group.consumers_mut() else {
             let error = ErrorCode::InconsistentGroupProtocol;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_model::{ErrorCode, Tick, Uuid};
 
 use super::Groups;
+use super::consumer::Matches;
 use super::pending::FollowUp;
 use super::streams::Notes;
 use super::timers::Timer;
@@ -23,6 +24,8 @@ pub(super) struct Working {
     pub(super) looked_at: Option<Tick>,
     /// What their names were then.
     pub(super) names: Names,
+    /// What the patterns of its members matched then.
+    pub(super) matches: Matches,
     /// Something did not reach the log: the group waits until nothing is under way.
     pub(super) is_lost: bool,
     /// What did not reach the log, and what followed it.
@@ -41,6 +44,7 @@ impl Working {
             group,
             looked_at: None,
             names: Names::new(),
+            matches: Matches::new(),
             is_lost: false,
             missed: Vec::new(),
             is_torn: false,

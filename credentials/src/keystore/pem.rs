@@ -27,7 +27,7 @@ pub(super) fn open(bytes: &[u8], passwords: Passwords<'_>) -> Result<Contents, K
                     ..Contents::default()
                 });
             }
-            Err(error) => return Err(KeystoreError::Damaged(error.to_string())),
+            Err(_quotes_input) => return Err(malformed(bytes)),
         },
     };
     Ok(Contents {
@@ -38,7 +38,17 @@ pub(super) fn open(bytes: &[u8], passwords: Passwords<'_>) -> Result<Contents, K
 
 pub(super) fn certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, KeystoreError> {
     let all = CertificateDer::pem_slice_iter(bytes).collect::<Result<_, _>>();
-    all.map_err(|error| KeystoreError::Damaged(error.to_string()))
+    all.map_err(|_quotes_input| malformed(bytes))
+}
+
+/// Replaces the PEM parser's errors, which quote the input and so the private key.
+fn malformed(bytes: &[u8]) -> KeystoreError {
+    let why = if bytes.windows(2).any(|pair| pair == br"\n") {
+        r"the PEM text has a literal \n where a line break belongs"
+    } else {
+        "PEM needs a BEGIN line, lines of base64 and a matching END line"
+    };
+    KeystoreError::Damaged(why.to_owned())
 }
 
 /// The first key that needs a password.
@@ -54,7 +64,7 @@ fn encrypted(bytes: &[u8]) -> Result<Option<Vec<u8>>, KeystoreError> {
     // The name of a plain key has the other reader take the same base64.
     let plain = format!("-----BEGIN PRIVATE KEY-----{body}-----END PRIVATE KEY-----\n");
     let key = PrivatePkcs8KeyDer::from_pem_slice(plain.as_bytes());
-    let key = key.map_err(|error| damaged(&error.to_string()))?;
+    let key = key.map_err(|_quotes_input| malformed(bytes))?;
     Ok(Some(key.secret_pkcs8_der().to_vec()))
 }
 

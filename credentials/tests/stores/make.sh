@@ -22,6 +22,10 @@ openssl pkcs12 -export -inkey plain.pem -in node.pem -passout pass:secret -out o
 rm plain.pem
 cat node.pem >> encrypted.pem
 
+# A client's key and certificate.
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -days 36500 -subj /CN=alice \
+    -addext subjectAltName=IP:127.0.0.1 -passout pass:secret -keyout alice.pem -out alice.pem
+
 # Names of every kind; subjects.txt has what Java's X500Principal.getName() prints for each.
 rm -f subject-*.pem
 number=0

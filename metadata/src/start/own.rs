@@ -31,6 +31,9 @@ pub const FLUVIO_DOORS: [(&str, &str); 2] = [
     (FLUVIO_DATA, "127.0.0.1:9010"),
 ];
 
+/// Accepts that custom security classes do not run.
+pub const IGNORE_SECURITY_CLASSES: &str = "thalweg.ignore.security.classes";
+
 /// Topics that are made at the start.
 pub(super) const CREATE_TOPICS: &str = "thalweg.create.topics";
 
@@ -55,6 +58,11 @@ const OWN: &[OwnSetting] = &[
         name: FLUVIO_DATA,
         default: "",
         meaning: "Address at which Fluvio's clients read and write, as `HOST:PORT`. Empty: port 9010 beside the admin listener, if there is one. `thalweg start --fluvio` means `127.0.0.1:9010`.",
+    },
+    OwnSetting {
+        name: IGNORE_SECURITY_CLASSES,
+        default: "false",
+        meaning: "`true` starts the node although its settings name a custom callback handler, principal builder or policy class, whose checks do not apply; see [security.md](security.md).",
     },
     OwnSetting {
         name: METRICS_LISTENER,

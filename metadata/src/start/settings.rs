@@ -156,7 +156,15 @@ impl Settings {
             if !is_known(key) {
                 continue;
             }
-            if let Some((meant, comment)) = remedy::comment(value, origin) {
+            let is_secret = own::is_own_secret(key)
+                || broker_keys().get(key).is_some_and(|key| key.is_sensitive());
+            let comment = remedy::comment(value, origin);
+            if is_secret && comment.is_some() {
+                doubts.push(format!(
+                    "{key} ({origin}): what looks like a comment belongs to the value; {}",
+                    remedy::comments(origin)
+                ));
+            } else if let Some((meant, comment)) = comment {
                 doubts.push(format!(
                     "{key} ({origin}): `{comment}` belongs to the value; {}: write {}={meant}",
                     remedy::comments(origin),

@@ -4,13 +4,12 @@
 //! Behaviour: the coordinator assigns, `uniform` or `range`. A member gives partitions up before others get them, and nobody
 //! else waits meanwhile. A group of the classic protocol becomes one of this protocol with its first member, and a classic one
 //! again when its last one leaves, as far as `group.consumer.migration.policy` allows.
-//! - 1: members make their ids themselves; topics by a pattern.
+//! - 1: members make their ids themselves; topics by an RE2/J pattern, without those that the member may not describe.
 //!
 //! Not done: nothing known.
 
 use std::sync::Arc;
 
-use regex::Regex;
 use thalweg_coordinator::consumer::Partitions;
 use thalweg_coordinator::messages::{
     ConsumerHeartbeat, ConsumerReply, Reply as GroupReply, Topics,
@@ -18,13 +17,15 @@ use thalweg_coordinator::messages::{
 use thalweg_coordinator::{GroupId, InstanceId, MemberId, TopicName};
 use thalweg_metadata::MetadataImage;
 use thalweg_metadata::config::ConfigResource;
+use thalweg_model::acl::Operation;
 use thalweg_model::{ErrorCode, Uuid};
 use thalweg_wire::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use thalweg_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use thalweg_wire::{ApiKey, Str};
 
 use super::join_group::client_host;
-use crate::api::Api;
+use crate::api::permission::May;
+use crate::api::{Api, re2};
 use crate::cluster::boot::random_bytes;
 use crate::net::answer::{Call, Caller, Reply};
 
@@ -46,7 +47,7 @@ impl Topics for Known<'_> {
 
     fn matching(&self, pattern: &str) -> Vec<TopicName> {
         // It was looked at when it came.
-        let Ok(pattern) = whole(pattern) else {
+        let Ok(pattern) = re2::compile(pattern) else {
             return Vec::new();
         };
         let topics = self.0.topics().filter(|topic| !topic.is_internal());
@@ -57,9 +58,25 @@ impl Topics for Known<'_> {
     }
 }
 
-/// A pattern that a whole name has to fit.
-fn whole(pattern: &str) -> Result<Regex, regex::Error> {
-    Regex::new(&format!("^(?:{pattern})$"))
+/// The topics of an image, with the rights of the member that sent the request.
+struct Authorized<'i> {
+    known: Known<'i>,
+    may: Option<May>,
+}
+
+impl Topics for Authorized<'_> {
+    fn find(&self, name: &TopicName) -> Option<(Uuid, i32)> {
+        self.known.find(name)
+    }
+
+    fn matching(&self, pattern: &str) -> Vec<TopicName> {
+        self.known.matching(pattern)
+    }
+
+    fn is_visible(&self, name: &TopicName) -> bool {
+        let may = self.may.as_ref();
+        may.is_none_or(|may| may.topic(Operation::Describe, name.as_str()))
+    }
 }
 
 async fn answer(
@@ -71,10 +88,14 @@ async fn answer(
         Err((error, why)) => return refuse(error, why),
     };
     let image = caller.node.cluster.image();
+    let topics = Authorized {
+        known: Known(&image),
+        may: May::of(&caller.node, &caller.peer, caller.version),
+    };
     let asked = caller
         .node
         .ask_group(&heartbeat.group, |shard, now, token| {
-            shard.consumer_heartbeat(now, token, &heartbeat, &Known(&image))
+            shard.consumer_heartbeat(now, token, &heartbeat, &topics)
         });
     match asked.await {
         Ok(GroupReply::Consumer(reply)) => respond(reply),
@@ -97,7 +118,7 @@ fn heartbeat(
 ) -> Result<ConsumerHeartbeat, (ErrorCode, Option<String>)> {
     let text = |text: &Option<Str>| text.as_deref().map(Arc::from);
     if let Some(pattern) = &request.subscribed_topic_regex
-        && let Err(error) = whole(pattern)
+        && let Err(error) = re2::compile(pattern)
     {
         let why = format!("SubscribedTopicRegex {pattern} is no pattern: {error}");
         return Err((ErrorCode::InvalidRegularExpression, Some(why)));

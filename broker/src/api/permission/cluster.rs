@@ -105,19 +105,27 @@ impl Guarded for DeleteSmartModulesRequest {
 
 impl Guarded for DescribeSmartModulesRequest {
     fn ask(&mut self, may: &May) -> Leave<DescribeSmartModulesResponse> {
-        all_or_nothing(may.cluster(Operation::Describe), || {
-            // Whoever asks for all hears of one without a name.
-            let names = self.names.take().unwrap_or_else(|| vec![Str::default()]);
-            let refused = names.into_iter().map(|name| DescribedSmartModule {
-                name,
-                error_code: REFUSED.code(),
-                error_message: words(REFUSED),
-                ..DescribedSmartModule::default()
-            });
-            DescribeSmartModulesResponse {
-                smart_modules: refused.collect(),
-                ..DescribeSmartModulesResponse::default()
-            }
+        if may.cluster(Operation::Describe) {
+            let may = may.clone();
+            return Leave::Partly(Box::new(move |response| {
+                for module in &mut response.smart_modules {
+                    module
+                        .topics
+                        .retain(|name| may.topic(Operation::Describe, name));
+                }
+            }));
+        }
+        // Whoever asks for all hears of one without a name.
+        let names = self.names.take().unwrap_or_else(|| vec![Str::default()]);
+        let refused = names.into_iter().map(|name| DescribedSmartModule {
+            name,
+            error_code: REFUSED.code(),
+            error_message: words(REFUSED),
+            ..DescribedSmartModule::default()
+        });
+        Leave::Refused(DescribeSmartModulesResponse {
+            smart_modules: refused.collect(),
+            ..DescribeSmartModulesResponse::default()
         })
     }
 }

@@ -145,7 +145,8 @@ impl Guarded for StreamsGroupHeartbeatRequest {
         let names = topology.flat_map(|of| &of.subtopologies).flat_map(|of| {
             let own = of.repartition_source_topics.iter();
             let own = own.chain(&of.state_changelog_topics);
-            of.source_topics.iter().chain(own.map(|topic| &topic.name))
+            let named = of.source_topics.iter().chain(&of.repartition_sink_topics);
+            named.chain(own.map(|topic| &topic.name))
         });
         let Err(code) = may_live(may, &self.group_id, names) else {
             return Leave::Whole;
@@ -176,7 +177,8 @@ impl Guarded for StreamsGroupDescribeRequest {
                     let mut names = parts.flat_map(|of| {
                         let own = of.repartition_source_topics.iter();
                         let own = own.chain(&of.state_changelog_topics);
-                        of.source_topics.iter().chain(own.map(|topic| &topic.name))
+                        let named = of.source_topics.iter().chain(&of.repartition_sink_topics);
+                        named.chain(own.map(|topic| &topic.name))
                     });
                     // Whoever may not see all topics sees nobody who uses them.
                     if !names.all(|name| may.topic(Operation::Describe, name)) {
@@ -306,11 +308,11 @@ fn offsets_of_groups(request: &mut OffsetFetchRequest, may: &May) -> Leave<Offse
     let may = may.clone();
     Leave::Partly(Box::new(move |response: &mut OffsetFetchResponse| {
         for group in &mut response.groups {
+            // A request may name a group twice, with topics and without.
+            let found = &mut group.topics;
+            found.retain(|topic| may.named(Operation::Describe, &topic.name, topic.topic_id));
             let asked = refused.iter_mut().find(|(id, _)| *id == group.group_id);
             let Some((_, refused)) = asked else {
-                // All were asked for.
-                let found = &mut group.topics;
-                found.retain(|topic| may.named(Operation::Describe, &topic.name, topic.topic_id));
                 continue;
             };
             for topic in std::mem::take(refused) {

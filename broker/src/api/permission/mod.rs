@@ -110,7 +110,7 @@ impl May {
         self.on(operation, (ResourceType::DelegationToken, id))
     }
 
-    fn cluster(&self, operation: Operation) -> bool {
+    pub(crate) fn cluster(&self, operation: Operation) -> bool {
         self.on(operation, (ResourceType::Cluster, CLUSTER_NAME))
     }
 

@@ -6,14 +6,13 @@
 //!
 //! Not done: nothing known.
 
-use regex::Regex;
 use thalweg_coordinator::transaction::{TransactionFilter, TransactionState as State};
 use thalweg_model::{ErrorCode, ProducerId};
 use thalweg_wire::messages::list_transactions_response::TransactionState;
 use thalweg_wire::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use thalweg_wire::{ApiKey, Str};
 
-use crate::api::Api;
+use crate::api::{Api, re2};
 use crate::net::answer::{Call, Caller, Reply};
 
 pub(in crate::api) const API: Api = Api::new(ApiKey::ListTransactions, 0, 2, handle);
@@ -32,10 +31,7 @@ async fn answer(request: ListTransactionsRequest, caller: Caller) -> ListTransac
     };
     let pattern = request.transactional_id_pattern.as_deref();
     let pattern = pattern.filter(|pattern| !pattern.is_empty());
-    let Ok(pattern) = pattern
-        .map(|pattern| Regex::new(&format!("^(?:{pattern})$")))
-        .transpose()
-    else {
+    let Ok(pattern) = pattern.map(re2::compile).transpose() else {
         return refused(ErrorCode::InvalidRegularExpression);
     };
     let (mut states, mut unknown_state_filters) = (Vec::new(), Vec::new());

@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
+use thalweg_model::acl::Operation;
 use thalweg_wire::codec::DecodeError;
 use thalweg_wire::fluvio::admin::{CreateHead, Delete, Status};
 use thalweg_wire::fluvio::objects::{NoStatus, Object, SmartModuleSpec};
@@ -20,6 +21,13 @@ const VERSION: i16 = 0;
 /// Compiling takes a part of a second, and the controller may be elsewhere.
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(30);
 
+fn is_denied(session: &Session, operation: Operation) -> bool {
+    session
+        .kafka
+        .may()
+        .is_some_and(|may| !may.cluster(operation))
+}
+
 pub(super) async fn create(
     session: &Rc<Session>,
     body: &Bytes,
@@ -27,6 +35,9 @@ pub(super) async fn create(
 ) -> Result<Status, DecodeError> {
     let (head, spec): (CreateHead, SmartModuleSpec) = decode(body, version)?;
     let name = head.name;
+    if is_denied(session, Operation::Alter) {
+        return Ok(status(name, ErrorCode::PermissionDenied, None));
+    }
     let request = StoreSmartModuleRequest {
         name: name.clone(),
         module: spec.wasm,
@@ -53,6 +64,9 @@ pub(super) async fn create(
 
 pub(super) async fn delete(session: &Rc<Session>, delete: Delete) -> Status {
     let name = delete.name;
+    if is_denied(session, Operation::Alter) {
+        return status(name, ErrorCode::PermissionDenied, None);
+    }
     if session.node.cluster.image().smart_module(&name).is_none() {
         let error = ErrorCode::SmartModuleNotFound { name: name.clone() };
         return status(name, error, None);
@@ -80,7 +94,10 @@ pub(super) async fn all(
     summary: bool,
 ) -> Vec<Object<SmartModuleSpec, NoStatus>> {
     if summary {
-        return objects::smart_modules(&session.node);
+        return objects::smart_modules(&session.node, session.kafka.may().as_ref());
+    }
+    if is_denied(session, Operation::Describe) {
+        return Vec::new();
     }
     let request = DescribeSmartModulesRequest {
         names: None,

@@ -5,15 +5,18 @@ use std::rc::Rc;
 use thalweg_wire::fluvio::api::frame_head;
 use thalweg_wire::fluvio::objects::Kind;
 
+use super::super::directory::Restricted;
 use super::Session;
 
 pub(super) async fn serve(session: &Rc<Session>, kind: Kind, (version, id): (i16, i32)) {
     let mut known = None;
+    let mut restricted = session.kafka.may().map(Restricted::new);
     loop {
         let changed = session.directory.changed();
-        let news = session
-            .directory
-            .news((kind, version), session.reached, known);
+        let news =
+            session
+                .directory
+                .news((kind, version), session.reached, known, restricted.as_mut());
         if let Some(news) = news {
             known = Some(news.revision);
             match frame_head(id, news.body.len()) {

@@ -1,6 +1,8 @@
 //! The authorization matrix: every request, listener and topic config, for a principal with and without each right.
 
+mod classes;
 mod configs;
+mod peers;
 
 use bytes::Bytes;
 use thalweg_model::acl::{Operation, ResourceType};

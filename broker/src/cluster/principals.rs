@@ -1,0 +1,141 @@
+//! Authorization of other nodes. A new one needs ClusterAction or is a super user. A member stays without that right as long as
+//! it keeps its principal, which each node learns from the certificate at the member's address and stores.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use thalweg_metadata::acl::{Asker, CLUSTER_NAME};
+use thalweg_metadata::start::encoding::decode;
+use thalweg_model::BrokerId;
+use thalweg_model::acl::{Operation, ResourceType};
+
+use crate::node::Node;
+use crate::observe::health::Phase;
+use crate::peers::{Claim, Remote};
+
+/// In the data directory: a line `NODE=PRINCIPAL` for each peer.
+const FILE: &str = "peer-principals";
+
+/// Escaped principals by node.
+type ByNode = BTreeMap<BrokerId, String>;
+
+/// Why the stored principals cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot read {}: {cause}; restore the file, or delete it to learn the members' principals again", path.display())]
+pub(crate) struct Unreadable {
+    path: PathBuf,
+    cause: io::Error,
+}
+
+#[derive(Default)]
+struct Principals {
+    path: PathBuf,
+    /// What the file has.
+    bound: ByNode,
+    /// Seen at a node's address. Two members accept each other's hello on this ground, and the hello confirms it.
+    unconfirmed: ByNode,
+    warned: BTreeSet<BrokerId>,
+}
+
+/// Authorizes peers, if there are an authorizer and TLS between nodes.
+pub(crate) fn authorize_peers(node: &Rc<Node>, data: &Path) -> Result<(), Unreadable> {
+    if node.config.access().is_none() || node.config.between_nodes().is_none() {
+        return Ok(());
+    }
+    let path = data.join(FILE);
+    let bound = match read(&path) {
+        Ok(bound) => bound,
+        Err(cause) if cause.kind() == io::ErrorKind::NotFound => ByNode::new(),
+        Err(cause) => return Err(Unreadable { path, cause }),
+    };
+    let principals = RefCell::new(Principals {
+        path,
+        bound,
+        ..Principals::default()
+    });
+    let here = Rc::downgrade(node);
+    node.peers.authorize_with(move |peer, remote, claim| {
+        let node = here.upgrade().ok_or("this node is stopping")?;
+        principals.borrow_mut().decide(&node, peer, remote, claim)
+    });
+    Ok(())
+}
+
+impl Principals {
+    fn decide(
+        &mut self,
+        node: &Node,
+        peer: BrokerId,
+        remote: &Remote,
+        claim: Claim,
+    ) -> Result<(), String> {
+        let principal = remote.principal.escape_default().to_string();
+        if !has_cluster_action(node, remote) {
+            // A node that starts may not have read of the member yet.
+            let is_member = node.cluster.image().quorum().member(peer).is_some()
+                || node.phase.get() == Phase::Starting && node.peers.identity().cluster.is_some();
+            if is_member && claim != Claim::Calls {
+                self.unconfirmed.insert(peer, principal.clone());
+            }
+            let known = self.bound.get(&peer).or(self.unconfirmed.get(&peer));
+            let name = remote
+                .principal
+                .replace(char::is_control, "?")
+                .replace('\'', r"'\''");
+            let missing = format!(
+                "{name} lacks ClusterAction on the cluster; run `thalweg acl allow '{name}' cluster-action --cluster`, or add it to super.users"
+            );
+            if !is_member || known != Some(&principal) {
+                return Err(format!("node {peer} is not authorized: {missing}"));
+            }
+            if claim == Claim::Confirmed && self.warned.insert(peer) {
+                tracing::warn!("node {peer} is accepted only as an existing member: {missing}");
+            }
+        }
+        if claim == Claim::Confirmed && self.bound.get(&peer) != Some(&principal) {
+            self.bound.insert(peer, principal);
+            if let Err(error) = write(&self.path, &self.bound) {
+                tracing::error!(%error, "cannot write {}", self.path.display());
+            }
+        }
+        Ok(())
+    }
+}
+
+fn has_cluster_action(node: &Node, remote: &Remote) -> bool {
+    let asker = Asker {
+        principal: &remote.principal,
+        address: remote.address,
+    };
+    let image = node.cluster.image();
+    let cluster = (ResourceType::Cluster, CLUSTER_NAME);
+    node.config.access().is_none_or(|access| {
+        access.is_super_user(asker.principal)
+            || access.allows(image.acls(), &asker, Operation::ClusterAction, cluster)
+    })
+}
+
+fn read(path: &Path) -> io::Result<ByNode> {
+    let text = decode(&fs::read(path)?).map_err(io::Error::other)?;
+    let entries = text.lines().filter(|line| !line.is_empty()).map(|line| {
+        let (node, principal) = line.split_once('=')?;
+        Some((BrokerId(node.parse().ok()?), principal.to_owned()))
+    });
+    let entries: Option<ByNode> = entries.collect();
+    entries.ok_or_else(|| io::Error::other("a line is not NODE=PRINCIPAL"))
+}
+
+/// A crash leaves the old file or the new one.
+fn write(path: &Path, bound: &ByNode) -> io::Result<()> {
+    let aside = path.with_extension("tmp");
+    let mut file = File::create(&aside)?;
+    for (node, principal) in bound {
+        writeln!(file, "{node}={principal}")?;
+    }
+    file.sync_all()?;
+    fs::rename(aside, path)
+}

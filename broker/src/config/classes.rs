@@ -1,0 +1,82 @@
+//! Java classes that protect a Kafka cluster and cannot run here.
+
+use thalweg_metadata::start::{IGNORE_SECURITY_CLASSES, Problem, Settings};
+
+use super::ConfigError;
+
+const PACKAGE: &str = "org.apache.kafka.common.security.";
+
+/// Each setting, with the classes of [`PACKAGE`] whose behaviour is built in.
+const SETTINGS: [(&str, &[&str]); 6] = [
+    ("alter.config.policy.class.name", &[]),
+    ("create.topic.policy.class.name", &[]),
+    (
+        "principal.builder.class",
+        &["authenticator.DefaultKafkaPrincipalBuilder"],
+    ),
+    (
+        "sasl.server.callback.handler.class",
+        &[
+            "oauthbearer.OAuthBearerValidatorCallbackHandler",
+            "oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler",
+            "oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+            "plain.internals.PlainServerCallbackHandler",
+            "scram.internals.ScramServerCallbackHandler",
+        ],
+    ),
+    ("security.providers", &[]),
+    ("ssl.engine.factory.class", &["ssl.DefaultSslEngineFactory"]),
+];
+
+/// The settings that name such a class.
+#[derive(Debug)]
+pub(crate) struct UnsupportedClasses {
+    problems: Vec<Problem>,
+    is_accepted: bool,
+}
+
+impl UnsupportedClasses {
+    pub(super) fn of(settings: &Settings) -> Self {
+        let accepted = settings.get(IGNORE_SECURITY_CLASSES).unwrap_or_default();
+        let is_accepted = accepted.trim().eq_ignore_ascii_case("true");
+        let remedy = if is_accepted {
+            format!("{IGNORE_SECURITY_CLASSES} accepts that")
+        } else {
+            format!("remove the setting, or accept the risk with {IGNORE_SECURITY_CLASSES}=true")
+        };
+        let problems = settings.given_by_people().filter_map(|(key, setting)| {
+            let is_key = |name: &str| {
+                key == name || key.starts_with("listener.name.") && key.ends_with(name)
+            };
+            let (_, built_in) = SETTINGS.iter().find(|(name, _)| is_key(name))?;
+            let class = setting.value.trim();
+            let is_built_in = class
+                .strip_prefix(PACKAGE)
+                .is_some_and(|name| built_in.contains(&name));
+            let why =
+                format!("the Java class {class} cannot be loaded, so its checks do not apply");
+            (!class.is_empty() && !is_built_in).then(|| settings.problem(key, why, &remedy))
+        });
+        Self {
+            problems: problems.collect(),
+            is_accepted,
+        }
+    }
+
+    /// Logs each class. A node that ran before this check existed must survive its upgrade.
+    ///
+    /// # Errors
+    /// The node is newer, and the risk is not accepted.
+    pub(crate) fn check(&self, is_upgraded: bool) -> Result<(), ConfigError> {
+        for problem in &self.problems {
+            if self.is_accepted {
+                tracing::warn!("{problem}");
+            } else if is_upgraded {
+                tracing::error!("{problem}");
+            } else {
+                return Err(ConfigError::Invalid(self.problems.clone()));
+            }
+        }
+        Ok(())
+    }
+}

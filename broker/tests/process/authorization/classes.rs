@@ -1,0 +1,59 @@
+//! Custom Java classes whose protection would be missing.
+
+use std::process::Command;
+
+use crate::harness::{Broker, becomes};
+use crate::trio::free_port;
+
+const ACCEPT: &str = "thalweg.ignore.security.classes=true";
+const POLICY: &str = "create.topic.policy.class.name=com.example.Custom";
+
+#[test]
+fn a_new_node_refuses_a_custom_class_unless_the_risk_is_accepted() {
+    let data = tempfile::tempdir().unwrap();
+    let refusal = |setting: &str| {
+        Broker::start_on(data.path(), free_port(), &[setting])
+            .err()
+            .unwrap()
+    };
+    for key in [
+        "alter.config.policy.class.name",
+        "create.topic.policy.class.name",
+        "principal.builder.class",
+        "listener.name.plaintext.principal.builder.class",
+        "sasl.server.callback.handler.class",
+        "listener.name.sasl_ssl.plain.sasl.server.callback.handler.class",
+        "security.providers",
+        "ssl.engine.factory.class",
+    ] {
+        let said = refusal(&format!("{key}=com.example.Custom"));
+        assert!(said.contains(key) && said.contains(ACCEPT), "{said}");
+    }
+    let default = "principal.builder.class=org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
+    Broker::start_with(data.path(), &[default]).kill();
+    assert!(refusal(POLICY).contains(ACCEPT));
+    let broker = Broker::start_with(data.path(), &[POLICY, ACCEPT]);
+    assert!(becomes(|| broker.said().contains("com.example.Custom")));
+}
+
+#[test]
+fn a_released_directory_starts_with_a_custom_class_and_logs_an_error() {
+    let data = tempfile::tempdir().unwrap();
+    let archive = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/process/old_data/data/314288d-clean.tar.gz"
+    );
+    let mut tar = Command::new("tar");
+    assert!(
+        tar.args(["-xzf", archive, "-C"])
+            .arg(data.path())
+            .status()
+            .unwrap()
+            .success()
+    );
+    for _start in 0..2 {
+        let broker = Broker::start_with(data.path(), &[POLICY]);
+        let is_error = |line: &str| line.contains("ERROR") && line.contains(ACCEPT);
+        assert!(becomes(|| broker.said().lines().any(is_error)));
+    }
+}
