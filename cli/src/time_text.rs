@@ -55,6 +55,9 @@ pub(crate) fn record_time(text: &str, exact: bool) -> Result<Option<i64>, Misrea
         return Ok(None);
     }
     let exact = text.parse::<i64>().ok().filter(|_| exact);
+    if exact.is_none() && is_spreadsheet_date(text) {
+        return Err(not_since_1970(text, "a spreadsheet's serial date"));
+    }
     let time = exact.or_else(|| parse_epoch(text));
     if let Some(millis) = time.or_else(|| parse_date_time(text)) {
         return Ok(Some(millis));
@@ -64,6 +67,34 @@ pub(crate) fn record_time(text: &str, exact: bool) -> Result<Option<i64>, Misrea
         shortened(text)
     );
     Err(Misread::new(why).fix("write 2026-11-22T10:30:00Z, or seconds or milliseconds since 1970"))
+}
+
+/// The time in a field that the user named. Such a field may also hold a year, a month or a short date.
+pub(crate) fn field_time(text: &str) -> Result<Option<i64>, Misread> {
+    let text = text.trim();
+    let completed = match text.len() {
+        4 => vec![format!("{text}0101")],
+        6 => vec![format!("{text}01"), format!("20{text}")],
+        _ => Vec::new(),
+    };
+    if is_number(text) && completed.iter().any(|date| is_dated(date)) {
+        return Err(not_since_1970(text, "a year, a month or a short date"));
+    }
+    record_time(text, false)
+}
+
+/// Days since 1899-12-30 for the years 1970 to 2099, with or without a time of day.
+fn is_spreadsheet_date(text: &str) -> bool {
+    let (days, fraction) = text.split_once(['.', ',']).unwrap_or((text, "0"));
+    is_number(fraction) && matches!(days.parse(), Ok(25_569..=73_050_u32))
+}
+
+fn not_since_1970(text: &str, looks_like: &str) -> Misread {
+    let text = shortened(text);
+    Misread::new(format!(
+        "'{text}' looks like {looks_like}; as milliseconds it would be 1 January 1970"
+    ))
+    .fix("format the column as 2026-11-22 or 2026-11-22T10:30:00Z")
 }
 
 /// Seconds, milliseconds, microseconds or nanoseconds since 1970, as clocks of programs count; in each unit, the years
@@ -353,6 +384,26 @@ mod tests {
         for bad in ["01/02/2024", "1.79534E+12", "1h", "now"] {
             assert!(record_time(bad, false).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn dates_written_as_small_numbers_are_not_stored_as_1970() {
+        for text in ["46376", "46376.0", " 46376.4375", "46376,5"] {
+            for refused in [field_time(text), record_time(text, false)] {
+                assert!(
+                    format!("{:?}", refused.unwrap_err()).contains("spreadsheet"),
+                    "{text}"
+                );
+            }
+        }
+        for text in ["2026", "202611", "261122"] {
+            assert!(
+                format!("{:?}", field_time(text).unwrap_err()).contains("a year"),
+                "{text}"
+            );
+        }
+        assert_eq!(field_time("77"), Ok(Some(77)));
+        assert_eq!(record_time("46376", true), Ok(Some(46_376)));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use super::fields::{self, Layout, Wanted};
 use super::json::{headers_of, headers_text};
 use super::{Draft, Place, base64};
 use crate::source::{Cell, Delimiter, Misread, Row, shortened};
-use crate::time_text::{record_time, show_time};
+use crate::time_text::{field_time, record_time, show_time};
 
 /// Columns as they are written.
 const COLUMNS: &[&str] = &[
@@ -225,10 +225,7 @@ impl RowReader {
                 .map(|key| key.as_bytes().to_vec()),
             value: Some(value.into_bytes()),
             headers: Vec::new(),
-            timestamp: time
-                .map(|time| record_time(time, false))
-                .transpose()?
-                .flatten(),
+            timestamp: time.map(field_time).transpose()?.flatten(),
         })
     }
 

@@ -9,7 +9,7 @@ use thalweg_model::batch::{Header, Record};
 use super::fields::{self, Layout, Wanted};
 use super::{Draft, Place, base64};
 use crate::source::{Misread, shortened};
-use crate::time_text::record_time;
+use crate::time_text::{field_time, record_time};
 
 /// A record as it is written; bytes that are no UTF-8 go to the fields ending in `_base64`.
 #[derive(Debug, serde::Serialize)]
@@ -224,7 +224,9 @@ impl JsonReader {
             None => None,
         };
         draft.timestamp = match field(&self.wanted.timestamp)? {
-            Some(time) => timestamp_of(time, false)?,
+            Some(time) => field_time(&String::from_utf8_lossy(
+                &plain_bytes(time)?.unwrap_or_default(),
+            ))?,
             None => None,
         };
         Ok(draft)
