@@ -8,6 +8,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use crate::client::{Address, Security, parse_bootstrap};
 use crate::commands::Remote;
+use crate::flow::FlowArgs;
 use crate::import::ImportArgs;
 use crate::inspect::DebugArgs;
 use crate::kafka_tools::properties;
@@ -56,6 +57,8 @@ pub(crate) enum Command {
     Debug(DebugArgs),
     /// Make a data directory of that of a stopped Apache Kafka node, which is left as it is.
     Import(ImportArgs),
+    /// Run and manage stream processing jobs in Flink SQL.
+    Flow(FlowArgs),
     #[command(flatten)]
     Remote(Remote),
 }
@@ -132,6 +135,23 @@ impl ConnectArgs {
         };
         pairs.extend(self.settings.iter().cloned());
         Security::of(&pairs)
+    }
+
+    /// The options that `thalweg-flow` shares, as arguments for it.
+    pub(crate) fn to_arguments(&self) -> Vec<String> {
+        let bootstrap = self
+            .bootstrap
+            .iter()
+            .map(|list| format!("--bootstrap={list}"));
+        let file = self
+            .command_config
+            .iter()
+            .map(|path| format!("--command-config={path}"));
+        let settings = self
+            .settings
+            .iter()
+            .map(|(key, value)| format!("-X{key}={value}"));
+        bootstrap.chain(file).chain(settings).collect()
     }
 
     /// The brokers as they were named on the command line.

@@ -4,11 +4,10 @@
 //! Kafka client of its own and works against any broker that speaks the protocol.
 
 mod args;
-mod client;
 mod clock;
 mod commands;
 mod failure;
-pub mod http;
+mod flow;
 mod import;
 mod inspect;
 mod kafka_tools;
@@ -31,10 +30,12 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use clap::Parser;
+use thalweg_client as client;
 
-pub use client::trust;
+pub use client::{http, trust};
 pub use import::{Import, ImportFailure, ImportOptions};
 pub use inspect::{Cell, Inspect, Listing};
+pub use output::escape_controls;
 pub use start::StartOptions;
 pub use time_text::show_time;
 pub use trial::{Trial, TrialRecord, Tried, Try};
@@ -86,6 +87,7 @@ where
         Some(Command::Up(wanted)) => up::run(&wanted),
         Some(Command::Debug(debug)) => inspect::run(&debug, look),
         Some(Command::Import(args)) => import::run(&args, import),
+        Some(Command::Flow(args)) => flow::run(&args, &cli.connect),
         Some(Command::Remote(command)) => session::run(&cli.connect, command, try_module),
     }
 }

@@ -2,24 +2,6 @@
 
 use std::time::Duration;
 
-/// Largest answer that is read: Kafka's largest batch by default is 1 MiB, a fetch asks for 16 MiB, and one batch may
-/// exceed that; 256 MiB leaves room for topics with a raised `max.message.bytes`.
-pub(crate) const RESPONSE_BYTES_MAX: usize = 256 << 20;
-
-/// Requests that wait for the socket of one connection; each is at most a produce request.
-pub(crate) const QUEUED_REQUESTS_MAX: usize = 16;
-
-/// How long a TCP connection may take to be made.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How long a topic may stay unknown after a broker was asked to create it.
-pub(crate) const CREATION_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// First and longest pause before something is tried again: 50, 100, 200, 400, 800, 1000, 1000, … ms.
-pub(crate) const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
-/// See [`RETRY_PAUSE_MIN`].
-pub(crate) const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
-
 /// Plain bytes of records in one batch; below Kafka's default `max.message.bytes` (1,048,588) with room for headers.
 pub(crate) const BATCH_BYTES_MAX: usize = 900_000;
 

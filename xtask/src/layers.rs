@@ -18,7 +18,8 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
         &["model", "log", "replica", "metadata", "coordinator"],
     ),
     ("dataflow", &["model", "smartmodule-host"]),
-    ("cli", &["model", "wire", "credentials"]),
+    ("client", &["model", "wire", "credentials"]),
+    ("cli", &["model", "wire", "credentials", "client"]),
     (
         "broker",
         &[
@@ -72,7 +73,7 @@ pub(crate) const TEST_EDGES: &[(&str, &str)] = &[("broker", "sim")];
 
 /// Crates from outside that only some of ours may depend on, tests included.
 pub(crate) const RESTRICTED: &[(&str, &[&str])] = &[
-    ("tokio", &["broker", "cli", "compat-tests"]),
+    ("tokio", &["broker", "client", "cli", "compat-tests"]),
     ("raft", &["consensus"]),
     ("rocksdb", &["broker"]),
     ("wasmtime", &["smartmodule-host"]),

@@ -1,6 +1,6 @@
 //! Answers of brokers that commands share: topics that must exist, and several results of which some failed.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
 use thalweg_model::ErrorCode;
 
@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::suggest::nearest;
 
 /// The topic, or a failure that names a similar one.
-pub(crate) async fn existing_topic(client: &Client, name: &str) -> Result<Rc<Topic>, Failure> {
+pub(crate) async fn existing_topic(client: &Client, name: &str) -> Result<Arc<Topic>, Failure> {
     match client.refreshed(name, false).await {
         Ok(topic) => Ok(topic),
         Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {

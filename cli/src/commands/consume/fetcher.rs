@@ -1,7 +1,7 @@
 //! Fetches from every leader at once and hands out what arrives.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -317,7 +317,7 @@ impl Fetcher {
 }
 
 async fn fetch(
-    connection: Rc<Connection>,
+    connection: Arc<Connection>,
     request: FetchRequest,
     partitions: Vec<i32>,
     wait: Duration,

@@ -4,6 +4,7 @@ mod alone;
 mod assignor;
 mod console;
 mod fetcher;
+mod formula;
 mod grouped;
 mod member;
 mod positions;
@@ -89,6 +90,9 @@ pub(crate) struct ConsumeArgs {
     /// What separates the columns of a table [default: ,]
     #[arg(long, value_name = "CHARACTER")]
     delimiter: Option<Delimiter>,
+    /// With -o csv: put ' before keys and values that a spreadsheet would run as formulas
+    #[arg(long)]
+    spreadsheet_safe: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -102,6 +106,9 @@ enum Shape {
 /// Runs the command.
 pub(crate) async fn execute(session: &mut Session, args: ConsumeArgs) -> Result<(), Failure> {
     let mut printer = Printer::new(args.output, args.format.clone(), args.delimiter, args.count);
+    if args.spreadsheet_safe {
+        printer.escape_formulas()?;
+    }
     match &args.group {
         Some(group) => {
             let plan = grouped::Plan {

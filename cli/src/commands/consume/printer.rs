@@ -2,7 +2,7 @@
 
 use thalweg_model::batch::Record;
 
-use super::Shape;
+use super::{Shape, formula};
 use crate::failure::Failure;
 use crate::kafka_tools::KafkaFormat;
 use crate::output::Output;
@@ -16,10 +16,11 @@ pub(super) struct Printer {
     pattern: Option<PrintPattern>,
     as_kafka: Option<KafkaFormat>,
     table: CsvWriter,
+    escapes_formulas: bool,
     left: Option<u64>,
     printed: usize,
     line: Vec<u8>,
-    /// Whether it was said that lines are no records any more.
+    /// Whether the user was warned that the output can be misread.
     warned: bool,
 }
 
@@ -36,6 +37,7 @@ impl Printer {
             pattern,
             as_kafka: None,
             table: CsvWriter(delimiter.unwrap_or(Delimiter::COMMA)),
+            escapes_formulas: false,
             left: count,
             printed: 0,
             line: Vec::new(),
@@ -49,6 +51,37 @@ impl Printer {
             as_kafka: Some(format),
             ..Self::new(Shape::Text, None, None, count)
         }
+    }
+
+    /// Makes CSV output safe to open in a spreadsheet.
+    pub(super) fn escape_formulas(&mut self) -> Result<(), Failure> {
+        if self.shape != Shape::Csv || self.pattern.is_some() {
+            return Err(Failure::new("--spreadsheet-safe applies to CSV only").fix("use -o csv"));
+        }
+        self.escapes_formulas = true;
+        Ok(())
+    }
+
+    fn csv_row(
+        &mut self,
+        out: &mut Output,
+        place: Place<'_>,
+        record: &Record<'_>,
+    ) -> Result<(), Failure> {
+        let [key, value] = [record.key, record.value].map(|cell| cell.and_then(formula::as_text));
+        let mut record = *record;
+        if self.escapes_formulas {
+            record.key = key.as_deref().or(record.key);
+            record.value = value.as_deref().or(record.value);
+        } else if !self.warned && (key.is_some() || value.is_some()) {
+            self.warned = true;
+            let (partition, offset) = (place.partition, record.offset);
+            out.notice(format!(
+                "a spreadsheet would run the record at offset {offset} of partition {partition} as a formula: \
+                 --spreadsheet-safe writes it as text"
+            ));
+        }
+        Ok(self.table.row(place, &record, &mut self.line)?)
     }
 
     /// Writes what stands before the first record.
@@ -96,7 +129,7 @@ impl Printer {
             (Some(pattern), _) => pattern.print(place, record, &mut self.line),
             (None, Shape::Json) => return Ok(out.json_line(&JsonRecord::of(place, record))?),
             (None, Shape::Raw) => return Ok(out.bytes(record.value.unwrap_or_default())?),
-            (None, Shape::Csv) => self.table.row(place, record, &mut self.line)?,
+            (None, Shape::Csv) => self.csv_row(out, place, record)?,
             (None, Shape::Text) => {
                 let value = record.value.unwrap_or_default();
                 if !self.warned && !out.is_terminal() && value.contains(&b'\n') {

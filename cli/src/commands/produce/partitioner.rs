@@ -1,31 +1,7 @@
 //! Which partition a record goes to: by its key as the Java client decides, else spread.
 
+use crate::client::murmur2;
 use crate::limits::STICKY_BYTES;
-
-/// The hash of the Java client's partitioner: MurmurHash2 with its seed.
-fn murmur2(data: &[u8]) -> u32 {
-    const SEED: u32 = 0x9747_b28c;
-    const M: u32 = 0x5bd1_e995;
-    const R: u32 = 24;
-    // Lengths wrap as Java's int does; no key is that long.
-    let length = u32::try_from(data.len() & 0xffff_ffff).unwrap_or(u32::MAX);
-    let mut hash = SEED ^ length;
-    let (words, tail) = data.as_chunks::<4>();
-    for word in words {
-        let mut k = u32::from_le_bytes(*word).wrapping_mul(M);
-        k ^= k >> R;
-        hash = hash.wrapping_mul(M) ^ k.wrapping_mul(M);
-    }
-    for (position, &byte) in tail.iter().enumerate().rev() {
-        hash ^= u32::from(byte) << (8 * position);
-    }
-    if !tail.is_empty() {
-        hash = hash.wrapping_mul(M);
-    }
-    hash ^= hash >> 13;
-    hash = hash.wrapping_mul(M);
-    hash ^ (hash >> 15)
-}
 
 /// Chooses partitions out of so many.
 #[derive(Debug)]

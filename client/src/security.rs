@@ -10,7 +10,7 @@ use thalweg_credentials::keystore::{self, Passwords};
 use thalweg_credentials::sasl::Mechanism;
 use thalweg_credentials::tls::{self, ServerProof};
 
-use super::token::TokenSource;
+use crate::token::TokenSource;
 
 /// Names of librdkafka for what Java calls otherwise.
 const OTHER_NAMES: [(&str, &str); 5] = [
@@ -36,16 +36,25 @@ pub(crate) enum Login {
 
 /// What connections have beside their addresses.
 #[derive(Default)]
-pub(crate) struct Security {
+pub struct Security {
     /// None: everything is sent as it is.
     pub(crate) tls: Option<Arc<ClientConfig>>,
     /// None: nobody has to say who he is.
     pub(crate) login: Option<Login>,
 }
 
+impl std::fmt::Debug for Security {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Security")
+            .field("tls", &self.tls.is_some())
+            .field("sasl", &self.login.is_some())
+            .finish()
+    }
+}
+
 impl Security {
     /// Reads the settings of a client; those that are not about this are passed over.
-    pub(crate) fn of(pairs: &[(String, String)]) -> Result<Self, String> {
+    pub fn of(pairs: &[(String, String)]) -> Result<Self, String> {
         let mut settings = BTreeMap::new();
         for (key, value) in pairs {
             let other = OTHER_NAMES.iter().find(|(name, _)| name == key);

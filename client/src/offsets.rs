@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_model::Timestamp;
+use thalweg_model::{ErrorCode, Timestamp};
 use thalweg_wire::messages::ListOffsetsRequest;
 use thalweg_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
-use super::{Client, ClientError, Retry, check};
+use crate::{Client, ClientError, Retry, check};
 
 /// What is looked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OffsetAt {
+pub enum OffsetAt {
     /// The first record.
     Earliest,
     /// After the last record.
@@ -33,16 +33,16 @@ impl OffsetAt {
 
 /// First and last offset of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Bounds {
+pub struct Bounds {
     /// The first record that is kept.
-    pub(crate) start: i64,
+    pub start: i64,
     /// Behind the last record.
-    pub(crate) end: i64,
+    pub end: i64,
 }
 
 impl Client {
     /// Where the partitions begin and end now.
-    pub(crate) async fn bounds(
+    pub async fn bounds(
         &self,
         topic: &str,
         partitions: &[i32],
@@ -63,7 +63,7 @@ impl Client {
     }
 
     /// Asks each leader once for all its partitions; none where no record is of that time or later.
-    pub(crate) async fn list_offsets(
+    pub async fn list_offsets(
         &self,
         topic: &str,
         partitions: &[i32],
@@ -75,7 +75,10 @@ impl Client {
                 Ok(found) => return Ok(found),
                 Err(error) => {
                     self.forget(topic);
-                    retry.after(error).await?;
+                    // A leader learns of a new topic a moment after the metadata shows it.
+                    let is_new = error.code() == Some(ErrorCode::UnknownTopicOrPartition)
+                        && self.topic(topic).await.is_ok();
+                    retry.after_if(error, is_new).await?;
                 }
             }
         }
@@ -118,7 +121,7 @@ impl Client {
     }
 
     /// Partitions grouped by the broker that leads them.
-    pub(crate) async fn by_leader(
+    pub async fn by_leader(
         &self,
         topic: &str,
         partitions: &[i32],
@@ -126,15 +129,7 @@ impl Client {
         let known = self.topic(topic).await?;
         let mut leaders: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
         for &index in partitions {
-            let leader = known
-                .partitions
-                .iter()
-                .find(|partition| partition.index == index)
-                .and_then(|partition| partition.leader)
-                .ok_or_else(|| ClientError::NoLeader {
-                    topic: topic.to_owned(),
-                    partition: index,
-                })?;
+            let (leader, _) = known.leader(index)?;
             leaders.entry(leader).or_default().push(index);
         }
         Ok(leaders)

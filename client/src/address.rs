@@ -3,15 +3,15 @@
 use std::fmt;
 
 /// Where brokers listen unless told otherwise.
-pub(crate) const DEFAULT_PORT: u16 = 9092;
+pub const DEFAULT_PORT: u16 = 9092;
 
 /// Host and port of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Address {
+pub struct Address {
     /// A name or an IP address, without brackets.
-    pub(crate) host: String,
+    pub host: String,
     /// TCP port.
-    pub(crate) port: u16,
+    pub port: u16,
 }
 
 impl fmt::Display for Address {
@@ -25,7 +25,7 @@ impl fmt::Display for Address {
 }
 
 /// Reads `host[:port],…`; IPv6 addresses stand in brackets, a missing port is 9092.
-pub(crate) fn parse_bootstrap(text: &str) -> Result<Vec<Address>, String> {
+pub fn parse_bootstrap(text: &str) -> Result<Vec<Address>, String> {
     let parts = text
         .split(',')
         .map(str::trim)

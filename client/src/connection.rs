@@ -1,10 +1,10 @@
 //! One connection: requests go out in order, answers are matched to them in order.
 
-use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io;
-use std::rc::Rc;
-use std::sync::Arc;
+use std::marker::PhantomData;
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -20,16 +20,21 @@ use thalweg_wire::{ApiKey, Request, Str};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::{AbortHandle, spawn_local};
-use tokio::time::timeout;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
-use super::security::Login;
-use super::versions::ApiRanges;
-use super::{Address, ClientError, Security};
 use crate::limits::{CONNECT_TIMEOUT, QUEUED_REQUESTS_MAX, RESPONSE_BYTES_MAX};
+use crate::security::Login;
+use crate::versions::ApiRanges;
+use crate::{Address, ClientError, Security, lock};
 
-const CLIENT_NAME: &str = "thalweg-cli";
+/// A request whose response has not been read.
+pub(crate) struct InFlight<R> {
+    version: i16,
+    response: oneshot::Receiver<Bytes>,
+    request: PhantomData<fn(R)>,
+}
 
 /// A frame to be sent, and who waits for the answer.
 struct Outgoing {
@@ -37,45 +42,43 @@ struct Outgoing {
     waiting: Option<Waiting>,
 }
 
+#[derive(Debug)]
 struct Waiting {
     correlation_id: i32,
     answer: oneshot::Sender<Bytes>,
 }
 
 /// What both tasks of a connection share with it.
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct Shared {
-    waiting: RefCell<VecDeque<Waiting>>,
+    waiting: Mutex<VecDeque<Waiting>>,
     /// Why the connection ended; none while it lives.
-    ended: RefCell<Option<String>>,
+    ended: OnceLock<String>,
     /// Whether asking again would end in the same way.
-    is_refused: Cell<bool>,
+    is_refused: AtomicBool,
 }
 
 impl Shared {
     fn end(&self, cause: String) {
-        self.ended.borrow_mut().get_or_insert(cause);
-        self.waiting.borrow_mut().clear();
+        self.ended.get_or_init(|| cause);
+        lock(&self.waiting).clear();
     }
 }
 
 /// A connection to one broker whose versions are known.
-pub(crate) struct Connection {
+#[derive(Debug)]
+pub struct Connection {
     address: Address,
     timeout: Duration,
     versions: ApiRanges,
     outgoing: mpsc::Sender<Outgoing>,
-    next_id: Cell<i32>,
-    shared: Rc<Shared>,
-    tasks: [AbortHandle; 2],
-}
-
-impl Drop for Connection {
-    fn drop(&mut self) {
-        for task in &self.tasks {
-            task.abort();
-        }
-    }
+    next_id: AtomicI32,
+    client_name: &'static str,
+    /// Shortly before the SASL session ends (KIP-368); a new connection then takes over.
+    expires: OnceLock<Instant>,
+    shared: Arc<Shared>,
+    /// The reader and the writer, which end when this is dropped.
+    _tasks: JoinSet<()>,
 }
 
 impl Connection {
@@ -84,6 +87,7 @@ impl Connection {
         address: Address,
         wait: Duration,
         security: &Security,
+        client_name: &'static str,
     ) -> Result<Self, ClientError> {
         let (input, output) =
             connect(&address, security)
@@ -93,18 +97,21 @@ impl Connection {
                     cause,
                     known: false,
                 })?;
-        let shared = Rc::new(Shared::default());
+        let shared = Arc::new(Shared::default());
         let (outgoing, queue) = mpsc::channel(QUEUED_REQUESTS_MAX);
-        let writer = spawn_local(write_requests(output, queue, Rc::clone(&shared)));
-        let reader = spawn_local(read_answers(input, Rc::clone(&shared)));
+        let mut tasks = JoinSet::new();
+        tasks.spawn(write_requests(output, queue, Arc::clone(&shared)));
+        tasks.spawn(read_answers(input, Arc::clone(&shared)));
         let mut connection = Self {
             address,
             timeout: wait,
             versions: ApiRanges::default(),
             outgoing,
-            next_id: Cell::new(0),
+            next_id: AtomicI32::new(0),
+            client_name,
+            expires: OnceLock::new(),
             shared,
-            tasks: [writer.abort_handle(), reader.abort_handle()],
+            _tasks: tasks,
         };
         connection.versions = connection.negotiate().await?;
         if let Some(login) = &security.login {
@@ -114,12 +121,13 @@ impl Connection {
     }
 
     /// Whether it can no longer be used.
-    pub(crate) fn has_ended(&self) -> bool {
-        self.shared.ended.borrow().is_some()
+    pub fn has_ended(&self) -> bool {
+        self.shared.ended.get().is_some()
+            || self.expires.get().is_some_and(|at| *at <= Instant::now())
     }
 
     /// The version in which an API is used here.
-    pub(crate) fn version_of(&self, key: ApiKey) -> Result<i16, ClientError> {
+    pub fn version_of(&self, key: ApiKey) -> Result<i16, ClientError> {
         self.versions
             .highest_common(key)
             .ok_or_else(|| ClientError::Unsupported {
@@ -129,12 +137,12 @@ impl Connection {
     }
 
     /// Sends a request and waits for its answer as long as connections here usually wait.
-    pub(crate) async fn send<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
+    pub async fn send<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
         self.send_within(request, self.timeout).await
     }
 
     /// Sends a request whose answer may take longer, because the broker is asked to wait.
-    pub(crate) async fn send_within<R: Request>(
+    pub async fn send_within<R: Request>(
         &self,
         request: &R,
         within: Duration,
@@ -145,7 +153,7 @@ impl Connection {
     }
 
     /// Sends a request in a version no higher than `newest`, where later ones say less.
-    pub(crate) async fn send_at_most<R: Request>(
+    pub async fn send_at_most<R: Request>(
         &self,
         request: &R,
         newest: i16,
@@ -156,7 +164,7 @@ impl Connection {
     }
 
     /// Sends a request that has no answer (a produce request with acks=0).
-    pub(crate) async fn send_unanswered<R: Request>(&self, request: &R) -> Result<(), ClientError> {
+    pub async fn send_unanswered<R: Request>(&self, request: &R) -> Result<(), ClientError> {
         let version = self.version_of(R::KEY)?;
         let (_, frame) = self.frame(request, version)?;
         let outgoing = Outgoing {
@@ -170,32 +178,79 @@ impl Connection {
         }
     }
 
+    /// Queues a request in a version no higher than `newest`. Requests reach the broker in the order of these calls.
+    pub(crate) async fn start<R: Request>(
+        &self,
+        request: &R,
+        newest: i16,
+    ) -> Result<InFlight<R>, ClientError> {
+        let version = self.version_of(R::KEY)?.min(newest);
+        self.enqueue(request, version, self.timeout).await
+    }
+
+    /// Waits for the response to a request that [`Self::start`] queued.
+    pub(crate) async fn finish<R: Request>(
+        &self,
+        request: InFlight<R>,
+    ) -> Result<R::Response, ClientError> {
+        let version = request.version;
+        let frame = self.receive(request, self.timeout).await?;
+        self.decode::<R>(&frame, version)
+    }
+
     async fn exchange<R: Request>(
         &self,
         request: &R,
         version: i16,
         within: Duration,
     ) -> Result<Bytes, ClientError> {
-        let api = R::KEY.spec().name;
+        let request = self.enqueue(request, version, within).await?;
+        self.receive(request, within).await
+    }
+
+    async fn enqueue<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+        within: Duration,
+    ) -> Result<InFlight<R>, ClientError> {
         let (correlation_id, frame) = self.frame(request, version)?;
-        let (answer, answered) = oneshot::channel();
-        let outgoing = Outgoing {
-            frame,
-            waiting: Some(Waiting {
-                correlation_id,
-                answer,
-            }),
-        };
-        let answered = async {
-            self.outgoing.send(outgoing).await.ok()?;
-            answered.await.ok()
-        };
-        match timeout(within, answered).await {
-            Ok(Some(frame)) => Ok(frame),
-            Ok(None) => Err(self.disconnected(api)),
+        let (answer, response) = oneshot::channel();
+        let waiting = Some(Waiting {
+            correlation_id,
+            answer,
+        });
+        let queued = self.outgoing.send(Outgoing { frame, waiting });
+        self.wait(R::KEY, within, queued).await?;
+        Ok(InFlight {
+            version,
+            response,
+            request: PhantomData,
+        })
+    }
+
+    async fn receive<R: Request>(
+        &self,
+        request: InFlight<R>,
+        within: Duration,
+    ) -> Result<Bytes, ClientError> {
+        self.wait(R::KEY, within, request.response).await
+    }
+
+    /// Waits on one of the connection's channels, which close when it ends.
+    async fn wait<T, E>(
+        &self,
+        key: ApiKey,
+        within: Duration,
+        channel: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, ClientError> {
+        let api = key.spec().name;
+        match timeout(within, channel).await {
+            Ok(Ok(value)) => Ok(value),
+            Ok(Err(_)) => Err(self.disconnected(api)),
             Err(_) => {
-                // The answer may still come, and nothing would wait for it: the connection is of no more use.
-                self.shared.end("an answer took too long".to_owned());
+                // Later responses would queue behind the missing one.
+                self.shared.end("a request timed out".to_owned());
                 Err(ClientError::Timeout {
                     address: self.address.clone(),
                     api,
@@ -206,13 +261,12 @@ impl Connection {
     }
 
     fn frame<R: Request>(&self, request: &R, version: i16) -> Result<(i32, BytesMut), ClientError> {
-        let correlation_id = self.next_id.get();
-        self.next_id.set(correlation_id.wrapping_add(1));
+        let correlation_id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let header = RequestHeader {
             key: R::KEY,
             version,
             correlation_id,
-            client_id: Some(Str::from_static(CLIENT_NAME)),
+            client_id: Some(Str::from_static(self.client_name)),
         };
         Ok((correlation_id, request_frame(request, &header)?))
     }
@@ -230,7 +284,7 @@ impl Connection {
     /// Asks in the newest version; a broker that lacks it answers in version 0 and says which it has (KIP-511).
     async fn negotiate(&self) -> Result<ApiRanges, ClientError> {
         let request = ApiVersionsRequest {
-            client_software_name: Str::from_static(CLIENT_NAME),
+            client_software_name: Str::from_static(self.client_name),
             client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
             ..ApiVersionsRequest::default()
         };
@@ -244,7 +298,7 @@ impl Connection {
             frame = self.exchange(&request, version, self.timeout).await?;
         }
         let answer: ApiVersionsResponse = self.decode::<ApiVersionsRequest>(&frame, version)?;
-        super::check(answer.error_code, "ApiVersions")?;
+        crate::check(answer.error_code, "ApiVersions")?;
         Ok(ApiRanges::of(&answer.api_keys))
     }
 
@@ -304,13 +358,17 @@ impl Connection {
             mechanism: Str::from(mechanism.name()),
         };
         let answer = self.send(&asked).await?;
-        super::check(answer.error_code, subject)
+        crate::check(answer.error_code, subject)
     }
 
     async fn say(&self, message: impl Into<Bytes>, subject: &str) -> Result<Bytes, ClientError> {
         let auth_bytes = message.into();
         let answer = self.send(&SaslAuthenticateRequest { auth_bytes }).await?;
-        super::check_text(answer.error_code, answer.error_message.as_ref(), subject)?;
+        crate::check_text(answer.error_code, answer.error_message.as_ref(), subject)?;
+        if let Ok(lifetime_ms @ 1..) = u32::try_from(answer.session_lifetime_ms) {
+            let usable = Duration::from_millis(lifetime_ms.into()) * 4 / 5;
+            self.expires.get_or_init(|| Instant::now() + usable);
+        }
         Ok(answer.auth_bytes)
     }
 
@@ -323,10 +381,10 @@ impl Connection {
     }
 
     fn disconnected(&self, api: &'static str) -> ClientError {
-        let ended = self.shared.ended.borrow().clone();
+        let ended = self.shared.ended.get().cloned();
         let cause = ended.unwrap_or_else(|| "the connection ended".to_owned());
         let address = self.address.clone();
-        if self.shared.is_refused.get() {
+        if self.shared.is_refused.load(Ordering::Relaxed) {
             ClientError::Refused { address, cause }
         } else {
             ClientError::Disconnected {
@@ -344,8 +402,8 @@ fn announces_other_version(frame: &[u8]) -> bool {
     frame.get(4..6) == Some(&code[..])
 }
 
-type Input = Box<dyn AsyncRead + Unpin>;
-type Output = Box<dyn AsyncWrite + Unpin>;
+type Input = Box<dyn AsyncRead + Unpin + Send>;
+type Output = Box<dyn AsyncWrite + Unpin + Send>;
 
 async fn connect(address: &Address, security: &Security) -> io::Result<(Input, Output)> {
     let connecting = TcpStream::connect((address.host.as_str(), address.port));
@@ -369,10 +427,13 @@ async fn connect(address: &Address, security: &Security) -> io::Result<(Input, O
 async fn write_requests(
     mut output: Output,
     mut queue: mpsc::Receiver<Outgoing>,
-    shared: Rc<Shared>,
+    shared: Arc<Shared>,
 ) {
     while let Some(Outgoing { frame, waiting }) = queue.recv().await {
-        shared.waiting.borrow_mut().extend(waiting);
+        lock(&shared.waiting).extend(waiting);
+        if shared.ended.get().is_some() {
+            return lock(&shared.waiting).clear();
+        }
         // What was enciphered may still wait inside.
         let sent = match output.write_all(&frame).await {
             Ok(()) => output.flush().await,
@@ -384,18 +445,18 @@ async fn write_requests(
     }
 }
 
-async fn read_answers(mut input: Input, shared: Rc<Shared>) {
+async fn read_answers(mut input: Input, shared: Arc<Shared>) {
     loop {
         let answer = match read_frame(&mut input).await {
             Ok(answer) => answer,
             Err(cause) => {
                 let inner = cause.get_ref();
                 let refused = inner.is_some_and(|inner| inner.is::<rustls::Error>());
-                shared.is_refused.set(refused);
+                shared.is_refused.store(refused, Ordering::Relaxed);
                 return shared.end(describe(&cause));
             }
         };
-        let expected = shared.waiting.borrow_mut().pop_front();
+        let expected = lock(&shared.waiting).pop_front();
         match expected {
             Some(waiting) if answer.starts_with(&waiting.correlation_id.to_be_bytes()) => {
                 // Whoever asked may have given up meanwhile; the answer is then of no use to anybody.
@@ -423,7 +484,12 @@ async fn read_frame(input: &mut Input) -> io::Result<Bytes> {
         FrameStatus::Need(missing) => missing,
         FrameStatus::Frame(_) => 0,
     };
-    let mut frame = BytesMut::zeroed(missing);
-    input.read_exact(&mut frame).await?;
+    let mut frame = BytesMut::with_capacity(missing);
+    let mut input = input.take(missing as u64);
+    while frame.len() < missing {
+        if input.read_buf(&mut frame).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
     Ok(frame.freeze())
 }

@@ -1,8 +1,8 @@
 //! Who leads what, and the connections to them.
 
-use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use thalweg_model::{ErrorCode, Uuid};
@@ -13,91 +13,136 @@ use thalweg_wire::messages::{
 };
 use thalweg_wire::{ApiKey, Request, Str};
 
-use super::{Address, ClientError, Connection, Retry, Security, check, check_text};
 use crate::limits::CREATION_TIMEOUT;
+use crate::{Address, ClientError, Connection, Retry, Security, check, check_text, lock};
 
-/// Groups, as FindCoordinator calls them.
-const KEY_TYPE_GROUP: i8 = 0;
+/// What a coordinator is responsible for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum CoordinatorKey {
+    Group(String),
+    Transaction(String),
+}
+
+impl std::fmt::Display for CoordinatorKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Group(id) => write!(f, "group '{id}'"),
+            Self::Transaction(id) => write!(f, "transactional id '{id}'"),
+        }
+    }
+}
 
 /// A topic as the brokers know it.
 #[derive(Clone, Debug)]
-pub(crate) struct Topic {
+pub struct Topic {
     /// Its name.
-    pub(crate) name: String,
+    pub name: String,
     /// Its id; nil with old brokers.
-    pub(crate) id: Uuid,
+    pub id: Uuid,
     /// Whether it belongs to the brokers.
-    pub(crate) internal: bool,
+    pub internal: bool,
     /// Its partitions by number.
-    pub(crate) partitions: Vec<Partition>,
+    pub partitions: Vec<Partition>,
+}
+
+impl Topic {
+    /// The leader of a partition and its leader epoch.
+    pub(crate) fn leader(&self, index: i32) -> Result<(i32, i32), ClientError> {
+        let found = self
+            .partitions
+            .binary_search_by_key(&index, |partition| partition.index);
+        let partition = found.ok().map(|at| &self.partitions[at]);
+        partition
+            .and_then(|partition| Some((partition.leader?, partition.epoch)))
+            .ok_or_else(|| ClientError::NoLeader {
+                topic: self.name.clone(),
+                partition: index,
+            })
+    }
 }
 
 /// A partition as the brokers know it.
 #[derive(Clone, Debug)]
-pub(crate) struct Partition {
+pub struct Partition {
     /// Its number.
-    pub(crate) index: i32,
+    pub index: i32,
     /// The leading broker, if there is one.
-    pub(crate) leader: Option<i32>,
+    pub leader: Option<i32>,
     /// The leader's epoch.
-    pub(crate) epoch: i32,
+    pub epoch: i32,
     /// Brokers that hold it.
-    pub(crate) replicas: Vec<i32>,
+    pub replicas: Vec<i32>,
     /// Brokers that are in sync.
-    pub(crate) isr: Vec<i32>,
+    pub isr: Vec<i32>,
     /// Brokers that hold it and are not there.
-    pub(crate) offline: Vec<i32>,
+    pub offline: Vec<i32>,
 }
 
 /// A client of one cluster.
-pub(crate) struct Client {
+#[derive(Debug)]
+pub struct Client {
+    name: &'static str,
     bootstrap: Vec<Address>,
     timeout: Duration,
     security: Security,
-    first: RefCell<Option<Rc<Connection>>>,
-    brokers: RefCell<BTreeMap<i32, Rc<Connection>>>,
-    addresses: RefCell<BTreeMap<i32, Address>>,
-    topics: RefCell<BTreeMap<String, Rc<Topic>>>,
+    first: Mutex<Option<Arc<Connection>>>,
+    brokers: Mutex<BTreeMap<i32, Arc<Connection>>>,
+    addresses: Mutex<BTreeMap<i32, Address>>,
+    topics: Mutex<BTreeMap<String, Arc<Topic>>>,
+    coordinators: Mutex<BTreeMap<CoordinatorKey, Arc<Connection>>>,
     /// Whether any broker has answered yet.
-    answered: Cell<bool>,
+    answered: AtomicBool,
 }
 
 impl Client {
     /// A client that will first ask one of these brokers.
-    pub(crate) fn new(bootstrap: Vec<Address>, timeout: Duration, security: Security) -> Self {
+    pub fn new(bootstrap: Vec<Address>, timeout: Duration, security: Security) -> Self {
         Self {
+            name: "thalweg-cli",
             bootstrap,
             timeout,
             security,
-            first: RefCell::default(),
-            brokers: RefCell::default(),
-            addresses: RefCell::default(),
-            topics: RefCell::default(),
-            answered: Cell::new(false),
+            first: Mutex::default(),
+            brokers: Mutex::default(),
+            addresses: Mutex::default(),
+            topics: Mutex::default(),
+            coordinators: Mutex::default(),
+            answered: AtomicBool::new(false),
         }
     }
 
+    /// Sets the client id and software name that brokers see.
+    #[must_use]
+    pub fn named(self, name: &'static str) -> Self {
+        Self { name, ..self }
+    }
+
     /// How long an answer may take.
-    pub(crate) fn timeout(&self) -> Duration {
+    pub fn timeout(&self) -> Duration {
         self.timeout
     }
 
     /// How long brokers are told to try, in the protocol's unit.
-    pub(crate) fn timeout_ms(&self) -> i32 {
+    pub fn timeout_ms(&self) -> i32 {
         i32::try_from(self.timeout.as_millis()).unwrap_or(i32::MAX)
     }
 
     /// A connection to any broker.
-    pub(crate) async fn any(&self) -> Result<Rc<Connection>, ClientError> {
-        if let Some(connection) = usable(self.first.borrow().as_ref()) {
+    ///
+    /// # Panics
+    /// If the client was given no bootstrap address.
+    pub async fn any(&self) -> Result<Arc<Connection>, ClientError> {
+        if let Some(connection) = usable(lock(&self.first).as_ref()) {
             return Ok(connection);
         }
         let mut failed = None;
-        for address in &self.bootstrap {
+        let mut discovered: Vec<Address> = lock(&self.addresses).values().cloned().collect();
+        discovered.retain(|address| !self.bootstrap.contains(address));
+        for address in self.bootstrap.iter().chain(&discovered) {
             match self.open(address.clone()).await {
                 Ok(connection) => {
-                    let connection = Rc::new(connection);
-                    self.first.replace(Some(Rc::clone(&connection)));
+                    let connection = Arc::new(connection);
+                    *lock(&self.first) = Some(Arc::clone(&connection));
                     return Ok(connection);
                 }
                 Err(error) => failed = Some(error),
@@ -107,7 +152,7 @@ impl Client {
     }
 
     /// Asks any broker; the question may be repeated.
-    pub(crate) async fn ask<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
+    pub async fn ask<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
         let mut retry = Retry::within(self.timeout);
         loop {
             let asked = match self.any().await {
@@ -122,24 +167,24 @@ impl Client {
     }
 
     /// The connection to one broker.
-    pub(crate) async fn broker(&self, id: i32) -> Result<Rc<Connection>, ClientError> {
-        if let Some(connection) = usable(self.brokers.borrow().get(&id)) {
+    pub async fn broker(&self, id: i32) -> Result<Arc<Connection>, ClientError> {
+        if let Some(connection) = usable(lock(&self.brokers).get(&id)) {
             return Ok(connection);
         }
-        let connection = Rc::new(self.separate(id).await?);
-        let mut brokers = self.brokers.borrow_mut();
-        brokers.insert(id, Rc::clone(&connection));
+        let connection = Arc::new(self.separate(id).await?);
+        let mut brokers = lock(&self.brokers);
+        brokers.insert(id, Arc::clone(&connection));
         Ok(connection)
     }
 
     /// A connection of its own to one broker, for requests that the broker answers late.
-    pub(crate) async fn separate(&self, id: i32) -> Result<Connection, ClientError> {
-        let known = self.addresses.borrow().get(&id).cloned();
+    pub async fn separate(&self, id: i32) -> Result<Connection, ClientError> {
+        let known = lock(&self.addresses).get(&id).cloned();
         let address = match known {
             Some(address) => address,
             None => {
                 self.metadata(Some(&[]), false).await?;
-                let now = self.addresses.borrow().get(&id).cloned();
+                let now = lock(&self.addresses).get(&id).cloned();
                 now.ok_or_else(|| unknown_broker(id))?
             }
         };
@@ -147,22 +192,22 @@ impl Client {
     }
 
     async fn open(&self, address: Address) -> Result<Connection, ClientError> {
-        match Connection::open(address, self.timeout, &self.security).await {
+        match Connection::open(address, self.timeout, &self.security, self.name).await {
             Ok(connection) => {
-                self.answered.set(true);
+                self.answered.store(true, Ordering::Relaxed);
                 Ok(connection)
             }
             Err(ClientError::Connect { address, cause, .. }) => Err(ClientError::Connect {
                 address,
                 cause,
-                known: self.answered.get(),
+                known: self.answered.load(Ordering::Relaxed),
             }),
             Err(error) => Err(error),
         }
     }
 
     /// Asks about the cluster and some topics, or all.
-    pub(crate) async fn metadata(
+    pub async fn metadata(
         &self,
         topics: Option<&[&str]>,
         create: bool,
@@ -177,7 +222,7 @@ impl Client {
             ..MetadataRequest::default()
         };
         let answer = self.ask(&request).await?;
-        let mut addresses = self.addresses.borrow_mut();
+        let mut addresses = lock(&self.addresses);
         for broker in &answer.brokers {
             let port = u16::try_from(broker.port).unwrap_or(0);
             let host = broker.host.as_str().to_owned();
@@ -188,7 +233,7 @@ impl Client {
     }
 
     /// All topics, by name; those with an error are left out.
-    pub(crate) async fn all_topics(&self) -> Result<Vec<Topic>, ClientError> {
+    pub async fn all_topics(&self) -> Result<Vec<Topic>, ClientError> {
         let answer = self.metadata(None, false).await?;
         let mut topics: Vec<Topic> = answer
             .topics
@@ -201,8 +246,8 @@ impl Client {
     }
 
     /// One topic, from memory if it was asked for before.
-    pub(crate) async fn topic(&self, name: &str) -> Result<Rc<Topic>, ClientError> {
-        let known = self.topics.borrow().get(name).cloned();
+    pub async fn topic(&self, name: &str) -> Result<Arc<Topic>, ClientError> {
+        let known = lock(&self.topics).get(name).cloned();
         match known {
             Some(topic) => Ok(topic),
             None => self.refreshed(name, false).await,
@@ -210,11 +255,7 @@ impl Client {
     }
 
     /// One topic as it is now; with `create`, the broker may create it, and leaders are waited for.
-    pub(crate) async fn refreshed(
-        &self,
-        name: &str,
-        create: bool,
-    ) -> Result<Rc<Topic>, ClientError> {
+    pub async fn refreshed(&self, name: &str, create: bool) -> Result<Arc<Topic>, ClientError> {
         let mut retry = Retry::within(self.timeout);
         let mut creation = Retry::within(self.timeout.min(CREATION_TIMEOUT));
         loop {
@@ -231,7 +272,7 @@ impl Client {
         }
     }
 
-    async fn refresh_once(&self, name: &str, create: bool) -> Result<Rc<Topic>, ClientError> {
+    async fn refresh_once(&self, name: &str, create: bool) -> Result<Arc<Topic>, ClientError> {
         let answer = self.metadata(Some(&[name]), create).await?;
         let described = answer.topics.into_iter().next();
         let described = described.ok_or_else(|| ClientError::Kafka {
@@ -240,39 +281,96 @@ impl Client {
             message: None,
         })?;
         check(described.error_code, &format!("topic '{name}'"))?;
-        let topic = Rc::new(topic_of(described));
+        let topic = Arc::new(topic_of(described));
         if create && let Some(partition) = topic.partitions.iter().find(|p| p.leader.is_none()) {
             return Err(ClientError::NoLeader {
                 topic: name.to_owned(),
                 partition: partition.index,
             });
         }
-        let mut topics = self.topics.borrow_mut();
-        topics.insert(name.to_owned(), Rc::clone(&topic));
+        let mut topics = lock(&self.topics);
+        topics.insert(name.to_owned(), Arc::clone(&topic));
         Ok(topic)
     }
 
     /// Forgets what is known about a topic, because a broker said that it is wrong.
-    pub(crate) fn forget(&self, topic: &str) {
-        self.topics.borrow_mut().remove(topic);
+    pub fn forget(&self, topic: &str) {
+        lock(&self.topics).remove(topic);
     }
 
     /// The broker that coordinates a group.
-    pub(crate) async fn coordinator(&self, group: &str) -> Result<i32, ClientError> {
+    pub async fn coordinator(&self, group: &str) -> Result<i32, ClientError> {
         let mut retry = Retry::within(self.timeout);
+        let key = CoordinatorKey::Group(group.to_owned());
         loop {
-            match self.coordinator_once(group).await {
+            match self.coordinator_once(&key).await {
                 Ok(id) => return Ok(id),
                 Err(error) => retry.after(error).await?,
             }
         }
     }
 
-    async fn coordinator_once(&self, group: &str) -> Result<i32, ClientError> {
+    /// Sends a request to a coordinator until `error_code` finds no transient error in the response.
+    ///
+    /// Also returns whether an attempt went unanswered, and so may still reach the broker.
+    pub(crate) async fn ask_coordinator<R: Request>(
+        &self,
+        key: &CoordinatorKey,
+        request: &R,
+        newest: i16,
+        error_code: impl Fn(&R::Response) -> i16,
+    ) -> Result<(R::Response, bool), ClientError> {
+        let mut retry = Retry::promptly_within(self.timeout);
+        let mut unanswered = false;
+        loop {
+            let attempt = async {
+                let connection = self.coordinator_connection(key).await?;
+                let response = connection.send_at_most(request, newest).await?;
+                check(
+                    error_code(&response),
+                    &format!("{} for {key}", R::KEY.spec().name),
+                )?;
+                Ok(response)
+            };
+            let error: ClientError = match attempt.await {
+                Ok(response) => return Ok((response, unanswered)),
+                Err(error) => error,
+            };
+            unanswered |= error.code().is_none();
+            if error.code() != Some(ErrorCode::ConcurrentTransactions) {
+                self.forget_coordinator(key);
+            }
+            retry.after_transient(error).await?;
+        }
+    }
+
+    /// A connection of the coordinator's own, so that its requests do not wait behind records.
+    pub(crate) async fn coordinator_connection(
+        &self,
+        key: &CoordinatorKey,
+    ) -> Result<Arc<Connection>, ClientError> {
+        if let Some(connection) = usable(lock(&self.coordinators).get(key)) {
+            return Ok(connection);
+        }
+        let broker = self.coordinator_once(key).await?;
+        let connection = Arc::new(self.separate(broker).await?);
+        lock(&self.coordinators).insert(key.clone(), Arc::clone(&connection));
+        Ok(connection)
+    }
+
+    pub(crate) fn forget_coordinator(&self, key: &CoordinatorKey) {
+        lock(&self.coordinators).remove(key);
+    }
+
+    async fn coordinator_once(&self, key: &CoordinatorKey) -> Result<i32, ClientError> {
+        let (key_type, id) = match key {
+            CoordinatorKey::Group(id) => (0, id),
+            CoordinatorKey::Transaction(id) => (1, id),
+        };
         let request = FindCoordinatorRequest {
-            key: group.into(),
-            key_type: KEY_TYPE_GROUP,
-            coordinator_keys: vec![group.into()],
+            key: id.into(),
+            key_type,
+            coordinator_keys: vec![id.into()],
         };
         let connection = self.any().await?;
         let batched = connection.version_of(ApiKey::FindCoordinator)? >= 4;
@@ -282,12 +380,12 @@ impl Client {
         } else {
             one_coordinator(answer)
         };
-        let subject = format!("coordinator of group '{group}'");
+        let subject = format!("coordinator of {key}");
         check_text(found.error_code, found.error_message.as_ref(), &subject)?;
         let port = u16::try_from(found.port).unwrap_or(0);
         let host = found.host.as_str().to_owned();
         let address = Address { host, port };
-        self.addresses.borrow_mut().insert(found.node_id, address);
+        lock(&self.addresses).insert(found.node_id, address);
         Ok(found.node_id)
     }
 }
@@ -305,7 +403,7 @@ fn one_coordinator(
     }
 }
 
-fn usable(connection: Option<&Rc<Connection>>) -> Option<Rc<Connection>> {
+fn usable(connection: Option<&Arc<Connection>>) -> Option<Arc<Connection>> {
     connection.filter(|known| !known.has_ended()).cloned()
 }
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use base64ct::{Base64, Encoding};
 
-use super::security::trust;
 use crate::http::Server;
+use crate::security::trust;
 
 /// The settings that say it, in Kafka's names first. The last of each is that of Java's login module.
 const ID: [&str; 3] = [
@@ -35,7 +35,7 @@ pub(crate) enum TokenSource {
 
 impl TokenSource {
     /// As the settings say, and the options of a login module.
-    pub(super) fn of<'a>(
+    pub(crate) fn of<'a>(
         get: &dyn Fn(&str) -> Option<&'a str>,
         options: &BTreeMap<String, String>,
     ) -> Result<Self, String> {
@@ -77,7 +77,7 @@ impl TokenSource {
     }
 
     /// Has a token made, or reads it.
-    pub(super) async fn token(&self) -> Result<String, String> {
+    pub(crate) async fn token(&self) -> Result<String, String> {
         match self {
             Self::File(path) => {
                 let text = std::fs::read_to_string(path);

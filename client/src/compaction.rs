@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use thalweg_wire::messages::DescribeCompactionRequest;
 use thalweg_wire::messages::describe_compaction_response::CompactedPartition;
 
-use super::{Client, ClientError};
+use crate::{Client, ClientError};
 
 impl Client {
     /// Asks each leader once. Partitions that are not compacted are left out, and so are those of brokers that cannot tell:
     /// Apache Kafka is one.
-    pub(crate) async fn compaction(
+    pub async fn compaction(
         &self,
         topic: &str,
         partitions: &[i32],

@@ -7,11 +7,11 @@ use thalweg_model::ErrorCode;
 use thalweg_wire::Str;
 use thalweg_wire::codec::{DecodeError, EncodeError};
 
-use super::Address;
+use crate::Address;
 
 /// What a caller can treat differently.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ClientError {
+pub enum ClientError {
     /// No TCP connection.
     #[error("cannot reach {address}: {cause}")]
     Connect {
@@ -128,7 +128,7 @@ const RETRIABLE: &[ErrorCode] = &[
 
 impl ClientError {
     /// Whether trying again may help.
-    pub(crate) fn is_retriable(&self) -> bool {
+    pub fn is_retriable(&self) -> bool {
         match self {
             Self::Disconnected { .. } | Self::NoLeader { .. } => true,
             Self::Kafka { code, .. } => RETRIABLE.contains(code),
@@ -142,8 +142,18 @@ impl ClientError {
         }
     }
 
+    /// Whether a long-running client should wait and retry: also after a timeout, or while a broker is down.
+    pub fn is_transient(&self) -> bool {
+        self.is_retriable()
+            || matches!(self, Self::Timeout { .. })
+            || matches!(
+                self.code(),
+                Some(ErrorCode::BrokerNotAvailable | ErrorCode::ConcurrentTransactions)
+            )
+    }
+
     /// The broker's error code, if it is one.
-    pub(crate) fn code(&self) -> Option<ErrorCode> {
+    pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Kafka { code, .. } => Some(*code),
             Self::Connect { .. }
@@ -160,16 +170,12 @@ impl ClientError {
 }
 
 /// Turns an error code of an answer about `subject` into an error.
-pub(crate) fn check(code: i16, subject: &str) -> Result<(), ClientError> {
+pub fn check(code: i16, subject: &str) -> Result<(), ClientError> {
     check_text(code, None, subject)
 }
 
 /// As [`check`], with the broker's own words.
-pub(crate) fn check_text(
-    code: i16,
-    message: Option<&Str>,
-    subject: &str,
-) -> Result<(), ClientError> {
+pub fn check_text(code: i16, message: Option<&Str>, subject: &str) -> Result<(), ClientError> {
     if code == ErrorCode::None.code() {
         return Ok(());
     }
@@ -184,6 +190,14 @@ pub(crate) fn check_text(
         code: known.unwrap_or(ErrorCode::UnknownServerError),
         message,
     })
+}
+
+/// The first code of a response that names a cause, or 0.
+pub(crate) fn first_error(codes: impl IntoIterator<Item = i16>) -> i16 {
+    let errors = codes.into_iter().filter(|code| *code != 0);
+    errors
+        .min_by_key(|code| *code == ErrorCode::OperationNotAttempted.code())
+        .unwrap_or(0)
 }
 
 #[cfg(test)]

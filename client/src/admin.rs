@@ -1,0 +1,145 @@
+//! Creating, describing and deleting topics; deleting groups.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use thalweg_model::ErrorCode;
+use thalweg_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use thalweg_wire::messages::delete_topics_request::DeleteTopicState;
+use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
+use thalweg_wire::messages::{
+    CreateTopicsRequest, DeleteGroupsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
+};
+
+use crate::error::first_error;
+use crate::router::CoordinatorKey;
+use crate::{Client, ClientError, Retry, Topic, check_text};
+
+const RESOURCE_TYPE_TOPIC: i8 = 2;
+
+/// A topic to create.
+#[derive(Clone, Copy, Debug)]
+pub struct NewTopic<'a> {
+    /// Its name.
+    pub name: &'a str,
+    /// The number of partitions; the broker's default if none.
+    pub partitions: Option<i32>,
+    /// The number of replicas; the broker's default if none.
+    pub replication_factor: Option<i16>,
+    /// Topic configuration.
+    pub configs: &'a [(&'a str, &'a str)],
+}
+
+impl Client {
+    /// The current metadata of a topic, if it exists.
+    pub async fn find_topic(&self, name: &str) -> Result<Option<Arc<Topic>>, ClientError> {
+        unless(
+            ErrorCode::UnknownTopicOrPartition,
+            self.refreshed(name, false).await,
+        )
+    }
+
+    /// Creates a topic unless it exists, and waits until the metadata shows it.
+    pub async fn ensure_topic(&self, topic: &NewTopic<'_>) -> Result<Arc<Topic>, ClientError> {
+        if let Some(found) = self.find_topic(topic.name).await? {
+            return Ok(found);
+        }
+        let config = |&(name, value): &(&str, &str)| CreatableTopicConfig {
+            name: name.into(),
+            value: Some(value.into()),
+        };
+        let request = CreateTopicsRequest {
+            topics: vec![CreatableTopic {
+                name: topic.name.into(),
+                num_partitions: topic.partitions.unwrap_or(-1),
+                replication_factor: topic.replication_factor.unwrap_or(-1),
+                assignments: Vec::new(),
+                configs: topic.configs.iter().map(config).collect(),
+            }],
+            timeout_ms: self.timeout_ms(),
+            validate_only: false,
+        };
+        let subject = format!("cannot create topic '{}'", topic.name);
+        let mut retry = Retry::promptly_within(self.timeout());
+        loop {
+            let attempt = async {
+                for result in self.ask(&request).await?.topics {
+                    let created =
+                        check_text(result.error_code, result.error_message.as_ref(), &subject);
+                    unless(ErrorCode::TopicAlreadyExists, created)?;
+                }
+                self.refreshed(topic.name, false).await
+            };
+            match attempt.await {
+                Ok(created) => return Ok(created),
+                Err(error) => {
+                    let is_propagating = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
+                    retry.after_if(error, is_propagating).await?;
+                }
+            }
+        }
+    }
+
+    /// Deletes a topic if it exists.
+    pub async fn delete_topic(&self, name: &str) -> Result<(), ClientError> {
+        let request = DeleteTopicsRequest {
+            topics: vec![DeleteTopicState {
+                name: Some(name.into()),
+                ..DeleteTopicState::default()
+            }],
+            topic_names: vec![name.into()],
+            timeout_ms: self.timeout_ms(),
+        };
+        let subject = format!("cannot delete topic '{name}'");
+        for result in self.ask(&request).await?.responses {
+            let deleted = check_text(result.error_code, result.error_message.as_ref(), &subject);
+            unless(ErrorCode::UnknownTopicOrPartition, deleted)?;
+        }
+        self.forget(name);
+        Ok(())
+    }
+
+    /// The effective configuration of a topic.
+    pub async fn topic_configs(&self, name: &str) -> Result<BTreeMap<String, String>, ClientError> {
+        let request = DescribeConfigsRequest {
+            resources: vec![DescribeConfigsResource {
+                resource_type: RESOURCE_TYPE_TOPIC,
+                resource_name: name.into(),
+                configuration_keys: None,
+            }],
+            ..DescribeConfigsRequest::default()
+        };
+        let subject = format!("cannot read the configuration of topic '{name}'");
+        let mut configs = BTreeMap::new();
+        for result in self.ask(&request).await?.results {
+            check_text(result.error_code, result.error_message.as_ref(), &subject)?;
+            let entries = result.configs.into_iter();
+            configs
+                .extend(entries.filter_map(|entry| Some((entry.name.into(), entry.value?.into()))));
+        }
+        Ok(configs)
+    }
+
+    /// Deletes a group and its committed offsets, if it exists.
+    pub async fn delete_group(&self, group: &str) -> Result<(), ClientError> {
+        let request = DeleteGroupsRequest {
+            groups_names: vec![group.into()],
+        };
+        let key = CoordinatorKey::Group(group.to_owned());
+        let deleted = self.ask_coordinator(&key, &request, i16::MAX, |response| {
+            first_error(response.results.iter().map(|result| result.error_code))
+        });
+        unless(ErrorCode::GroupIdNotFound, deleted.await).map(drop)
+    }
+}
+
+/// Turns one expected error code into `None`.
+fn unless<T>(
+    expected: ErrorCode,
+    result: Result<T, ClientError>,
+) -> Result<Option<T>, ClientError> {
+    match result {
+        Err(error) if error.code() == Some(expected) => Ok(None),
+        other => other.map(Some),
+    }
+}

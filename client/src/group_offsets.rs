@@ -1,0 +1,79 @@
+//! The committed offsets of a consumer group, read and written without being a member.
+
+use thalweg_wire::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use thalweg_wire::messages::{OffsetCommitRequest, OffsetFetchRequest};
+
+use crate::error::first_error;
+use crate::partition::by_topic;
+use crate::router::CoordinatorKey;
+use crate::{Client, ClientError, Offsets, TopicPartition};
+
+/// The last version for a single group.
+const OFFSET_FETCH_VERSION: i16 = 7;
+/// The last version with topic names.
+const OFFSET_COMMIT_VERSION: i16 = 9;
+
+impl Client {
+    /// All committed offsets of a group. Waits for transactions that are committing some.
+    pub async fn committed_offsets(&self, group: &str) -> Result<Offsets, ClientError> {
+        let request = OffsetFetchRequest {
+            group_id: group.into(),
+            topics: None,
+            groups: Vec::new(),
+            require_stable: true,
+        };
+        let key = CoordinatorKey::Group(group.to_owned());
+        let fetched = self.ask_coordinator(&key, &request, OFFSET_FETCH_VERSION, |response| {
+            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+            first_error(
+                partitions
+                    .map(|partition| partition.error_code)
+                    .chain([response.error_code]),
+            )
+        });
+        let mut offsets = Offsets::new();
+        for topic in fetched.await?.0.topics {
+            for entry in topic
+                .partitions
+                .iter()
+                .filter(|entry| entry.committed_offset >= 0)
+            {
+                let partition = TopicPartition::new(topic.name.as_str(), entry.partition_index);
+                offsets.insert(partition, entry.committed_offset);
+            }
+        }
+        Ok(offsets)
+    }
+
+    /// Commits offsets for a group that has no members.
+    pub async fn commit_offsets(&self, group: &str, offsets: &Offsets) -> Result<(), ClientError> {
+        let topics = by_topic(offsets.iter().map(|(partition, &committed_offset)| {
+            let entry = OffsetCommitRequestPartition {
+                partition_index: partition.partition,
+                committed_offset,
+                ..Default::default()
+            };
+            (partition, entry)
+        }))
+        .map(|(name, partitions)| OffsetCommitRequestTopic {
+            name,
+            partitions,
+            ..Default::default()
+        })
+        .collect();
+        let request = OffsetCommitRequest {
+            group_id: group.into(),
+            generation_id_or_member_epoch: -1,
+            topics,
+            ..Default::default()
+        };
+        let key = CoordinatorKey::Group(group.to_owned());
+        let committed = self.ask_coordinator(&key, &request, OFFSET_COMMIT_VERSION, |response| {
+            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+            first_error(partitions.map(|partition| partition.error_code))
+        });
+        committed.await.map(drop)
+    }
+}

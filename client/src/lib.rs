@@ -1,0 +1,48 @@
+//! An asynchronous Kafka client that works on record batches.
+//!
+//! [`Client`] holds the metadata and connections of one cluster. [`Producer`], [`Fetcher`] and [`Membership`] are built on it.
+//! All types are `Send` and need a Tokio runtime of either flavor.
+
+#![expect(
+    clippy::missing_errors_doc,
+    reason = "nearly every function sends requests, and fails in the ways that its error type lists"
+)]
+
+mod address;
+mod admin;
+mod compaction;
+mod connection;
+mod error;
+mod fetcher;
+mod group_offsets;
+pub mod http;
+mod limits;
+mod membership;
+mod offsets;
+mod partition;
+mod producer;
+mod retry;
+mod router;
+mod security;
+mod token;
+mod versions;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub use address::{Address, DEFAULT_PORT, parse_bootstrap};
+pub use admin::NewTopic;
+pub use connection::Connection;
+pub use error::{ClientError, check, check_text};
+pub use fetcher::{FetchError, Fetched, Fetcher, FetcherConfig};
+pub use membership::{GroupConfig, GroupProtocol, MemberState, Membership};
+pub use offsets::{Bounds, OffsetAt};
+pub use partition::{Offsets, TopicPartition, murmur2};
+pub use producer::{Batch, BatchWriter, ProduceError, Producer};
+pub use retry::Retry;
+pub use router::{Client, Partition, Topic};
+pub use security::{Security, trust};
+
+/// Every critical section of this crate is one operation on a collection, so a poisoned lock still guards a valid value.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,55 @@
+//! Trying again, with growing pauses, until a deadline.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::ClientError;
+use crate::limits::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, RETRY_PAUSE_SHORT};
+
+/// Pauses between attempts.
+#[derive(Debug)]
+pub struct Retry {
+    until: Instant,
+    pause: Duration,
+}
+
+impl Retry {
+    /// Attempts may go on for so long.
+    pub fn within(duration: Duration) -> Self {
+        Self {
+            until: Instant::now() + duration,
+            pause: RETRY_PAUSE_MIN,
+        }
+    }
+
+    /// As [`Self::within`], for conditions that usually pass in a few milliseconds.
+    pub(crate) fn promptly_within(duration: Duration) -> Self {
+        Self {
+            pause: RETRY_PAUSE_SHORT,
+            ..Self::within(duration)
+        }
+    }
+
+    /// As [`Self::after`], for every [transient](ClientError::is_transient) error.
+    pub(crate) async fn after_transient(&mut self, error: ClientError) -> Result<(), ClientError> {
+        let is_transient = error.is_transient();
+        self.after_if(error, is_transient).await
+    }
+
+    /// Waits before the next attempt, or gives the error back: it is final, or time is up.
+    pub async fn after(&mut self, error: ClientError) -> Result<(), ClientError> {
+        self.after_if(error, false).await
+    }
+
+    /// As [`Self::after`]; with `anyway`, the error counts as one that may pass.
+    pub async fn after_if(&mut self, error: ClientError, anyway: bool) -> Result<(), ClientError> {
+        let may_pass = anyway || error.is_retriable();
+        if !may_pass || Instant::now() + self.pause > self.until {
+            return Err(error);
+        }
+        tokio::time::sleep(self.pause).await;
+        self.pause = RETRY_PAUSE_MAX.min(self.pause * 2);
+        Ok(())
+    }
+}
