@@ -32,6 +32,7 @@ use crate::net::{forward, key_sets, listener};
 use crate::node::Node;
 use crate::observe::door;
 use crate::observe::health::Phase;
+use crate::observe::log::LogWriter;
 use crate::partition::io_threads::IoThreads;
 use crate::partition::{compaction, elsewhere, housekeeping, worker};
 use crate::peers::{ClusterName, Identity, Peers, Transport, protected};
@@ -85,7 +86,7 @@ fn start_log() {
     tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_span_events(FmtSpan::CLOSE)
-        .with_writer(io::stderr)
+        .with_writer(|| LogWriter)
         .init();
 }
 

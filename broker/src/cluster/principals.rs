@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use thalweg_cluster::controller::has_left;
 use thalweg_metadata::acl::{Asker, CLUSTER_NAME};
 use thalweg_metadata::start::encoding::decode;
 use thalweg_model::BrokerId;
@@ -76,8 +77,11 @@ impl Principals {
         let principal = remote.principal.escape_default().to_string();
         if !has_cluster_action(node, remote) {
             // A node that starts may not have read of the member yet.
-            let is_member = node.cluster.image().quorum().member(peer).is_some()
-                || node.phase.get() == Phase::Starting && node.peers.identity().cluster.is_some();
+            let is_behind =
+                node.phase.get() == Phase::Starting && node.peers.identity().cluster.is_some();
+            let image = node.cluster.image();
+            let is_member =
+                !has_left(&image, peer) && (is_behind || image.quorum().member(peer).is_some());
             if is_member && claim != Claim::Calls {
                 self.unconfirmed.insert(peer, principal.clone());
             }

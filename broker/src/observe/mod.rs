@@ -12,5 +12,6 @@ mod text;
 
 pub(crate) mod door;
 pub(crate) mod health;
+pub(crate) mod log;
 pub(crate) mod metrics;
 pub(crate) mod process;

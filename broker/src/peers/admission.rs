@@ -147,10 +147,18 @@ impl Peers {
             return Ok(());
         }
         if !announced.is_empty() && !self.knows_any(announced) {
+            let own = self.identity.borrow().node;
+            if self
+                .link(node)
+                .is_none_or(|link| link.location().stored.is_empty())
+            {
+                return Err(format!(
+                    "node {own} does not know the address of node {node} yet"
+                ));
+            }
             return Err(format!(
-                "the settings of node {node} have no address that node {} knows, as in a restored copy of the cluster; \
-                 if it is a member, give both the same controller.quorum.voters or controller.quorum.bootstrap.servers",
-                self.identity.borrow().node
+                "the settings of node {node} have no address that node {own} knows, as in a restored copy of the cluster; \
+                 if it is a member, give both the same controller.quorum.voters or controller.quorum.bootstrap.servers"
             ));
         }
         let is_other =

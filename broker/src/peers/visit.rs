@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use thalweg_cluster::peer::{Addresses, Frame, Hello, Lane, Outgoing, Purpose, Said};
+use thalweg_model::Uuid;
 use tokio::io::split;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{spawn_local, yield_now};
@@ -98,7 +99,9 @@ async fn greet(
     let admitted = peers.admit(&hello, announced, remote.as_ref());
     let mut own = peers.identity();
     // A refused caller does not learn the ids with which it could pass for a member.
-    own.cluster.take_if(|_| admitted.is_err());
+    if admitted.is_err() {
+        (own.cluster, own.incarnation) = (None, Uuid::NIL);
+    }
     let refusal = admitted.as_ref().err().map_or("", String::as_str);
     hello::say(
         &mut stream,

@@ -23,16 +23,16 @@ use thalweg_wire::fluvio::{ErrorCode, Field, decode, encode};
 
 use crate::harness::{Broker, batch, next_port};
 
-const ADMIN_VERSION: i16 = 19;
-const DATA_VERSION: i16 = 25;
+pub(crate) const ADMIN_VERSION: i16 = 19;
+pub(crate) const DATA_VERSION: i16 = 25;
 
-struct Fluvio {
+pub(crate) struct Fluvio {
     stream: TcpStream,
     correlation: i32,
 }
 
 impl Fluvio {
-    fn connect(port: u16) -> Self {
+    pub(crate) fn connect(port: u16) -> Self {
         let stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
         let patience = Some(Duration::from_secs(60));
         stream.set_read_timeout(patience).unwrap();
@@ -49,7 +49,7 @@ impl Fluvio {
     }
 
     /// The next answer, and the request that it belongs to.
-    fn hear<F: Field>(&mut self, version: i16) -> io::Result<(i32, F)> {
+    pub(crate) fn hear<F: Field>(&mut self, version: i16) -> io::Result<(i32, F)> {
         let mut head = [0; 8];
         self.stream.read_exact(&mut head)?;
         let (length, id) = head.split_at(4);
@@ -59,7 +59,7 @@ impl Fluvio {
         Ok((number(id), decode(&body.into(), version).unwrap()))
     }
 
-    fn ask<F: Field>(&mut self, (key, version): (u16, i16), request: &impl Field) -> F {
+    pub(crate) fn ask<F: Field>(&mut self, (key, version): (u16, i16), request: &impl Field) -> F {
         self.send((key, version), request);
         let (id, answer) = self.hear(version).unwrap();
         assert_eq!(id, self.correlation);
@@ -107,7 +107,7 @@ impl Fluvio {
         partition.base_offset
     }
 
-    fn stream(&mut self, topic: &str, offset: i64) -> Streamed {
+    pub(crate) fn stream(&mut self, topic: &str, offset: i64) -> Streamed {
         let request = StreamFetch {
             topic: topic.into(),
             offset,
@@ -132,7 +132,7 @@ fn frame((key, version): (u16, i16), correlation_id: i32, request: &impl Field) 
     [&length.to_be_bytes()[..], &head, &body].concat()
 }
 
-fn records(values: &[&str]) -> Bytes {
+pub(crate) fn records(values: &[&str]) -> Bytes {
     let mut writer = BatchWriter::new(0);
     for (offset, value) in (0..).zip(values) {
         writer.push(&ReadRecord {

@@ -3,10 +3,13 @@
 use regex_lite::Regex;
 
 use super::thrown::Thrown;
+use crate::output::escape_controls;
 
 /// Cells in columns of at least these widths, a blank between two.
 pub(super) fn line(cells: &[(&str, usize)]) -> String {
-    let cells = cells.iter().map(|(text, width)| format!("{text:<width$}"));
+    let cells = cells
+        .iter()
+        .map(|(text, width)| format!("{:<width$}", escape_controls(text)));
     let mut line = cells.collect::<Vec<_>>().join(" ");
     line.push('\n');
     line

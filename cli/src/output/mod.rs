@@ -1,5 +1,6 @@
 //! The one way out: results to standard output, everything else to standard error.
 
+mod escape;
 mod progress;
 mod rows;
 
@@ -11,6 +12,8 @@ use serde::Serialize;
 use crate::failure::Failure;
 use crate::inspect::Listing;
 
+pub use escape::escape_controls;
+use escape::escape_message;
 pub(crate) use progress::Progress;
 pub(crate) use rows::{Row, list};
 
@@ -129,6 +132,7 @@ impl Output {
     pub(crate) fn facts(&mut self, facts: &[(&str, String)]) -> io::Result<()> {
         let width = facts.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
         for (name, value) in facts {
+            let value = escape_controls(value);
             if self.format == Format::Table {
                 writeln!(self.results, "{name:width$}  {value}")?;
             } else {
@@ -164,6 +168,7 @@ impl Output {
     pub(crate) fn notice(&mut self, text: impl std::fmt::Display) {
         // If this fails, so does the end of the command.
         drop(self.results.flush());
+        let text = escape_message(&text.to_string());
         drop(writeln!(self.notices, "{text}"));
     }
 
@@ -182,6 +187,7 @@ impl Output {
             return Ok(());
         }
         self.flush()?;
+        let question = escape_controls(question);
         drop(write!(self.notices, "{question} [y/N] "));
         let mut answer = String::new();
         io::stdin().read_line(&mut answer)?;

@@ -1,9 +1,12 @@
 //! Rows as a table or as plain lines.
 
+use std::borrow::Cow;
 use std::fmt::Display;
 
 use comfy_table::{ContentArrangement, Table, presets};
 use serde::Serialize;
+
+use super::escape_controls;
 
 /// One row of a result; its JSON form is its serialised fields.
 pub(crate) trait Row: Serialize {
@@ -27,6 +30,10 @@ pub(super) fn table<R: Row>(rows: &[R]) -> String {
     aligned(R::HEADS, rows.iter().map(Row::cells))
 }
 
+fn escaped(row: &[String]) -> Vec<Cow<'_, str>> {
+    row.iter().map(|cell| escape_controls(cell)).collect()
+}
+
 /// Cells under their headings.
 pub(super) fn aligned(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
@@ -35,7 +42,7 @@ pub(super) fn aligned(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) -
         .set_content_arrangement(ContentArrangement::Disabled)
         .set_header(heads);
     for row in rows {
-        table.add_row(row);
+        table.add_row(escaped(&row));
     }
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
@@ -48,7 +55,7 @@ pub(super) fn aligned(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) -
 
 /// Cells with tabs between.
 pub(super) fn separated(rows: impl Iterator<Item = Vec<String>>) -> String {
-    rows.map(|row| row.join("\t") + "\n").collect()
+    rows.map(|row| escaped(&row).join("\t") + "\n").collect()
 }
 
 pub(super) fn plain<R: Row>(rows: &[R]) -> String {

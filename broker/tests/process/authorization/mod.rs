@@ -1,8 +1,14 @@
 //! The authorization matrix: every request, listener and topic config, for a principal with and without each right.
 
+#[macro_use]
+mod fill;
+
 mod classes;
 mod configs;
+mod listeners;
+mod patterns;
 mod peers;
+mod requests;
 
 use bytes::Bytes;
 use thalweg_model::acl::{Operation, ResourceType};
@@ -26,6 +32,21 @@ type Right = (Operation, ResourceType, &'static str);
 
 const fn topic(operation: Operation, name: &'static str) -> Right {
     (operation, ResourceType::Topic, name)
+}
+
+const fn group(operation: Operation, name: &'static str) -> Right {
+    (operation, ResourceType::Group, name)
+}
+
+const fn cluster(operation: Operation) -> Right {
+    (operation, ResourceType::Cluster, "kafka-cluster")
+}
+
+/// Any SmartModule.
+fn module() -> Bytes {
+    Bytes::from_static(include_bytes!(
+        "../../../../smartmodule-host/tests/modules/filter.wasm.gz"
+    ))
 }
 
 /// A broker with an authorizer, the super user `admin` and the ordinary user `alice`.

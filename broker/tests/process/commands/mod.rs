@@ -1,5 +1,6 @@
 //! The command line as its users meet it: files that they have, and what they are told.
 
+mod escaping;
 mod files;
 mod prompt;
 

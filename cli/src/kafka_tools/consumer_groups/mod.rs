@@ -123,7 +123,7 @@ async fn list(work: &mut Work) -> Result<(), Thrown> {
         );
         text
     } else {
-        groups.iter().map(|(name, _)| format!("{name}\n")).collect()
+        groups.iter().map(|(name, _)| line(&[(name, 0)])).collect()
     };
     Ok(work.session.out.bytes(text.as_bytes())?)
 }

@@ -1,0 +1,24 @@
+//! Where log events go.
+
+use std::io::{self, Write};
+
+use thalweg_cli::escape_controls;
+
+/// Standard error, one line for each event. Events quote names that clients choose, which must not forge a line or control
+/// the operator's terminal.
+#[derive(Debug)]
+pub(crate) struct LogWriter;
+
+impl Write for LogWriter {
+    /// The subscriber writes each event with one call.
+    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(event);
+        let line = format!("{}\n", escape_controls(text.trim_end_matches('\n')));
+        io::stderr().write_all(line.as_bytes())?;
+        Ok(event.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
+}
