@@ -198,6 +198,7 @@ async fn serve(
     shares::stored::listen(&node);
     elsewhere::listen(&node);
     library::listen(&node);
+    crate::records::state::topic::listen(&node);
     fluvio::listen(&node);
     let data = Rc::new(data);
     tokio::task::spawn_local(housekeeping::watch(Rc::clone(&node), Rc::clone(&data)));

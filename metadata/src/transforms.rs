@@ -234,6 +234,18 @@ fn value<'t>(text: &'t str, step: &str) -> Result<(String, &'t str), TransformsE
             Some(Err(_)) | None => wrong(format!("a quoted value of {step} does not end")),
         };
     }
+    if let Some(quoted) = text.strip_prefix('\'') {
+        let mut ends = quoted.match_indices('\'').map(|(at, _)| at);
+        return match ends.find(|at| quoted[at + 1..].trim_start().starts_with([',', ')'])) {
+            Some(end) => Ok((quoted[..end].to_owned(), &quoted[end + 1..])),
+            None => wrong(format!("a quoted value of {step} does not end")),
+        };
+    }
+    if text.starts_with(['‘', '’', '“', '”', '„', '`']) {
+        return wrong(format!(
+            "a value of {step} has typographic quotes or backticks; use \" or '"
+        ));
+    }
     match text.find([',', ')']) {
         Some(end) => Ok((text[..end].trim().to_owned(), &text[end..])),
         None => wrong(format!("the bracket behind {step} is not closed")),
@@ -294,6 +306,18 @@ mod tests {
     }
 
     #[test]
+    fn single_quotes_are_not_part_of_a_value() {
+        let steps = parse_transforms("a(x: 'DE', y: 'O'Brien, (b)' , z: it's)").unwrap();
+        assert_eq!(
+            steps,
+            [step(
+                "a",
+                &[("x", "DE"), ("y", "O'Brien, (b)"), ("z", "it's")]
+            )]
+        );
+    }
+
+    #[test]
     fn a_look_back_has_a_number_a_time_or_both() {
         let of = |text: &str| parse_transforms(text).unwrap()[0].look_back;
         let both = Some(LookBackSpec {
@@ -315,6 +339,8 @@ mod tests {
             ("a(x)", "a parameter of a has no value"),
             ("a(x: 1", "the bracket behind a is not closed"),
             ("a(x: \"1", "a quoted value of a does not end"),
+            ("a(x: 'DE)", "a quoted value of a does not end"),
+            ("a(x: “DE”)", "typographic quotes"),
             ("a(x: 1, x: 2)", "the parameter x twice"),
             ("a(x: 1) b", "'b' stands where a |"),
             ("a(look-back: soon)", "soon is neither"),

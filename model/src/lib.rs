@@ -22,5 +22,7 @@ pub use ids::{BrokerId, PartitionIndex, ProducerEpoch, ProducerId, ReplicaId, To
 pub use offset::Offset;
 pub use short_time::parse_short_time;
 pub use time::{Now, Tick, Timestamp};
-pub use topic_name::{SMARTMODULES_TOPIC, TopicNameError, check_topic_name, is_internal_topic};
+pub use topic_name::{
+    SMARTMODULES_TOPIC, TRANSFORM_STATE_TOPIC, TopicNameError, check_topic_name, is_internal_topic,
+};
 pub use uuid::Uuid;

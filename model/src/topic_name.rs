@@ -45,12 +45,19 @@ pub fn check_topic_name(name: &str) -> Result<(), TopicNameError> {
 /// The topic that holds the bytes of SmartModules.
 pub const SMARTMODULES_TOPIC: &str = "__smartmodules";
 
+/// The topic that holds the state of `produce.transforms`.
+pub const TRANSFORM_STATE_TOPIC: &str = "__transform_state";
+
 /// Whether clients may not write to the topic directly: the brokers' own logs.
 #[must_use]
 pub fn is_internal_topic(name: &str) -> bool {
     matches!(
         name,
-        "__consumer_offsets" | "__transaction_state" | "__share_group_state" | SMARTMODULES_TOPIC
+        "__consumer_offsets"
+            | "__transaction_state"
+            | "__share_group_state"
+            | SMARTMODULES_TOPIC
+            | TRANSFORM_STATE_TOPIC
     )
 }
 

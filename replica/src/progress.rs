@@ -20,6 +20,12 @@ pub struct Progress {
 }
 
 impl<D: Disk> Shard<D> {
+    /// The offset that the next appended record gets, if this replica leads the partition and serves it.
+    #[must_use]
+    pub fn next_offset(&self, group: GroupId) -> Option<Offset> {
+        Some(self.replicas.get(&group)?.serving()?.next_offset)
+    }
+
     /// How far the members of a partition are, this replica included, if it leads the partition and serves it.
     #[must_use]
     pub fn progress(&self, group: GroupId, now: Tick) -> Option<Vec<Progress>> {

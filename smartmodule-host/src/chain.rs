@@ -73,6 +73,21 @@ impl Step {
         }
     }
 
+    /// Whether it has state that the host keeps: `dedup` and aggregates.
+    #[must_use]
+    pub fn has_host_state(&self) -> bool {
+        match self {
+            Self::Module { module, .. } => module.kind() == Kind::Aggregate,
+            Self::Native(native) => native.remembers(),
+        }
+    }
+
+    /// Whether it keeps state in a module's own memory, which `look_back` fills.
+    #[must_use]
+    pub fn has_private_state(&self) -> bool {
+        matches!(self, Self::Module { module, .. } if module.facts().has_look_back)
+    }
+
     /// Whether it makes several records of one.
     #[must_use]
     pub fn multiplies(&self) -> bool {

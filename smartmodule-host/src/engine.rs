@@ -1,6 +1,7 @@
 //! wasmtime with everything that bounds a guest switched on.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use wasmtime::{Cache, CacheConfig, Config, InstanceAllocationStrategy, PoolingAllocationConfig};
 
@@ -11,10 +12,25 @@ use crate::limits::{INSTANCES_MAX, MEMORY_BYTES_MAX, STACK_BYTES_MAX, TABLE_ELEM
 #[error("WebAssembly cannot be run here: {0}")]
 pub struct EngineError(String);
 
+/// Address space for an instance's guard regions when it is allocated on demand.
+const GUARD_BYTES: u64 = 64 << 10;
+
+/// Where instances get their memory. Compiled code is specific to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Allocation {
+    /// From a pool with 4 GiB of address space for each, which saves bounds checks.
+    Pooled,
+    /// When they start, and only as much address space as they may use.
+    OnDemand,
+}
+
 /// Compiles modules, and has room for their instances. A clone is the same engine.
 #[derive(Clone)]
 pub struct Engine {
     pub(crate) wasmtime: wasmtime::Engine,
+    allocation: Allocation,
+    /// Every instance holds a clone of the inner `Arc`.
+    slots: Arc<Arc<()>>,
 }
 
 impl std::fmt::Debug for Engine {
@@ -24,14 +40,16 @@ impl std::fmt::Debug for Engine {
 }
 
 impl Engine {
-    /// An engine that runs modules and keeps what it compiled under `cache`, if there is such a directory.
+    /// An engine that runs modules and keeps what it compiled under `cache`, if there is such a directory. It allocates on
+    /// demand if the process cannot reserve the address space for a pool.
     ///
     /// # Errors
-    /// The system refuses the addresses that instances need, or the cache's directory.
+    /// The system refuses the cache's directory.
     pub fn new(cache: Option<&Path>) -> Result<Self, EngineError> {
-        let mut config = config(cache)?;
+        let mut config = config(cache, Allocation::Pooled)?;
         config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool()));
-        Self::build(&config)
+        Self::build(&config, Allocation::Pooled)
+            .or_else(|_no_address_space| Self::compiling_for(cache, Allocation::OnDemand))
     }
 
     /// An engine that compiles for others and runs nothing, so that it reserves no addresses.
@@ -39,12 +57,40 @@ impl Engine {
     /// # Errors
     /// The system refuses the cache's directory.
     pub fn compiling(cache: Option<&Path>) -> Result<Self, EngineError> {
-        Self::build(&config(cache)?)
+        Self::compiling_for(cache, Allocation::Pooled)
     }
 
-    fn build(config: &Config) -> Result<Self, EngineError> {
+    /// An engine without a pool, whose compiled code suits engines with this allocation.
+    ///
+    /// # Errors
+    /// The system refuses the cache's directory.
+    pub fn compiling_for(
+        cache: Option<&Path>,
+        allocation: Allocation,
+    ) -> Result<Self, EngineError> {
+        Self::build(&config(cache, allocation)?, allocation)
+    }
+
+    /// Where its instances get their memory.
+    #[must_use]
+    pub fn allocation(&self) -> Allocation {
+        self.allocation
+    }
+
+    /// The right to run one instance, until it is dropped; none if [`INSTANCES_MAX`] run.
+    pub(crate) fn slot(&self) -> Option<Arc<()>> {
+        let slot = Arc::clone(&*self.slots);
+        let taken = u32::try_from(Arc::strong_count(&slot) - 1).ok()?;
+        (taken <= INSTANCES_MAX).then_some(slot)
+    }
+
+    fn build(config: &Config, allocation: Allocation) -> Result<Self, EngineError> {
         let wasmtime = wasmtime::Engine::new(config).map_err(refused)?;
-        Ok(Self { wasmtime })
+        Ok(Self {
+            wasmtime,
+            allocation,
+            slots: Arc::default(),
+        })
     }
 }
 
@@ -53,7 +99,7 @@ fn refused(error: impl std::fmt::Display) -> EngineError {
 }
 
 /// Everything that decides what a module does, or whether a compiled one can be used again.
-fn config(cache: Option<&Path>) -> Result<Config, EngineError> {
+fn config(cache: Option<&Path>, allocation: Allocation) -> Result<Config, EngineError> {
     let mut config = Config::new();
     config
         .consume_fuel(true)
@@ -65,6 +111,12 @@ fn config(cache: Option<&Path>) -> Result<Config, EngineError> {
         .wasm_multi_memory(false)
         // Names of a guest's functions help nobody who did not write it, and cost memory.
         .wasm_backtrace_max_frames(None);
+    if allocation == Allocation::OnDemand {
+        config
+            .memory_reservation(u64::try_from(MEMORY_BYTES_MAX).expect("64 bits hold it"))
+            .memory_reservation_for_growth(0)
+            .memory_guard_size(GUARD_BYTES);
+    }
     if let Some(directory) = cache {
         // Wasmtime takes no other path.
         let directory = std::path::absolute(directory).map_err(refused)?;

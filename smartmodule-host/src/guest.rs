@@ -1,5 +1,7 @@
 //! One instance of a module, and one call at a time.
 
+use std::sync::Arc;
+
 use wasmtime::{Instance, Memory, ResourceLimiter, Store, Trap, TypedFunc};
 
 use crate::abi;
@@ -7,7 +9,7 @@ use crate::chain::LookBack;
 use crate::conduct::Conduct;
 use crate::fault::Cause;
 use crate::limits::{
-    MEMORY_BYTES_MAX, MEMORY_BYTES_RENEW, TABLE_ELEMENTS_MAX, fuel, output_bytes_max,
+    INSTANCES_MAX, MEMORY_BYTES_MAX, MEMORY_BYTES_RENEW, TABLE_ELEMENTS_MAX, fuel, output_bytes_max,
 };
 use crate::module::{Module, Parameters};
 
@@ -70,6 +72,7 @@ pub(crate) struct Guest {
     alloc: TypedFunc<i32, i32>,
     process: Call,
     conduct: Conduct,
+    _slot: Arc<()>,
 }
 
 impl std::fmt::Debug for Guest {
@@ -97,6 +100,9 @@ impl Guest {
     }
 
     fn instance(module: &Module) -> Result<Self, Cause> {
+        let slot = module.engine().slot().ok_or_else(|| {
+            Cause::NoInstance(format!("this node runs {INSTANCES_MAX} instances already"))
+        })?;
         let mut store = Store::new(&module.engine().wasmtime, GuestState::default());
         store.limiter(|state| state);
         // A module may have a start function, which runs while the instance is made.
@@ -120,6 +126,7 @@ impl Guest {
             alloc,
             process,
             conduct: module.conduct().clone(),
+            _slot: slot,
         })
     }
 

@@ -13,14 +13,17 @@ mod guest;
 mod inspect;
 mod item;
 pub mod limits;
+mod memory;
 mod module;
 pub mod native;
+mod pass;
 mod session;
 
 pub use chain::{Chain, LookBack, Step};
-pub use engine::{Engine, EngineError};
+pub use engine::{Allocation, Engine, EngineError};
 pub use fault::{Cause, Fault};
 pub use inspect::{Kind, ModuleError, ModuleFacts, inspect, unpack};
 pub use item::Item;
+pub use memory::StateError;
 pub use module::{Module, ModuleHash, Parameters};
 pub use session::{Done, OnRefusal, Refused, Session};

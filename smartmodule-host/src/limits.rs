@@ -37,8 +37,8 @@ pub const TABLE_ELEMENTS_MAX: usize = 10_000;
 /// Stack of a call.
 pub const STACK_BYTES_MAX: usize = 512 << 10;
 
-/// Instances at a time. Each reserves 4 GiB of addresses, and no memory.
-pub const INSTANCES_MAX: u32 = 64;
+/// Instances at a time. A module that looks back keeps one for each partition, and a Fluvio stream one for each module.
+pub const INSTANCES_MAX: u32 = 4_096;
 
 /// What one call may return at least: else four times its input.
 pub const OUTPUT_BYTES_MIN: usize = 1 << 20;
@@ -58,7 +58,7 @@ pub const BAD_MARKS_PER_CALL: u32 = 5;
 /// Bad marks that a module has at most.
 pub const BAD_MARKS_MAX: u32 = 20;
 
-/// Records that a deduplication remembers at most: 16 bytes each.
+/// Records that a deduplication remembers at most.
 pub const REMEMBERED_MAX: usize = 1_000_000;
 
 /// The longest output that a call with so much input may have.

@@ -1,17 +1,14 @@
 //! A chain at work: its instances, and what its steps remember.
 
-use std::borrow::Cow;
+use std::ops::Range;
 use std::sync::Arc;
 
-use crate::abi;
 use crate::chain::{Chain, LookBack, Step};
-use crate::fault::{Cause, Fault};
-use crate::guest::Guest;
+use crate::fault::Fault;
 use crate::inspect::Kind;
 use crate::item::Item;
-use crate::limits::{CALL_BYTES, FAULTS_PER_RUN_MAX};
-use crate::module::{Module, Parameters};
-use crate::native::Memory;
+use crate::memory::{Memory, StateError};
+use crate::pass::{Pass, Start, State};
 
 /// What becomes of the batch when a step refuses one of its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,16 +53,14 @@ pub struct Session {
     wants_past: bool,
     /// They are being shown.
     looks_back: bool,
+    /// Looking back no longer changes the state that the host keeps.
+    is_restored: bool,
     /// What a guest gets, written here each time.
     input: Vec<u8>,
 }
 
-#[derive(Debug, Default)]
-struct State {
-    guest: Option<Guest>,
-    accumulator: Vec<u8>,
-    memory: Memory,
-}
+/// The refusals of a run, each with its record.
+type Refusals<'a> = Vec<(Refused, Item<'a>)>;
 
 impl Session {
     /// A session that remembers nothing yet. Modules start with the first records.
@@ -76,6 +71,7 @@ impl Session {
             states: chain.steps.iter().map(|_| State::default()).collect(),
             wants_past: chain.remembers(),
             looks_back: false,
+            is_restored: false,
             input: Vec::new(),
         }
     }
@@ -92,21 +88,27 @@ impl Session {
         if !self.wants_past {
             return None;
         }
-        let wanted = self.chain.steps.iter().filter_map(Step::wants);
+        let steps = self.chain.steps.iter();
+        let steps = steps.filter(|step| !(self.is_restored && step.has_host_state()));
+        let wanted = steps.filter_map(Step::wants);
         wanted.reduce(LookBack::or)
     }
 
     /// Shows the chain the newest records that are there already, in one stretch or several. Whatever it remembered before the first
-    /// one is forgotten.
+    /// one is forgotten, except as [`Self::restore`] says.
     ///
     /// # Errors
     /// A module refuses them or fails.
     pub fn look_back(&mut self, items: &[Item<'_>]) -> Result<(), Fault> {
         let chain = Arc::clone(&self.chain);
-        if !std::mem::replace(&mut self.looks_back, true) {
-            self.states.fill_with(State::default);
-        }
+        let begins = !std::mem::replace(&mut self.looks_back, true);
         for (step, state) in chain.steps.iter().zip(&mut self.states) {
+            if self.is_restored && step.has_host_state() {
+                continue;
+            }
+            if begins {
+                *state = State::default();
+            }
             match step {
                 Step::Native(native) => native.look_back(&mut state.memory, items),
                 Step::Module {
@@ -117,8 +119,10 @@ impl Session {
                 } => {
                     let outcome = if module.kind() == Kind::Aggregate {
                         // It goes on from the value that it wrote last.
-                        if let Some(last) = items.last().and_then(|item| item.value.as_deref()) {
-                            state.accumulator = last.to_vec();
+                        if let Some(last) =
+                            items.iter().rev().find_map(|item| item.value.as_deref())
+                        {
+                            state.memory.accumulate(last.to_vec());
                         }
                         Ok(())
                     } else {
@@ -132,6 +136,7 @@ impl Session {
                     })?;
                 }
             }
+            state.memory.commit();
         }
         self.wants_past = false;
         Ok(())
@@ -146,19 +151,160 @@ impl Session {
         items: Vec<Item<'a>>,
         on_refusal: OnRefusal,
     ) -> Result<Done<'a>, Fault> {
-        let chain = Arc::clone(&self.chain);
+        self.run_keeping_refused(items, on_refusal)
+            .map(|(done, _)| done)
+    }
+
+    /// Like [`Self::run`], and returns the record of each refusal: as the refusing step received it, with the masks of later steps
+    /// applied. A refused record changes no state that the host keeps, and neither does a run that fails or stops.
+    ///
+    /// # Errors
+    /// As [`Self::run`].
+    pub fn run_keeping_refused<'a>(
+        &mut self,
+        items: Vec<Item<'a>>,
+        on_refusal: OnRefusal,
+    ) -> Result<(Done<'a>, Vec<Item<'a>>), Fault> {
         self.looks_back = false;
-        let mut done = Done {
-            items,
-            refused: Vec::new(),
+        self.memories().for_each(Memory::commit);
+        let mut refusals = Vec::new();
+        let passed = match on_refusal {
+            OnRefusal::Stop => {
+                self.run_steps(0..self.states.len(), items, on_refusal, &mut refusals)
+            }
+            OnRefusal::LeaveOut => self.run_tolerantly(items, &mut refusals),
         };
-        for (step, state) in chain.steps.iter().zip(&mut self.states) {
-            let items = std::mem::take(&mut done.items);
+        if passed.is_err() || (on_refusal == OnRefusal::Stop && !refusals.is_empty()) {
+            self.memories().for_each(|memory| memory.undo_to(0));
+        }
+        for (step, state) in self.chain.steps.iter().zip(&mut self.states) {
+            state.guest.take_if(|guest| guest.is_worn());
+            // Private state ends with its instance.
+            self.wants_past |= step.has_private_state() && state.guest.is_none();
+        }
+        refusals.sort_by_key(|(refused, _)| refused.index);
+        let (refused, records) = refusals.into_iter().unzip();
+        Ok((
+            Done {
+                items: passed?,
+                refused,
+            },
+            records,
+        ))
+    }
+
+    /// Takes back the last run, whose records are not stored. Modules with private state have to look back again.
+    pub fn undo(&mut self) {
+        for state in &mut self.states {
+            state.memory.undo_to(0);
+            state.guest = None;
+        }
+        self.wants_past |= self.chain.steps.iter().any(Step::has_private_state);
+    }
+
+    /// What the last run changed in the state that the host keeps, for [`Self::restore`].
+    #[must_use]
+    pub fn changes(&self) -> Vec<u8> {
+        self.encode(Memory::encode_changes)
+    }
+
+    /// All state that the host keeps, for [`Self::restore`].
+    #[must_use]
+    pub fn snapshot(&self) -> Vec<u8> {
+        self.encode(Memory::encode_all)
+    }
+
+    /// Applies a snapshot or changes from a session of the same chain; both may be concatenated, or empty. From now on only modules
+    /// with private state look back.
+    ///
+    /// # Errors
+    /// The bytes are malformed; the session is then of no use.
+    pub fn restore(&mut self, mut bytes: &[u8]) -> Result<(), StateError> {
+        self.is_restored = true;
+        while let Some((step, change)) = bytes.split_first() {
+            let state = self.states.get_mut(usize::from(*step)).ok_or(StateError)?;
+            bytes = state.memory.apply(change).ok_or(StateError)?;
+        }
+        Ok(())
+    }
+
+    /// Ends the instances of modules without private state; the next run starts new ones.
+    pub fn release_instances(&mut self) {
+        for (step, state) in self.chain.steps.iter().zip(&mut self.states) {
+            if !step.has_private_state() {
+                state.guest = None;
+            }
+        }
+    }
+
+    fn memories(&mut self) -> impl Iterator<Item = &mut Memory> {
+        self.states.iter_mut().map(|state| &mut state.memory)
+    }
+
+    fn encode(&self, encode: fn(&Memory, u8, &mut Vec<u8>)) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for (state, step) in self.states.iter().zip(0..) {
+            encode(&state.memory, step, &mut bytes);
+        }
+        bytes
+    }
+
+    /// Leaves refused records out. From the first step with state on, a batch with a refusal is run record by record, since a
+    /// refused record must not affect those after it.
+    fn run_tolerantly<'a>(
+        &mut self,
+        items: Vec<Item<'a>>,
+        refusals: &mut Refusals<'a>,
+    ) -> Result<Vec<Item<'a>>, Fault> {
+        let policy = OnRefusal::LeaveOut;
+        let end = self.states.len();
+        let first = self.chain.steps.iter().position(Step::has_host_state);
+        let Some(first) = first.filter(|first| first + 1 < end) else {
+            return self.run_steps(0..end, items, policy, refusals);
+        };
+        let items = self.run_steps(0..first, items, policy, refusals)?;
+        // Private state cannot be undone, so such a module gets no trial run.
+        if !self.chain.steps[first..]
+            .iter()
+            .any(Step::has_private_state)
+        {
+            let mut found = Vec::new();
+            let passed = self.run_steps(first..end, items.clone(), policy, &mut found)?;
+            if found.is_empty() {
+                return Ok(passed);
+            }
+            self.memories().for_each(|memory| memory.undo_to(0));
+        }
+        let mut passed = Vec::with_capacity(items.len());
+        for item in items {
+            let savepoints: Vec<_> = self.memories().map(Memory::savepoint).collect();
+            let before = refusals.len();
+            let made = self.run_steps(first..end, vec![item], policy, refusals)?;
+            if made.is_empty() && refusals.len() > before {
+                for (memory, savepoint) in self.memories().zip(savepoints) {
+                    memory.undo_to(savepoint);
+                }
+            }
+            passed.extend(made);
+        }
+        Ok(passed)
+    }
+
+    fn run_steps<'a>(
+        &mut self,
+        steps: Range<usize>,
+        mut items: Vec<Item<'a>>,
+        on_refusal: OnRefusal,
+        refusals: &mut Refusals<'a>,
+    ) -> Result<Vec<Item<'a>>, Fault> {
+        for at in steps {
+            let (step, state) = (&self.chain.steps[at], &mut self.states[at]);
+            let before = refusals.len();
             let mut pass = Pass {
                 step: step.name(),
                 on_refusal,
                 made: Vec::with_capacity(items.len()),
-                refused: &mut done.refused,
+                refused: refusals,
             };
             match step {
                 Step::Native(native) => native.run(&mut state.memory, items, &mut pass),
@@ -169,273 +315,21 @@ impl Session {
                     ..
                 } => {
                     let start = Start(module, parameters, *look_back);
-                    let worked = state.run(start, &items, &mut self.input, &mut pass);
-                    if module.facts().has_look_back && state.guest.is_none() {
-                        // What it knew is gone with it.
-                        self.wants_past = true;
-                    }
-                    worked?;
+                    state.run(start, &items, &mut self.input, &mut pass)?;
                 }
             }
-            done.items = pass.made;
-            if on_refusal == OnRefusal::Stop && !done.refused.is_empty() {
-                done.items.clear();
-                return Ok(done);
-            }
-        }
-        Ok(done)
-    }
-}
-
-/// One step's way through the records of a batch.
-pub(crate) struct Pass<'p, 'a> {
-    step: &'p str,
-    on_refusal: OnRefusal,
-    pub(crate) made: Vec<Item<'a>>,
-    refused: &'p mut Vec<Refused>,
-}
-
-impl Pass<'_, '_> {
-    /// Notes a record that is refused; whether the others go on.
-    pub(crate) fn refuse(&mut self, item: &Item<'_>, text: String) -> bool {
-        self.note(item, text, false);
-        self.on_refusal == OnRefusal::LeaveOut
-    }
-
-    fn note(&mut self, item: &Item<'_>, text: String, is_fault: bool) {
-        self.refused.push(Refused {
-            index: item.index,
-            offset: item.offset,
-            step: self.step.to_owned(),
-            text,
-            is_fault,
-        });
-    }
-
-    /// A module failed at this one record.
-    fn fail(&mut self, item: &Item<'_>, cause: Cause) -> Result<(), Fault> {
-        let faults = self.refused.iter().filter(|refused| refused.is_fault);
-        if self.on_refusal == OnRefusal::Stop || faults.count() + 1 >= FAULTS_PER_RUN_MAX {
-            return Err(self.fault(Some(item.index), cause));
-        }
-        self.note(item, cause.to_string(), true);
-        Ok(())
-    }
-
-    fn fault(&self, index: Option<u32>, cause: Cause) -> Fault {
-        Fault {
-            module: self.step.to_owned(),
-            index,
-            cause,
-        }
-    }
-}
-
-/// What an instance is made of.
-#[derive(Clone, Copy)]
-struct Start<'c>(&'c Module, &'c Parameters, Option<LookBack>);
-
-impl State {
-    fn guest(
-        &mut self,
-        Start(module, parameters, look_back): Start<'_>,
-    ) -> Result<&mut Guest, Cause> {
-        let keeps_past = module.facts().has_look_back;
-        if !keeps_past && self.guest.as_ref().is_some_and(Guest::is_worn) {
-            self.guest = None;
-        }
-        match &mut self.guest {
-            Some(guest) => Ok(guest),
-            none => Ok(none.insert(Guest::start(module, parameters, look_back)?)),
-        }
-    }
-
-    fn look_back(
-        &mut self,
-        start: Start<'_>,
-        items: &[Item<'_>],
-        input: &mut Vec<u8>,
-    ) -> Result<(), Cause> {
-        let guest = self.guest(start)?;
-        if !start.0.facts().has_look_back {
-            return Ok(());
-        }
-        let mut rest = items;
-        while !rest.is_empty() {
-            let (chunk, after) = rest.split_at(chunk_len(rest, usize::MAX, false));
-            abi::records_input(input, chunk, &deltas(chunk), None);
-            guest.look_back(input)?;
-            rest = after;
-        }
-        Ok(())
-    }
-
-    /// Cuts the records into calls. One that fails is cut again, until the record is found at which it does.
-    fn run<'a>(
-        &mut self,
-        start: Start<'_>,
-        items: &[Item<'a>],
-        input: &mut Vec<u8>,
-        pass: &mut Pass<'_, 'a>,
-    ) -> Result<(), Fault> {
-        let module = start.0;
-        let mut at = 0;
-        let mut records_max = usize::MAX;
-        while at < items.len() {
-            if items[at].value.is_none() {
-                // A module would take a tombstone for an empty value.
-                pass.made.push(items[at].clone());
-                at += 1;
-                continue;
-            }
-            let chunk = &items[at..at + chunk_len(&items[at..], records_max, true)];
-            match self.call(start, chunk, input, pass) {
-                Ok(None) => {
-                    at += chunk.len();
-                    records_max = records_max.saturating_mul(2);
-                }
-                Ok(Some((position, text))) => {
-                    if !pass.refuse(&chunk[position], text) {
-                        return Ok(());
-                    }
-                    at += position + 1;
-                    // More may follow, and each costs a call with all that stands behind it.
-                    records_max = (chunk.len() / 4).max(1);
-                }
-                Err(cause) => {
-                    self.guest = None;
-                    let is_ours = matches!(cause, Cause::NoInstance(_) | Cause::Init(_));
-                    if is_ours || module.facts().has_look_back {
-                        return Err(pass.fault(None, cause));
-                    }
-                    if let [only] = chunk {
-                        pass.fail(only, cause)?;
-                        at += 1;
-                    } else {
-                        records_max = (chunk.len() / 4).max(1);
+            items = pass.made;
+            for (_, record) in &mut refusals[before..] {
+                for later in &self.chain.steps[at + 1..] {
+                    if let Step::Native(native) = later {
+                        native.mask(record);
                     }
                 }
             }
-        }
-        if self.guest.as_ref().is_some_and(Guest::is_worn) {
-            self.guest = None;
-        }
-        Ok(())
-    }
-
-    /// One call; the position and text of the record that was refused, if one was.
-    fn call<'a>(
-        &mut self,
-        start: Start<'_>,
-        chunk: &[Item<'a>],
-        input: &mut Vec<u8>,
-        pass: &mut Pass<'_, 'a>,
-    ) -> Result<Option<(usize, String)>, Cause> {
-        let kind = start.0.kind();
-        let aggregates = kind == Kind::Aggregate;
-        let deltas = deltas(chunk);
-        let accumulator = aggregates.then_some(self.accumulator.as_slice());
-        abi::records_input(input, chunk, &deltas, accumulator);
-        let guest = self.guest(start)?;
-        let output = abi::output(guest.process(input)?, aggregates)?;
-        let refused = match output.refused {
-            None => None,
-            Some(error) => {
-                let delta = error.offset.wrapping_sub(chunk[0].offset);
-                let position = deltas.binary_search(&delta).map_err(|_unknown| {
-                    Cause::Nonsense("an error names a record that was not there")
-                })?;
-                Some((position, error.text))
+            if on_refusal == OnRefusal::Stop && !refusals.is_empty() {
+                return Ok(Vec::new());
             }
-        };
-        let worked_on = refused
-            .as_ref()
-            .map_or(chunk.len(), |(position, _)| *position);
-        let before = pass.made.len();
-        let taken = take(
-            kind,
-            &output.records,
-            (&chunk[..worked_on], &deltas),
-            &mut pass.made,
-        );
-        if let Err(cause) = taken {
-            pass.made.truncate(before);
-            return Err(cause);
         }
-        if aggregates {
-            self.accumulator = output.accumulator.to_vec();
-        }
-        Ok(refused)
+        Ok(items)
     }
-}
-
-/// Adds what a guest made to what passed.
-fn take<'a>(
-    kind: Kind,
-    records: &[abi::Made<'_>],
-    (chunk, deltas): (&[Item<'a>], &[i64]),
-    made: &mut Vec<Item<'a>>,
-) -> Result<(), Cause> {
-    if kind == Kind::ArrayMap {
-        // The guest does not say what it made of which record.
-        let first = chunk.first();
-        made.extend(records.iter().filter_map(|record| {
-            Some(Item {
-                key: record.key.map(|key| Cow::Owned(key.to_vec())),
-                value: Some(Cow::Owned(record.value.to_vec())),
-                headers: None,
-                ..first?.clone()
-            })
-        }));
-        return Ok(());
-    }
-    let mut next = 0;
-    for record in records {
-        let found = deltas[next..chunk.len()].binary_search(&record.offset_delta);
-        let position = next
-            + found.map_err(|_other| {
-                Cause::Nonsense("records have offsets that were not there, or are out of order")
-            })?;
-        let mut item = chunk[position].clone();
-        if kind != Kind::Filter {
-            item.key = record.key.map(|key| Cow::Owned(key.to_vec()));
-            item.value = Some(Cow::Owned(record.value.to_vec()));
-        }
-        made.push(item);
-        next = position + 1;
-    }
-    let keeps_all = matches!(kind, Kind::Map | Kind::Aggregate);
-    if keeps_all && records.len() != chunk.len() {
-        return Err(Cause::Nonsense(
-            "records are missing that it may not leave out",
-        ));
-    }
-    Ok(())
-}
-
-/// How many of the records go into one call: as many as its bytes hold, and one at least.
-fn chunk_len(items: &[Item<'_>], records_max: usize, stops_at_tombstones: bool) -> usize {
-    let mut bytes = 0;
-    let fits = items.iter().take(records_max.max(1)).take_while(|item| {
-        bytes += abi::record_bytes(item);
-        bytes <= CALL_BYTES && !(stops_at_tombstones && item.value.is_none())
-    });
-    fits.count().max(1)
-}
-
-/// What the guest sees as distance from the first record: by offset, or by place where a step before made several records
-/// of one.
-fn deltas(chunk: &[Item<'_>]) -> Vec<i64> {
-    let first = chunk[0].offset;
-    let ascending = chunk.windows(2).all(|pair| pair[0].offset < pair[1].offset);
-    let places = chunk.iter().zip(0..);
-    places
-        .map(|(item, place)| {
-            if ascending {
-                item.offset - first
-            } else {
-                place
-            }
-        })
-        .collect()
 }

@@ -186,7 +186,17 @@ fn compare_answers(settings: &[(String, String)], options: &[&str]) -> Result<()
 fn clients() -> Result<()> {
     let broker = thalweg()?.display().to_string();
     let package = ["run", "--quiet", "--package", "thalweg-compat-tests", "--"];
-    cargo(&[&package[..], &["--quick", "--broker", &broker]].concat())
+    cargo(&[&package[..], &["--quick", "--broker", &broker]].concat())?;
+    let views = [
+        "--transforms",
+        "--only",
+        "ends,examples",
+        "--clients",
+        "kcat,fluvio-python",
+        "--broker",
+        &broker,
+    ];
+    cargo(&[&package[..], &views].concat())
 }
 
 impl Totals {

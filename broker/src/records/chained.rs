@@ -1,7 +1,7 @@
 //! What a chain makes of a batch that is about to be stored. Runs on a thread of the chains.
 
 use thalweg_model::batch::{
-    BatchBuilder, BatchOptions, CheckedBatch, NewRecord, ProducerStamp, Record, Unpacked,
+    BatchBuilder, BatchOptions, CheckedBatch, NewRecord, ProducerStamp, Unpacked,
 };
 use thalweg_model::{ErrorCode, Timestamp};
 use thalweg_smartmodule_host::{Cause, Fault, Item, OnRefusal, Refused, Session};
@@ -73,21 +73,24 @@ pub(super) fn run(session: &mut Session, batch: CheckedBatch, form: &Form) -> Ch
     let items = (0..)
         .zip(&records)
         .map(|(index, record)| Item::new(index, record));
-    let done = match session.run(items.collect(), form.on_refusal) {
-        Ok(done) => done,
-        Err(fault) => {
-            let is_modules = !matches!(fault.cause, Cause::NoInstance(_));
-            return Chained {
-                faults: usize::from(is_modules),
-                ..refuse(failed(&fault))
-            };
-        }
-    };
+    let (done, refused_records) =
+        match session.run_keeping_refused(items.collect(), form.on_refusal) {
+            Ok(done) => done,
+            Err(fault) => {
+                session.undo();
+                let is_modules = !matches!(fault.cause, Cause::NoInstance(_));
+                return Chained {
+                    faults: usize::from(is_modules),
+                    ..refuse(failed(&fault))
+                };
+            }
+        };
     let faults = done.refused.iter().filter(|refused| refused.is_fault);
     let faults = faults.count();
     if form.on_refusal == OnRefusal::Stop
         && let Some(first) = done.refused.first()
     {
+        session.undo();
         return Chained {
             faults,
             ..refuse(at_record(first.index, first.to_string()))
@@ -96,7 +99,8 @@ pub(super) fn run(session: &mut Session, batch: CheckedBatch, form: &Form) -> Ch
     let dead_letters = done
         .refused
         .iter()
-        .map(|refused| dead_letter(&records, refused));
+        .zip(&refused_records)
+        .map(|(refused, record)| dead_letter(record, refused));
     let dead_letters = dead_letters.collect();
     let items = &done.items;
     let mut places = 0..;
@@ -110,6 +114,9 @@ pub(super) fn run(session: &mut Session, batch: CheckedBatch, form: &Form) -> Ch
         let built = build(&batch, items, form);
         built.map(if is_whole { Left::All } else { Left::Some })
     };
+    if left.is_err() {
+        session.undo();
+    }
     Chained {
         batch: left,
         dead_letters,
@@ -138,16 +145,16 @@ fn failed(fault: &Fault) -> Rejection {
     }
 }
 
-fn dead_letter(records: &[Record<'_>], refused: &Refused) -> DeadLetter {
-    let index = usize::try_from(refused.index).expect("32 bits fit an address");
-    let record = &records[index];
+fn dead_letter(record: &Item<'_>, refused: &Refused) -> DeadLetter {
     let owned = |field: Option<&[u8]>| field.map(<[u8]>::to_vec);
     DeadLetter {
         timestamp: record.timestamp,
-        key: owned(record.key),
-        value: owned(record.value),
+        key: owned(record.key.as_deref()),
+        value: owned(record.value.as_deref()),
         headers: record
             .headers
+            .into_iter()
+            .flatten()
             .map(|header| (header.key.to_vec(), owned(header.value)))
             .collect(),
         step: refused.step.clone(),

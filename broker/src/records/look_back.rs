@@ -53,7 +53,11 @@ async fn begin(
     let group = route.asked(partition);
     let group = group.map_err(|error| ViewError::from(ScanError::Refused(error)))?;
     let marks = node.with_shard(|shard| shard.marks(group, None))?;
-    let records = i64::try_from(wanted.last).unwrap_or(i64::MAX);
+    let records = match wanted.last {
+        // With an age alone, as many as are young enough.
+        0 if wanted.age.is_some() => i64::MAX,
+        last => i64::try_from(last).unwrap_or(i64::MAX),
+    };
     let newest = marks.high_watermark.value().saturating_sub(records);
     let mut from = marks.log_start.max(Offset::new(newest.max(0)));
     if wanted.age.is_some() {

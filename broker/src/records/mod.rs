@@ -19,6 +19,7 @@ mod look_back;
 )]
 pub(crate) mod read;
 pub(crate) mod sequences;
+pub(crate) mod state;
 pub(crate) mod validate;
 pub(crate) mod view;
 pub(crate) mod wait;

@@ -1,16 +1,17 @@
 //! Reading a view: the source's batches, as its chain leaves them.
 //!
-//! A view answers with batches that have records, at their source's offsets, and with nothing at all where nothing passed: at a batch
-//! without records some clients fail, others never get past it. The last batch reaches as far as was looked, so that a reader goes on
-//! there. Stretches without a match are remembered, because one may take longer to look at than a fetch waits.
+//! A view returns batches that have records, at their source's offsets: at a batch without records some clients fail, others never get
+//! past it. The last batch covers all offsets that were scanned; where nothing passed, a control record can stand for them. Ranges
+//! without a match are cached, because one may take longer to scan than a fetch waits.
 
 use std::rc::Rc;
 use std::sync::Arc;
 
+use bytes::{Bytes, BytesMut};
 use thalweg_log::disk::RealDisk;
 use thalweg_log::{AbortedTxn, GroupId};
-use thalweg_model::batch::{DerivedRecord, StoredBatch};
-use thalweg_model::{Offset, Tick};
+use thalweg_model::batch::{BatchBuilder, BatchOptions, DerivedRecord, NewRecord, StoredBatch};
+use thalweg_model::{LeaderEpoch, Offset, Tick, Timestamp};
 use thalweg_replica::{AccessError, Isolation, Piece, ReadRequest};
 use thalweg_smartmodule_host::{Chain, Fault, Item, OnRefusal, Refused, Session};
 
@@ -60,6 +61,8 @@ pub(crate) struct ViewReader {
     next: Offset,
     found: Vec<StoredBatch>,
     bytes: usize,
+    /// The next batch would exceed the size limit.
+    is_full: bool,
 }
 
 /// What became of a part of the source.
@@ -87,6 +90,7 @@ impl ViewReader {
             next: from,
             found: Vec::new(),
             bytes: 0,
+            is_full: false,
         }
     }
 
@@ -112,13 +116,20 @@ impl ViewReader {
 
     /// Whether the source has nothing that was not looked at.
     pub(crate) fn is_at_end(&self, node: &Node) -> bool {
+        self.next >= self.end(node)
+    }
+
+    /// Whether waiting would add nothing, because of the size limit.
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    /// How far this reader may see the source.
+    fn end(&self, node: &Node) -> Offset {
         let marks = node.with_shard(|shard| shard.marks(self.source.group, None));
-        marks.map_or(true, |marks| {
-            let end = match self.source.isolation {
-                Isolation::Committed => marks.last_stable,
-                Isolation::Uncommitted => marks.high_watermark,
-            };
-            self.next >= end
+        marks.map_or(self.next, |marks| match self.source.isolation {
+            Isolation::Committed => marks.last_stable,
+            Isolation::Uncommitted => marks.high_watermark,
         })
     }
 
@@ -139,11 +150,12 @@ impl ViewReader {
             }
             match known {
                 Some(Known::Nothing(to)) => {
-                    self.next = to;
+                    self.next = to.min(self.end(node));
                     continue;
                 }
                 Some(Known::Batch(batch)) => {
                     if self.bytes > 0 && self.bytes + batch.bytes().len() > bytes_max {
+                        self.is_full = true;
                         return Ok(());
                     }
                     self.take(&batch)?;
@@ -151,9 +163,8 @@ impl ViewReader {
                 }
                 None => {}
             }
-            if self.bytes >= bytes_max.max(1)
-                || (node.clock.tick() >= deadline && self.next > self.from)
-            {
+            self.is_full = self.bytes >= bytes_max.max(1);
+            if self.is_full || (node.clock.tick() >= deadline && self.next > self.from) {
                 return Ok(());
             }
             let other = node.transforms.results.borrow().look_at(place, self.next);
@@ -192,6 +203,34 @@ impl ViewReader {
             .aborted_anywhere(self.source.group, (self.from, self.next))
             .await;
         Ok(aborted?)
+    }
+
+    /// A control batch at the last scanned offset, if the reader advanced and no record passed. Consumers skip it as they skip a
+    /// transaction marker, and so reach the end.
+    pub(crate) fn progress_marker(&self) -> Option<Bytes> {
+        /// Version 0, type COMMIT: unlike ABORT, it ends nothing in a consumer.
+        const KEY: [u8; 4] = [0, 0, 0, 1];
+        /// In a batch's header, outside of its checksum.
+        const LEADER_EPOCH: std::ops::Range<usize> = 12..16;
+        if !self.found.is_empty() || self.next <= self.from {
+            return None;
+        }
+        let mut builder = BatchBuilder::new(BatchOptions {
+            control: true,
+            ..BatchOptions::default()
+        });
+        builder.push(&NewRecord {
+            timestamp: Timestamp(0),
+            key: Some(&KEY),
+            value: Some(&[0; 6]),
+            headers: &[],
+        });
+        let batch = builder.finish().expect("no codec is involved");
+        let batch = batch.assign(Offset::new(self.next.value() - 1), LeaderEpoch::ZERO);
+        let mut bytes = BytesMut::from(&batch.bytes()[..]);
+        // With a wrong epoch, the consumer would detect a truncation.
+        bytes[LEADER_EPOCH].copy_from_slice(&LeaderEpoch::to_wire(None).to_be_bytes());
+        Some(bytes.freeze())
     }
 
     /// What was found; the last batch reaches up to where was looked.

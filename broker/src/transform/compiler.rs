@@ -9,10 +9,13 @@ use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, setrlimit};
 use thalweg_smartmodule_host::limits::MODULE_BYTES_MAX;
-use thalweg_smartmodule_host::{Engine, Module, ModuleError};
+use thalweg_smartmodule_host::{Allocation, Engine, Module, ModuleError};
 
 /// First argument of this program when it compiles for a broker.
 const COMPILE: &str = "compile-smartmodule";
+
+/// Follows the cache's path when the broker allocates instances on demand.
+const ON_DEMAND: &str = "on-demand";
 
 /// Processor time for one module: real ones take 0.1 to 0.4 s.
 const PROCESSOR_SECONDS_MAX: u64 = 10;
@@ -36,7 +39,13 @@ pub(crate) fn serve() -> Option<ExitCode> {
     if arguments.next() != Some(OsString::from(COMPILE)) {
         return None;
     }
-    Some(match perform(arguments.next()) {
+    let cache = arguments.next();
+    let allocation = if arguments.any(|argument| argument == ON_DEMAND) {
+        Allocation::OnDemand
+    } else {
+        Allocation::Pooled
+    };
+    Some(match perform(cache, allocation) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             // Nobody hears it if the broker is gone.
@@ -46,7 +55,7 @@ pub(crate) fn serve() -> Option<ExitCode> {
     })
 }
 
-fn perform(cache: Option<OsString>) -> Result<(), String> {
+fn perform(cache: Option<OsString>, allocation: Allocation) -> Result<(), String> {
     let cache = cache.ok_or("which cache?")?;
     let limit = Rlimit {
         current: Some(PROCESSOR_SECONDS_MAX),
@@ -61,7 +70,8 @@ fn perform(cache: Option<OsString>) -> Result<(), String> {
     input
         .read_to_end(&mut module)
         .map_err(|error| error.to_string())?;
-    let engine = Engine::compiling(Some(Path::new(&cache))).map_err(|error| error.to_string())?;
+    let engine = Engine::compiling_for(Some(Path::new(&cache)), allocation)
+        .map_err(|error| error.to_string())?;
     match Module::compile(&engine, &module) {
         Ok(_in_the_cache) => Ok(()),
         Err(ModuleError::Compile(why)) => Err(why),
@@ -70,10 +80,15 @@ fn perform(cache: Option<OsString>) -> Result<(), String> {
 }
 
 /// Has another process compile a module into the cache. Waits for it.
-pub(super) fn compile(cache: &Path, module: &[u8]) -> Result<(), ModuleError> {
+pub(super) fn compile(
+    cache: &Path,
+    allocation: Allocation,
+    module: &[u8],
+) -> Result<(), ModuleError> {
     // The program that runs, whatever stands in its place by now.
     let mut command = Command::new("/proc/self/exe");
     command.arg(COMPILE).arg(cache);
+    command.args((allocation == Allocation::OnDemand).then_some(ON_DEMAND));
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let compiled = command.stderr(Stdio::null()).spawn().and_then(|mut child| {
         if let Some(mut input) = child.stdin.take() {

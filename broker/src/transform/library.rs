@@ -201,7 +201,8 @@ impl Node {
         // A thread of its own: it waits for another process, and chains go on meanwhile.
         let thread = thread::Builder::new().name("compile".to_owned());
         let started = thread.spawn(move || {
-            let filled = inspect(&bytes).and_then(|_facts| compiler::compile(&cache, &bytes));
+            let filled = inspect(&bytes)
+                .and_then(|_facts| compiler::compile(&cache, engine.allocation(), &bytes));
             // What the other process made is in the cache.
             let module = filled.and_then(|()| Module::compile(&engine, &bytes));
             // Nobody waits if the node is stopping.

@@ -96,6 +96,16 @@ impl TopicTransforms {
         *self.text == *text && *self.modules == *modules
     }
 
+    /// Identifies the steps and their modules in stored state.
+    pub(crate) fn fingerprint(&self) -> Vec<u8> {
+        let mut digest = ring::digest::Context::new(&ring::digest::SHA256);
+        digest.update(self.text.as_bytes());
+        self.modules
+            .iter()
+            .for_each(|module| digest.update(&module.hash));
+        digest.finish().as_ref().to_vec()
+    }
+
     /// The chain, ready to run.
     pub(crate) async fn chain(&self, node: &Rc<Node>) -> Result<Arc<Chain>, ChainError> {
         if let Some(why) = &*self.stopped.borrow() {

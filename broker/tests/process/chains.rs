@@ -34,7 +34,7 @@ fn topic(client: &mut Client, name: &str, settings: &[(&str, &str)]) {
     }
 }
 
-fn store(client: &mut Client, name: &str, file: &str) {
+pub(crate) fn store(client: &mut Client, name: &str, file: &str) {
     let modules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../smartmodule-host/tests/modules");
     let store = StoreSmartModuleRequest {
         name: Str::from(name),
@@ -303,4 +303,29 @@ fn a_batch_that_grows_is_told_which_setting_it_outgrew() {
     let answer = send(&mut client, "grown", records(&sent, None));
     assert_eq!(answer.error_code, 0, "{answer:?}");
     assert_eq!(values(&mut client, "grown").len(), sent.len());
+}
+
+#[test]
+fn dead_letters_are_masked() {
+    let dir = TempDir::new().unwrap();
+    let broker = Broker::start(dir.path());
+    let mut client = broker.connect();
+    store(&mut client, "sum", "aggregate.wasm.gz");
+    client.create("refused").unwrap();
+    topic(
+        &mut client,
+        "t",
+        &[
+            ("produce.transforms", "mask-json(field: $.card) | sum"),
+            ("produce.errors.deadletterqueue.topic.name", "refused"),
+        ],
+    );
+    assert_eq!(
+        send(&mut client, "t", records(&[r#"{"card":"4111"}"#], None)).error_code,
+        0
+    );
+    assert_eq!(
+        values(&mut client, "refused"),
+        [(0, r#"{"card":"***"}"#.to_owned())]
+    );
 }

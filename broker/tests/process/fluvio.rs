@@ -416,3 +416,25 @@ fn idle_clients_cost_next_to_nothing() {
     assert!(broker.processor_ticks() - ticks <= 2);
     drop(clients);
 }
+
+#[test]
+fn no_record_of_a_partly_deduplicated_batch_is_told_the_offset_of_another() {
+    let dir = TempDir::new().unwrap();
+    let (broker, _, port) = start(&dir);
+    let mut kafka = broker.connect();
+    kafka.create("t").unwrap();
+    assert_eq!(
+        kafka.set((2, "t"), "produce.transforms", "dedup(count: 9)"),
+        0
+    );
+    let mut data = Fluvio::connect(port);
+    // All records have the same key: one of the first batch is stored, and none of the second.
+    for _ in 0..2 {
+        assert!(data.produce("t", &["a", "b", "c"]) + 2 < 0);
+    }
+    assert_eq!(
+        kafka.set((2, "t"), "produce.transforms", "filter-key(exists: true)"),
+        0
+    );
+    assert_eq!(data.produce("t", &["d", "e"]), 1);
+}

@@ -487,6 +487,9 @@ impl Client {
         let mut records = Vec::new();
         while !bytes.is_empty() {
             let batch = StoredBatch::split_first(&mut bytes).map_err(io::Error::other)?;
+            if batch.header().attributes.is_control() && batch.header().producer().is_none() {
+                continue; // A view's progress marker.
+            }
             for record in batch.unpack().map_err(io::Error::other)?.records() {
                 let record = record.map_err(io::Error::other)?;
                 let value = record.value.unwrap_or_default().to_vec();

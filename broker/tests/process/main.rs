@@ -8,6 +8,7 @@
 
 mod authorization;
 mod bucket;
+mod chain_state;
 mod chains;
 mod commands;
 mod compaction;

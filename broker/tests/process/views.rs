@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use thalweg_model::batch::StoredBatch;
 use thalweg_wire::Str;
 use thalweg_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use thalweg_wire::messages::{CreateTopicsRequest, StoreSmartModuleRequest};
+use thalweg_wire::messages::{CreateTopicsRequest, FetchRequest, StoreSmartModuleRequest};
 
 use crate::harness::{Broker, Client, batch, becomes, fetch_request};
 
@@ -108,7 +108,9 @@ fn a_view_has_its_sources_offsets_and_no_batch_without_records() {
     // What lies before the offset asked for is left out.
     assert_eq!(batches(&mut client, "orders-eu", 2), [(43, 46, 2)]);
     assert_eq!(batches(&mut client, "orders-eu", 44), [(43, 46, 1)]);
-    assert_eq!(batches(&mut client, "orders-eu", 45), []);
+    // A control record stands for the filtered end.
+    assert_eq!(batches(&mut client, "orders-eu", 45), [(45, 46, 1)]);
+    assert_eq!(batches(&mut client, "orders-eu", 46), []);
     let records = client.read_all("orders-eu", 0).unwrap();
     assert_eq!(texts(records), expected(&[(1, eu), (43, eu), (44, eu)]));
     let refused = client.produce("orders-eu", 0, batch(&[b"x".to_vec()], None));
@@ -221,4 +223,56 @@ fn a_module_is_kept_and_one_that_fails_too_often_stops_its_own_view_only() {
     );
     assert_eq!(client.read_all("orders-all", 0).unwrap().len(), 12);
     assert_eq!(client.read_all("orders", 0).unwrap().len(), 12);
+}
+
+#[test]
+fn readers_reach_the_end_of_a_view_that_ends_in_filtered_records() {
+    let dir = TempDir::new().unwrap();
+    let broker = Broker::start(dir.path());
+    let mut client = broker.connect();
+    client.create("orders").unwrap();
+    view(
+        &mut client,
+        "some",
+        "orders",
+        "filter-json(field: c, equals: 1)",
+    );
+    produce(&mut client, "orders", &["{}", "{}", "{}"]);
+    let mut request = fetch_request("some", 0, 1);
+    let response = client.ask(&request, 11).unwrap();
+    let partition = &response.responses[0].partitions[0];
+    let marker = StoredBatch::split_first(&mut partition.records.clone().unwrap()).unwrap();
+    assert!(marker.header().attributes.is_control());
+    assert_eq!(
+        (
+            marker.header().next_offset().value(),
+            partition.high_watermark
+        ),
+        (3, 3)
+    );
+    let response = client.ask(&request, 10).unwrap();
+    let partition = &response.responses[0].partitions[0];
+    assert_eq!(
+        (
+            partition.records.clone().unwrap_or_default().len(),
+            partition.high_watermark
+        ),
+        (0, 1)
+    );
+
+    // A fetch that may wait is answered by the next match, not by what is filtered before it.
+    request.max_wait_ms = 60_000;
+    let mut waiting = broker.connect();
+    waiting.send(&request, 11).unwrap();
+    produce(&mut client, "orders", &["{}"]);
+    let offset = produce(&mut client, "orders", &[r#"{"c":1}"#]);
+    let response = waiting.hear::<FetchRequest>(11).unwrap();
+    let mut records = response.responses[0].partitions[0].records.clone().unwrap();
+    assert_eq!(
+        StoredBatch::split_first(&mut records)
+            .unwrap()
+            .header()
+            .base_offset,
+        offset
+    );
 }

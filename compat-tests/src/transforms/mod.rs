@@ -1,6 +1,8 @@
 //! Chains on produce and views, under the client libraries. Reading order: `stage` (the means of a play), then one file for each play.
 
 mod bad;
+mod ends;
+mod examples;
 mod kinds;
 mod libraries;
 mod refusals;
@@ -20,9 +22,11 @@ use stage::Means;
 /// A play; how many of its parts went wrong.
 type Play = fn(&Means<'_>, &mut Progress) -> Result<usize>;
 
-const PLAYS: [(&str, Play); 6] = [
+const PLAYS: [(&str, Play); 8] = [
     ("libraries", libraries::play),
     ("stretch", stretch::play),
+    ("ends", ends::play),
+    ("examples", examples::play),
     ("refusals", refusals::play),
     ("kinds", kinds::play),
     ("bad", bad::play),
@@ -35,7 +39,7 @@ const PLAYS: [(&str, Play); 6] = [
 /// When a name is none of a play, a client cannot be built, or a broker does not start.
 pub(crate) fn run(
     broker: &Path,
-    mut manifests: Vec<Manifest>,
+    manifests: Vec<Manifest>,
     only: &[String],
     (work, port, count): (&Path, Option<u16>, Option<usize>),
     progress: &mut Progress,
@@ -47,13 +51,20 @@ pub(crate) fn run(
             PLAYS.map(|(known, _)| known).join(", ")
         );
     }
-    manifests.retain(|manifest| !manifest.speaks_fluvio);
+    let (mut fluvio, manifests): (Vec<_>, Vec<_>) = manifests
+        .into_iter()
+        .partition(|manifest| manifest.speaks_fluvio);
+    if !only.is_empty() && !only.iter().any(|name| name == "ends" || name == "examples") {
+        fluvio.clear();
+    }
+    let fluvio = faults::prepare(fluvio, &toolchain::cache_folder()?)?;
     let idempotent: Vec<_> = manifests.iter().map(|of| of.idempotence).collect();
     let clients = faults::prepare(manifests, &toolchain::cache_folder()?)?;
     let clients: Vec<_> = clients.into_iter().zip(idempotent).collect();
     let means = Means {
         broker,
         clients: &clients,
+        fluvio: &fluvio,
         work,
         port,
         count,

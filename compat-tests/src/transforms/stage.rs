@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use crate::broker::free_port;
 use crate::child::{self, Running};
 use crate::clock::{self, Deadline};
 use crate::faults::{Client, Node};
 use crate::progress::Progress;
 use crate::record::{Consumed, Record};
 use crate::smartmodule::module;
+use crate::toolchain::Program;
 
 /// Longest time for writing or reading everything.
 pub(super) const LIMIT: Duration = Duration::from_secs(300);
@@ -22,6 +24,8 @@ pub(super) struct Means<'a> {
     pub(super) broker: &'a Path,
     /// The libraries, and whether they are idempotent.
     pub(super) clients: &'a [(Client, bool)],
+    /// Fluvio's libraries.
+    pub(super) fluvio: &'a [Client],
     pub(super) work: &'a Path,
     pub(super) port: Option<u16>,
     /// How many records somebody wants to be written.
@@ -44,6 +48,30 @@ impl Means<'_> {
         let found = clients.find(|client| client.name == name);
         found.with_context(|| format!("this needs the client {name}"))
     }
+}
+
+/// Gives a node listeners for Fluvio; the address where clients begin.
+pub(super) fn listen_for_fluvio(node: &mut Node) -> Result<String> {
+    let address = format!("127.0.0.1:{}", free_port()?);
+    node.set([
+        format!("thalweg.fluvio.admin.listener={address}"),
+        format!("thalweg.fluvio.data.listener=127.0.0.1:{}", free_port()?),
+    ]);
+    Ok(address)
+}
+
+/// Runs a shell script in which `thalweg` addresses this node; what it printed.
+pub(super) fn shell(means: &Means<'_>, node: &Node, script: &str) -> Result<String> {
+    let shell = Program {
+        path: "sh".into(),
+        arguments: vec!["-ec".to_owned()],
+        environment: vec![("BINARY".to_owned(), means.broker.display().to_string())],
+    };
+    let script = format!(
+        "thalweg() {{ \"$BINARY\" \"$@\" --bootstrap {}; }}\n{script}",
+        node.address()
+    );
+    child::run(&shell, &[script], Vec::new(), Duration::from_secs(60))
 }
 
 /// Says how a part of a play went; 1 if it went wrong.

@@ -1,6 +1,6 @@
 //! The coordinators' own topics, as they are created when first needed.
 
-use thalweg_model::SMARTMODULES_TOPIC;
+use thalweg_model::{SMARTMODULES_TOPIC, TRANSFORM_STATE_TOPIC};
 
 use super::Controller;
 use super::create_topics::{NewTopic, ReplicationFactor};
@@ -29,8 +29,25 @@ pub(super) fn internal_topic(name: &str, layers: &ConfigLayers<'_>) -> Option<Ne
         let brokers = i64::try_from(layers.image().brokers().len()).unwrap_or(i64::MAX);
         layers.broker_integer(key).min(brokers.max(1)).to_string()
     };
+    let setting = |key: &str, value: &str| (key.to_owned(), Some(value.to_owned()));
+    if name == TRANSFORM_STATE_TOPIC {
+        return Some(NewTopic {
+            name: name.to_owned(),
+            partitions: Some(8),
+            replication: ReplicationFactor::AtMost(3),
+            assignments: Vec::new(),
+            configs: vec![
+                setting("cleanup.policy", "compact"),
+                setting("compression.type", "producer"),
+                // A commit takes a majority in any case.
+                setting("min.insync.replicas", "1"),
+                // A new leader reads the active segment whole.
+                setting("segment.bytes", "16777216"),
+                setting("delete.retention.ms", "3600000"),
+            ],
+        });
+    }
     if name == SMARTMODULES_TOPIC {
-        let setting = |key: &str, value: &str| (key.to_owned(), Some(value.to_owned()));
         return Some(NewTopic {
             name: name.to_owned(),
             partitions: Some(1),

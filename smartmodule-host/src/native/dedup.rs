@@ -1,15 +1,14 @@
 //! `dedup`: a record whose key was there before is dropped; without a key, one whose value was.
 
-use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
-use sha2::{Digest, Sha256};
-use thalweg_model::Timestamp;
+use sha2::{Digest as _, Sha256};
 
 use super::parameters::{Given, ParameterError};
 use crate::chain::LookBack;
 use crate::item::Item;
 use crate::limits::REMEMBERED_MAX;
+use crate::memory::{Digest, Memory};
 
 /// How long a record is remembered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,13 +17,6 @@ pub(super) struct Dedup {
     count: usize,
     /// So long, by the records' own timestamps.
     age: Option<Duration>,
-}
-
-/// The records that are remembered, the oldest first.
-#[derive(Debug, Default)]
-pub(super) struct Seen {
-    order: VecDeque<(Timestamp, [u8; 16])>,
-    known: HashSet<[u8; 16]>,
 }
 
 impl Dedup {
@@ -49,38 +41,37 @@ impl Dedup {
         }
     }
 
-    /// Whether the record is not remembered; from now on it is.
-    pub(super) fn is_new(&self, seen: &mut Seen, item: &Item<'_>) -> bool {
-        let mark = mark(item);
-        if let Some(age) = self.age {
-            let age = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
-            let oldest = item.timestamp.0.saturating_sub(age);
-            while seen.order.front().is_some_and(|(at, _)| at.0 < oldest) {
-                seen.forget_oldest();
+    /// Whether the record passes; it is remembered if so. A tombstone always passes, and its key is forgotten.
+    pub(super) fn admit(&self, memory: &mut Memory, item: &Item<'_>) -> bool {
+        let digest = digest(item);
+        if item.value.is_none() {
+            if item.key.is_some() {
+                memory.remove(digest);
             }
+            return true;
         }
-        if !seen.known.insert(mark) {
+        let horizon = self.age.map_or(i64::MIN, |age| {
+            let age = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
+            item.timestamp.0.saturating_sub(age)
+        });
+        if memory.seen_at(&digest).is_some_and(|at| at.0 >= horizon) {
             return false;
         }
-        seen.order.push_back((item.timestamp, mark));
-        if seen.order.len() > self.count {
-            seen.forget_oldest();
+        memory.insert(digest, item.timestamp);
+        while let Some((oldest, at)) = memory.oldest()
+            && (at.0 < horizon || memory.window_len() > self.count)
+        {
+            memory.remove(oldest);
         }
         true
     }
 }
 
-impl Seen {
-    fn forget_oldest(&mut self) {
-        if let Some((_, mark)) = self.order.pop_front() {
-            self.known.remove(&mark);
-        }
-    }
-}
-
 /// So much of a SHA-256 that no two different records have the same: one that was taken for another would be lost.
-fn mark(item: &Item<'_>) -> [u8; 16] {
+fn digest(item: &Item<'_>) -> Digest {
     let bytes = item.key.as_deref().or(item.value.as_deref());
-    let digest = Sha256::digest(bytes.unwrap_or_default());
+    let digest = Sha256::new_with_prefix([u8::from(item.key.is_some())])
+        .chain_update(bytes.unwrap_or_default())
+        .finalize();
     *digest.first_chunk().expect("a SHA-256 has 32 bytes")
 }

@@ -3,13 +3,10 @@
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-/// The names between the dots.
-pub(super) fn path(text: &str) -> Vec<String> {
-    text.split('.').map(str::to_owned).collect()
-}
+use super::path::Segment;
 
 /// Shows each value that stands at `path`, as it is written; in arrays, that of every element. Whether the text is JSON.
-pub(super) fn each<'j>(json: &'j [u8], path: &[String], mut visit: impl FnMut(&'j str)) -> bool {
+pub(super) fn each<'j>(json: &'j [u8], path: &[Segment], mut visit: impl FnMut(&'j str)) -> bool {
     let mut deserializer = serde_json::Deserializer::from_slice(json);
     let seed = Seed {
         path,
@@ -19,7 +16,7 @@ pub(super) fn each<'j>(json: &'j [u8], path: &[String], mut visit: impl FnMut(&'
 }
 
 struct Seed<'p, 'j> {
-    path: &'p [String],
+    path: &'p [Segment],
     visit: &'p mut dyn FnMut(&'j str),
 }
 
@@ -44,12 +41,17 @@ impl<'j> Visitor<'j> for Seed<'_, 'j> {
     }
 
     fn visit_map<A: MapAccess<'j>>(self, mut map: A) -> Result<(), A::Error> {
-        let (name, rest) = self
+        let (segment, rest) = self
             .path
             .split_first()
             .expect("an empty path is not visited");
         while let Some(key) = map.next_key::<std::borrow::Cow<'j, str>>()? {
-            if *key == **name {
+            let matches = match segment {
+                Segment::Name(name) => *key == **name,
+                Segment::Index(index) => key == index.to_string(),
+                Segment::Any => true,
+            };
+            if matches {
                 map.next_value_seed(Seed {
                     path: rest,
                     visit: self.visit,
@@ -62,15 +64,24 @@ impl<'j> Visitor<'j> for Seed<'_, 'j> {
     }
 
     fn visit_seq<A: SeqAccess<'j>>(self, mut elements: A) -> Result<(), A::Error> {
-        loop {
-            let seed = Seed {
-                path: self.path,
-                visit: self.visit,
+        for at in 0.. {
+            let path = match self.path[0] {
+                Segment::Name(_) => Some(self.path),
+                Segment::Index(index) if index != at => None,
+                Segment::Index(_) | Segment::Any => Some(&self.path[1..]),
             };
-            if elements.next_element_seed(seed)?.is_none() {
-                return Ok(());
+            let element = match path {
+                Some(path) => elements.next_element_seed(Seed {
+                    path,
+                    visit: self.visit,
+                })?,
+                None => elements.next_element::<IgnoredAny>()?.map(drop),
+            };
+            if element.is_none() {
+                break;
             }
         }
+        Ok(())
     }
 
     fn visit_bool<E>(self, _: bool) -> Result<(), E> {

@@ -2,11 +2,12 @@
 
 use super::json;
 use super::parameters::{Given, ParameterError};
+use super::path::Field;
 
 /// What to hide, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Mask {
-    field: Vec<String>,
+    field: Field,
     with: String,
     keep_last: usize,
 }
@@ -16,7 +17,7 @@ const NO_JSON: &str = "the value is no JSON, so that nothing in it can be masked
 impl Mask {
     pub(super) fn read(given: &mut Given<'_>) -> Result<Self, ParameterError> {
         Ok(Self {
-            field: json::path(&given.required("field")?),
+            field: Field::read(given)?,
             with: given.take("with").unwrap_or_else(|| "***".to_owned()),
             keep_last: given.number("keep-last")?.unwrap_or(0),
         })
@@ -26,9 +27,11 @@ impl Mask {
     pub(super) fn apply(&self, value: &[u8]) -> Result<Option<Vec<u8>>, &'static str> {
         let start = value.as_ptr().addr();
         let mut fields = Vec::new();
-        let is_json = json::each(value, &self.field, |raw| {
-            let from = raw.as_ptr().addr() - start;
-            fields.push((from..from + raw.len(), self.masked(raw)));
+        let is_json = self.field.0.iter().all(|path| {
+            json::each(value, path, |raw| {
+                let from = raw.as_ptr().addr() - start;
+                fields.push((from..from + raw.len(), self.masked(raw)));
+            })
         });
         if !is_json {
             return Err(NO_JSON);
@@ -38,7 +41,11 @@ impl Mask {
         }
         let mut masked = Vec::with_capacity(value.len());
         let mut at = 0;
+        fields.sort_by_key(|(place, _)| place.start);
         for (place, with) in fields {
+            if place.start < at {
+                continue; // Inside a value that is masked already.
+            }
             masked.extend_from_slice(&value[at..place.start]);
             masked.extend_from_slice(with.as_bytes());
             at = place.end;

@@ -12,21 +12,24 @@ mod dedup;
 mod json;
 mod mask;
 mod parameters;
+mod path;
 mod test;
 
 use std::borrow::Cow;
 
 pub use parameters::ParameterError;
 
-use self::dedup::{Dedup, Seen};
+use self::dedup::Dedup;
 use self::mask::Mask;
 use self::parameters::Given;
+use self::path::Field;
 use self::test::Test;
 use crate::chain::LookBack;
 use crate::inspect::Kind;
 use crate::item::Item;
+use crate::memory::Memory;
 use crate::module::Parameters;
-use crate::session::Pass;
+use crate::pass::Pass;
 
 /// Names of the steps, each with what it does.
 pub const NATIVE_STEPS: [(&str, &str); 5] = [
@@ -52,17 +55,11 @@ pub struct Native {
 
 #[derive(Clone, Debug, PartialEq)]
 enum Work {
-    FilterJson { field: Vec<String>, test: Test },
+    FilterJson { field: Field, test: Test },
     FilterKey(Test),
     FilterHeader { header: String, test: Test },
     MaskJson(Mask),
     Dedup(Dedup),
-}
-
-/// What a step remembers.
-#[derive(Debug, Default)]
-pub(crate) struct Memory {
-    seen: Seen,
 }
 
 impl Native {
@@ -77,7 +74,7 @@ impl Native {
         let mut given = Given::new(name, parameters);
         let work = match name {
             "filter-json" => Work::FilterJson {
-                field: json::path(&given.required("field")?),
+                field: Field::read(&mut given)?,
                 test: Test::read(&mut given)?,
             },
             "filter-key" => Work::FilterKey(Test::read(&mut given)?),
@@ -129,8 +126,18 @@ impl Native {
     pub(crate) fn look_back(&self, memory: &mut Memory, items: &[Item<'_>]) {
         if let Work::Dedup(dedup) = &self.work {
             for item in items {
-                dedup.is_new(&mut memory.seen, item);
+                dedup.admit(memory, item);
             }
+        }
+    }
+
+    /// Masks a record, if this step is a mask and the value is JSON.
+    pub(crate) fn mask(&self, item: &mut Item<'_>) {
+        if let Work::MaskJson(mask) = &self.work
+            && let Some(value) = &item.value
+            && let Ok(Some(masked)) = mask.apply(value)
+        {
+            item.value = Some(Cow::Owned(masked));
         }
     }
 
@@ -170,7 +177,7 @@ impl Native {
                         }
                     }
                 }
-                Work::Dedup(dedup) => item.value.is_none() || dedup.is_new(&mut memory.seen, &item),
+                Work::Dedup(dedup) => dedup.admit(memory, &item),
             };
             if passes {
                 pass.made.push(item);

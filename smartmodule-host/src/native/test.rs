@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use super::json;
 use super::parameters::{Given, ParameterError};
+use super::path::{Field, Segment};
 
 /// One test, or its opposite.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,8 +33,7 @@ impl Test {
             found.push(What::OneOf(vec![text]));
         }
         if let Some(text) = given.take("one-of") {
-            let all = text.split(',').map(|one| one.trim().to_owned());
-            found.push(What::OneOf(all.collect()));
+            found.push(What::OneOf(alternatives(&text)));
         }
         found.extend(given.take("prefix").map(What::Prefix));
         found.extend(given.take("contains").map(What::Contains));
@@ -77,20 +77,36 @@ impl Test {
     }
 
     /// Whether a field of a JSON text passes; a text that is no JSON has no field.
-    pub(super) fn json(&self, value: &[u8], path: &[String]) -> bool {
+    pub(super) fn json(&self, value: &[u8], field: &Field) -> bool {
         let mut met = false;
-        let visit = |raw: &str| {
-            let text = match raw.as_bytes().first() {
-                Some(b'"') => match serde_json::from_str::<Cow<'_, str>>(raw) {
-                    Ok(text) => text,
-                    Err(_) => return,
-                },
-                _ => Cow::Borrowed(raw),
-            };
-            met |= self.is_met(text.as_bytes());
+        let mut visit = |raw: &str| {
+            met |= self.is_met_by_json(raw);
+            if raw.starts_with('[') {
+                json::each(raw.as_bytes(), &[Segment::Any], |element| {
+                    met |= self.is_met_by_json(element);
+                });
+            }
         };
-        json::each(value, path, visit);
-        met != self.inverted
+        let is_json = field
+            .0
+            .iter()
+            .all(|path| json::each(value, path, &mut visit));
+        (is_json && met) != self.inverted
+    }
+
+    fn is_met_by_json(&self, raw: &str) -> bool {
+        if raw.starts_with('"') {
+            let text = serde_json::from_str::<Cow<'_, str>>(raw);
+            return text.is_ok_and(|text| self.is_met(text.as_bytes()));
+        }
+        if let What::OneOf(texts) = &self.what
+            && let Some(number) = Decimal::parse(raw)
+        {
+            return texts
+                .iter()
+                .any(|text| Decimal::parse(text).as_ref() == Some(&number));
+        }
+        self.is_met(raw.as_bytes())
     }
 
     fn is_met(&self, found: &[u8]) -> bool {
@@ -103,6 +119,55 @@ impl Test {
             What::Above(limit) => number().is_some_and(|number| number > *limit),
             What::Below(limit) => number().is_some_and(|number| number < *limit),
         }
+    }
+}
+
+/// The values of `one-of`, each as written and without the list's brackets and its own quotes.
+fn alternatives(text: &str) -> Vec<String> {
+    fn inside(text: &str, open: char, close: char) -> Option<&str> {
+        text.strip_prefix(open)?.strip_suffix(close)
+    }
+    let list = inside(text.trim(), '[', ']').unwrap_or(text);
+    let unquoted = list.split(',').map(str::trim).map(|one| {
+        inside(one, '\'', '\'')
+            .or(inside(one, '"', '"'))
+            .unwrap_or(one)
+    });
+    let written = text.split(',').map(str::trim);
+    let mut all: Vec<_> = written.chain(unquoted).map(str::to_owned).collect();
+    all.sort_unstable();
+    all.dedup();
+    all
+}
+
+/// A number without leading and trailing zeros. Floating point would confuse identifiers above 2^53.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Decimal {
+    is_negative: bool,
+    digits: String,
+    exponent: i64,
+}
+
+impl Decimal {
+    fn parse(text: &str) -> Option<Self> {
+        let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
+        let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
+        let exponent = i64::from(exponent.parse::<i32>().ok()?);
+        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        let all = [whole, fraction].concat();
+        if all.is_empty() || !all.bytes().all(|byte| byte.is_ascii_digit()) {
+            return None;
+        }
+        let significant = all.trim_start_matches('0');
+        if significant.is_empty() {
+            return Some(Self::default());
+        }
+        let length = |digits: &str| i64::try_from(digits.len()).ok();
+        Some(Self {
+            is_negative: text.starts_with('-'),
+            digits: significant.trim_end_matches('0').to_owned(),
+            exponent: exponent + length(significant)? - length(fraction)?,
+        })
     }
 }
 

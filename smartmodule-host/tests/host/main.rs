@@ -5,6 +5,7 @@
 mod hostile;
 mod kinds;
 mod native;
+mod state;
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};

@@ -8,7 +8,7 @@ use thalweg_smartmodule_host::{OnRefusal, Step};
 
 use super::{given, items, run, session, texts};
 
-fn native(name: &str, parameters: &[(&str, &str)]) -> Step {
+pub(crate) fn native(name: &str, parameters: &[(&str, &str)]) -> Step {
     Step::Native(Native::new(name, &given(parameters)).unwrap().unwrap())
 }
 
@@ -109,7 +109,7 @@ fn what_was_there_before_is_dropped_for_as_long_as_it_is_remembered() {
         run(native("dedup", &[("age", "3s")]), &values).unwrap(),
         ["a", "b", "c", "a"]
     );
-    let mut input = items(&["1", "2", "3"]);
+    let mut input = items(&["1", "2", "3", "4"]);
     for item in &mut input {
         item.key = Some(Cow::Borrowed(b"same"));
     }
@@ -118,8 +118,8 @@ fn what_was_there_before_is_dropped_for_as_long_as_it_is_remembered() {
     let done = session.run(input, OnRefusal::Stop).unwrap();
     assert_eq!(
         texts(&done),
-        ["1", "-"],
-        "by key, and a deletion is never a repetition"
+        ["1", "-", "3"],
+        "a key that was deleted is new again"
     );
     session.look_back(&items(&["x"])).unwrap();
     let done = session.run(items(&["x", "y"]), OnRefusal::Stop).unwrap();
@@ -155,4 +155,109 @@ fn parameters_that_mean_nothing_are_told() {
     assert!(wrong("dedup", &[("age", "soon")]).contains("soon is no time"));
     assert!(wrong("dedup", &[("count", "0")]).contains("between 1 and"));
     assert!(Native::new("unknown", &given(&[])).unwrap().is_none());
+}
+
+#[test]
+fn paths_are_understood_in_the_usual_notations() {
+    let value = r#"{"card":1,"items":[{"card":2},{"card":3}],"a.b":4,"/x":5,"$id":6}"#;
+    for (fields, hidden) in [
+        (
+            &[
+                "card",
+                "$.card",
+                ".card",
+                "/card",
+                "$['card']",
+                "[\"card\"]",
+            ][..],
+            &['1'][..],
+        ),
+        (
+            &[
+                "items[0].card",
+                "$.items[0].card",
+                "/items/0/card",
+                "items.0.card",
+            ],
+            &['2'],
+        ),
+        (
+            &["items.card", "items[*].card", ".items[].card", "*.card"],
+            &['2', '3'],
+        ),
+        (&["['a.b']", "/a.b"], &['4']),
+        (&["/x", "/~1x"], &['5']),
+        (&["$id"], &['6']),
+    ] {
+        for field in fields {
+            let masked = run(native("mask-json", &[("field", field)]), &[value]).unwrap();
+            assert_eq!(masked, [value.replace(hidden, "\"***\"")], "{field}");
+            let filter = native(
+                "filter-json",
+                &[("field", field), ("equals", &hidden[0].to_string())],
+            );
+            assert_eq!(run(filter, &[value]).unwrap(), [value], "{field}");
+        }
+    }
+}
+
+#[test]
+fn paths_that_would_match_nothing_are_refused_with_the_cause() {
+    for (field, cause) in [
+        ("$..card", "recursive descent"),
+        ("card.", "a name is empty"),
+        ("$", "a name is empty"),
+        ("items[-1]", "an index from 0"),
+        ("items[?(@.a)]", "an index from 0"),
+        ("items[0", "not closed"),
+        ("items[0]card", "a dot is missing"),
+        ("card*", "a whole name"),
+        ("card, cvv", "one field"),
+        ("['a','b']", "one name"),
+    ] {
+        let error = wrong("mask-json", &[("field", field)]);
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn every_short_path_is_refused_or_keeps_the_value_json() {
+    let alphabet = ['$', '.', '/', '[', ']', '\'', '*', '0', 'é'];
+    for number in 0..9_usize.pow(5) {
+        let digits = std::iter::successors(Some(number), |rest| (rest / 9).checked_sub(1));
+        let field: String = digits.map(|rest| alphabet[rest % 9]).collect();
+        if let Ok(Some(mask)) = Native::new("mask-json", &given(&[("field", &field)])) {
+            let masked = run(
+                Step::Native(mask),
+                &[r#"{"é":[{"0":1}],"0":{"*":2},"":{"é":3}}"#],
+            )
+            .unwrap();
+            assert!(
+                serde_json::from_str::<serde_json::Value>(&masked[0]).is_ok(),
+                "{field}"
+            );
+        }
+    }
+}
+
+#[test]
+fn numbers_are_equal_by_value_and_text_stays_text() {
+    for (test, wanted, found, passes) in [
+        ("equals", "10", "10.0", true),
+        ("equals", "10.00", "1e1", true),
+        ("equals", "0.05", "5E-2", true),
+        ("equals", "0", "-0.0", true),
+        ("equals", "10", "100", false),
+        ("equals", "10", "-10", false),
+        ("equals", "10", "\"10.0\"", false),
+        ("equals", "9007199254740993", "9007199254740992", false),
+        ("equals", "b", r#"["a", "b"]"#, true),
+        ("equals", "1", "1, no JSON", false),
+        ("one-of", "['DE', 'FR']", "\"FR\"", true),
+        ("one-of", "1, 2", "2.0", true),
+    ] {
+        let filter = native("filter-json", &[("field", "n"), (test, wanted)]);
+        let passed = run(filter, &[&format!("{{\"n\": {found}}}")]).unwrap();
+        assert_eq!(passed.len(), usize::from(passes), "{wanted} and {found}");
+    }
 }

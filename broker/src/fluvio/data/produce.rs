@@ -30,6 +30,10 @@ const VERSION: i16 = 9;
 /// How soon a partition without a leader is looked at again, where nobody says that it has one.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
+/// The base offset of records that were not stored one for one. A client adds each record's place in the batch, so -1 would yield the
+/// offsets of other records; with this one every sum is negative.
+const NO_OFFSET: i64 = -(1 << 31);
+
 /// What all records of a request are appended with.
 #[derive(Clone, Copy, Debug)]
 struct Terms {
@@ -67,7 +71,7 @@ pub(super) async fn answer(
         for (at, partition) in topic.partitions.into_iter().enumerate() {
             partitions.push(ProducedPartition {
                 index: partition.index,
-                base_offset: -1,
+                base_offset: NO_OFFSET,
                 log_append_time_ms: -1,
                 ..ProducedPartition::default()
             });
@@ -97,12 +101,15 @@ pub(super) async fn answer(
     // The next request's turn comes when all of these have their places.
     let turn = Rc::new(turn);
     let mut appends = JoinSet::new();
-    for (place, batch) in batches {
+    for (place, (batch, is_whole)) in batches {
         let (session, turn) = (Rc::clone(session), Rc::clone(&turn));
         appends.spawn_local(async move {
             let first = put(&session, &place, batch.clone(), terms).await;
             drop(turn);
-            let answer = append(&session, &place, (first, batch), terms).await;
+            let mut answer = append(&session, &place, (first, batch), terms).await;
+            if !is_whole || answer.base_offset < 0 {
+                answer.base_offset = NO_OFFSET;
+            }
             (place.at, answer)
         });
     }
@@ -119,18 +126,18 @@ pub(super) async fn answer(
     produced
 }
 
-/// What is to be stored of the records for a partition.
+/// What is to be stored of the records for a partition, and whether each has the place that it was sent in.
 async fn to_kafka(
     session: &Session,
     sent: Bytes,
     chain: &mut Option<Chained>,
-) -> Result<Option<Bytes>, ErrorCode> {
+) -> Result<Option<(Bytes, bool)>, ErrorCode> {
     match (transcoded(sent).await?, chain) {
         (Some(batch), Some(chain)) => {
             let work = move |chain: &mut Running| transcode::through(&batch, chain);
             chain.run(session, work).await?
         }
-        (batch, _) => Ok(batch),
+        (batch, _) => Ok(batch.map(|batch| (batch, true))),
     }
 }
 

@@ -74,10 +74,14 @@ pub(super) async fn serve(session: &Rc<Session>, request: StreamFetch, to: (i16,
     };
     let bytes_max = request.bytes_max.clamp(1, ANSWER_BYTES_MAX);
     let mut offset = request.offset;
+    // A client that reads to the end must not wait for a view's next match to learn that it is there.
+    let mut first_end = None;
     loop {
-        match next(session, &stream, (offset, bytes_max), &mut chain).await {
+        let waits = first_end.is_some_and(|end| offset >= end);
+        match next(session, &stream, (offset, bytes_max), waits, &mut chain).await {
             Ok((data, shown)) => {
                 offset = shown.next;
+                first_end.get_or_insert(data.last_stable_offset);
                 answer.error = shown.error;
                 answer.high_watermark = data.last_stable_offset;
                 answer.log_start = data.log_start_offset;
@@ -114,15 +118,16 @@ async fn begin(
     Ok(chain)
 }
 
-/// Waits for committed records from an offset on.
+/// Waits for committed records from an offset on; the first fetch returns at once unless `waits` is set.
 async fn next(
     session: &Session,
     stream: &Stream,
     (offset, bytes_max): (i64, i32),
+    mut waits: bool,
     chain: &mut Option<Chained>,
 ) -> Result<(PartitionData, Shown), ErrorCode> {
     loop {
-        let data = match fetch(session, &stream.partition, (offset, bytes_max), true).await {
+        let data = match fetch(session, &stream.partition, (offset, bytes_max), waits).await {
             Ok(data) => data,
             Err(AskError::Lost(_)) => {
                 sleep(LOOK_AGAIN).await;
@@ -156,6 +161,7 @@ async fn next(
         if shown.next > offset || shown.error.is_error() {
             return Ok((data, shown));
         }
+        waits = true;
     }
 }
 

@@ -185,8 +185,11 @@ fn pass(chain: &mut Session, items: &mut Vec<Item<'_>>) -> ErrorCode {
     }
 }
 
-/// What a chain makes of a batch that a client sent; none if nothing passes.
-pub(super) fn through(batch: &Bytes, chain: &mut Session) -> Result<Option<Bytes>, ErrorCode> {
+/// What a chain makes of a batch that a client sent, and whether each record kept its place; none if nothing passes.
+pub(super) fn through(
+    batch: &Bytes,
+    chain: &mut Session,
+) -> Result<Option<(Bytes, bool)>, ErrorCode> {
     let stored = StoredBatch::split_first(&mut batch.clone()).map_err(ErrorCode::other)?;
     let unpacked = stored.unpack().map_err(ErrorCode::other)?;
     let records: Result<Vec<_>, _> = unpacked.records().collect();
@@ -211,7 +214,10 @@ pub(super) fn through(batch: &Bytes, chain: &mut Session) -> Result<Option<Bytes
             headers: &[],
         });
     }
-    finished(builder).map_err(ErrorCode::other)
+    let is_whole =
+        items.len() == records.len() && (0..).zip(&items).all(|(place, item)| item.index == place);
+    let batch = finished(builder).map_err(ErrorCode::other)?;
+    Ok(batch.map(|batch| (batch, is_whole)))
 }
 
 /// A batch as Kafka's producers send it; none without a record.

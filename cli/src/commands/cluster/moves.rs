@@ -9,13 +9,15 @@ use thalweg_wire::Str;
 use thalweg_wire::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
+use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
 use thalweg_wire::messages::elect_leaders_request::TopicPartitions;
 use thalweg_wire::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use thalweg_wire::messages::{
-    AlterPartitionReassignmentsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
-    ListPartitionReassignmentsRequest, MetadataResponse, UnregisterBrokerRequest,
+    AlterPartitionReassignmentsRequest, DescribeConfigsRequest, ElectLeadersRequest,
+    IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest, MetadataResponse,
+    UnregisterBrokerRequest,
 };
 use tokio::time::{Instant, sleep};
 
@@ -217,10 +219,51 @@ fn counted_nodes(many: usize) -> String {
     counted(i64::try_from(many).unwrap_or(i64::MAX), "node")
 }
 
-/// What there is, once nothing moves any more.
+/// What there is, once nothing moves any more. Views are left out: their partitions move with their source's.
 async fn settled_metadata(session: &mut Session) -> Result<MetadataResponse, Failure> {
     arrive(session, 0).await?;
-    Ok(session.client.metadata(None, false).await?)
+    let mut metadata = session.client.metadata(None, false).await?;
+    let views = views(session, &metadata).await?;
+    metadata
+        .topics
+        .retain(|topic| !views.contains(topic.name.as_deref().unwrap_or_default()));
+    Ok(metadata)
+}
+
+/// Names of the topics that are views.
+async fn views(
+    session: &Session,
+    metadata: &MetadataResponse,
+) -> Result<BTreeSet<String>, Failure> {
+    const TOPIC: i8 = 2;
+    const SOURCE: &str = "view.source";
+    const TOPICS_PER_REQUEST: usize = 1_000;
+    let mut views = BTreeSet::new();
+    for topics in metadata.topics.chunks(TOPICS_PER_REQUEST) {
+        let names = topics.iter().filter_map(|topic| topic.name.clone());
+        let resources = names.map(|resource_name| DescribeConfigsResource {
+            resource_type: TOPIC,
+            resource_name,
+            configuration_keys: Some(vec![Str::from(SOURCE)]),
+        });
+        let request = DescribeConfigsRequest {
+            resources: resources.collect(),
+            ..DescribeConfigsRequest::default()
+        };
+        for result in session.client.ask(&request).await?.results {
+            let source = result
+                .configs
+                .iter()
+                .find(|config| config.name.as_str() == SOURCE);
+            if source
+                .and_then(|config| config.value.as_ref())
+                .is_some_and(|name| !name.is_empty())
+            {
+                views.insert(result.resource_name.to_string());
+            }
+        }
+    }
+    Ok(views)
 }
 
 /// The nodes that take new replicas.

@@ -228,7 +228,7 @@ fn one(node: &Rc<Node>, wanted: &Wanted, limits: &Limits, (left, first): (usize,
         Ok((partition, more)) => Found {
             group: Some(group),
             partition,
-            has_more: matches!(more, More::Here),
+            has_more: matches!(more, More::Here) && !route.is_view(),
             awaited: more.awaited(),
             traffic: Some(Rc::clone(&route.traffic)),
         },

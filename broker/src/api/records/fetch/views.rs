@@ -1,5 +1,6 @@
 //! Fetches that want views: their records come from threads, so that such a fetch is never answered in its first turn.
 
+use thalweg_model::acl::Operation;
 use thalweg_model::{ErrorCode, Offset};
 use thalweg_replica::Isolation;
 use thalweg_wire::fetch::Piece;
@@ -9,6 +10,10 @@ use super::{Fetch, Short};
 use crate::errors;
 use crate::net::answer::Answer;
 use crate::records::view::ViewReader;
+
+/// First version that gets progress markers. kafka-go's reader (version 10) would hand them to the application, and rskafka (4) does
+/// not advance past them; such clients are told a high watermark equal to their offset instead.
+const PROGRESS_MARKER_FROM: i16 = 11;
 
 /// The readers of a fetch's views, by their place among what is wanted.
 type Readers = Vec<(usize, ViewReader)>;
@@ -24,6 +29,7 @@ impl Fetch {
     /// Looks on in all views and reads everything else, until there is enough or the time is over.
     pub(super) async fn serve_views(self) -> Answer {
         let mut readers = self.readers();
+        let mut may_wait = true;
         loop {
             let mut failed = Vec::new();
             let mut left = self.limits.bytes_max;
@@ -41,7 +47,10 @@ impl Fetch {
             let found = read::all(&self.node, &self.wanted, &self.limits);
             let bytes: usize = found.iter().map(Found::bytes).sum();
             let viewed: usize = readers.iter().map(|(_, reader)| reader.bytes()).sum();
-            let enough = bytes + viewed >= self.bytes_min.max(1)
+            let enough = bytes + viewed >= self.bytes_min
+                || !may_wait
+                || readers.iter().any(|(_, reader)| reader.is_full())
+                || found.iter().all(Found::is_forbidden)
                 || !failed.is_empty()
                 || found.iter().any(Found::cannot_wait)
                 || self.node.clock.tick() >= self.deadline;
@@ -65,7 +74,7 @@ impl Fetch {
                 awaited: Vec::new(),
                 deadline: self.deadline,
             };
-            self.wait_for(short).await;
+            may_wait = self.wait_for(short).await;
         }
     }
 
@@ -74,6 +83,11 @@ impl Fetch {
         let readers = all.filter_map(|(place, wanted)| {
             let route = read::route(&self.node, wanted, &self.limits)?;
             let transforms = route.transforms.as_ref().filter(|_| route.is_view())?;
+            if let Some(may) = &self.limits.may
+                && !may.named(Operation::Read, &wanted.topic.name, wanted.topic.id)
+            {
+                return None;
+            }
             let group = route.group(wanted.partition.partition)?;
             let from = Offset::from_wire(wanted.partition.fetch_offset)?;
             let of = (transforms, &route.name);
@@ -107,6 +121,16 @@ impl Fetch {
                         }
                     }
                 }
+                if let Some(marker) = reader.progress_marker() {
+                    if self.header.version >= PROGRESS_MARKER_FROM {
+                        partition.records = vec![Piece::Bytes(marker)];
+                    } else if reader.next().value() >= partition.high_watermark {
+                        let offset = self.wanted[place].partition.fetch_offset;
+                        partition.high_watermark = offset;
+                        partition.last_stable_offset = partition.last_stable_offset.min(offset);
+                    }
+                    continue;
+                }
                 let batches = reader.finish().into_iter();
                 partition.records = batches
                     .map(|batch| Piece::Bytes(batch.bytes().clone()))
@@ -117,6 +141,7 @@ impl Fetch {
             let partition = &mut found[place].partition;
             if partition.error_code == 0 {
                 partition.error_code = error.code();
+                partition.records.clear();
             }
         }
         self.verify_and_finish(found).await

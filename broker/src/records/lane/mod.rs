@@ -4,10 +4,11 @@
 //! topic has no chain. A thread works on those in front, and what is left of them is appended in their order. Sequence numbers are
 //! looked at here, as the clients sent them ([`super::sequences`]).
 
+mod stateful;
+
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_log::GroupId;
@@ -15,16 +16,16 @@ use thalweg_log::producers::{ProducerState, RecentBatch};
 use thalweg_model::batch::{BatchHeader, CheckedBatch};
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use thalweg_replica::{Acks, Isolation, Origin};
-use thalweg_smartmodule_host::{Chain, OnRefusal, Session};
+use thalweg_smartmodule_host::{OnRefusal, Session};
 use tokio::sync::{Notify, oneshot};
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
+use self::stateful::Stateful;
 use super::admit::{Rejection, told};
-use super::chained::{self, Chained, Form, Left};
+use super::chained::{self, Chained, DeadLetter, Form, Left};
 use super::dead_letters;
-use super::look_back::look_back;
 use super::sequences::{Sequences, Turn};
+use super::state::topic::Caches;
 use super::wait::Awaited;
 use crate::cluster::TopicRoute;
 use crate::errors;
@@ -39,6 +40,7 @@ pub(crate) struct Lanes {
     bytes: Rc<Cell<usize>>,
     /// Batches left a lane.
     moved: Notify,
+    pub(super) state_caches: Caches,
 }
 
 /// A batch on its way into a lane.
@@ -79,7 +81,7 @@ struct Lane {
     epoch: Cell<Option<LeaderEpoch>>,
     sequences: RefCell<Sequences>,
     /// What a chain remembers that depends on earlier records.
-    session: RefCell<Option<(Rc<TopicTransforms>, Session)>>,
+    session: RefCell<Option<Stateful>>,
 }
 
 #[derive(Debug)]
@@ -146,7 +148,8 @@ pub(crate) struct LaneWait {
 }
 
 impl LaneWait {
-    /// Waits for the outcome; `patience` counts from when the batch came. If it has no place in the log when that is over, it gets none.
+    /// Waits for the outcome; `patience` counts from when the batch came. If it has no place in the log when that is over, it gets none,
+    /// unless a chain with state has begun to work on it.
     pub(crate) async fn outcome(mut self, patience: Duration) -> Answer {
         self.client.patience.set(patience);
         let answered = match timeout(self.client.left(), &mut self.answer).await {
@@ -286,6 +289,19 @@ impl Entry {
             .map(|produce| &produce.transforms)
     }
 
+    async fn store_dead_letters(
+        &self,
+        node: &Rc<Node>,
+        letters: Vec<DeadLetter>,
+    ) -> Result<(), Rejection> {
+        if let Some(OnRefused::DeadLetters(to)) = self.route.produce.as_ref().map(|of| &of.refused)
+            && !letters.is_empty()
+        {
+            dead_letters::store(node, to, (&self.route.name, self.partition), letters).await?;
+        }
+        Ok(())
+    }
+
     fn form(&self) -> Form {
         let refused = self.route.produce.as_ref().map(|produce| &produce.refused);
         Form {
@@ -329,6 +345,7 @@ impl Lane {
             return;
         }
         let Some(transforms) = first.transforms().cloned() else {
+            self.session.take();
             let batch = first.batch.take().expect("it was not worked on");
             let untouched = Chained {
                 batch: Ok(Left::All(batch)),
@@ -349,8 +366,9 @@ impl Lane {
         let mut job = vec![first];
         self.take_more(&transforms, &mut job);
         if chain.remembers() {
-            self.run_in_order(node, (&transforms, &chain), job).await;
+            self.run_stateful(node, (&transforms, &chain), job).await;
         } else {
+            self.session.take();
             self.run(node, Session::new(&chain), job).await;
         }
     }
@@ -371,117 +389,30 @@ impl Lane {
     }
 }
 
-/// How it went with a batch, for a chain that remembers its records.
-enum Settled {
-    /// They are stored, or the chain never saw them.
-    Well,
-    /// The chain saw them, and they are not in the log.
-    Badly,
-    /// That will be known when the task ends.
-    UnderWay(JoinHandle<bool>),
-}
-
-/// What a thread gave back: the session, what became of the batches, and those that it did not come to.
-struct Worked {
-    session: Session,
-    done: Vec<Chained>,
-    rest: Vec<CheckedBatch>,
-}
-
 impl Lane {
     /// Runs a chain that judges each record for itself. Nobody waits for the disk here.
-    async fn run(&self, node: &Rc<Node>, session: Session, job: Vec<Entry>) {
-        let mut job = job;
-        let Some(worked) = work_on(node, session, &mut job, false).await else {
+    async fn run(&self, node: &Rc<Node>, mut session: Session, mut job: Vec<Entry>) {
+        let share = job[0].transforms().expect("the topic has a chain").share;
+        let batches: Vec<_> = job
+            .iter_mut()
+            .filter_map(|entry| Some((entry.batch.take()?, entry.form())))
+            .collect();
+        let done = node
+            .transforms
+            .threads
+            .run(share, session.bad_marks(), move || {
+                let done = batches
+                    .into_iter()
+                    .map(|(batch, form)| chained::run(&mut session, batch, &form));
+                done.collect::<Vec<_>>()
+            });
+        let Some(done) = done.await else {
+            job.iter_mut()
+                .for_each(|entry| entry.answer(Err(no_thread())));
             return;
         };
-        for (entry, chained) in job.into_iter().zip(worked.done) {
+        for (entry, chained) in job.into_iter().zip(done) {
             self.settle(node, entry, Some(chained)).await;
-        }
-    }
-
-    /// Runs a chain that remembers records. What it has seen must be in the log before it sees more: else a record that is sent
-    /// again would be taken for a second one. Batches that were dealt with before never reach it.
-    async fn run_in_order(
-        &self,
-        node: &Rc<Node>,
-        (transforms, chain): (&Rc<TopicTransforms>, &Arc<Chain>),
-        job: Vec<Entry>,
-    ) {
-        let mut expected = self.sequences.borrow().clone();
-        let mut known = Vec::new();
-        let mut fresh = Vec::new();
-        for mut entry in job {
-            if entry.header.attributes.is_transactional() {
-                let text = format!(
-                    "produce.transforms of {} remember records, which no transaction can take back when it is aborted",
-                    entry.route.name
-                );
-                entry.answer(Err(Rejection::text(ErrorCode::InvalidRecord, text)));
-            } else if self.look(node, &mut expected, &entry.header) == Turn::Next {
-                expected.note(&entry.header, self.state(node, &entry.header).as_ref());
-                fresh.push(entry);
-            } else {
-                known.push(entry);
-            }
-        }
-        if !fresh.is_empty() {
-            let session = match self.session(node, (transforms, chain), &fresh[0]).await {
-                Ok(session) => session,
-                Err((error, text)) => {
-                    for mut entry in fresh.into_iter().chain(known) {
-                        entry.answer(Err(Rejection::text(error, text.clone())));
-                    }
-                    return;
-                }
-            };
-            let Some(worked) = work_on(node, session, &mut fresh, true).await else {
-                return;
-            };
-            let left = fresh.split_off(worked.done.len());
-            for (mut entry, batch) in left.into_iter().zip(worked.rest).rev() {
-                entry.batch = Some(batch);
-                self.waiting.borrow_mut().push_front(entry);
-            }
-            let mut went_well = true;
-            let mut under_way = Vec::new();
-            for (entry, chained) in fresh.into_iter().zip(worked.done) {
-                match self.settle(node, entry, Some(chained)).await {
-                    Settled::Well => {}
-                    Settled::Badly => went_well = false,
-                    Settled::UnderWay(task) => under_way.push(task),
-                }
-            }
-            for task in under_way {
-                went_well &= task.await.unwrap_or(false);
-            }
-            if went_well {
-                let session = (Rc::clone(transforms), worked.session);
-                self.session.replace(Some(session));
-            }
-        }
-        for entry in known {
-            self.settle(node, entry, None).await;
-        }
-    }
-
-    /// The session that goes on where the log ends.
-    async fn session(
-        &self,
-        node: &Rc<Node>,
-        (transforms, chain): (&Rc<TopicTransforms>, &Arc<Chain>),
-        first: &Entry,
-    ) -> Result<Session, (ErrorCode, String)> {
-        let kept = self.session.take();
-        let kept = kept.filter(|(of, _)| Rc::ptr_eq(of, transforms));
-        let session = kept.map_or_else(|| Session::new(chain), |(_, session)| session);
-        match session.wants() {
-            None => Ok(session),
-            Some(wanted) => {
-                let place = (&first.route, first.partition);
-                let looked = look_back(node, place, transforms.share, (session, wanted)).await;
-                looked.map_err(|error| (errors::view(&error), error.to_string()))
-            }
         }
     }
 
@@ -497,13 +428,8 @@ impl Lane {
 
     /// Appends what is left of a batch, if it is its turn, and has the client told. `chained` is none for a batch that was taken for
     /// a repeated one.
-    async fn settle(&self, node: &Rc<Node>, mut entry: Entry, chained: Option<Chained>) -> Settled {
+    async fn settle(&self, node: &Rc<Node>, mut entry: Entry, chained: Option<Chained>) {
         let turn = self.look(node, &mut self.sequences.borrow_mut(), &entry.header);
-        let unseen = if chained.is_some() {
-            Settled::Badly
-        } else {
-            Settled::Well
-        };
         let sent_back = || {
             let text = "an earlier batch of the producer may still come; this one is taken when it is sent again";
             Rejection::text(ErrorCode::NotEnoughReplicas, text.to_owned())
@@ -512,16 +438,16 @@ impl Lane {
             (Turn::Next, Some(chained)) => chained,
             (Turn::Repeated(stored), _) => {
                 tokio::task::spawn_local(answer_again(Rc::clone(node), self.group, entry, stored));
-                return unseen;
+                return;
             }
             (Turn::Refused(error), _) => {
                 let text = error.to_string();
                 entry.answer(Err(Rejection::text(errors::producer(&error), text)));
-                return unseen;
+                return;
             }
             (Turn::Early, _) | (Turn::Next, None) => {
                 entry.answer(Err(sent_back()));
-                return unseen;
+                return;
             }
         };
         self.report(node, &entry, &chained);
@@ -529,28 +455,22 @@ impl Lane {
             Ok(left) => left,
             Err(rejection) => {
                 entry.answer(Err(rejection));
-                return Settled::Badly;
+                return;
             }
         };
-        if let Some(OnRefused::DeadLetters(to)) = entry.route.produce.as_ref().map(|of| &of.refused)
-            && !chained.dead_letters.is_empty()
-        {
-            let from = (&*entry.route.name, entry.partition);
-            if let Err(rejection) = dead_letters::store(node, to, from, chained.dead_letters).await
-            {
-                entry.answer(Err(rejection));
-                return Settled::Badly;
-            }
+        if let Err(rejection) = entry.store_dead_letters(node, chained.dead_letters).await {
+            entry.answer(Err(rejection));
+            return;
         }
         if entry.is_given_up() {
-            return Settled::Badly;
+            return;
         }
         if entry.last_marker != marker_before(node, self.group, &entry.header) {
             let text = "the transaction ended before the records came".to_owned();
             entry.answer(Err(Rejection::text(ErrorCode::InvalidTxnState, text)));
-            return Settled::Badly;
+            return;
         }
-        self.append(node, entry, left)
+        self.append(node, entry, left);
     }
 
     /// Says what the chain could not do.
@@ -591,7 +511,7 @@ impl Lane {
         }
     }
 
-    fn append(&self, node: &Rc<Node>, mut entry: Entry, left: Left) -> Settled {
+    fn append(&self, node: &Rc<Node>, mut entry: Entry, left: Left) {
         let (batch, is_whole) = match left {
             Left::All(batch) => (batch, true),
             Left::Some(batch) => (batch, false),
@@ -605,7 +525,7 @@ impl Lane {
                     }),
                     Err(error) => Err(Rejection::text(errors::access(&error), error.to_string())),
                 });
-                return Settled::Well;
+                return;
             }
         };
         entry.client.has_place.set(true);
@@ -613,26 +533,21 @@ impl Lane {
         // The sequence was looked at as it was sent; the log sees another one.
         let (batches, from) = (vec![(self.group, batch)], Origin::Coordinator);
         if entry.acks == Acks::None {
-            let appended = node.append_unawaited(batches, from);
+            let _unheard = node.append_unawaited(batches, from);
             self.note_stored(node, &entry.header);
-            return match appended {
-                Ok(()) => Settled::Well,
-                Err(_unheard) => Settled::Badly,
-            };
+            return;
         }
         let wait = node.append(batches, from, entry.acks);
         self.note_stored(node, &entry.header);
         let node = Rc::clone(node);
-        Settled::UnderWay(tokio::task::spawn_local(async move {
+        tokio::task::spawn_local(async move {
             let parts = wait.wait(&node, Instant::now(), entry.client.left()).await;
             let ended = told(parts);
-            let went_well = ended.is_ok();
             entry.answer(ended.map(|appended| Passed {
                 base: is_whole.then_some(appended.base),
                 log_start: appended.log_start,
             }));
-            went_well
-        }))
+        });
     }
 
     fn note(&self, node: &Node, batch: &BatchHeader) {
@@ -650,46 +565,11 @@ impl Lane {
     }
 }
 
-/// Has a thread run the chain over batches. `stops`: at the first one that is not to be stored.
-async fn work_on(
-    node: &Rc<Node>,
-    mut session: Session,
-    job: &mut [Entry],
-    stops: bool,
-) -> Option<Worked> {
-    let share = job.first()?.transforms()?.share;
-    let marks = session.bad_marks();
-    let batches: Vec<_> = job
-        .iter_mut()
-        .filter_map(|entry| Some((entry.batch.take()?, entry.form())))
-        .collect();
-    let worked = node.transforms.threads.run(share, marks, move || {
-        let mut done = Vec::with_capacity(batches.len());
-        let mut batches = batches.into_iter();
-        for (batch, form) in batches.by_ref() {
-            done.push(chained::run(&mut session, batch, &form));
-            if stops
-                && done
-                    .last()
-                    .is_some_and(|done: &Chained| done.batch.is_err())
-            {
-                break;
-            }
-        }
-        Worked {
-            session,
-            done,
-            rest: batches.map(|(batch, _)| batch).collect(),
-        }
-    });
-    let worked = worked.await;
-    if worked.is_none() {
-        for entry in job {
-            let text = "no thread looked at the records".to_owned();
-            entry.answer(Err(Rejection::text(ErrorCode::KafkaStorageError, text)));
-        }
-    }
-    worked
+fn no_thread() -> Rejection {
+    Rejection::text(
+        ErrorCode::KafkaStorageError,
+        "no thread looked at the records".to_owned(),
+    )
 }
 
 /// Answers a repeated batch when what is left of its first copy is committed.

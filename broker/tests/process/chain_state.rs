@@ -1,0 +1,355 @@
+//! Restarts and failovers change no result of `dedup` and aggregates.
+//!
+//! `THALWEG_CHAIN_SEEDS` sets how many seeds the property test runs.
+
+use std::path::Path;
+
+use bytes::Bytes;
+use tempfile::TempDir;
+use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord, ProducerStamp};
+use thalweg_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use thalweg_wire::Str;
+use thalweg_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use thalweg_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use thalweg_wire::messages::{CreateTopicsRequest, DeleteRecordsRequest, ProduceRequest};
+
+use crate::chains::store;
+use crate::harness::{Broker, Client, Dice, becomes, produced, produced_request, setting};
+use crate::trio::{Trio, free_port};
+use crate::views::view;
+
+fn create(client: &mut Client, name: &str, (partitions, replicas): (i32, i16), chain: &str) {
+    let configs = [
+        ("produce.transforms", chain),
+        ("produce.errors.tolerance", "all"),
+        ("retention.ms", "-1"),
+    ];
+    let configs = configs.map(|(name, value)| CreatableTopicConfig {
+        name: Str::from(name),
+        value: Some(Str::from(value)),
+    });
+    let request = CreateTopicsRequest {
+        topics: vec![CreatableTopic {
+            name: Str::from(name),
+            num_partitions: partitions,
+            replication_factor: replicas,
+            configs: configs.into(),
+            ..CreatableTopic::default()
+        }],
+        timeout_ms: 60_000,
+        ..CreateTopicsRequest::default()
+    };
+    let response = client.ask(&request, 7).unwrap();
+    assert_eq!(response.topics[0].error_code, 0, "{response:?}");
+}
+
+/// A batch of records written `value` or `key=value`, with spaces between them; `-` is a tombstone.
+fn batch(records: &str, second: i64, sequence: Option<i32>) -> Bytes {
+    let producer = sequence.map(|base_sequence| ProducerStamp {
+        id: ProducerId(7),
+        epoch: ProducerEpoch(0),
+        base_sequence,
+    });
+    let mut builder = BatchBuilder::new(BatchOptions {
+        producer,
+        ..BatchOptions::default()
+    });
+    for record in records.split(' ') {
+        let (key, value) = record
+            .split_once('=')
+            .map_or((None, record), |(key, value)| (Some(key.as_bytes()), value));
+        builder.push(&NewRecord {
+            timestamp: Timestamp(second * 1_000),
+            key,
+            value: (value != "-").then_some(value.as_bytes()),
+            headers: &[(b"h", Some(value.as_bytes()))],
+        });
+    }
+    builder
+        .finish()
+        .unwrap()
+        .assign(Offset::ZERO, LeaderEpoch::ZERO)
+        .bytes()
+        .clone()
+}
+
+fn send(client: &mut Client, topic: &str, records: &str) {
+    let request = ProduceRequest {
+        timeout_ms: 60_000,
+        ..produced_request(topic, 0, batch(records, 0, None))
+    };
+    let response = client.ask(&request, 9).unwrap();
+    assert_eq!(
+        response.responses[0].partition_responses[0].error_code, 0,
+        "{response:?}"
+    );
+}
+
+fn read(client: &mut Client, topic: &str, from: i64) -> Option<String> {
+    let records = client.read_from(topic, 0, from).ok()?.into_iter();
+    let values = records.map(|(_, value)| {
+        if value.is_empty() {
+            "-".to_owned()
+        } else {
+            String::from_utf8(value).unwrap()
+        }
+    });
+    Some(values.collect::<Vec<_>>().join(" "))
+}
+
+/// Lets these tests' brokers share compiled modules: a debug build takes seconds for each.
+fn share_module_cache(broker: &Broker) {
+    let shared = Path::new(env!("CARGO_TARGET_TMPDIR")).join("broker-modules");
+    std::fs::create_dir_all(&shared).unwrap();
+    std::os::unix::fs::symlink(shared, broker.data.join("smartmodules")).unwrap();
+}
+
+fn store_modules(client: &mut Client) {
+    store(client, "sum", "aggregate.wasm.gz");
+    store(client, "double", "filter-map.wasm.gz");
+}
+
+fn restart(broker: Broker) -> Broker {
+    let (data, port) = broker.kill();
+    Broker::start_on(&data, port, &[]).unwrap()
+}
+
+#[test]
+fn a_restart_changes_no_result() {
+    let cases = [
+        ("sum", "1 2 k=-", "1", "1 3 - 4"),
+        ("sum | double", "1 2 3", "1", "2 6 12 14"),
+        ("sum | filter-key(equals: show)", "1 2", "show=1", "4"),
+        ("dedup(count: 9)", "k=1 j=1 k=-", "k=2 j=2", "1 1 - 2"),
+        (
+            "dedup(count: 9) | mask-json(field: c)",
+            r#"{"c":1}"#,
+            r#"{"c":1} {"c":2}"#,
+            r#"{"c":"***"} {"c":"***"}"#,
+        ),
+        ("dedup(count: 9) | sum", "k=bad j=1", "k=2 j=5", "1 3"),
+    ];
+    let dir = TempDir::new().unwrap();
+    let broker = Broker::start(dir.path());
+    let mut client = broker.connect();
+    share_module_cache(&broker);
+    store_modules(&mut client);
+    for (topic, (chain, before, ..)) in cases.iter().enumerate() {
+        create(&mut client, &topic.to_string(), (1, 1), chain);
+        send(&mut client, &topic.to_string(), before);
+    }
+    // Without stored state, as after an upgrade, a chain begins with the partition's records.
+    create(&mut client, "seeded", (1, 1), "");
+    send(&mut client, "seeded", "40 k=-");
+    assert_eq!(client.set((2, "seeded"), "produce.transforms", "sum"), 0);
+    let broker = restart(broker);
+    let mut client = broker.connect();
+    for (topic, (chain, _, after, expected)) in cases.iter().enumerate() {
+        send(&mut client, &topic.to_string(), after);
+        assert_eq!(
+            read(&mut client, &topic.to_string(), 0).unwrap(),
+            *expected,
+            "{chain}"
+        );
+    }
+    send(&mut client, "seeded", "2");
+    assert_eq!(read(&mut client, "seeded", 0).unwrap(), "40 - 42");
+}
+
+#[test]
+fn a_large_window_outlives_its_records_and_several_snapshots() {
+    let dir = TempDir::new().unwrap();
+    let broker = Broker::start(dir.path());
+    let mut client = broker.connect();
+    create(&mut client, "t", (1, 1), "dedup(count: 15000)");
+    let values: Vec<_> = (0..24_000).map(|value| value.to_string()).collect();
+    for values in values.chunks(3_000) {
+        send(&mut client, "t", &values.join(" "));
+    }
+    let request = DeleteRecordsRequest {
+        topics: vec![DeleteRecordsTopic {
+            name: Str::from("t"),
+            partitions: vec![DeleteRecordsPartition {
+                partition_index: 0,
+                offset: -1,
+            }],
+        }],
+        timeout_ms: 60_000,
+    };
+    assert_eq!(
+        client.ask(&request, 2).unwrap().topics[0].partitions[0].low_watermark,
+        24_000
+    );
+    let broker = restart(broker);
+    let mut client = broker.connect();
+    send(&mut client, "t", "23999 9000 8999");
+    assert_eq!(read(&mut client, "t", 24_000).unwrap(), "8999");
+}
+
+#[test]
+fn modules_and_dedup_run_on_a_thousand_partitions_with_any_address_space() {
+    for limit in ["true", "ulimit -v 67108864"] {
+        let dir = TempDir::new().unwrap();
+        let broker = Broker::start_limited(dir.path(), free_port(), limit).unwrap();
+        let mut client = broker.connect();
+        share_module_cache(&broker);
+        store(&mut client, "double", "filter-map.wasm.gz");
+        store(&mut client, "rising", "look-back.wasm.gz");
+        create(
+            &mut client,
+            "t",
+            (1_000, 1),
+            "double | rising(look-back: 1) | dedup(count: 9)",
+        );
+        let mut topic = produced("t", 0, Bytes::new());
+        topic.partition_data = (0..1_000)
+            .flat_map(|partition| {
+                produced("t", partition, batch("k=1 k=2", 0, None)).partition_data
+            })
+            .collect();
+        let request = ProduceRequest {
+            acks: -1,
+            timeout_ms: 80_000,
+            topic_data: vec![topic],
+            ..ProduceRequest::default()
+        };
+        for partition in &client.ask(&request, 9).unwrap().responses[0].partition_responses {
+            assert_eq!(partition.error_code, 0, "{limit}: {partition:?}");
+        }
+        view(&mut client, "view", "t", "double");
+        assert_eq!(client.read_all("view", 999).unwrap(), [(0, b"4".to_vec())]);
+    }
+}
+
+fn pick<'a>(dice: &mut Dice, choices: &[&'a str]) -> &'a str {
+    choices[usize::try_from(dice.roll(choices.len().try_into().unwrap())).unwrap()]
+}
+
+fn random_chain(dice: &mut Dice) -> String {
+    let stateful = [
+        "sum",
+        "sum",
+        "dedup(count: 2)",
+        "dedup(count: 7)",
+        "dedup(age: 2s)",
+    ];
+    let stateless = [
+        "double",
+        "mask-json(field: c)",
+        "filter-key(exists: true)",
+        "filter-header(header: h, equals: 2, not: true)",
+        "filter-json(field: c, equals: 1, not: true)",
+    ];
+    let any = [stateful, stateless].concat();
+    let mut steps: Vec<_> = (0..dice.roll(2)).map(|_| pick(dice, &any)).collect();
+    steps.push(pick(dice, &stateful));
+    steps.extend((0..dice.roll(3)).map(|_| pick(dice, &any)));
+    steps.join(" | ")
+}
+
+fn random_batch(dice: &mut Dice, round: i32) -> Bytes {
+    let records = [(); 2].map(|()| {
+        [
+            pick(dice, &["", "", "a=", "b=", "c="]),
+            pick(
+                dice,
+                &["1", "2", "3", "5", "-", "bad", r#"{"c":1}"#, r#"{"c":2}"#],
+            ),
+        ]
+        .concat()
+    });
+    batch(&records.join(" "), round.into(), Some(2 * round))
+}
+
+/// Tries the running nodes until one has a result.
+fn at_leader<T>(trio: &Trio, request: impl Fn(&mut Client) -> Option<T>) -> T {
+    let mut result = None;
+    becomes(|| {
+        result = trio
+            .running
+            .iter()
+            .flatten()
+            .find_map(|node| request(&mut node.connect()));
+        result.is_some()
+    });
+    result.expect("a leader responds")
+}
+
+fn deliver(trio: &Trio, topic: &str, batch: &Bytes) {
+    at_leader(trio, |client| {
+        client
+            .produce(topic, 0, batch.clone())
+            .ok()
+            .filter(|(error, _)| *error == 0)
+    });
+}
+
+#[test]
+fn any_chain_gives_the_same_output_with_restarts_and_failovers_as_without() {
+    const CHAINS: usize = 12;
+    const ROUNDS: i32 = 10;
+    let mut trio = Trio::start("controller.quorum.voters", |id| format!("{id}@"));
+    trio.running.iter().flatten().for_each(share_module_cache);
+    store_modules(&mut trio.running[0].as_ref().unwrap().connect());
+    for seed in 0..setting("THALWEG_CHAIN_SEEDS", 1) {
+        let mut dice = Dice(seed);
+        let chains = [(); CHAINS].map(|()| random_chain(&mut dice));
+        let rounds: Vec<_> = (0..ROUNDS)
+            .map(|round| [(); CHAINS].map(|()| random_batch(&mut dice, round)))
+            .collect();
+        let [calm, disturbed] = [false, true].map(|has_faults| {
+            let topics: Vec<_> = (0..CHAINS)
+                .map(|chain| format!("{seed}-{chain}-{has_faults}"))
+                .collect();
+            for (topic, chain) in topics.iter().zip(&chains) {
+                create(
+                    &mut trio.running[0].as_ref().unwrap().connect(),
+                    topic,
+                    (1, 3),
+                    chain,
+                );
+            }
+            for batches in &rounds {
+                if has_faults && dice.roll(2) == 0 {
+                    kill_in_flight(&mut trio, &mut dice, &topics, batches);
+                }
+                for (topic, batch) in topics.iter().zip(batches) {
+                    deliver(&trio, topic, batch);
+                }
+                trio.start_missing();
+            }
+            topics
+                .iter()
+                .map(|topic| at_leader(&trio, |client| read(client, topic, 0)))
+                .collect::<Vec<_>>()
+        });
+        assert!(calm.iter().any(|output| !output.is_empty()));
+        for (at, chain) in chains.iter().enumerate() {
+            assert_eq!(disturbed[at], calm[at], "seed {seed}: {chain}");
+        }
+    }
+}
+
+/// Kills one node, or restarts all, while batches are at various stages: the producer does not learn what became of them.
+fn kill_in_flight(trio: &mut Trio, dice: &mut Dice, topics: &[String], batches: &[Bytes]) {
+    let mut connections = Vec::new();
+    for (topic, batch) in topics.iter().zip(batches) {
+        for node in trio.running.iter().flatten() {
+            let mut client = node.connect();
+            client
+                .send(&produced_request(topic, 0, batch.clone()), 9)
+                .unwrap();
+            connections.push(client);
+        }
+        if dice.roll(4) == 0 {
+            deliver(trio, topic, batch);
+        }
+    }
+    match usize::try_from(dice.roll(4)).unwrap() {
+        3 => {
+            (0..3).for_each(|node| trio.kill(node));
+            trio.start_missing();
+        }
+        node => trio.kill(node),
+    }
+}
