@@ -85,7 +85,10 @@ impl Principals {
             if is_member && claim != Claim::Calls {
                 self.unconfirmed.insert(peer, principal.clone());
             }
-            let known = self.bound.get(&peer).or(self.unconfirmed.get(&peer));
+            let known = self
+                .bound
+                .get(&peer)
+                .or_else(|| self.unconfirmed.get(&peer));
             let name = remote
                 .principal
                 .replace(char::is_control, "?")

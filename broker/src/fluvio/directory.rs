@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::neighbours::Neighbours;
 use super::objects::{self, View};
-use crate::api::permission::May;
+use crate::net::rights::May;
 use crate::node::Node;
 
 /// Changes within this time are told together: a start or a lost node changes all partitions.
@@ -170,7 +170,7 @@ impl Directory {
         });
         let mut lists = self.lists.borrow_mut();
         let (may, list) = match restricted {
-            Some(Restricted { may, list }) => (Some(&*may), list),
+            Some(own) => (Some(&own.may), &mut own.list),
             None => (None, lists.entry((kind, version, address)).or_default()),
         };
         if list.epoch != self.epoch.get() {

@@ -17,11 +17,11 @@ use thalweg_wire::{Request, Str};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use crate::api::permission::May;
 use crate::net::answer::{Answer, Call, Order, Reply};
 use crate::net::connection::Peer;
 use crate::net::dispatch::{perform, receive};
 use crate::net::piece::Piece;
+use crate::net::rights::May;
 use crate::node::Node;
 use crate::peers::Subject;
 use crate::security::Login;

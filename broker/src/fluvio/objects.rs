@@ -22,7 +22,7 @@ use thalweg_wire::fluvio::objects::{
 };
 
 use super::neighbours::Neighbours;
-use crate::api::permission::May;
+use crate::net::rights::May;
 use crate::node::Node;
 
 /// Where clients look for who keeps their consumers' offsets. There is no such topic, but without one that they see, clients wait for

@@ -17,5 +17,6 @@ pub(crate) mod output;
 pub(crate) mod pace;
 pub(crate) mod piece;
 mod pipeline;
+pub(crate) mod rights;
 pub(crate) mod stream;
 pub(crate) mod tls;

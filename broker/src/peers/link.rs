@@ -94,7 +94,10 @@ impl Link {
 
     /// The incarnation that runs at the peer's address, if this node is connected to it.
     pub(super) fn process(&self) -> Option<Uuid> {
-        self.urgent.process.get().or(self.bulk.process.get())
+        self.urgent
+            .process
+            .get()
+            .or_else(|| self.bulk.process.get())
     }
 
     /// This node is somebody else now.

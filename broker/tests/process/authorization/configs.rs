@@ -103,7 +103,7 @@ fn a_config_that_names_a_topic_needs_a_right_on_it_whether_or_not_it_exists() {
             node.grant(
                 "alice",
                 &[topic(All, "old"), topic(All, "new"), topic(right, "secret")],
-            )
+            );
         };
         grant(insufficient);
         for other in ["secret", "absent", " secret "] {
@@ -169,7 +169,7 @@ fn a_streams_topology_sets_configs_with_the_rights_of_its_member() {
                     topic(All, "state"),
                     topic(right, "secret"),
                 ],
-            )
+            );
         };
         let join = || format!("{:?}", node.ask("alice", &request, 0));
         let exists = || node.connect("admin").read_all("state", 0).is_ok();

@@ -158,10 +158,10 @@ impl Matrix {
 
 /// The other operations on a resource, as far as they do not imply this one.
 fn insufficient((needed, kind, name): Right) -> impl Iterator<Item = Right> {
-    let implies = move |other| match needed {
-        _ if other == needed => true,
-        _ if needed == Describe => [Read, Write, Delete, Alter].contains(&other),
-        _ => (needed, other) == (DescribeConfigs, AlterConfigs),
+    let implies = move |other| {
+        other == needed
+            || needed == Describe && [Read, Write, Delete, Alter].contains(&other)
+            || (needed, other) == (DescribeConfigs, AlterConfigs)
     };
     let others = [
         Read,
