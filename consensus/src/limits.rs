@@ -18,6 +18,6 @@ pub const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 /// it again: 2 s are an age for a message and the block that makes it durable.
 pub const SNAPSHOT_TICKS_MAX: u32 = 20;
 
-/// Entries that a learner may lack when it becomes a voter: a few messages, which come before the
-/// change is committed.
+/// Entries that a replica may lack when it becomes a voter or the leader. Entries may be large and a link slow, so a learner's
+/// lag has to be short in time as well.
 pub const CATCH_UP_ENTRIES_MAX: u64 = 64;

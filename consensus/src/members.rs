@@ -143,7 +143,8 @@ impl Group {
     }
 
     /// Whether a replica remembers the last change of the members, as far as the leader knows.
-    fn is_told(&self, replica: ReplicaId) -> bool {
+    #[must_use]
+    pub fn is_told(&self, replica: ReplicaId) -> bool {
         if replica == self.config.replica {
             return self.remembers_members();
         }

@@ -37,6 +37,13 @@ impl Message {
         !is_usual || self.0.reject
     }
 
+    /// Whether its sender accepted entries or a heartbeat. A replica that lacks what it acknowledged and was committed accepts neither.
+    #[must_use]
+    pub fn acknowledges(&self) -> bool {
+        use eraftpb::MessageType::{MsgAppendResponse, MsgHeartbeatResponse};
+        [MsgAppendResponse, MsgHeartbeatResponse].contains(&self.0.msg_type) && !self.0.reject
+    }
+
     /// Whether it gives the sender's vote to the receiver.
     #[must_use]
     pub fn grants_vote(&self) -> bool {

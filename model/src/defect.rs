@@ -161,6 +161,10 @@ defects! {
     TopicMadeTwice,
     /// A topic that was removed stays in the image under its name.
     RemovedTopicStays,
+    /// A node that returns with an empty disk is listed in the ISR for what it had before.
+    EmptyNodeInSync,
+    /// A learner becomes a voter when it lacks few entries, however long they take to copy.
+    VotesBeforeCaughtUp,
 }
 
 /// Whether this build has the switches.

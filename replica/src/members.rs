@@ -176,11 +176,17 @@ impl<D: Disk> Replica<D> {
         let is_handing_over = leader.handing_over.is_some();
         let mut wanted = self.wanted.clone();
         wanted.extend(goes.then_some(own));
+        let is_current = |id: &ReplicaId| {
+            *id == own
+                || leader.in_sync.is_caught_up(*id)
+                || defect::is_on(Defect::VotesBeforeCaughtUp)
+        };
+        let current: Vec<_> = wanted.iter().copied().filter(is_current).collect();
         // A replica that was alone when it started knows nothing of its older entries, which others are going to lack:
         // also one that was adding them then.
         self.reveal_older()?;
         let now = self.group.membership();
-        let caught_up = |id| self.group.is_caught_up(id);
+        let caught_up = |id| current.contains(&id) && self.group.is_caught_up(id);
         let Some(change) = MembershipChange::toward(&wanted, &self.observers, &now, caught_up)
         else {
             let mut new = now
@@ -197,6 +203,10 @@ impl<D: Disk> Replica<D> {
                 Step::Taken
             });
         };
+        if !change.only_adds_learners() && 2 * current.len() <= wanted.len() {
+            // Commits would stall until the voters that stay have caught up.
+            return Ok(Step::Taken);
+        }
         if !is_allowed {
             return Ok(Step::Waits);
         }

@@ -80,6 +80,7 @@ impl<D: Disk> Shard<D> {
 
     /// Gives a message to Raft.
     pub(crate) fn step(&mut self, group: GroupId, message: Message) {
+        self.confirm_follower(group, &message);
         let Some(replica) = self.replicas.get_mut(&group) else {
             return;
         };

@@ -113,6 +113,7 @@ impl<D: Disk> Replica<D> {
             && leader.pending.is_empty()
             && self.unwritten.is_empty()
             && is_settled
+            && leader.in_sync.unconfirmed().all(&is_gone)
             && self.group.is_at_rest(|id| early || is_gone(id))
     }
 }

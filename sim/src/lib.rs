@@ -18,6 +18,7 @@ mod power_loss;
 mod quiet_node;
 mod random;
 mod recorder;
+mod replacement;
 mod resting;
 mod run;
 mod schedule;
@@ -34,6 +35,7 @@ mod world;
 
 pub use power_loss::{PowerLoss, PowerLossOutcome, Progress, power_loss};
 pub use random::Random;
+pub use replacement::replace_replicas;
 pub use run::{Outcome, Plan, run};
 pub use solo::play_anomaly;
 pub use trace::Trace;

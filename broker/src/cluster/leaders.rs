@@ -38,7 +38,7 @@ pub(crate) struct PartitionState {
     pub(crate) leader: Option<BrokerId>,
     /// Its epoch, or the last one that is known.
     pub(crate) epoch: LeaderEpoch,
-    /// Brokers with a replica that has what the leader has.
+    /// Brokers with a replica that has what the leader has; none without a leader, since a node that is up may have lost its disk.
     pub(crate) in_sync: Vec<BrokerId>,
     /// Brokers with a replica that cannot be reached.
     pub(crate) offline: Vec<BrokerId>,
@@ -82,18 +82,22 @@ impl Node {
             partition: index,
         });
         let live = |broker: &BrokerId| self.is_live(*broker);
-        let (online, offline) = partition.brokers().partition::<Vec<_>, _>(live);
+        let offline = partition.brokers().filter(|broker| !live(broker)).collect();
         match leading {
             Some(leading) => PartitionState {
                 leader: live(&leading.broker).then_some(leading.broker),
                 epoch: leading.epoch,
-                in_sync: leading.in_sync,
+                in_sync: if live(&leading.broker) {
+                    leading.in_sync
+                } else {
+                    Vec::new()
+                },
                 offline,
             },
             None => PartitionState {
                 leader: None,
                 epoch: partition.leader_epoch,
-                in_sync: online,
+                in_sync: Vec::new(),
                 offline,
             },
         }
@@ -191,13 +195,13 @@ impl Node {
     fn led_here(&self, partition: TopicPartition, group: GroupId) -> Option<Leading> {
         let (epoch, in_sync) = self.with_shard(|shard| {
             let epoch = shard.leader_epoch(group)?;
-            Some((epoch, shard.in_sync(group).unwrap_or_default().to_vec()))
+            let mut in_sync = shard.in_sync(group).unwrap_or_default().to_vec();
+            // A leader that is alone does not look who follows it.
+            in_sync.extend(shard.held(partition).map(|(_, own)| own));
+            Some((epoch, in_sync))
         })?;
         let homes = self.homes(partition);
-        // A leader that is alone does not look who follows it.
-        let own = self.cluster.broker;
-        let is_in_sync =
-            |(replica, home): &(ReplicaId, BrokerId)| *home == own || in_sync.contains(replica);
+        let is_in_sync = |(replica, _): &(ReplicaId, BrokerId)| in_sync.contains(replica);
         Some(Leading {
             broker: self.cluster.broker,
             epoch,

@@ -1,5 +1,6 @@
 //! Whether the node serves: what `/readyz` tells.
 
+use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use tokio::time::{Instant, timeout_at};
 
 use crate::limits::READY_PATIENCE;
@@ -30,13 +31,26 @@ impl Node {
         loop {
             let changed = self.cluster.leaders_changed();
             let (without, all) = self.partitions_without_leader();
-            if without == 0 {
+            let reason = if without > 0 {
+                format!("{without} of {all} partitions have no leader")
+            } else if self.is_missing_from_quorum() {
+                "this voter of the metadata quorum is not in sync".to_owned()
+            } else {
                 return None;
-            }
+            };
             if timeout_at(deadline, changed).await.is_err() {
-                return Some(format!("{without} of {all} partitions have no leader"));
+                return Some(reason);
             }
         }
+    }
+
+    /// Whether the metadata quorum cannot count on this voter yet. No topic's ISR shows that.
+    fn is_missing_from_quorum(&self) -> bool {
+        let own = self.cluster.broker;
+        self.cluster.image().quorum().voters().contains(&own)
+            && self
+                .leading(METADATA_PARTITION)
+                .is_some_and(|leading| !leading.in_sync.contains(&own))
     }
 
     /// Partitions with a replica here that nobody leads who can be reached, and all that have one.

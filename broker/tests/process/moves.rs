@@ -164,32 +164,37 @@ fn a_move_to_a_dead_node_is_taken_back() {
     assert_eq!(trio.records(), written.values);
 }
 
-/// How often those that run said that lost replicas are replaced.
-fn replaced(trio: &Trio) -> usize {
-    let said = trio.running.iter().flatten().map(Broker::said);
-    said.map(|said| said.matches("get a new replica in the place of").count())
-        .sum()
-}
-
 #[test]
-fn a_node_that_lost_its_disk_gets_its_partitions_back() {
+fn three_nodes_get_empty_disks_one_after_the_other_and_nothing_is_lost() {
     let mut trio = Trio::start("controller.quorum.voters", |id| format!("{id}@"));
     let mut written = Written::begin(&trio);
     written.write(&trio, 5);
     let replicas = partition(&trio).unwrap().replica_nodes;
-    for lost in [2, 0] {
+    for lost in [2, 0, 1] {
+        await_healthy(&trio);
         trio.kill(lost);
         fs::remove_dir_all(&trio.settings[lost].0).unwrap();
-        let before = replaced(&trio);
         trio.start_missing();
-        written.write(&trio, 5);
-        // Until the controller has seen that the disk is another one, the lost replica is said to be in sync.
-        assert!(becomes(|| replaced(&trio) > before), "nobody replaces it");
-        arrives(&trio, &replicas);
     }
-    // Neither disk with the first records is there any more, but for one, and that node goes now.
-    trio.kill(1);
+    await_healthy(&trio);
     assert_eq!(trio.records(), written.values);
+    arrives(&trio, &replicas);
+    trio.kill(0);
+    written.write(&trio, 5);
+    assert_eq!(trio.records(), written.values);
+}
+
+/// Waits for no more than an operator does: `/readyz` of every node, and three replicas in the ISR.
+fn await_healthy(trio: &Trio) {
+    let is_ready = |node| {
+        crate::metrics::ask(node, "GET /readyz HTTP/1.1\r\nConnection: close\r\n\r\n")
+            .starts_with("HTTP/1.1 200")
+    };
+    let is_healthy = becomes(|| {
+        trio.running.iter().flatten().all(is_ready)
+            && partition(trio).is_some_and(|of| of.isr_nodes.len() == 3)
+    });
+    assert!(is_healthy, "{:?}", partition(trio));
 }
 
 /// Runs a command of the program against the cluster; what it printed.
@@ -210,6 +215,8 @@ fn a_node_is_emptied_and_removed_and_comes_back_as_a_new_one() {
     let mut trio = Trio::start("controller.quorum.voters", |id| format!("{id}@"));
     let mut written = Written::begin(&trio);
     written.write(&trio, 5);
+    // It moves with its source, and is no part of any plan.
+    crate::views::view(&mut any(&trio), "view", "t", "");
     let controller = metadata(&trio).unwrap().controller_id;
     let goes = if controller == 3 { 2 } else { 3 };
     let goes_text = goes.to_string();

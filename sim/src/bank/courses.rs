@@ -28,10 +28,12 @@ pub enum Course {
     Compaction(u64),
     /// What other systems did wrong, on one node with power loss at every change of its disk; the seed is the anomaly's number.
     Anomalies,
+    /// A throttled reassignment, and disks that are replaced one after the other.
+    Replacement,
 }
 
 impl Course {
-    const ALL: [Self; 17] = [
+    const ALL: [Self; 18] = [
         Self::PowerLoss,
         Self::Cluster(1),
         Self::Cluster(3),
@@ -49,6 +51,7 @@ impl Course {
         Self::Compaction(3),
         Self::Compaction(5),
         Self::Anomalies,
+        Self::Replacement,
     ];
 
     /// The course of that name.
@@ -69,6 +72,7 @@ impl Course {
             Self::PowerLoss => single_node(seed),
             Self::Groups(nodes) => cluster(seed, nodes, Workload::Groups),
             Self::Compaction(nodes) => cluster(seed, nodes, Workload::Compaction),
+            Self::Replacement => crate::replace_replicas(seed).err(),
             Self::Anomalies => play_anomaly(seed)?.err(),
         }
     }
@@ -109,6 +113,7 @@ impl fmt::Display for Course {
             Self::PowerLoss => f.write_str("power loss"),
             Self::Groups(nodes) => write!(f, "groups on {nodes}"),
             Self::Compaction(nodes) => write!(f, "compaction on {nodes}"),
+            Self::Replacement => f.write_str("replacement"),
             Self::Anomalies => f.write_str("anomalies"),
         }
     }
@@ -156,6 +161,7 @@ pub(super) const fn courses_of(defect: Defect) -> &'static [Course] {
         Defect::FailedCheckpointCounts | Defect::RefusedFirstCopyAwaited => TIGHT,
         Defect::LogMatchingSkipped | Defect::RestartCommitsAll | Defect::TrustEndedOnOne => CLUSTER,
         Defect::RestsBeforeAllHaveAll => SLOW,
+        Defect::EmptyNodeInSync | Defect::VotesBeforeCaughtUp => &[Course::Replacement],
         Defect::CopyNotSynced => LAG,
         Defect::BeginningNotStored => COPIES,
         Defect::ChangeOverWhenCommitted | Defect::LeavingReplicasUnknown => MOVES,

@@ -153,8 +153,9 @@ fn led(
     let in_sync = node.with_shard(|shard| {
         let in_sync = shard.in_sync(group)?;
         // A leader that is alone does not look who follows it.
+        let (_, leader) = shard.held(shard.partition_of(group)?)?;
         let replicas = partition.replicas.iter();
-        let near = replicas.filter(|of| of.broker == own || in_sync.contains(&of.id));
+        let near = replicas.filter(|of| of.id == leader || in_sync.contains(&of.id));
         Some(near.count())
     })?;
     let replicas = partition.replicas.len();

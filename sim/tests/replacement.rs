@@ -1,0 +1,10 @@
+//! The ISR and the voters while replicas are added and disks are replaced. `THALWEG_REPLACEMENT_SEEDS` runs more seeds.
+
+#[test]
+fn the_isr_is_true_and_only_replicas_that_caught_up_vote() {
+    let seeds =
+        std::env::var("THALWEG_REPLACEMENT_SEEDS").map_or(9, |seeds| seeds.parse().unwrap());
+    for seed in 1..=seeds {
+        assert_eq!(thalweg_sim::replace_replicas(seed), Ok(()), "seed {seed}");
+    }
+}
