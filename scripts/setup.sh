@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs what is missing: `setup.sh build` what the broker needs, `setup.sh image` what its container images need,
-# `setup.sh test` what tests need.
+# `setup.sh test` what tests need, `setup.sh flow` what thalweg-flow needs.
 set -euo pipefail
 
 # command -> Debian package
@@ -13,8 +13,9 @@ case "${1:-test}" in
     build) ;;
     image) needs+=("${image_needs[@]}") ;;
     test) needs+=("${test_needs[@]}") ;;
+    flow) needs+=(pkg-config:pkg-config) ;;
     *)
-        echo "usage: $0 [build|image|test]" >&2
+        echo "usage: $0 [build|image|test|flow]" >&2
         exit 2
         ;;
 esac
@@ -28,6 +29,11 @@ missing=()
 for need in "${needs[@]}"; do
     command -v "${need%%:*}" >/dev/null || missing+=("${need##*:}")
 done
+if [ "${1:-}" = flow ] && command -v dpkg-query >/dev/null; then
+    for library in libclang-dev librocksdb-dev; do
+        [ "$(dpkg-query -W -f '${db:Status-Status}' "$library" 2>/dev/null)" = installed ] || missing+=("$library")
+    done
+fi
 if [ "${#missing[@]}" -eq 0 ]; then
     exit 0
 fi

@@ -1,0 +1,249 @@
+//! The command tree.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Parser, Subcommand, ValueEnum};
+use flow_model::parse_duration_ms;
+use java_properties::PropertiesIter;
+use thalweg_client::parse_bootstrap;
+
+use crate::cluster::ClusterConfig;
+use crate::fleet::registry::Registry;
+use crate::job::{Environment, Job, MemoryBudget, Script, check_name};
+use crate::{Error, Result};
+
+const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
+
+/// Runs Flink SQL jobs against Thalweg or Apache Kafka, exactly once.
+#[derive(Parser)]
+#[command(name = "thalweg-flow", version)]
+pub(super) struct Cli {
+    #[command(flatten)]
+    pub(super) connection: Connection,
+    #[command(subcommand)]
+    pub(super) command: Command,
+}
+
+#[derive(Subcommand)]
+pub(super) enum Command {
+    /// Run a script in this process, or resume it from its last commit.
+    Run {
+        #[command(flatten)]
+        script: ScriptFile,
+        #[command(flatten)]
+        resources: Resources,
+        /// Discard the job's state and start over. Earlier output stays.
+        #[arg(long)]
+        reset: bool,
+    },
+    /// Report everything in a script that is wrong or unsupported. Needs no broker.
+    Check {
+        #[command(flatten)]
+        script: ScriptFile,
+    },
+    /// Show the operators, state and delivery guarantees of a script, or of the deployed job of that name.
+    Explain {
+        #[command(flatten)]
+        script: ScriptFile,
+    },
+    /// Run deployed jobs, sharing them with the cluster's other workers.
+    Worker {
+        #[command(flatten)]
+        resources: Resources,
+        /// The name that `list` shows [default: HOSTNAME-PID].
+        #[arg(long)]
+        id: Option<String>,
+        /// How long this worker may be silent before others take over its jobs.
+        #[arg(long, value_name = "DURATION", default_value = "6s", value_parser = duration)]
+        session_timeout: Duration,
+    },
+    /// Hand a script to the workers, or upgrade the job of its name.
+    Deploy {
+        #[command(flatten)]
+        script: ScriptFile,
+        /// Only show which state would be kept, rebuilt and dropped.
+        #[arg(long)]
+        dry_run: bool,
+        /// Discard the job's state and start over. Earlier output stays.
+        #[arg(long)]
+        reset: bool,
+    },
+    /// List the deployed jobs.
+    List {
+        /// The output format.
+        #[arg(short, long, default_value = "table")]
+        output: OutputFormat,
+    },
+    /// Show a deployed job's status, sources and operators.
+    Describe {
+        #[command(flatten)]
+        job: JobName,
+        /// The output format.
+        #[arg(short, long, default_value = "table")]
+        output: OutputFormat,
+    },
+    /// Stop a deployed job after a last commit.
+    Pause {
+        #[command(flatten)]
+        job: JobName,
+    },
+    /// Continue a paused job, or restart a failed one.
+    Resume {
+        #[command(flatten)]
+        job: JobName,
+    },
+    /// Stop a job and delete its state. Its output stays.
+    Delete {
+        #[command(flatten)]
+        job: JobName,
+        /// Keep the state, so that a job of this name can resume.
+        #[arg(long)]
+        keep_state: bool,
+        /// Do not ask on a terminal.
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Start a script on an Apache Flink cluster. State does not move with it.
+    Submit {
+        #[command(flatten)]
+        script: ScriptFile,
+        /// Flink's SQL Gateway, such as http://flink:8083.
+        #[arg(long, value_name = "URL")]
+        flink: String,
+    },
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum OutputFormat {
+    Table,
+    Json,
+}
+
+#[derive(Args)]
+pub(super) struct JobName {
+    /// The job's name.
+    #[arg(value_parser = check_name)]
+    pub(super) name: String,
+}
+
+#[derive(Args)]
+pub(super) struct ScriptFile {
+    /// A Flink SQL script, or - for standard input.
+    pub(super) file: PathBuf,
+    /// The job's name [default: 'pipeline.name', or else the file's name].
+    #[arg(long)]
+    pub(super) name: Option<String>,
+}
+
+impl ScriptFile {
+    pub(super) fn plan(&self) -> Result<Job> {
+        Script::read(&self.file)?.plan(self.name.as_deref())
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Resources {
+    /// Holds the local copies of state. Deleting it costs a restore, never results.
+    #[arg(
+        long,
+        value_name = "DIR",
+        env = "THALWEG_FLOW_STATE_DIR",
+        default_value = "thalweg-flow-state"
+    )]
+    state_dir: PathBuf,
+    /// The memory limit of each job that does not set 'thalweg.memory'.
+    #[arg(
+        long,
+        value_name = "SIZE",
+        env = "THALWEG_FLOW_MEMORY",
+        default_value = "512MB"
+    )]
+    memory: MemoryBudget,
+    /// Threads for each job [default: 'parallelism.default', or else 1].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=128))]
+    threads: Option<u16>,
+    /// Serve Prometheus metrics at this address, without authentication.
+    #[arg(long, value_name = "IP:PORT")]
+    pub(super) metrics: Option<SocketAddr>,
+}
+
+impl Resources {
+    pub(super) fn environment(&self, cluster: ClusterConfig) -> Environment {
+        Environment {
+            runtime: tokio::runtime::Handle::current(),
+            cluster,
+            state_directory: self.state_dir.clone(),
+            memory: self.memory,
+            threads: self.threads.map(usize::from),
+        }
+    }
+}
+
+#[derive(Args)]
+#[command(next_help_heading = "Connection")]
+pub(super) struct Connection {
+    /// The cluster that holds jobs and state [default: for `run`, that of the script's tables; otherwise THALWEG_BOOTSTRAP or 127.0.0.1:9092].
+    #[arg(short, long, value_name = "HOST:PORT", global = true)]
+    bootstrap: Option<String>,
+    /// Kafka client properties, such as security.protocol.
+    #[arg(long, value_name = "FILE", env = "THALWEG_CONFIG", global = true)]
+    command_config: Option<PathBuf>,
+    /// One client property; overrides the file. May be repeated.
+    #[arg(short = 'X', value_name = "KEY=VALUE", global = true, value_parser = property)]
+    properties: Vec<(String, String)>,
+}
+
+impl Connection {
+    /// Only `-b` names servers here: a variable in the shell must not move a job's state.
+    pub(super) fn config(&self) -> Result<ClusterConfig> {
+        let mut properties = Vec::new();
+        if let Some(path) = &self.command_config {
+            let file = std::fs::File::open(path).map_err(Error::file("read", path))?;
+            let mut entries = PropertiesIter::new_with_encoding(file, encoding_rs::UTF_8);
+            entries
+                .read_into(|key, value| properties.push((key, value)))
+                .map_err(Error::file("read", path))?;
+        }
+        properties.extend(self.properties.iter().cloned());
+        let bootstrap = self
+            .bootstrap
+            .as_deref()
+            .map(parse_bootstrap)
+            .transpose()
+            .map_err(|cause| format!("--bootstrap: {cause}"))?;
+        Ok(ClusterConfig {
+            bootstrap: bootstrap.unwrap_or_default(),
+            properties,
+        })
+    }
+
+    pub(super) fn config_or_default(&self) -> Result<ClusterConfig> {
+        let mut config = self.config()?;
+        if config.bootstrap.is_empty() {
+            let variable = std::env::var("THALWEG_BOOTSTRAP")
+                .ok()
+                .filter(|value| !value.is_empty());
+            config.bootstrap = parse_bootstrap(variable.as_deref().unwrap_or(DEFAULT_BOOTSTRAP))
+                .map_err(|cause| format!("THALWEG_BOOTSTRAP: {cause}"))?;
+        }
+        Ok(config)
+    }
+
+    pub(super) async fn registry(&self) -> Result<Registry> {
+        Ok(Registry::new(
+            self.config_or_default()?.connect().await?.client,
+        ))
+    }
+}
+
+fn property(text: &str) -> Result<(String, String), &'static str> {
+    text.split_once('=')
+        .map(|(key, value)| (key.trim().to_owned(), value.to_owned()))
+        .ok_or("expected KEY=VALUE")
+}
+
+fn duration(text: &str) -> Result<Duration, String> {
+    Ok(Duration::from_millis(parse_duration_ms(text)? as u64))
+}

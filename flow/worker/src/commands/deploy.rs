@@ -1,0 +1,176 @@
+//! `deploy`, `pause`, `resume` and `delete`: the commands that change what workers run.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use super::arguments::{Connection, ScriptFile};
+use super::print;
+use crate::fleet::registry::{
+    Deployment, JOBS_TOPIC, REPORT_INTERVAL, Registry, Report, STATUS_TOPIC,
+};
+use crate::job::Script;
+use crate::state::changelog;
+use crate::state::manifest::Manifest;
+use crate::{Error, Result, clock};
+
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) async fn find(registry: &Registry, name: &str) -> Result<Deployment> {
+    registry
+        .read(JOBS_TOPIC)
+        .await?
+        .get(name)?
+        .ok_or_else(|| not_deployed(name))
+}
+
+fn not_deployed(name: &str) -> Error {
+    format!("job '{name}' is not deployed; `thalweg-flow list` shows those that are").into()
+}
+
+pub(super) async fn deploy(
+    file: &ScriptFile,
+    connection: &Connection,
+    dry_run: bool,
+    reset: bool,
+) -> Result<()> {
+    let script = Script::read(&file.file)?;
+    let job = script.plan(file.name.as_deref())?;
+    if job.plan.sinks.iter().any(|sink| sink.is_query) {
+        return Err(format!(
+            "{}: a deployed job has no terminal for a SELECT; use INSERT INTO, or `run`",
+            script.file
+        )
+        .into());
+    }
+    let name = &job.name;
+    let mut registry = connection.registry().await?;
+    let deployed: Option<Deployment> = registry.read(JOBS_TOPIC).await?.get(name)?;
+    let stored = changelog::read_manifest(&registry.client, name).await?;
+    let manifest = Manifest::of(&job.plan);
+    for (action, state) in manifest.changes(stored.as_ref(), reset) {
+        print(format_args!("{action:<8}{state}"))?;
+    }
+    if !reset {
+        manifest.continue_from(stored.as_ref(), name)?;
+    }
+    if !reset
+        && deployed
+            .as_ref()
+            .is_some_and(|deployed| deployed.script == script)
+    {
+        return print(format_args!("job '{name}' is unchanged"));
+    }
+    let outcome = if deployed.is_some() {
+        "upgraded"
+    } else {
+        "deployed"
+    };
+    if dry_run {
+        return print(format_args!("job '{name}' would be {outcome}"));
+    }
+
+    registry.create_topics().await?;
+    let is_paused = deployed.as_ref().is_some_and(|deployed| deployed.is_paused);
+    if reset {
+        if let Some(deployed) = deployed {
+            stop(&mut registry, name, deployed).await?;
+        }
+        changelog::delete(&registry.client, name).await?;
+    }
+    registry
+        .put(
+            JOBS_TOPIC,
+            name,
+            &Deployment {
+                script,
+                revision: clock::now_ms(),
+                is_paused,
+            },
+        )
+        .await?;
+    print(format_args!(
+        "job '{name}' {outcome}{}",
+        if is_paused { "; it stays paused" } else { "" }
+    ))
+}
+
+pub(super) async fn pause(registry: &mut Registry, name: &str) -> Result<()> {
+    let deployment = find(registry, name).await?;
+    stop(registry, name, deployment).await?;
+    print(format_args!("job '{name}' paused"))
+}
+
+pub(super) async fn resume(registry: &mut Registry, name: &str) -> Result<()> {
+    let deployment = Deployment {
+        revision: clock::now_ms(),
+        is_paused: false,
+        ..find(registry, name).await?
+    };
+    registry.put(JOBS_TOPIC, name, &deployment).await?;
+    print(format_args!("job '{name}' resumed"))
+}
+
+/// Also deletes the state of a job that was only ever started with `run`.
+pub(super) async fn delete(
+    registry: &mut Registry,
+    name: &str,
+    keep_state: bool,
+    is_confirmed: bool,
+) -> Result<()> {
+    let deployment: Option<Deployment> = registry.read(JOBS_TOPIC).await?.get(name)?;
+    if deployment.is_none()
+        && (keep_state
+            || registry
+                .client
+                .find_topic(&changelog::topic_name(name))
+                .await?
+                .is_none())
+    {
+        return Err(not_deployed(name));
+    }
+    if !keep_state && !is_confirmed && std::io::stdin().is_terminal() {
+        eprint!("Delete job '{name}' and its state? [y/N] ");
+        let reply = std::io::stdin()
+            .lines()
+            .next()
+            .and_then(Result::ok)
+            .unwrap_or_default();
+        if !matches!(reply.trim().to_lowercase().as_str(), "y" | "yes") {
+            return Err("nothing was deleted".to_owned().into());
+        }
+    }
+    if let Some(deployment) = deployment {
+        stop(registry, name, deployment).await?;
+        registry.remove(name).await?;
+    }
+    if !keep_state {
+        changelog::delete(&registry.client, name).await?;
+    }
+    print(format_args!("job '{name}' deleted"))
+}
+
+/// Pauses a job and waits until no worker reports that it runs.
+async fn stop(registry: &mut Registry, name: &str, deployment: Deployment) -> Result<()> {
+    registry
+        .put(
+            JOBS_TOPIC,
+            name,
+            &Deployment {
+                is_paused: true,
+                ..deployment
+            },
+        )
+        .await?;
+    let started = clock::now();
+    let mut reports = registry.read(STATUS_TOPIC).await?;
+    while let Some(report) = reports.get(name)?.filter(Report::is_active) {
+        if started.elapsed() > STOP_TIMEOUT {
+            return Err(format!("job '{name}' is marked as paused, but worker '{}' has not stopped it within {STOP_TIMEOUT:?}", report.worker).into());
+        }
+        tokio::time::timeout(REPORT_INTERVAL, reports.advance())
+            .await
+            .ok()
+            .transpose()?;
+    }
+    Ok(())
+}

@@ -1,0 +1,57 @@
+//! `check` and `explain`.
+
+use super::arguments::{Connection, ScriptFile};
+use super::{deploy, print};
+use crate::Result;
+use crate::connectors::{guarantee, location};
+use crate::job::{Job, check_name};
+use crate::state::changelog;
+
+pub(super) fn check(job: &Job) -> Result<()> {
+    print(format_args!("job '{}' is valid", job.name))
+}
+
+pub(super) async fn explain(script: &ScriptFile, connection: &Connection) -> Result<()> {
+    let name = script.file.to_string_lossy();
+    let is_file = name == "-"
+        || name.ends_with(".sql")
+        || script.file.is_file()
+        || check_name(&name).is_err();
+    let (job, cluster) = if is_file {
+        (script.plan()?, connection.config()?)
+    } else {
+        let deployment = deploy::find(&connection.registry().await?, &name).await?;
+        (
+            deployment.script.plan(Some(&name))?,
+            connection.config_or_default()?,
+        )
+    };
+    print(format_args!(
+        "Job {}\n\n{}\n",
+        job.name,
+        job.plan.explain().trim_end()
+    ))?;
+
+    let home = job.home(&cluster);
+    match &home {
+        Some(home) => print(format_args!(
+            "State and offsets: topic '{}' at {}",
+            changelog::topic_name(&job.name),
+            home.bootstrap[0]
+        ))?,
+        None => print("State and offsets: temporary; each run starts over")?,
+    }
+    for state in job.plan.states() {
+        print(format_args!("  {}", state.name))?;
+    }
+    print("\nDelivery:")?;
+    for table in job.plan.sinks.iter().map(|sink| &sink.table) {
+        print(format_args!(
+            "  {} ({}): {}",
+            table.name,
+            location(table),
+            guarantee(table, home.as_ref())?
+        ))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,110 @@
+//! The command line.
+
+mod arguments;
+mod deploy;
+mod inspect;
+mod list;
+mod run;
+mod submit;
+
+use std::io::{ErrorKind, Write};
+use std::process::ExitCode;
+
+use clap::Parser;
+
+use crate::{Error, Result};
+use arguments::{Cli, Command};
+
+/// Runs the command that the process's arguments name. Exit codes: 0 done, 1 failed, 2 invalid arguments.
+pub fn main() -> ExitCode {
+    match execute(Cli::parse()) {
+        Ok(()) | Err(Error::Stopped) => ExitCode::SUCCESS,
+        Err(error) => {
+            for line in error.to_string().lines() {
+                // The exit code is all that is left if standard error is closed.
+                let _ = writeln!(std::io::stderr(), "error: {line}");
+            }
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn execute(
+    Cli {
+        connection,
+        command,
+    }: Cli,
+) -> Result<()> {
+    // These threads only move bytes; each job computes on threads of its own.
+    let threads = std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(4));
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(threads)
+        .thread_name("network")
+        .enable_all()
+        .build();
+    let runtime = runtime.map_err(|cause| format!("cannot start the network threads: {cause}"))?;
+    runtime.block_on(async {
+        match command {
+            Command::Run {
+                script,
+                resources,
+                reset,
+            } => run::run(script.plan()?, connection.config()?, &resources, reset).await,
+            Command::Check { script } => inspect::check(&script.plan()?),
+            Command::Explain { script } => inspect::explain(&script, &connection).await,
+            Command::Worker {
+                resources,
+                id,
+                session_timeout,
+            } => {
+                run::worker(
+                    connection.config_or_default()?,
+                    &resources,
+                    id,
+                    session_timeout,
+                )
+                .await
+            }
+            Command::Deploy {
+                script,
+                dry_run,
+                reset,
+            } => deploy::deploy(&script, &connection, dry_run, reset).await,
+            Command::List { output } => list::list(&connection.registry().await?, output).await,
+            Command::Describe { job, output } => {
+                list::describe(&connection.registry().await?, &job.name, output).await
+            }
+            Command::Pause { job } => {
+                deploy::pause(&mut connection.registry().await?, &job.name).await
+            }
+            Command::Resume { job } => {
+                deploy::resume(&mut connection.registry().await?, &job.name).await
+            }
+            Command::Delete {
+                job,
+                keep_state,
+                yes,
+            } => {
+                deploy::delete(
+                    &mut connection.registry().await?,
+                    &job.name,
+                    keep_state,
+                    yes,
+                )
+                .await
+            }
+            Command::Submit { script, flink } => submit::submit(&script, &flink),
+        }
+    })
+}
+
+/// Writes a line of a command's result to standard output.
+fn print(line: impl std::fmt::Display) -> Result<()> {
+    match writeln!(std::io::stdout(), "{line}") {
+        // A command completes its changes even if the reader has gone.
+        Err(cause) if cause.kind() != ErrorKind::BrokenPipe => {
+            Err(format!("cannot write to standard output: {cause}").into())
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,187 @@
+//! `run` and `worker`: the commands that process records until they are stopped.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use indicatif::{HumanBytes, HumanCount, ProgressBar};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::oneshot;
+
+use super::arguments::Resources;
+use crate::cluster::ClusterConfig;
+use crate::fleet::worker::{self, WorkerConfig};
+use crate::job::{Job, JobStatus, Phase, RunningJob};
+use crate::log::log;
+use crate::state::changelog;
+use crate::{Result, clock, metrics};
+
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+pub(super) async fn run(
+    job: Job,
+    cluster: ClusterConfig,
+    resources: &Resources,
+    reset: bool,
+) -> Result<()> {
+    let metrics = metrics::serve(resources.metrics)?;
+    let (name, home) = (job.name.clone(), job.home(&cluster));
+    if reset && let Some(home) = &home {
+        changelog::delete(&home.connect().await?.client, &name).await?;
+    }
+    let prints = job
+        .plan
+        .sinks
+        .iter()
+        .any(|sink| sink.table.options.get("connector") == Some("print"));
+    let progress = if prints && std::io::stdout().is_terminal() {
+        ProgressBar::hidden()
+    } else {
+        ProgressBar::new_spinner()
+    };
+    let shutdown = shutdown_signal()?;
+    let started = clock::now();
+    let running = RunningJob::start(job, resources.environment(cluster))?;
+    let stop = async {
+        shutdown.await;
+        running.stop();
+        running.ended().await;
+    };
+    let show = async {
+        loop {
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
+            let status = running.status();
+            progress.set_message(format!("{name}: {}", summary(&status)));
+            progress.tick();
+            metrics.send_replace(vec![(name.clone(), status)]);
+        }
+    };
+    tokio::select! {
+        () = running.ended() => {}
+        () = stop => {}
+        () = show => {}
+    }
+    progress.finish_and_clear();
+
+    let status = running.status();
+    if let Some(error) = status.error {
+        return Err(format!("job '{name}' failed: {error}").into());
+    }
+    log(format_args!(
+        "job '{name}' {} after {:.1?}: {}",
+        status.phase,
+        started.elapsed(),
+        counts(&status)
+    ));
+    Ok(())
+}
+
+pub(super) async fn worker(
+    cluster: ClusterConfig,
+    resources: &Resources,
+    id: Option<String>,
+    session_timeout: Duration,
+) -> Result<()> {
+    let id = id.unwrap_or_else(|| {
+        let host = std::env::var("HOSTNAME").or_else(|_| std::fs::read_to_string("/etc/hostname"));
+        format!(
+            "{}-{}",
+            host.as_deref().unwrap_or("worker").trim(),
+            std::process::id()
+        )
+    });
+    let config = WorkerConfig {
+        id,
+        session_timeout,
+        environment: resources.environment(cluster),
+        metrics: metrics::serve(resources.metrics)?,
+    };
+    worker::run(config, shutdown_signal()?).await
+}
+
+/// Completes at the first SIGINT or SIGTERM. The second ends the process, which is as safe as any crash.
+fn shutdown_signal() -> Result<impl Future<Output = ()>> {
+    let listen = |kind| signal(kind).map_err(|cause| format!("cannot handle signals: {cause}"));
+    let (mut interrupt, mut terminate) = (
+        listen(SignalKind::interrupt())?,
+        listen(SignalKind::terminate())?,
+    );
+    let (sender, receiver) = oneshot::channel::<()>();
+    tokio::runtime::Handle::current().spawn(async move {
+        let mut sender = Some(sender);
+        loop {
+            tokio::select! {
+                _ = interrupt.recv() => {}
+                _ = terminate.recv() => {}
+            }
+            if sender.take().is_none() {
+                std::process::exit(1);
+            }
+            log("stopping after a last commit; a second signal exits at once");
+        }
+    });
+    Ok(async { receiver.await.unwrap_or_default() })
+}
+
+fn counts(status: &JobStatus) -> String {
+    let mut text = format!(
+        "{} rows in, {} out",
+        HumanCount(status.rows_in),
+        HumanCount(status.rows_out)
+    );
+    let late: u64 = status
+        .operators
+        .iter()
+        .map(|operator| operator.late_rows)
+        .sum();
+    let dead = status
+        .sources
+        .iter()
+        .map(|source| source.dead_letters)
+        .sum();
+    for (count, what) in [
+        (late, "dropped as late"),
+        (dead, "to the dead-letter topic"),
+    ] {
+        if count > 0 {
+            text += &format!(", {} {what}", HumanCount(count));
+        }
+    }
+    text
+}
+
+fn summary(status: &JobStatus) -> String {
+    match status.phase {
+        Phase::Restoring => format!(
+            "restoring state, {} records left",
+            HumanCount(status.restore_remaining)
+        ),
+        Phase::Running => {
+            let rate = HumanCount(status.rows_per_second as u64);
+            let mut text = format!(
+                "{}, {rate}/s, lag {}, state {}",
+                counts(status),
+                HumanCount(status.lag()),
+                HumanBytes(status.state_bytes)
+            );
+            let slowest: Vec<&str> = status
+                .sources
+                .iter()
+                .filter_map(|source| source.slowest_partition.as_deref())
+                .collect();
+            if !slowest.is_empty() {
+                let watermark = status
+                    .operators
+                    .iter()
+                    .filter_map(|operator| operator.watermark)
+                    .min();
+                text += &format!(
+                    ", watermark {} (waits for {})",
+                    watermark.map_or("none".to_owned(), clock::format_ms),
+                    slowest.join(", ")
+                );
+            }
+            text
+        }
+        phase => phase.to_string(),
+    }
+}

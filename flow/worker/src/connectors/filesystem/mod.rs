@@ -1,0 +1,134 @@
+//! The `filesystem` connector, for local files.
+
+mod partition;
+mod records;
+mod sink;
+mod source;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use fancy_regex::Regex;
+use flow_format::Format;
+use flow_model::{Changelog, DataType};
+use flow_plan::Table;
+
+pub(super) use sink::FileSink;
+pub(crate) use sink::publish;
+pub(super) use source::FileSource;
+
+use super::{TypedOptions, field, metadata_columns, physical_columns};
+use crate::size::parse_bytes;
+use partition::Partitioning;
+use records::Framing;
+
+#[derive(Clone, Copy)]
+pub(super) enum Metadata {
+    Path,
+    Name,
+    Size,
+    ModificationTime,
+}
+
+impl Metadata {
+    pub(super) fn parse(key: &str) -> Result<Self, String> {
+        match key {
+            "file.path" => Ok(Self::Path),
+            "file.name" => Ok(Self::Name),
+            "file.size" => Ok(Self::Size),
+            "file.modification-time" => Ok(Self::ModificationTime),
+            _ => Err(format!(
+                "metadata key '{key}' is not supported; use one of: file.path, file.name, file.size, file.modification-time"
+            )),
+        }
+    }
+
+    pub(super) fn data_type(self, write: bool) -> Result<DataType, String> {
+        match self {
+            _ if write => {
+                Err("file metadata cannot be written; declare the column VIRTUAL".to_owned())
+            }
+            Self::Path | Self::Name => Ok(DataType::String),
+            Self::Size => Ok(DataType::BigInt),
+            Self::ModificationTime => Ok(DataType::TimestampLtz(3)),
+        }
+    }
+}
+
+/// The options of a table, for reading and for writing.
+pub(super) struct FileTable {
+    path: PathBuf,
+    format: Format,
+    framing: Framing,
+    /// The columns that are stored inside the files.
+    columns: Vec<usize>,
+    partitioning: Partitioning,
+    metadata: Vec<(usize, Metadata)>,
+    width: usize,
+    monitor_interval: Option<Duration>,
+    path_pattern: Option<Regex>,
+    file_bytes_max: u64,
+    rollover_interval: Duration,
+    inactivity_interval: Duration,
+}
+
+impl FileTable {
+    pub(super) fn parse(table: &Table) -> Result<Self, String> {
+        let options = &table.options;
+        options.accept(&[
+            "source.report-statistics",
+            "sink.shuffle-by-partition.enable",
+            "sink.rolling-policy.check-interval",
+        ]);
+        let columns: Vec<usize> = physical_columns(table)
+            .filter(|column| !table.partition_keys.contains(column))
+            .collect();
+        let name = options.required("format")?;
+        let format = Format::new(
+            name,
+            "",
+            options,
+            columns
+                .iter()
+                .map(|column| field(&table.columns[*column]))
+                .collect(),
+        )?;
+        let rolling =
+            |key| Ok::<_, String>(options.duration(key)?.unwrap_or(Duration::from_mins(30)));
+        Ok(Self {
+            path: local_path(options.required("path")?)?,
+            framing: Framing::parse(name, &format, options)?,
+            format,
+            columns,
+            partitioning: Partitioning::parse(table)?,
+            metadata: metadata_columns(table, Metadata::parse)?,
+            width: table.columns.len(),
+            monitor_interval: options.duration("source.monitor-interval")?,
+            path_pattern: options.parsed("source.path.regex-pattern", |text| {
+                Regex::new(&format!("^(?:{text})$")).map_err(|cause| cause.to_string())
+            })?,
+            file_bytes_max: options
+                .parsed("sink.rolling-policy.file-size", parse_bytes)?
+                .unwrap_or(128 << 20) as u64,
+            rollover_interval: rolling("sink.rolling-policy.rollover-interval")?,
+            inactivity_interval: rolling("sink.rolling-policy.inactivity-interval")?,
+        })
+    }
+
+    pub(super) fn changelog(&self) -> Changelog {
+        self.format.changelog()
+    }
+}
+
+fn local_path(text: &str) -> Result<PathBuf, String> {
+    let path = match text.split_once("://") {
+        Some(("file", path)) => path,
+        Some((scheme, _)) => {
+            return Err(format!(
+                "option 'path': only local files are supported, not {scheme}://"
+            ));
+        }
+        None => text.strip_prefix("file:").unwrap_or(text),
+    };
+    std::path::absolute(path).map_err(|cause| format!("option 'path': {cause}"))
+}

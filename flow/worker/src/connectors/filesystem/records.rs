@@ -1,0 +1,324 @@
+//! Splits files into the records that formats decode.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read};
+use std::path::Path;
+
+use apache_avro::Schema;
+use apache_avro::writer::datum::GenericDatumWriter;
+use encoding_rs_io::DecodeReaderBytesBuilder;
+use flow_format::Format;
+use flow_model::Options;
+
+const RECORD_BYTES_MAX: usize = 64 << 20;
+const BUFFER_BYTES: usize = 128 << 10;
+
+/// How records are delimited.
+#[derive(Clone)]
+pub(super) enum Framing {
+    /// Lines of bytes, taken as they are.
+    Raw,
+    /// Lines of text, without the blank ones.
+    Text,
+    /// As text, but quoted and escaped line breaks belong to the record.
+    Csv(Dialect),
+    /// An object container file, read with this schema.
+    Avro(Box<Schema>),
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Dialect {
+    /// The last byte of the delimiter.
+    delimiter: u8,
+    quote: Option<u8>,
+    escape: Option<u8>,
+    has_comments: bool,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum CsvState {
+    FieldStart,
+    Unquoted,
+    Quoted,
+}
+
+impl Dialect {
+    /// Scans one line, and returns the state to go on with if the record continues.
+    fn scan(self, mut state: CsvState, line: &[u8]) -> Option<CsvState> {
+        let mut bytes = line.iter().copied();
+        while let Some(byte) = bytes.next() {
+            state = match state {
+                // A doubled quote closes the field and opens it again.
+                CsvState::Quoted if Some(byte) == self.quote => CsvState::FieldStart,
+                CsvState::FieldStart if Some(byte) == self.quote => CsvState::Quoted,
+                _ if Some(byte) == self.escape => {
+                    let state = if state == CsvState::Quoted {
+                        state
+                    } else {
+                        CsvState::Unquoted
+                    };
+                    if bytes.next().is_none() {
+                        return Some(state);
+                    }
+                    state
+                }
+                CsvState::Quoted => state,
+                _ if byte == self.delimiter => CsvState::FieldStart,
+                _ => CsvState::Unquoted,
+            };
+        }
+        (state == CsvState::Quoted).then_some(state)
+    }
+}
+
+impl Framing {
+    pub(super) fn parse(name: &str, format: &Format, options: &Options) -> Result<Self, String> {
+        if let Some(schema) = format.avro_schema() {
+            return Ok(Self::Avro(Box::new(schema.clone())));
+        }
+        let byte = |key| match options.get(key)? {
+            "\\t" => Some(b'\t'),
+            text => text
+                .strip_prefix("\\u")
+                .map_or(text.bytes().last(), |code| {
+                    u8::from_str_radix(code, 16).ok()
+                }),
+        };
+        Ok(match name {
+            "raw" => Self::Raw,
+            "csv" => Self::Csv(Dialect {
+                delimiter: byte("csv.field-delimiter").unwrap_or(b','),
+                quote: (!options.flag("csv.disable-quote-character", false)?)
+                    .then(|| byte("csv.quote-character").unwrap_or(b'"')),
+                escape: byte("csv.escape-character"),
+                has_comments: options.flag("csv.allow-comments", false)?,
+            }),
+            _ => Self::Text,
+        })
+    }
+
+    /// What the numbers of [`Records::next`] count.
+    pub(super) fn unit(&self) -> &'static str {
+        if matches!(self, Self::Avro(_)) {
+            "record"
+        } else {
+            "line"
+        }
+    }
+}
+
+type Input = BufReader<Box<dyn Read>>;
+
+pub(super) enum Records {
+    Lines(Lines),
+    Avro {
+        reader: Box<apache_avro::Reader<'static, Input>>,
+        schema: Box<Schema>,
+        count: u64,
+    },
+}
+
+impl Records {
+    /// Decompresses by file extension. Text may have a byte order mark, also that of UTF-16.
+    pub(super) fn open(path: &Path, framing: &Framing) -> io::Result<Self> {
+        let file = File::open(path)?;
+        let input: Box<dyn Read> = match path.extension().and_then(|extension| extension.to_str()) {
+            Some("gz" | "gzip") => Box::new(flate2::read::MultiGzDecoder::new(file)),
+            Some("deflate") => Box::new(flate2::read::ZlibDecoder::new(file)),
+            Some("zst") => Box::new(zstd::Decoder::new(file)?),
+            Some("bz2" | "xz" | "zip") => {
+                return Err(io::Error::other(
+                    "only .gz, .deflate and .zst files are decompressed",
+                ));
+            }
+            _ => Box::new(file),
+        };
+        Self::new(input, framing)
+    }
+
+    fn new(mut input: Box<dyn Read>, framing: &Framing) -> io::Result<Self> {
+        if matches!(framing, Framing::Text | Framing::Csv(_)) {
+            input = Box::new(
+                DecodeReaderBytesBuilder::new()
+                    .utf8_passthru(true)
+                    .strip_bom(true)
+                    .build(input),
+            );
+        }
+        let input = BufReader::with_capacity(BUFFER_BYTES, input);
+        Ok(match framing {
+            Framing::Avro(schema) => Self::Avro {
+                reader: Box::new(apache_avro::Reader::new(input).map_err(io::Error::other)?),
+                schema: schema.clone(),
+                count: 0,
+            },
+            _ => Self::Lines(Lines {
+                input,
+                framing: framing.clone(),
+                count: 0,
+            }),
+        })
+    }
+
+    /// Replaces `record` with the next one, and returns its number or that of its first line.
+    pub(super) fn next(&mut self, record: &mut Vec<u8>) -> io::Result<Option<u64>> {
+        match self {
+            Self::Lines(lines) => lines.next(record),
+            Self::Avro {
+                reader,
+                schema,
+                count,
+            } => {
+                let Some(value) = reader.next() else {
+                    return Ok(None);
+                };
+                *count += 1;
+                let datum = value.and_then(|value| {
+                    GenericDatumWriter::builder(schema)
+                        .build()?
+                        .write_value_to_vec(value.resolve(schema)?)
+                });
+                *record =
+                    datum.map_err(|cause| io::Error::other(format!("record {count}: {cause}")))?;
+                Ok(Some(*count))
+            }
+        }
+    }
+}
+
+pub(super) struct Lines {
+    input: Input,
+    framing: Framing,
+    count: u64,
+}
+
+impl Lines {
+    fn next(&mut self, record: &mut Vec<u8>) -> io::Result<Option<u64>> {
+        loop {
+            record.clear();
+            let Some(mut end) = self.append_line(record)? else {
+                return Ok(None);
+            };
+            let first = self.count;
+            match self.framing {
+                Framing::Text if record.trim_ascii().is_empty() => continue,
+                Framing::Csv(dialect)
+                    if end == 0 || (dialect.has_comments && record[0] == b'#') =>
+                {
+                    continue;
+                }
+                Framing::Csv(dialect) => {
+                    let (mut start, mut state) = (0, CsvState::FieldStart);
+                    while let Some(open) = dialect.scan(state, &record[start..end]) {
+                        (start, state) = (record.len(), open);
+                        end = self.append_line(record)?.ok_or_else(|| {
+                            io::Error::other(format!("line {first}: a quote is never closed"))
+                        })?;
+                    }
+                }
+                _ => {}
+            }
+            record.truncate(end);
+            return Ok(Some(first));
+        }
+    }
+
+    /// Appends a line with its terminator, and returns where that begins. In text a lone CR also ends a line.
+    fn append_line(&mut self, out: &mut Vec<u8>) -> io::Result<Option<usize>> {
+        let start = out.len();
+        let terminator = if matches!(self.framing, Framing::Raw) {
+            b'\n'
+        } else {
+            b'\r'
+        };
+        self.count += 1;
+        loop {
+            let buffer = self.input.fill_buf()?;
+            if buffer.is_empty() {
+                return Ok((out.len() > start).then_some(out.len()));
+            }
+            let found = memchr::memchr2(b'\n', terminator, buffer);
+            let taken = found.map_or(buffer.len(), |at| at + 1);
+            out.extend_from_slice(&buffer[..taken]);
+            self.input.consume(taken);
+            if out.len() > RECORD_BYTES_MAX {
+                return Err(io::Error::other(format!(
+                    "line {}: the record is longer than {} MiB",
+                    self.count,
+                    RECORD_BYTES_MAX >> 20
+                )));
+            }
+            if found.is_some() {
+                if out.ends_with(b"\r") && self.input.fill_buf()?.starts_with(b"\n") {
+                    out.push(b'\n');
+                    self.input.consume(1);
+                }
+                return Ok(Some(
+                    out.len()
+                        - if out[start..].ends_with(b"\r\n") {
+                            2
+                        } else {
+                            1
+                        },
+                ));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CSV: Framing = Framing::Csv(Dialect {
+        delimiter: b',',
+        quote: Some(b'"'),
+        escape: Some(b'\\'),
+        has_comments: true,
+    });
+
+    fn split(bytes: &[u8], framing: &Framing) -> io::Result<Vec<String>> {
+        let mut records = Records::new(Box::new(io::Cursor::new(bytes.to_vec())), framing)?;
+        let (mut all, mut record) = (Vec::new(), Vec::new());
+        while let Some(line) = records.next(&mut record)? {
+            all.push(format!("{line}:{}", String::from_utf8_lossy(&record)));
+        }
+        Ok(all)
+    }
+
+    #[test]
+    fn csv_records_span_quoted_line_breaks_in_utf8_and_utf16() {
+        let text = "\u{feff}a,\"b\"\"\r\nc\"\r\n\r\n#,\"\n5\" disk,ä\rlast";
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.as_bytes(), &utf16] {
+            assert_eq!(
+                split(bytes, &CSV).unwrap(),
+                ["1:a,\"b\"\"\r\nc\"", "5:5\" disk,ä", "6:last"]
+            );
+        }
+        assert_eq!(
+            split(b"a\n\"b\nc", &CSV).unwrap_err().to_string(),
+            "line 2: a quote is never closed"
+        );
+    }
+
+    #[test]
+    fn random_input_loses_no_data_byte() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        for _ in 0..3000 {
+            let text: String = (0..rng.usize(..20))
+                .filter_map(|_| rng.choice(['x', ',', '"', '\\', '\r', '\n', ' ']))
+                .collect();
+            for framing in [CSV, Framing::Text, Framing::Raw] {
+                match split(text.as_bytes(), &framing) {
+                    Ok(records) => assert_eq!(
+                        records.concat().matches('x').count(),
+                        text.matches('x').count(),
+                        "{text:?}"
+                    ),
+                    Err(error) => assert!(error.to_string().contains("never closed"), "{text:?}"),
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! Reads a file, or the files under a directory in the order of their names.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::path::{Path, PathBuf};
+use std::time::{Instant, UNIX_EPOCH};
+
+use flow_format::Decoder;
+use flow_model::Value;
+use serde::{Deserialize, Serialize};
+use walkdir::WalkDir;
+
+use super::records::Records;
+use super::{FileTable, Metadata};
+use crate::connectors::{Availability, Context, Emit, Source, spread};
+use crate::epoch::Epoch;
+use crate::state::Checkpoints;
+use crate::{Error, Result, clock};
+
+/// A chunk ends early once its records have this size.
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// The checkpoint of a file.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Position {
+    file_bytes: u64,
+    records: u64,
+    is_complete: bool,
+}
+
+struct OpenFile {
+    path: PathBuf,
+    name: String,
+    records: Records,
+    position: Position,
+    /// Partition and metadata columns.
+    constants: Vec<(usize, Value)>,
+}
+
+pub(crate) struct FileSource {
+    table: FileTable,
+    decoder: Decoder,
+    chunk_rows: usize,
+    checkpoints: Checkpoints,
+    known: BTreeSet<PathBuf>,
+    queue: VecDeque<PathBuf>,
+    listed: Instant,
+    current: Option<OpenFile>,
+    /// Files that were read since the last checkpoint.
+    advanced: Vec<(String, Position)>,
+}
+
+impl FileSource {
+    pub(crate) fn open(
+        planned: &flow_plan::Source,
+        context: &Context,
+        checkpoints: Checkpoints,
+    ) -> Result<Self> {
+        let table = FileTable::parse(&planned.table)?;
+        let decoder = table.format.decoder(
+            table
+                .columns
+                .iter()
+                .map(|column| planned.needs[*column].clone())
+                .collect(),
+        );
+        let mut source = Self {
+            table,
+            decoder,
+            chunk_rows: context.chunk_rows(),
+            checkpoints,
+            known: BTreeSet::new(),
+            queue: VecDeque::new(),
+            listed: clock::now(),
+            current: None,
+            advanced: Vec::new(),
+        };
+        source.list()?;
+        Ok(source)
+    }
+
+    /// Queues new files. Names that start with `.` or `_` are hidden, as in Flink.
+    fn list(&mut self) -> Result<()> {
+        let walk = WalkDir::new(&self.table.path)
+            .follow_links(true)
+            .sort_by_file_name()
+            .into_iter();
+        for entry in walk.filter_entry(|entry| {
+            entry.depth() == 0 || !entry.file_name().to_string_lossy().starts_with(['.', '_'])
+        }) {
+            let entry = entry.map_err(|cause| format!("cannot list the input files: {cause}"))?;
+            let matches = self.table.path_pattern.iter().all(|pattern| {
+                pattern
+                    .is_match(&entry.path().to_string_lossy())
+                    .unwrap_or(false)
+            });
+            if !entry.file_type().is_dir() && matches && self.known.insert(entry.path().to_owned())
+            {
+                self.queue.push_back(entry.into_path());
+            }
+        }
+        self.listed = clock::now();
+        Ok(())
+    }
+
+    /// Opens a file at its checkpoint, unless it is complete.
+    fn open_file(&self, path: &Path) -> Result<Option<OpenFile>> {
+        let attributes = path.metadata().map_err(Error::file("read", path))?;
+        let name = format!(
+            "/{}",
+            path.strip_prefix(&self.table.path)
+                .unwrap_or(path)
+                .display()
+        );
+        let mut position = self.checkpoints.get(&name)?.unwrap_or(Position {
+            file_bytes: attributes.len(),
+            records: 0,
+            is_complete: false,
+        });
+        if position.is_complete {
+            if position.file_bytes != attributes.len() {
+                crate::log::log(format_args!(
+                    "warning: {} has changed since the job read it, and is not read again; --reset starts over",
+                    path.display()
+                ));
+            }
+            return Ok(None);
+        }
+        position.file_bytes = attributes.len();
+        let mut records =
+            Records::open(path, &self.table.framing).map_err(Error::file("read", path))?;
+        let mut skipped = Vec::new();
+        for _ in 0..position.records {
+            if records
+                .next(&mut skipped)
+                .map_err(Error::file("read", path))?
+                .is_none()
+            {
+                return Err(Error::file("resume", path)(
+                    "it has fewer records than the job has already read; --reset starts over",
+                ));
+            }
+        }
+        let mut constants = self
+            .table
+            .partitioning
+            .values(path)
+            .map_err(Error::file("read", path))?;
+        let modified = attributes
+            .modified()
+            .ok()
+            .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        for &(column, metadata) in &self.table.metadata {
+            let value = match metadata {
+                Metadata::Path => Value::string(path.to_string_lossy()),
+                Metadata::Name => {
+                    Value::string(path.file_name().unwrap_or_default().to_string_lossy())
+                }
+                Metadata::Size => Value::Int(attributes.len() as i64),
+                Metadata::ModificationTime => modified
+                    .map(|since| Value::millis(since.as_millis() as i64))
+                    .into(),
+            };
+            constants.push((column, value));
+        }
+        Ok(Some(OpenFile {
+            path: path.to_owned(),
+            name,
+            records,
+            position,
+            constants,
+        }))
+    }
+}
+
+impl Source for FileSource {
+    fn refresh(&mut self) -> Result<usize> {
+        if self.queue.is_empty()
+            && self
+                .table
+                .monitor_interval
+                .is_some_and(|interval| self.listed.elapsed() >= interval)
+        {
+            self.list()?;
+        }
+        Ok(1)
+    }
+
+    fn partition_name(&self, _: usize) -> &str {
+        "files"
+    }
+
+    fn availability(&self, _: usize) -> Availability {
+        if self.current.is_some() || !self.queue.is_empty() {
+            Availability::Ready
+        } else if self.is_bounded() {
+            Availability::Finished
+        } else {
+            Availability::CaughtUp
+        }
+    }
+
+    fn read(&mut self, _: usize, emit: &mut Emit<'_>) -> Result<()> {
+        if self.current.is_none()
+            && let Some(path) = self.queue.pop_front()
+        {
+            self.current = self.open_file(&path)?;
+        }
+        let Some(file) = &mut self.current else {
+            return Ok(());
+        };
+        let origin = |number| {
+            format!(
+                "{} {} {number}",
+                file.path.display(),
+                self.table.framing.unit()
+            )
+        };
+        let (mut rows, mut numbers, mut record, mut bytes) =
+            (Vec::new(), Vec::new(), Vec::new(), 0);
+        while rows.len() < self.chunk_rows && bytes < CHUNK_BYTES {
+            let Some(number) = file
+                .records
+                .next(&mut record)
+                .map_err(Error::file("read", &file.path))?
+            else {
+                file.position.is_complete = true;
+                break;
+            };
+            self.decoder
+                .decode(Some(&record), &mut rows)
+                .map_err(|cause| format!("{}: {cause}", origin(number)))?;
+            numbers.resize(rows.len(), number);
+            file.position.records += 1;
+            bytes += record.len();
+        }
+        for row in &mut rows {
+            spread(row, &self.table.columns, self.table.width);
+            for (column, value) in &file.constants {
+                row.values[*column] = value.clone();
+            }
+        }
+        emit(rows).map_err(|error| error.locate(|row| origin(numbers[row])))?;
+        self.advanced.pop_if(|(name, _)| *name == file.name);
+        self.advanced.push((file.name.clone(), file.position));
+        self.current.take_if(|file| file.position.is_complete);
+        Ok(())
+    }
+
+    fn checkpoint(&mut self, epoch: &mut Epoch) -> Result<()> {
+        for (name, position) in self.advanced.drain(..) {
+            epoch.checkpoint(self.checkpoints.key(&name), &position);
+        }
+        Ok(())
+    }
+
+    fn is_bounded(&self) -> bool {
+        self.table.monitor_interval.is_none()
+    }
+}

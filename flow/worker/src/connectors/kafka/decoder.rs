@@ -1,0 +1,168 @@
+//! From Kafka records to rows.
+
+use flow_format::Decoder;
+use flow_model::{Kind, Need, Row, Value};
+use thalweg_client::TopicPartition;
+use thalweg_model::batch::{BatchHeader, Record, TimestampType};
+
+use super::layout::{Layout, Metadata, Part};
+use crate::connectors::spread;
+
+/// A record and the header of its batch.
+pub(super) type Entry<'a> = (Record<'a>, &'a BatchHeader);
+
+#[derive(Default)]
+pub(super) struct Decoded {
+    pub(super) rows: Vec<Row>,
+    /// The offset that each row came from.
+    pub(super) offsets: Vec<i64>,
+    /// The offsets of the records that could not be decoded, with the cause.
+    pub(super) rejected: Vec<(i64, String)>,
+}
+
+impl Decoded {
+    pub(super) fn append(mut self, other: Self) -> Self {
+        self.rows.extend(other.rows);
+        self.offsets.extend(other.offsets);
+        self.rejected.extend(other.rejected);
+        self
+    }
+}
+
+pub(super) struct RecordDecoder {
+    key: Option<Decoder>,
+    /// The column of each key field, and whether the value holds it too.
+    key_columns: Vec<(usize, bool)>,
+    keys: Vec<Row>,
+    value: Decoder,
+    value_columns: Vec<usize>,
+    metadata: Vec<(usize, Metadata)>,
+    width: usize,
+    is_upsert: bool,
+}
+
+impl RecordDecoder {
+    pub(super) fn new(layout: &Layout, needs: &[Need]) -> Self {
+        let decoder = |part: &Part| {
+            part.format.decoder(
+                part.columns
+                    .iter()
+                    .map(|column| needs[*column].clone())
+                    .collect(),
+            )
+        };
+        let key_columns = layout.key.iter().flat_map(|key| &key.columns);
+        Self {
+            key: layout.key.as_ref().map(decoder),
+            key_columns: key_columns
+                .map(|column| (*column, layout.value.columns.contains(column)))
+                .collect(),
+            keys: Vec::new(),
+            value: decoder(&layout.value),
+            value_columns: layout.value.columns.clone(),
+            metadata: layout
+                .metadata
+                .iter()
+                .copied()
+                .filter(|(column, _)| needs[*column].any())
+                .collect(),
+            width: layout.width,
+            is_upsert: layout.is_upsert,
+        }
+    }
+
+    pub(super) fn decode(&mut self, partition: &TopicPartition, entries: &[Entry<'_>]) -> Decoded {
+        let mut decoded = Decoded {
+            rows: Vec::with_capacity(entries.len()),
+            offsets: Vec::with_capacity(entries.len()),
+            rejected: Vec::new(),
+        };
+        for entry in entries {
+            let offset = entry.0.offset.value();
+            match self.decode_record(partition, entry, &mut decoded.rows) {
+                Ok(()) => decoded.offsets.resize(decoded.rows.len(), offset),
+                Err(cause) => {
+                    decoded.rows.truncate(decoded.offsets.len());
+                    decoded.rejected.push((offset, cause));
+                }
+            }
+        }
+        decoded
+    }
+
+    fn decode_record(
+        &mut self,
+        partition: &TopicPartition,
+        entry: &Entry<'_>,
+        rows: &mut Vec<Row>,
+    ) -> Result<(), String> {
+        let (record, first) = (&entry.0, rows.len());
+        if let Some(decoder) = &mut self.key {
+            self.keys.clear();
+            decoder
+                .decode(record.key, &mut self.keys)
+                .map_err(|cause| format!("key: {cause}"))?;
+        }
+        let is_deletion = self.is_upsert && record.value.is_none();
+        if is_deletion {
+            rows.extend(self.keys.first().map(|_| Row {
+                kind: Kind::Delete,
+                values: Vec::new(),
+            }));
+        } else {
+            self.value
+                .decode(record.value, rows)
+                .map_err(|cause| cause.to_string())?;
+        }
+        for row in &mut rows[first..] {
+            if row.values.len() != self.width {
+                spread(row, &self.value_columns, self.width);
+            }
+            if self.is_upsert && !is_deletion {
+                row.kind = Kind::UpdateAfter;
+            }
+            if let Some(key) = self.keys.first() {
+                for (&(column, is_in_value), value) in self.key_columns.iter().zip(&key.values) {
+                    if is_deletion || !is_in_value {
+                        row.values[column] = value.clone();
+                    }
+                }
+            }
+            for &(column, metadata) in &self.metadata {
+                row.values[column] = metadata_value(metadata, partition, entry);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn metadata_value(
+    metadata: Metadata,
+    partition: &TopicPartition,
+    (record, batch): &Entry<'_>,
+) -> Value {
+    match metadata {
+        Metadata::Topic => Value::string(&partition.topic),
+        Metadata::Partition => i64::from(partition.partition).into(),
+        Metadata::Offset => record.offset.value().into(),
+        Metadata::LeaderEpoch => (batch.leader_epoch >= 0)
+            .then_some(i64::from(batch.leader_epoch))
+            .into(),
+        Metadata::Timestamp => Value::millis(record.timestamp.0),
+        Metadata::TimestampType => match batch.attributes.timestamp_type() {
+            TimestampType::CreateTime => "CreateTime".into(),
+            TimestampType::LogAppendTime => "LogAppendTime".into(),
+        },
+        Metadata::Headers => {
+            let entries = record.headers.clone().map(|header| {
+                (
+                    Value::string(String::from_utf8_lossy(header.key)),
+                    header
+                        .value
+                        .map_or(Value::Null, |value| Value::Bytes(value.into())),
+                )
+            });
+            Value::map(entries.collect())
+        }
+    }
+}

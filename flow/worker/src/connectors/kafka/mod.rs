@@ -1,0 +1,156 @@
+//! The `kafka` and `upsert-kafka` connectors.
+
+mod decoder;
+mod layout;
+mod reader;
+mod scan;
+mod sink;
+mod source;
+mod writer;
+
+use std::sync::Arc;
+
+use flow_model::{Changelog, Options};
+use flow_plan::Table;
+use thalweg_client::{Client, parse_bootstrap};
+use thalweg_model::check_topic_name;
+
+pub(super) use layout::Metadata;
+pub(super) use sink::KafkaSink;
+pub(super) use source::KafkaSource;
+
+use super::{Connector, Context, TypedOptions};
+use crate::Result;
+use crate::cluster::ClusterConfig;
+use crate::epoch::Route;
+use layout::Layout;
+use scan::Scan;
+use writer::WriterOptions;
+
+const BOOTSTRAP: &str = "properties.bootstrap.servers";
+
+/// The options of a table, for reading and for writing.
+pub(super) struct KafkaTable {
+    cluster: ClusterConfig,
+    layout: Layout,
+    scan: Scan,
+    writer: WriterOptions,
+    is_transactional: bool,
+    has_primary_key: bool,
+}
+
+impl KafkaTable {
+    pub(super) fn parse(table: &Table) -> Result<Self, String> {
+        let options = &table.options;
+        let is_upsert = Connector::of(options)? == Connector::UpsertKafka;
+        options.accept(&[
+            "sink.transactional-id-prefix",
+            "sink.transaction-naming-strategy",
+            "sink.buffer-flush.max-rows",
+            "sink.buffer-flush.interval",
+        ]);
+        for key in [
+            "properties.partitioner.class",
+            "properties.interceptor.classes",
+        ] {
+            if options.get(key).is_some() {
+                return Err(format!(
+                    "option '{key}' names a Java class, which cannot run here"
+                ));
+            }
+        }
+        let is_exactly_once = |key| {
+            options
+                .choice(key, &["exactly-once", "at-least-once", "none"])
+                .map(|choice| choice == "exactly-once")
+        };
+        Ok(Self {
+            cluster: cluster_config(options)?,
+            layout: Layout::parse(table, is_upsert)?,
+            scan: Scan::parse(options, is_upsert)?,
+            writer: WriterOptions::parse(options, is_upsert)?,
+            is_transactional: is_exactly_once("sink.delivery-guarantee")?
+                & is_exactly_once("sink.semantic")?,
+            has_primary_key: !table.primary_key.is_empty(),
+        })
+    }
+
+    pub(super) fn check_source(&self) -> Result<Changelog, String> {
+        self.scan.check()?;
+        self.changelog()
+    }
+
+    pub(super) fn check_sink(&self) -> Result<Changelog, String> {
+        if self.scan.topics.single().is_none() && self.layout.column_of(Metadata::Topic).is_none() {
+            return Err("a sink needs a single 'topic', or a 'topic' metadata column".to_owned());
+        }
+        self.changelog()
+    }
+
+    fn changelog(&self) -> Result<Changelog, String> {
+        match self.layout.value.format.changelog() {
+            _ if self.layout.is_upsert => Ok(Changelog::Upsert),
+            Changelog::Append if self.has_primary_key => Err("a 'kafka' table with an insert-only format cannot have a PRIMARY KEY; use 'upsert-kafka'".to_owned()),
+            changelog => Ok(changelog),
+        }
+    }
+
+    pub(super) fn guarantee(&self, home: &ClusterConfig) -> &'static str {
+        match (self.is_transactional, self.cluster.overlaps(home)) {
+            (true, true) => "exactly once",
+            (true, false) => {
+                "at least once, unless its servers belong to the cluster that holds the state"
+            }
+            (false, _) => "at least once, as 'sink.delivery-guarantee' says",
+        }
+    }
+
+    /// A client with the table's credentials, and whether the job's transaction reaches its cluster.
+    fn connect(&self, context: &Context) -> Result<(Arc<Client>, Route)> {
+        let cluster = context
+            .runtime
+            .block_on(self.cluster.with_defaults(&context.defaults).connect())?;
+        let is_home = context
+            .home
+            .as_ref()
+            .is_some_and(|home| home.is_same(&cluster));
+        Ok((
+            Arc::clone(&cluster.client),
+            if is_home {
+                Route::Transaction
+            } else {
+                Route::Direct(cluster.client)
+            },
+        ))
+    }
+}
+
+/// The cluster that a table's `properties.*` describe.
+pub fn cluster_config(options: &Options) -> Result<ClusterConfig, String> {
+    options.required(BOOTSTRAP)?;
+    let property = |(key, _): (&str, _)| {
+        Some((
+            key.strip_prefix("properties.")?.to_owned(),
+            options.get(key)?.to_owned(),
+        ))
+    };
+    Ok(ClusterConfig {
+        bootstrap: options
+            .parsed(BOOTSTRAP, parse_bootstrap)?
+            .unwrap_or_default(),
+        properties: options.iter().filter_map(property).collect(),
+    })
+}
+
+fn topic_name(name: &str) -> Result<String, String> {
+    check_topic_name(name)
+        .map(|()| name.to_owned())
+        .map_err(|cause| format!("'{name}' is not a topic name: {cause}"))
+}
+
+/// The entries of a list option, which Flink separates by semicolons.
+fn list(text: &str) -> impl Iterator<Item = &str> {
+    text.split(';')
+        .map(str::trim)
+        .filter(|entry| !entry.is_empty())
+}

@@ -1,0 +1,357 @@
+//! Reads topics as a table.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, TryRecvError, channel};
+use std::time::{Duration, Instant};
+
+use rayon::prelude::*;
+use thalweg_client::{FetchError, Fetched, OffsetAt, Offsets, TopicPartition};
+use thalweg_model::batch::{NewRecord, Record, StoredBatch};
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+
+use super::KafkaTable;
+use super::decoder::{Decoded, Entry, RecordDecoder};
+use super::reader::{self, Event, Reader, Split};
+use super::scan::Bound;
+use super::writer::TopicWriter;
+use crate::connectors::{Availability, Context, Emit, Source};
+use crate::epoch::{Epoch, Route};
+use crate::state::{Checkpoints, changelog};
+use crate::{Result, clock};
+
+/// Group offsets cost two more requests per transaction and only serve monitoring, so not every epoch carries them.
+const GROUP_COMMIT_INTERVAL: Duration = Duration::from_secs(1);
+/// Fewer records are decoded faster than another thread wakes up.
+const PARALLEL_RECORDS_MIN: usize = 256;
+
+struct Partition {
+    split: Split,
+    responses: VecDeque<Fetched>,
+    /// Of the first response.
+    batches_read: usize,
+    end_offset: Option<i64>,
+    checkpointed_offset: Option<i64>,
+}
+
+impl Partition {
+    fn new(split: Split) -> Self {
+        Self {
+            split,
+            responses: VecDeque::new(),
+            batches_read: 0,
+            end_offset: None,
+            checkpointed_offset: None,
+        }
+    }
+}
+
+/// Offsets on their way to the consumer group.
+struct GroupCommit {
+    group: String,
+    offsets: Offsets,
+    last: Instant,
+}
+
+pub(crate) struct KafkaSource {
+    partitions: Vec<Partition>,
+    events: Receiver<Event>,
+    consumed: UnboundedSender<(TopicPartition, usize)>,
+    /// One for each thread.
+    decoders: Vec<RecordDecoder>,
+    chunk_rows: usize,
+    checkpoints: Checkpoints,
+    route: Route,
+    group: Option<GroupCommit>,
+    dead_letter_writer: Option<TopicWriter>,
+    dead_letters: u64,
+    is_bounded: bool,
+}
+
+impl KafkaSource {
+    pub(crate) fn open(
+        source: &flow_plan::Source,
+        context: &Context,
+        checkpoints: Checkpoints,
+    ) -> Result<Self> {
+        let table = KafkaTable::parse(&source.table)?;
+        let (client, route) = table.connect(context)?;
+        let scan = table.scan;
+        let open_writer = |topic| TopicWriter::open(&context.runtime, &client, topic, table.writer);
+        let dead_letter_writer = scan
+            .dead_letter_topic
+            .as_deref()
+            .map(open_writer)
+            .transpose()?;
+
+        // The startup mode applies to the first start only. A partition that appears later is read whole.
+        let start = if checkpoints.is_empty()? {
+            scan.start.clone()
+        } else {
+            Bound::At(OffsetAt::Earliest)
+        };
+        let mut reader = Reader::new(Arc::clone(&client), scan.clone());
+        let splits = context
+            .runtime
+            .block_on(reader.discover(&start, Some(&checkpoints)))?;
+        let (sender, events) = channel();
+        let (consumed, receiver) = unbounded_channel();
+        context.runtime.spawn(reader.run(
+            context.input_bytes,
+            sender,
+            receiver,
+            std::thread::current(),
+        ));
+
+        let group = scan
+            .group
+            .unwrap_or_else(|| changelog::client_id(&context.job));
+        Ok(Self {
+            partitions: splits.into_iter().map(Partition::new).collect(),
+            events,
+            consumed,
+            decoders: (0..context.threads)
+                .map(|_| RecordDecoder::new(&table.layout, &source.needs))
+                .collect(),
+            chunk_rows: context.chunk_rows(),
+            checkpoints,
+            route,
+            group: (scan.commits_offsets && context.home.is_some()).then(|| GroupCommit {
+                group,
+                offsets: Offsets::new(),
+                last: clock::now(),
+            }),
+            dead_letter_writer,
+            dead_letters: 0,
+            is_bounded: scan.end.is_some(),
+        })
+    }
+
+    /// Takes whole batches of about one chunk, and moves the position behind them. Also returns the first offset to read.
+    fn take_batches(&mut self, index: usize) -> (Vec<StoredBatch>, i64) {
+        let Partition {
+            split,
+            responses,
+            batches_read,
+            ..
+        } = &mut self.partitions[index];
+        let (mut batches, mut records) = (Vec::new(), 0);
+        let Some(response) = responses.front() else {
+            return (batches, 0);
+        };
+        let mut next_offset = response.offset;
+        while let Some(batch) = response
+            .batches
+            .get(*batches_read)
+            .filter(|_| records < self.chunk_rows)
+        {
+            records += batch.header().record_count as usize;
+            next_offset = batch.header().next_offset().value();
+            batches.push(batch.clone());
+            *batches_read += 1;
+        }
+        let first_offset = response.offset;
+        if *batches_read == response.batches.len() {
+            next_offset = response.next_offset;
+            // If the task has ended, the next refresh says why.
+            let _ = self
+                .consumed
+                .send((split.partition.clone(), reader::size(response)));
+            responses.pop_front();
+            *batches_read = 0;
+        }
+        split.position.offset = next_offset.min(split.stop_offset);
+        (batches, first_offset)
+    }
+
+    fn decode(&mut self, partition: &TopicPartition, entries: &[Entry<'_>]) -> Decoded {
+        let share = entries
+            .len()
+            .div_ceil(self.decoders.len())
+            .max(PARALLEL_RECORDS_MIN);
+        if entries.len() <= share {
+            return self.decoders[0].decode(partition, entries);
+        }
+        let parts = self.decoders.par_iter_mut().zip(entries.par_chunks(share));
+        parts
+            .map(|(decoder, entries)| decoder.decode(partition, entries))
+            .reduce_with(Decoded::append)
+            .unwrap_or_default()
+    }
+
+    fn reject(
+        &mut self,
+        partition: &TopicPartition,
+        record: &Record<'_>,
+        cause: &str,
+    ) -> Result<()> {
+        let offset = record.offset.value().to_string();
+        let Some(writer) = &mut self.dead_letter_writer else {
+            return Err(format!("{partition} offset {offset}: {cause}. To continue past such records, set 'scan.dead-letter-topic' or the format's 'ignore-parse-errors'").into());
+        };
+        let index = partition.partition.to_string();
+        let added = [
+            ("flow.error", cause),
+            ("flow.topic", &partition.topic),
+            ("flow.partition", &index),
+            ("flow.offset", &offset),
+        ];
+        let own = record
+            .headers
+            .clone()
+            .map(|header| (header.key, header.value));
+        let headers: Vec<_> = own
+            .chain(added.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))))
+            .collect();
+        // With the record's own timestamp, retention could delete it at once.
+        let timestamp = thalweg_model::Timestamp(clock::now_ms());
+        writer.push(&NewRecord {
+            timestamp,
+            key: record.key,
+            value: record.value,
+            headers: &headers,
+        });
+        self.dead_letters += 1;
+        Ok(())
+    }
+}
+
+impl Source for KafkaSource {
+    fn refresh(&mut self) -> Result<usize> {
+        loop {
+            match self.events.try_recv() {
+                Ok(Event::Discovered(splits)) => self
+                    .partitions
+                    .extend(splits.into_iter().map(Partition::new)),
+                Ok(Event::Fetched(index, fetched)) => {
+                    self.partitions[index].end_offset = Some(fetched.end_offset);
+                    self.partitions[index].responses.push_back(fetched);
+                }
+                Ok(Event::Failed(error)) => return Err(error),
+                Err(TryRecvError::Empty) => return Ok(self.partitions.len()),
+                Err(TryRecvError::Disconnected) => {
+                    return Err("internal error: the fetch task ended".to_owned().into());
+                }
+            }
+        }
+    }
+
+    fn partition_name(&self, partition: usize) -> &str {
+        &self.partitions[partition].split.name
+    }
+
+    fn availability(&self, partition: usize) -> Availability {
+        let Partition {
+            split,
+            responses,
+            end_offset,
+            ..
+        } = &self.partitions[partition];
+        match split.position.offset {
+            offset if offset >= split.stop_offset => Availability::Finished,
+            _ if !responses.is_empty() => Availability::Ready,
+            offset if end_offset.is_none_or(|end| offset < end) => Availability::Loading,
+            _ => Availability::CaughtUp,
+        }
+    }
+
+    fn read(&mut self, index: usize, emit: &mut Emit<'_>) -> Result<()> {
+        let (batches, first_offset) = self.take_batches(index);
+        let split = &self.partitions[index].split;
+        let (partition, wanted) = (split.partition.clone(), first_offset..split.stop_offset);
+        let corrupt = |batch: &StoredBatch, cause| {
+            FetchError::Corrupt(
+                partition.clone(),
+                batch.header().base_offset,
+                format!("{cause}"),
+            )
+        };
+        let unpacked = batches
+            .iter()
+            .map(|batch| batch.unpack().map_err(|cause| corrupt(batch, cause)))
+            .collect::<Result<Vec<_>, _>>()?;
+
+        let mut records = batches
+            .iter()
+            .zip(&unpacked)
+            .flat_map(|(batch, unpacked)| unpacked.records().map(move |record| (record, batch)))
+            .peekable();
+        let mut entries = Vec::new();
+        while records.peek().is_some() {
+            entries.clear();
+            for (record, batch) in records.by_ref().take(self.chunk_rows) {
+                let record = record.map_err(|cause| corrupt(batch, cause))?;
+                if wanted.contains(&record.offset.value()) {
+                    entries.push((record, batch.header()));
+                }
+            }
+            let Decoded {
+                rows,
+                offsets,
+                rejected,
+            } = self.decode(&partition, &entries);
+            for (offset, cause) in rejected {
+                let at = entries.partition_point(|(record, _)| record.offset.value() < offset);
+                self.reject(&partition, &entries[at].0, &cause)?;
+            }
+            emit(rows).map_err(|error| {
+                error.locate(|row| format!("{partition} offset {}", offsets[row]))
+            })?;
+        }
+        Ok(())
+    }
+
+    fn checkpoint(&mut self, epoch: &mut Epoch) -> Result<()> {
+        for Partition {
+            split,
+            checkpointed_offset,
+            ..
+        } in &mut self.partitions
+        {
+            let offset = split.position.offset;
+            if checkpointed_offset.replace(offset) != Some(offset) {
+                epoch.checkpoint(self.checkpoints.key(&split.name), &split.position);
+                if let Some(commit) = &mut self.group {
+                    commit.offsets.insert(split.partition.clone(), offset);
+                }
+            }
+        }
+        if let Some(commit) = &mut self.group
+            && !commit.offsets.is_empty()
+            && (epoch.is_last || commit.last.elapsed() >= GROUP_COMMIT_INTERVAL)
+        {
+            epoch.group_offsets.push((
+                self.route.clone(),
+                commit.group.clone(),
+                std::mem::take(&mut commit.offsets),
+            ));
+            commit.last = clock::now();
+        }
+        self.dead_letter_writer
+            .iter_mut()
+            .try_for_each(|writer| writer.flush(&self.route, epoch))
+    }
+
+    fn is_bounded(&self) -> bool {
+        self.is_bounded
+    }
+
+    fn lag(&self) -> u64 {
+        let lag = |Partition {
+                       split, end_offset, ..
+                   }: &Partition| {
+            u64::try_from((*end_offset)?.min(split.stop_offset) - split.position.offset).ok()
+        };
+        self.partitions.iter().filter_map(lag).sum()
+    }
+
+    fn dead_letters(&self) -> u64 {
+        self.dead_letters
+    }
+
+    fn buffered_bytes(&self) -> usize {
+        self.dead_letter_writer
+            .as_ref()
+            .map_or(0, TopicWriter::bytes)
+    }
+}

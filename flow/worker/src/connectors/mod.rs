@@ -1,0 +1,356 @@
+//! Sources and sinks, with Flink's names and options.
+
+mod datagen;
+pub(crate) mod filesystem;
+pub mod kafka;
+mod options;
+mod print;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use flow_model::{Changelog, DataType, Field, Options, Row, Zone};
+use flow_plan::{Column, Plan, Table};
+use tokio::runtime::Handle;
+
+use crate::Result;
+use crate::cluster::{Cluster, ClusterConfig};
+use crate::epoch::Epoch;
+use crate::state::Checkpoints;
+use options::TypedOptions;
+
+/// What connectors know of their job.
+pub struct Context {
+    /// Runs the Kafka clients. Connectors themselves are used outside it.
+    pub runtime: Handle,
+    /// The job's name.
+    pub job: String,
+    /// The cluster of the job's transactions; none if nothing is committed.
+    pub home: Option<Cluster>,
+    /// Client properties from the command line.
+    pub defaults: ClusterConfig,
+    /// The id of the job's state, and a number that grows with each start; none if nothing is committed.
+    pub generation: Option<(String, i64)>,
+    /// Threads to decode and encode with.
+    pub threads: usize,
+    /// How far each source may read ahead.
+    pub input_bytes: usize,
+    /// The session time zone.
+    pub zone: Zone,
+}
+
+impl Context {
+    /// Few enough to stay in the CPU cache, or enough to be worth sharing among threads.
+    fn chunk_rows(&self) -> usize {
+        if self.threads == 1 { 512 } else { 8192 }
+    }
+}
+
+/// Whether a partition has rows to read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Availability {
+    /// It has.
+    Ready,
+    /// They exist and are being fetched.
+    Loading,
+    /// There are none at present.
+    CaughtUp,
+    /// It has reached its bound.
+    Finished,
+}
+
+/// Receives a chunk of rows.
+pub type Emit<'a> = dyn FnMut(Vec<Row>) -> Result<()> + 'a;
+
+/// Reads a table. It never waits for records; the thread that opened it is unparked when some arrive.
+pub trait Source {
+    /// Takes in what has arrived, and returns the number of partitions, which never shrinks.
+    fn refresh(&mut self) -> Result<usize>;
+    /// A name that is the same after a restart.
+    fn partition_name(&self, partition: usize) -> &str;
+    /// Whether [`Self::read`] would make progress.
+    fn availability(&self, partition: usize) -> Availability;
+    /// Emits the next rows of a partition that is ready.
+    fn read(&mut self, partition: usize, emit: &mut Emit<'_>) -> Result<()>;
+    /// Adds the positions behind the emitted rows to an epoch.
+    fn checkpoint(&mut self, epoch: &mut Epoch) -> Result<()>;
+    /// Whether it ends when its present partitions have finished.
+    fn is_bounded(&self) -> bool {
+        true
+    }
+    /// Offsets not yet read.
+    fn lag(&self) -> u64 {
+        0
+    }
+    /// Records sent to the dead-letter topic.
+    fn dead_letters(&self) -> u64 {
+        0
+    }
+    /// The size of those that wait for the next checkpoint.
+    fn buffered_bytes(&self) -> usize {
+        0
+    }
+}
+
+/// Writes a table.
+pub trait Sink {
+    /// Takes rows of the current epoch.
+    fn write(&mut self, rows: Vec<Row>) -> Result<()>;
+    /// Adds what must be committed to an epoch.
+    fn flush(&mut self, _epoch: &mut Epoch) -> Result<()> {
+        Ok(())
+    }
+    /// The memory that the next flush releases.
+    fn buffered_bytes(&self) -> usize {
+        0
+    }
+    /// Cleans up after earlier runs, once all sinks of the job have recovered what those committed.
+    fn remove_uncommitted(&self) -> Result<()> {
+        Ok(())
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Connector {
+    Kafka,
+    UpsertKafka,
+    Filesystem,
+    Datagen,
+    Print,
+    Blackhole,
+}
+
+impl Connector {
+    const NAMES: [(&str, Self); 6] = [
+        ("kafka", Self::Kafka),
+        ("upsert-kafka", Self::UpsertKafka),
+        ("filesystem", Self::Filesystem),
+        ("datagen", Self::Datagen),
+        ("print", Self::Print),
+        ("blackhole", Self::Blackhole),
+    ];
+
+    fn of(options: &Options) -> Result<Self, String> {
+        let name = options.required("connector")?;
+        let found = Self::NAMES
+            .iter()
+            .find(|(known, _)| *known == name)
+            .map(|(_, connector)| *connector);
+        found.ok_or_else(|| {
+            format!(
+                "connector '{name}' is not supported; use one of: {}",
+                Self::NAMES.map(|(name, _)| name).join(", ")
+            )
+        })
+    }
+}
+
+const WRITE_ONLY: &str = "the connectors 'print' and 'blackhole' cannot be read";
+const READ_ONLY: &str = "the connector 'datagen' cannot be written";
+
+/// Validates tables for the planner, without any I/O.
+pub struct BuiltIn;
+
+impl flow_sql::Connectors for BuiltIn {
+    fn source(&self, table: &Table) -> Result<Changelog, String> {
+        let changelog = match Connector::of(&table.options)? {
+            Connector::Kafka | Connector::UpsertKafka => {
+                kafka::KafkaTable::parse(table)?.check_source()?
+            }
+            Connector::Filesystem => filesystem::FileTable::parse(table)?.changelog(),
+            Connector::Datagen => {
+                datagen::Datagen::parse(table, Zone::UTC).map(|_| Changelog::Append)?
+            }
+            Connector::Print | Connector::Blackhole => return Err(WRITE_ONLY.to_owned()),
+        };
+        check_remaining_options(&table.options).map(|()| changelog)
+    }
+
+    fn sink(&self, table: &Table) -> Result<Changelog, String> {
+        let changelog = match Connector::of(&table.options)? {
+            Connector::Kafka | Connector::UpsertKafka => {
+                kafka::KafkaTable::parse(table)?.check_sink()?
+            }
+            Connector::Filesystem => filesystem::FileTable::parse(table)?.changelog(),
+            Connector::Print => print::Print::parse(table).map(|_| Changelog::Retract)?,
+            Connector::Blackhole => Changelog::Retract,
+            Connector::Datagen => return Err(READ_ONLY.to_owned()),
+        };
+        check_remaining_options(&table.options).map(|()| changelog)
+    }
+
+    fn metadata(&self, options: &Options, key: &str, write: bool) -> Result<DataType, String> {
+        match Connector::of(options)? {
+            Connector::Kafka | Connector::UpsertKafka => {
+                kafka::Metadata::parse(key)?.data_type(write)
+            }
+            Connector::Filesystem => filesystem::Metadata::parse(key)?.data_type(write),
+            Connector::Datagen | Connector::Print | Connector::Blackhole => {
+                Err("this connector has no metadata columns".to_owned())
+            }
+        }
+    }
+}
+
+fn check_remaining_options(options: &Options) -> Result<(), String> {
+    idle_timeout(options)?;
+    // Watermarks always advance with each row, and partitions are always read in event-time order.
+    options.choice("scan.watermark.emit.strategy", &["on-event", "on-periodic"])?;
+    options.accept(&[
+        "scan.parallelism",
+        "sink.parallelism",
+        "scan.watermark.alignment.group",
+        "scan.watermark.alignment.max-drift",
+        "scan.watermark.alignment.update-interval",
+    ]);
+    match options.unread().as_slice() {
+        [] => Ok(()),
+        unknown => Err(format!(
+            "unsupported options for connector '{}': '{}'",
+            options.required("connector")?,
+            unknown.join("', '")
+        )),
+    }
+}
+
+pub(crate) fn idle_timeout(options: &Options) -> Result<Option<Duration>, String> {
+    options.duration("scan.watermark.idle-timeout")
+}
+
+/// Opens a source at its checkpoints, or where its options say if it has none.
+pub fn open_source(
+    source: &flow_plan::Source,
+    context: &Context,
+    checkpoints: Checkpoints,
+) -> Result<Box<dyn Source>> {
+    Ok(match Connector::of(&source.table.options)? {
+        Connector::Kafka | Connector::UpsertKafka => {
+            Box::new(kafka::KafkaSource::open(source, context, checkpoints)?)
+        }
+        Connector::Filesystem => {
+            Box::new(filesystem::FileSource::open(source, context, checkpoints)?)
+        }
+        Connector::Datagen => Box::new(datagen::DatagenSource::open(
+            &source.table,
+            context,
+            &checkpoints,
+        )?),
+        Connector::Print | Connector::Blackhole => return Err(WRITE_ONLY.to_owned().into()),
+    })
+}
+
+/// Opens a sink, and completes what an earlier run committed.
+pub fn open_sink(
+    sink: &flow_plan::Sink,
+    context: &Context,
+    checkpoints: &Checkpoints,
+) -> Result<Box<dyn Sink>> {
+    Ok(match Connector::of(&sink.table.options)? {
+        Connector::Kafka | Connector::UpsertKafka => {
+            Box::new(kafka::KafkaSink::open(&sink.table, context)?)
+        }
+        Connector::Filesystem => Box::new(filesystem::FileSink::open(
+            &sink.table,
+            context,
+            checkpoints,
+        )?),
+        Connector::Print => Box::new(print::Print::parse(&sink.table)?),
+        Connector::Blackhole => Box::new(print::Blackhole),
+        Connector::Datagen => return Err(READ_ONLY.to_owned().into()),
+    })
+}
+
+/// The delivery guarantee of a sink, as far as the script shows it.
+pub(crate) fn guarantee(table: &Table, home: Option<&ClusterConfig>) -> Result<&'static str> {
+    Ok(match (Connector::of(&table.options)?, home) {
+        (Connector::Blackhole | Connector::Datagen, _) => "discarded",
+        (_, None) => "written again by each run",
+        (Connector::Print, _) => "at least once",
+        (Connector::Filesystem, _) => "exactly once",
+        (Connector::Kafka | Connector::UpsertKafka, Some(home)) => {
+            kafka::KafkaTable::parse(table)?.guarantee(home)
+        }
+    })
+}
+
+/// Where a table's data is, without credentials. Part of stored keys.
+pub fn location(table: &Table) -> String {
+    let mut keys = ["topic", "topic-pattern", "path", "connector"].into_iter();
+    keys.find_map(|key| Some(format!("{key} '{}'", table.options.get(key)?)))
+        .unwrap_or_default()
+}
+
+pub(crate) fn source_ids(plan: &Plan) -> Vec<String> {
+    unique_names(plan.sources.iter().map(|source| source.table.name.clone()))
+}
+
+pub(crate) fn sink_ids(plan: &Plan) -> Vec<String> {
+    unique_names(plan.sinks.iter().map(|sink| location(&sink.table)))
+}
+
+/// Numbers the second and further uses of a name.
+fn unique_names(names: impl Iterator<Item = String>) -> Vec<String> {
+    let mut uses = BTreeMap::new();
+    names
+        .map(|name| {
+            match *uses
+                .entry(name.clone())
+                .and_modify(|count| *count += 1)
+                .or_insert(1)
+            {
+                1 => name,
+                count => format!("{name}#{count}"),
+            }
+        })
+        .collect()
+}
+
+fn field(column: &Column) -> Field {
+    Field {
+        name: column.name.clone(),
+        data_type: column.data_type.clone(),
+        nullable: column.nullable,
+    }
+}
+
+/// The indexes of the columns that are not metadata.
+fn physical_columns(table: &Table) -> impl Iterator<Item = usize> {
+    (0..table.columns.len()).filter(|index| table.columns[*index].metadata.is_none())
+}
+
+/// The metadata columns, by index.
+fn metadata_columns<T>(
+    table: &Table,
+    parse: fn(&str) -> Result<T, String>,
+) -> Result<Vec<(usize, T)>, String> {
+    let columns = table.columns.iter().enumerate();
+    columns
+        .filter_map(|(index, column)| {
+            Some(parse(column.metadata.as_ref()?).map(|metadata| (index, metadata)))
+        })
+        .collect()
+}
+
+/// Moves decoded values to their ascending `columns` in a row of `width`. The other columns are NULL.
+fn spread(row: &mut Row, columns: &[usize], width: usize) {
+    row.values.resize_with(width, Default::default);
+    for (from, &to) in columns
+        .iter()
+        .enumerate()
+        .rev()
+        .take_while(|(from, to)| from != *to)
+    {
+        row.values.swap(from, to);
+    }
+}
+
+/// The reverse of [`spread`]: keeps only these ascending columns.
+fn gather(row: &mut Row, columns: &[usize]) {
+    if columns.len() < row.values.len() {
+        columns
+            .iter()
+            .enumerate()
+            .for_each(|(to, &from)| row.values.swap(from, to));
+        row.values.truncate(columns.len());
+    }
+}

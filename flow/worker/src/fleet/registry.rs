@@ -1,0 +1,107 @@
+//! The two compacted topics through which commands and workers communicate. Both are keyed by job name.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use thalweg_client::{Client, Producer, TopicPartition};
+
+use crate::job::{JobStatus, Phase, Script};
+use crate::state::compacted::{self, CompactedMap};
+use crate::state::to_json;
+use crate::{Result, clock};
+
+/// Holds a [`Deployment`] for each job.
+pub(crate) const JOBS_TOPIC: &str = "_flow-jobs";
+/// Holds a [`Report`] for each job.
+pub(crate) const STATUS_TOPIC: &str = "_flow-status";
+/// How often a worker reports a job whose phase has not changed.
+pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+/// The worker of a job is considered gone when its last report is this old.
+const REPORT_AGE_MS_MAX: i64 = 15_000;
+/// Also the largest script.
+const SEGMENT_BYTES: usize = 8 << 20;
+
+/// A job that workers should run.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Deployment {
+    pub(crate) script: Script,
+    /// The time of the last deploy or resume. A worker restarts the job when it changes.
+    pub(crate) revision: i64,
+    pub(crate) is_paused: bool,
+}
+
+/// What a worker last said about a job.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Report {
+    pub(crate) worker: String,
+    pub(crate) revision: i64,
+    pub(crate) reported_at_ms: i64,
+    #[serde(flatten)]
+    pub(crate) status: JobStatus,
+}
+
+impl Report {
+    /// Whether a worker is running the job.
+    pub(crate) fn is_active(&self) -> bool {
+        matches!(
+            self.status.phase,
+            Phase::Starting | Phase::Restoring | Phase::Running
+        ) && clock::now_ms() - self.reported_at_ms < REPORT_AGE_MS_MAX
+    }
+}
+
+pub(crate) struct Registry {
+    pub(crate) client: Arc<Client>,
+    producer: Option<Producer>,
+}
+
+impl Registry {
+    pub(crate) fn new(client: Arc<Client>) -> Self {
+        Self {
+            client,
+            producer: None,
+        }
+    }
+
+    pub(crate) async fn create_topics(&self) -> Result<()> {
+        for topic in [JOBS_TOPIC, STATUS_TOPIC] {
+            compacted::ensure_topic(&self.client, topic, 1, SEGMENT_BYTES).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn read(&self, topic: &str) -> Result<CompactedMap> {
+        CompactedMap::read(&self.client, TopicPartition::new(topic, 0)).await
+    }
+
+    pub(crate) async fn put(
+        &mut self,
+        topic: &str,
+        job: &str,
+        value: &impl Serialize,
+    ) -> Result<()> {
+        self.write(topic, job, Some(&to_json(value))).await
+    }
+
+    pub(crate) async fn remove(&mut self, job: &str) -> Result<()> {
+        self.write(JOBS_TOPIC, job, None).await?;
+        self.write(STATUS_TOPIC, job, None).await
+    }
+
+    async fn write(&mut self, topic: &str, job: &str, value: Option<&[u8]>) -> Result<()> {
+        // A producer that fails is not put back.
+        let mut producer = match self.producer.take() {
+            Some(producer) => producer,
+            None => Producer::idempotent(Arc::clone(&self.client)).await?,
+        };
+        producer
+            .send(compacted::batches(
+                &TopicPartition::new(topic, 0),
+                [(job.as_bytes(), value)],
+            ))
+            .await?;
+        self.producer = Some(producer);
+        Ok(())
+    }
+}

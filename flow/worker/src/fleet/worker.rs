@@ -1,0 +1,276 @@
+//! A worker runs the deployed jobs that the group assigns to it, and reports on them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use thalweg_client::{GroupConfig, MemberState, Membership};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+
+use super::assignor::{Assignor, Names, Runnable, assigned_jobs};
+use super::registry::{Deployment, JOBS_TOPIC, REPORT_INTERVAL, Registry, Report, STATUS_TOPIC};
+use crate::job::{Environment, JobStatus, Phase, RunningJob};
+use crate::log::log;
+use crate::metrics::Snapshot;
+use crate::state::compacted::CompactedMap;
+use crate::{Error, Result, clock};
+
+const GROUP: &str = "thalweg-flow.workers";
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+const TICK: Duration = Duration::from_millis(100);
+/// The pause before a failed job runs again. By then a worker that was fenced has learned that the job is no longer its own.
+const RETRY_PAUSE: Duration = Duration::from_secs(30);
+/// Reports that wait for the brokers. When the queue is full, a job is reported later.
+const REPORTS_MAX: usize = 256;
+
+type Deployments = BTreeMap<String, Deployment>;
+
+pub(crate) struct WorkerConfig {
+    pub(crate) id: String,
+    pub(crate) session_timeout: Duration,
+    pub(crate) environment: Environment,
+    pub(crate) metrics: watch::Sender<Snapshot>,
+}
+
+/// One revision of a job on this worker.
+struct Task {
+    revision: i64,
+    /// None once it has ended.
+    running: Option<RunningJob>,
+    status: JobStatus,
+    ended: Instant,
+    reported: Option<(Phase, Instant)>,
+}
+
+struct Worker {
+    config: WorkerConfig,
+    deployments: watch::Receiver<Deployments>,
+    assigned: Names,
+    tasks: BTreeMap<String, Task>,
+    reports: mpsc::Sender<(String, Report)>,
+}
+
+/// Works until `shutdown`, then commits all jobs and leaves the group.
+pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>) -> Result<()> {
+    let client = config.environment.cluster.connect().await?.client;
+    let registry = Registry::new(Arc::clone(&client));
+    registry.create_topics().await?;
+    let jobs = registry.read(JOBS_TOPIC).await?;
+    let (deployments, runnable) = (watch::Sender::default(), watch::Sender::default());
+    publish(&jobs, &deployments, &runnable);
+
+    let group = GroupConfig {
+        group: GROUP.to_owned(),
+        protocol_type: "thalweg-flow",
+        protocol_name: "sticky",
+        session_timeout: config.session_timeout,
+        heartbeat_interval: HEARTBEAT_INTERVAL.min(config.session_timeout / 4),
+    };
+    let mut membership = Membership::join(client, group, Assignor(runnable.subscribe()));
+    let mut changes = runnable.subscribe();
+    let (reports, queue) = mpsc::channel(REPORTS_MAX);
+    let reporter = config
+        .environment
+        .runtime
+        .spawn(send_reports(registry, queue));
+    log(format_args!("worker '{}' is ready", config.id));
+    let mut worker = Worker {
+        config,
+        deployments: deployments.subscribe(),
+        assigned: Names::new(),
+        tasks: BTreeMap::new(),
+        reports,
+    };
+
+    let following = follow(jobs, &deployments, &runnable);
+    tokio::pin!(shutdown, following);
+    let mut ticks = interval(TICK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let result = loop {
+        tokio::select! {
+            () = &mut shutdown => break Ok(()),
+            error = &mut following => break Err(error),
+            state = membership.changed() => match state {
+                MemberState::Assigned(assignment) => worker.assigned = assigned_jobs(&assignment),
+                MemberState::Unassigned => worker.assigned.clear(),
+                MemberState::Failed(error) => break Err(error.to_string().into()),
+            },
+            _ = changes.changed() => membership.rejoin(),
+            _ = ticks.tick() => {}
+        }
+        worker.reconcile();
+    };
+    worker.assigned.clear();
+    while worker.tasks.values().any(|task| task.running.is_some()) {
+        worker.reconcile();
+        ticks.tick().await;
+    }
+    drop(worker);
+    // Reports are advisory, so an outage does not hold up the exit.
+    let _ = timeout(REPORT_INTERVAL, reporter).await;
+    membership.leave().await;
+    result
+}
+
+/// Follows the jobs topic through outages.
+async fn follow(
+    mut jobs: CompactedMap,
+    deployments: &watch::Sender<Deployments>,
+    runnable: &watch::Sender<Runnable>,
+) -> Error {
+    loop {
+        match jobs.advance().await {
+            Ok(_) => publish(&jobs, deployments, runnable),
+            Err(Error::Interrupted(cause)) => {
+                log(format_args!(
+                    "warning: cannot read topic '{JOBS_TOPIC}', retrying: {cause}"
+                ));
+                sleep(REPORT_INTERVAL).await;
+            }
+            Err(error) => return error,
+        }
+    }
+}
+
+fn publish(
+    jobs: &CompactedMap,
+    deployments: &watch::Sender<Deployments>,
+    runnable: &watch::Sender<Runnable>,
+) {
+    let mut active = Deployments::new();
+    for name in jobs.keys() {
+        match jobs.get::<Deployment>(name) {
+            Ok(deployment) => active.extend(
+                deployment
+                    .filter(|job| !job.is_paused)
+                    .map(|job| (name.clone(), job)),
+            ),
+            Err(error) => log(format_args!("warning: topic '{JOBS_TOPIC}': {error}")),
+        }
+    }
+    runnable.send_replace(Runnable {
+        offset: jobs.next_offset(),
+        jobs: active.keys().cloned().collect(),
+    });
+    deployments.send_replace(active);
+}
+
+async fn send_reports(mut registry: Registry, mut queue: mpsc::Receiver<(String, Report)>) {
+    while let Some((job, report)) = queue.recv().await {
+        if let Err(error) = registry.put(STATUS_TOPIC, &job, &report).await {
+            log(format_args!(
+                "warning: cannot report the status of job '{job}': {error}"
+            ));
+        }
+    }
+}
+
+impl Worker {
+    /// Stops, starts and reports tasks until they match the assignment. Never waits.
+    fn reconcile(&mut self) {
+        let deployments = self.deployments.borrow();
+        self.tasks.retain(|name, task| {
+            let is_wanted = self.assigned.contains(name)
+                && deployments
+                    .get(name)
+                    .is_some_and(|job| job.revision == task.revision);
+            task.update(is_wanted);
+            task.report(name, &self.config.id, &self.reports);
+            task.running.is_some()
+                || (is_wanted && !task.should_restart(self.config.session_timeout))
+        });
+        for (name, deployment) in deployments.iter() {
+            if self.assigned.contains(name) && !self.tasks.contains_key(name) {
+                self.tasks.insert(
+                    name.clone(),
+                    Task::start(name, deployment, &self.config.environment),
+                );
+            }
+        }
+        self.config.metrics.send_replace(
+            self.tasks
+                .iter()
+                .map(|(name, task)| (name.clone(), task.status.clone()))
+                .collect(),
+        );
+    }
+}
+
+impl Task {
+    fn start(name: &str, deployment: &Deployment, environment: &Environment) -> Self {
+        let started = deployment
+            .script
+            .plan(Some(name))
+            .and_then(|job| RunningJob::start(job, environment.clone()));
+        let (running, status) = match started {
+            Ok(running) => (Some(running), JobStatus::default()),
+            Err(error) => (
+                None,
+                JobStatus {
+                    phase: Phase::Failed,
+                    error: Some(error.to_string()),
+                    ..JobStatus::default()
+                },
+            ),
+        };
+        Self {
+            revision: deployment.revision,
+            running,
+            status,
+            ended: clock::now(),
+            reported: None,
+        }
+    }
+
+    fn update(&mut self, is_wanted: bool) {
+        let Some(running) = &self.running else { return };
+        let has_ended = running.has_ended();
+        self.status = running.status();
+        if has_ended {
+            (self.running, self.ended) = (None, clock::now());
+        } else if !is_wanted {
+            running.stop();
+        }
+    }
+
+    fn should_restart(&self, session_timeout: Duration) -> bool {
+        match self.status.phase {
+            Phase::Finished => false,
+            Phase::Failed => self.ended.elapsed() > RETRY_PAUSE.max(session_timeout * 2),
+            _ => true,
+        }
+    }
+
+    fn report(&mut self, name: &str, worker: &str, reports: &mpsc::Sender<(String, Report)>) {
+        let phase = self.status.phase;
+        let has_changed = self.reported.is_none_or(|(reported, _)| reported != phase);
+        let is_due = self
+            .reported
+            .is_some_and(|(_, at)| at.elapsed() >= REPORT_INTERVAL);
+        if (has_changed || is_due)
+            && let Ok(slot) = reports.try_reserve()
+        {
+            slot.send((
+                name.to_owned(),
+                Report {
+                    worker: worker.to_owned(),
+                    revision: self.revision,
+                    reported_at_ms: clock::now_ms(),
+                    status: self.status.clone(),
+                },
+            ));
+            self.reported = Some((phase, clock::now()));
+            if has_changed {
+                log(format_args!(
+                    "job '{name}' {phase}{}",
+                    self.status
+                        .error
+                        .as_ref()
+                        .map(|error| format!(": {error}"))
+                        .unwrap_or_default()
+                ));
+            }
+        }
+    }
+}

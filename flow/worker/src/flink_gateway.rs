@@ -1,0 +1,94 @@
+//! A session with Flink's SQL Gateway, over its REST API.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use ureq::http::Response;
+use ureq::{Agent, Body};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Closed when dropped. The jobs that it submitted keep running.
+pub(crate) struct Session {
+    agent: Agent,
+    url: String,
+}
+
+impl Session {
+    pub(crate) fn open(gateway: &str, properties: &Value) -> Result<Self, String> {
+        // Scripts hold credentials, so they go to the given address only.
+        let agent: Agent = Agent::config_builder()
+            .timeout_global(Some(REQUEST_TIMEOUT))
+            .http_status_as_error(false)
+            .max_redirects(0)
+            .build()
+            .into();
+        let scheme = if gateway.contains("://") {
+            ""
+        } else {
+            "http://"
+        };
+        let sessions = format!("{scheme}{}/v2/sessions", gateway.trim_end_matches('/'));
+        let handle = body(agent.post(&sessions).send_json(json!({ "properties": properties })))
+            .and_then(|response| handle(&response, "sessionHandle"))
+            .map_err(|cause| format!("cannot open a session at {gateway}: {cause}. The address must be Flink's SQL Gateway (usually port 8083), not its web UI"))?;
+        Ok(Self {
+            agent,
+            url: format!("{sessions}/{handle}"),
+        })
+    }
+
+    /// Executes one statement, and returns the id of the job that it started, if any.
+    pub(crate) fn execute(&self, statement: &str) -> Result<Option<String>, String> {
+        let accepted = body(
+            self.agent
+                .post(format!("{}/statements", self.url))
+                .send_json(json!({ "statement": statement })),
+        )?;
+        let url = format!(
+            "{}/operations/{}/result/0",
+            self.url,
+            handle(&accepted, "operationHandle")?
+        );
+        loop {
+            let result = body(self.agent.get(&url).call())?;
+            if result["resultType"] != "NOT_READY" {
+                return Ok(result["jobID"].as_str().map(str::to_owned));
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        // The gateway also closes idle sessions by itself.
+        let _ = self.agent.delete(&self.url).call();
+    }
+}
+
+fn handle(response: &Value, name: &str) -> Result<String, String> {
+    response[name]
+        .as_str()
+        .map(str::to_owned)
+        .ok_or_else(|| format!("the response has no {name}"))
+}
+
+fn body(response: Result<Response<Body>, ureq::Error>) -> Result<Value, String> {
+    let mut response = response.map_err(|cause| cause.to_string())?;
+    let json = response.body_mut().read_json::<Value>();
+    if response.status().is_success() {
+        return json.map_err(|cause| cause.to_string());
+    }
+    // The last error is a Java stack trace, whose last cause says what is wrong.
+    let json = json.unwrap_or_default();
+    let trace = json["errors"]
+        .as_array()
+        .and_then(|errors| errors.last()?.as_str());
+    let cause = trace.and_then(|trace| trace.rsplit("Caused by: ").next()?.split("\n\t").next());
+    Err(cause.map_or_else(
+        || format!("HTTP status {}", response.status()),
+        str::to_owned,
+    ))
+}

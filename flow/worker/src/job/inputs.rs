@@ -1,0 +1,262 @@
+//! A job's sources: which partition to read next, and which ones are idle or finished.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use flow_engine::{Activity, Engine};
+use flow_plan::Plan;
+
+use super::SourceStatus;
+use crate::connectors::{self, Availability, Context, Source};
+use crate::epoch::Epoch;
+use crate::log::log;
+use crate::state::{Checkpoints, LocalStore};
+use crate::{Result, clock};
+
+/// How long the other partitions wait for the records of the one with the lowest watermark.
+const ALIGNMENT_TIMEOUT: Duration = Duration::from_secs(1);
+const ENDED: &str = "ended";
+
+/// What the job can do now.
+pub(super) enum Next {
+    /// Read this partition of this source.
+    Read(usize, usize),
+    /// Records are on their way.
+    Behind,
+    CaughtUp,
+    Finished,
+}
+
+struct Partition {
+    activity: Activity,
+    watermark: Option<i64>,
+    last_read: Instant,
+}
+
+struct Input {
+    table: String,
+    /// None if it ended for good in an earlier run.
+    source: Option<Box<dyn Source>>,
+    partitions: Vec<Partition>,
+    has_watermark: bool,
+    idle_timeout: Option<Duration>,
+    is_finished: bool,
+    /// Where to record the end, if it closes windows, so that later records cannot be added to the results.
+    end_key: Option<Vec<u8>>,
+}
+
+pub(super) struct Inputs(Vec<Input>);
+
+impl Inputs {
+    pub(super) fn open(plan: &Plan, context: &Context, store: &Arc<LocalStore>) -> Result<Self> {
+        let has_state = !plan.states().is_empty();
+        let mut inputs = Vec::new();
+        for (planned, id) in plan.sources.iter().zip(connectors::source_ids(plan)) {
+            let table = &planned.table;
+            let checkpoints = Checkpoints::new(
+                Arc::clone(store),
+                &format!("source {id} {}", connectors::location(table)),
+            );
+            let is_end_final = has_state && (planned.has_watermark || plan.settings.batch);
+            let end_key = is_end_final.then(|| checkpoints.key(ENDED));
+            let source = if checkpoints.get(ENDED)? == Some(true) {
+                log(format_args!(
+                    "table `{}` was read to its end in an earlier run, and its results are final; --reset starts over",
+                    table.name
+                ));
+                None
+            } else {
+                Some(
+                    connectors::open_source(planned, context, checkpoints)
+                        .map_err(|error| error.in_table(&table.name))?,
+                )
+            };
+            let job_timeout = plan
+                .settings
+                .idle_timeout_ms
+                .map(|ms| Duration::from_millis(ms as u64));
+            let idle_timeout = connectors::idle_timeout(&table.options)?
+                .or(job_timeout)
+                .filter(|timeout| !timeout.is_zero());
+            inputs.push(Input {
+                table: table.name.clone(),
+                source,
+                partitions: Vec::new(),
+                has_watermark: planned.has_watermark,
+                idle_timeout,
+                is_finished: false,
+                end_key,
+            });
+        }
+        Ok(Self(inputs))
+    }
+
+    /// Partitions with watermarks are read in event-time order, so that a backfill keeps few windows open. The rest take turns.
+    pub(super) fn next(&mut self, engine: &mut Engine) -> Result<Next> {
+        let now = clock::now();
+        for (index, input) in self.0.iter_mut().enumerate() {
+            input
+                .refresh(index, engine, now)
+                .map_err(|error| error.in_table(&input.table))?;
+        }
+        let candidates = |has_watermark| {
+            let inputs = self
+                .0
+                .iter()
+                .enumerate()
+                .filter(move |(_, input)| input.has_watermark == has_watermark);
+            inputs.flat_map(move |(source, input)| {
+                input
+                    .partitions
+                    .iter()
+                    .enumerate()
+                    .filter_map(move |(index, partition)| {
+                        let is_loading = match input.source.as_ref()?.availability(index) {
+                            Availability::Ready => false,
+                            Availability::Loading
+                                if now - partition.last_read < ALIGNMENT_TIMEOUT =>
+                            {
+                                true
+                            }
+                            _ => return None,
+                        };
+                        Some((
+                            partition.watermark,
+                            (is_loading, partition.last_read, source, index),
+                        ))
+                    })
+            })
+        };
+        Ok(
+            match candidates(false)
+                .chain(candidates(true).min())
+                .map(|(_, turn)| turn)
+                .min()
+            {
+                Some((false, _, source, partition)) => Next::Read(source, partition),
+                Some(_) => Next::Behind,
+                None if self.0.iter().all(|input| input.is_finished) => Next::Finished,
+                None => Next::CaughtUp,
+            },
+        )
+    }
+
+    /// Pushes a partition's next rows into the engine, and calls `pushed` with the size of each chunk.
+    pub(super) fn read(
+        &mut self,
+        (index, partition): (usize, usize),
+        engine: &mut Engine,
+        mut pushed: impl FnMut(&mut Engine, usize) -> Result<()>,
+    ) -> Result<()> {
+        let input = &mut self.0[index];
+        let Some(source) = &mut input.source else {
+            return Ok(());
+        };
+        let name = source.partition_name(partition).to_owned();
+        let state = &mut input.partitions[partition];
+        source.read(partition, &mut |rows| {
+            let count = rows.len();
+            if count == 0 {
+                return Ok(());
+            }
+            state.activity = Activity::Active;
+            engine.push(index, &name, rows, clock::now_ms())?;
+            pushed(engine, count)
+        })?;
+        state.watermark = engine.partition_watermark(index, &name);
+        state.last_read = clock::now();
+        Ok(())
+    }
+
+    pub(super) fn buffered_bytes(&self) -> usize {
+        self.0
+            .iter()
+            .flat_map(|input| &input.source)
+            .map(|source| source.buffered_bytes())
+            .sum()
+    }
+
+    pub(super) fn checkpoint(&mut self, epoch: &mut Epoch) -> Result<()> {
+        for input in &mut self.0 {
+            if let Some(source) = &mut input.source {
+                source.checkpoint(epoch)?;
+            }
+            if let Some(key) = input.end_key.take_if(|_| input.is_finished) {
+                epoch.checkpoint(key, &true);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn status(&self) -> Vec<SourceStatus> {
+        let status = |input: &Input| {
+            let source = input.source.as_ref()?;
+            let active = input
+                .partitions
+                .iter()
+                .enumerate()
+                .filter(|(_, partition)| {
+                    input.has_watermark && partition.activity == Activity::Active
+                });
+            let slowest_partition = active
+                .min_by_key(|(_, partition)| partition.watermark)
+                .map(|(index, _)| source.partition_name(index).to_owned());
+            Some(SourceStatus {
+                table: input.table.clone(),
+                lag: source.lag(),
+                dead_letters: source.dead_letters(),
+                slowest_partition,
+            })
+        };
+        self.0.iter().filter_map(status).collect()
+    }
+}
+
+impl Input {
+    /// Tells the engine about new, idle and finished partitions.
+    fn refresh(&mut self, index: usize, engine: &mut Engine, now: Instant) -> Result<()> {
+        if self.is_finished {
+            return Ok(());
+        }
+        if let Some(source) = &mut self.source {
+            for new in self.partitions.len()..source.refresh()? {
+                let name = source.partition_name(new);
+                engine.set_partition(index, name, Activity::Active);
+                self.partitions.push(Partition {
+                    activity: Activity::Active,
+                    watermark: engine.partition_watermark(index, name),
+                    last_read: now,
+                });
+            }
+            for (number, partition) in self.partitions.iter_mut().enumerate() {
+                let activity = match source.availability(number) {
+                    Availability::Finished => Activity::Finished,
+                    // A partition that is behind is never idle, however long its broker takes.
+                    Availability::CaughtUp
+                        if self
+                            .idle_timeout
+                            .is_some_and(|timeout| now - partition.last_read >= timeout) =>
+                    {
+                        Activity::Idle
+                    }
+                    _ => continue,
+                };
+                if std::mem::replace(&mut partition.activity, activity) != activity {
+                    engine.set_partition(index, source.partition_name(number), activity);
+                }
+            }
+        }
+        self.is_finished = self
+            .source
+            .as_ref()
+            .is_none_or(|source| source.is_bounded())
+            && self
+                .partitions
+                .iter()
+                .all(|partition| partition.activity == Activity::Finished);
+        if self.is_finished {
+            engine.finish_source(index);
+        }
+        Ok(())
+    }
+}

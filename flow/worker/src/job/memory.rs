@@ -1,0 +1,57 @@
+//! How a job's memory limit is divided.
+
+use std::str::FromStr;
+
+use crate::size::parse_bytes;
+
+const LIMIT_MIN: usize = 16 << 20;
+
+/// A memory limit. The shares below add up to two thirds; the rest is for the epoch being committed and for the allocator.
+#[derive(Clone, Copy, Debug)]
+pub struct MemoryBudget(usize);
+
+impl MemoryBudget {
+    /// The engine's cache of decoded state.
+    pub(crate) fn state_cache(self) -> usize {
+        self.0 / 4
+    }
+
+    /// RocksDB's data, index and filter blocks.
+    pub(crate) fn block_cache(self) -> usize {
+        self.0 / 6
+    }
+
+    /// Each of RocksDB's two memtables.
+    pub(crate) fn memtable(self) -> usize {
+        (self.0 / 16).min(128 << 20)
+    }
+
+    /// Fetched records that wait to be decoded.
+    pub(crate) fn input(self) -> usize {
+        (self.0 / 16).min(256 << 20)
+    }
+
+    /// The output of one epoch.
+    pub(crate) fn output(self) -> usize {
+        (self.0 / 32).min(8 << 20)
+    }
+
+    /// The state that one epoch adds to the cache.
+    pub(crate) fn state_growth(self) -> usize {
+        (self.0 / 16).min(128 << 20)
+    }
+}
+
+impl FromStr for MemoryBudget {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match parse_bytes(text)? {
+            bytes @ LIMIT_MIN.. => Ok(Self(bytes)),
+            _ => Err(format!(
+                "'{text}' is below the minimum of {} MB",
+                LIMIT_MIN >> 20
+            )),
+        }
+    }
+}

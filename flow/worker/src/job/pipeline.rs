@@ -1,0 +1,239 @@
+//! The loop that moves rows from sources through the engine to sinks, and cuts them into epochs.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use flow_engine::Engine;
+
+use super::committer::Committer;
+use super::inputs::{Inputs, Next};
+use super::runner::Control;
+use super::{Job, JobStatus, MemoryBudget, OperatorStatus, Phase};
+use crate::connectors::{self, Context, Sink};
+use crate::epoch::Epoch;
+use crate::state::{Checkpoints, LocalStore};
+use crate::{Result, clock};
+
+/// The shortest epoch of a job that is caught up. It bounds the transactions per second.
+const EPOCH_MIN: Duration = Duration::from_millis(10);
+/// How often timers fire without input, and the first epoch of a job that falls behind. Each further one is twice as long.
+const TICK: Duration = Duration::from_millis(40);
+const STATUS_INTERVAL: Duration = Duration::from_millis(500);
+
+struct Outputs {
+    /// Each with the name of its table.
+    sinks: Vec<(String, Box<dyn Sink>)>,
+    rows: u64,
+}
+
+impl Outputs {
+    fn drain(&mut self, engine: &mut Engine) -> Result<()> {
+        for (index, (table, sink)) in self.sinks.iter_mut().enumerate() {
+            let rows = engine.take_output(index);
+            if !rows.is_empty() {
+                self.rows += rows.len() as u64;
+                sink.write(rows).map_err(|error| error.in_table(table))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) struct Pipeline {
+    engine: Engine,
+    inputs: Inputs,
+    outputs: Outputs,
+    committer: Committer,
+    store: Arc<LocalStore>,
+    memory: MemoryBudget,
+    epoch_max: Duration,
+    epoch_started: Instant,
+    cache_bytes_at_start: usize,
+    rows_in: u64,
+    reported: Instant,
+}
+
+impl Pipeline {
+    pub(super) fn open(
+        job: &Job,
+        context: &Context,
+        store: Arc<LocalStore>,
+        committer: Committer,
+        memory: MemoryBudget,
+    ) -> Result<Self> {
+        // Sinks come first, since they create their topics and a script may read what it writes.
+        let mut sinks = Vec::new();
+        for (planned, id) in job.plan.sinks.iter().zip(connectors::sink_ids(&job.plan)) {
+            let name = &planned.table.name;
+            let checkpoints = Checkpoints::new(Arc::clone(&store), &format!("sink {id}"));
+            sinks.push((
+                name.clone(),
+                connectors::open_sink(planned, context, &checkpoints)
+                    .map_err(|error| error.in_table(name))?,
+            ));
+        }
+        for (table, sink) in &sinks {
+            sink.remove_uncommitted()
+                .map_err(|error| error.in_table(table))?;
+        }
+        Ok(Self {
+            engine: Engine::new(
+                Arc::clone(&job.plan),
+                store.clone(),
+                context.threads,
+                fastrand::u64(..),
+            )?,
+            inputs: Inputs::open(&job.plan, context, &store)?,
+            outputs: Outputs { sinks, rows: 0 },
+            committer,
+            store,
+            memory,
+            epoch_max: job.epoch_max.max(EPOCH_MIN),
+            epoch_started: clock::now(),
+            cache_bytes_at_start: 0,
+            rows_in: 0,
+            reported: clock::now(),
+        })
+    }
+
+    pub(super) fn run(mut self, control: &Control) -> Result<Phase> {
+        self.report(control);
+        let (mut epoch_length, mut has_input) = (TICK, false);
+        let phase = loop {
+            let next = self.inputs.next(&mut self.engine)?;
+            match next {
+                Next::Finished => break Phase::Finished,
+                _ if control.should_stop() => break Phase::Stopped,
+                Next::Read(source, partition) => {
+                    if !std::mem::replace(&mut has_input, true) {
+                        // Time spent idle does not count as being behind.
+                        self.epoch_started = self.epoch_started.max(clock::now() - EPOCH_MIN);
+                    }
+                    self.inputs
+                        .read((source, partition), &mut self.engine, |engine, rows| {
+                            self.rows_in += rows as u64;
+                            self.outputs.drain(engine)
+                        })?;
+                }
+                Next::Behind => {}
+                Next::CaughtUp => epoch_length = TICK,
+            }
+            let length = if has_input && matches!(next, Next::CaughtUp) {
+                EPOCH_MIN
+            } else {
+                epoch_length.min(self.epoch_max)
+            };
+            let remaining = length.saturating_sub(self.epoch_started.elapsed());
+            if (self.committer.is_idle()? && remaining.is_zero()) || self.is_full() {
+                self.end_epoch(false)?;
+                epoch_length = if has_input {
+                    length.max(TICK / 2) * 2
+                } else {
+                    TICK
+                };
+                has_input = false;
+            } else if !matches!(next, Next::Read(..)) {
+                // New records, the end of a commit and a stop all unpark this thread.
+                std::thread::park_timeout(if remaining.is_zero() {
+                    TICK
+                } else {
+                    remaining.min(TICK)
+                });
+            }
+            if self.reported.elapsed() >= STATUS_INTERVAL {
+                self.report(control);
+            }
+        };
+        self.end_epoch(true)?;
+        // Sinks record that their last files are published, so that users may move them away.
+        self.submit(Epoch {
+            is_last: true,
+            ..Epoch::default()
+        })?;
+        self.committer.wait()?;
+        self.report(control);
+        Ok(phase)
+    }
+
+    fn is_full(&self) -> bool {
+        let output: usize = self
+            .outputs
+            .sinks
+            .iter()
+            .map(|(_, sink)| sink.buffered_bytes())
+            .sum();
+        output + self.inputs.buffered_bytes() > self.memory.output()
+            || self.engine.cache_bytes() > self.cache_bytes_at_start + self.memory.state_growth()
+    }
+
+    fn end_epoch(&mut self, is_last: bool) -> Result<()> {
+        let changes = self.engine.finish_epoch(clock::now_ms())?;
+        self.outputs.drain(&mut self.engine)?;
+        let mut epoch = Epoch {
+            changes: Some(changes),
+            is_last,
+            ..Epoch::default()
+        };
+        self.inputs.checkpoint(&mut epoch)?;
+        self.submit(epoch)?;
+        if self.engine.cache_bytes() > self.memory.state_cache() {
+            // The engine may forget only what the store has.
+            self.committer.wait()?;
+            self.engine.evict(self.memory.state_cache() / 2);
+        }
+        self.cache_bytes_at_start = self.engine.cache_bytes();
+        self.epoch_started = clock::now();
+        Ok(())
+    }
+
+    fn submit(&mut self, mut epoch: Epoch) -> Result<()> {
+        for (table, sink) in &mut self.outputs.sinks {
+            sink.flush(&mut epoch)
+                .map_err(|error| error.in_table(table))?;
+        }
+        if !epoch.is_empty() {
+            self.committer
+                .submit(epoch, self.rows_in + self.outputs.rows > 0)?;
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, control: &Control) {
+        let interval = std::mem::replace(&mut self.reported, clock::now())
+            .elapsed()
+            .max(EPOCH_MIN);
+        let operators = self
+            .engine
+            .operators()
+            .into_iter()
+            .map(|operator| OperatorStatus {
+                name: operator.name.to_string(),
+                rows_in: operator.rows_in,
+                rows_out: operator.rows_out,
+                late_rows: operator.late_rows,
+                watermark: operator
+                    .watermark
+                    .filter(|watermark| ![i64::MIN, i64::MAX].contains(watermark)),
+                cache_bytes: operator.cache_bytes as u64,
+            });
+        control.status.send_modify(|status| {
+            *status = JobStatus {
+                phase: Phase::Running,
+                error: None,
+                restarts: status.restarts,
+                restore_remaining: 0,
+                rows_in: self.rows_in,
+                rows_out: self.outputs.rows,
+                rows_per_second: self.rows_in.saturating_sub(status.rows_in) as f64
+                    / interval.as_secs_f64(),
+                commits: self.committer.commits,
+                commit_seconds: self.committer.last_duration.as_secs_f64(),
+                back_pressure: std::mem::take(&mut self.committer.waited)
+                    .div_duration_f64(interval),
+                state_bytes: self.store.bytes(),
+                sources: self.inputs.status(),
+                operators: operators.collect(),
+            };
+        });
+    }
+}

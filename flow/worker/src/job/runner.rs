@@ -1,0 +1,276 @@
+//! A job's thread: claims the job, restores its state, runs it, and restarts it after an outage.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+use super::committer::Committer;
+use super::pipeline::Pipeline;
+use super::{Job, JobStatus, MemoryBudget, Phase};
+use crate::cluster::{Cluster, ClusterConfig};
+use crate::connectors::Context;
+use crate::epoch::Epoch;
+use crate::log::log;
+use crate::state::LocalStore;
+use crate::state::changelog::{self, Changelog};
+use crate::state::manifest::Manifest;
+use crate::{Error, Result};
+
+/// Also gives a successor, which has just fenced this runner, the time to record its claim.
+const RESTART_PAUSE: Duration = Duration::from_secs(1);
+/// Tombstones per transaction when an upgrade drops a state.
+const DROPPED_KEYS_MAX: usize = 50_000;
+/// Expressions are evaluated recursively.
+const STACK_BYTES: usize = 32 << 20;
+
+/// What a process gives each of its jobs.
+#[derive(Clone)]
+pub struct Environment {
+    /// A multi-threaded runtime for the Kafka clients.
+    pub runtime: Handle,
+    /// The cluster and client properties of the command line.
+    pub cluster: ClusterConfig,
+    /// Has a subdirectory for each job.
+    pub state_directory: PathBuf,
+    /// Unless the script sets `thalweg.memory`.
+    pub memory: MemoryBudget,
+    /// Overrides the script's `parallelism.default`.
+    pub threads: Option<usize>,
+}
+
+/// What a job's thread shares with its handle.
+pub(super) struct Control {
+    stop: Arc<AtomicBool>,
+    pub(super) status: watch::Sender<JobStatus>,
+}
+
+impl Control {
+    pub(super) fn should_stop(&self) -> bool {
+        self.stop.load(Relaxed)
+    }
+}
+
+/// A job on a thread of its own.
+pub struct RunningJob {
+    stop: Arc<AtomicBool>,
+    status: watch::Receiver<JobStatus>,
+    thread: JoinHandle<()>,
+}
+
+impl RunningJob {
+    /// Starts or resumes a job.
+    pub fn start(job: Job, environment: Environment) -> Result<Self> {
+        let stop = Arc::new(AtomicBool::new(false));
+        let (sender, status) = watch::channel(JobStatus::default());
+        let control = Control {
+            stop: Arc::clone(&stop),
+            status: sender,
+        };
+        let runner = Runner {
+            job,
+            environment,
+            control,
+            token: fastrand::u64(..),
+            has_connected: false,
+            has_claimed: false,
+        };
+        let thread = thread::Builder::new()
+            .name("job".to_owned())
+            .stack_size(STACK_BYTES)
+            .spawn(|| runner.run());
+        Ok(Self {
+            stop,
+            status,
+            thread: thread.map_err(|cause| format!("cannot start a thread: {cause}"))?,
+        })
+    }
+
+    /// The latest snapshot.
+    pub fn status(&self) -> JobStatus {
+        self.status.borrow().clone()
+    }
+
+    /// Asks the job to commit what it has read and end.
+    pub fn stop(&self) {
+        self.stop.store(true, Relaxed);
+        self.thread.thread().unpark();
+    }
+
+    /// Whether the status is final and the local store is closed.
+    pub fn has_ended(&self) -> bool {
+        self.status.has_changed().is_err()
+    }
+
+    /// Waits until the job [has ended](Self::has_ended). Cancel safe.
+    pub async fn ended(&self) {
+        let mut status = self.status.clone();
+        while status.changed().await.is_ok() {}
+    }
+}
+
+struct Runner {
+    job: Job,
+    environment: Environment,
+    control: Control,
+    token: u64,
+    has_connected: bool,
+    has_claimed: bool,
+}
+
+impl Runner {
+    fn run(mut self) {
+        let result = catch_unwind(AssertUnwindSafe(|| self.run_with_restarts()));
+        let (phase, error) = match result {
+            Ok(Ok(phase)) => (phase, None),
+            Ok(Err(Error::Stopped)) => (Phase::Stopped, None),
+            Ok(Err(error)) => (Phase::Failed, Some(error.to_string())),
+            Err(_) => (
+                Phase::Failed,
+                Some("internal error: the job panicked; the log has the details".to_owned()),
+            ),
+        };
+        self.control.status.send_modify(|status| {
+            (status.phase, status.error, status.rows_per_second) = (phase, error, 0.0)
+        });
+    }
+
+    fn run_with_restarts(&mut self) -> Result<Phase> {
+        while !self.control.should_stop() {
+            match self.attempt() {
+                // A cluster that has never responded is more likely a wrong address than an outage.
+                Err(Error::Interrupted(cause)) if self.has_connected => {
+                    if self.control.status.borrow().error.as_ref() != Some(&cause) {
+                        log(format_args!(
+                            "job '{}' was interrupted and restarts from its last commit: {cause}",
+                            self.job.name
+                        ));
+                    }
+                    self.control.status.send_modify(|status| {
+                        *status = JobStatus {
+                            error: Some(cause),
+                            restarts: status.restarts + 1,
+                            ..JobStatus::default()
+                        };
+                    });
+                    thread::sleep(RESTART_PAUSE);
+                }
+                result => return result,
+            }
+        }
+        Ok(Phase::Stopped)
+    }
+
+    fn attempt(&mut self) -> Result<Phase> {
+        let runtime = self.environment.runtime.clone();
+        let memory = self.job.memory.unwrap_or(self.environment.memory);
+        let home = self
+            .job
+            .home(&self.environment.cluster)
+            .map(|config| runtime.block_on(config.connect()))
+            .transpose()?;
+        let (store, changelog) = match &home {
+            Some(home) => {
+                self.has_connected = true;
+                let (store, changelog) = runtime.block_on(self.take_over(home, memory))?;
+                (store, Some(changelog))
+            }
+            None => (LocalStore::temporary(memory)?, None),
+        };
+        let store = Arc::new(store);
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        let context = Context {
+            runtime: runtime.clone(),
+            job: self.job.name.clone(),
+            home,
+            defaults: self.environment.cluster.clone(),
+            generation: changelog.as_ref().map(Changelog::generation),
+            threads: self.environment.threads.unwrap_or_else(|| {
+                self.job
+                    .plan
+                    .settings
+                    .parallelism
+                    .unwrap_or(1)
+                    .clamp(1, cores)
+            }),
+            input_bytes: memory.input() / self.job.plan.sources.len().max(1),
+            zone: self.job.plan.settings.zone,
+        };
+        thread::scope(|scope| {
+            let committer = Committer::start(scope, runtime, &store, changelog)?;
+            Pipeline::open(&self.job, &context, Arc::clone(&store), committer, memory)?
+                .run(&self.control)
+        })
+    }
+
+    async fn take_over(
+        &mut self,
+        home: &Cluster,
+        memory: MemoryBudget,
+    ) -> Result<(LocalStore, Changelog)> {
+        let (client, name) = (&home.client, &self.job.name);
+        // Both checks come before the claim: neither a zombie nor a different job of this name may fence the rightful runner.
+        if self.has_claimed && changelog::read_owner(client, name).await? != Some(self.token) {
+            return Err(Error::Fenced);
+        }
+        let manifest = Manifest::of(&self.job.plan);
+        manifest.continue_from(changelog::read_manifest(client, name).await?.as_ref(), name)?;
+
+        let (mut changelog, stored) = Changelog::claim(client, name, self.token).await?;
+        self.has_claimed = true;
+        let manifest = manifest.continue_from(stored.as_ref(), name)?;
+        let action = if stored.is_some() {
+            "resumes from"
+        } else {
+            "commits to"
+        };
+        log(format_args!(
+            "job '{name}' {action} topic '{}'",
+            changelog::topic_name(name)
+        ));
+        let progress = |remaining| {
+            self.control.status.send_modify(|status| {
+                (status.phase, status.restore_remaining) = (Phase::Restoring, remaining)
+            });
+            if self.control.should_stop() {
+                Err(Error::Stopped)
+            } else {
+                Ok(())
+            }
+        };
+        let store = changelog
+            .restore(
+                &self.environment.state_directory.join(name),
+                memory,
+                progress,
+            )
+            .await?;
+        changelog.set_manifest(manifest.clone());
+        for prefix in &manifest.dropped {
+            drop_state(&mut changelog, &store, prefix).await?;
+        }
+        Ok((store, changelog))
+    }
+}
+
+async fn drop_state(changelog: &mut Changelog, store: &LocalStore, prefix: &[u8]) -> Result<()> {
+    let mut from = prefix.to_vec();
+    loop {
+        let keys = store.keys(prefix, &from, DROPPED_KEYS_MAX)?;
+        let Some(last) = keys.last() else {
+            return Ok(());
+        };
+        from.clone_from(last);
+        let epoch = Epoch {
+            checkpoints: keys.into_iter().map(|key| (key, None)).collect(),
+            ..Epoch::default()
+        };
+        let position = changelog.commit(Vec::new(), &epoch, true).await?;
+        store.write(epoch.state(), position.as_ref())?;
+    }
+}

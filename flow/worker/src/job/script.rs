@@ -1,0 +1,189 @@
+//! From a SQL file to a named, planned job.
+
+use std::io::Read;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use flow_model::{Zone, parse_duration_ms};
+use flow_plan::Plan;
+use serde::{Deserialize, Serialize};
+
+use super::MemoryBudget;
+use crate::cluster::ClusterConfig;
+use crate::connectors::{BuiltIn, kafka};
+use crate::{Error, Result};
+
+const MEMORY_SETTING: &str = "thalweg.memory";
+const INTERVAL_SETTING: &str = "execution.checkpointing.interval";
+/// The longest epoch of a job that is behind.
+const EPOCH_MAX: Duration = Duration::from_secs(2);
+/// Leaves room for the rest of the changelog topic's name.
+const NAME_BYTES_MAX: usize = 200;
+
+/// SQL text, with all that is needed to plan it in the same way on another machine.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Script {
+    /// The file's name, for messages and as the default job name.
+    pub file: String,
+    /// The statements.
+    pub text: String,
+    /// The session time zone unless the script sets one.
+    pub zone: String,
+}
+
+/// A planned script.
+#[derive(Clone)]
+pub struct Job {
+    /// Identifies the job's state in its cluster.
+    pub name: String,
+    /// What it computes.
+    pub plan: Arc<Plan>,
+    pub(crate) memory: Option<MemoryBudget>,
+    pub(crate) epoch_max: Duration,
+}
+
+impl Script {
+    /// Reads UTF-8, or UTF-16 with a byte order mark. `-` is standard input.
+    pub fn read(path: &Path) -> Result<Self> {
+        let mut bytes = Vec::new();
+        let file = if path == Path::new("-") {
+            std::io::stdin()
+                .read_to_end(&mut bytes)
+                .map_err(Error::file("read", path))?;
+            "stdin".to_owned()
+        } else {
+            bytes = std::fs::read(path).map_err(Error::file("read", path))?;
+            path.display().to_string()
+        };
+        let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+        if is_malformed || text.contains('\0') {
+            let line = text
+                .lines()
+                .take_while(|line| !line.contains(['\u{fffd}', '\0']))
+                .count()
+                + 1;
+            return Err(format!(
+                "{file}:{line}: not valid {} text; save the file as UTF-8",
+                encoding.name()
+            )
+            .into());
+        }
+        let zones = [
+            std::env::var("TZ").ok(),
+            iana_time_zone::get_timezone().ok(),
+        ];
+        let zone = zones
+            .into_iter()
+            .flatten()
+            .find(|name| Zone::parse(name).is_some());
+        Ok(Self {
+            file,
+            text: text.into_owned(),
+            zone: zone.unwrap_or_else(|| "UTC".to_owned()),
+        })
+    }
+
+    /// Plans the script. The job is called `name`, else as `pipeline.name` says, else after the file.
+    pub fn plan(&self, name: Option<&str>) -> Result<Job> {
+        let file = &self.file;
+        let zone =
+            Zone::parse(&self.zone).ok_or_else(|| format!("unknown time zone '{}'", self.zone))?;
+        let plan = flow_sql::plan(&self.text, zone, &BuiltIn).map_err(|errors| {
+            errors
+                .iter()
+                .map(|error| format!("{file}:{error}"))
+                .collect::<Vec<_>>()
+                .join("\n")
+        })?;
+        if plan.sinks.is_empty() {
+            return Err(format!("{file}: the script has no INSERT or SELECT statement").into());
+        }
+        let (mut memory, mut epoch_max) = (None, EPOCH_MAX);
+        for (key, value) in &plan.settings.all {
+            let invalid = |cause: String| format!("{file}: SET '{key}': {cause}");
+            match key.as_str() {
+                MEMORY_SETTING => memory = Some(value.parse().map_err(invalid)?),
+                INTERVAL_SETTING => {
+                    epoch_max = EPOCH_MAX.min(Duration::from_millis(
+                        parse_duration_ms(value).map_err(invalid)? as u64,
+                    ))
+                }
+                _ if key.starts_with("thalweg.") => {
+                    return Err(invalid(format!(
+                        "unknown setting; the only one is '{MEMORY_SETTING}'"
+                    ))
+                    .into());
+                }
+                _ => {}
+            }
+        }
+        let stem = Path::new(file)
+            .file_stem()
+            .unwrap_or_default()
+            .to_string_lossy();
+        let name = name.map_or_else(
+            || legal_name(plan.settings.name.as_deref().unwrap_or(&stem)),
+            str::to_owned,
+        );
+        Ok(Job {
+            name: check_name(&name)?,
+            plan: Arc::new(plan),
+            memory,
+            epoch_max,
+        })
+    }
+}
+
+impl Job {
+    /// The cluster that holds the job's state: the one on the command line, else that of its first Kafka sink or source.
+    pub fn home(&self, command_line: &ClusterConfig) -> Option<ClusterConfig> {
+        if self.plan.sinks.iter().all(|sink| sink.is_query) {
+            return None;
+        }
+        let tables = self
+            .plan
+            .sinks
+            .iter()
+            .map(|sink| &sink.table)
+            .chain(self.plan.sources.iter().map(|source| &source.table));
+        let is_named = !command_line.bootstrap.is_empty();
+        let mut clusters = tables.filter_map(|table| kafka::cluster_config(&table.options).ok());
+        match clusters.find(|cluster| !is_named || cluster.overlaps(command_line)) {
+            Some(cluster) => Some(cluster.with_defaults(command_line)),
+            None => is_named.then(|| command_line.clone()),
+        }
+    }
+}
+
+fn is_legal(c: char) -> bool {
+    c.is_ascii_alphanumeric() || "._-".contains(c)
+}
+
+/// Accepts a name that can be part of a topic name and of a path.
+pub fn check_name(name: &str) -> Result<String, String> {
+    if name.is_empty()
+        || name.len() > NAME_BYTES_MAX
+        || name.starts_with('.')
+        || !name.chars().all(is_legal)
+    {
+        return Err(format!(
+            "job name '{name}' must have 1 to {NAME_BYTES_MAX} letters, digits, '.', '_' or '-', and not start with '.'; set one with --name"
+        ));
+    }
+    Ok(name.to_owned())
+}
+
+/// Flink's job names are free text. Other scripts' letters become their code points, so that names stay distinct.
+fn legal_name(text: &str) -> String {
+    let replace = |c: char| match c {
+        _ if is_legal(c) => c.to_string(),
+        _ if c.is_ascii() => "-".to_owned(),
+        _ => format!("u{:x}", u32::from(c)),
+    };
+    text.trim()
+        .trim_start_matches('.')
+        .chars()
+        .map(replace)
+        .collect()
+}

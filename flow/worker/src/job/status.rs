@@ -1,0 +1,99 @@
+//! What a job reports: to the terminal, as metrics, and to the status topic.
+
+use serde::{Deserialize, Serialize};
+
+/// Where a job is in its life.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Phase {
+    /// Connecting, for the first time or after an outage.
+    #[default]
+    Starting,
+    /// Reading its changelog.
+    Restoring,
+    /// Processing input.
+    Running,
+    /// All sources are bounded and have ended.
+    Finished,
+    /// Ended on request.
+    Stopped,
+    /// Ended with an error.
+    Failed,
+}
+
+impl std::fmt::Display for Phase {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&format!("{self:?}").to_lowercase())
+    }
+}
+
+/// A snapshot of a job. Counts start at zero when the job starts or restarts.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct JobStatus {
+    /// Where it is in its life.
+    pub phase: Phase,
+    /// Why it failed or is restarting.
+    pub error: Option<String>,
+    /// Restarts after outages.
+    pub restarts: u64,
+    /// Changelog records left to restore.
+    pub restore_remaining: u64,
+    /// Rows read from all sources.
+    pub rows_in: u64,
+    /// Rows written to all sinks.
+    pub rows_out: u64,
+    /// The recent input rate.
+    pub rows_per_second: f64,
+    /// Committed epochs.
+    pub commits: u64,
+    /// The duration of the last commit.
+    pub commit_seconds: f64,
+    /// The recent share of time spent waiting for commits, from 0 to 1.
+    pub back_pressure: f64,
+    /// The size of the local store.
+    pub state_bytes: u64,
+    /// In the order of the plan.
+    pub sources: Vec<SourceStatus>,
+    /// In the order of the plan.
+    pub operators: Vec<OperatorStatus>,
+}
+
+impl JobStatus {
+    /// Offsets not yet read, over all Kafka sources.
+    pub fn lag(&self) -> u64 {
+        self.sources.iter().map(|source| source.lag).sum()
+    }
+}
+
+/// A snapshot of a source.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SourceStatus {
+    /// Its table.
+    pub table: String,
+    /// Offsets not yet read.
+    pub lag: u64,
+    /// Records sent to the dead-letter topic.
+    pub dead_letters: u64,
+    /// The active partition with the lowest watermark.
+    pub slowest_partition: Option<String>,
+}
+
+/// A snapshot of an operator.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OperatorStatus {
+    /// As `explain` shows it.
+    pub name: String,
+    /// Rows received.
+    pub rows_in: u64,
+    /// Rows emitted.
+    pub rows_out: u64,
+    /// Rows dropped because they were behind the watermark.
+    pub late_rows: u64,
+    /// Milliseconds since 1970.
+    pub watermark: Option<i64>,
+    /// Its state in memory.
+    pub cache_bytes: u64,
+}

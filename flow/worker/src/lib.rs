@@ -1,0 +1,17 @@
+//! The shell around the engine: connectors, state, transactions, workers and the command line.
+
+mod clock;
+pub mod cluster;
+pub mod commands;
+pub mod connectors;
+pub mod epoch;
+mod error;
+mod fleet;
+mod flink_gateway;
+pub mod job;
+mod log;
+mod metrics;
+mod size;
+pub mod state;
+
+pub use error::{Error, Result};

@@ -1,0 +1,87 @@
+//! Job and operator metrics in Prometheus's text format.
+
+use std::net::SocketAddr;
+
+use metrics::{counter, gauge};
+use metrics_exporter_prometheus::PrometheusBuilder;
+use tiny_http::{Header, Response, Server};
+use tokio::sync::watch;
+
+use crate::Result;
+use crate::job::{JobStatus, Phase};
+use crate::log::log;
+
+/// The jobs of this process, by name.
+pub(crate) type Snapshot = Vec<(String, JobStatus)>;
+
+/// Serves the latest snapshot at `/metrics`, if there is an address.
+pub(crate) fn serve(address: Option<SocketAddr>) -> Result<watch::Sender<Snapshot>> {
+    let (sender, snapshots) = watch::channel(Snapshot::new());
+    let Some(address) = address else {
+        return Ok(sender);
+    };
+    let server = Server::http(address)
+        .map_err(|cause| format!("cannot serve metrics on {address}: {cause}"))?;
+    log(format_args!(
+        "metrics at http://{}/metrics",
+        server.server_addr()
+    ));
+    let content_type: Header = "Content-Type: text/plain; version=0.0.4"
+        .parse()
+        .expect("the header is well-formed");
+    std::thread::spawn(move || {
+        for request in server.incoming_requests() {
+            let response = match request.url().split('?').next() {
+                Some("/metrics") => Response::from_string(render(&snapshots.borrow())),
+                _ => Response::from_string("metrics are at /metrics\n").with_status_code(404),
+            };
+            // A scraper that has gone away is not the job's problem.
+            let _ = request.respond(response.with_header(content_type.clone()));
+        }
+    });
+    Ok(sender)
+}
+
+/// A recorder per scrape, so that a job's series end when it moves to another worker.
+fn render(jobs: &Snapshot) -> String {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    metrics::with_local_recorder(&recorder, || {
+        jobs.iter().for_each(|(name, status)| record(name, status))
+    });
+    recorder.handle().render()
+}
+
+fn record(name: &str, status: &JobStatus) {
+    // Prometheus reserves the label `job`.
+    let job = ("job_name", name.to_owned());
+    let labels = [job.clone()];
+    gauge!("thalweg_flow_job_running", &labels).set(u8::from(status.phase == Phase::Running));
+    counter!("thalweg_flow_job_restarts_total", &labels).absolute(status.restarts);
+    counter!("thalweg_flow_job_rows_in_total", &labels).absolute(status.rows_in);
+    counter!("thalweg_flow_job_rows_out_total", &labels).absolute(status.rows_out);
+    counter!("thalweg_flow_job_commits_total", &labels).absolute(status.commits);
+    gauge!("thalweg_flow_job_last_commit_seconds", &labels).set(status.commit_seconds);
+    gauge!("thalweg_flow_job_back_pressure_ratio", &labels).set(status.back_pressure);
+    gauge!("thalweg_flow_job_state_bytes", &labels).set(status.state_bytes as f64);
+    for source in &status.sources {
+        let labels = [job.clone(), ("table", source.table.clone())];
+        gauge!("thalweg_flow_source_lag", &labels).increment(source.lag as f64);
+        counter!("thalweg_flow_source_dead_letters_total", &labels).increment(source.dead_letters);
+    }
+    for (node, operator) in status.operators.iter().enumerate() {
+        let labels = [
+            job.clone(),
+            ("node", node.to_string()),
+            ("operator", operator.name.clone()),
+        ];
+        counter!("thalweg_flow_operator_rows_in_total", &labels).absolute(operator.rows_in);
+        counter!("thalweg_flow_operator_rows_out_total", &labels).absolute(operator.rows_out);
+        counter!("thalweg_flow_operator_late_rows_total", &labels).absolute(operator.late_rows);
+        gauge!("thalweg_flow_operator_cached_state_bytes", &labels)
+            .set(operator.cache_bytes as f64);
+        if let Some(watermark) = operator.watermark {
+            gauge!("thalweg_flow_operator_watermark_seconds", &labels)
+                .set(watermark as f64 / 1000.0);
+        }
+    }
+}

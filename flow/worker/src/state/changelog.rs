@@ -1,0 +1,270 @@
+//! A job's changelog topic, and the transactional producer that owns it.
+//!
+//! Partition 0 holds the state. Partition 1 holds the manifest and the owner, which are read without a restore.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_client::{
+    Batch, Client, ClientError, Fetcher, FetcherConfig, Producer, Retry, TopicPartition,
+};
+use thalweg_model::ErrorCode;
+
+use super::compacted::{self, CompactedMap};
+use super::manifest::Manifest;
+use super::store::Position;
+use super::{LocalStore, to_json};
+use crate::epoch::{Epoch, Route};
+use crate::job::MemoryBudget;
+use crate::{Error, Result, clock};
+
+const STATE_PARTITION: i32 = 0;
+const CONTROL_PARTITION: i32 = 1;
+const MANIFEST_KEY: &str = "manifest";
+const OWNER_KEY: &str = "owner";
+/// Written to the state partition by each new owner. Everything before it is committed or aborted.
+const CLAIM_KEY: &[u8] = b"\xffo";
+/// Also the largest state entry.
+const SEGMENT_BYTES: usize = 64 << 20;
+/// How long the open transaction of a dead job holds back `read_committed` consumers, unless the job starts again.
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The changelog topic of a job.
+pub fn topic_name(job: &str) -> String {
+    format!("_flow-{job}-changelog")
+}
+
+/// A job's transactional id, and its consumer group where a table names none.
+pub fn client_id(job: &str) -> String {
+    format!("thalweg-flow-{job}")
+}
+
+async fn read_control(client: &Arc<Client>, job: &str) -> Result<CompactedMap> {
+    CompactedMap::read(
+        client,
+        TopicPartition::new(topic_name(job), CONTROL_PARTITION),
+    )
+    .await
+}
+
+/// What the stored state of a job belongs to, if it has any.
+pub async fn read_manifest(client: &Arc<Client>, job: &str) -> Result<Option<Manifest>> {
+    read_control(client, job).await?.get(MANIFEST_KEY)
+}
+
+/// The token of the runner that claimed the job last.
+pub(crate) async fn read_owner(client: &Arc<Client>, job: &str) -> Result<Option<u64>> {
+    read_control(client, job).await?.get(OWNER_KEY)
+}
+
+/// Fences the job's runner, then deletes its state and its default consumer group.
+pub(crate) async fn delete(client: &Arc<Client>, job: &str) -> Result<()> {
+    let topic = topic_name(job);
+    if client.find_topic(&topic).await?.is_none() {
+        return Ok(());
+    }
+    Producer::transactional(Arc::clone(client), &client_id(job), TRANSACTION_TIMEOUT).await?;
+    client.delete_group(&client_id(job)).await?;
+    client.delete_topic(&topic).await?;
+    let deadline = clock::now() + client.timeout();
+    while client.find_topic(&topic).await?.is_some() {
+        if clock::now() > deadline {
+            return Err(format!(
+                "topic '{topic}' still exists after its deletion; is the job running elsewhere?"
+            )
+            .into());
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    Ok(())
+}
+
+/// The right to commit a job's epochs.
+pub(crate) struct Changelog {
+    client: Arc<Client>,
+    producer: Producer,
+    state: TopicPartition,
+    control: TopicPartition,
+    topic_id: String,
+    tombstone_retention_ms: i64,
+    claim_end: i64,
+    /// Written with the first epoch that has results, so that a job that failed before may still change freely.
+    pending_manifest: Option<Manifest>,
+}
+
+impl Changelog {
+    /// Fences the previous runner and records `owner`. Also returns the manifest that the previous runner left.
+    pub(crate) async fn claim(
+        client: &Arc<Client>,
+        job: &str,
+        owner: u64,
+    ) -> Result<(Self, Option<Manifest>)> {
+        let name = topic_name(job);
+        let topic = compacted::ensure_topic(client, &name, 2, SEGMENT_BYTES).await?;
+        let tombstone_retention_ms = tombstone_retention_ms(client, &name).await?;
+        let [state, control] = [STATE_PARTITION, CONTROL_PARTITION]
+            .map(|index| TopicPartition::new(name.as_str(), index));
+
+        let mut producer =
+            Producer::transactional(Arc::clone(client), &client_id(job), TRANSACTION_TIMEOUT)
+                .await?;
+        let owner = to_json(&owner);
+        let mut batches = compacted::batches(&state, [(CLAIM_KEY, Some(&owner[..]))]);
+        batches.extend(compacted::batches(
+            &control,
+            [(OWNER_KEY.as_bytes(), Some(&owner[..]))],
+        ));
+        let ends = producer.send(batches).await?;
+        producer.commit().await?;
+        let (Some(&claim_end), Some(&control_end)) = (ends.get(&state), ends.get(&control)) else {
+            return Err(Error::Interrupted(format!(
+                "the broker returned no offsets for topic '{name}'"
+            )));
+        };
+        let mut entries = read_control(client, job).await?;
+        while entries.next_offset() < control_end {
+            entries.advance().await?;
+        }
+        let changelog = Self {
+            client: Arc::clone(client),
+            producer,
+            state,
+            control,
+            topic_id: topic.id.to_string(),
+            tombstone_retention_ms,
+            claim_end,
+            pending_manifest: None,
+        };
+        Ok((changelog, entries.get(MANIFEST_KEY)?))
+    }
+
+    /// Identifies the stored state, and orders its successive owners.
+    pub(crate) fn generation(&self) -> (String, i64) {
+        (self.topic_id.clone(), self.claim_end)
+    }
+
+    /// Brings the local store up to the claim. `progress` gets the number of records left, and may cancel.
+    pub(crate) async fn restore(
+        &self,
+        directory: &Path,
+        budget: MemoryBudget,
+        progress: impl Fn(u64) -> Result<()>,
+    ) -> Result<LocalStore> {
+        let store = LocalStore::open(directory, budget, |position| {
+            // Half the retention leaves room for clock skew and for the restore itself.
+            let has_all_tombstones =
+                clock::now_ms() - position.synced_at_ms < self.tombstone_retention_ms / 2;
+            position.topic_id == self.topic_id
+                && position.next_offset < self.claim_end
+                && has_all_tombstones
+        })?;
+        let mut position = store.position().unwrap_or_else(|| self.position(0));
+        let bytes_max = budget.input().min(8 << 20) as i32;
+        let config = FetcherConfig {
+            read_committed: true,
+            bytes_max,
+            partition_bytes_max: bytes_max,
+        };
+        let mut fetcher = Fetcher::new(Arc::clone(&self.client), config);
+        fetcher.seek(self.state.clone(), position.next_offset);
+        while position.next_offset < self.claim_end {
+            progress(self.claim_end.abs_diff(position.next_offset))?;
+            for fetched in fetcher.poll().await? {
+                let corrupt = |cause| {
+                    format!(
+                        "{} is corrupt after offset {}: {cause}",
+                        self.state, fetched.offset
+                    )
+                };
+                let batches = fetched
+                    .batches
+                    .iter()
+                    .map(|batch| batch.unpack())
+                    .collect::<Result<Vec<_>, _>>()
+                    .map_err(corrupt)?;
+                let mut changes = Vec::new();
+                for record in batches.iter().flat_map(|batch| batch.records()) {
+                    let record = record.map_err(corrupt)?;
+                    if record.offset.value() >= self.claim_end {
+                        return Err(Error::Fenced);
+                    }
+                    changes.push((record.key.unwrap_or_default(), record.value));
+                }
+                position.next_offset = fetched.next_offset;
+                store.write(changes.into_iter(), Some(&position))?;
+            }
+        }
+        Ok(store)
+    }
+
+    pub(crate) fn set_manifest(&mut self, manifest: Manifest) {
+        self.pending_manifest = Some(manifest);
+    }
+
+    /// Commits outputs, state and group offsets in one transaction. Returns the new position if state was written.
+    pub(crate) async fn commit(
+        &mut self,
+        mut batches: Vec<(TopicPartition, Batch)>,
+        epoch: &Epoch,
+        has_results: bool,
+    ) -> Result<Option<Position>> {
+        batches.extend(compacted::batches(&self.state, epoch.state()));
+        if let Some(manifest) = self.pending_manifest.take_if(|_| has_results) {
+            batches.extend(compacted::batches(
+                &self.control,
+                [(MANIFEST_KEY.as_bytes(), Some(&to_json(&manifest)[..]))],
+            ));
+        }
+        let transaction = async {
+            let ends = self.producer.send(batches).await?;
+            for (route, group, offsets) in &epoch.group_offsets {
+                if matches!(route, Route::Transaction) {
+                    self.producer.send_offsets(group, offsets).await?;
+                }
+            }
+            self.producer.commit().await?;
+            Ok(ends)
+        };
+        let ends = transaction.await;
+        if matches!(ends, Err(Error::Failed(_))) {
+            // No restart follows that would abort it. If this fails too, the transaction times out.
+            let _ = self.producer.abort().await;
+        }
+        Ok(ends?.get(&self.state).map(|end| self.position(*end)))
+    }
+
+    fn position(&self, next_offset: i64) -> Position {
+        Position {
+            topic_id: self.topic_id.clone(),
+            next_offset,
+            synced_at_ms: clock::now_ms(),
+        }
+    }
+}
+
+/// Also checks that retention cannot delete state.
+async fn tombstone_retention_ms(client: &Client, topic: &str) -> Result<i64> {
+    let mut retry = Retry::within(client.timeout());
+    let configs = loop {
+        let error: ClientError = match client.topic_configs(topic).await {
+            Ok(configs) => break configs,
+            Err(error) => error,
+        };
+        let is_new = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
+        retry.after_if(error, is_new).await?;
+    };
+    if configs
+        .get("cleanup.policy")
+        .is_none_or(|policy| policy != "compact")
+    {
+        return Err(format!(
+            "topic '{topic}' holds the job's state and must have cleanup.policy=compact"
+        )
+        .into());
+    }
+    Ok(configs
+        .get("delete.retention.ms")
+        .and_then(|value| value.parse().ok())
+        .unwrap_or(0))
+}

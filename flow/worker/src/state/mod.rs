@@ -1,0 +1,21 @@
+//! A job's state. The changelog topic is the source of truth, and RocksDB is a local copy of it.
+
+pub mod changelog;
+pub(crate) mod compacted;
+pub mod manifest;
+mod store;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+pub use store::{Checkpoints, LocalStore};
+
+use crate::Result;
+
+pub(crate) fn to_json(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("stored types have string keys only")
+}
+
+pub(crate) fn from_json<T: DeserializeOwned>(what: &str, bytes: &[u8]) -> Result<T> {
+    Ok(serde_json::from_slice(bytes).map_err(|cause| format!("cannot decode {what}: {cause}"))?)
+}

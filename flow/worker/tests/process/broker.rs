@@ -1,0 +1,255 @@
+//! A single-node broker on loopback.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tempfile::TempDir;
+use thalweg_client::{
+    Batch, BatchWriter, Client, FetchError, Fetcher, FetcherConfig, NewTopic, OffsetAt, Producer,
+    Security, TopicPartition, parse_bootstrap,
+};
+use thalweg_model::Timestamp;
+use thalweg_model::batch::{NewRecord, Record};
+use thalweg_model::compression::Compression;
+use tokio::runtime::Runtime;
+
+use crate::harness::{Process, free_port, wait_until};
+
+pub(crate) struct Broker {
+    process: Option<Process>,
+    directory: TempDir,
+    pub(crate) address: String,
+    /// A listener that requires SASL/PLAIN as `alice` with the password `secret`.
+    pub(crate) sasl_address: String,
+    pub(crate) client: Arc<Client>,
+    pub(crate) runtime: Runtime,
+}
+
+fn kafka(class: &str) -> Option<Command> {
+    let mut command = Command::new("java");
+    command
+        .args(["-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp"])
+        .arg(std::env::var_os("KAFKA_CLASSPATH")?)
+        .arg(class);
+    Some(command)
+}
+
+pub(crate) fn thalweg() -> Command {
+    let built = || Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("debug/thalweg");
+    Command::new(std::env::var_os("THALWEG_BIN").map_or_else(built, PathBuf::from))
+}
+
+impl Broker {
+    pub(crate) fn start() -> Self {
+        let directory = TempDir::new().unwrap();
+        let [address, sasl_address, controller] =
+            [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
+        let properties = format!(
+            "process.roles=broker,controller
+            node.id=1
+            controller.quorum.voters=1@{controller}
+            controller.listener.names=CONTROLLER
+            listeners=PLAINTEXT://{address},SASL_PLAINTEXT://{sasl_address},CONTROLLER://{controller}
+            listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT
+            sasl.enabled.mechanisms=PLAIN
+            listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"secret\";
+            log.dirs=data
+            offsets.topic.replication.factor=1
+            offsets.topic.num.partitions=2
+            transaction.state.log.replication.factor=1
+            transaction.state.log.min.isr=1
+            transaction.state.log.num.partitions=2
+            group.initial.rebalance.delay.ms=0
+            group.min.session.timeout.ms=1000
+            thalweg.metrics.listener=\n"
+        );
+        std::fs::write(directory.path().join("server.properties"), properties).unwrap();
+        if let Some(mut format) = kafka("kafka.tools.StorageTool") {
+            Process::spawn(
+                format
+                    .args([
+                        "format",
+                        "-t",
+                        "dGhhbHdlZy1yZWZlcmVuYw",
+                        "-c",
+                        "server.properties",
+                    ])
+                    .current_dir(&directory),
+            )
+            .succeeds();
+        }
+        let client = Arc::new(Client::new(
+            parse_bootstrap(&address).unwrap(),
+            Duration::from_secs(60),
+            Security::default(),
+        ));
+        let mut broker = Self {
+            process: None,
+            directory,
+            address,
+            sasl_address,
+            client,
+            runtime: Runtime::new().unwrap(),
+        };
+        broker.restart();
+        broker
+    }
+
+    /// Kills the broker with SIGKILL and starts it again.
+    pub(crate) fn restart(&mut self) {
+        self.process = None;
+        let mut command = kafka("kafka.Kafka").unwrap_or_else(|| {
+            let mut command = thalweg();
+            command.args(["start", "-f"]);
+            command
+        });
+        let mut process = Process::spawn(
+            command
+                .arg("server.properties")
+                .current_dir(&self.directory),
+        );
+        wait_until("the broker responds", || {
+            assert!(process.is_running());
+            self.runtime
+                .block_on(self.client.metadata(Some(&[]), false))
+                .is_ok_and(|metadata| !metadata.brokers.is_empty())
+        });
+        self.process = Some(process);
+    }
+
+    pub(crate) fn create(&self, name: &str, partitions: i32) {
+        let topic = NewTopic {
+            name,
+            partitions: Some(partitions),
+            replication_factor: None,
+            configs: &[("retention.ms", "-1")],
+        };
+        self.runtime
+            .block_on(self.client.ensure_topic(&topic))
+            .unwrap();
+    }
+
+    pub(crate) fn send(&self, batches: Vec<(TopicPartition, Batch)>) {
+        self.runtime
+            .block_on(async {
+                Producer::idempotent(Arc::clone(&self.client))
+                    .await?
+                    .send(batches)
+                    .await
+            })
+            .unwrap();
+    }
+
+    /// Writes values to partition 0.
+    pub(crate) fn produce(&self, topic: &str, values: &[&str]) {
+        self.create(topic, 1);
+        self.send(batches(topic, 0, values.iter().map(|value| record(value))));
+    }
+
+    /// The committed values, partition by partition. Waits for open transactions.
+    pub(crate) fn values(&self, topic: &str) -> Vec<String> {
+        self.read(topic, |record| text(record.value))
+    }
+
+    pub(crate) fn read<T>(&self, topic: &str, convert: impl Fn(Record<'_>) -> T) -> Vec<T> {
+        let mut all = Vec::new();
+        let read = async {
+            let Some(found) = self.client.find_topic(topic).await? else {
+                return Ok(());
+            };
+            let partitions: Vec<i32> = found
+                .partitions
+                .iter()
+                .map(|partition| partition.index)
+                .collect();
+            for (index, end) in self
+                .client
+                .list_offsets(topic, &partitions, OffsetAt::Latest)
+                .await?
+            {
+                let mut fetcher = Fetcher::new(Arc::clone(&self.client), FetcherConfig::default());
+                let mut offset = 0;
+                fetcher.seek(TopicPartition::new(topic, index), offset);
+                while offset < end.unwrap() {
+                    for fetched in fetcher.poll().await? {
+                        offset = fetched.next_offset;
+                        fetched.for_each(|record| {
+                            all.push(convert(record));
+                            Ok::<_, FetchError>(())
+                        })?;
+                    }
+                }
+            }
+            Ok::<_, FetchError>(())
+        };
+        self.runtime.block_on(read).unwrap();
+        all
+    }
+
+    /// The sum of a group's committed offsets.
+    pub(crate) fn committed(&self, group: &str) -> i64 {
+        self.runtime
+            .block_on(self.client.committed_offsets(group))
+            .unwrap()
+            .values()
+            .sum()
+    }
+
+    /// A `kafka` table with JSON values on the topic of its name. Each of the further `options` starts with a comma.
+    pub(crate) fn table(&self, name: &str, columns: &str, options: &str) -> String {
+        self.table_of("kafka", name, columns, options)
+    }
+
+    /// The same for `upsert-kafka`, with the key `k`.
+    pub(crate) fn upsert_table(&self, name: &str, columns: &str, options: &str) -> String {
+        self.table_of(
+            "upsert-kafka",
+            name,
+            &format!("{columns}, PRIMARY KEY (k) NOT ENFORCED"),
+            &format!(", 'key.format' = 'json'{options}"),
+        )
+    }
+
+    fn table_of(&self, connector: &str, name: &str, columns: &str, options: &str) -> String {
+        let address = &self.address;
+        format!(
+            "CREATE TABLE {name} ({columns}) WITH ('connector' = '{connector}', 'topic' = '{name}', 'properties.bootstrap.servers' = '{address}', 'value.format' = 'json'{options});\n"
+        )
+    }
+}
+
+pub(crate) const EARLIEST: &str = ", 'scan.startup.mode' = 'earliest-offset'";
+pub(crate) const BOUNDED: &str = ", 'scan.bounded.mode' = 'latest-offset'";
+
+pub(crate) fn text(bytes: Option<&[u8]>) -> String {
+    String::from_utf8_lossy(bytes.unwrap_or(b"null")).into_owned()
+}
+
+pub(crate) fn record(value: &str) -> NewRecord<'_> {
+    NewRecord {
+        timestamp: Timestamp(1_700_000_000_000),
+        key: None,
+        value: Some(value.as_bytes()),
+        headers: &[],
+    }
+}
+
+/// Small batches, so that there are many.
+pub(crate) fn batches<'a>(
+    topic: &str,
+    partition: i32,
+    records: impl IntoIterator<Item = NewRecord<'a>>,
+) -> Vec<(TopicPartition, Batch)> {
+    let mut writer = BatchWriter::new(4096);
+    for record in records {
+        writer.push(&record);
+    }
+    writer
+        .finish(Compression::None)
+        .unwrap()
+        .into_iter()
+        .map(|batch| (TopicPartition::new(topic, partition), batch))
+        .collect()
+}

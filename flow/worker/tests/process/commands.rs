@@ -1,0 +1,110 @@
+//! The commands that need no broker.
+
+use serde_json::{Value, json};
+use tiny_http::{Response, Server};
+
+use crate::harness::{Workspace, free_port};
+
+fn script() -> String {
+    format!(
+        "CREATE TABLE src (v BIGINT) WITH ('connector' = 'datagen');
+        CREATE TABLE dst (v BIGINT) WITH ('connector' = 'kafka', 'topic' = 't', 'format' = 'json',
+            'properties.bootstrap.servers' = '127.0.0.1:{}', 'properties.sasl.password' = 'secret');
+        INSERT INTO dst SELECT * FROM src;",
+        free_port()
+    )
+}
+
+#[test]
+fn check_reads_windows_files_and_names_wrong_options() {
+    let workspace = Workspace::new("");
+    let windows = format!("\u{feff}{}", script().replace('\n', "\r\n"));
+    workspace.write(
+        "job.sql",
+        windows
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect::<Vec<_>>(),
+    );
+    assert_eq!(
+        workspace.flow("check job.sql").succeeds(),
+        "job 'job' is valid\n"
+    );
+    for (from, to, message) in [
+        ("'kafka'", "'hbase'", "connector 'hbase' is not supported"),
+        ("'kafka'", "'upsert-kafka'", "needs a PRIMARY KEY"),
+        (
+            "'topic'",
+            "'sink.partitoner' = 'fixed', 'topic'",
+            "unsupported options for connector 'kafka': 'sink.partitoner'",
+        ),
+        (
+            "'datagen'",
+            "'datagen', 'rows-per-second' = '0'",
+            "option 'rows-per-second'",
+        ),
+    ] {
+        workspace.write("job.sql", script().replace(from, to));
+        workspace.flow("check job.sql").fails_with(message);
+    }
+    workspace.write("job.sql", b"\n-- caf\xe9");
+    workspace
+        .flow("check job.sql")
+        .fails_with("job.sql:2: not valid UTF-8");
+}
+
+#[test]
+fn explain_states_the_guarantee_and_shows_no_password() {
+    let explained = Workspace::new(&script()).flow("explain job.sql").succeeds();
+    assert!(
+        explained.contains("dst (topic 't'): exactly once") && !explained.contains("secret"),
+        "{explained}"
+    );
+}
+
+#[test]
+fn submit_sends_each_statement_to_the_gateway() {
+    let gateway = Server::http("127.0.0.1:0").unwrap();
+    let workspace = Workspace::new(&script());
+    let submit = workspace.flow(&format!("submit job.sql --flink {}", gateway.server_addr()));
+    let exchange = |url: &str, response: Value| {
+        let mut request = gateway
+            .recv_timeout(std::time::Duration::from_secs(60))
+            .unwrap()
+            .unwrap();
+        assert_eq!(request.url(), format!("/v2/sessions{url}"));
+        let body: Value = serde_json::from_reader(request.as_reader()).unwrap_or_default();
+        request
+            .respond(Response::from_string(response.to_string()))
+            .unwrap();
+        body
+    };
+    assert_eq!(
+        exchange("", json!({ "sessionHandle": "s" }))["properties"]["pipeline.name"],
+        "job"
+    );
+    for (start, job) in [
+        ("CREATE TABLE src", None),
+        ("CREATE TABLE dst", None),
+        ("INSERT", Some("42")),
+    ] {
+        let request = exchange("/s/statements", json!({ "operationHandle": "o" }));
+        assert!(
+            request["statement"]
+                .as_str()
+                .unwrap()
+                .trim()
+                .starts_with(start)
+        );
+        exchange(
+            "/s/operations/o/result/0",
+            json!({ "resultType": "NOT_READY" }),
+        );
+        exchange(
+            "/s/operations/o/result/0",
+            json!({ "resultType": "PAYLOAD", "jobID": job }),
+        );
+    }
+    exchange("/s", json!({}));
+    assert_eq!(submit.succeeds(), "started Flink job 42\n");
+}

@@ -1,0 +1,112 @@
+//! The `filesystem` and `datagen` connectors.
+
+use std::io::Write;
+
+use walkdir::WalkDir;
+
+use crate::broker::Broker;
+use crate::harness::{Workspace, wait_until};
+
+fn table(name: &str, partitioning: &str, format: &str) -> String {
+    format!(
+        "CREATE TABLE {name} (k STRING, v BIGINT){partitioning} WITH ('connector' = 'filesystem', 'path' = '{name}', 'format' = '{format}');\n"
+    )
+}
+
+fn sorted(text: &str) -> Vec<&str> {
+    let mut lines: Vec<_> = text.lines().collect();
+    lines.sort_unstable();
+    lines
+}
+
+/// The contents of all files, also hidden ones.
+fn contents(workspace: &Workspace, directory: &str) -> String {
+    WalkDir::new(workspace.path(directory))
+        .into_iter()
+        .flatten()
+        .filter_map(|entry| std::fs::read_to_string(entry.path()).ok())
+        .collect()
+}
+
+#[test]
+fn written_files_are_read_back() {
+    for (partitioning, format) in [(" PARTITIONED BY (k)", "json"), ("", "avro")] {
+        let tables = table("src", "", "json") + &table("dst", partitioning, format);
+        let workspace = Workspace::new(&format!("{tables}INSERT INTO dst SELECT * FROM src;\n"));
+        workspace.write("src/a.json", "\u{feff}{\"k\":\"../ä=%\",\"v\":1}\r\n\r\n");
+        workspace.write("src/_SUCCESS", "hidden");
+        let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        gzip.write_all(br#"{"k":"b","v":2}"#).unwrap();
+        workspace.write("src/more/b.json.gz", gzip.finish().unwrap());
+        workspace.run().succeeds();
+        assert_eq!(
+            workspace.path("dst/k=..%2Fä%3D%25").is_dir(),
+            !partitioning.is_empty()
+        );
+
+        workspace.write("query.sql", format!("{tables}SELECT * FROM dst;\n"));
+        assert_eq!(
+            sorted(&workspace.flow("run query.sql").succeeds()),
+            ["+I[../ä=%, 1]", "+I[b, 2]"]
+        );
+        workspace.write("src/c.json", "{\"k\":\"c\",\"v\":3}\n\n{broken\n");
+        workspace.run().fails_with("c.json line 3: ");
+    }
+}
+
+#[test]
+fn files_are_copied_exactly_once_across_kills() {
+    let broker = Broker::start();
+    let source = table("src", "", "json")
+        .replace("'format'", "'source.monitor-interval' = '20 ms', 'format'");
+    let sink = table("dst", "", "json").replace(
+        "'format'",
+        "'sink.rolling-policy.file-size' = '100 kb', 'format'",
+    );
+    let workspace = Workspace::new(&format!(
+        "{source}{sink}INSERT INTO dst SELECT * FROM src;\n"
+    ));
+    let start = || workspace.flow(&format!("run job.sql -b {}", broker.address));
+    for round in 0..4 {
+        workspace.write(
+            &format!("src/{round}"),
+            (0..10_000)
+                .map(|v| format!("{{\"k\":\"{round}\",\"v\":{v}}}\n"))
+                .collect::<String>(),
+        );
+        let _job = start();
+        wait_until("a part is written", || {
+            contents(&workspace, "dst").contains(&format!("\"{round}\",\"v\":{}}}", round * 2000))
+        });
+    }
+    let job = start();
+    workspace.write("last", "{\"k\":\"last\",\"v\":0}\n");
+    std::fs::rename(workspace.path("last"), workspace.path("src/last")).unwrap();
+    wait_until("the last file is read", || {
+        contents(&workspace, "dst").contains("last")
+    });
+    job.signal("INT");
+    job.succeeds();
+    assert!(sorted(&contents(&workspace, "dst")) == sorted(&contents(&workspace, "src")));
+    assert!(workspace.path("dst").read_dir().unwrap().all(|entry| {
+        entry
+            .unwrap()
+            .file_name()
+            .to_string_lossy()
+            .starts_with("part-")
+    }));
+}
+
+#[test]
+fn datagen_ends_with_its_sequence() {
+    let workspace = Workspace::new(
+        "CREATE TABLE src (id BIGINT, v BIGINT, s STRING) WITH ('connector' = 'datagen', 'fields.id.kind' = 'sequence',
+            'fields.id.start' = '-1', 'fields.id.end' = '1', 'fields.v.min' = '7', 'fields.v.max' = '7', 'fields.s.null-rate' = '1');
+        CREATE TABLE dst (id BIGINT, v BIGINT, s STRING) WITH ('connector' = 'print', 'print-identifier' = 'x');
+        INSERT INTO dst SELECT * FROM src;",
+    );
+    assert_eq!(
+        workspace.run().succeeds(),
+        "x> +I[-1, 7, null]\nx> +I[0, 7, null]\nx> +I[1, 7, null]\n"
+    );
+}

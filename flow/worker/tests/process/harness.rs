@@ -1,0 +1,154 @@
+//! Child processes that end with their test.
+
+use std::fs;
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use tempfile::{NamedTempFile, TempDir};
+
+/// Reached only by a test that fails.
+const TIME_LIMIT: Duration = Duration::from_secs(120);
+
+#[track_caller]
+pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    let started = Instant::now();
+    while !condition() {
+        assert!(
+            started.elapsed() < TIME_LIMIT,
+            "timed out waiting until {what}"
+        );
+        std::thread::sleep(Duration::from_millis(25));
+    }
+}
+
+/// Below the ephemeral range, so that no outgoing connection takes it while a broker restarts.
+pub(crate) fn free_port() -> u16 {
+    std::iter::repeat_with(|| fastrand::u16(12_000..32_000))
+        .find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
+        .unwrap()
+}
+
+/// Killed with SIGKILL when dropped.
+pub(crate) struct Process {
+    child: Child,
+    stdout: NamedTempFile,
+    stderr: NamedTempFile,
+}
+
+impl Process {
+    pub(crate) fn spawn(command: &mut Command) -> Self {
+        let (stdout, stderr) = (NamedTempFile::new().unwrap(), NamedTempFile::new().unwrap());
+        let child = command
+            .stdin(Stdio::null())
+            .stdout(stdout.reopen().unwrap())
+            .stderr(stderr.reopen().unwrap())
+            .spawn();
+        Self {
+            child: child.unwrap_or_else(|cause| panic!("cannot run {command:?}: {cause}")),
+            stdout,
+            stderr,
+        }
+    }
+
+    pub(crate) fn stdout(&self) -> String {
+        fs::read_to_string(&self.stdout).unwrap()
+    }
+
+    pub(crate) fn stderr(&self) -> String {
+        fs::read_to_string(&self.stderr).unwrap()
+    }
+
+    pub(crate) fn signal(&self, name: &str) {
+        assert!(
+            Command::new("sh")
+                .arg("-c")
+                .arg(format!("kill -{name} {}", self.child.id()))
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+
+    pub(crate) fn is_running(&mut self) -> bool {
+        self.child.try_wait().unwrap().is_none()
+    }
+
+    #[track_caller]
+    fn exits_with(&mut self, code: i32) {
+        wait_until("the process exits", || !self.is_running());
+        assert_eq!(self.child.wait().unwrap().code(), Some(code));
+    }
+
+    /// Returns its standard output.
+    #[track_caller]
+    pub(crate) fn succeeds(mut self) -> String {
+        self.exits_with(0);
+        self.stdout()
+    }
+
+    #[track_caller]
+    pub(crate) fn fails_with(mut self, message: &str) {
+        self.exits_with(1);
+        assert!(self.stderr().contains(message), "expected: {message}");
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.child.kill().and_then(|()| self.child.wait()).unwrap();
+        if std::thread::panicking() {
+            eprintln!(
+                "--- standard error of process {}\n{}",
+                self.child.id(),
+                self.stderr()
+            );
+        }
+    }
+}
+
+/// A working directory for `thalweg-flow`.
+pub(crate) struct Workspace(TempDir);
+
+impl Workspace {
+    /// With `script` as `job.sql`.
+    pub(crate) fn new(script: &str) -> Self {
+        let workspace = Self(TempDir::new().unwrap());
+        workspace.write("job.sql", script);
+        workspace
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    pub(crate) fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
+        fs::write(self.path(name), content).unwrap();
+    }
+
+    pub(crate) fn wipe_state(&self) {
+        let state = self.path("thalweg-flow-state");
+        if state.exists() {
+            fs::remove_dir_all(state).unwrap();
+        }
+    }
+
+    /// Arguments are separated by spaces.
+    pub(crate) fn flow(&self, arguments: &str) -> Process {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_thalweg-flow"));
+        Process::spawn(
+            command
+                .args(arguments.split_whitespace())
+                .current_dir(&self.0)
+                .env_clear()
+                .env("TZ", "UTC")
+                .env("TMPDIR", self.0.path()),
+        )
+    }
+
+    pub(crate) fn run(&self) -> Process {
+        self.flow("run job.sql")
+    }
+}

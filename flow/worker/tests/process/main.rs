@@ -1,0 +1,19 @@
+//! `thalweg-flow` and a real broker as processes.
+//!
+//! The broker is `THALWEG_BIN`, or `debug/thalweg` in the target directory. With `KAFKA_CLASSPATH` it is Apache Kafka.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    reason = "tests fail by panicking, and have time limits"
+)]
+
+mod broker;
+mod client;
+mod commands;
+mod files;
+mod harness;
+mod kafka;
+mod recovery;
+mod totals;
+mod workers;

@@ -1,0 +1,167 @@
+//! Exactly-once results across crashes, takeovers and upgrades.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_client::Producer;
+
+use crate::broker::{Broker, EARLIEST, text};
+use crate::harness::{Workspace, wait_until};
+use crate::totals::{Totals, script};
+
+fn setup(keys: i64) -> (Broker, Workspace, Totals) {
+    let broker = Broker::start();
+    let (workspace, totals) = (Workspace::new(&script(&broker)), Totals::new(&broker, keys));
+    (broker, workspace, totals)
+}
+
+#[test]
+fn group_by_is_exact_after_kill_9() {
+    let (broker, workspace, mut totals) = setup(100);
+    for wipe in [false, false, true] {
+        if wipe {
+            workspace.wipe_state();
+        }
+        totals.feed(&broker, 1000);
+        let job = workspace.run();
+        totals.verify(&broker);
+        totals.feed(&broker, 3000);
+        drop(job);
+    }
+}
+
+/// `FLOW_KILLS` and `FLOW_SEED` make a longer or a different campaign.
+#[test]
+fn random_kills_of_job_and_broker_do_not_change_the_output() {
+    let variable =
+        |name, default| std::env::var(name).map_or(default, |value| value.parse().unwrap());
+    let mut rng = fastrand::Rng::with_seed(variable("FLOW_SEED", 1));
+    let (mut broker, workspace, mut totals) = setup(700);
+    let mut job = workspace.run();
+    totals.feed(&broker, 100);
+    totals.verify(&broker);
+    for _ in 0..variable("FLOW_KILLS", 10) {
+        for _ in 0..rng.u8(1..25) {
+            totals.feed(&broker, rng.i64(1..300));
+            std::thread::sleep(Duration::from_millis(rng.u64(..20)));
+        }
+        assert!(job.is_running());
+        let fault = rng.u8(..10);
+        if fault < 3 {
+            // A job that has never reached its broker gives up at once.
+            wait_until("the job has connected", || {
+                job.stderr().contains("job 'job'")
+            });
+            broker.restart();
+        }
+        if fault >= 2 {
+            if fault == 3 {
+                // A clean stop leaves a local copy, which later crashes then make stale.
+                job.signal("TERM");
+                wait_until("the job has stopped", || !job.is_running());
+            }
+            drop(job);
+            if fault >= 8 {
+                workspace.wipe_state();
+            }
+            job = workspace.run();
+        }
+    }
+    totals.verify(&broker);
+}
+
+#[test]
+fn a_paused_runner_that_returns_is_fenced_and_leaves_its_successor_alone() {
+    let (broker, workspace, mut totals) = setup(50);
+    let zombie = workspace.run();
+    totals.feed(&broker, 500);
+    totals.verify(&broker);
+    totals.feed(&broker, 2000);
+    zombie.signal("STOP");
+    totals.feed(&broker, 500);
+    let successor = workspace.run();
+    totals.verify(&broker);
+    zombie.signal("CONT");
+    zombie.fails_with("fenced");
+    totals.feed(&broker, 500);
+    totals.verify(&broker);
+    assert!(!successor.stderr().contains("interrupted"));
+}
+
+/// As after a transaction timeout.
+#[test]
+fn a_runner_that_is_fenced_without_a_successor_restarts() {
+    let (broker, workspace, mut totals) = setup(50);
+    let job = workspace.run();
+    totals.feed(&broker, 500);
+    totals.verify(&broker);
+    broker
+        .runtime
+        .block_on(Producer::transactional(
+            Arc::clone(&broker.client),
+            "thalweg-flow-job",
+            Duration::from_secs(10),
+        ))
+        .unwrap();
+    totals.feed(&broker, 500);
+    totals.verify(&broker);
+    assert!(job.stderr().contains("restarts from its last commit"));
+}
+
+#[test]
+fn state_larger_than_the_cache_is_exact_on_several_threads() {
+    let (broker, workspace, mut totals) = setup(50_000);
+    totals.feed(&broker, 70_000);
+    let _job = workspace.flow("run job.sql --memory 16MB --threads 3");
+    totals.verify(&broker);
+}
+
+#[test]
+fn a_different_job_of_the_same_name_is_refused_without_disturbing_the_first() {
+    let (broker, workspace, mut totals) = setup(10);
+    let job = workspace.run();
+    totals.feed(&broker, 100);
+    totals.verify(&broker);
+    for (from, to, cause) in [
+        ("totals", "sums", "writes to topic 'totals'"),
+        ("events", "clicks", "from topic 'events'"),
+        ("SUM", "MAX", "is new or has changed"),
+    ] {
+        Workspace::new(&script(&broker).replace(from, to))
+            .run()
+            .fails_with(cause);
+    }
+    totals.feed(&broker, 100);
+    totals.verify(&broker);
+    assert!(!job.stderr().contains("interrupted"));
+}
+
+#[test]
+fn an_upgrade_deletes_the_state_that_it_drops() {
+    let (broker, workspace, mut totals) = setup(10);
+    let source = broker
+        .table("events", "k STRING, v BIGINT", EARLIEST)
+        .replace("TABLE events", "TABLE originals");
+    let copy = source
+        + &broker.table("copies", "k STRING, v BIGINT", "")
+        + "INSERT INTO copies SELECT * FROM originals;\n";
+    workspace.write("job.sql", script(&broker) + &copy);
+    totals.feed(&broker, 100);
+    let job = workspace.run();
+    wait_until("both statements have committed", || {
+        broker.values("copies").len() == 100 && broker.values("totals").len() == 100
+    });
+    drop(job);
+
+    workspace.write(
+        "job.sql",
+        script(&broker).split("INSERT").next().unwrap().to_owned() + &copy,
+    );
+    totals.feed(&broker, 1);
+    let _job = workspace.run();
+    wait_until("the upgraded job has committed", || {
+        broker.values("copies").len() == 101
+    });
+    let values = broker.read("_flow-job-changelog", |record| text(record.value));
+    assert!(values.iter().filter(|value| *value == "null").count() >= 10);
+}

@@ -1,0 +1,101 @@
+//! Deployed jobs.
+
+use serde_json::Value;
+
+use crate::broker::Broker;
+use crate::harness::{Workspace, free_port, wait_until};
+use crate::totals::{Totals, script};
+
+#[test]
+fn a_job_is_deployed_paused_resumed_reset_and_deleted() {
+    let broker = Broker::start();
+    let (workspace, mut totals) = (Workspace::new(&script(&broker)), Totals::new(&broker, 20));
+    let flow = |arguments: &str| workspace.flow(&format!("{arguments} -b {}", broker.address));
+    assert!(
+        flow("deploy job.sql --dry-run")
+            .succeeds()
+            .starts_with("create")
+    );
+    flow("pause job").fails_with("not deployed");
+    flow("deploy job.sql").succeeds();
+    assert!(flow("list").succeeds().contains("pending"));
+
+    let metrics = format!("127.0.0.1:{}", free_port());
+    let worker = flow(&format!("worker --metrics {metrics}"));
+    totals.feed(&broker, 200);
+    totals.verify(&broker);
+    let agent: ureq::Agent = ureq::Agent::config_builder().proxy(None).build().into();
+    wait_until("the metrics show the input", || {
+        let text = agent
+            .get(format!("http://{metrics}/metrics"))
+            .call()
+            .unwrap()
+            .body_mut()
+            .read_to_string()
+            .unwrap();
+        text.contains("thalweg_flow_job_rows_in_total{job_name=\"job\"} 200")
+    });
+    assert!(
+        flow("explain job")
+            .succeeds()
+            .contains("_flow-job-changelog")
+    );
+    assert!(
+        flow("deploy job.sql --dry-run")
+            .succeeds()
+            .starts_with("keep")
+    );
+
+    flow("pause job").succeeds();
+    totals.feed(&broker, 200);
+    assert!(flow("describe job").succeeds().contains("paused"));
+    assert_eq!(broker.values("totals").len(), 200);
+    flow("resume job").succeeds();
+    totals.verify(&broker);
+
+    workspace.write(
+        "job.sql",
+        script(&broker).replace("COUNT(*), SUM(v)", "COUNT(*), MAX(v)"),
+    );
+    flow("deploy job.sql").fails_with("--reset");
+    flow("deploy job.sql --reset").succeeds();
+    wait_until("the job has started over", || {
+        broker.values("totals").len() == 800
+    });
+
+    flow("delete job").succeeds();
+    assert_eq!(flow("list -o json").succeeds(), "[]\n");
+    assert!(broker.values("_flow-job-changelog").is_empty());
+    worker.signal("TERM");
+    worker.succeeds();
+}
+
+#[test]
+fn workers_take_over_from_a_paused_and_from_a_killed_worker() {
+    let broker = Broker::start();
+    let (workspace, mut totals) = (Workspace::new(&script(&broker)), Totals::new(&broker, 20));
+    let flow = |arguments: &str| workspace.flow(&format!("{arguments} -b {}", broker.address));
+    let worker = |id| {
+        flow(&format!(
+            "worker --id {id} --state-dir {id} --session-timeout 2s"
+        ))
+    };
+    let mut runs_on = |id: &str| {
+        totals.feed(&broker, 500);
+        totals.verify(&broker);
+        wait_until("the owner reports", || {
+            serde_json::from_str::<Value>(&flow("describe job -o json").succeeds()).unwrap()["worker"]
+                == id
+        });
+    };
+    let first = worker("a");
+    flow("deploy job.sql").succeeds();
+    runs_on("a");
+    let second = worker("b");
+    first.signal("STOP");
+    runs_on("b");
+    first.signal("CONT");
+    runs_on("b");
+    drop(second);
+    runs_on("a");
+}

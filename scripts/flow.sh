@@ -1,0 +1,40 @@
+#!/usr/bin/env bash
+# Builds thalweg-flow, with the system's RocksDB where there is one and the bundled source otherwise.
+#   flow.sh install [OPTION…]   installs it beside cargo's other programs
+#   flow.sh test [ARGUMENT…]    builds the broker and runs the tests of flow/
+#   flow.sh cargo ARGUMENT…     runs cargo in flow/
+#   flow.sh COMMAND…            builds it and runs it in the current directory, as in `flow.sh run job.sql`
+set -euo pipefail
+root=$(cd "$(dirname "$0")/.." && pwd)
+"$root/scripts/setup.sh" flow >&2
+
+if [ -z "${ROCKSDB_LIB_DIR:-}${ROCKSDB_COMPILE:-}" ]; then
+    # The crate's bindings are written for the C API of RocksDB 7.
+    if pkg-config --exists 'rocksdb >= 7.8 rocksdb < 8' 2>/dev/null; then
+        ROCKSDB_LIB_DIR=$(pkg-config --variable=libdir rocksdb)
+        ROCKSDB_INCLUDE_DIR=$(pkg-config --variable=includedir rocksdb)
+        export ROCKSDB_LIB_DIR ROCKSDB_INCLUDE_DIR
+    else
+        echo "No RocksDB 7.8 to 7.10 found: the first build compiles the bundled one, which takes much longer." >&2
+        # Its headers rely on an include that GCC 13 no longer implies.
+        export CXXFLAGS="${CXXFLAGS:-} -include cstdint"
+    fi
+fi
+
+case "${1:-}" in
+    install) exec cargo install --locked --path "$root/flow/worker" "${@:2}" ;;
+    test)
+        cd "$root"
+        if [ -z "${THALWEG_BIN:-}" ]; then
+            cargo build --workspace --bin thalweg
+            THALWEG_BIN=$(cd "${CARGO_TARGET_DIR:-target}" && pwd)/debug/thalweg
+            export THALWEG_BIN
+        fi
+        exec cargo test --manifest-path flow/Cargo.toml --locked --profile worker --workspace "${@:2}"
+        ;;
+    cargo)
+        cd "$root/flow"
+        exec "$@"
+        ;;
+    *) exec cargo run --manifest-path "$root/flow/Cargo.toml" --locked --release --bin thalweg-flow -- "$@" ;;
+esac
