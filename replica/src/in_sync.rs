@@ -175,7 +175,9 @@ impl<D: Disk> Shard<D> {
                 in_sync.push(id);
                 continue;
             }
-            let pursuit = followers.entry(id).or_insert(Pursuit::new(last, now.tick));
+            let pursuit = followers
+                .entry(id)
+                .or_insert_with(|| Pursuit::new(last, now.tick));
             let matched = raft.matched(id);
             pursuit.advance(matched, last, now.tick);
             pursuit.is_unconfirmed =

@@ -264,7 +264,7 @@ impl Cluster {
         for (from, to, packet) in std::mem::take(&mut self.network) {
             match (self.shards.get_mut(&to), packet) {
                 (Some(shard), Packet::Message(message)) => {
-                    shard.receive(from, PARTITION, *message, self.now)
+                    shard.receive(from, PARTITION, *message, self.now);
                 }
                 (Some(shard), Packet::Beat(life)) => shard.heard(from, life, self.now),
                 (None, _) => {}
@@ -327,10 +327,10 @@ impl Cluster {
                         .network
                         .push_back((node, to, Packet::Message(Box::new(message)))),
                     Effect::Beat { to, life } => {
-                        self.network.push_back((node, to, Packet::Beat(life)))
+                        self.network.push_back((node, to, Packet::Beat(life)));
                     }
                     Effect::Complete { result, .. } => {
-                        self.acknowledged += u64::from(result.is_ok())
+                        self.acknowledged += u64::from(result.is_ok());
                     }
                     Effect::WriteBlock(job) => shard.block_written(job.perform()),
                     Effect::WriteStretches(job) => shard.stretches_written(job.perform()),

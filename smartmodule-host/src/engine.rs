@@ -29,9 +29,12 @@ pub enum Allocation {
 pub struct Engine {
     pub(crate) wasmtime: wasmtime::Engine,
     allocation: Allocation,
-    /// Every instance holds a clone of the inner `Arc`.
-    slots: Arc<Arc<()>>,
+    slots: Arc<Slots>,
 }
+
+/// Counts instances: each holds a clone.
+#[derive(Default)]
+struct Slots(Arc<()>);
 
 impl std::fmt::Debug for Engine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -79,7 +82,7 @@ impl Engine {
 
     /// The right to run one instance, until it is dropped; none if [`INSTANCES_MAX`] run.
     pub(crate) fn slot(&self) -> Option<Arc<()>> {
-        let slot = Arc::clone(&*self.slots);
+        let slot = Arc::clone(&self.slots.0);
         let taken = u32::try_from(Arc::strong_count(&slot) - 1).ok()?;
         (taken <= INSTANCES_MAX).then_some(slot)
     }

@@ -68,6 +68,7 @@ pub(crate) fn random_uuid() -> Uuid {
 pub(crate) async fn boot(node: &Rc<Node>, data: &DataDir) -> Result<(), BootError> {
     node.with_shard(moves::forbid);
     let known = node.with_shard(|shard| metadata_log::find(shard));
+    let is_new = known.is_none();
     let spec = match known {
         Some((_, spec)) => {
             answer_others(node, &Wish::default());
@@ -109,6 +110,9 @@ pub(crate) async fn boot(node: &Rc<Node>, data: &DataDir) -> Result<(), BootErro
     register(node, node.config.listeners(), directory).await?;
     node.await_current().await;
     belong(node, data)?;
+    if is_new {
+        node.await_vote().await;
+    }
     node.await_led(&held(node)).await;
     node.cluster.left_lead.set(node.clock.tick());
     Ok(())

@@ -256,6 +256,27 @@ impl Node {
         self.is_live(leader).then_some(leader)
     }
 
+    /// Whether the metadata quorum cannot count on this voter yet. No topic's ISR shows that.
+    pub(crate) fn is_missing_from_quorum(&self) -> bool {
+        let own = self.cluster.broker;
+        self.cluster.image().quorum().voters().contains(&own)
+            && self
+                .leading(METADATA_PARTITION)
+                .is_some_and(|leading| !leading.in_sync.contains(&own))
+    }
+
+    /// Waits until this node votes in the metadata quorum, if it is to: until then the cluster may not survive the loss of a node.
+    pub(super) async fn await_vote(&self) {
+        let votes = async {
+            while self.is_missing_from_quorum() {
+                self.cluster.leaders_changed().await;
+            }
+        };
+        if timeout(LEADERS_AWAITED, votes).await.is_err() {
+            tracing::warn!("this node is not yet an in-sync voter of the metadata quorum");
+        }
+    }
+
     /// A partition began or ceased to be led here.
     pub(crate) fn on_leader_changed(&self, group: GroupId) {
         self.cluster.leaders_changed.notify_waiters();

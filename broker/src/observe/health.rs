@@ -1,6 +1,5 @@
 //! Whether the node serves: what `/readyz` tells.
 
-use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use tokio::time::{Instant, timeout_at};
 
 use crate::limits::READY_PATIENCE;
@@ -42,15 +41,6 @@ impl Node {
                 return Some(reason);
             }
         }
-    }
-
-    /// Whether the metadata quorum cannot count on this voter yet. No topic's ISR shows that.
-    fn is_missing_from_quorum(&self) -> bool {
-        let own = self.cluster.broker;
-        self.cluster.image().quorum().voters().contains(&own)
-            && self
-                .leading(METADATA_PARTITION)
-                .is_some_and(|leading| !leading.in_sync.contains(&own))
     }
 
     /// Partitions with a replica here that nobody leads who can be reached, and all that have one.

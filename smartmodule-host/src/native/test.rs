@@ -130,7 +130,7 @@ fn alternatives(text: &str) -> Vec<String> {
     let list = inside(text.trim(), '[', ']').unwrap_or(text);
     let unquoted = list.split(',').map(str::trim).map(|one| {
         inside(one, '\'', '\'')
-            .or(inside(one, '"', '"'))
+            .or_else(|| inside(one, '"', '"'))
             .unwrap_or(one)
     });
     let written = text.split(',').map(str::trim);
