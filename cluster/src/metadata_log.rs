@@ -3,6 +3,7 @@
 use thalweg_log::disk::Disk;
 use thalweg_log::{GroupId, LogConfig};
 use thalweg_metadata::image::{FOUNDING_REPLICA, Quorum, home_of};
+use thalweg_model::defect::{self, Defect};
 use thalweg_model::{BrokerId, Now, PartitionIndex, ReplicaId, TopicPartition, Uuid};
 use thalweg_replica::{PartitionSpec, PeerMessage, Shard};
 
@@ -24,11 +25,16 @@ pub fn spec(replica: ReplicaId, founder: BrokerId) -> PartitionSpec {
         partition: METADATA_PARTITION.partition,
         replica,
         voters: vec![(FOUNDING_REPLICA, founder)],
-        config: LogConfig {
-            delete_enabled: false,
-            ..LogConfig::default()
-        },
+        config: config(),
         min_insync_replicas: 1,
+    }
+}
+
+/// Metadata never expires. Segments are small, because only whole ones are deleted behind a snapshot.
+fn config() -> LogConfig {
+    LogConfig {
+        segment_bytes: 128 << 10,
+        ..LogConfig::keep_all()
     }
 }
 
@@ -37,7 +43,14 @@ pub fn spec(replica: ReplicaId, founder: BrokerId) -> PartitionSpec {
 pub fn find<D: Disk>(shard: &Shard<D>) -> Option<(GroupId, PartitionSpec)> {
     let mut all = shard.partitions();
     let found = all.find(|(_, spec)| spec.topic_partition() == METADATA_PARTITION);
-    found.map(|(group, spec)| (group, spec.clone()))
+    let (group, stored) = found?;
+    let mut spec = stored.clone();
+    spec.config = config();
+    if defect::is_on(Defect::MetadataExpires) {
+        spec.config.delete_enabled = true;
+        spec.config.retention_ms = Some(7 * 24 * 3_600_000);
+    }
+    Some((group, spec))
 }
 
 /// Tells a shard who keeps the metadata log and who of them votes, as the log itself says.

@@ -68,8 +68,20 @@ impl Default for CompactionConfig {
     }
 }
 
+impl LogConfig {
+    /// Settings under which no record and no producer expires: those of a log whose topic is not known yet.
+    #[must_use]
+    pub fn keep_all() -> Self {
+        Self {
+            delete_enabled: false,
+            producer_expiration_ms: u64::MAX,
+            ..Self::default()
+        }
+    }
+}
+
 impl Default for LogConfig {
-    /// Kafka's defaults.
+    /// Kafka's defaults, but without a retention limit: only an explicit setting deletes records.
     fn default() -> Self {
         const DAY_MS: u64 = 24 * 3600 * 1000;
         Self {
@@ -78,7 +90,7 @@ impl Default for LogConfig {
             segment_jitter_ms: 0,
             index_interval_bytes: 4096,
             segment_index_bytes: 10 << 20,
-            retention_ms: Some(7 * DAY_MS),
+            retention_ms: None,
             retention_bytes: None,
             delete_enabled: true,
             write_behind_bytes: WRITE_BEHIND_BYTES,

@@ -165,6 +165,8 @@ defects! {
     EmptyNodeInSync,
     /// A learner becomes a voter when it lacks few entries, however long they take to copy.
     VotesBeforeCaughtUp,
+    /// After a restart the metadata log has a retention of seven days.
+    MetadataExpires,
 }
 
 /// Whether this build has the switches.

@@ -355,6 +355,9 @@ impl<D: Disk> Shard<D> {
     /// Removes old records by the topics' retention; files go with the next checkpoint.
     pub fn retain(&mut self, now: Now) {
         for replica in self.replicas.values_mut() {
+            if !replica.is_configured {
+                continue;
+            }
             match replica.retain(now) {
                 Ok(removed) if removed.segments > 0 => {
                     self.effects.push(Effect::Notice(format!(
@@ -369,7 +372,9 @@ impl<D: Disk> Shard<D> {
                 }
             }
             let expiration = replica.spec.config.producer_expiration_ms;
-            replica.log.producers_mut().expire(now.tick, expiration);
+            if expiration < u64::MAX {
+                replica.log.producers_mut().expire(now.tick, expiration);
+            }
         }
     }
 }

@@ -103,7 +103,7 @@ impl PartitionSpec {
             partition,
             replica,
             voters,
-            config: LogConfig::default(),
+            config: LogConfig::keep_all(),
             min_insync_replicas: 1,
         };
         Some(StoredSpec {
@@ -148,7 +148,7 @@ mod tests {
             partition: PartitionIndex(3),
             replica: ReplicaId(9),
             voters: vec![(ReplicaId(9), BrokerId(1)), (ReplicaId(10), BrokerId(2))],
-            config: LogConfig::default(),
+            config: LogConfig::keep_all(),
             min_insync_replicas: 1,
         };
         let changed = Membership {

@@ -66,9 +66,9 @@ impl TierChange {
 }
 
 impl<D: Disk> Shard<D> {
-    /// The partitions of which something is kept elsewhere, or is to be.
+    /// The partitions of which something is kept elsewhere, or is to be. Those whose settings are not known are left out.
     pub fn tiered(&self) -> impl Iterator<Item = GroupId> {
-        let replicas = self.replicas.values();
+        let replicas = self.replicas.values().filter(|of| of.is_configured);
         let tiered = replicas.filter(|replica| {
             replica.log.config().tiering.is_some() || replica.log.tier().is_some()
         });

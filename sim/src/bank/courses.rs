@@ -181,6 +181,7 @@ pub(super) const fn courses_of(defect: Defect) -> &'static [Course] {
         | Defect::PositionsLostOnLoad
         | Defect::MembershipLostOnLoad
         | Defect::StaleAssignmentHandedOut
+        | Defect::MetadataExpires
         | Defect::TopicMadeTwice
         | Defect::RemovedTopicStays => GROUPS,
         Defect::OpenTransactionsRead
