@@ -126,8 +126,15 @@ fn run(options: &StartOptions, clock: Clock) -> anyhow::Result<()> {
         journal: JournalOptions::default(),
         manifest_bytes_min: MANIFEST_BYTES_MIN,
     };
-    let shard = Shard::open(disk, shard_config, clock.now())
+    let marker = data.path.join(crate::repair::ACLS_LOST);
+    anyhow::ensure!(
+        !(marker.exists() && config.access().is_some_and(|access| access.is_open())),
+        "the ACLs were lost before a repair, so allow.everyone.if.no.acl.found=true would open every topic: start with false, recreate the ACLs, then delete {}",
+        marker.display()
+    );
+    let mut shard = Shard::open(disk, shard_config, clock.now())
         .with_context(|| format!("the data in {} cannot be opened", data.path.display()))?;
+    thalweg_cluster::snapshot::check_start(&mut shard)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .max_blocking_threads(COLD_READERS_MAX)

@@ -17,6 +17,7 @@ mod observe;
 mod partition;
 mod peers;
 mod records;
+mod repair;
 mod security;
 mod shares;
 mod storage;
@@ -37,11 +38,12 @@ fn main() -> ExitCode {
     if let Some(ended) = transform::compiler::serve() {
         return ended;
     }
-    thalweg_cli::run(
+    thalweg_cli::run_with_repair(
         std::env::args_os(),
         |options| broker::start(&options),
         debug::look,
         import::import,
         transform::trial::run,
+        |options| repair::repair(options).map_err(|error| format!("{error:#}")),
     )
 }

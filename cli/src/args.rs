@@ -57,6 +57,8 @@ pub(crate) enum Command {
     Debug(DebugArgs),
     /// Make a data directory of that of a stopped Apache Kafka node, which is left as it is.
     Import(ImportArgs),
+    /// Rebuild a metadata log that has lost its beginning from the partitions on disk.
+    Repair(crate::RepairOptions),
     /// Run and manage stream processing jobs in Flink SQL.
     Flow(FlowArgs),
     #[command(flatten)]
@@ -179,7 +181,10 @@ impl Cli {
         if starts && self.connect.bootstrap.is_some() {
             return conflict("a start contacts no broker: --bootstrap has no meaning there");
         }
-        let reads_files = matches!(self.command, Some(Command::Debug(_) | Command::Import(_)));
+        let reads_files = matches!(
+            self.command,
+            Some(Command::Debug(_) | Command::Import(_) | Command::Repair(_))
+        );
         if reads_files && self.connect.bootstrap.is_some() {
             return conflict("files are read, and no broker: --bootstrap has no meaning there");
         }

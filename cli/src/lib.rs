@@ -17,6 +17,7 @@ mod output;
 #[cfg(test)]
 mod page;
 mod record;
+mod repair;
 mod session;
 mod source;
 mod start;
@@ -36,6 +37,7 @@ pub use client::{http, trust};
 pub use import::{Import, ImportFailure, ImportOptions};
 pub use inspect::{Cell, Inspect, Listing};
 pub use output::escape_controls;
+pub use repair::RepairOptions;
 pub use start::StartOptions;
 pub use time_text::show_time;
 pub use trial::{Trial, TrialRecord, Tried, Try};
@@ -66,6 +68,24 @@ where
     A: IntoIterator,
     A::Item: Into<OsString> + Clone,
 {
+    run_with_repair(args, start, look, import, try_module, |_| {
+        Err("this program has no storage engine".to_owned())
+    })
+}
+
+/// As [`run`], with the function behind `thalweg repair`.
+pub fn run_with_repair<A>(
+    args: A,
+    start: impl FnOnce(StartOptions) -> ExitCode,
+    look: impl FnOnce(&Inspect) -> Result<Listing, String>,
+    import: Import,
+    try_module: Try,
+    repair: fn(&RepairOptions) -> Result<Listing, String>,
+) -> ExitCode
+where
+    A: IntoIterator,
+    A::Item: Into<OsString> + Clone,
+{
     let args = args.into_iter().map(Into::into).collect();
     let (args, start) = match kafka_tools::run(args, start) {
         Ok(code) => return code,
@@ -87,6 +107,7 @@ where
         Some(Command::Up(wanted)) => up::run(&wanted),
         Some(Command::Debug(debug)) => inspect::run(&debug, look),
         Some(Command::Import(args)) => import::run(&args, import),
+        Some(Command::Repair(options)) => repair::show(repair(&options)),
         Some(Command::Flow(args)) => flow::run(&args, &cli.connect),
         Some(Command::Remote(command)) => session::run(&cli.connect, command, try_module),
     }

@@ -12,6 +12,7 @@ use thalweg_model::{BrokerId, Offset, Uuid};
 use thalweg_replica::Shard;
 
 use crate::committed::{self, ReadError};
+use crate::snapshot;
 
 /// Why the image cannot follow: the log is damaged, or a later release wrote it, and the node must stop.
 #[derive(Debug, thiserror::Error)]
@@ -25,6 +26,16 @@ pub enum FollowError {
     /// Its records contradict each other.
     #[error("the metadata log cannot be replayed: {0}")]
     Replay(#[from] ReplayError),
+    /// Records are missing that no snapshot replaces.
+    #[error(
+        "the metadata log has lost its beginning: an earlier release deleted it by retention. This release deletes nothing more. Stop all nodes and run `thalweg repair` (docs/repair.md)"
+    )]
+    BeginningLost,
+    /// Records were replaced by a snapshot before this node had acted on them.
+    #[error(
+        "the metadata log was trimmed past what this node has applied: restart it to load the snapshot"
+    )]
+    Overtaken,
 }
 
 /// What a node has to act on.
@@ -54,6 +65,10 @@ pub struct Follower {
     /// Everything before is in the image.
     applied: Offset,
     is_current: bool,
+    /// Records are missing, and no snapshot has followed yet.
+    has_gap: bool,
+    /// The offsets of the newest snapshot.
+    snapshot: std::ops::Range<Offset>,
     /// Topics that were removed before the image was current.
     removed: BTreeSet<Uuid>,
 }
@@ -68,6 +83,8 @@ impl Follower {
             image: MetadataImage::default(),
             applied: Offset::ZERO,
             is_current: false,
+            has_gap: false,
+            snapshot: Offset::ZERO..Offset::ZERO,
             removed: BTreeSet::new(),
         }
     }
@@ -90,6 +107,18 @@ impl Follower {
         self.is_current
     }
 
+    /// The offset of the newest snapshot; 0 without one.
+    #[must_use]
+    pub fn snapshot_offset(&self) -> Offset {
+        self.snapshot.start
+    }
+
+    /// Whether more records follow the newest snapshot than `records_min` and than it has itself.
+    #[must_use]
+    pub fn is_snapshot_due(&self, records_min: i64) -> bool {
+        self.applied - self.snapshot.end > records_min.max(self.snapshot.end - self.snapshot.start)
+    }
+
     /// Folds what the replica here knows to be committed into the image, batch by batch: what one command made and a later one
     /// removed comes and goes.
     ///
@@ -107,17 +136,33 @@ impl Follower {
                 return Ok(news);
             };
             let end = last.header().next_offset();
-            if self.is_current {
-                for batch in &batches {
-                    self.take(&MetadataRecord::from_batch(batch)?, &mut news)?;
+            // One step for all until the image is current: a start reads thousands of batches.
+            let mut pending = Vec::new();
+            let mut next = self.applied;
+            for batch in &batches {
+                let records = MetadataRecord::from_batch(batch)?;
+                let base = Offset::from_wire(batch.header().base_offset).unwrap_or_default();
+                self.has_gap |= base > next;
+                next = batch.header().next_offset();
+                match snapshot::content(&records) {
+                    _ if self.has_gap && self.is_current => return Err(FollowError::Overtaken),
+                    Some(content) => {
+                        self.snapshot = base..next;
+                        if std::mem::take(&mut self.has_gap) {
+                            self.image = MetadataImage::default();
+                            pending = content.to_vec();
+                        }
+                    }
+                    // A copied log starts at a segment, which may be before the snapshot. This node's registration is after it.
+None if self.has_gap => {
+if records.iter().any(|record| matches!(record, MetadataRecord::BrokerRegistered(of) if of.incarnation == self.incarnation)) { return Err(FollowError::BeginningLost); }
+}
+                    None if self.is_current => self.take(&records, &mut news)?,
+                    None => pending.extend(records),
                 }
-            } else {
-                // One step for all: a start reads thousands of them.
-                let mut records = Vec::new();
-                for batch in &batches {
-                    records.extend(MetadataRecord::from_batch(batch)?);
-                }
-                self.take(&records, &mut news)?;
+            }
+            if !pending.is_empty() {
+                self.take(&pending, &mut news)?;
             }
             self.applied = end;
         }

@@ -20,8 +20,10 @@ pub mod missed;
 pub mod moves;
 pub mod peer;
 pub mod preferred;
+pub mod rebuild;
 pub mod search;
 pub mod seat;
+pub mod snapshot;
 pub mod upkeep;
 
 pub use fate::Fate;

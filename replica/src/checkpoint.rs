@@ -164,6 +164,12 @@ impl<D: Disk> Shard<D> {
         self.checkpoint_part();
     }
 
+    /// Whether a removed replica would be back after a crash.
+    #[must_use]
+    pub fn has_pending_removals(&self) -> bool {
+        !self.removed.is_empty()
+    }
+
     /// Whether a checkpoint is under way.
     #[must_use]
     pub fn is_checkpointing(&self) -> bool {

@@ -35,6 +35,7 @@ mod peers;
 mod progress;
 mod read;
 mod recovery;
+mod replace;
 mod rest;
 mod shard;
 mod spec_bytes;

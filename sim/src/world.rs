@@ -223,6 +223,15 @@ impl World {
             Event::Tick(node) => {
                 self.schedule.after(TICK_US, Event::Tick(node));
                 self.node(node).tick(now);
+                if let Some(start) = self
+                    .nodes
+                    .iter()
+                    .map(SimNode::confirmed_snapshot)
+                    .min()
+                    .flatten()
+                {
+                    self.node(node).trim_metadata(start);
+                }
                 self.turn(node)?;
                 self.check_leaders(node)?;
                 self.check_members(node)

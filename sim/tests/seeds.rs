@@ -221,3 +221,18 @@ fn a_seed_gives_the_same_bytes_every_time() {
     assert!(one.trace.text().lines().count() > 50);
     assert_eq!(one.trace.text(), two.trace.text());
 }
+
+#[test]
+fn the_metadata_log_is_trimmed_under_faults() {
+    let trims = (1..6).map(|seed| {
+        passed(Plan {
+            workload: Workload::Groups,
+            ..plan(seed, 3)
+        })
+        .trace
+        .text()
+        .matches("metadata trimmed")
+        .count()
+    });
+    assert!(trims.sum::<usize>() > 0);
+}

@@ -110,6 +110,7 @@ pub(crate) async fn boot(node: &Rc<Node>, data: &DataDir) -> Result<(), BootErro
     register(node, node.config.listeners(), directory).await?;
     node.await_current().await;
     belong(node, data)?;
+    tokio::task::spawn_local(super::snapshots::keep_trimming(Rc::clone(node)));
     if is_new {
         node.await_vote().await;
     }

@@ -161,7 +161,12 @@ impl Node {
     pub(super) fn place_topic(&self, topic: &TopicImage) {
         let image = self.cluster.image();
         let layers = ConfigLayers::new(&image, self.cluster.broker, &self.cluster.start);
-        let config = layers.topic_config(&topic.name);
+        let mut config = layers.topic_config(&topic.name);
+        let own = image.configs(&ConfigResource::Topic(Arc::clone(&topic.name)));
+        if topic.is_internal() && !own.contains_key("retention.bytes") {
+            // The broker's size limit for user topics must not delete a coordinator's state.
+            config.retention_bytes = None;
+        }
         let producer_expiration_ms = self.config.producer_id_expiration_ms(&image);
         let settings = LogSettings {
             config: log_config(&config, producer_expiration_ms),

@@ -16,6 +16,7 @@ mod pace;
 mod preferred;
 pub(crate) mod principals;
 mod routes;
+mod snapshots;
 mod upkeep;
 
 use std::cell::{Cell, OnceCell, RefCell};

@@ -204,38 +204,46 @@ impl Content {
     /// Writes the metadata log and makes all of it the content of a shard.
     fn write(&mut self, filling: &Filling) -> Result<(), ImportFailure> {
         let spec = metadata_log::spec(FOUNDING_REPLICA, self.node);
-        let log = self.metadata_log(&filling.path().join(spec.directory()), spec.topic)?;
+        let log = write_metadata_log(
+            &self.records,
+            &filling.path().join(spec.directory()),
+            Clock::start().now().wall,
+        )?;
         self.partitions.insert(0, AdoptedPartition { spec, log });
         filling.sync().map_err(|error| cannot_write(&error))?;
         let partitions = std::mem::take(&mut self.partitions);
         adopt(&RealDisk::default(), filling.path(), partitions)
             .map_err(|error| cannot_write(&error))
     }
+}
 
-    fn metadata_log(&self, dir: &Path, topic: Uuid) -> Result<LogState, ImportFailure> {
-        let now = Clock::start().now().wall;
-        let (mut bytes, mut next) = (Vec::new(), Offset::ZERO);
-        for records in self.records.chunks(RECORDS_PER_BATCH) {
-            let batch = MetadataRecord::to_batch(records, now);
-            let batch = batch.map_err(|error| cannot_write(&error))?;
-            let batch = batch.assign(next, LeaderEpoch::ZERO);
-            next = batch.header().next_offset();
-            bytes.extend_from_slice(batch.bytes());
-        }
-        let written = || -> Result<LogState, thalweg_log::adopted::AdoptError> {
-            let mut log =
-                Adoption::begin(RealDisk::default(), (dir.to_path_buf(), topic), None, None)?;
-            fs::write(log.log_path(Offset::ZERO), &bytes)?;
-            let segment = ForeignSegment {
-                base: Offset::ZERO,
-                written: now,
-                aborted: None,
-            };
-            log.take(&segment, None, &mut |_| ())?;
-            Ok(log.finish(Offset::ZERO, LeaderEpoch::ZERO)?)
-        };
-        written().map_err(|error| cannot_write(&error))
+/// Writes a metadata log that holds these records.
+pub(crate) fn write_metadata_log(
+    records: &[MetadataRecord],
+    dir: &Path,
+    now: thalweg_model::Timestamp,
+) -> Result<LogState, ImportFailure> {
+    let topic = metadata_log::METADATA_PARTITION.topic;
+    let (mut bytes, mut next) = (Vec::new(), Offset::ZERO);
+    for records in records.chunks(RECORDS_PER_BATCH) {
+        let batch = MetadataRecord::to_batch(records, now);
+        let batch = batch.map_err(|error| cannot_write(&error))?;
+        let batch = batch.assign(next, LeaderEpoch::ZERO);
+        next = batch.header().next_offset();
+        bytes.extend_from_slice(batch.bytes());
     }
+    let written = || -> Result<LogState, thalweg_log::adopted::AdoptError> {
+        let mut log = Adoption::begin(RealDisk::default(), (dir.to_path_buf(), topic), None, None)?;
+        fs::write(log.log_path(Offset::ZERO), &bytes)?;
+        let segment = ForeignSegment {
+            base: Offset::ZERO,
+            written: now,
+            aborted: None,
+        };
+        log.take(&segment, None, &mut |_| ())?;
+        Ok(log.finish(Offset::ZERO, LeaderEpoch::ZERO)?)
+    };
+    written().map_err(|error| cannot_write(&error))
 }
 
 /// Whether there is room for all that is to be copied. Where files can share their blocks it takes none.

@@ -20,6 +20,7 @@ use thalweg_metadata::start::DATA_DEFAULT;
 
 use crate::storage::filling::Filling;
 use catalog::Catalog;
+pub(crate) use fill::write_metadata_log;
 use plan::{Plan, PlannedTopic};
 use source::Source;
 

@@ -62,6 +62,11 @@ impl Access {
         }))
     }
 
+    /// Whether a resource without ACLs is open to all.
+    pub(crate) fn is_open(&self) -> bool {
+        self.is_open
+    }
+
     /// Whether nobody could make the first rule.
     pub(crate) fn has_no_super_user(&self) -> bool {
         self.super_users.is_empty() && !self.is_open

@@ -338,3 +338,14 @@ pub(super) fn write_meta(dir: &Path, text: &str) -> io::Result<()> {
     fs::rename(&aside, dir.join(META))?;
     File::open(dir)?.sync_all()
 }
+
+/// Locks the directory of whichever node it belongs to, and returns that node's id.
+pub(crate) fn open_existing(path: &Path) -> Result<(BrokerId, DataDir), DataDirError> {
+    let text = fs::read_to_string(path.join(META)).map_err(|cause| failure(path, cause))?;
+    let node = BrokerId(
+        value(&text, "node.id")
+            .and_then(|id| id.parse().ok())
+            .unwrap_or(1),
+    );
+    Ok((node, DataDir::open(path, node, None, Uuid::NIL)?))
+}

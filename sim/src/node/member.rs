@@ -36,6 +36,9 @@ const MOVES_EVERY_MS: u64 = 100;
 /// How often it looks after lost replicas, and whether somebody else is to lead.
 const UPKEEP_EVERY_MS: u64 = 1_000;
 
+/// Few enough for snapshots in most runs.
+const SNAPSHOT_RECORDS_MIN: i64 = 20;
+
 /// Since when the preferred leader has to be in sync to get a partition back.
 const PREFERRED_AFTER: Duration = Duration::from_secs(2);
 
@@ -213,11 +216,12 @@ impl Running {
     }
 
     /// From here on the node has a replica of the metadata log.
-    fn enter(&mut self, spec: PartitionSpec, now: Now) {
+    fn enter(&mut self, mut spec: PartitionSpec, now: Now) {
         let Some(member) = &mut self.member else {
             return;
         };
         let founder = spec.voters.first().map_or(self.id, |&(_, founder)| founder);
+        spec.config.segment_bytes = member.home.log.segment_bytes;
         let group = self.shard.add(spec, now);
         metadata_log::know_members(&mut self.shard, group, founder);
         self.groups.insert(METADATA_PARTITION, group);
@@ -499,6 +503,13 @@ impl Running {
             let live = brokers.live().clone();
             member.keeping_up = Some(brokers);
             self.command(Asker::Upkeep, Command::LookAfterReplicas(live), now);
+        }
+        if self
+            .metadata
+            .as_ref()
+            .is_some_and(|of| !of.is_busy() && of.follower.is_snapshot_due(SNAPSHOT_RECORDS_MIN))
+        {
+            self.command(Asker::Itself, Command::Snapshot, now);
         }
         if !has_offsets && self.metadata.as_ref().is_some_and(Metadata::is_controller) {
             self.command(Asker::Itself, Command::CreateOffsets(partitions), now);

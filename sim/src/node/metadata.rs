@@ -12,7 +12,7 @@ use thalweg_metadata::controller::{
     ReplicationFactor, TopicReply, TopicTarget,
 };
 use thalweg_metadata::{Controller, MetadataImage, MetadataRecord};
-use thalweg_model::{BrokerId, ErrorCode, LeaderEpoch, Now, ReplicaId, Uuid};
+use thalweg_model::{BrokerId, ErrorCode, LeaderEpoch, Now, Offset, ReplicaId, Uuid};
 use thalweg_replica::{Acks, AppendError, Appended, Origin, Ticket};
 
 use super::member::OFFSETS;
@@ -47,6 +47,7 @@ pub(super) enum Command {
     ChooseVoters(ReplicaId),
     Register(Bytes),
     NoteMoved(Moved),
+    Snapshot,
     LookAfterReplicas(BTreeSet<BrokerId>),
 }
 
@@ -73,6 +74,7 @@ enum Failure {
 pub(super) struct Metadata {
     pub(super) group: GroupId,
     pub(super) follower: Follower,
+    trimmed: Offset,
     /// The epoch in which this node takes commands, the one under way, and those that wait for it.
     epoch: Option<LeaderEpoch>,
     under_way: Option<(Ticket, Asker, Answering)>,
@@ -84,6 +86,7 @@ impl Metadata {
         Self {
             group,
             follower,
+            trimmed: Offset::ZERO,
             epoch: None,
             under_way: None,
             waiting: VecDeque::new(),
@@ -137,6 +140,10 @@ fn decide(
             let records = controller.choose_voters().records;
             (records, Answering::Node(Told::Joined(joined)))
         }
+        Command::Snapshot => (
+            thalweg_cluster::snapshot::of(controller.image()),
+            Answering::Nobody,
+        ),
         Command::Register(record) => told(controller::register(controller, &record)),
         Command::NoteMoved(moved) => told(controller::note_moved(controller, &moved)),
         Command::LookAfterReplicas(live) => {
@@ -229,6 +236,38 @@ impl SimNode {
         if let Some(running) = &mut self.running {
             running.follow_metadata(now);
             running.match_controller(now);
+        }
+    }
+
+    /// The newest snapshot before which this node needs no record any more.
+    pub(crate) fn confirmed_snapshot(&self) -> Option<Offset> {
+        let running = self.running.as_ref()?;
+        let follower = &running.metadata.as_ref()?.follower;
+        (follower.is_current() && !running.shard.has_pending_removals())
+            .then(|| follower.snapshot_offset())
+    }
+
+    /// The controller deletes the metadata log before a snapshot, once.
+    pub(crate) fn trim_metadata(&mut self, start: Offset) {
+        if let Some(running) = &mut self.running
+            && let Some(metadata) = &mut running.metadata
+            && start > metadata.trimmed
+            && running
+                .shard
+                .delete_records(
+                    metadata.group,
+                    Some(start),
+                    Ticket {
+                        request: 0,
+                        part: 0,
+                    },
+                )
+                .is_ok()
+        {
+            metadata.trimmed = start;
+            running
+                .outputs
+                .push(Output::Notice(format!("metadata trimmed to {start}")));
         }
     }
 

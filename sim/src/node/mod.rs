@@ -166,6 +166,11 @@ impl SimNode {
     /// Starts the process: everything that was promised must come back. `false` if the power went
     /// again meanwhile, or there was no room.
     pub(crate) fn start(&mut self, directory: &Directory, at: Tick) -> Result<bool, Violation> {
+        if self.home.is_some() && self.life > 0 {
+            // A member's wall clock jumps by days or months across a restart.
+            let days = self.random.clone().pick(&[0, 8, 32, 400]).copied();
+            self.clock_offset_ms += days.unwrap_or(0) * 86_400_000;
+        }
         let now = self.clock(at);
         let config = ShardConfig {
             dir: "/data".into(),

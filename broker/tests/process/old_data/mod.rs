@@ -5,8 +5,11 @@
 //! `THALWEG_BIN=<its binary> THALWEG_KEEP_DATA=<name> cargo test -p thalweg-broker --test process old_data`.
 
 mod account;
+mod aging;
 mod fill;
 mod growth;
+mod repair;
+mod snapshots;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,0 +1,103 @@
+//! The controller writes snapshots of the metadata log and deletes what precedes them (ADR 0022).
+
+use std::rc::Rc;
+
+use bytes::{Buf, Bytes};
+use thalweg_cluster::snapshot;
+use thalweg_metadata::controller::Outcome;
+use thalweg_model::Offset;
+
+use crate::limits::{CONTROLLER_AWAITED, UPKEEP_EVERY};
+use crate::node::Node;
+use crate::partition::housekeeping::checkpoint;
+use crate::peers::Subject;
+
+/// Asks a node to make the effects of the log up to an offset durable. The response is its snapshot format.
+const CONFIRM: Subject = Subject(12);
+
+/// Fewest records between two snapshots: about 100 kB.
+const RECORDS_MIN: i64 = 2_000;
+
+/// Most records of a snapshot, which is one batch: about 20 MB.
+const RECORDS_MAX: usize = 250_000;
+
+pub(super) async fn keep_trimming(node: Rc<Node>) {
+    let weak = Rc::downgrade(&node);
+    node.peers.on_ask(CONFIRM, move |caller, mut request| {
+        let node = weak.upgrade().filter(|_| caller.is_member);
+        async move {
+            let offset = request.try_get_i64().ok().and_then(Offset::from_wire);
+            match node.zip(offset) {
+                Some((node, offset)) if confirm(&node, offset).await => {
+                    Bytes::copy_from_slice(&snapshot::FORMAT.to_be_bytes())
+                }
+                _ => Bytes::new(),
+            }
+        }
+    });
+    loop {
+        tokio::time::sleep(UPKEEP_EVERY).await;
+        trim(&node).await;
+    }
+}
+
+/// Replicas of deleted topics must be gone for good before the records that deleted them are.
+async fn confirm(node: &Node, offset: Offset) -> bool {
+    if node.cluster.follower.borrow().applied() < offset {
+        return false;
+    }
+    if offset > Offset::ZERO {
+        checkpoint(node).await;
+    }
+    true
+}
+
+async fn confirm_all(node: &Node, offset: Offset) -> Option<()> {
+    let image = node.cluster.image();
+    let request = Bytes::copy_from_slice(&offset.value().to_be_bytes());
+    for (other, _) in image
+        .quorum()
+        .members()
+        .filter(|(id, _)| *id != node.cluster.broker)
+    {
+        let response = node
+            .peers
+            .ask(other, CONFIRM, request.clone(), CONTROLLER_AWAITED)
+            .await;
+        if response.ok()?.try_get_i16().ok()? < snapshot::FORMAT {
+            return None;
+        }
+    }
+    confirm(node, offset).await.then_some(())
+}
+
+/// What cannot be done now is tried again in the next round.
+async fn trim(node: &Rc<Node>) -> Option<()> {
+    let group = node.cluster.metadata_group()?;
+    let marks = node.with_shard(|shard| shard.marks(group, None)).ok()?;
+    let start = node.cluster.follower.borrow().snapshot_offset();
+    if start > marks.log_start {
+        confirm_all(node, Offset::ZERO).await?;
+        confirm_all(node, start).await?;
+        if let Err(wait) = node.delete_records(group, Some(start)).ok()? {
+            node.work_arrived.notify_one();
+            wait.outcome(&node.appends).await?.ok()?;
+        }
+        checkpoint(node).await;
+        tracing::info!("the metadata log starts with the snapshot at offset {start}");
+    }
+    if node.cluster.follower.borrow().is_snapshot_due(RECORDS_MIN) {
+        let asked = node.cluster.image();
+        confirm_all(node, Offset::ZERO).await?;
+        node.command(|controller| {
+            let mut records = snapshot::of(controller.image());
+            if records.len() > RECORDS_MAX || controller.image().quorum() != asked.quorum() {
+                records.clear();
+            }
+            Outcome { records, reply: () }
+        })
+        .await
+        .ok()?;
+    }
+    Some(())
+}

@@ -1,0 +1,197 @@
+//! `thalweg repair`: gives the stopped nodes of a cluster a new metadata log (docs/repair.md).
+
+use std::fs::{self, File};
+use std::path::Path;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use thalweg_cli::{Cell, Listing, RepairOptions};
+use thalweg_cluster::rebuild::{self, Found};
+use thalweg_cluster::{committed, metadata_log, snapshot};
+use thalweg_log::{GroupId, disk::RealDisk, journal::JournalOptions, limits::MANIFEST_BYTES_MIN};
+use thalweg_metadata::MetadataRecord as R;
+use thalweg_metadata::limits::VOTERS_MAX;
+use thalweg_metadata::record::{
+    BrokerRegistered, ClusterFounded, ClusterIdSet, NodeJoined, ProducerIdsAllocated, Replica,
+    VotersChosen,
+};
+use thalweg_model::{BrokerId, Now, Offset, ProducerId};
+use thalweg_replica::{PartitionSpec, Shard, ShardConfig};
+
+use crate::clock::Clock;
+use crate::cluster::boot::random_uuid;
+use crate::import::write_metadata_log;
+use crate::storage::data_dir::{DataDir, open_existing};
+
+/// Marks a repaired directory until the operator has recreated the ACLs.
+pub(crate) const ACLS_LOST: &str = "acls.lost";
+
+const LOST: &str = "not restored: ACLs; users, delegation tokens, quotas, views, SmartModule names and configs (masks and other transforms too) from before the loss; records that were already deleted. Rebuilt topics keep all records until you set their retention";
+
+struct Stopped {
+    id: BrokerId,
+    data: DataDir,
+    shard: Shard<RealDisk>,
+    group: GroupId,
+    spec: PartitionSpec,
+    records: Vec<R>,
+    end: Offset,
+    is_damaged: bool,
+}
+
+fn open(path: &Path, now: Now) -> Result<Stopped> {
+    let (id, data) = open_existing(path)?;
+    let config = ShardConfig {
+        dir: data.path.clone(),
+        directory: data.id,
+        seed: 0,
+        journal: JournalOptions::default(),
+        manifest_bytes_min: MANIFEST_BYTES_MIN,
+    };
+    let mut shard = Shard::open(RealDisk::default(), config, now)?;
+    let (group, spec) = metadata_log::find(&shard).context("a directory has no metadata log")?;
+    let mut is_damaged = shard
+        .replica_gauges(group)
+        .is_some_and(|log| log.log_start > 0);
+    let (mut records, mut end) = (Vec::new(), Offset::ZERO);
+    loop {
+        let batches = committed::next(&mut shard, group, end)?;
+        if batches.is_empty() {
+            return Ok(Stopped {
+                id,
+                data,
+                shard,
+                group,
+                spec,
+                records,
+                end,
+                is_damaged,
+            });
+        }
+        for batch in batches {
+            end = batch.header().next_offset();
+            let batch = R::from_batch(&batch)?;
+            match snapshot::content(&batch) {
+                Some(content) => (records, is_damaged) = (content.to_vec(), false),
+                None => records.extend(batch),
+            }
+        }
+    }
+}
+
+/// The records that say which cluster this is and which nodes it has.
+fn cluster(nodes: &[Stopped], now: Now) -> Vec<R> {
+    let first = &nodes[0];
+    // The allocated producer ids are not known; no cluster has used a thousand per millisecond.
+    let mut records = vec![R::ProducerIdsAllocated(ProducerIdsAllocated {
+        broker: first.id,
+        next: ProducerId(now.wall.0 * 1_000),
+    })];
+    records.extend(
+        first
+            .data
+            .cluster_id
+            .as_deref()
+            .map(|id| R::ClusterIdSet(ClusterIdSet { id: id.into() })),
+    );
+    if let Some((id, &(_, founder))) = first.data.founding_id.zip(first.spec.voters.first()) {
+        records.push(R::ClusterFounded(ClusterFounded { id, founder }));
+        for node in nodes {
+            records.push(R::NodeJoined(NodeJoined {
+                node: node.id,
+                replica: node.spec.replica,
+                directory: node.data.id,
+                address: "".into(),
+            }));
+            records.push(R::BrokerRegistered(BrokerRegistered {
+                id: node.id,
+                incarnation: random_uuid(),
+                endpoints: Vec::new(),
+                rack: None,
+                directories: vec![node.data.id],
+            }));
+        }
+        records.push(R::VotersChosen(VotersChosen {
+            nodes: nodes.iter().take(VOTERS_MAX).map(|of| of.id).collect(),
+        }));
+    }
+    records
+}
+
+pub(crate) fn repair(options: &RepairOptions) -> Result<Listing> {
+    let now = Clock::start().now();
+    let nodes = options
+        .data
+        .iter()
+        .map(|path| open(path, now))
+        .collect::<Result<Vec<_>>>()?;
+    ensure!(
+        nodes.iter().any(|of| of.is_damaged),
+        "the metadata log is complete: there is nothing to repair"
+    );
+    let mut found = Vec::new();
+    for node in &nodes {
+        ensure!(
+            node.data.founding_id == nodes[0].data.founding_id
+                && (node.data.founding_id.is_some() || nodes.len() == 1),
+            "the directories belong to different clusters"
+        );
+        for member in node.shard.members(node.group) {
+            ensure!(
+                nodes.iter().filter(|of| of.spec.replica == member).count() == 1,
+                "name the directory of every node of the cluster once, each with --data"
+            );
+        }
+        found.extend(
+            node.shard
+                .partitions()
+                .filter(|(group, _)| *group != node.group)
+                .map(|(group, spec)| Found {
+                    spec: spec.clone(),
+                    replica: Replica {
+                        id: spec.replica,
+                        broker: node.id,
+                        directory: node.data.id,
+                    },
+                    is_tiered: node.shard.tier(group).is_some_and(|of| of.tier.is_some()),
+                }),
+        );
+    }
+    let best = nodes
+        .iter()
+        .max_by_key(|of| (!of.is_damaged, of.end))
+        .context("no directory is named")?;
+    let mut notices = vec![LOST.to_owned()];
+    let image = rebuild::image(
+        &[best.records.clone(), cluster(&nodes, now)].concat(),
+        &found,
+        &mut notices,
+    )?;
+    if !options.dry_run {
+        let voters: Vec<_> = nodes
+            .iter()
+            .take(VOTERS_MAX)
+            .map(|of| of.spec.replica)
+            .collect();
+        for node in nodes {
+            let name = format!("{}.{}", node.spec.directory(), random_uuid());
+            let log =
+                write_metadata_log(&image.to_records(), &node.data.path.join(&name), now.wall)
+                    .map_err(|failure| {
+                        anyhow!("{}: {}", failure.what, failure.why.unwrap_or_default())
+                    })?;
+            fs::write(node.data.path.join(ACLS_LOST), notices.join("\n"))?;
+            rustix::fs::syncfs(File::open(&node.data.path)?)?;
+            node.shard
+                .replace_log(node.group, (name, log), voters.clone())?;
+        }
+    }
+    let rows = image
+        .topics()
+        .map(|of| vec![Cell::from(&*of.name), Cell::count(of.partitions.len())])
+        .collect();
+    Ok(Listing {
+        heads: &["TOPIC", "PARTITIONS"],
+        rows,
+        notices,
+    })
+}

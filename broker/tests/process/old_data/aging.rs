@@ -1,0 +1,238 @@
+//! After 8, 32 and 400 days with restarts, what has an expiry is gone and everything else is there.
+
+use std::path::{Path, PathBuf};
+use std::{fs, thread};
+
+use thalweg_wire::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use thalweg_wire::messages::{
+    AlterClientQuotasRequest, DescribeClientQuotasRequest, FindCoordinatorRequest,
+    InitProducerIdRequest, ListGroupsRequest, ListTransactionsRequest,
+};
+
+use super::{KEEP_ALL, account, stored, unpack};
+use crate::commands::done;
+use crate::device::moving_clock;
+use crate::harness::{Broker, becomes};
+use crate::trio::{Trio, free_port};
+
+type Settings = (PathBuf, u16, Vec<String>);
+
+const SETTINGS: &[&str] = &[
+    crate::authorization::AUTHORIZER,
+    "super.users=User:ANONYMOUS",
+    "log.retention.check.interval.ms=100",
+    "offsets.retention.check.interval.ms=100",
+    "transaction.remove.expired.transaction.cleanup.interval.ms=100",
+    "transaction.state.log.num.partitions=1",
+    "offsets.topic.num.partitions=1",
+    "group.initial.rebalance.delay.ms=0",
+];
+
+fn start(nodes: &[Settings], day: u64, scratch: &Path) -> Vec<Broker> {
+    let (library, moved) = (moving_clock(scratch).unwrap(), scratch.join("moved"));
+    fs::write(&moved, (day * 86_400).to_string()).unwrap();
+    thread::scope(|scope| {
+        let mut starting = Vec::new();
+        for (data, port, own) in nodes {
+            let settings: Vec<_> = own
+                .iter()
+                .map(String::as_str)
+                .chain(SETTINGS.iter().copied())
+                .collect();
+            let mut command = Broker::command(data, *port, &settings);
+            command
+                .env("LD_PRELOAD", &library)
+                .env("MOVED_SECONDS_FILE", &moved);
+            starting.push(scope.spawn(move || Broker::await_ready(command, data, *port).unwrap()));
+        }
+        starting
+            .into_iter()
+            .map(|node| node.join().unwrap())
+            .collect()
+    })
+}
+
+fn cli(node: &Broker, line: &str, input: &str) -> String {
+    done(node, &line.split(' ').collect::<Vec<_>>(), input.as_bytes())
+}
+
+fn fill(nodes: &[Broker]) {
+    let node = &nodes[0];
+    for (topic, config) in [
+        ("week", "cleanup.policy=delete"),
+        ("month", "retention.ms=2592000000"),
+        ("forever", "retention.ms=-1"),
+        ("table", "cleanup.policy=compact"),
+    ] {
+        cli(
+            node,
+            &format!("topic create {topic} -r {} -c {config}", nodes.len()),
+            "",
+        );
+        cli(node, &format!("produce {topic} -k k -v value"), "");
+    }
+    crate::views::view(
+        &mut node.connect(),
+        "shown",
+        "forever",
+        "filter-key(equals: k)",
+    );
+    cli(node, "user set alice --iterations 4096", "secret\n");
+    cli(node, "acl allow alice read --topic forever", "");
+    cli(node, "consume forever -g billing --from-beginning -n 1", "");
+    let entries = vec![EntryData {
+        entity: vec![EntityData {
+            entity_type: "user".into(),
+            entity_name: Some("alice".into()),
+        }],
+        ops: vec![OpData {
+            key: "producer_byte_rate".into(),
+            value: 1e6,
+            remove: false,
+        }],
+    }];
+    node.connect()
+        .ask(
+            &AlterClientQuotasRequest {
+                entries,
+                validate_only: false,
+            },
+            1,
+        )
+        .unwrap();
+    let find = FindCoordinatorRequest {
+        key_type: 1,
+        coordinator_keys: vec!["txn".into()],
+        ..Default::default()
+    };
+    let init = InitProducerIdRequest {
+        transactional_id: Some("txn".into()),
+        transaction_timeout_ms: 60_000,
+        producer_id: -1,
+        producer_epoch: -1,
+        ..Default::default()
+    };
+    node.connect().ask(&find, 4).unwrap();
+    assert!(becomes(|| nodes.iter().any(|of| of
+        .connect()
+        .ask(&init, 4)
+        .unwrap()
+        .error_code
+        == 0)));
+}
+
+/// Groups and transactional ids, once they are loaded.
+fn coordinated(node: &Broker) -> Option<usize> {
+    let groups = node
+        .connect()
+        .ask(&ListGroupsRequest::default(), 4)
+        .unwrap();
+    let ids = node
+        .connect()
+        .ask(&ListTransactionsRequest::default(), 0)
+        .unwrap();
+    (groups.error_code == 0 && ids.error_code == 0)
+        .then_some(groups.groups.len() + ids.transaction_states.len())
+}
+
+fn check(settings: &[Settings], days: &[u64], scratch: &Path) {
+    for &day in days {
+        let mut nodes = start(settings, day, scratch);
+        let node = &nodes[0];
+        for (topic, is_kept) in [
+            ("week", day < 7),
+            ("month", day < 30),
+            ("forever", true),
+            ("table", true),
+            ("shown", true),
+        ] {
+            let expected = if is_kept { "value\n" } else { "" };
+            assert!(
+                becomes(|| {
+                    let read =
+                        crate::commands::run(node, &["consume", topic, "--from-beginning"], b"");
+                    read.code == Some(0) && read.out == expected
+                }),
+                "{topic} on day {day}"
+            );
+        }
+        let expected = Some(if day < 7 { 2 } else { 0 });
+        assert!(
+            becomes(|| nodes.iter().map(coordinated).sum::<Option<usize>>() == expected),
+            "day {day}"
+        );
+        assert!(cli(node, "user list", "").contains("alice"));
+        assert!(cli(node, "acl list", "").contains("alice"));
+        let quotas = node
+            .connect()
+            .ask(&DescribeClientQuotasRequest::default(), 1)
+            .unwrap();
+        assert_eq!(quotas.entries.unwrap().len(), 1);
+        if let [alone] = &mut nodes[..] {
+            assert!(alone.terminate().success());
+        }
+    }
+}
+
+#[test]
+fn one_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let settings = [(dir.path().join("data"), free_port(), Vec::new())];
+    fill(&start(&settings, 0, dir.path()));
+    if let Ok(name) = std::env::var("THALWEG_KEEP_DATA") {
+        super::tar(
+            &["-czf"],
+            &stored(&format!("{name}-objects"), "tar.gz"),
+            &settings[0].0,
+        );
+    }
+    check(&settings, &[6, 8, 32, 400], dir.path());
+}
+
+#[test]
+fn three_nodes() {
+    let dir = tempfile::tempdir().unwrap();
+    let trio = Trio::prepare("controller.quorum.voters", |id| format!("{id}@"));
+    fill(&start(&trio.settings, 0, dir.path()));
+    check(&trio.settings, &[6, 8, 32, 400], dir.path());
+}
+
+#[test]
+fn a_directory_of_format_2() {
+    let (dir, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    unpack("4e3d9af-objects", dir.path());
+    // It ages with the calendar, so only days after the last expiry have a fixed result.
+    check(
+        &[(dir.path().into(), free_port(), Vec::new())],
+        &[400, 432, 800],
+        scratch.path(),
+    );
+}
+
+#[test]
+fn a_directory_of_format_1() {
+    let (dir, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    unpack("314288d-killed", dir.path());
+    let expected = fs::read_to_string(stored("314288d-killed", "txt")).unwrap();
+    let settings = [(
+        dir.path().into(),
+        free_port(),
+        KEEP_ALL.iter().map(ToString::to_string).collect(),
+    )];
+    for day in [8, 32, 400] {
+        let mut nodes = start(&settings, day, scratch.path());
+        let node = &mut nodes[0];
+        // An expiring record shows when retention has run.
+        cli(node, "topic create probe -c retention.ms=1", "");
+        cli(node, "produce probe -v value", "");
+        assert!(becomes(|| node.said().contains("of probe-0")));
+        cli(node, "topic delete probe", "");
+        let found = account::of(&mut node.connect());
+        assert!(
+            found == expected,
+            "{}",
+            account::difference(&expected, &found)
+        );
+        assert!(node.terminate().success());
+    }
+}

@@ -1,0 +1,61 @@
+//! Directories whose metadata log `4e3d9af` deleted, and in which it then created the topic `keep` again.
+
+use std::process::Command;
+
+use super::{KEEP_ALL, unpack};
+use crate::authorization::AUTHORIZER;
+use crate::commands::done;
+use crate::harness::{Broker, next_port};
+use crate::trio::Trio;
+
+fn repair(dirs: &[&std::path::Path]) -> bool {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_thalweg"));
+    command.arg("repair");
+    for dir in dirs {
+        command.arg("--data").arg(dir);
+    }
+    command.status().unwrap().success()
+}
+
+fn has_everything(broker: &Broker) {
+    let topics = done(broker, &["topic", "list"], b"");
+    let recovered = topics
+        .split_whitespace()
+        .find(|name| name.starts_with("recovered-"))
+        .unwrap();
+    for (topic, expected) in [
+        ("solo", "a0 a1 a2 b0 b1 b2"),
+        (recovered, "a0 a1 a2 b0 b1 b2"),
+        ("keep", "new"),
+    ] {
+        let read = done(broker, &["consume", topic, "--from-beginning"], b"");
+        let mut values: Vec<_> = read.lines().collect();
+        values.sort_unstable();
+        assert_eq!(values.join(" "), expected);
+        done(broker, &["produce", topic], b"more\n");
+    }
+}
+
+#[test]
+fn one_node_refuses_to_start_until_repaired_and_stays_closed() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    unpack("4e3d9af-expired-1", dir);
+    let refusal = |settings: &[&str]| Broker::start_on(dir, next_port(), settings).err().unwrap();
+    assert!(refusal(&[]).contains("thalweg repair"));
+    assert!(repair(&[dir]));
+    assert!(!repair(&[dir]));
+    assert!(refusal(&[AUTHORIZER, "allow.everyone.if.no.acl.found=true"]).contains("acls.lost"));
+    has_everything(&Broker::start_with(dir, KEEP_ALL));
+}
+
+#[test]
+fn three_nodes_are_repaired_together() {
+    let mut trio = Trio::prepare("controller.quorum.voters", |id| format!("{id}@"));
+    let dirs: Vec<_> = trio.settings.iter().map(|of| of.0.as_path()).collect();
+    unpack("4e3d9af-expired-3", dirs[0].parent().unwrap());
+    assert!(!repair(&dirs[..2]));
+    assert!(repair(&dirs));
+    trio.start_missing();
+    has_everything(trio.running[0].as_ref().unwrap());
+}

@@ -1,0 +1,160 @@
+//! Rebuilds the metadata from the replicas on disk and the surviving end of the metadata log.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_metadata::MetadataRecord as R;
+use thalweg_metadata::config::ConfigResource;
+use thalweg_metadata::image::{MetadataDelta, MetadataImage, ReplayError};
+use thalweg_metadata::record::{
+    ConfigSet, PartitionPlaced, Replica, ReplicasSettled, TopicCreated,
+};
+use thalweg_model::{PartitionIndex, ReplicaId, Uuid, is_internal_topic};
+use thalweg_replica::PartitionSpec;
+
+/// A replica on a node's disk.
+#[derive(Debug)]
+pub struct Found {
+    /// Its partition.
+    pub spec: PartitionSpec,
+    /// Where it is.
+    pub replica: Replica,
+    /// Whether it has records in a bucket.
+    pub is_tiered: bool,
+}
+
+/// The image with every topic that has a replica and was not deleted. `notes` gets what the operator must know.
+///
+/// # Errors
+/// The replicas contradict the surviving records.
+pub fn image(
+    surviving: &[R],
+    found: &[Found],
+    notes: &mut Vec<String>,
+) -> Result<MetadataImage, ReplayError> {
+    let mut topics: BTreeMap<Uuid, Vec<&Found>> = BTreeMap::new();
+    for one in found {
+        topics.entry(one.spec.topic).or_default().push(one);
+    }
+    let mut delta = MetadataDelta::new(&MetadataImage::default());
+    for record in surviving {
+        if let R::TopicRemoved(removed) = record {
+            topics.remove(&removed.id);
+        }
+        if let R::AclSet(set) = record {
+            // A lost DENY may have restricted it.
+            notes.push(format!("dropped {:?}", set.acl));
+        } else if delta.replay(record).is_err() {
+            notes.push(format!("skipped a record about a lost object: {record:?}"));
+        }
+    }
+    let (image, _) = delta.finish();
+    let mut names: BTreeSet<_> = image.topics().map(|of| of.name.to_string()).collect();
+    let mut records = Vec::new();
+    for (id, replicas) in topics {
+        if image.topic_by_id(id).is_some() {
+            continue;
+        }
+        let mut name = replicas[0].spec.topic_name.clone();
+        if !names.insert(name.clone()) {
+            let renamed = format!("recovered-{id}-{name:.200}");
+            notes.push(format!(
+                "topic {name} was created again; the lost one is now {renamed}"
+            ));
+            name = renamed;
+        }
+        records.push(R::TopicCreated(TopicCreated {
+            name: name.as_str().into(),
+            id,
+        }));
+        let last = replicas
+            .iter()
+            .map(|of| of.spec.partition.0)
+            .max()
+            .unwrap_or(0);
+        for partition in (0..=last).map(PartitionIndex) {
+            let held: Vec<_> = replicas
+                .iter()
+                .copied()
+                .filter(|of| of.spec.partition == partition)
+                .collect();
+            if held.is_empty() {
+                notes.push(format!(
+                    "no replica of {name}-{partition} is left: it starts empty"
+                ));
+                records.push(R::PartitionPlaced(PartitionPlaced {
+                    topic: id,
+                    partition,
+                    replicas: vec![replicas[0].replica],
+                }));
+            } else {
+                place(&held, &mut records);
+            }
+        }
+        let is_compacted = is_internal_topic(&name) && name != "__share_group_state";
+        let mut configs = vec![
+            ("retention.ms", "-1"),
+            ("retention.bytes", "-1"),
+            (
+                "cleanup.policy",
+                if is_compacted { "compact" } else { "delete" },
+            ),
+        ];
+        if replicas.iter().any(|of| of.is_tiered) {
+            configs.push(("remote.storage.enable", "true"));
+        }
+        records.extend(configs.into_iter().map(|(key, value)| {
+            R::ConfigSet(ConfigSet {
+                resource: ConfigResource::Topic(name.as_str().into()),
+                key: key.into(),
+                value: value.into(),
+            })
+        }));
+    }
+    Ok(image.apply(&records)?.0)
+}
+
+/// Places a partition on the replicas that its group began with, and moves it to those that it has.
+fn place(held: &[&Found], records: &mut Vec<R>) {
+    let spec = &held[0].spec;
+    let (topic, partition) = (spec.topic, spec.partition);
+    let replicas: Vec<_> = held.iter().map(|of| of.replica).collect();
+    let founders: Vec<_> = spec
+        .voters
+        .iter()
+        .map(|&(id, broker)| {
+            replicas
+                .iter()
+                .copied()
+                .find(|of| of.id == id)
+                .unwrap_or(Replica {
+                    id,
+                    broker,
+                    directory: Uuid::NIL,
+                })
+        })
+        .collect();
+    let has_moved =
+        founders.len() != replicas.len() || replicas.iter().any(|of| !founders.contains(of));
+    let highest = founders
+        .iter()
+        .chain(&replicas)
+        .map(|of| of.id.0)
+        .max()
+        .unwrap_or(0);
+    records.push(R::PartitionPlaced(PartitionPlaced {
+        topic,
+        partition,
+        replicas: founders,
+    }));
+    if has_moved {
+        // Cancelled moves used ids that no disk remembers.
+        let next = ReplicaId(highest + 1_000);
+        records.push(R::ReplicasSettled(ReplicasSettled {
+            topic,
+            partition,
+            number: 1,
+            next,
+            replicas,
+        }));
+    }
+}
