@@ -542,6 +542,11 @@ impl Running {
         let Some(group) = self.metadata.as_ref().map(|metadata| metadata.group) else {
             return;
         };
+        // Retention runs after the clock's jump, before the topics' settings are known.
+        self.shard.retain(now);
+        if let Err(error) = thalweg_cluster::snapshot::check_start(&mut self.shard) {
+            self.failed = Some(error.to_string());
+        }
         let unknown = drop_removed(&mut self.shard, image, removed);
         if !unknown.is_empty() {
             // A replica is made by a record that is committed, and this image has all of them.
