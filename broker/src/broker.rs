@@ -132,8 +132,13 @@ fn run(options: &StartOptions, clock: Clock) -> anyhow::Result<()> {
         "the ACLs were lost before a repair, so allow.everyone.if.no.acl.found=true would open every topic: start with false, recreate the ACLs, then delete {}",
         marker.display()
     );
-    let mut shard = Shard::open(disk, shard_config, clock.now())
-        .with_context(|| format!("the data in {} cannot be opened", data.path.display()))?;
+    let mut shard = Shard::open(disk, shard_config, clock.now()).with_context(|| {
+        format!(
+            "the data in {} cannot be opened as directory.id {} of meta.properties",
+            data.path.display(),
+            data.id
+        )
+    })?;
     thalweg_cluster::snapshot::check_start(&mut shard)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
