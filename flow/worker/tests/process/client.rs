@@ -1,9 +1,11 @@
 //! The client crate against a broker.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use thalweg_client::{FetchError, Fetcher, FetcherConfig, ProduceError, Producer, TopicPartition};
+use thalweg_model::Timestamp;
+use thalweg_model::batch::NewRecord;
 
 use crate::broker::{Broker, batches, record};
 
@@ -50,9 +52,18 @@ fn pipelined_batches_arrive_once_and_in_order_across_a_broker_kill() {
     let mut broker = Broker::start();
     broker.create("t", 1);
     let values: Vec<String> = (0..3000).map(|n| format!("{n:1500}")).collect();
+    // After a restart, Apache Kafka forgets a producer whose last record has a timestamp older than a day.
+    let timestamp = Timestamp(UNIX_EPOCH.elapsed().unwrap().as_millis() as i64);
     let (client, all) = (
         Arc::clone(&broker.client),
-        batches("t", 0, values.iter().map(|value| record(value))),
+        batches(
+            "t",
+            0,
+            values.iter().map(|value| NewRecord {
+                timestamp,
+                ..record(value)
+            }),
+        ),
     );
     let sending = broker
         .runtime
@@ -60,7 +71,9 @@ fn pipelined_batches_arrive_once_and_in_order_across_a_broker_kill() {
     crate::harness::wait_until("records arrive", || !broker.values("t").is_empty());
     broker.restart();
     broker.runtime.block_on(sending).unwrap().unwrap();
-    assert!(broker.values("t") == values);
+    let stored = broker.values("t");
+    assert_eq!(stored.len(), values.len());
+    assert!(stored == values);
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::io::Write;
 
+use apache_avro::types::Value;
+use apache_avro::{Codec, Schema, Writer};
 use walkdir::WalkDir;
 
 use crate::broker::Broker;
@@ -52,6 +54,25 @@ fn written_files_are_read_back() {
         workspace.write("src/c.json", "{\"k\":\"c\",\"v\":3}\n\n{broken\n");
         workspace.run().fails_with("c.json line 3: ");
     }
+}
+
+#[test]
+fn avro_files_with_snappy_and_another_schema_are_read() {
+    let fields = r#"[{"name":"v","type":"int"},{"name":"extra","type":"boolean"},{"name":"k","type":"string"}]"#;
+    let schema = Schema::parse_str(&format!(
+        r#"{{"type":"record","name":"other","fields":{fields}}}"#
+    ))
+    .unwrap();
+    let mut writer = Writer::with_codec(&schema, Vec::new(), Codec::Snappy).unwrap();
+    let record = vec![
+        ("v".into(), 7.into()),
+        ("extra".into(), true.into()),
+        ("k".into(), "a".into()),
+    ];
+    writer.append_value(Value::Record(record)).unwrap();
+    let workspace = Workspace::new(&(table("src", "", "avro") + "SELECT * FROM src;\n"));
+    workspace.write("src", writer.into_inner().unwrap());
+    assert_eq!(workspace.run().succeeds(), "+I[a, 7]\n");
 }
 
 #[test]

@@ -74,6 +74,8 @@ impl Dialect {
 impl Framing {
     pub(super) fn parse(name: &str, format: &Format, options: &Options) -> Result<Self, String> {
         if let Some(schema) = format.avro_schema() {
+            // A file names its own codec, so readers do not depend on this option.
+            options.get("avro.codec");
             return Ok(Self::Avro(Box::new(schema.clone())));
         }
         let byte = |key| match options.get(key)? {

@@ -154,7 +154,7 @@ fn metadata_value(
             TimestampType::LogAppendTime => "LogAppendTime".into(),
         },
         Metadata::Headers => {
-            let entries = record.headers.clone().map(|header| {
+            let entries = record.headers.map(|header| {
                 (
                     Value::string(String::from_utf8_lossy(header.key)),
                     header

@@ -4,19 +4,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::thread::Thread;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use thalweg_client::{
     Client, FetchError, Fetched, Fetcher, FetcherConfig, OffsetAt, TopicPartition,
 };
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::scan::{Bound, Scan};
 use crate::log::log;
 use crate::state::Checkpoints;
 use crate::{Error, Result};
 
+/// The pause after a small response that left nothing to read. Without it, a steady trickle costs one request per record.
+const FETCH_PAUSE: Duration = Duration::from_millis(4);
 const PARTITION_BYTES_MIN: usize = 16 << 10;
 const PARTITION_BYTES_MAX: usize = 1 << 20;
 
@@ -192,13 +195,21 @@ impl Reader {
                         let offset = self.reset(&partition, offset).await?;
                         fetcher.seek(partition, offset);
                     }
-                    polled => for fetched in polled? {
-                        let window = self.window(&fetched.partition);
-                        window.bytes += size(&fetched);
-                        window.next_offset = fetched.next_offset;
-                        fetcher.set_paused(&fetched.partition, is_full(window));
-                        send(Event::Fetched(window.number, fetched));
-                    },
+                    polled => {
+                        let mut is_trickle = true;
+                        for fetched in polled? {
+                            let window = self.window(&fetched.partition);
+                            window.bytes += size(&fetched);
+                            window.next_offset = fetched.next_offset;
+                            is_trickle &= fetched.next_offset >= fetched.end_offset
+                                && window.bytes < share / 4;
+                            fetcher.set_paused(&fetched.partition, is_full(window));
+                            send(Event::Fetched(window.number, fetched));
+                        }
+                        if is_trickle {
+                            sleep(FETCH_PAUSE).await;
+                        }
+                    }
                 },
             }
         }

@@ -196,10 +196,7 @@ impl KafkaSource {
             ("flow.partition", &index),
             ("flow.offset", &offset),
         ];
-        let own = record
-            .headers
-            .clone()
-            .map(|header| (header.key, header.value));
+        let own = record.headers.map(|header| (header.key, header.value));
         let headers: Vec<_> = own
             .chain(added.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))))
             .collect();
