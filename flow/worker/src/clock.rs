@@ -1,6 +1,6 @@
 //! The worker's clocks. The engine gets the time as an argument.
 
-#![allow(clippy::disallowed_methods, reason = "this is the shell's clock")]
+#![expect(clippy::disallowed_methods, reason = "this is the shell's clock")]
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 

@@ -2,7 +2,7 @@
 //!
 //! The broker is `THALWEG_BIN`, or `debug/thalweg` in the target directory. With `KAFKA_CLASSPATH` it is Apache Kafka.
 
-#![allow(
+#![expect(
     clippy::unwrap_used,
     clippy::disallowed_methods,
     reason = "tests fail by panicking, and have time limits"
