@@ -1,0 +1,1 @@
+//! Streaming operators and their state.

@@ -1,0 +1,249 @@
+//! The `avro` format, with the schema that Flink derives from the columns.
+
+use apache_avro::reader::datum::GenericDatumReader;
+use apache_avro::types::Value as Datum;
+use apache_avro::writer::datum::GenericDatumWriter;
+use apache_avro::{Decimal, Schema};
+use flow_model::{DataType, Field, Kind, Options, Row, Timestamp, Value};
+use serde_json::json;
+
+use crate::{Decode, Encode, RecordError};
+
+/// A table's Avro schema, and conversions between rows and records.
+#[derive(Debug, Clone)]
+pub struct Avro {
+    schema: Schema,
+    row_type: DataType,
+}
+
+impl Avro {
+    pub(crate) fn new(prefix: &str, options: &Options, fields: &[Field]) -> Result<Self, String> {
+        options.choice(&format!("{prefix}encoding"), &["binary"])?;
+        let legacy = options.flag(&format!("{prefix}timestamp_mapping.legacy"), true)?;
+        let row_type = DataType::Row(fields.into());
+        let schema = schema(&row_type, "org.apache.flink.avro.generated.record", legacy)?;
+        Ok(Self {
+            schema: Schema::parse_str(&schema.to_string())
+                .map_err(|error| format!("the columns have no Avro schema: {error}"))?,
+            row_type,
+        })
+    }
+
+    /// The schema.
+    pub fn schema(&self) -> &Schema {
+        &self.schema
+    }
+
+    /// Converts a record of [`Self::schema`].
+    pub fn to_row(&self, record: Datum) -> Result<Row, RecordError> {
+        Ok(Row::insert(from_datum(record)?.as_list().to_vec()))
+    }
+
+    /// Converts a row.
+    pub fn to_record(&self, values: &[Value]) -> Result<Datum, RecordError> {
+        to_datum(&Value::List(values.into()), &self.row_type)
+    }
+}
+
+fn schema(data_type: &DataType, name: &str, legacy: bool) -> Result<serde_json::Value, String> {
+    let logical = |base: &str, logical: &str| json!({"type": base, "logicalType": logical});
+    let optional = |data_type, name: &str| {
+        schema(data_type, name, legacy).map(|schema| json!(["null", schema]))
+    };
+    Ok(match data_type {
+        DataType::Boolean => json!("boolean"),
+        DataType::TinyInt | DataType::SmallInt | DataType::Int => json!("int"),
+        DataType::BigInt => json!("long"),
+        DataType::Float => json!("float"),
+        DataType::Double => json!("double"),
+        DataType::String => json!("string"),
+        DataType::Bytes => json!("bytes"),
+        DataType::Decimal(precision, scale) => {
+            json!({"type": "bytes", "logicalType": "decimal", "precision": precision, "scale": scale})
+        }
+        DataType::Date => logical("int", "date"),
+        DataType::Time(..=3) => logical("int", "time-millis"),
+        DataType::Timestamp(..=3) if legacy => logical("long", "timestamp-millis"),
+        DataType::Timestamp(_) | DataType::TimestampLtz(_) if legacy => {
+            return Err(format!(
+                "{data_type} in Avro needs 'avro.timestamp_mapping.legacy' = 'false'"
+            ));
+        }
+        DataType::Timestamp(..=3) => logical("long", "local-timestamp-millis"),
+        DataType::Timestamp(4..=6) => logical("long", "local-timestamp-micros"),
+        DataType::TimestampLtz(..=3) => logical("long", "timestamp-millis"),
+        DataType::TimestampLtz(4..=6) => logical("long", "timestamp-micros"),
+        DataType::Array(element) => json!({"type": "array", "items": optional(element, name)?}),
+        DataType::Map(key, value) if **key == DataType::String => {
+            json!({"type": "map", "values": optional(value, name)?})
+        }
+        DataType::Row(fields) => {
+            let mut list = Vec::new();
+            for field in fields.iter() {
+                let name = format!("{name}_{}", field.name);
+                list.push(if field.nullable {
+                    json!({"name": field.name, "type": optional(&field.data_type, &name)?, "default": null})
+                } else {
+                    json!({"name": field.name, "type": schema(&field.data_type, &name, legacy)?})
+                });
+            }
+            json!({"type": "record", "name": name, "fields": list})
+        }
+        other => return Err(format!("format 'avro' does not support {other}")),
+    })
+}
+
+fn from_datum(datum: Datum) -> Result<Value, RecordError> {
+    Ok(match datum {
+        Datum::Null => Value::Null,
+        Datum::Union(_, inner) => from_datum(*inner)?,
+        Datum::Boolean(value) => value.into(),
+        Datum::Int(value) | Datum::Date(value) | Datum::TimeMillis(value) => {
+            i64::from(value).into()
+        }
+        Datum::Long(value) => value.into(),
+        Datum::Float(value) => f64::from(value).into(),
+        Datum::Double(value) => value.into(),
+        Datum::String(text) => text.into(),
+        Datum::Bytes(bytes) => Value::Bytes(bytes.into()),
+        Datum::Decimal(value) => {
+            let digits = i128::try_from(num_bigint::BigInt::from(value)).ok();
+            digits
+                .and_then(|digits| flow_model::decimal::rescale((digits, 0), (38, 0)))
+                .into()
+        }
+        Datum::TimestampMillis(millis) | Datum::LocalTimestampMillis(millis) => {
+            Value::millis(millis)
+        }
+        Datum::TimestampMicros(micros) | Datum::LocalTimestampMicros(micros) => Timestamp {
+            millis: micros.div_euclid(1_000),
+            nanos: micros.rem_euclid(1_000) as u32 * 1_000,
+        }
+        .into(),
+        Datum::Array(items) => items
+            .into_iter()
+            .map(from_datum)
+            .collect::<Result<_, _>>()?,
+        Datum::Record(fields) => fields
+            .into_iter()
+            .map(|(_, value)| from_datum(value))
+            .collect::<Result<_, _>>()?,
+        Datum::Map(entries) => {
+            let sorted: std::collections::BTreeMap<_, _> = entries.into_iter().collect();
+            Value::map(
+                sorted
+                    .into_iter()
+                    .map(|(key, value)| Ok((key.into(), from_datum(value)?)))
+                    .collect::<Result<_, _>>()?,
+            )
+        }
+        _ => {
+            return Err(RecordError::new(
+                "the record does not have the table's Avro schema",
+            ));
+        }
+    })
+}
+
+fn to_optional(value: &Value, data_type: &DataType) -> Result<Datum, RecordError> {
+    Ok(if value.is_null() {
+        Datum::Union(0, Box::new(Datum::Null))
+    } else {
+        Datum::Union(1, Box::new(to_datum(value, data_type)?))
+    })
+}
+
+fn to_datum(value: &Value, data_type: &DataType) -> Result<Datum, RecordError> {
+    Ok(match (value, data_type) {
+        (Value::Bool(value), _) => Datum::Boolean(*value),
+        (Value::Int(value), DataType::BigInt) => Datum::Long(*value),
+        (Value::Int(value), _) => Datum::Int(*value as i32),
+        (Value::Double(value), DataType::Float) => Datum::Float(*value as f32),
+        (Value::Double(value), _) => Datum::Double(*value),
+        (Value::Decimal(digits), _) => Datum::Decimal(
+            Decimal::new(num_bigint::BigInt::from(*digits).to_signed_bytes_be())
+                .map_err(RecordError::new)?,
+        ),
+        (Value::Timestamp(value), DataType::Timestamp(..=3) | DataType::TimestampLtz(..=3)) => {
+            Datum::Long(value.millis)
+        }
+        (Value::Timestamp(value), _) => Datum::Long(
+            value
+                .millis
+                .saturating_mul(1_000)
+                .saturating_add((value.nanos / 1_000).into()),
+        ),
+        (Value::String(text), _) => Datum::String(text.to_string()),
+        (Value::Bytes(bytes), _) => Datum::Bytes(bytes.to_vec()),
+        (Value::List(items), DataType::Array(element)) => Datum::Array(
+            items
+                .iter()
+                .map(|item| to_optional(item, element))
+                .collect::<Result<_, _>>()?,
+        ),
+        (Value::List(values), DataType::Row(fields)) => {
+            let field = |(value, field): (&Value, &Field)| {
+                let convert = if field.nullable {
+                    to_optional
+                } else {
+                    to_datum
+                };
+                Ok((
+                    field.name.clone(),
+                    convert(value, &field.data_type).map_err(|error| error.within(&field.name))?,
+                ))
+            };
+            Datum::Record(
+                values
+                    .iter()
+                    .zip(fields.iter())
+                    .map(field)
+                    .collect::<Result<_, _>>()?,
+            )
+        }
+        (Value::Map(entries), DataType::Map(_, value_type))
+            if entries.iter().all(|(key, _)| !key.is_null()) =>
+        {
+            Datum::Map(
+                entries
+                    .iter()
+                    .map(|(key, value)| {
+                        Ok((key.as_str().to_owned(), to_optional(value, value_type)?))
+                    })
+                    .collect::<Result<_, _>>()?,
+            )
+        }
+        _ => {
+            return Err(RecordError::new(
+                "Avro cannot hold NULL in a NOT NULL field or as the key of a map",
+            ));
+        }
+    })
+}
+
+impl Decode for Avro {
+    fn decode(&self, mut record: &[u8], rows: &mut Vec<Row>) -> Result<(), RecordError> {
+        let datum = GenericDatumReader::builder(&self.schema)
+            .build()
+            .and_then(|reader| reader.read_value(&mut record));
+        rows.push(self.to_row(datum.map_err(|error| {
+            RecordError::new(format!(
+                "the record does not have the table's Avro schema: {error}"
+            ))
+        })?)?);
+        Ok(())
+    }
+}
+
+impl Encode for Avro {
+    fn encode(&self, _: Kind, values: &[Value], out: &mut Vec<u8>) -> Result<(), RecordError> {
+        let record = self.to_record(values)?;
+        let writer = GenericDatumWriter::builder(&self.schema)
+            .validate(false)
+            .build();
+        writer
+            .and_then(|writer| writer.write_value_ref(out, &record))
+            .map(drop)
+            .map_err(RecordError::new)
+    }
+}

@@ -1,0 +1,284 @@
+//! The `csv` format. Flink's dialect has delimiters beyond ASCII, escapes outside quotes and its own rule for when to
+//! quote, which the `csv` crate cannot express.
+
+use flow_model::decimal::Notation;
+use flow_model::{DataType, Field, Kind, Options, Row, Value};
+
+use crate::{Decode, Encode, RecordError, scalar, text_of};
+
+/// Flink quotes any longer cell without inspecting it.
+const UNQUOTED_LENGTH_MAX: usize = 24;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Csv {
+    fields: Vec<Field>,
+    delimiter: char,
+    quote: Option<char>,
+    escape: Option<char>,
+    element_delimiter: char,
+    null: Option<String>,
+    comments: bool,
+    notation: Notation,
+    pub(crate) ignore_errors: bool,
+}
+
+fn character(options: &Options, key: &str) -> Result<Option<char>, String> {
+    let parse = |text: &str| match text.strip_prefix("\\u") {
+        Some(hex) => char::from_u32(u32::from_str_radix(hex, 16).ok()?),
+        None => text.replace("\\t", "\t").parse().ok(),
+    };
+    options
+        .get(key)
+        .map(|text| {
+            parse(text).ok_or_else(|| format!("option '{key}' must be one character, not '{text}'"))
+        })
+        .transpose()
+}
+
+/// The type of a member of an ARRAY or ROW.
+fn member_type(data_type: &DataType, index: usize) -> Option<&DataType> {
+    match data_type {
+        DataType::Array(element) => Some(element),
+        DataType::Row(fields) => fields.get(index).map(|field| &field.data_type),
+        _ => None,
+    }
+}
+
+impl Csv {
+    pub(crate) fn new(prefix: &str, options: &Options, fields: &[Field]) -> Result<Self, String> {
+        let flat = |data_type: &DataType| {
+            member_type(data_type, 0).is_none() && data_type.entry().is_none()
+        };
+        let supported = |field: &Field| match &field.data_type {
+            DataType::Array(element) => flat(element),
+            DataType::Row(fields) => fields.iter().all(|field| flat(&field.data_type)),
+            other => flat(other),
+        };
+        if let Some(field) = fields.iter().find(|field| !supported(field)) {
+            return Err(format!(
+                "column `{}`: format 'csv' does not support {}",
+                field.name, field.data_type
+            ));
+        }
+        let flag = |name, default| options.flag(&format!("{prefix}{name}"), default);
+        let character = |name| character(options, &format!("{prefix}{name}"));
+        Ok(Self {
+            fields: fields.to_vec(),
+            delimiter: character("field-delimiter")?.unwrap_or(','),
+            quote: (!flag("disable-quote-character", false)?)
+                .then_some(character("quote-character")?.unwrap_or('"')),
+            escape: character("escape-character")?,
+            element_delimiter: character("array-element-delimiter")?.unwrap_or(';'),
+            null: options
+                .get(&format!("{prefix}null-literal"))
+                .map(str::to_owned),
+            comments: flag("allow-comments", false)?,
+            notation: if flag("write-bigdecimal-in-scientific-notation", false)? {
+                Notation::Stripped
+            } else {
+                Notation::Java
+            },
+            ignore_errors: flag("ignore-parse-errors", false)?,
+        })
+    }
+
+    fn is_comment(&self, bytes: &[u8]) -> bool {
+        self.comments && bytes.starts_with(b"#")
+    }
+
+    pub(crate) fn record_length(&self, bytes: &[u8]) -> Option<usize> {
+        let (mut lexer, mut start) = (Lexer::Start, 0);
+        memchr::memchr_iter(b'\n', bytes).find(|end| {
+            let line =
+                String::from_utf8_lossy(&bytes[std::mem::replace(&mut start, end + 1)..=*end]);
+            self.is_comment(bytes)
+                || line
+                    .chars()
+                    .any(|c| matches!(lexer.step(self, c), Step::EndOfRecord))
+        })
+    }
+
+    fn cells(&self, text: &str) -> Result<Vec<String>, RecordError> {
+        let (mut lexer, mut cells, mut cell) = (Lexer::Start, Vec::new(), String::new());
+        for c in text.chars().chain(['\n']) {
+            match lexer.step(self, c) {
+                Step::Text(c) => cell.push(c),
+                Step::Syntax => {}
+                Step::EndOfCell => cells.push(std::mem::take(&mut cell)),
+                Step::EndOfRecord => {
+                    cells.push(cell);
+                    return Ok(cells);
+                }
+            }
+        }
+        Err(RecordError::new("a quoted cell has no closing quote"))
+    }
+
+    fn value(&self, cell: &str, data_type: &DataType) -> Result<Value, RecordError> {
+        if self.null.as_deref() == Some(cell) {
+            return Ok(Value::Null);
+        }
+        let value = if member_type(data_type, 0).is_some() {
+            let members: Vec<_> = cell
+                .split(self.element_delimiter)
+                .filter(|_| !cell.is_empty())
+                .collect();
+            match data_type {
+                DataType::Row(_) if members.is_empty() => Some(Value::Null),
+                DataType::Row(fields) if fields.len() != members.len() => None,
+                _ => members
+                    .iter()
+                    .enumerate()
+                    .map(|(index, member)| self.value(member, member_type(data_type, index)?).ok())
+                    .collect(),
+            }
+        } else {
+            scalar::parse(
+                if data_type.is_temporal() {
+                    cell.trim()
+                } else {
+                    cell
+                },
+                data_type,
+                b' ',
+            )
+        };
+        value
+            .or(self.ignore_errors.then_some(Value::Null))
+            .ok_or_else(|| scalar::invalid(cell, data_type, b' '))
+    }
+
+    fn text(&self, out: &mut Vec<u8>, value: &Value, data_type: &DataType) {
+        match value {
+            Value::Null => {
+                out.extend_from_slice(self.null.as_deref().unwrap_or_default().as_bytes())
+            }
+            Value::List(members) => {
+                for (index, member) in members.iter().enumerate() {
+                    if index > 0 {
+                        push(out, self.element_delimiter);
+                    }
+                    self.text(
+                        out,
+                        member,
+                        member_type(data_type, index).expect("a value has the type of its column"),
+                    );
+                }
+            }
+            _ => scalar::write(out, value, data_type, b' ', self.notation),
+        }
+    }
+}
+
+fn push(out: &mut Vec<u8>, c: char) {
+    out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
+}
+
+#[derive(Clone, Copy)]
+enum Lexer {
+    Start,
+    Plain,
+    Quoted,
+    AfterQuote,
+    Escaped { quoted: bool },
+}
+
+enum Step {
+    Text(char),
+    Syntax,
+    EndOfCell,
+    EndOfRecord,
+}
+
+impl Lexer {
+    fn step(&mut self, csv: &Csv, c: char) -> Step {
+        let quote = Some(c) == csv.quote;
+        let (next, step) = match *self {
+            Self::Escaped { quoted } => {
+                let control = "0nrt".find(c).map(|index| ['\0', '\n', '\r', '\t'][index]);
+                (
+                    if quoted { Self::Quoted } else { Self::Plain },
+                    Step::Text(control.unwrap_or(c)),
+                )
+            }
+            Self::Start if quote => (Self::Quoted, Step::Syntax),
+            Self::Quoted if quote => (Self::AfterQuote, Step::Syntax),
+            Self::AfterQuote if quote => (Self::Quoted, Step::Text(c)),
+            _ if Some(c) == csv.escape => (
+                Self::Escaped {
+                    quoted: matches!(self, Self::Quoted),
+                },
+                Step::Syntax,
+            ),
+            Self::Quoted => (Self::Quoted, Step::Text(c)),
+            _ if c == csv.delimiter => (Self::Start, Step::EndOfCell),
+            _ if c == '\n' => (Self::Start, Step::EndOfRecord),
+            _ if c == '\r' => (Self::Plain, Step::Syntax),
+            _ => (Self::Plain, Step::Text(c)),
+        };
+        *self = next;
+        step
+    }
+}
+
+impl Decode for Csv {
+    fn decode(&self, record: &[u8], rows: &mut Vec<Row>) -> Result<(), RecordError> {
+        let text = text_of(record)?;
+        if text.is_empty() || self.is_comment(text.as_bytes()) {
+            return Ok(());
+        }
+        let (mut cells, columns) = (self.cells(text)?, self.fields.len());
+        if cells.len() == columns + 1 {
+            cells.pop_if(|last| last.is_empty());
+        }
+        if cells.len() > columns || (cells.len() < columns && !self.ignore_errors) {
+            return Err(RecordError::new(format!(
+                "expected {columns} cells separated by {:?} ('csv.field-delimiter'), found {}",
+                self.delimiter,
+                cells.len()
+            )));
+        }
+        let values = cells.iter().zip(&self.fields).map(|(cell, field)| {
+            self.value(cell, &field.data_type)
+                .map_err(|error| error.within(&field.name))
+        });
+        let mut values: Vec<_> = values.collect::<Result<_, _>>()?;
+        values.resize(columns, Value::Null);
+        rows.push(Row::insert(values));
+        Ok(())
+    }
+}
+
+impl Encode for Csv {
+    fn encode(&self, _: Kind, values: &[Value], out: &mut Vec<u8>) -> Result<(), RecordError> {
+        for (index, (value, field)) in values.iter().zip(&self.fields).enumerate() {
+            if index > 0 {
+                push(out, self.delimiter);
+            }
+            let start = out.len();
+            self.text(out, value, &field.data_type);
+            let is_text = !value.is_null()
+                && !field.data_type.is_numeric()
+                && field.data_type != DataType::Boolean;
+            let Some(quote) = self.quote.filter(|_| is_text) else {
+                continue;
+            };
+            let cell = String::from_utf8_lossy(&out[start..]);
+            if cell.encode_utf16().count() > UNQUOTED_LENGTH_MAX
+                || cell.contains(|c| c <= quote.max(self.delimiter) || Some(c) == self.escape)
+            {
+                let cell = cell.into_owned();
+                out.truncate(start);
+                push(out, quote);
+                for c in cell.chars() {
+                    if c == quote || Some(c) == self.escape {
+                        push(out, c);
+                    }
+                    push(out, c);
+                }
+                push(out, quote);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,88 @@
+//! The `json` format. It has its own reader and writer because Flink converts and fails field by field, and because
+//! fields that a job does not use are only skipped.
+
+mod read;
+mod scan;
+mod write;
+
+use flow_model::{DataType, Field, Options};
+pub(crate) use read::Reader;
+pub(crate) use write::Writer;
+pub use write::{write_string, write_value};
+
+/// The options of the format.
+#[derive(Debug, Clone, Default)]
+pub struct Settings {
+    /// `timestamp-format.standard` is `ISO-8601`.
+    pub iso: bool,
+    /// `encode.decimal-as-plain-number`.
+    pub plain_decimals: bool,
+    pub(crate) ignore_errors: bool,
+    fail_on_missing: bool,
+    omit_nulls: bool,
+    null_keys: NullKeys,
+}
+
+#[derive(Debug, Clone, Default)]
+enum NullKeys {
+    #[default]
+    Fail,
+    Drop,
+    Literal(String),
+}
+
+impl Settings {
+    pub(crate) fn new(prefix: &str, options: &Options, fields: &[Field]) -> Result<Self, String> {
+        let flag = |name| options.flag(&format!("{prefix}{name}"), false);
+        let literal = options
+            .get(&format!("{prefix}map-null-key.literal"))
+            .unwrap_or("null");
+        // Chooses between two implementations in Flink.
+        flag("decode.json-parser.enabled")?;
+        let settings = Self {
+            iso: options.choice(
+                &format!("{prefix}timestamp-format.standard"),
+                &["SQL", "ISO-8601"],
+            )? != "SQL",
+            plain_decimals: flag("encode.decimal-as-plain-number")?,
+            ignore_errors: flag("ignore-parse-errors")?,
+            fail_on_missing: flag("fail-on-missing-field")?,
+            omit_nulls: flag("encode.ignore-null-fields")?,
+            null_keys: match options.choice(
+                &format!("{prefix}map-null-key.mode"),
+                &["FAIL", "DROP", "LITERAL"],
+            )? {
+                "FAIL" => NullKeys::Fail,
+                "DROP" => NullKeys::Drop,
+                _ => NullKeys::Literal(literal.to_owned()),
+            },
+        };
+        if settings.ignore_errors && settings.fail_on_missing {
+            return Err(format!(
+                "'{prefix}ignore-parse-errors' and '{prefix}fail-on-missing-field' cannot both be true"
+            ));
+        }
+        match fields.iter().find(|field| !supports(&field.data_type)) {
+            Some(field) => Err(format!(
+                "column `{}`: the keys of a map must be STRING in JSON",
+                field.name
+            )),
+            None => Ok(settings),
+        }
+    }
+
+    fn separator(&self) -> u8 {
+        if self.iso { b'T' } else { b' ' }
+    }
+}
+
+/// Whether values of this type can be written as JSON.
+pub fn supports(data_type: &DataType) -> bool {
+    match data_type {
+        DataType::Array(element) => supports(element),
+        DataType::Row(fields) => fields.iter().all(|field| supports(&field.data_type)),
+        _ => data_type
+            .entry()
+            .is_none_or(|(key, value)| *key == DataType::String && supports(value)),
+    }
+}

@@ -1,0 +1,252 @@
+//! JSON text to rows.
+
+use std::collections::HashMap;
+
+use flow_model::{DataType, Field, Need, Row, Value, number};
+
+use super::scan::Scanner;
+use super::{Settings, write_string};
+use crate::{Decode, RecordError, scalar, text_of};
+
+/// A type, reduced to what the job uses.
+#[derive(Debug)]
+enum Shape {
+    Unused,
+    Scalar(DataType),
+    Array(Box<Shape>),
+    Map(Box<Shape>),
+    Row(Members),
+}
+
+#[derive(Debug)]
+struct Members {
+    list: Vec<Member>,
+    by_name: HashMap<String, usize>,
+}
+
+#[derive(Debug)]
+struct Member {
+    name: String,
+    /// `"name":`. Records mostly have the table's order, so one comparison finds the next member.
+    label: Vec<u8>,
+    shape: Shape,
+}
+
+impl Members {
+    fn new(fields: &[Field], need: &Need) -> Self {
+        let member = |(index, field): (usize, &Field)| Member {
+            name: field.name.clone(),
+            label: super::write::label(&field.name),
+            shape: Shape::new(&field.data_type, need.field(index)),
+        };
+        Self {
+            list: fields.iter().enumerate().map(member).collect(),
+            by_name: fields
+                .iter()
+                .map(|field| field.name.clone())
+                .zip(0..)
+                .collect(),
+        }
+    }
+}
+
+impl Shape {
+    fn new(data_type: &DataType, need: &Need) -> Self {
+        match (data_type, data_type.entry()) {
+            _ if !need.any() => Self::Unused,
+            (DataType::Row(fields), _) => Self::Row(Members::new(fields, need)),
+            (DataType::Array(element), _) => Self::Array(Box::new(Self::new(element, &Need::All))),
+            (_, Some((_, value))) => Self::Map(Box::new(Self::new(value, &Need::All))),
+            _ => Self::Scalar(data_type.clone()),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Reader {
+    settings: Settings,
+    members: Members,
+}
+
+impl Reader {
+    pub(crate) fn new(settings: &Settings, fields: &[Field], need: &Need) -> Self {
+        Self {
+            settings: settings.clone(),
+            members: Members::new(fields, need),
+        }
+    }
+}
+
+impl Decode for Reader {
+    fn decode(&self, record: &[u8], rows: &mut Vec<Row>) -> Result<(), RecordError> {
+        let mut scanner = Scanner {
+            text: text_of(record)?,
+            at: 0,
+        };
+        let mut pass = Pass {
+            settings: &self.settings,
+            error: None,
+        };
+        let mut object = |scanner: &mut Scanner<'_>| {
+            if scanner.peek()? != b'{' {
+                pass.error = Some(RecordError::new("the record is not a JSON object"));
+                return None;
+            }
+            pass.row(scanner, &self.members)
+                .map(|values| rows.push(Row::insert(values)))
+        };
+        let done = match scanner.peek() {
+            None => return Ok(()),
+            Some(b'[') => scanner.members(b']', object),
+            Some(_) => object(&mut scanner),
+        };
+        done.ok_or_else(|| {
+            pass.error.unwrap_or_else(|| {
+                RecordError::new(format!("malformed JSON at byte {}", scanner.at))
+            })
+        })
+    }
+}
+
+/// The reading of one record. `None` without an error is malformed JSON.
+struct Pass<'a> {
+    settings: &'a Settings,
+    error: Option<RecordError>,
+}
+
+impl Pass<'_> {
+    #[cold]
+    fn bad_field(&mut self, error: RecordError) -> Option<Value> {
+        if self.settings.ignore_errors {
+            return Some(Value::Null);
+        }
+        self.error = Some(error);
+        None
+    }
+
+    fn row(&mut self, scanner: &mut Scanner<'_>, members: &Members) -> Option<Vec<Value>> {
+        let mut values: Vec<_> = members.list.iter().map(|_| Value::Null).collect();
+        let mut missing = self
+            .settings
+            .fail_on_missing
+            .then(|| vec![true; values.len()]);
+        let mut next = 0;
+        scanner.members(b'}', |scanner| {
+            scanner.peek();
+            if members
+                .list
+                .get(next)
+                .and_then(|member| scanner.literal(&member.label))
+                .is_none()
+            {
+                match members.by_name.get(&*scanner.name()?) {
+                    Some(index) => next = *index,
+                    None => return scanner.skip(0),
+                }
+            }
+            let member = &members.list[next];
+            let Some(value) = self.value(scanner, &member.shape) else {
+                self.error = self.error.take().map(|error| error.within(&member.name));
+                return None;
+            };
+            values[next] = value;
+            if let Some(missing) = &mut missing {
+                missing[next] = false;
+            }
+            next += 1;
+            Some(())
+        })?;
+        if let Some(index) = missing.and_then(|missing| missing.iter().position(|missing| *missing))
+        {
+            self.bad_field(
+                RecordError::new("it is missing, and 'fail-on-missing-field' is true")
+                    .within(&members.list[index].name),
+            )?;
+        }
+        Some(values)
+    }
+
+    #[inline]
+    fn value(&mut self, scanner: &mut Scanner<'_>, shape: &Shape) -> Option<Value> {
+        match (shape, scanner.peek()?) {
+            (Shape::Unused, _) | (_, b'n') => scanner.skip(0).map(|()| Value::Null),
+            (Shape::Scalar(data_type), b'"') => self.scalar(&scanner.string()?, data_type),
+            (Shape::Scalar(data_type), b'-' | b'0'..=b'9' | b't' | b'f') => {
+                let text = scanner.bare()?;
+                if !data_type.is_integer() {
+                    return self.scalar(text, data_type);
+                }
+                let truncated = || {
+                    text.parse::<f64>()
+                        .ok()
+                        .filter(|value| value.abs() < i64::MAX as f64)
+                        .map(|value| value as i64)
+                };
+                match text.parse().ok().or_else(truncated) {
+                    Some(value) if data_type.wrap(value) == value => Some(Value::Int(value)),
+                    _ => self.scalar(text, data_type),
+                }
+            }
+            _ => self.nested(scanner, shape),
+        }
+    }
+
+    #[inline]
+    fn scalar(&mut self, text: &str, data_type: &DataType) -> Option<Value> {
+        let separator = self.settings.separator();
+        scalar::parse(text, data_type, separator)
+            .or_else(|| self.bad_field(scalar::invalid(text, data_type, separator)))
+    }
+
+    fn nested(&mut self, scanner: &mut Scanner<'_>, shape: &Shape) -> Option<Value> {
+        match (shape, scanner.peek()?) {
+            (Shape::Row(members), b'{') => Some(Value::List(self.row(scanner, members)?.into())),
+            (Shape::Array(element), b'[') => {
+                let mut values = Vec::new();
+                scanner.members(b']', |scanner| {
+                    self.value(scanner, element).map(|value| values.push(value))
+                })?;
+                Some(Value::List(values.into()))
+            }
+            (Shape::Map(shape), b'{') => {
+                let mut entries = Vec::new();
+                scanner.members(b'}', |scanner| {
+                    entries.push((Value::string(scanner.name()?), self.value(scanner, shape)?));
+                    Some(())
+                })?;
+                Some(Value::map(entries))
+            }
+            _ => {
+                let start = scanner.at;
+                scanner.skip(0)?;
+                let text = &scanner.text[start..scanner.at];
+                match shape {
+                    Shape::Scalar(data_type) => self.scalar(&compact(text)?, data_type),
+                    Shape::Array(_) => self.bad_field(RecordError::new("expected a JSON array")),
+                    _ => self.bad_field(RecordError::new("expected a JSON object")),
+                }
+            }
+        }
+    }
+}
+
+/// Valid JSON without white space, and with strings and fractions as Flink writes them.
+fn compact(text: &str) -> Option<String> {
+    let (mut scanner, mut out) = (Scanner { text, at: 0 }, Vec::new());
+    while let Some(byte) = scanner.peek() {
+        match byte {
+            b'"' => write_string(&mut out, &scanner.string()?),
+            b'-' | b'0'..=b'9' => match scanner.bare()? {
+                text if text.contains(['.', 'e', 'E']) => {
+                    number::write_double(&mut out, text.parse().ok()?, &DataType::Double)
+                }
+                text => out.extend_from_slice(text.as_bytes()),
+            },
+            _ => {
+                out.push(byte);
+                scanner.at += 1;
+            }
+        }
+    }
+    String::from_utf8(out).ok()
+}

@@ -1,0 +1,222 @@
+//! Record formats with Flink's options and conversions: `json`, `debezium-json`, `csv`, `raw` and `avro`.
+
+pub mod avro;
+mod csv;
+mod debezium;
+pub mod json;
+mod raw;
+mod scalar;
+
+use flow_model::{Changelog, Field, Kind, Need, Options, Row, Value};
+pub use raw::Charset;
+
+/// The names that [`Format::new`] accepts.
+pub const FORMATS: &[&str] = &["json", "debezium-json", "csv", "raw", "avro"];
+
+/// Why a record cannot be read or written.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{}{cause}", field.as_ref().map(|field| format!("field `{field}`: ")).unwrap_or_default())]
+pub struct RecordError {
+    /// The path of the field, if the fault lies in one.
+    pub field: Option<String>,
+    /// What is wrong.
+    pub cause: String,
+}
+
+impl RecordError {
+    #[cold]
+    fn new(cause: impl ToString) -> Self {
+        Self {
+            field: None,
+            cause: cause.to_string(),
+        }
+    }
+
+    #[cold]
+    fn within(mut self, name: &str) -> Self {
+        self.field = Some(
+            self.field
+                .map_or_else(|| name.to_owned(), |inner| format!("{name}.{inner}")),
+        );
+        self
+    }
+}
+
+/// A format bound to its options and columns.
+#[derive(Debug, Clone)]
+pub struct Format {
+    fields: Vec<Field>,
+    syntax: Syntax,
+}
+
+#[derive(Debug, Clone)]
+enum Syntax {
+    Json(json::Settings),
+    Debezium(debezium::Settings),
+    Csv(csv::Csv),
+    Raw(raw::Raw),
+    Avro(Box<avro::Avro>),
+}
+
+impl Format {
+    /// Reads the options that start with `prefix` and the format's name. The prefix is empty, `key.` or `value.`.
+    pub fn new(
+        name: &str,
+        prefix: &str,
+        options: &Options,
+        fields: Vec<Field>,
+    ) -> Result<Self, String> {
+        let prefix = format!("{prefix}{name}.");
+        let syntax = match name {
+            "json" => Syntax::Json(json::Settings::new(&prefix, options, &fields)?),
+            "debezium-json" => {
+                Syntax::Debezium(debezium::Settings::new(&prefix, options, &fields)?)
+            }
+            "csv" => Syntax::Csv(csv::Csv::new(&prefix, options, &fields)?),
+            "raw" => Syntax::Raw(raw::Raw::new(&prefix, options, &fields)?),
+            "avro" => Syntax::Avro(Box::new(avro::Avro::new(&prefix, options, &fields)?)),
+            _ => {
+                return Err(format!(
+                    "format '{name}' is not supported; the formats are {}",
+                    FORMATS.join(", ")
+                ));
+            }
+        };
+        Ok(Self { fields, syntax })
+    }
+
+    /// The kinds of change that the format can carry.
+    pub fn changelog(&self) -> Changelog {
+        if matches!(self.syntax, Syntax::Debezium(_)) {
+            Changelog::Retract
+        } else {
+            Changelog::Append
+        }
+    }
+
+    /// Schema and conversions for container files, if this is Avro.
+    pub fn avro(&self) -> Option<&avro::Avro> {
+        if let Syntax::Avro(avro) = &self.syntax {
+            Some(avro)
+        } else {
+            None
+        }
+    }
+
+    /// The length of the first record of a text file, without its line feed, or `None` if `bytes` end before it does.
+    pub fn record_length(&self, bytes: &[u8]) -> Option<usize> {
+        match &self.syntax {
+            Syntax::Csv(csv) => csv.record_length(bytes),
+            _ => memchr::memchr(b'\n', bytes),
+        }
+    }
+
+    /// A decoder that may leave NULL what `needs`, one for each field, does not ask for.
+    pub fn decoder(&self, needs: &[Need]) -> Decoder {
+        let need = Need::Fields(needs.to_vec());
+        let (decode, skips_bad_records): (Box<dyn Decode>, _) = match &self.syntax {
+            Syntax::Json(settings) => (
+                Box::new(json::Reader::new(settings, &self.fields, &need)),
+                settings.ignore_errors,
+            ),
+            Syntax::Debezium(settings) => (
+                Box::new(debezium::Reader::new(settings, &self.fields, need)),
+                settings.json.ignore_errors,
+            ),
+            Syntax::Csv(csv) => (Box::new(csv.clone()), csv.ignore_errors),
+            Syntax::Raw(raw) => (Box::new(raw.clone()), false),
+            Syntax::Avro(avro) => (avro.clone(), false),
+        };
+        Decoder {
+            decode,
+            skips_bad_records,
+        }
+    }
+
+    /// An encoder.
+    pub fn encoder(&self) -> Encoder {
+        Encoder(match &self.syntax {
+            Syntax::Json(settings) => Box::new(json::Writer::new(settings, &self.fields)),
+            Syntax::Debezium(settings) => Box::new(debezium::Writer(json::Writer::new(
+                &settings.json,
+                &self.fields,
+            ))),
+            Syntax::Csv(csv) => Box::new(csv.clone()),
+            Syntax::Raw(raw) => Box::new(raw.clone()),
+            Syntax::Avro(avro) => avro.clone(),
+        })
+    }
+}
+
+trait Decode: Send + Sync + std::fmt::Debug {
+    fn decode(&self, record: &[u8], rows: &mut Vec<Row>) -> Result<(), RecordError>;
+
+    /// The row that a null key or value stands for.
+    fn null(&self) -> Option<Row> {
+        None
+    }
+}
+
+trait Encode: Send + Sync + std::fmt::Debug {
+    fn encode(&self, kind: Kind, values: &[Value], out: &mut Vec<u8>) -> Result<(), RecordError>;
+
+    fn is_null(&self, _values: &[Value]) -> bool {
+        false
+    }
+}
+
+/// Turns records into rows.
+#[derive(Debug)]
+pub struct Decoder {
+    decode: Box<dyn Decode>,
+    skips_bad_records: bool,
+}
+
+impl Decoder {
+    /// Appends the rows of one record: none, one or several. `None` is a null key or value. An error appends nothing.
+    pub fn decode(&self, record: Option<&[u8]>, rows: &mut Vec<Row>) -> Result<(), RecordError> {
+        let Some(record) = record else {
+            rows.extend(self.decode.null());
+            return Ok(());
+        };
+        let before = rows.len();
+        self.decode
+            .decode(record, rows)
+            .inspect_err(|_| rows.truncate(before))
+    }
+
+    /// Whether `ignore-parse-errors` is set: the caller counts a record that fails, and goes on.
+    pub fn skips_bad_records(&self) -> bool {
+        self.skips_bad_records
+    }
+}
+
+/// Turns rows into records.
+#[derive(Debug)]
+pub struct Encoder(Box<dyn Encode>);
+
+impl Encoder {
+    /// Appends one record, without a line end. Returns false if the record is null, as NULL is in `raw`.
+    pub fn encode(
+        &self,
+        kind: Kind,
+        values: &[Value],
+        out: &mut Vec<u8>,
+    ) -> Result<bool, RecordError> {
+        if self.0.is_null(values) {
+            return Ok(false);
+        }
+        self.0.encode(kind, values, out).map(|()| true)
+    }
+}
+
+/// A record of a text format, without its byte order mark.
+fn text_of(record: &[u8]) -> Result<&str, RecordError> {
+    match std::str::from_utf8(record) {
+        Ok(text) => Ok(text.strip_prefix('\u{feff}').unwrap_or(text)),
+        Err(error) => Err(RecordError::new(format!(
+            "the record is not UTF-8 text (at byte {})",
+            error.valid_up_to()
+        ))),
+    }
+}

@@ -1,0 +1,92 @@
+//! Values without members as text, the same in JSON and CSV.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use flow_model::decimal::{self, Notation};
+use flow_model::time::{self, Fraction};
+use flow_model::{DataType, Timestamp, Value, number};
+
+use crate::RecordError;
+
+/// `separator` stands between date and time.
+#[inline]
+pub(crate) fn parse(text: &str, data_type: &DataType, separator: u8) -> Option<Value> {
+    let bytes = text.as_bytes();
+    Some(match data_type {
+        DataType::String => text.into(),
+        DataType::Boolean => text.trim().eq_ignore_ascii_case("true").into(),
+        DataType::Float | DataType::Double => number::parse_double(text, data_type)?.into(),
+        DataType::Decimal(precision, scale) => {
+            decimal::parse(text.trim(), (*precision, *scale))?.into()
+        }
+        DataType::Bytes => Value::Bytes(BASE64_STANDARD.decode(text).ok()?.into()),
+        DataType::Date => time::parse_date(bytes)?.into(),
+        DataType::Time(precision) => time::parse_time(bytes)?.truncate(*precision).millis.into(),
+        DataType::Timestamp(precision) => timestamp(bytes, separator, *precision)?,
+        DataType::TimestampLtz(precision) => {
+            timestamp(bytes.strip_suffix(b"Z")?, separator, *precision)?
+        }
+        DataType::Null => Value::Null,
+        _ if data_type.is_integer() || data_type.is_interval() => {
+            number::parse_int(text, data_type)?.into()
+        }
+        _ => return None,
+    })
+}
+
+/// Flink stores milliseconds up to precision 3 and nanoseconds above, whatever the precision says.
+#[inline]
+fn timestamp(text: &[u8], separator: u8, precision: u8) -> Option<Value> {
+    let value = time::parse_timestamp(text, separator)?;
+    Some(if precision <= 3 {
+        Value::millis(value.millis)
+    } else {
+        value.into()
+    })
+}
+
+#[cold]
+pub(crate) fn invalid(text: &str, data_type: &DataType, separator: u8) -> RecordError {
+    let separator = char::from(separator);
+    let expected = match data_type {
+        DataType::Date => "; expected 2024-01-31".to_owned(),
+        DataType::Timestamp(_) => format!("; expected 2024-01-31{separator}10:00:05.123"),
+        DataType::TimestampLtz(_) => format!("; expected 2024-01-31{separator}10:00:05.123Z"),
+        _ => String::new(),
+    };
+    RecordError::new(format!(
+        "{:?} is not a valid {data_type}{expected}",
+        &text[..text.floor_char_boundary(60)]
+    ))
+}
+
+/// Writes without quotes or escapes.
+#[inline]
+pub(crate) fn write(
+    out: &mut Vec<u8>,
+    value: &Value,
+    data_type: &DataType,
+    separator: u8,
+    notation: Notation,
+) {
+    match (value, data_type) {
+        (Value::Int(days), DataType::Date) => time::write_date(out, *days),
+        (Value::Int(millis), DataType::Time(_)) => {
+            time::write_time(out, Timestamp::from_millis(*millis), Fraction::AtLeast(0))
+        }
+        (Value::Int(value), _) => number::write_int(out, *value),
+        (Value::Bool(value), _) => out.extend_from_slice(if *value { b"true" } else { b"false" }),
+        (Value::Double(value), _) => number::write_double(out, *value, data_type),
+        (Value::Decimal(digits), _) => decimal::write(out, (*digits, data_type.scale()), notation),
+        (Value::Timestamp(value), _) => {
+            time::write_timestamp(out, *value, separator, Fraction::AtLeast(0));
+            if matches!(data_type, DataType::TimestampLtz(_)) {
+                out.push(b'Z');
+            }
+        }
+        (Value::Bytes(bytes), _) => out.extend_from_slice(BASE64_STANDARD.encode(bytes).as_bytes()),
+        (Value::String(text), _) => out.extend_from_slice(text.as_bytes()),
+        (Value::Null | Value::List(_) | Value::Map(_), _) => {
+            unreachable!("each format writes these itself")
+        }
+    }
+}

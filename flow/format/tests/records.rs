@@ -1,0 +1,116 @@
+//! Errors of bad records, and seeded fuzzing of every decoder. Results of good records are compared with Flink elsewhere.
+#![cfg(test)]
+
+use flow_format::{FORMATS, Format, RecordError};
+use flow_model::{DataType, Field, Kind, Need, Row, Value};
+
+fn columns() -> (Vec<Field>, Vec<Value>) {
+    let nested = DataType::Row([Field::new("n", DataType::Int)].into());
+    [
+        ("s", DataType::String, Value::from("a \"é\",\n\u{1}")),
+        ("d", DataType::Decimal(10, 2), Value::Decimal(-110_000)),
+        (
+            "t",
+            DataType::Timestamp(3),
+            Value::millis(1_700_000_000_120),
+        ),
+        (
+            "a",
+            DataType::array(DataType::Double),
+            [Value::from(1e-9), 2.5.into()].into_iter().collect(),
+        ),
+        ("r", nested, [Value::Int(7)].into_iter().collect()),
+    ]
+    .into_iter()
+    .map(|(name, data_type, value)| (Field::new(name, data_type), value))
+    .unzip()
+}
+
+fn format(name: &str, width: usize) -> Format {
+    Format::new(name, "", &Default::default(), columns().0[..width].to_vec()).unwrap()
+}
+
+fn decode(format: &Format, record: &[u8]) -> Result<Vec<Row>, RecordError> {
+    let mut rows = Vec::new();
+    format
+        .decoder(&vec![Need::All; 5])
+        .decode(Some(record), &mut rows)
+        .map(|()| rows)
+}
+
+#[test]
+fn records_round_trip_and_mutations_give_whole_rows_or_errors() {
+    let mut rng = fastrand::Rng::with_seed(7);
+    for &name in FORMATS {
+        let width = if name == "raw" { 1 } else { 5 };
+        let (format, values, mut record) = (
+            format(name, width),
+            columns().1[..width].to_vec(),
+            Vec::new(),
+        );
+        assert!(
+            format
+                .encoder()
+                .encode(Kind::Insert, &values, &mut record)
+                .unwrap()
+        );
+        assert_eq!(
+            decode(&format, &record).unwrap(),
+            [Row::insert(values)],
+            "{name}"
+        );
+        for _ in 0..4_000 {
+            let mut mutated = record.clone();
+            for _ in 0..rng.u8(1..4) {
+                let at = rng.usize(..mutated.len());
+                match rng.u8(..4) {
+                    0 => mutated[at] = rng.u8(..),
+                    1 => mutated.truncate(at + 1),
+                    _ => mutated.insert(at, record[rng.usize(..record.len())]),
+                }
+            }
+            match decode(&format, &mutated) {
+                Ok(rows) => assert!(rows.iter().all(|row| row.values.len() == width)),
+                Err(error) if error.cause.starts_with("malformed") => {
+                    assert!(serde_json::from_slice::<serde_json::Value>(&mutated).is_err())
+                }
+                Err(_) => {}
+            }
+        }
+    }
+}
+
+#[test]
+fn an_error_names_field_and_cause() {
+    let error = |name, record: &[u8]| decode(&format(name, 5), record).unwrap_err().to_string();
+    assert_eq!(
+        error("json", br#"{"r":{"n":3000000000}}"#),
+        r#"field `r.n`: "3000000000" is not a valid INT"#
+    );
+    assert_eq!(
+        error("json", b"{\"s\":\"\xe9\"}"),
+        "the record is not UTF-8 text (at byte 6)"
+    );
+    assert_eq!(
+        error(
+            "json",
+            format!("{{\"x\":{}", "[".repeat(100_000)).as_bytes()
+        ),
+        "malformed JSON at byte 1005"
+    );
+    assert_eq!(
+        error("csv", b"a;1;2"),
+        "expected 5 cells separated by ',' ('csv.field-delimiter'), found 1"
+    );
+    assert!(error("debezium-json", br#"{"op":"d"}"#).contains("REPLICA IDENTITY FULL"));
+}
+
+#[test]
+fn a_line_feed_in_quotes_does_not_end_a_csv_record() {
+    assert_eq!(
+        format("csv", 2).record_length(b"\"a\n\"\"b\",1\r\nc"),
+        Some(10)
+    );
+    assert_eq!(format("csv", 2).record_length(b"5\" nail,1\nc"), Some(9));
+    assert_eq!(format("csv", 2).record_length(b"\"a\nb"), None);
+}

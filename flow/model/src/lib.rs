@@ -1,0 +1,22 @@
+//! Flink SQL's types and values, their text forms, and their encoding in state.
+
+pub mod codec;
+mod data_type;
+pub mod decimal;
+mod need;
+pub mod number;
+mod options;
+mod print;
+mod row;
+pub mod time;
+mod value;
+mod zone;
+
+pub use data_type::{DataType, Field};
+pub use need::Need;
+pub use options::{Options, parse_duration_ms};
+pub use print::print_row;
+pub use row::{Changelog, Kind, Row};
+pub use time::Timestamp;
+pub use value::Value;
+pub use zone::Zone;

@@ -1,0 +1,211 @@
+//! Dates, times and timestamps, and their ISO text.
+
+use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime};
+
+/// Milliseconds in a day.
+pub const DAY_MS: i64 = 86_400_000;
+/// 1970-01-01 in days from the start of the common era.
+const EPOCH_DAYS: i64 = 719_163;
+
+/// Time since 1970-01-01 00:00.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Timestamp {
+    /// Whole milliseconds, rounded down.
+    pub millis: i64,
+    /// Nanoseconds within the millisecond.
+    pub nanos: u32,
+}
+
+impl Timestamp {
+    /// Whole milliseconds.
+    #[inline]
+    pub fn from_millis(millis: i64) -> Self {
+        Self { millis, nanos: 0 }
+    }
+
+    /// From calendar fields.
+    pub fn from_civil(civil: NaiveDateTime) -> Self {
+        let utc = civil.and_utc();
+        Self {
+            millis: utc.timestamp_millis(),
+            nanos: utc.timestamp_subsec_nanos() % 1_000_000,
+        }
+    }
+
+    /// Calendar fields, clamped to some 250,000 years around 1970.
+    pub fn civil(self) -> NaiveDateTime {
+        const SECONDS_MAX: i64 = 8_000_000_000_000;
+        let seconds = self
+            .millis
+            .div_euclid(1_000)
+            .clamp(-SECONDS_MAX, SECONDS_MAX);
+        DateTime::from_timestamp(seconds, self.nano_of_second())
+            .unwrap_or_default()
+            .naive_utc()
+    }
+
+    /// Later by `millis`.
+    #[inline]
+    pub fn plus(self, millis: i64) -> Self {
+        Self {
+            millis: self.millis.saturating_add(millis),
+            ..self
+        }
+    }
+
+    /// Days since 1970.
+    #[inline]
+    pub fn days(self) -> i64 {
+        self.millis.div_euclid(DAY_MS)
+    }
+
+    /// Milliseconds since midnight.
+    #[inline]
+    pub fn time_of_day(self) -> i64 {
+        self.millis.rem_euclid(DAY_MS)
+    }
+
+    /// The fraction of the second.
+    #[inline]
+    pub fn nano_of_second(self) -> u32 {
+        self.millis.rem_euclid(1_000) as u32 * 1_000_000 + self.nanos
+    }
+
+    /// Keeps `precision` fractional digits.
+    #[inline]
+    pub fn truncate(self, precision: u8) -> Self {
+        match u32::from(precision) {
+            3 => Self::from_millis(self.millis),
+            digits @ 0..3 => Self::from_millis(
+                self.millis
+                    .saturating_sub(self.millis.rem_euclid(10_i64.pow(3 - digits))),
+            ),
+            digits => Self {
+                nanos: self.nanos - self.nanos % 10_u32.pow(9 - digits.min(9)),
+                ..self
+            },
+        }
+    }
+}
+
+/// Days since 1970, if the date exists.
+#[inline]
+pub fn days_of(year: i32, month: u32, day: u32) -> Option<i64> {
+    Some(i64::from(NaiveDate::from_ymd_opt(year, month, day)?.num_days_from_ce()) - EPOCH_DAYS)
+}
+
+#[inline]
+fn number(digits: &[u8]) -> Option<u32> {
+    digits.iter().try_fold(0, |sum, digit| {
+        digit
+            .is_ascii_digit()
+            .then(|| sum * 10 + u32::from(digit - b'0'))
+    })
+}
+
+/// Parses `yyyy-MM-dd` into days.
+#[inline]
+pub fn parse_date(text: &[u8]) -> Option<i64> {
+    let [year @ .., b'-', m1, m2, b'-', d1, d2] = <[u8; 10]>::try_from(text).ok()? else {
+        return None;
+    };
+    days_of(
+        number(&year)? as i32,
+        number(&[m1, m2])?,
+        number(&[d1, d2])?,
+    )
+}
+
+/// Parses `HH:mm[:ss[.fraction]]` into the time since midnight.
+#[inline]
+pub fn parse_time(text: &[u8]) -> Option<Timestamp> {
+    let [h1, h2, b':', m1, m2, rest @ ..] = text else {
+        return None;
+    };
+    let (second, nanos) = match rest {
+        [] => (0, 0),
+        [b':', s1, s2] => (number(&[*s1, *s2])?, 0),
+        [b':', s1, s2, b'.', fraction @ ..] if fraction.len() <= 9 => (
+            number(&[*s1, *s2])?,
+            number(fraction)? * 10_u32.pow(9 - fraction.len() as u32),
+        ),
+        _ => return None,
+    };
+    let (hour, minute) = (number(&[*h1, *h2])?, number(&[*m1, *m2])?);
+    (hour < 24 && minute < 60 && second < 60).then(|| Timestamp {
+        millis: i64::from(((hour * 60 + minute) * 60 + second) * 1_000 + nanos / 1_000_000),
+        nanos: nanos % 1_000_000,
+    })
+}
+
+/// Parses a date, `separator` and a time.
+#[inline]
+pub fn parse_timestamp(text: &[u8], separator: u8) -> Option<Timestamp> {
+    let (date, time) = text.split_at_checked(10)?;
+    Some(parse_time(time.strip_prefix(&[separator])?)?.plus(parse_date(date)? * DAY_MS))
+}
+
+/// How many fractional digits of a second are written.
+#[derive(Debug, Clone, Copy)]
+pub enum Fraction {
+    /// As many as the value needs, and at least this many.
+    AtLeast(u8),
+    /// As many groups of three as the value needs.
+    Groups,
+}
+
+#[inline]
+fn pair(value: u32) -> [u8; 2] {
+    [b'0' + (value / 10) as u8, b'0' + (value % 10) as u8]
+}
+
+/// Writes `yyyy-MM-dd`.
+pub fn write_date(out: &mut Vec<u8>, days: i64) {
+    let date = Timestamp::from_millis(days.saturating_mul(DAY_MS))
+        .civil()
+        .date();
+    let Ok(year @ 0..10_000) = u32::try_from(date.year()) else {
+        return out.extend(date.to_string().bytes());
+    };
+    let ([y1, y2], [y3, y4], [m1, m2], [d1, d2]) = (
+        pair(year / 100),
+        pair(year % 100),
+        pair(date.month()),
+        pair(date.day()),
+    );
+    out.extend_from_slice(&[y1, y2, y3, y4, b'-', m1, m2, b'-', d1, d2]);
+}
+
+/// Writes the time of day as `HH:mm:ss[.fraction]`.
+pub fn write_time(out: &mut Vec<u8>, time: Timestamp, fraction: Fraction) {
+    let seconds = (time.time_of_day() / 1_000) as u32;
+    let ([h1, h2], [m1, m2], [s1, s2]) = (
+        pair(seconds / 3_600),
+        pair(seconds / 60 % 60),
+        pair(seconds % 60),
+    );
+    out.extend_from_slice(&[h1, h2, b':', m1, m2, b':', s1, s2]);
+    let mut buffer = itoa::Buffer::new();
+    let digits = &buffer
+        .format(1_000_000_000 + time.nano_of_second())
+        .as_bytes()[1..];
+    let needed = digits
+        .iter()
+        .rposition(|digit| *digit != b'0')
+        .map_or(0, |last| last + 1);
+    let count = match fraction {
+        Fraction::AtLeast(count) => needed.max(count.into()),
+        Fraction::Groups => needed.next_multiple_of(3),
+    };
+    if count > 0 {
+        out.push(b'.');
+        out.extend_from_slice(&digits[..count]);
+    }
+}
+
+/// Writes a date, `separator` and a time.
+pub fn write_timestamp(out: &mut Vec<u8>, value: Timestamp, separator: u8, fraction: Fraction) {
+    write_date(out, value.days());
+    out.push(separator);
+    write_time(out, value, fraction);
+}
