@@ -1,9 +1,7 @@
 //! The leader copies what nothing is appended to any more: the records first, then a new list, and then the partition's replicas agree on
 //! that list. Until they have, all stays as it was, whatever is in the bucket.
 
-use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::time::Duration;
 
 use thalweg_log::GroupId;
 use thalweg_log::partition::{Tier, TierList};
@@ -16,14 +14,16 @@ use super::list::{List, Object};
 use super::pack::{Packed, pack};
 use super::read::checksum;
 use super::sign::sha256;
-use super::{TierError, begin, names};
-use crate::limits::{TIER_AGREEMENT_LOOK, TIER_COPIES_AT_ONCE, TIER_RETRY_MIN};
+use super::{TierError, names};
+use crate::limits::TIER_AGREEMENT_LOOK;
 use crate::node::Node;
 
 /// What a leader remembers of a partition in its epoch.
 #[derive(Debug)]
 pub(super) struct Led {
     pub(super) epoch: LeaderEpoch,
+    /// The high watermark before this leader's first upload.
+    pub(super) initial_end: Offset,
     /// What earlier leaders left behind is gone.
     pub(super) is_swept: bool,
     /// Objects that no list names any more.
@@ -34,80 +34,10 @@ pub(super) struct Led {
     pub(super) again: Vec<String>,
 }
 
-/// One look at all partitions.
-struct Round {
-    left: RefCell<Vec<GroupId>>,
-    is_well: Cell<bool>,
-}
-
-/// Looks after all partitions of which something is or is to be in the bucket.
-pub(crate) async fn keep_copying(node: Rc<Node>) {
-    let interval = node.config.tier_interval();
-    let mut pause = interval;
-    loop {
-        sleep(pause).await;
-        let groups: Vec<GroupId> = node.with_shard(|shard| shard.tiered().collect());
-        node.tiered
-            .led
-            .borrow_mut()
-            .retain(|group, _| groups.contains(group));
-        pause = if node.tend_all(groups).await {
-            node.tiered.copy_trouble.end();
-            interval
-        } else {
-            next_pause(pause, interval)
-        };
-    }
-}
-
-/// A failure is tried again soon, and then less and less often.
-fn next_pause(before: Duration, interval: Duration) -> Duration {
-    let first = TIER_RETRY_MIN.min(interval);
-    if before >= interval {
-        first
-    } else {
-        (before * 2).min(interval)
-    }
-}
-
 impl Node {
-    /// Looks after partitions, some at a time; whether the bucket did what it should.
-    async fn tend_all(self: &Rc<Self>, groups: Vec<GroupId>) -> bool {
-        let round = Rc::new(Round {
-            left: RefCell::new(groups),
-            is_well: Cell::new(true),
-        });
-        let all = [0; TIER_COPIES_AT_ONCE].map(|_| {
-            let (node, round) = (Rc::clone(self), Rc::clone(&round));
-            begin(async move { node.tend_next(&round).await })
-        });
-        for one in all {
-            if let Err(error) = one.await {
-                tracing::error!(%error, "a partition's older records were not looked after");
-            }
-        }
-        round.is_well.get()
-    }
-
-    /// Looks after partitions as long as there are some. A bucket that is gone is not waited for once for each of them.
-    async fn tend_next(self: &Rc<Self>, round: &Round) {
-        while round.is_well.get() {
-            let next = round.left.borrow_mut().pop();
-            let Some(group) = next else {
-                return;
-            };
-            if let Err(error) = self.tend(group).await {
-                if matches!(error, TierError::Bucket(_) | TierError::NoBucket) {
-                    round.is_well.set(false);
-                }
-                self.note_not_copied(group, &error);
-            }
-        }
-    }
-
-    fn note_not_copied(&self, group: GroupId, error: &TierError) {
+    pub(super) fn note_not_copied(&self, group: GroupId, error: &TierError) {
         let status = self.with_shard(|shard| shard.tier(group));
-        let Some(status) = status.filter(|_| !matches!(error, TierError::NotLed)) else {
+        let Some(status) = status else {
             return;
         };
         self.tiered.counts.failed_copies.count();
@@ -128,8 +58,8 @@ impl Node {
         Ok((status, epoch))
     }
 
-    /// Copies what is to be copied of a partition, and removes what is to go.
-    async fn tend(self: &Rc<Self>, group: GroupId) -> Result<(), TierError> {
+    /// Deletes what has expired of a partition and uploads its next segment; whether there was one.
+    pub(super) async fn tend(self: &Rc<Self>, group: GroupId) -> Result<bool, TierError> {
         let (status, epoch) = self.tier_led(group)?;
         let topic = names::topic_folder(&status.topic_name, status.partition.topic);
         self.tiered.tended.borrow_mut().push(topic.clone());
@@ -145,28 +75,28 @@ impl Node {
         self: &Rc<Self>,
         group: GroupId,
         (status, epoch): (&TierStatus, LeaderEpoch),
-    ) -> Result<(), TierError> {
-        self.begin_to_lead(group, epoch);
-        if !self.is_tiered(&status.topic_name) {
-            return self.end_tier(group, epoch).await;
-        }
-        if let Some(led) = self.tiered.led.borrow_mut().get_mut(&group) {
-            led.obsolete.append(&mut led.again);
+    ) -> Result<bool, TierError> {
+        self.begin_to_lead(group, epoch, status.marks.high_watermark);
+        if self.committed_config(status)?.tiering.is_none() {
+            self.end_tier(group, epoch).await?;
+            return Ok(false);
         }
         self.sweep(group, epoch).await?;
-        self.expire(group, epoch).await?;
-        self.remove_obsolete(group).await?;
-        while self.copy_next(group, epoch).await? {
-            self.remove_obsolete(group).await?;
+        let expired = self.expire(group, epoch).await;
+        // Uploads free the disk, so they go on while deletes fail.
+        if let Err(error) = self.remove_obsolete(group).await {
+            self.tiered.note_not_removed(&error);
         }
-        Ok(())
+        expired?;
+        self.copy_next(group, epoch).await
     }
 
-    fn begin_to_lead(&self, group: GroupId, epoch: LeaderEpoch) {
+    fn begin_to_lead(&self, group: GroupId, epoch: LeaderEpoch, initial_end: Offset) {
         let mut led = self.tiered.led.borrow_mut();
         if led.get(&group).is_none_or(|led| led.epoch != epoch) {
             let begun = Led {
                 epoch,
+                initial_end,
                 is_swept: false,
                 obsolete: Vec::new(),
                 late: Vec::new(),
@@ -190,7 +120,7 @@ impl Node {
     }
 
     /// A name that nobody else gives.
-    fn tier_id(&self, epoch: LeaderEpoch) -> TierList {
+    pub(super) fn tier_id(&self, epoch: LeaderEpoch) -> TierList {
         let number = self.tiered.next_number.get();
         self.tiered.next_number.set(number.wrapping_add(1));
         TierList { epoch, number }
@@ -227,17 +157,15 @@ impl Node {
         let packed = packed.inspect_err(|_| self.note_late(group, &name))?;
         self.tiered.counts.copied_bytes.add(packed.len());
         let mut list = self.listed(group).await?;
+        let mut gone = Vec::new();
         // What a deletion of records jumped over is no part of the log any more.
         if list
             .objects
             .last()
             .is_some_and(|last| last.next != packed.first)
         {
-            let gone = std::mem::take(&mut list.objects);
-            let gone = gone
-                .iter()
-                .map(|of| names::segment(&folder, of.first, of.id));
-            self.note_obsolete(group, gone.collect());
+            let objects = list.objects.drain(..);
+            gone.extend(objects.map(|of| names::segment(&folder, of.first, of.id)));
         }
         list.objects.push(Object {
             first: packed.first,
@@ -248,9 +176,8 @@ impl Node {
             copied: self.clock.now().wall,
             id,
         });
-        let kept = |led: &mut Led| led.obsolete.retain(|of| *of != name);
         self.agree_on(group, epoch, (list, Offset::ZERO)).await?;
-        self.tiered.led.borrow_mut().get_mut(&group).map(kept);
+        self.note_obsolete(group, gone);
         Ok(true)
     }
 
@@ -295,6 +222,13 @@ impl Node {
         self.note_obsolete(group, vec![name.clone()]);
         let stored = self.tiered.copiers.run(work).await?;
         stored.inspect_err(|_| self.note_late(group, &name))?;
+        // A proposal may commit even if waiting for it fails. If it does not, the next leader's sweep deletes these two.
+        let newest = list.objects.last();
+        let newest = newest.map(|of| names::segment(&folder, of.first, of.id));
+        if let Some(led) = self.tiered.led.borrow_mut().get_mut(&group) {
+            led.obsolete
+                .retain(|of| *of != name && Some(of) != newest.as_ref());
+        }
         let kept = Kept::List(Rc::new(list));
         self.tiered
             .cache
@@ -304,7 +238,6 @@ impl Node {
         self.propose_tier(group, epoch, (TierChange::Is(tier), start))
             .await?;
         if let Some(led) = self.tiered.led.borrow_mut().get_mut(&group) {
-            led.obsolete.retain(|of| *of != name);
             led.obsolete.extend(before);
         }
         Ok(())

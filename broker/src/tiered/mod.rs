@@ -13,6 +13,8 @@ mod names;
 mod pack;
 mod read;
 mod removed;
+mod restored;
+mod schedule;
 mod sign;
 mod threads;
 mod times;
@@ -41,9 +43,9 @@ use crate::limits::{TIER_COPIES_AT_ONCE, TIER_READS_AT_ONCE};
 use crate::node::Node;
 use crate::observe::metrics::Counter;
 
-pub(crate) use self::copy::keep_copying;
 pub(crate) use self::read::Wish;
 pub(crate) use self::removed::keep_removing;
+pub(crate) use self::schedule::keep_copying;
 
 /// Why older records cannot be read or copied now.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -56,6 +58,10 @@ pub(crate) enum TierError {
     Damaged { name: String, why: String },
     #[error("records here cannot be read: {0}")]
     Local(String),
+    #[error(
+        "{0} in the bucket is newer than this data directory: restore the objects from the same backup, under their own thalweg.tiered.s3.prefix (docs/tiered-storage.md)"
+    )]
+    BucketAhead(String),
     /// Another replica leads by now, or the partition is gone.
     #[error("the partition is no longer led here")]
     NotLed,
@@ -91,6 +97,7 @@ impl TierError {
             Self::NoBucket
             | Self::Bucket(_)
             | Self::Damaged { .. }
+            | Self::BucketAhead(_)
             | Self::Local(_)
             | Self::NoThread => ErrorCode::KafkaStorageError,
         }
@@ -116,6 +123,7 @@ pub(crate) struct Tiered {
     failed: RefCell<Vec<(GroupId, ErrorCode)>>,
     copy_trouble: Trouble,
     read_trouble: Trouble,
+    removal_trouble: Trouble,
     /// Something is to be removed from the bucket.
     removals: tokio::sync::Notify,
     counts: Counts,
@@ -183,9 +191,16 @@ impl Tiered {
             failed: RefCell::default(),
             copy_trouble: Trouble::new("older records are copied to the bucket again"),
             read_trouble: Trouble::new("records are fetched from the bucket again"),
+            removal_trouble: Trouble::new("objects are deleted from the bucket again"),
             removals: tokio::sync::Notify::new(),
             counts: Counts::default(),
         })
+    }
+
+    fn note_not_removed(&self, error: &TierError) {
+        self.counts.failed_removals.count();
+        let what = "records that were deleted stay in the bucket for now";
+        self.removal_trouble.say(what, error);
     }
 
     fn bucket(&self) -> Result<Arc<Bucket>, TierError> {

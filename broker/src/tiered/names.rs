@@ -41,6 +41,12 @@ pub(super) fn id(name: &str) -> Option<TierList> {
     })
 }
 
+/// The first offset of a segment, by its name.
+pub(super) fn first_offset(name: &str) -> Option<Offset> {
+    let name = name.strip_suffix(".segment")?.rsplit('/').next()?;
+    Offset::from_wire(name.split_once('.')?.0.parse().ok()?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

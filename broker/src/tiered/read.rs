@@ -13,8 +13,8 @@ use tokio::sync::Notify;
 use super::cache::{Kept, Key};
 use super::index::{Index, Piece};
 use super::list::{List, Object};
-use super::{TierError, begin, names};
-use crate::limits::{TIER_AHEAD, TIER_NAMES_BYTES_MAX, TIER_PIECE_BYTES};
+use super::{TierError, begin, names, restored};
+use crate::limits::{TIER_AHEAD, TIER_PIECE_BYTES};
 use crate::node::Node;
 
 /// What somebody wants to read.
@@ -59,9 +59,7 @@ pub(super) struct Missing {
 
 #[derive(Clone, Copy, Debug)]
 enum Load {
-    List {
-        checksum: u32,
-    },
+    List(Tier),
     Index {
         position: u64,
         bytes: u32,
@@ -117,9 +115,7 @@ impl Node {
         Ok(Looked::Missing(Missing {
             key,
             name: names::list(&folder, tier.list),
-            load: Load::List {
-                checksum: tier.checksum,
-            },
+            load: Load::List(tier),
         }))
     }
 
@@ -357,11 +353,12 @@ impl Node {
         let bucket = self.tiered.bucket()?;
         let Missing { key, name, load } = missing;
         let kept = match load {
-            Load::List { checksum } => {
-                let bytes = self
-                    .tier_bytes(bucket, &name, 0..TIER_NAMES_BYTES_MAX)
-                    .await?;
-                Kept::List(Rc::new(list_of(&name, bytes, checksum)?))
+            Load::List(tier) => {
+                let object = name.clone();
+                let work = move || restored::fetch_list(&bucket, &object, tier);
+                let bytes = self.tiered.readers.run(work).await??;
+                self.tiered.counts.fetched_bytes.add_len(bytes.len());
+                Kept::List(Rc::new(list_of(&name, bytes.into(), tier.checksum)?))
             }
             Load::Index { position, bytes } => {
                 let range = position..position + u64::from(bytes);

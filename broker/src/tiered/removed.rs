@@ -1,6 +1,7 @@
 //! What nothing names any more: all that the bucket has of a deleted topic, or what it had of a partition that is not tiered any more. It goes,
 //! however long that takes and however often the node is killed meanwhile: a file for each remembers it.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -23,7 +24,7 @@ const FOLDER: &str = "tiered-removals";
 struct Leftover {
     /// What their names begin with.
     folder: String,
-    /// The last list that named some; none if all of them go.
+    /// The highest id that may go; none if the topic was deleted. It is written before the end of tiering commits, and is no proof of that.
     ended: Option<TierList>,
 }
 
@@ -62,14 +63,12 @@ pub(crate) async fn keep_removing(node: Rc<Node>) {
     loop {
         let more = node.tiered.removals.notified();
         let mut is_left = false;
-        for (file, leftover) in leftovers(&node.removals()) {
-            match node.remove_leftover(&file, &leftover).await {
+        for (_, leftover) in leftovers(&node.removals()) {
+            match node.remove_leftover(&leftover).await {
                 Ok(is_gone) => is_left |= !is_gone,
                 Err(error) => {
                     is_left = true;
-                    node.tiered.counts.failed_removals.count();
-                    let what = "records that were deleted stay in the bucket for now";
-                    node.tiered.copy_trouble.say(what, &error);
+                    node.tiered.note_not_removed(&error);
                 }
             }
         }
@@ -92,6 +91,10 @@ fn leftovers(folder: &Path) -> Vec<(PathBuf, Leftover)> {
     read.collect()
 }
 
+fn note_name(TopicPartition { topic, partition }: TopicPartition) -> String {
+    format!("{topic}.{partition}")
+}
+
 /// Writes a file whole or not at all.
 fn remember(folder: &Path, name: &str, leftover: &Leftover) -> io::Result<()> {
     fs::create_dir_all(folder)?;
@@ -112,7 +115,8 @@ impl Node {
     pub(crate) fn forget_tiers(&self, groups: impl Iterator<Item = GroupId>) {
         let mut topics = Vec::new();
         for status in groups.filter_map(|group| self.with_shard(|shard| shard.tier(group))) {
-            if status.is_copied || status.tier.is_some() {
+            let note = self.removals().join(note_name(status.partition));
+            if status.is_copied || status.tier.is_some() || note.exists() {
                 topics.push((status.partition.topic, status.topic_name));
             }
         }
@@ -133,12 +137,11 @@ impl Node {
 
     /// A partition is not tiered any more: notes that what a list and those before it named is to go.
     pub(super) fn forget_tier_until(&self, status: &TierStatus, ended: TierList) {
-        let TopicPartition { topic, partition } = status.partition;
         let leftover = Leftover {
             folder: names::folder(&status.topic_name, status.partition),
             ended: Some(ended),
         };
-        self.remember_leftover(&format!("{topic}.{partition}"), &leftover);
+        self.remember_leftover(&note_name(status.partition), &leftover);
     }
 
     fn remember_leftover(&self, file: &str, leftover: &Leftover) {
@@ -150,14 +153,14 @@ impl Node {
     }
 
     /// Removes objects; whether there were none any more.
-    async fn remove_leftover(&self, file: &Path, leftover: &Leftover) -> Result<bool, TierError> {
-        if self.is_needed(leftover) {
+    async fn remove_leftover(self: &Rc<Self>, leftover: &Leftover) -> Result<bool, TierError> {
+        let Some(live) = self.objects_to_keep(leftover).await? else {
             return Ok(false);
-        }
+        };
         let (bucket, of) = (self.tiered.bucket()?, leftover.clone());
         let work = move || {
             let mut found = bucket.list(&of.folder)?;
-            found.retain(|name| of.has(name));
+            found.retain(|name| of.has(name) && !live.contains(name));
             for name in &found {
                 bucket.remove(name)?;
             }
@@ -166,28 +169,43 @@ impl Node {
         // A copy that was given up may arrive late: only a look that finds nothing is the last.
         let is_gone = self.tiered.copiers.run(work).await??;
         if is_gone {
-            fs::remove_file(file).map_err(|error| TierError::Local(error.to_string()))?;
+            // Read again: a note may have been replaced meanwhile. That of a topic settles those of its partitions.
+            for (file, note) in leftovers(&self.removals()) {
+                let is_covered =
+                    leftover.ended.is_none() && note.folder.starts_with(&leftover.folder);
+                if is_covered || note == *leftover {
+                    fs::remove_file(file).map_err(|error| TierError::Local(error.to_string()))?;
+                }
+            }
         }
         Ok(is_gone)
     }
 
-    /// Whether somebody is at it still, or the log has not said yet that it does without.
-    fn is_needed(&self, leftover: &Leftover) -> bool {
-        let copied = self.tiered.tended.borrow();
-        if copied.contains(&leftover.folder) {
-            return true;
-        }
+    /// The objects that committed state still names; none while that is unknown or about to change.
+    async fn objects_to_keep(
+        self: &Rc<Self>,
+        leftover: &Leftover,
+    ) -> Result<Option<BTreeSet<String>>, TierError> {
         let Some(ended) = leftover.ended else {
-            return false;
+            let is_uploading = self.tiered.tended.borrow().contains(&leftover.folder);
+            return Ok((!is_uploading).then(BTreeSet::new));
         };
-        self.with_shard(|shard| {
-            let groups: Vec<_> = shard.tiered().collect();
-            let mut all = groups.into_iter().filter_map(|group| shard.tier(group));
-            all.any(|status| {
-                status.tier.is_some_and(|tier| tier.list <= ended)
-                    && names::folder(&status.topic_name, status.partition) == leftover.folder
-            })
-        })
+        let group = self.with_shard(|shard| {
+            let found = shard.partitions().find(|(_, spec)| {
+                leftover.folder.starts_with(&spec.topic_name)
+                    && names::folder(&spec.topic_name, spec.topic_partition()) == leftover.folder
+            });
+            found.map(|(group, _)| group)
+        });
+        // Only the leader knows all that is committed.
+        let is_decided = |group: &GroupId| {
+            let led = self.tier_led(*group);
+            led.is_ok_and(|(status, _)| status.tier.is_none_or(|tier| tier.list > ended))
+        };
+        match group.filter(is_decided) {
+            Some(group) => self.live_objects(group).await.map(Some),
+            None => Ok(None),
+        }
     }
 }
 

@@ -1,20 +1,37 @@
 //! What goes from the bucket: records that are too old or too many, and what no list names.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use thalweg_log::GroupId;
+use thalweg_metadata::config::TopicConfig;
 use thalweg_model::{LeaderEpoch, Offset};
-use thalweg_replica::TierChange;
+use thalweg_replica::{TierChange, TierStatus};
 
 use super::{TierError, names};
 use crate::node::Node;
 
 impl Node {
-    /// Whether a topic is to have older records in the bucket.
-    pub(super) fn is_tiered(&self, topic: &str) -> bool {
+    /// The settings of a partition's topic, never defaults. Found by id: after a repair the name on disk can belong to another topic.
+    pub(super) fn committed_config(&self, status: &TierStatus) -> Result<TopicConfig, TierError> {
         let image = self.cluster.image();
-        let config = self.config.topic(&image, topic);
-        config.tiering.is_some()
+        let topic = image.topic_by_id(status.partition.topic);
+        let topic = topic.ok_or(TierError::NotLed)?;
+        Ok(self.config.topic(&image, &topic.name))
+    }
+
+    /// The names of a partition's committed list and of its segments.
+    pub(super) async fn live_objects(
+        self: &Rc<Self>,
+        group: GroupId,
+    ) -> Result<BTreeSet<String>, TierError> {
+        let list = self.listed(group).await?;
+        let (status, _) = self.tier_led(group)?;
+        let folder = names::folder(&status.topic_name, status.partition);
+        let segments = list.objects.iter();
+        let segments = segments.map(|object| names::segment(&folder, object.first, object.id));
+        let own = status.tier.map(|tier| names::list(&folder, tier.list));
+        Ok(segments.chain(own).collect())
     }
 
     /// Removes what earlier leaders left and no list names: theirs ended when this one began, and nobody can agree on it any more.
@@ -23,28 +40,29 @@ impl Node {
         group: GroupId,
         epoch: LeaderEpoch,
     ) -> Result<(), TierError> {
-        let is_swept = |node: &Self| {
-            let led = node.tiered.led.borrow();
-            led.get(&group).is_none_or(|led| led.is_swept)
+        let end = match self.tiered.led.borrow().get(&group) {
+            Some(led) if !led.is_swept => led.initial_end,
+            Some(_) | None => return Ok(()),
         };
-        if is_swept(self) {
-            return Ok(());
-        }
         let (status, _) = self.tier_led(group)?;
         let folder = names::folder(&status.topic_name, status.partition);
-        let list = self.listed(group).await?;
-        let mut named: Vec<String> = list
-            .objects
-            .iter()
-            .map(|object| names::segment(&folder, object.first, object.id))
-            .collect();
-        named.extend(status.tier.map(|tier| names::list(&folder, tier.list)));
+        let named = self.live_objects(group).await?;
         let (bucket, begin) = (self.tiered.bucket()?, folder.clone());
         let found = self
             .tiered
             .copiers
             .run(move || bucket.list(&begin))
             .await??;
+        // Another copy of this directory wrote a segment beyond this log's end, or replaced the committed list.
+        let own = status.tier.map(|tier| tier.list);
+        let replaced = own.filter(|list| !found.contains(&names::list(&folder, *list)));
+        let is_ahead = |name: &&String| {
+            names::first_offset(name).is_some_and(|first| first >= end)
+                || replaced.is_some_and(|list| names::id(name) > Some(list))
+        };
+        if let Some(name) = found.iter().find(is_ahead) {
+            return Err(TierError::BucketAhead(name.clone()));
+        }
         let left = found.into_iter().filter(|name| {
             let is_over = names::id(name).is_some_and(|id| id.epoch < epoch);
             is_over && !named.contains(name)
@@ -70,9 +88,14 @@ impl Node {
             let (bucket, object) = (self.tiered.bucket()?, name.clone());
             let removed = self.tiered.copiers.run(move || bucket.remove(&object));
             if let Err(error) = removed.await? {
-                self.tiered.counts.failed_removals.count();
+                // One object that cannot be deleted must not keep the others.
+                if let Some(led) = self.tiered.led.borrow_mut().get_mut(&group) {
+                    led.obsolete.retain(|of| *of != name);
+                    led.obsolete.insert(0, name);
+                }
                 return Err(error.into());
             }
+            self.tiered.removal_trouble.end();
             if let Some(led) = self.tiered.led.borrow_mut().get_mut(&group) {
                 // Others may have been noted meanwhile; the last one is found at once.
                 let at = led.obsolete.iter().rposition(|of| *of == name);
@@ -96,8 +119,7 @@ impl Node {
             return Ok(());
         }
         let mut list = self.listed(group).await?;
-        let image = self.cluster.image();
-        let config = self.config.topic(&image, &status.topic_name);
+        let config = self.committed_config(&status)?;
         let now = self.clock.now().wall;
         let mut size = list.bytes() + status.waiting_bytes;
         let mut start = status.marks.log_start;
@@ -141,8 +163,8 @@ impl Node {
         let Some(tier) = status.tier else {
             return Ok(());
         };
-        // Remembered first: nothing else knows of the objects afterwards.
-        self.forget_tier_until(&status, tier.list);
+        // Remembered first: nothing else knows of the objects afterwards. A new id covers failed uploads too.
+        self.forget_tier_until(&status, self.tier_id(epoch));
         let change = TierChange::Ended(tier.list);
         self.propose_tier(group, epoch, (change, Offset::ZERO))
             .await?;

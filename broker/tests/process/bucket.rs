@@ -17,6 +17,8 @@ pub(crate) enum Mood {
     Well,
     /// It takes nothing new, as one that is full, and gives what it has.
     Full,
+    /// Its policy denies DELETE.
+    DeniesDelete,
     /// It refuses everything.
     Refuses,
     /// It answers after a while.
@@ -137,6 +139,11 @@ impl Bucket {
         self.names("")
     }
 
+    /// Changes the objects without the broker's knowledge.
+    pub(crate) fn edit(&self, change: impl FnOnce(&mut BTreeMap<String, Vec<u8>>)) {
+        change(&mut self.state().objects);
+    }
+
     /// How often objects were asked for.
     pub(crate) fn reads(&self) -> usize {
         self.state().reads
@@ -177,7 +184,12 @@ impl Bucket {
             match mood {
                 Mood::Slow(time) => thread::sleep(time),
                 Mood::HangsUp => return,
-                Mood::Well | Mood::Full | Mood::Refuses | Mood::Silent | Mood::Nonsense => {}
+                Mood::Well
+                | Mood::DeniesDelete
+                | Mood::Full
+                | Mood::Refuses
+                | Mood::Silent
+                | Mood::Nonsense => {}
             }
             let (status, body) = self.answer(&request, mood);
             let head = format!(
@@ -216,6 +228,7 @@ impl Bucket {
                 state.objects.insert(name.to_owned(), request.body.clone());
                 ("200 OK", Vec::new())
             }
+            "DELETE" if mood == Mood::DeniesDelete => ("403 Forbidden", refusal("AccessDenied")),
             "DELETE" => {
                 state.objects.remove(name);
                 ("204 No Content", Vec::new())

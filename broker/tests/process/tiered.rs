@@ -1,5 +1,7 @@
 //! Older records in a bucket: readers notice nothing, and nothing is lost whatever the bucket does.
 
+mod deletion;
+
 use std::time::Duration;
 
 use tempfile::TempDir;
@@ -44,13 +46,17 @@ fn settings(bucket: &Bucket) -> Vec<String> {
 
 /// Makes a topic; the error code.
 fn create(client: &mut Client, configs: &[(&str, &str)]) -> i16 {
+    create_named(client, TOPIC, configs)
+}
+
+fn create_named(client: &mut Client, topic: &str, configs: &[(&str, &str)]) -> i16 {
     let configs = configs.iter().map(|(name, value)| CreatableTopicConfig {
         name: Str::from(*name),
         value: Some(Str::from(*value)),
     });
     let request = CreateTopicsRequest {
         topics: vec![CreatableTopic {
-            name: Str::from(TOPIC),
+            name: Str::from(topic),
             num_partitions: 1,
             replication_factor: 1,
             configs: configs.collect(),
@@ -173,6 +179,46 @@ fn a_bucket_that_does_not_do_what_it_should_costs_nothing_but_room() {
         said.contains(told) && said.contains("503 SlowDown"),
         "{said}"
     );
+}
+
+#[test]
+fn uploads_go_on_while_deletes_are_denied() {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    bucket.set(Mood::DeniesDelete);
+    let broker = start(&dir, &bucket);
+    let mut client = broker.connect();
+    assert_eq!(create(&mut client, SMALL), 0);
+    fill(&mut client, 0, 120);
+    assert!(becomes(|| offset_at(&mut client, EARLIEST_LOCAL) > 80));
+    assert!(becomes(|| broker.said().contains("403 AccessDenied")));
+    bucket.set(Mood::Well);
+    assert!(becomes(|| bucket.is_tidy()), "{:?}", bucket.all());
+    assert_all_there(&mut client, 0, 120);
+}
+
+#[test]
+fn topics_that_lost_their_objects_do_not_stop_the_uploads_of_others() {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    let broker = start(&dir, &bucket);
+    let mut client = broker.connect();
+    for topic in ["a", "b", TOPIC, "y", "z"] {
+        assert_eq!(create_named(&mut client, topic, SMALL), 0);
+    }
+    for topic in ["a", "b", "y", "z"] {
+        for _ in 0..3 {
+            let records = batch(&[vec![0; 15_000]], None);
+            assert_eq!(client.produce(topic, 0, records).unwrap().0, 0);
+        }
+    }
+    assert!(becomes(|| bucket.names(".segment").len() >= 8));
+    broker.kill();
+    bucket.edit(std::collections::BTreeMap::clear);
+    let broker = start(&dir, &bucket);
+    let mut client = broker.connect();
+    assert!(becomes(|| broker.said().contains("is not in the bucket")));
+    fill(&mut client, 0, 80);
+    assert!(becomes(|| offset_at(&mut client, EARLIEST_LOCAL) > 40));
+    assert_all_there(&mut client, 0, 80);
 }
 
 #[test]

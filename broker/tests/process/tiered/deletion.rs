@@ -1,0 +1,216 @@
+//! Objects are deleted only when committed state says so: through crashes, time, repairs and restores.
+
+use std::fs;
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use super::{
+    EARLIEST, EARLIEST_LOCAL, SMALL, TOPIC, assert_all_there, becomes, create, fill, offset_at,
+    settings, start, value,
+};
+use crate::bucket::{Bucket, Mood};
+use crate::commands::done;
+use crate::device::moving_clock;
+use crate::harness::{Broker, Client, batch, next_port};
+use crate::old_data::unpack;
+
+/// Appends records and waits until all but the active segment's are only in the bucket.
+fn upload(client: &mut Client, from: i64, to: i64) {
+    fill(client, from, to);
+    assert!(becomes(|| offset_at(client, EARLIEST_LOCAL) >= to - 16));
+}
+
+fn has_no_removal_notes(dir: &TempDir) -> bool {
+    fs::read_dir(dir.path().join("tiered-removals"))
+        .unwrap()
+        .count()
+        == 0
+}
+
+fn assert_kept(bucket: &Bucket, objects: &[String]) {
+    let all = bucket.all();
+    assert!(!objects.is_empty());
+    assert!(objects.iter().all(|name| all.contains(name)), "{all:?}");
+}
+
+#[test]
+fn a_removal_note_whose_proposal_was_lost_deletes_no_live_object() {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    let broker = start(&dir, &bucket);
+    assert_eq!(create(&mut broker.connect(), SMALL), 0);
+    upload(&mut broker.connect(), 0, 80);
+    assert!(becomes(|| bucket.is_tidy()));
+    broker.kill();
+    // What a crash leaves between the note and the commit.
+    let list = bucket.all().pop().unwrap();
+    let (folder, id) = list["kafka/".len()..].split_once("list.").unwrap();
+    let notes = dir.path().join("tiered-removals");
+    fs::create_dir(&notes).unwrap();
+    fs::write(
+        notes.join("note"),
+        format!("{folder} {}\n", id.replace('-', " ")),
+    )
+    .unwrap();
+    let segments = bucket.names(".segment");
+    let broker = start(&dir, &bucket);
+    upload(&mut broker.connect(), 80, 160);
+    assert!(becomes(|| has_no_removal_notes(&dir)));
+    assert_kept(&bucket, &segments);
+    assert_all_there(&mut broker.connect(), 0, 160);
+}
+
+#[test]
+fn pending_deletes_of_a_topic_spare_its_successor() {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    let broker = start(&dir, &bucket);
+    let mut client = broker.connect();
+    assert_eq!(create(&mut client, SMALL), 0);
+    upload(&mut client, 0, 80);
+    bucket.set(Mood::DeniesDelete);
+    assert_eq!(
+        client.set((2, TOPIC), "remote.log.delete.on.disable", "true"),
+        0
+    );
+    assert_eq!(client.set((2, TOPIC), "remote.storage.enable", "false"), 0);
+    assert!(becomes(|| offset_at(&mut client, EARLIEST) > 0));
+    done(&broker, &["topic", "delete", TOPIC], b"");
+    assert_eq!(create(&mut client, SMALL), 0);
+    upload(&mut client, 0, 48);
+    broker.kill();
+    bucket.set(Mood::Well);
+    let broker = start(&dir, &bucket);
+    assert!(becomes(|| has_no_removal_notes(&dir) && bucket.is_tidy()));
+    assert_all_there(&mut broker.connect(), 0, 48);
+}
+
+fn start_on_day(dir: &TempDir, bucket: &Bucket, scratch: &TempDir, day: u64) -> Broker {
+    let moved = scratch.path().join("moved");
+    fs::write(&moved, (day * 86_400).to_string()).unwrap();
+    let (settings, port) = (settings(bucket), next_port());
+    let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
+    let mut command = Broker::command(dir.path(), port, &settings);
+    command.env("LD_PRELOAD", moving_clock(scratch.path()).unwrap());
+    command.env("MOVED_SECONDS_FILE", moved);
+    Broker::await_ready(command, dir.path(), port).unwrap()
+}
+
+#[test]
+fn over_400_days_exactly_the_records_beyond_retention_expire() {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    let scratch = TempDir::new().unwrap();
+    let retention = (380 * 86_400_000_u64).to_string();
+    let configs = [
+        ("remote.storage.enable", "true"),
+        ("message.timestamp.type", "LogAppendTime"),
+        ("local.retention.ms", "3600000"),
+        ("retention.ms", &retention),
+    ];
+    for (day, first, end) in [
+        (0, 0, 0),
+        (8, 0, 20),
+        (32, 0, 40),
+        (400, 40, 60),
+        (800, 80, 80),
+        (808, 80, 100),
+    ] {
+        let broker = start_on_day(&dir, &bucket, &scratch, day);
+        let mut client = broker.connect();
+        if day == 0 {
+            assert_eq!(create(&mut client, &configs), 0);
+        } else {
+            let segments = usize::try_from((end - first) / 20).unwrap();
+            let is_settled = becomes(|| {
+                offset_at(&mut client, EARLIEST_LOCAL) == end
+                    && offset_at(&mut client, EARLIEST) == first
+                    && bucket.names(".segment").len() == segments
+                    && bucket.is_tidy()
+            });
+            assert!(
+                is_settled,
+                "day {day}: {:?}\n{}",
+                bucket.all(),
+                broker.said()
+            );
+        }
+        fill(&mut client, end, end + 20);
+        assert_all_there(&mut client, first, end + 20);
+        broker.kill();
+    }
+}
+
+#[test]
+fn a_start_without_the_bucket_settings_deletes_nothing() {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    let broker = start(&dir, &bucket);
+    assert_eq!(create(&mut broker.connect(), SMALL), 0);
+    upload(&mut broker.connect(), 0, 80);
+    broker.kill();
+    let broker = Broker::start_with(dir.path(), &["remote.log.manager.task.interval.ms=50"]);
+    assert!(becomes(|| broker
+        .said()
+        .contains("this node has no bucket")));
+    broker.kill();
+    let broker = start(&dir, &bucket);
+    upload(&mut broker.connect(), 80, 112);
+    assert_all_there(&mut broker.connect(), 0, 112);
+}
+
+#[test]
+fn an_old_copy_of_the_directory_reads_its_records_and_leaves_newer_objects_alone() {
+    let error = "is newer than this data directory";
+    // Copied before the first upload, one segment ago, and several ago.
+    for end in [0, 80, 48] {
+        let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+        let broker = start(&dir, &bucket);
+        assert_eq!(create(&mut broker.connect(), SMALL), 0);
+        upload(&mut broker.connect(), 0, end);
+        let copy = TempDir::new().unwrap();
+        broker.signal("STOP");
+        assert!(becomes(|| broker.is_stopped()));
+        let mut cp = Command::new("cp");
+        cp.arg("-a").arg(dir.path().join(".")).arg(copy.path());
+        assert!(cp.status().unwrap().success());
+        broker.signal("CONT");
+        upload(&mut broker.connect(), end, 96);
+        assert!(becomes(|| bucket.is_tidy()));
+        let objects = bucket.all();
+        let restored = start(&copy, &bucket);
+        assert!(becomes(
+            || restored.said().contains(error) || bucket.all() != objects
+        ));
+        assert_kept(&bucket, &objects);
+        assert_all_there(&mut broker.connect(), 0, 96);
+        assert_all_there(&mut restored.connect(), 0, end);
+    }
+}
+
+/// `4e3d9af` tiered 80 records, deleted its metadata log, and created the topic again without tiering. `objects/` is its bucket.
+#[test]
+fn a_topic_that_a_repair_renames_keeps_its_objects() {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    unpack("4e3d9af-expired-tiered", dir.path());
+    let objects = dir.path().join("objects");
+    for file in fs::read_dir(&objects).unwrap().map(Result::unwrap) {
+        let name = file.file_name().to_string_lossy().replace('+', "/");
+        bucket.edit(|all| all.extend([(name, fs::read(file.path()).unwrap())]));
+    }
+    fs::remove_dir_all(objects).unwrap();
+    let segments = bucket.names(".segment");
+    let mut repair = Command::new(env!("CARGO_BIN_EXE_thalweg"));
+    repair.args(["repair", "--data"]).arg(dir.path());
+    assert!(repair.status().unwrap().success());
+    let broker = start(&dir, &bucket);
+    let topics = done(&broker, &["topic", "list"], b"");
+    let mut topics = topics.split_whitespace();
+    let topic = topics.find(|name| name.starts_with("recovered-")).unwrap();
+    let mut client = broker.connect();
+    assert_eq!(client.set((2, topic), "internal.segment.bytes", "20000"), 0);
+    let values: Vec<_> = (80..96).map(value).collect();
+    let produced = client.produce(topic, 0, batch(&values, None));
+    assert_eq!(produced.unwrap(), (0, 80));
+    assert!(becomes(|| bucket.names(".segment") != segments));
+    assert_kept(&bucket, &segments);
+    let expected: Vec<_> = (0..96).map(|at| (at, value(at))).collect();
+    assert!(client.read_all(topic, 0).unwrap() == expected);
+}
