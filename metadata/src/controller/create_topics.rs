@@ -148,7 +148,7 @@ impl Controller<'_> {
         let configs = own_configs(&topic.configs)?;
         check_topic(&configs, &self.layers)?;
         check_tiering_change(&ConfigMap::new(), &configs, &self.layers)?;
-        let source = self.view_source(&configs)?;
+        let source = self.view_source(&topic.name, &configs)?;
         let placed = match source {
             Some(source) => viewed(topic, source)?,
             None if topic.assignments.is_empty() => self.place(topic, id)?,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use thalweg_model::{ErrorCode, Uuid};
+use thalweg_model::{ErrorCode, Uuid, is_internal_topic};
 
 use super::{Controller, Refusal};
 use crate::image::{ConfigMap, TopicImage};
@@ -26,6 +26,7 @@ impl Controller<'_> {
     /// The topic that a new topic with these settings is a view of.
     pub(super) fn view_source(
         &self,
+        topic: &str,
         configs: &ConfigMap,
     ) -> Result<Option<&Arc<TopicImage>>, Refusal> {
         let given = configs.get(SOURCE).filter(|name| !name.is_empty());
@@ -37,6 +38,12 @@ impl Controller<'_> {
                 None => Ok(None),
             };
         };
+        if is_internal_topic(topic) {
+            // The brokers would keep their state in the source, under that topic's ACLs.
+            return refuse(format!(
+                "{SOURCE}: the internal topic '{topic}' cannot be a view"
+            ));
+        }
         let Some(source) = self.image.topic(name) else {
             return refuse(format!("{SOURCE}: there is no topic '{name}'"));
         };

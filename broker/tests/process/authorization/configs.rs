@@ -276,3 +276,34 @@ fn a_refused_deletion_names_no_hidden_view() {
         assert_eq!(result.error_message.unwrap().contains("audit"), is_named);
     }
 }
+
+#[test]
+fn no_config_gives_access_to_an_internal_topic() {
+    let node = Secured::start(&[]);
+    node.create("own", &[]);
+    let refused = |name, config| {
+        let response = node.ask("alice", &create_request(name, &[config]), 7);
+        let code = response.topics[0].error_code;
+        assert_eq!(code, ErrorCode::InvalidConfig.code(), "{name}: {config:?}");
+    };
+    for name in [
+        "__transform_state",
+        "__consumer_offsets",
+        "__transaction_state",
+        "__share_group_state",
+        "__smartmodules",
+    ] {
+        node.grant("alice", &[topic(Create, "*"), topic(All, "own")]);
+        refused(name, (SOURCE, "own"));
+        node.create(name, &[]);
+        let fetched = node.connect("alice").fetch(name, 0, 0).unwrap();
+        assert_eq!(fetched.responses[0].partitions[0].error_code, DENIED);
+
+        node.grant("alice", &[topic(All, "*")]);
+        refused("new", (SOURCE, name));
+        refused("new", (DEAD_LETTERS, name));
+        let records = batch(&[b"x".to_vec()], None);
+        let (code, _) = node.connect("alice").produce(name, 0, records).unwrap();
+        assert_eq!(code, ErrorCode::InvalidTopicException.code());
+    }
+}
