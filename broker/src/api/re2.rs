@@ -289,6 +289,34 @@ mod tests {
     }
 
     #[test]
+    fn random_patterns_never_panic_and_match_only_whole_names() {
+        let tokens: Vec<_> = r"a b é 😀 1 7 . | ( ) (?: (?i) (?P<n> (? [ [^ ] [: :] alpha - && * + ? { } {2} , ^ $ \ \Q \E \x \x{ \p \p{ \d \b \0".split(' ').collect();
+        let mut state = 1_u64;
+        let mut below = |bound: usize| {
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1);
+            usize::try_from(state >> 33).unwrap() % bound
+        };
+        let mut matches = 0;
+        for _ in 0..5_000 {
+            let pattern: String = (0..=below(10))
+                .map(|_| tokens[below(tokens.len())])
+                .collect();
+            let Ok(regex) = compile(&pattern) else {
+                continue;
+            };
+            for name in ["", "a", "ab", "é1", "a\nb"] {
+                if let Some(found) = regex.find(name) {
+                    assert_eq!(found.as_str(), name, "{pattern}");
+                    matches += 1;
+                }
+            }
+        }
+        assert!(matches > 100, "{matches}");
+    }
+
+    #[test]
     fn any_text_is_translated_or_rejected_and_matches_itself_when_quoted() {
         let alphabet: Vec<char> = r"\[](){}?-^:,1pxé".chars().collect();
         let base = alphabet.len();

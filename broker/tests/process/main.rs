@@ -24,6 +24,7 @@ mod harness;
 mod history;
 mod hostile;
 mod import;
+mod internal_retention;
 mod kill_nine;
 mod member;
 mod memory;

@@ -186,15 +186,31 @@ fn three_nodes_get_empty_disks_one_after_the_other_and_nothing_is_lost() {
 
 /// Waits for no more than an operator does: `/readyz` of every node, and three replicas in the ISR.
 fn await_healthy(trio: &Trio) {
+    await_ready_with_isr(trio, 3);
+}
+
+fn await_ready_with_isr(trio: &Trio, replicas: usize) {
     let is_ready = |node| {
         crate::metrics::ask(node, "GET /readyz HTTP/1.1\r\nConnection: close\r\n\r\n")
             .starts_with("HTTP/1.1 200")
     };
     let is_healthy = becomes(|| {
         trio.running.iter().flatten().all(is_ready)
-            && partition(trio).is_some_and(|of| of.isr_nodes.len() == 3)
+            && partition(trio).is_some_and(|of| of.isr_nodes.len() == replicas)
     });
     assert!(is_healthy, "{:?}", partition(trio));
+}
+
+#[test]
+fn two_nodes_are_ready_while_any_third_is_down() {
+    let mut trio = Trio::start("controller.quorum.voters", |id| format!("{id}@"));
+    create(&mut trio.running[0].as_ref().unwrap().connect());
+    for node in 0..3 {
+        await_healthy(&trio);
+        trio.kill(node);
+        await_ready_with_isr(&trio, 2);
+        trio.start_missing();
+    }
 }
 
 /// Runs a command of the program against the cluster; what it printed.
