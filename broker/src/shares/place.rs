@@ -129,6 +129,8 @@ impl Node {
         taker: &Taker<'_>,
     ) -> Result<Got, ErrorCode> {
         let rules = &taker.settings.rules;
+        // Partitions that do not exist must not accumulate entries.
+        self.shared_log(key)?;
         let place = self.shares.place(key);
         let mut slot = place.loaded.lock().await;
         if taker.is_new
@@ -253,8 +255,8 @@ impl Node {
         settings: &ShareSettings,
     ) -> Result<Loaded, ErrorCode> {
         let state = match self.read_share_state(key, leader).await? {
-            Some(state) => state,
-            None => {
+            Some(state) if state.share.start >= 0 => state,
+            Some(_) | None => {
                 let mut begin = settings.begin;
                 if begin != ShareBegin::Earliest && self.came_later(key).await? {
                     begin = ShareBegin::Earliest;

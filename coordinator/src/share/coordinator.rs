@@ -147,11 +147,13 @@ impl ShareStateShard {
         (key, leader_epoch): (&ShareKey, i32),
         start: i64,
     ) -> ShareStateEffects {
-        if self.table.newest(key).is_some() {
+        // A state imported from Kafka has the start offset -1 until its first fetch.
+        let before = self.table.newest(key);
+        if before.is_some_and(|state| state.share.start >= 0 || leader_epoch < state.leader_epoch) {
             return self.read(now, token, (key, leader_epoch));
         }
         let writer = Writer {
-            epoch: 0,
+            epoch: before.map_or(0, |state| state.epoch),
             leader_epoch,
         };
         let share = StoredShare {
@@ -388,12 +390,13 @@ impl ShareStateShard {
             None => (None, end),
         };
         let mut effects = ShareStateEffects::default();
-        let is_far = |from: Offset, to: Offset| to.value() - from.value() > SHARE_RECORDS_KEPT_MAX;
-        if is_far(self.pruned, at) {
+        if at.value() - self.pruned.value() > SHARE_RECORDS_KEPT_MAX {
             self.pruned = at;
             effects.jobs.push(Prune(at));
         }
-        if is_far(at, end)
+        // Live snapshots do not count, or many states would be rewritten in an endless cycle.
+        let live = i64::try_from(self.snapshots.len()).unwrap_or(i64::MAX);
+        if end.value() - at.value() > SHARE_RECORDS_KEPT_MAX.saturating_add(live.saturating_mul(2))
             && let Some(key) = key
             && self.table.open_append(&key).is_none()
             && let Some(state) = self.table.newest(&key)

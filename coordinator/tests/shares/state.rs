@@ -166,3 +166,26 @@ fn the_log_stays_short_and_whole() {
     assert_eq!(world.settle(forgotten), None);
     assert_eq!(world.replayed(), BTreeMap::new());
 }
+
+#[test]
+fn many_idle_states_are_not_rewritten_endlessly() {
+    let state = World::new().begin(0, 0, 0).unwrap();
+    let (mut loader, count) = (ShareStateLoader::default(), 25_000);
+    for partition in 0..count {
+        let snapshot = ShareRecord::Snapshot(key(partition), state.clone());
+        loader.replay(&snapshot, Offset::new(partition.into()));
+    }
+    let (mut shard, now) = (loader.finish(1_000), Now::default());
+    let reset = shard.reset(now, TOKEN, (&key(0), 1));
+    let effects = shard.committed(now, reset.appends[0].id, Offset::new(count.into()));
+    assert_eq!(effects.appends.len(), 0);
+}
+
+#[test]
+fn an_uninitialized_start_offset_is_set_by_the_current_leader() {
+    let mut world = World::new();
+    world.begin(0, 4, -1).unwrap();
+    assert_eq!(world.begin(0, 3, 5), Err(ErrorCode::FencedLeaderEpoch));
+    assert_eq!(world.begin(0, 4, 7).unwrap().unwrap().share.start, 7);
+    assert_eq!(world.replayed(), *world.shard.durable());
+}
