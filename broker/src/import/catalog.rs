@@ -46,6 +46,7 @@ pub(super) enum CatalogError {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Placed {
     pub(super) replicas: Vec<i32>,
+    pub(super) isr: Vec<i32>,
     pub(super) leader_epoch: i32,
 }
 
@@ -65,6 +66,8 @@ pub(super) struct Catalog {
     /// The first producer id that nobody has.
     pub(super) next_producer: i64,
     pub(super) rights: Rights,
+    /// Records of the open metadata transaction, which may span segments.
+    transaction: Option<Vec<Split>>,
 }
 
 /// A record on its way: its type, the version of its message, and that.
@@ -78,29 +81,33 @@ impl Catalog {
             path: folder.to_path_buf(),
             cause,
         })?;
-        let from = files.snapshot.as_ref().map_or(0, |(end, _)| *end);
+        let mut from = files.snapshot.as_ref().map_or(0, |(end, _)| *end);
         if let Some((_, snapshot)) = &files.snapshot {
             catalog.read_file(snapshot, (0, false))?;
         }
         let last = files.logs.len().saturating_sub(1);
         for (at, log) in files.logs.iter().enumerate() {
-            catalog.read_file(log, (from, at == last))?;
+            from = catalog.read_file(log, (from, at == last))?;
         }
         Ok(catalog)
     }
 
-    /// Applies the records of a file from an offset on. The end of the last one may be torn.
-    fn read_file(&mut self, path: &Path, (from, is_last): (i64, bool)) -> Result<(), CatalogError> {
+    /// Applies the records of a file from an offset on, and returns the next offset. The end of the last one may be torn.
+    fn read_file(
+        &mut self,
+        path: &Path,
+        (from, is_last): (i64, bool),
+    ) -> Result<i64, CatalogError> {
         let mut rest = fs::read(path)
             .map(Bytes::from)
             .map_err(|cause| CatalogError::Io {
                 path: path.to_path_buf(),
                 cause,
             })?;
-        let all = rest.len();
-        let mut together: Option<Vec<Split>> = None;
+        let all = rest.clone();
+        let mut next = from;
         while !rest.is_empty() {
-            let position = all - rest.len();
+            let position = all.len() - rest.len();
             let damaged = |what: String| CatalogError::Damaged {
                 path: path.to_path_buf(),
                 position,
@@ -108,9 +115,17 @@ impl Catalog {
             };
             let batch = match StoredBatch::split_first(&mut rest) {
                 Ok(batch) => batch,
-                Err(_) if is_last => break,
+                Err(_) if is_last && !has_batch_after(&all, position) => break,
                 Err(error) => return Err(damaged(error.to_string())),
             };
+            let first = batch.header().base_offset;
+            if first > next {
+                return Err(damaged(format!(
+                    "offsets {next} to {} are missing",
+                    first - 1
+                )));
+            }
+            next = next.max(batch.header().next_offset().value());
             if batch.header().attributes.is_control() || batch.header().last_offset().value() < from
             {
                 continue;
@@ -124,11 +139,11 @@ impl Catalog {
                 let value = Bytes::copy_from_slice(record.value.unwrap_or_default());
                 let split = split_metadata(&value)
                     .map_err(|cause| CatalogError::Record { kind: -1, cause })?;
-                match (split.0, &mut together) {
-                    (BEGIN_TRANSACTION, _) => together = Some(Vec::new()),
-                    (ABORT_TRANSACTION, _) => together = None,
+                match (split.0, &mut self.transaction) {
+                    (BEGIN_TRANSACTION, _) => self.transaction = Some(Vec::new()),
+                    (ABORT_TRANSACTION, _) => self.transaction = None,
                     (END_TRANSACTION, _) => {
-                        for split in together.take().unwrap_or_default() {
+                        for split in self.transaction.take().unwrap_or_default() {
                             self.apply(&split)?;
                         }
                     }
@@ -137,7 +152,7 @@ impl Catalog {
                 }
             }
         }
-        Ok(())
+        Ok(next)
     }
 
     fn apply(&mut self, split: &Split) -> Result<(), CatalogError> {
@@ -158,6 +173,7 @@ impl Catalog {
                 let partition = PartitionRecord::from_bytes(body, *version)?;
                 let placed = Placed {
                     replicas: partition.replicas,
+                    isr: partition.isr,
                     leader_epoch: partition.leader_epoch,
                 };
                 let topic = self.topics.entry(partition.topic_id).or_default();
@@ -168,6 +184,9 @@ impl Catalog {
                 let topic = self.topics.entry(change.topic_id).or_default();
                 let placed = topic.partitions.entry(change.partition_id).or_default();
                 placed.leader_epoch += i32::from(change.leader != SAME_LEADER);
+                if let Some(isr) = change.isr {
+                    placed.isr = isr;
+                }
                 if let Some(replicas) = change.replicas {
                     placed.replicas = replicas;
                 }
@@ -199,6 +218,11 @@ impl Catalog {
         }
         Ok(())
     }
+}
+
+/// Whether an intact batch follows a bad one, which then is no torn end.
+fn has_batch_after(file: &Bytes, position: usize) -> bool {
+    (position + 1..file.len()).any(|at| StoredBatch::split_first(&mut file.slice(at..)).is_ok())
 }
 
 /// Kafka's number for topics among what has settings.

@@ -26,6 +26,8 @@ use source::Source;
 
 const HEADS: &[&str] = &["TOPIC", "PARTITIONS", "BYTES", "TAKEN", "NOTES"];
 
+const STATIC_SETTINGS: &str = "Kafka's server.properties is not imported: without it, topics that have no retention of their own lose records older than 7 days, and ACLs are not enforced";
+
 /// Imports, or says what would be imported. `progress` hears how many of how many bytes are done.
 pub(crate) fn import(
     options: &ImportOptions,
@@ -67,11 +69,20 @@ pub(crate) fn import(
     filling
         .finish(source.node, &source.cluster_id, directory)
         .map_err(|error| cannot_write(&error))?;
-    let mut start = format!("thalweg --data {}", data.display());
+    let mut start = format!(
+        "thalweg start -f server.properties --data {}",
+        data.display()
+    );
     if source.node.0 != 1 {
         start.push_str(&format!(" --override node.id={}", source.node));
     }
-    Ok(listing(&plan, vec![format!("start a node on it: {start}")]))
+    Ok(listing(
+        &plan,
+        vec![
+            STATIC_SETTINGS.to_owned(),
+            format!("start a node on it: {start}"),
+        ],
+    ))
 }
 
 fn listing(plan: &Plan, more: Vec<String>) -> Listing {

@@ -137,6 +137,19 @@ fn plan_topic(
                 .push(format!("partition {index} {obstacle}")),
         }
     }
+    // The ISR is empty after its last member has shut down.
+    let is_behind = |placed: &&Placed| {
+        placed.replicas.contains(&source.node.0)
+            && !placed.isr.is_empty()
+            && !placed.isr.contains(&source.node.0)
+    };
+    let behind = topic.partitions.values().filter(is_behind).count();
+    if behind > 0 {
+        planned.notes.push(format!(
+            "node {} was not in the ISR of {behind} of its partitions and may lack acknowledged records: import the node that stopped last",
+            source.node
+        ));
+    }
     let replicas = topic
         .partitions
         .values()

@@ -120,6 +120,7 @@ impl Source {
 
     /// Whether a path is within one of the directories.
     pub(super) fn holds(&self, path: &Path) -> bool {
+        let path = Path::new(".").join(path);
         let existing = path.ancestors().find_map(|path| path.canonicalize().ok());
         self.dirs.iter().any(|dir| {
             let dir = dir.path.canonicalize();

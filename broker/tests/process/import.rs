@@ -9,9 +9,10 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord, StoredBatch};
 use thalweg_model::{LeaderEpoch, Offset, Timestamp, Uuid};
 use thalweg_wire::messages::client_quota_record::EntityData;
+use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
 use thalweg_wire::messages::{
-    AccessControlEntryRecord, ClientQuotaRecord, ConfigRecord, PartitionRecord, TopicRecord,
-    UserScramCredentialRecord,
+    AccessControlEntryRecord, ClientQuotaRecord, ConfigRecord, DescribeConfigsRequest,
+    PartitionChangeRecord, PartitionRecord, TopicRecord, UserScramCredentialRecord,
 };
 use thalweg_wire::{MetadataValue, Str};
 
@@ -300,4 +301,119 @@ fn a_disk_without_room_is_named_before_anything_is_copied() {
     let (said, done) = import(&kafka.dir, &new, &[]);
     assert!(!done && said.contains("MB free, and"), "{said}");
     assert!(!new.join("t-0").exists());
+}
+
+/// Imports a metadata log of these segments, each a list of offsets of `records`, with one batch per record.
+fn import_segments(kafka: &Kafka, segments: &[&[u8]], damaged: Option<u8>) -> (String, bool) {
+    let folder = kafka.dir.join("__cluster_metadata-0");
+    fs::create_dir(&folder).unwrap();
+    for offsets in segments {
+        let mut log = Vec::new();
+        for &offset in *offsets {
+            let value = kafka.records[usize::from(offset)].clone();
+            log.extend(i64::from(offset).to_be_bytes());
+            log.extend(&batch(&[value], None)[8..]);
+            *log.last_mut().unwrap() ^= u8::from(damaged == Some(offset));
+        }
+        fs::write(folder.join(format!("{:020}.log", offsets[0])), log).unwrap();
+    }
+    let result = import(&kafka.dir, &kafka.dir.with_file_name("new"), &["--dry-run"]);
+    fs::remove_dir_all(folder).unwrap();
+    result
+}
+
+#[test]
+fn metadata_is_never_dropped_silently() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut kafka = Kafka::new(dir.path().join("kafka"));
+    let (begin, end) = (vec![1, 23, 0, 0], vec![1, 24, 0, 0]);
+    kafka.records.push(begin);
+    kafka.topic("orders", b"");
+    kafka.records.push(end);
+    kafka.setting("orders", "retention.ms", "-1");
+    let expect = |segments: &[&[u8]], damaged, (text, success): (&str, bool)| {
+        let (output, done) = import_segments(&kafka, segments, damaged);
+        assert!(done == success && output.contains(text), "{text}: {output}");
+    };
+    // A transaction spans segments; the end is torn; the middle is damaged; segments are missing.
+    expect(&[&[0, 1, 2], &[3, 4]], None, ("orders", true));
+    expect(&[&[0, 1, 2, 3, 4]], Some(4), ("orders", true));
+    expect(&[&[0, 1, 2, 3, 4]], Some(1), ("is damaged", false));
+    expect(
+        &[&[0], &[3, 4]],
+        None,
+        ("offsets 1 to 2 are missing", false),
+    );
+    expect(&[&[4]], None, ("offsets 0 to 3 are missing", false));
+}
+
+#[test]
+fn a_replica_outside_the_isr_is_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut kafka = Kafka::new(dir.path().join("kafka"));
+    kafka.topic_on("orders", b"", &[5, 4]);
+    for (isr, is_reported) in [(vec![5], true), (vec![5, 4], false)] {
+        kafka.record(&PartitionChangeRecord {
+            topic_id: id("orders"),
+            partition_id: 0,
+            isr: Some(isr),
+            ..Default::default()
+        });
+        kafka.close();
+        let (output, _) = import(&kafka.dir, &dir.path().join("new"), &["--dry-run"]);
+        assert_eq!(output.contains("not in the ISR"), is_reported, "{output}");
+    }
+}
+
+#[test]
+fn the_suggested_start_keeps_kafkas_static_retention() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut kafka = Kafka::new(dir.path().join("kafka"));
+    kafka.topic("orders", &records(&["a"]));
+    kafka.close();
+    let (new, properties) = (dir.path().join("new"), dir.path().join("server.properties"));
+    let (output, _) = import(&kafka.dir, &new, &[]);
+    assert!(
+        output.contains("start -f server.properties --data"),
+        "{output}"
+    );
+    let text = format!(
+        "node.id=4\nlog.retention.ms=987654321000\nlog.dirs={}\n",
+        kafka.dir.display()
+    );
+    fs::write(&properties, text).unwrap();
+    let (before, port) = (files(&kafka.dir), crate::trio::free_port());
+    let mut command = Broker::command(&new, port, &[]);
+    command.arg("-f").arg(properties);
+    let broker = Broker::await_ready(command, &new, port).unwrap();
+    assert_eq!(served(&broker, "orders", 0).bytes(), &records(&["a"]));
+    let resources = vec![DescribeConfigsResource {
+        resource_type: 2,
+        resource_name: "orders".into(),
+        configuration_keys: Some(vec!["retention.ms".into()]),
+    }];
+    let request = DescribeConfigsRequest {
+        resources,
+        ..Default::default()
+    };
+    let response = broker.connect().ask(&request, 4).unwrap();
+    assert_eq!(
+        response.results[0].configs[0].value.as_deref(),
+        Some("987654321000")
+    );
+    assert_eq!(files(&kafka.dir), before);
+}
+
+#[test]
+fn a_relative_target_inside_kafkas_directory_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut kafka = Kafka::new(dir.path().into());
+    kafka.topic("orders", b"");
+    kafka.close();
+    let output = Command::new(env!("CARGO_BIN_EXE_thalweg"))
+        .args(["import", "--log-dir", ".", "--data", "new"])
+        .current_dir(&dir)
+        .output()
+        .unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("within Kafka's own directory"));
 }
