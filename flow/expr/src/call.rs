@@ -1,0 +1,275 @@
+//! Binds a call: checks and converts its arguments, then attaches the code that evaluates it.
+
+use std::sync::Arc;
+
+use flow_model::{DataType, Value};
+
+use crate::{Context, Expr, ExprKind, Function, Result, cast, common_type};
+
+/// What a function accepts in one position. Each also accepts a bare NULL.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Param {
+    Any,
+    Bool,
+    Int,
+    Number,
+    /// A number, converted to DOUBLE.
+    Double,
+    Text,
+    /// STRING or BYTES.
+    Binary,
+    Temporal,
+    Array,
+}
+
+impl Param {
+    fn accepts(self, data_type: &DataType) -> bool {
+        *data_type == DataType::Null
+            || match self {
+                Self::Any => true,
+                Self::Bool => *data_type == DataType::Boolean,
+                Self::Int => data_type.is_integer(),
+                Self::Number | Self::Double => data_type.is_numeric(),
+                Self::Text => *data_type == DataType::String,
+                Self::Binary => matches!(data_type, DataType::String | DataType::Bytes),
+                Self::Temporal => data_type.is_temporal(),
+                Self::Array => matches!(data_type, DataType::Array(_)),
+            }
+    }
+}
+
+type Kernel = dyn Fn(&[Value], &mut Context) -> Result<Value> + Send + Sync;
+
+/// A call that is not bound yet.
+pub(crate) struct Call {
+    pub(crate) name: &'static str,
+    pub(crate) parameters: String,
+    pub(crate) args: Vec<Expr>,
+}
+
+impl Call {
+    pub(crate) fn new(name: &'static str, args: Vec<Expr>) -> Self {
+        Self {
+            name,
+            parameters: String::new(),
+            args,
+        }
+    }
+
+    pub(crate) fn type_of(&self, index: usize) -> DataType {
+        self.args
+            .get(index)
+            .map_or(DataType::Null, |arg| arg.data_type.clone())
+    }
+
+    pub(crate) fn literal(&self, index: usize) -> Option<&Value> {
+        self.args.get(index)?.as_literal()
+    }
+
+    /// A unit or mode, which the parser passes as a string literal.
+    pub(crate) fn keyword(&self, index: usize) -> &str {
+        self.literal(index).map_or("", Value::as_str)
+    }
+
+    pub(crate) fn mismatch(&self) -> String {
+        let types: Vec<_> = self
+            .args
+            .iter()
+            .map(|arg| arg.data_type.to_string())
+            .collect();
+        format!(
+            "cannot apply {} to ({}); check the arguments, or convert them with CAST",
+            self.name,
+            types.join(", ")
+        )
+    }
+
+    pub(crate) fn require(&self, condition: bool) -> Result<()> {
+        if condition {
+            Ok(())
+        } else {
+            Err(self.mismatch())
+        }
+    }
+
+    pub(crate) fn takes(self, required: &[Param]) -> Result<Self> {
+        self.takes_optional(required, &[])
+    }
+
+    pub(crate) fn takes_optional(mut self, required: &[Param], optional: &[Param]) -> Result<Self> {
+        self.require(
+            (required.len()..=required.len() + optional.len()).contains(&self.args.len()),
+        )?;
+        for (index, param) in required
+            .iter()
+            .chain(optional)
+            .take(self.args.len())
+            .enumerate()
+        {
+            self.require(param.accepts(&self.args[index].data_type))?;
+            if matches!(param, Param::Double) {
+                self.convert(index, &DataType::Double)?;
+            }
+        }
+        Ok(self)
+    }
+
+    pub(crate) fn takes_repeated(self, required: &[Param], rest: Param) -> Result<Self> {
+        let rest = vec![rest; self.args.len()];
+        self.takes_optional(required, &rest)
+    }
+
+    pub(crate) fn convert(&mut self, index: usize, to: &DataType) -> Result<()> {
+        let arg = std::mem::replace(
+            &mut self.args[index],
+            Expr::literal(Value::Null, DataType::Null),
+        );
+        self.args[index] = cast(arg, to, None, false)?;
+        Ok(())
+    }
+
+    /// Converts the arguments at the `selected` positions to their common type, and returns it.
+    pub(crate) fn unify(&mut self, selected: impl Fn(usize) -> bool) -> Result<DataType> {
+        let positions: Vec<_> = (0..self.args.len())
+            .filter(|index| selected(*index))
+            .collect();
+        let common = positions
+            .iter()
+            .try_fold(DataType::Null, |common, index| {
+                common_type(&common, &self.type_of(*index))
+            })
+            .ok_or_else(|| self.mismatch())?;
+        for index in positions {
+            self.convert(index, &common)?;
+        }
+        Ok(common)
+    }
+
+    /// A function that evaluates its arguments itself.
+    pub(crate) fn lazy(
+        self,
+        data_type: DataType,
+        body: impl Fn(&[Expr], &[Value], &mut Context) -> Result<Value> + Send + Sync + 'static,
+    ) -> Result<Expr> {
+        let function = Function {
+            name: self.name,
+            parameters: self.parameters,
+            body: Arc::new(body),
+        };
+        Ok(Expr {
+            kind: ExprKind::Call(function, self.args),
+            data_type,
+        })
+    }
+
+    /// An operator that is NULL if either operand is. It borrows them.
+    pub(crate) fn binary(
+        self,
+        data_type: DataType,
+        body: impl Fn(&Value, &Value) -> Result<Value> + Send + Sync + 'static,
+    ) -> Result<Expr> {
+        self.lazy(data_type, move |args, row, context| {
+            let (a, b) = (
+                args[0].eval_ref(row, context)?,
+                args[1].eval_ref(row, context)?,
+            );
+            if a.is_null() || b.is_null() {
+                Ok(Value::Null)
+            } else {
+                body(&a, &b)
+            }
+        })
+    }
+
+    /// A function that is NULL if any argument is.
+    pub(crate) fn strict<T: Into<Value>>(
+        self,
+        data_type: DataType,
+        body: impl Fn(&[Value]) -> T + Send + Sync + 'static,
+    ) -> Result<Expr> {
+        self.eager(
+            data_type,
+            usize::MAX,
+            Box::new(move |values, _| Ok(body(values).into())),
+        )
+    }
+
+    /// As [`Self::strict`], for a function that can fail or reads the context.
+    pub(crate) fn fallible<T: Into<Value>>(
+        self,
+        data_type: DataType,
+        body: impl Fn(&[Value], &mut Context) -> Result<T> + Send + Sync + 'static,
+    ) -> Result<Expr> {
+        self.eager(
+            data_type,
+            usize::MAX,
+            Box::new(move |values, context| body(values, context).map(Into::into)),
+        )
+    }
+
+    /// A function that is called with NULL arguments too, except among the first `strict` ones.
+    pub(crate) fn nullable<T: Into<Value>>(
+        self,
+        data_type: DataType,
+        strict: usize,
+        body: impl Fn(&[Value]) -> Result<T> + Send + Sync + 'static,
+    ) -> Result<Expr> {
+        self.eager(
+            data_type,
+            strict,
+            Box::new(move |values, _| body(values).map(Into::into)),
+        )
+    }
+
+    fn eager(self, data_type: DataType, strict: usize, kernel: Box<Kernel>) -> Result<Expr> {
+        self.lazy(data_type, move |args, row, context| {
+            let mut eval = |arg: &Expr| arg.eval(row, context);
+            let values: &[Value] = match args {
+                [a] => &[eval(a)?],
+                [a, b] => &[eval(a)?, eval(b)?],
+                [a, b, c] => &[eval(a)?, eval(b)?, eval(c)?],
+                _ => &args.iter().map(eval).collect::<Result<Vec<_>>>()?,
+            };
+            if values.iter().take(strict).any(Value::is_null) {
+                Ok(Value::Null)
+            } else {
+                kernel(values, context)
+            }
+        })
+    }
+
+    /// The pattern argument at `index`, or `default` if the call has fewer arguments.
+    pub(crate) fn pattern<T>(
+        &self,
+        index: usize,
+        default: &str,
+        compile: fn(&str) -> Result<T>,
+    ) -> Result<Pattern<T>> {
+        let text = if index < self.args.len() {
+            self.literal(index).map(Value::as_str)
+        } else {
+            Some(default)
+        };
+        Ok(Pattern {
+            index,
+            compile,
+            constant: text.map(compile).transpose()?,
+        })
+    }
+}
+
+/// A pattern argument: compiled once if it is a literal, and otherwise for each row.
+pub(crate) struct Pattern<T> {
+    index: usize,
+    compile: fn(&str) -> Result<T>,
+    constant: Option<T>,
+}
+
+impl<T> Pattern<T> {
+    pub(crate) fn with<R>(&self, values: &[Value], apply: impl FnOnce(&T) -> R) -> Result<R> {
+        Ok(match &self.constant {
+            Some(compiled) => apply(compiled),
+            None => apply(&(self.compile)(values[self.index].as_str())?),
+        })
+    }
+}

@@ -1,0 +1,133 @@
+//! Comparisons and three-valued logic.
+
+use std::cmp::Ordering;
+
+use flow_model::{DataType as T, Value, decimal};
+
+use super::Family;
+use crate::call::Call;
+use crate::call::Param::{Any, Bool};
+use crate::{Expr, Result, common_type};
+
+pub(super) const FUNCTIONS: Family = &[
+    (&["="], |c| {
+        compare(c, |order| order == Some(Ordering::Equal))
+    }),
+    (&["<>"], |c| {
+        compare(c, |order| order != Some(Ordering::Equal))
+    }),
+    (&["<"], |c| {
+        compare(c, |order| order.is_some_and(Ordering::is_lt))
+    }),
+    (&["<="], |c| {
+        compare(c, |order| order.is_some_and(Ordering::is_le))
+    }),
+    (&[">"], |c| {
+        compare(c, |order| order.is_some_and(Ordering::is_gt))
+    }),
+    (&[">="], |c| {
+        compare(c, |order| order.is_some_and(Ordering::is_ge))
+    }),
+    (&["IS DISTINCT FROM"], |c| {
+        comparable(c.takes(&[Any, Any])?)?.nullable(T::Boolean, 0, |a| Ok(a[0] != a[1]))
+    }),
+    (&["IN"], in_list),
+    (&["AND"], |c| connective(c, false)),
+    (&["OR"], |c| connective(c, true)),
+    (&["NOT"], |c| {
+        c.takes(&[Bool])?.strict(T::Boolean, |a| !a[0].is_true())
+    }),
+    (&["IS NULL"], |c| is(c.takes(&[Any])?, Value::Null)),
+    (&["IS TRUE"], |c| is(c.takes(&[Bool])?, true.into())),
+    (&["IS FALSE"], |c| is(c.takes(&[Bool])?, false.into())),
+];
+
+/// Converts the arguments whose values cannot be compared as they are.
+fn comparable(mut call: Call) -> Result<Call> {
+    let common =
+        call.args
+            .iter()
+            .try_fold(T::Null, |common, arg| match (&common, &arg.data_type) {
+                (T::String, other) | (other, T::String)
+                    if other.is_temporal() || *other == T::Boolean =>
+                {
+                    Some(other.clone())
+                }
+                (a, b) => common_type(a, b),
+            });
+    let common = common.ok_or_else(|| call.mismatch())?;
+    for index in 0..call.args.len() {
+        match (call.type_of(index), &common) {
+            (T::Timestamp(_), T::Timestamp(_)) | (T::TimestampLtz(_), T::TimestampLtz(_)) => {}
+            (T::Decimal(_, own), T::Decimal(_, scale)) if own == *scale => {}
+            _ if common.is_integer() => {}
+            _ => call.convert(index, &common)?,
+        }
+    }
+    Ok(call)
+}
+
+fn compare(
+    call: Call,
+    holds: impl Fn(Option<Ordering>) -> bool + Send + Sync + 'static,
+) -> Result<Expr> {
+    let call = call.takes(&[Any, Any])?;
+    let (left, right) = (call.type_of(0), call.type_of(1));
+    let (s1, s2) = (left.scale(), right.scale());
+    if matches!(common_type(&left, &right), Some(T::Decimal(_, scale)) if scale < s1.max(s2)) {
+        // The common type would round one side.
+        return call.binary(T::Boolean, move |a, b| {
+            Ok(holds(Some(decimal::compare(
+                (a.as_digits(), s1),
+                (b.as_digits(), s2),
+            )))
+            .into())
+        });
+    }
+    comparable(call)?.binary(T::Boolean, move |a, b| {
+        Ok(holds(if let (Value::Int(a), Value::Int(b)) = (a, b) {
+            Some(a.cmp(b))
+        } else {
+            a.partial_cmp(b)
+        })
+        .into())
+    })
+}
+
+fn is(call: Call, expected: Value) -> Result<Expr> {
+    call.lazy(T::Boolean, move |args, row, context| {
+        Ok((*args[0].eval_ref(row, context)? == expected).into())
+    })
+}
+
+fn in_list(call: Call) -> Result<Expr> {
+    comparable(call.takes_repeated(&[Any, Any], Any)?)?.lazy(T::Boolean, |args, row, context| {
+        let needle = args[0].eval_ref(row, context)?;
+        let mut result = Some(false);
+        for item in &args[1..] {
+            let item = item.eval_ref(row, context)?;
+            if needle.is_null() || item.is_null() {
+                result = None;
+            } else if item == needle {
+                return Ok(true.into());
+            }
+        }
+        Ok(result.into())
+    })
+}
+
+/// Stops at the first operand that is `decisive`.
+fn connective(call: Call, decisive: bool) -> Result<Expr> {
+    call.takes_repeated(&[Bool], Bool)?
+        .lazy(T::Boolean, move |args, row, context| {
+            let mut result = Some(!decisive);
+            for arg in args {
+                match arg.eval(row, context)? {
+                    Value::Bool(value) if value == decisive => return Ok(decisive.into()),
+                    Value::Null => result = None,
+                    _ => {}
+                }
+            }
+            Ok(result.into())
+        })
+}

@@ -1,0 +1,82 @@
+//! Functions that choose one of their arguments.
+
+use flow_model::{DataType as T, Value};
+
+use super::Family;
+use crate::call::Call;
+use crate::call::Param::{Any, Bool};
+use crate::{Expr, Result};
+
+pub(super) const FUNCTIONS: Family = &[
+    (&["CASE"], case),
+    (&["IF"], |c| case(c.takes(&[Bool, Any, Any])?)),
+    (&["COALESCE"], |c| coalesce(c.takes_repeated(&[Any], Any)?)),
+    (&["IFNULL"], |c| coalesce(c.takes(&[Any, Any])?)),
+    (&["NULLIF"], null_if),
+    (&["GREATEST"], |c| extreme(c, Value::gt)),
+    (&["LEAST"], |c| extreme(c, Value::lt)),
+];
+
+fn case(mut call: Call) -> Result<Expr> {
+    let (branches, otherwise) = call.args.as_chunks::<2>();
+    call.require(
+        otherwise.len() == 1
+            && branches
+                .iter()
+                .all(|[when, _]| matches!(when.data_type, T::Boolean | T::Null)),
+    )?;
+    let last = call.args.len() - 1;
+    let result = call.unify(|index| index % 2 == 1 || index == last)?;
+    call.lazy(result, move |args, row, context| {
+        for [when, then] in args.as_chunks::<2>().0 {
+            if when.eval(row, context)?.is_true() {
+                return then.eval(row, context);
+            }
+        }
+        args[last].eval(row, context)
+    })
+}
+
+fn coalesce(mut call: Call) -> Result<Expr> {
+    let result = call.unify(|_| true)?;
+    call.lazy(result, |args, row, context| {
+        args.iter()
+            .map(|arg| arg.eval(row, context))
+            .find(|value| !matches!(value, Ok(Value::Null)))
+            .unwrap_or(Ok(Value::Null))
+    })
+}
+
+fn null_if(call: Call) -> Result<Expr> {
+    let call = call.takes(&[Any, Any])?;
+    let equal = super::call(
+        "=",
+        (0..2)
+            .map(|index| Expr::column(index, call.type_of(index)))
+            .collect(),
+    )?;
+    let result = call.type_of(0);
+    call.lazy(result, move |args, row, context| {
+        let pair = [args[0].eval(row, context)?, args[1].eval(row, context)?];
+        Ok(if equal.eval(&pair, context)?.is_true() {
+            Value::Null
+        } else {
+            pair[0].clone()
+        })
+    })
+}
+
+fn extreme(call: Call, better: fn(&Value, &Value) -> bool) -> Result<Expr> {
+    let mut call = call.takes_repeated(&[Any], Any)?;
+    let result = call.unify(|_| true)?;
+    call.strict(result, move |a| best(a, better))
+}
+
+/// The best value that is not NULL.
+pub(super) fn best(values: &[Value], better: fn(&Value, &Value) -> bool) -> Option<Value> {
+    values
+        .iter()
+        .filter(|value| !value.is_null())
+        .reduce(|best, value| if better(value, best) { value } else { best })
+        .cloned()
+}

@@ -1,0 +1,193 @@
+//! Hashes, binary encodings and URLs.
+
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use flow_model::{DataType as T, Value};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
+
+use super::Family;
+use super::string::unary;
+use crate::call::Call;
+use crate::call::Param::{Binary, Int, Text};
+use crate::text_form::utf8;
+use crate::{Expr, Result};
+
+pub(super) const FUNCTIONS: Family = &[
+    (&["MD5"], |c| unary(c, T::String, digest::<md5::Md5>)),
+    (&["SHA1"], |c| unary(c, T::String, digest::<sha1::Sha1>)),
+    (&["SHA224"], |c| unary(c, T::String, digest::<Sha224>)),
+    (&["SHA256"], |c| unary(c, T::String, digest::<Sha256>)),
+    (&["SHA384"], |c| unary(c, T::String, digest::<Sha384>)),
+    (&["SHA512"], |c| unary(c, T::String, digest::<Sha512>)),
+    (&["SHA2"], |c| {
+        c.takes(&[Text, Int])?
+            .fallible(T::String, |a, _| sha2(a[0].as_str(), a[1].as_int()))
+    }),
+    (&["TO_BASE64"], |c| {
+        c.takes(&[Binary])?
+            .strict(T::String, |a| STANDARD.encode(a[0].as_bytes()))
+    }),
+    (&["FROM_BASE64"], |c| {
+        c.takes(&[Text])?
+            .fallible(T::String, |a, _| from_base64(a[0].as_str()))
+    }),
+    (&["BIN"], |c| {
+        c.takes(&[Int])?
+            .strict(T::String, |a| format!("{:b}", a[0].as_int()))
+    }),
+    (&["HEX"], to_hex),
+    (&["UNHEX"], |c| {
+        unary(c, T::Bytes, |text| from_hex(text).into())
+    }),
+    (&["UUID"], |c| {
+        c.takes(&[])?.fallible(T::String, |_, context| {
+            Ok(uuid(context.random.u128(..).to_be_bytes()))
+        })
+    }),
+    (&["URL_ENCODE"], |c| unary(c, T::String, url_encode)),
+    (&["URL_DECODE"], |c| unary(c, T::String, url_decode)),
+    (&["PARSE_URL"], |c| {
+        c.takes_optional(&[Text, Text], &[Text])?
+            .strict(T::String, |a| {
+                Value::from(url_part(
+                    a[0].as_str(),
+                    a[1].as_str(),
+                    a.get(2).map(Value::as_str),
+                ))
+            })
+    }),
+];
+
+fn hex(bytes: &[u8]) -> String {
+    bytes
+        .iter()
+        .flat_map(|byte| [byte >> 4, byte & 15])
+        .filter_map(|digit| char::from_digit(digit.into(), 16))
+        .collect()
+}
+
+fn digest<D: Digest>(text: &str) -> Value {
+    hex(&D::digest(text)).into()
+}
+
+fn sha2(text: &str, bits: i64) -> Result<Value> {
+    match bits {
+        224 => Ok(digest::<Sha224>(text)),
+        256 => Ok(digest::<Sha256>(text)),
+        384 => Ok(digest::<Sha384>(text)),
+        512 => Ok(digest::<Sha512>(text)),
+        _ => Err(format!(
+            "the length of SHA2 is {bits}, expected 224, 256, 384 or 512"
+        )),
+    }
+}
+
+fn from_base64(text: &str) -> Result<Value> {
+    Ok(utf8(
+        &STANDARD_NO_PAD
+            .decode(text.trim_end_matches('='))
+            .map_err(|cause| format!("cannot decode '{text:.100}' as Base64: {cause}"))?,
+    ))
+}
+
+fn to_hex(call: Call) -> Result<Expr> {
+    if call.type_of(0).is_integer() {
+        return call
+            .takes(&[Int])?
+            .strict(T::String, |a| format!("{:X}", a[0].as_int()));
+    }
+    unary(call, T::String, |text| {
+        hex(text.as_bytes()).to_uppercase().into()
+    })
+}
+
+/// An unpaired first digit gives a zero byte, as in Flink.
+fn from_hex(text: &str) -> Option<Value> {
+    let digits: Vec<_> = text
+        .chars()
+        .map(|digit| digit.to_digit(16))
+        .collect::<Option<_>>()?;
+    Some(Value::Bytes(
+        digits
+            .rchunks(2)
+            .rev()
+            .map(|pair| {
+                if let [high, low] = pair {
+                    (high * 16 + low) as u8
+                } else {
+                    0
+                }
+            })
+            .collect(),
+    ))
+}
+
+/// Version 4.
+fn uuid(mut random: [u8; 16]) -> String {
+    random[6] = random[6] & 0x0f | 0x40;
+    random[8] = random[8] & 0x3f | 0x80;
+    [0..4, 4..6, 6..8, 8..10, 10..16]
+        .map(|group| hex(&random[group]))
+        .join("-")
+}
+
+fn url_encode(text: &str) -> Value {
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'.')
+        .remove(b'-')
+        .remove(b'*')
+        .remove(b'_')
+        .remove(b' ');
+    utf8_percent_encode(text, ESCAPED)
+        .to_string()
+        .replace(' ', "+")
+        .into()
+}
+
+fn url_decode(text: &str) -> Value {
+    let valid = text
+        .split('%')
+        .skip(1)
+        .all(|escape| escape.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2);
+    valid
+        .then(|| Value::string(percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy()))
+        .into()
+}
+
+/// Parts are returned as written, which a normalizing URL parser would not do.
+fn url_part<'a>(url: &'a str, part: &str, key: Option<&str>) -> Option<&'a str> {
+    let cut = |text: &'a str, at| {
+        text.split_once(at)
+            .map_or((text, None), |(head, tail)| (head, Some(tail)))
+    };
+    let (scheme, rest) = url.trim().split_once("://")?;
+    let protocol = ["http", "https", "ftp", "file"]
+        .into_iter()
+        .find(|known| known.eq_ignore_ascii_case(scheme))?;
+    let (rest, fragment) = cut(rest, '#');
+    let (authority, file) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    let (path, query) = cut(file, '?');
+    let (user, address) = authority
+        .split_once('@')
+        .map_or((None, authority), |(user, address)| (Some(user), address));
+    match (part, key) {
+        ("QUERY", Some(key)) => query?
+            .split('&')
+            .find_map(|pair| pair.strip_prefix(key)?.strip_prefix('=')),
+        (_, Some(_)) => None,
+        ("PROTOCOL", _) => Some(protocol),
+        ("AUTHORITY", _) => Some(authority),
+        ("USERINFO", _) => user,
+        ("HOST", _) => Some(
+            address
+                .find(']')
+                .map_or(cut(address, ':').0, |end| &address[..=end]),
+        ),
+        ("FILE", _) => Some(file),
+        ("PATH", _) => Some(path),
+        ("QUERY", _) => query,
+        ("REF", _) => fragment,
+        _ => None,
+    }
+}

@@ -1,0 +1,210 @@
+//! Functions that read and build JSON text.
+
+use std::collections::BTreeMap;
+
+use flow_format::json::{Settings, supports, write_string, write_value};
+use flow_model::{DataType as T, Value, Zone};
+use serde_json::Value as Json;
+
+use super::Family;
+use super::string::unary;
+use crate::call::Call;
+use crate::call::Param::{Any, Text};
+use crate::cast::convert;
+use crate::json_path::JsonPath;
+use crate::text_form::utf8;
+use crate::{Expr, ExprKind, Result};
+
+pub(super) const FUNCTIONS: Family = &[
+    (&["IS JSON"], |c| {
+        c.takes(&[Text, Text])?
+            .nullable(T::Boolean, 0, |a| Ok(is_json(a[0].as_str(), a[1].as_str())))
+    }),
+    (&["JSON_EXISTS"], exists),
+    (&["JSON_VALUE"], value),
+    (&["JSON_QUERY"], query),
+    (&["JSON_OBJECT", "JSON_ARRAY"], construct),
+    (&["JSON_STRING", "JSON_QUOTE"], serialize),
+    (&["JSON_UNQUOTE"], |c| {
+        unary(c, T::String, |text| {
+            serde_json::from_str::<String>(text)
+                .as_deref()
+                .unwrap_or(text)
+                .into()
+        })
+    }),
+];
+
+fn is_json(text: &str, kind: &str) -> bool {
+    serde_json::from_str::<Json>(text).is_ok_and(|json| match kind {
+        "OBJECT" => json.is_object(),
+        "ARRAY" => json.is_array(),
+        "SCALAR" => !json.is_object() && !json.is_array(),
+        _ => true,
+    })
+}
+
+/// The result of an ON EMPTY or ON ERROR clause.
+fn fallback(mode: &Value, default: &Value, cause: &str) -> Result<Value> {
+    Ok(match mode.as_str() {
+        "ERROR" => return Err(format!("cannot evaluate a JSON path: {cause}")),
+        "DEFAULT" => default.clone(),
+        "TRUE" => true.into(),
+        "FALSE" => false.into(),
+        "EMPTY ARRAY" => "[]".into(),
+        "EMPTY OBJECT" => "{}".into(),
+        _ => Value::Null,
+    })
+}
+
+fn exists(call: Call) -> Result<Expr> {
+    let path = call.pattern(1, "", JsonPath::new)?;
+    call.takes(&[Text; 3])?.fallible(T::Boolean, move |a, _| {
+        match path.with(a, |path| path.select(a[0].as_str()))? {
+            Ok(found) => Ok(found.is_some().into()),
+            Err(cause) => fallback(&a[2], &Value::Null, &cause),
+        }
+    })
+}
+
+fn value(call: Call) -> Result<Expr> {
+    let mut call = call.takes(&[Text, Text, Any, Text, Any, Text, Any])?;
+    let (path, result) = (call.pattern(1, "", JsonPath::new)?, call.type_of(2));
+    call.require(result.is_numeric() || matches!(result, T::String | T::Boolean))?;
+    call.parameters = format!(" RETURNING {result}");
+    call.convert(4, &result)?;
+    call.convert(6, &result)?;
+    call.nullable(result.clone(), 2, move |a| {
+        let found = path.with(a, |path| path.expect(path.select(a[0].as_str())?, true))?;
+        let converted = match found {
+            Ok(None) => return fallback(&a[3], &a[4], "the result is empty"),
+            Ok(Some(json)) => convert(
+                &json
+                    .as_str()
+                    .map_or_else(|| json.to_string().into(), Value::string),
+                &T::String,
+                &result,
+                Zone::UTC,
+            ),
+            Err(cause) => Err(cause),
+        };
+        converted.or_else(|cause| fallback(&a[5], &a[6], &cause))
+    })
+}
+
+fn query(call: Call) -> Result<Expr> {
+    let path = call.pattern(1, "", JsonPath::new)?;
+    call.takes(&[Text; 5])?.fallible(T::String, move |a, _| {
+        let wrap = |json: Json| match (a[2].as_str(), json.is_array()) {
+            ("UNCONDITIONAL", _) | ("CONDITIONAL", false) => Json::Array(vec![json]),
+            _ => json,
+        };
+        match path.with(a, |path| {
+            path.expect(path.select(a[0].as_str())?.map(wrap), false)
+        })? {
+            Ok(Some(mut json)) => {
+                json.sort_all_objects();
+                Ok(json.to_string().into())
+            }
+            Ok(None) => fallback(&a[3], &Value::Null, "the result is empty"),
+            Err(cause) => fallback(&a[4], &Value::Null, &cause),
+        }
+    })
+}
+
+/// Unlike the `json` format, the functions sort the members of objects.
+fn encode(value: &Value, data_type: &T) -> Result<Vec<u8>> {
+    match (value, data_type) {
+        (Value::List(values), T::Array(element)) => {
+            array(values.iter().map(|value| encode(value, element)))
+        }
+        (Value::List(values), T::Row(fields)) => object(
+            fields
+                .iter()
+                .zip(values.iter())
+                .map(|(field, value)| (field.name.as_str(), encode(value, &field.data_type))),
+        ),
+        (Value::Map(entries), T::Map(_, element)) => object(
+            entries
+                .iter()
+                .map(|(key, value)| (key.as_str(), encode(value, element))),
+        ),
+        _ => {
+            let (mut out, mut settings) = (Vec::new(), Settings::default());
+            (settings.iso, settings.plain_decimals) = (true, true);
+            write_value(&mut out, value, data_type, &settings)
+                .map_err(|error| error.to_string())?;
+            Ok(out)
+        }
+    }
+}
+
+fn array(items: impl Iterator<Item = Result<Vec<u8>>>) -> Result<Vec<u8>> {
+    Ok([
+        b"[",
+        &items.collect::<Result<Vec<_>>>()?.join(&b',')[..],
+        b"]",
+    ]
+    .concat())
+}
+
+fn object<'a>(members: impl Iterator<Item = (&'a str, Result<Vec<u8>>)>) -> Result<Vec<u8>> {
+    let mut out = vec![b'{'];
+    for (name, value) in members.collect::<BTreeMap<_, _>>() {
+        if out.len() > 1 {
+            out.push(b',');
+        }
+        write_string(&mut out, name);
+        out.push(b':');
+        out.extend(value?);
+    }
+    out.push(b'}');
+    Ok(out)
+}
+
+fn serialize(call: Call) -> Result<Expr> {
+    let input = call.type_of(0);
+    call.require(supports(&input))?;
+    call.takes(&[Any])?
+        .fallible(T::String, move |a, _| Ok(utf8(&encode(&a[0], &input)?)))
+}
+
+fn construct(call: Call) -> Result<Expr> {
+    let (is_object, keep_nulls) = (call.name == "JSON_OBJECT", call.keyword(0) == "NULL");
+    call.require(call.args.iter().all(|arg| supports(&arg.data_type)))?;
+    call.require(
+        !is_object
+            || call.args.len() % 2 == 1
+                && call
+                    .args
+                    .iter()
+                    .skip(1)
+                    .step_by(2)
+                    .all(|key| key.data_type == T::String),
+    )?;
+    call.lazy(T::String, move |args, row, context| {
+        let values = args
+            .iter()
+            .map(|arg| arg.eval(row, context))
+            .collect::<Result<Vec<_>>>()?;
+        let kept = (1..args.len()).filter(|at| keep_nulls || !values[*at].is_null());
+        let item = |at: usize| match &args[at].kind {
+            // A nested constructor gives JSON, not a string.
+            ExprKind::Call(function, _)
+                if matches!(function.name, "JSON_OBJECT" | "JSON_ARRAY") =>
+            {
+                Ok(values[at].as_bytes().to_vec())
+            }
+            _ => encode(&values[at], &args[at].data_type),
+        };
+        let text = if is_object {
+            object(
+                kept.filter(|at| at % 2 == 0)
+                    .map(|at| (values[at - 1].as_str(), item(at))),
+            )
+        } else {
+            array(kept.map(item))
+        };
+        Ok(utf8(&text?))
+    })
+}

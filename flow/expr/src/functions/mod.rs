@@ -1,0 +1,57 @@
+//! The built-in functions and operators, one module for each family.
+
+mod arithmetic;
+mod calendar;
+mod collection;
+mod comparison;
+mod conditional;
+mod date_conversion;
+mod encoding;
+mod json;
+mod math;
+mod regex;
+mod string;
+
+use crate::call::Call;
+use crate::{Expr, Result};
+
+/// Function names, and what binds a call to one of them.
+type Family = &'static [(&'static [&'static str], fn(Call) -> Result<Expr>)];
+
+const FAMILIES: [Family; 11] = [
+    arithmetic::FUNCTIONS,
+    calendar::FUNCTIONS,
+    collection::FUNCTIONS,
+    comparison::FUNCTIONS,
+    conditional::FUNCTIONS,
+    date_conversion::FUNCTIONS,
+    encoding::FUNCTIONS,
+    json::FUNCTIONS,
+    math::FUNCTIONS,
+    regex::FUNCTIONS,
+    string::FUNCTIONS,
+];
+
+/// Binds a function or operator, named in upper case: checks the types of its arguments and inserts implicit casts.
+///
+/// Units and modes, such as the `DAY` of `EXTRACT`, are passed as string literals in upper case.
+pub fn call(name: &str, args: Vec<Expr>) -> Result<Expr> {
+    for (names, bind) in FAMILIES.into_iter().flatten() {
+        if let Some(name) = names.iter().find(|known| **known == name) {
+            return bind(Call::new(name, args));
+        }
+    }
+    Err(format!("function {name} is not supported"))
+}
+
+/// The names that [`call()`] accepts, sorted.
+pub fn function_names() -> Vec<&'static str> {
+    let mut names: Vec<_> = FAMILIES
+        .into_iter()
+        .flatten()
+        .flat_map(|(names, _)| *names)
+        .copied()
+        .collect();
+    names.sort_unstable();
+    names
+}

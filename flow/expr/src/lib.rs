@@ -1,0 +1,17 @@
+//! Flink SQL's scalar expressions, with Flink's type rules and results, evaluated row by row.
+
+mod call;
+mod cast;
+mod coercion;
+mod date_pattern;
+mod expr;
+mod functions;
+mod json_path;
+mod text_form;
+
+pub use cast::cast;
+pub use coercion::{assign, common_type};
+pub use expr::{Context, Expr, ExprKind, Function};
+pub use functions::{call, function_names};
+
+type Result<T, E = String> = std::result::Result<T, E>;
