@@ -38,8 +38,8 @@ struct Stopped {
     is_damaged: bool,
 }
 
-fn open(path: &Path, now: Now) -> Result<Stopped> {
-    let (id, data) = open_existing(path)?;
+/// Recovers the partitions of a stopped node.
+pub(crate) fn open_shard(data: &DataDir, now: Now) -> Result<Shard<RealDisk>> {
     let config = ShardConfig {
         dir: data.path.clone(),
         directory: data.id,
@@ -47,7 +47,12 @@ fn open(path: &Path, now: Now) -> Result<Stopped> {
         journal: JournalOptions::default(),
         manifest_bytes_min: MANIFEST_BYTES_MIN,
     };
-    let mut shard = Shard::open(RealDisk::default(), config, now)?;
+    Ok(Shard::open(RealDisk::default(), config, now)?)
+}
+
+fn open(path: &Path, now: Now) -> Result<Stopped> {
+    let (id, data) = open_existing(path)?;
+    let mut shard = open_shard(&data, now)?;
     let (group, spec) = metadata_log::find(&shard).context("a directory has no metadata log")?;
     let mut is_damaged = shard
         .replica_gauges(group)
