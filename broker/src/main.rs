@@ -8,6 +8,7 @@ mod config;
 mod coordinators;
 mod debug;
 mod errors;
+mod export;
 mod fluvio;
 mod import;
 mod limits;
@@ -44,6 +45,9 @@ fn main() -> ExitCode {
         debug::look,
         import::import,
         transform::trial::run,
-        |options| repair::repair(options).map_err(|error| format!("{error:#}")),
+        (
+            |options| repair::repair(options).map_err(|error| format!("{error:#}")),
+            |options, sink| export::export(options, sink).map_err(|error| format!("{error:#}")),
+        ),
     )
 }

@@ -57,6 +57,8 @@ pub(crate) enum Command {
     Debug(DebugArgs),
     /// Make a data directory of that of a stopped Apache Kafka node, which is left as it is.
     Import(ImportArgs),
+    /// Print a partition of a stopped node as JSON lines for `produce --json`.
+    Export(crate::ExportOptions),
     /// Rebuild a metadata log that has lost its beginning from the partitions on disk.
     Repair(crate::RepairOptions),
     /// Run and manage stream processing jobs in Flink SQL.
@@ -183,7 +185,7 @@ impl Cli {
         }
         let reads_files = matches!(
             self.command,
-            Some(Command::Debug(_) | Command::Import(_) | Command::Repair(_))
+            Some(Command::Debug(_) | Command::Import(_) | Command::Export(_) | Command::Repair(_))
         );
         if reads_files && self.connect.bootstrap.is_some() {
             return conflict("files are read, and no broker: --bootstrap has no meaning there");

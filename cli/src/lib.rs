@@ -6,6 +6,7 @@
 mod args;
 mod clock;
 mod commands;
+mod export;
 mod failure;
 mod flow;
 mod import;
@@ -34,6 +35,7 @@ use clap::Parser;
 use thalweg_client as client;
 
 pub use client::{http, trust};
+pub use export::{Export, ExportOptions, ExportSink};
 pub use import::{Import, ImportFailure, ImportOptions};
 pub use inspect::{Cell, Inspect, Listing};
 pub use output::escape_controls;
@@ -68,19 +70,28 @@ where
     A: IntoIterator,
     A::Item: Into<OsString> + Clone,
 {
-    run_with_repair(args, start, look, import, try_module, |_| {
-        Err("this program has no storage engine".to_owned())
-    })
+    const MISSING: &str = "this program has no storage engine";
+    run_with_repair(
+        args,
+        start,
+        look,
+        import,
+        try_module,
+        (|_| Err(MISSING.to_owned()), |_, _| Err(MISSING.to_owned())),
+    )
 }
 
-/// As [`run`], with the function behind `thalweg repair`.
+/// The function behind `thalweg repair`.
+pub type Repair = fn(&RepairOptions) -> Result<Listing, String>;
+
+/// As [`run`], with the functions behind `thalweg repair` and `thalweg export`.
 pub fn run_with_repair<A>(
     args: A,
     start: impl FnOnce(StartOptions) -> ExitCode,
     look: impl FnOnce(&Inspect) -> Result<Listing, String>,
     import: Import,
     try_module: Try,
-    repair: fn(&RepairOptions) -> Result<Listing, String>,
+    (repair, export): (Repair, Export),
 ) -> ExitCode
 where
     A: IntoIterator,
@@ -107,6 +118,7 @@ where
         Some(Command::Up(wanted)) => up::run(&wanted),
         Some(Command::Debug(debug)) => inspect::run(&debug, look),
         Some(Command::Import(args)) => import::run(&args, import),
+        Some(Command::Export(options)) => export::run(&options, export),
         Some(Command::Repair(options)) => repair::show(repair(&options)),
         Some(Command::Flow(args)) => flow::run(&args, &cli.connect),
         Some(Command::Remote(command)) => session::run(&cli.connect, command, try_module),

@@ -5,7 +5,7 @@ use bytes::{Buf, BufMut, Bytes};
 use thalweg_consensus::{Entry, EntryKind};
 use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
-use thalweg_log::partition::ReadError;
+use thalweg_log::partition::{PartitionLog, ReadError};
 use thalweg_model::defect::{self, Defect};
 use thalweg_model::{LogIndex, Offset, Term};
 
@@ -92,6 +92,16 @@ impl<D: Disk> Shard<D> {
         self.awaken(group);
         self.work(group);
         Ok(Deletion::UnderWay)
+    }
+
+    /// A replica's log and its start offset as if every entry were committed, for reading without a quorum: the stored commit
+    /// index may be far behind what was acknowledged.
+    #[must_use]
+    pub fn into_log(mut self, group: GroupId) -> Option<(PartitionLog<D>, Offset)> {
+        let mut replica = self.replicas.remove(&group)?;
+        let (told, _) = replica.take_told(replica.group.last_index());
+        let start = replica.log.log_start().max(told.unwrap_or_default());
+        Some((replica.log, start))
     }
 
     /// Records above the start stay, however old they are: retention has a time of its own.

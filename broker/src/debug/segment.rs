@@ -219,7 +219,7 @@ fn record_rows(batch: &StoredBatch, notices: &mut Vec<String>) -> Vec<Vec<Cell>>
 /// Bytes as text; what is no text is escaped.
 pub(super) fn text(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
-        Ok(text) => text.escape_debug().to_string(),
+        Ok(text) => text.to_owned(),
         Err(_) => bytes.escape_ascii().to_string(),
     }
 }

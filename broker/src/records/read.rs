@@ -170,7 +170,7 @@ impl Reader {
 }
 
 /// Whether a batch has records for people who know nothing of transactions.
-fn is_shown(header: &BatchHeader, aborted: &[AbortedTxn]) -> bool {
+pub(crate) fn is_shown(header: &BatchHeader, aborted: &[AbortedTxn]) -> bool {
     let is_aborted = || {
         let producer = header.producer().map(|producer| producer.id);
         header.attributes.is_transactional()

@@ -3,8 +3,9 @@
 mod chained;
 mod growth;
 mod money;
-mod producer;
+pub(crate) mod producer;
 mod reader;
+mod rescue;
 mod transforms;
 mod traps;
 
