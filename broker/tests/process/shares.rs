@@ -24,8 +24,8 @@ use crate::harness::{Broker, Client, batch, becomes};
 use crate::trio::Trio;
 use crate::trio_elsewhere::create_on;
 
-const GROUP: &str = "sharers";
-const ACCEPT: i8 = 1;
+pub(crate) const GROUP: &str = "sharers";
+pub(crate) const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 
 const NON_EMPTY_GROUP: i16 = 68;
@@ -34,7 +34,7 @@ const SESSION_NOT_FOUND: i16 = 122;
 const INVALID_SESSION_EPOCH: i16 = 123;
 
 /// A member's session with the leader of a topic's partition.
-struct Sharer {
+pub(crate) struct Sharer {
     client: Client,
     group: String,
     member: &'static str,
@@ -47,7 +47,7 @@ struct Sharer {
 type Got = (i64, i16, String);
 
 impl Sharer {
-    fn new(port: u16, (group, member): (&str, &'static str), topic: Uuid) -> Self {
+    pub(crate) fn new(port: u16, (group, member): (&str, &'static str), topic: Uuid) -> Self {
         Self {
             client: Client::connect(port).unwrap(),
             group: group.to_owned(),
@@ -59,7 +59,7 @@ impl Sharer {
     }
 
     /// Asks for records, and waits a while for some.
-    fn fetch(&mut self, max_wait_ms: i32) -> Vec<Got> {
+    pub(crate) fn fetch(&mut self, max_wait_ms: i32) -> Vec<Got> {
         let request = ShareFetchRequest {
             group_id: Some(Str::from(&*self.group)),
             member_id: Some(Str::from(self.member)),
@@ -97,7 +97,7 @@ impl Sharer {
     }
 
     /// Says something of neighbouring records; the session's error and the partition's.
-    fn say(&mut self, (first, last): (i64, i64), verdict: i8) -> (i16, i16) {
+    pub(crate) fn say(&mut self, (first, last): (i64, i64), verdict: i8) -> (i16, i16) {
         let batch = share_acknowledge_request::AcknowledgementBatch {
             first_offset: first,
             last_offset: last,
@@ -137,7 +137,7 @@ fn values(mut records: Bytes) -> Vec<(i64, String)> {
     values
 }
 
-fn id_of(client: &mut Client, topic: &str) -> Uuid {
+pub(crate) fn id_of(client: &mut Client, topic: &str) -> Uuid {
     let request = MetadataRequest {
         topics: Some(vec![MetadataRequestTopic {
             name: Some(Str::from(topic)),
@@ -155,7 +155,7 @@ fn write(client: &mut Client, topic: &str, values: &[&str]) {
 }
 
 /// A member's heartbeat: its epoch from then on, and the partitions that it is told.
-fn heartbeat(client: &mut Client, member: &str, epoch: i32) -> (i32, Option<usize>) {
+pub(crate) fn heartbeat(client: &mut Client, member: &str, epoch: i32) -> (i32, Option<usize>) {
     let request = ShareGroupHeartbeatRequest {
         group_id: Str::from(GROUP),
         member_id: Str::from(member),
@@ -173,7 +173,7 @@ fn heartbeat(client: &mut Client, member: &str, epoch: i32) -> (i32, Option<usiz
 }
 
 /// Where the group begins, and how much is left for it.
-fn stands(client: &mut Client, group: &str) -> Vec<(i64, i64)> {
+pub(crate) fn stands(client: &mut Client, group: &str) -> Vec<(i64, i64)> {
     let request = DescribeShareGroupOffsetsRequest {
         groups: vec![DescribeShareGroupOffsetsRequestGroup {
             group_id: Str::from(group),
@@ -187,7 +187,7 @@ fn stands(client: &mut Client, group: &str) -> Vec<(i64, i64)> {
 }
 
 /// The node that keeps a group (0), or what one has read of a partition (2).
-fn keeper(client: &mut Client, kind: i8, key: &str) -> i32 {
+pub(crate) fn keeper(client: &mut Client, kind: i8, key: &str) -> i32 {
     let request = FindCoordinatorRequest {
         key_type: kind,
         coordinator_keys: vec![Str::from(key)],

@@ -165,7 +165,7 @@ fn where_one_record_in_a_hundred_passes_a_fiftieth_of_the_bytes_is_sent() {
 }
 
 /// Stores the module `eu`, which lets values with "EU" pass.
-fn store_filter(client: &mut Client) {
+pub(crate) fn store_filter(client: &mut Client) {
     let modules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../smartmodule-host/tests/modules");
     let store = StoreSmartModuleRequest {
         name: Str::from("eu"),

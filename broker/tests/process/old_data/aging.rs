@@ -5,17 +5,17 @@ use std::{fs, thread};
 
 use thalweg_wire::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use thalweg_wire::messages::{
-    AlterClientQuotasRequest, DescribeClientQuotasRequest, FindCoordinatorRequest,
-    InitProducerIdRequest, ListGroupsRequest, ListTransactionsRequest,
+    AlterClientQuotasRequest, DescribeClientQuotasRequest, ListGroupsRequest,
+    ListTransactionsRequest,
 };
 
-use super::{KEEP_ALL, account, stored, unpack};
+use super::{KEEP_ALL, account, objects, stored, unpack};
 use crate::commands::done;
 use crate::device::moving_clock;
 use crate::harness::{Broker, becomes};
 use crate::trio::{Trio, free_port};
 
-type Settings = (PathBuf, u16, Vec<String>);
+pub(super) type Settings = (PathBuf, u16, Vec<String>);
 
 const SETTINGS: &[&str] = &[
     crate::authorization::AUTHORIZER,
@@ -25,6 +25,7 @@ const SETTINGS: &[&str] = &[
     "transaction.remove.expired.transaction.cleanup.interval.ms=100",
     "transaction.state.log.num.partitions=1",
     "offsets.topic.num.partitions=1",
+    "share.coordinator.state.topic.num.partitions=1",
     "group.initial.rebalance.delay.ms=0",
 ];
 
@@ -52,11 +53,20 @@ fn start(nodes: &[Settings], day: u64, scratch: &Path) -> Vec<Broker> {
     })
 }
 
-fn cli(node: &Broker, line: &str, input: &str) -> String {
+pub(super) fn cli(node: &Broker, line: &str, input: &str) -> String {
     done(node, &line.split(' ').collect::<Vec<_>>(), input.as_bytes())
 }
 
-fn fill(nodes: &[Broker]) {
+/// Whether `consume` with these arguments comes to print exactly this.
+pub(super) fn reads(node: &Broker, arguments: &str, expected: &str) -> bool {
+    let line = format!("consume {arguments} --from-beginning");
+    becomes(|| {
+        let read = crate::commands::run(node, &line.split(' ').collect::<Vec<_>>(), b"");
+        read.code == Some(0) && read.out == expected
+    })
+}
+
+fn fill(nodes: &[Broker], sasl: u16) {
     let node = &nodes[0];
     for (topic, config) in [
         ("week", "cleanup.policy=delete"),
@@ -100,25 +110,7 @@ fn fill(nodes: &[Broker]) {
             1,
         )
         .unwrap();
-    let find = FindCoordinatorRequest {
-        key_type: 1,
-        coordinator_keys: vec!["txn".into()],
-        ..Default::default()
-    };
-    let init = InitProducerIdRequest {
-        transactional_id: Some("txn".into()),
-        transaction_timeout_ms: 60_000,
-        producer_id: -1,
-        producer_epoch: -1,
-        ..Default::default()
-    };
-    node.connect().ask(&find, 4).unwrap();
-    assert!(becomes(|| nodes.iter().any(|of| of
-        .connect()
-        .ask(&init, 4)
-        .unwrap()
-        .error_code
-        == 0)));
+    objects::fill(nodes, sasl);
 }
 
 /// Groups and transactional ids, once they are loaded.
@@ -135,7 +127,8 @@ fn coordinated(node: &Broker) -> Option<usize> {
         .then_some(groups.groups.len() + ids.transaction_states.len())
 }
 
-fn check(settings: &[Settings], days: &[u64], scratch: &Path) {
+/// `sasl` is the SASL port of a cluster that also holds what [`objects::fill`] stores.
+fn check(settings: &[Settings], sasl: Option<u16>, days: &[u64], scratch: &Path) {
     for &day in days {
         let mut nodes = start(settings, day, scratch);
         let node = &nodes[0];
@@ -147,16 +140,12 @@ fn check(settings: &[Settings], days: &[u64], scratch: &Path) {
             ("shown", true),
         ] {
             let expected = if is_kept { "value\n" } else { "" };
-            assert!(
-                becomes(|| {
-                    let read =
-                        crate::commands::run(node, &["consume", topic, "--from-beginning"], b"");
-                    read.code == Some(0) && read.out == expected
-                }),
-                "{topic} on day {day}"
-            );
+            assert!(reads(node, topic, expected), "{topic} on day {day}");
         }
-        let expected = Some(if day < 7 { 2 } else { 0 });
+        if let Some(sasl) = sasl {
+            objects::check(&nodes, sasl, day);
+        }
+        let expected = Some(sasl.map_or(0, |_| objects::groups(day)) + if day < 7 { 2 } else { 0 });
         assert!(
             becomes(|| nodes.iter().map(coordinated).sum::<Option<usize>>() == expected),
             "day {day}"
@@ -177,8 +166,9 @@ fn check(settings: &[Settings], days: &[u64], scratch: &Path) {
 #[test]
 fn one_node() {
     let dir = tempfile::tempdir().unwrap();
-    let settings = [(dir.path().join("data"), free_port(), Vec::new())];
-    fill(&start(&settings, 0, dir.path()));
+    let mut settings = [(dir.path().join("data"), free_port(), Vec::new())];
+    let sasl = objects::add_sasl(&mut settings[0]);
+    fill(&start(&settings, 0, dir.path()), sasl);
     if let Ok(name) = std::env::var("THALWEG_KEEP_DATA") {
         super::tar(
             &["-czf"],
@@ -186,15 +176,16 @@ fn one_node() {
             &settings[0].0,
         );
     }
-    check(&settings, &[6, 8, 32, 400], dir.path());
+    check(&settings, Some(sasl), &[6, 8, 32, 400], dir.path());
 }
 
 #[test]
 fn three_nodes() {
     let dir = tempfile::tempdir().unwrap();
-    let trio = Trio::prepare("controller.quorum.voters", |id| format!("{id}@"));
-    fill(&start(&trio.settings, 0, dir.path()));
-    check(&trio.settings, &[6, 8, 32, 400], dir.path());
+    let mut trio = Trio::prepare("controller.quorum.voters", |id| format!("{id}@"));
+    let sasl: Vec<_> = trio.settings.iter_mut().map(objects::add_sasl).collect();
+    fill(&start(&trio.settings, 0, dir.path()), sasl[0]);
+    check(&trio.settings, Some(sasl[0]), &[6, 8, 32, 400], dir.path());
 }
 
 #[test]
@@ -204,6 +195,7 @@ fn a_directory_of_format_2() {
     // It ages with the calendar, so only days after the last expiry have a fixed result.
     check(
         &[(dir.path().into(), free_port(), Vec::new())],
+        None,
         &[400, 432, 800],
         scratch.path(),
     );

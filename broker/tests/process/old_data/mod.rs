@@ -8,6 +8,7 @@ mod account;
 mod aging;
 mod fill;
 mod growth;
+mod objects;
 mod repair;
 mod snapshots;
 

@@ -26,7 +26,7 @@ const TRANSACTION: i8 = 1;
 
 /// The versions of requests that a client of one version of the protocol sends.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Protocol {
+pub(crate) struct Protocol {
     produce: i16,
     pub(super) end: i16,
 }
@@ -35,12 +35,12 @@ pub(super) const FIRST: Protocol = Protocol {
     produce: 11,
     end: 4,
 };
-pub(super) const SECOND: Protocol = Protocol {
+pub(crate) const SECOND: Protocol = Protocol {
     produce: 12,
     end: 5,
 };
 
-pub(super) struct Producer {
+pub(crate) struct Producer {
     client: Client,
     id: Str,
     protocol: Protocol,
@@ -50,7 +50,7 @@ pub(super) struct Producer {
 }
 
 impl Producer {
-    pub(super) fn new(client: Client, id: &str, protocol: Protocol) -> Self {
+    pub(crate) fn new(client: Client, id: &str, protocol: Protocol) -> Self {
         let mut producer = Self {
             client,
             id: Str::from(id),
@@ -69,7 +69,7 @@ impl Producer {
     }
 
     /// Asks another node from here on.
-    pub(super) fn turn_to(&mut self, client: Client) {
+    pub(crate) fn turn_to(&mut self, client: Client) {
         self.client = client;
     }
 
@@ -115,7 +115,7 @@ impl Producer {
         assert_eq!(answer.topics[0].error_code, 0);
     }
 
-    pub(super) fn init(&mut self) -> io::Result<i16> {
+    pub(crate) fn init(&mut self) -> io::Result<i16> {
         self.init_for(60_000)
     }
 
@@ -264,7 +264,7 @@ impl Producer {
     }
 
     /// Appends one record: error code and offset.
-    pub(super) fn write(
+    pub(crate) fn write(
         &mut self,
         topic: &str,
         partition: i32,
@@ -280,7 +280,7 @@ impl Producer {
     }
 
     /// Ends the transaction, as often as it takes to be told how it ended.
-    pub(super) fn end(&mut self, committed: bool) -> io::Result<i16> {
+    pub(crate) fn end(&mut self, committed: bool) -> io::Result<i16> {
         let request = EndTxnRequest {
             transactional_id: self.id.clone(),
             producer_id: self.producer,
