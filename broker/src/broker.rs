@@ -126,6 +126,11 @@ fn run(options: &StartOptions, clock: Clock) -> anyhow::Result<()> {
         journal: JournalOptions::default(),
         manifest_bytes_min: MANIFEST_BYTES_MIN,
     };
+    anyhow::ensure!(
+        !data.path.join(crate::repair::UNFINISHED).exists(),
+        "a repair of {} was interrupted: stop all nodes and run `thalweg repair` again",
+        data.path.display()
+    );
     let marker = data.path.join(crate::repair::ACLS_LOST);
     anyhow::ensure!(
         !(marker.exists() && config.access().is_some_and(|access| access.is_open())),

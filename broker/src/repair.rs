@@ -1,6 +1,7 @@
 //! `thalweg repair`: gives the stopped nodes of a cluster a new metadata log (docs/repair.md).
 
 use std::fs::{self, File};
+use std::io::Write;
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -24,6 +25,9 @@ use crate::storage::data_dir::{DataDir, open_existing};
 
 /// Marks a repaired directory until the operator has recreated the ACLs.
 pub(crate) const ACLS_LOST: &str = "acls.lost";
+
+/// Marks every directory until all have the new log: logs of different runs must never meet.
+pub(crate) const UNFINISHED: &str = "repair.unfinished";
 
 const LOST: &str = "not restored: ACLs; users, delegation tokens, quotas, views, SmartModule names and configs (masks and other transforms too) from before the loss; records that were already deleted. Rebuilt topics keep all records until you set their retention";
 
@@ -127,10 +131,12 @@ pub(crate) fn repair(options: &RepairOptions) -> Result<Listing> {
     let nodes = options
         .data
         .iter()
-        .map(|path| open(path, now))
+        .map(|path| open(path, now).with_context(|| format!("cannot open {}", path.display())))
         .collect::<Result<Vec<_>>>()?;
     ensure!(
-        nodes.iter().any(|of| of.is_damaged),
+        nodes
+            .iter()
+            .any(|of| of.is_damaged || of.data.path.join(UNFINISHED).exists()),
         "the metadata log is complete: there is nothing to repair"
     );
     let mut found = Vec::new();
@@ -172,23 +178,8 @@ pub(crate) fn repair(options: &RepairOptions) -> Result<Listing> {
         &mut notices,
     )?;
     if !options.dry_run {
-        let voters: Vec<_> = nodes
-            .iter()
-            .take(VOTERS_MAX)
-            .map(|of| of.spec.replica)
-            .collect();
-        for node in nodes {
-            let name = format!("{}.{}", node.spec.directory(), random_uuid());
-            let log =
-                write_metadata_log(&image.to_records(), &node.data.path.join(&name), now.wall)
-                    .map_err(|failure| {
-                        anyhow!("{}: {}", failure.what, failure.why.unwrap_or_default())
-                    })?;
-            fs::write(node.data.path.join(ACLS_LOST), notices.join("\n"))?;
-            rustix::fs::syncfs(File::open(&node.data.path)?)?;
-            node.shard
-                .replace_log(node.group, (name, log), voters.clone())?;
-        }
+        replace_logs(nodes, &image.to_records(), &notices, now)
+            .context("the repair is unfinished: run it again")?;
     }
     let rows = image
         .topics()
@@ -199,4 +190,44 @@ pub(crate) fn repair(options: &RepairOptions) -> Result<Listing> {
         rows,
         notices,
     })
+}
+
+fn replace_logs(nodes: Vec<Stopped>, records: &[R], notices: &[String], now: Now) -> Result<()> {
+    let voters: Vec<_> = nodes
+        .iter()
+        .take(VOTERS_MAX)
+        .map(|of| of.spec.replica)
+        .collect();
+    for node in &nodes {
+        append(&node.data.path.join(UNFINISHED), "")?;
+    }
+    let mut locked = Vec::new();
+    for node in nodes {
+        let name = format!("{}.{}", node.spec.directory(), random_uuid());
+        let log = write_metadata_log(records, &node.data.path.join(&name), now.wall)
+            .map_err(|failure| anyhow!("{}: {}", failure.what, failure.why.unwrap_or_default()))?;
+        // Only the first run sees the ACLs that it drops.
+        append(
+            &node.data.path.join(ACLS_LOST),
+            &(notices.join("\n") + "\n"),
+        )?;
+        node.shard
+            .replace_log(node.group, (name, log), voters.clone())?;
+        locked.push(node.data);
+    }
+    for data in &locked {
+        fs::remove_file(data.path.join(UNFINISHED))?;
+        File::open(&data.path)?.sync_all()?;
+    }
+    Ok(())
+}
+
+/// Appends to a file, and syncs its whole file system.
+fn append(path: &Path, text: &str) -> Result<()> {
+    let write = || -> Result<()> {
+        let mut file = File::options().create(true).append(true).open(path)?;
+        file.write_all(text.as_bytes())?;
+        Ok(rustix::fs::syncfs(file)?)
+    };
+    write().with_context(|| format!("cannot write {}", path.display()))
 }

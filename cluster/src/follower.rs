@@ -153,10 +153,11 @@ impl Follower {
                             pending = content.to_vec();
                         }
                     }
-                    // A copied log starts at a segment, which may be before the snapshot. This node's registration is after it.
-None if self.has_gap => {
-if records.iter().any(|record| matches!(record, MetadataRecord::BrokerRegistered(of) if of.incarnation == self.incarnation)) { return Err(FollowError::BeginningLost); }
-}
+                    // A copied log may start before the snapshot. This node's registration is after it.
+                    None if self.has_gap && self.is_registered_in(&records) => {
+                        return Err(FollowError::BeginningLost);
+                    }
+                    None if self.has_gap => {}
                     None if self.is_current => self.take(&records, &mut news)?,
                     None => pending.extend(records),
                 }
@@ -166,6 +167,13 @@ if records.iter().any(|record| matches!(record, MetadataRecord::BrokerRegistered
             }
             self.applied = end;
         }
+    }
+
+    fn is_registered_in(&self, records: &[MetadataRecord]) -> bool {
+        records.iter().any(|record| {
+            matches!(record, MetadataRecord::BrokerRegistered(of)
+                if of.incarnation == self.incarnation)
+        })
     }
 
     fn take(

@@ -36,17 +36,21 @@ pub fn image(
         topics.entry(one.spec.topic).or_default().push(one);
     }
     let mut delta = MetadataDelta::new(&MetadataImage::default());
+    let mut acls = BTreeMap::new();
     for record in surviving {
         if let R::TopicRemoved(removed) = record {
             topics.remove(&removed.id);
         }
         if let R::AclSet(set) = record {
             // A lost DENY may have restricted it.
-            notes.push(format!("dropped {:?}", set.acl));
+            acls.insert(set.id, &set.acl);
+        } else if let R::AclRemoved(removed) = record {
+            acls.remove(&removed.id);
         } else if delta.replay(record).is_err() {
             notes.push(format!("skipped a record about a lost object: {record:?}"));
         }
     }
+    notes.extend(acls.values().map(|acl| format!("dropped {acl:?}")));
     let (image, _) = delta.finish();
     let mut names: BTreeSet<_> = image.topics().map(|of| of.name.to_string()).collect();
     let mut records = Vec::new();
@@ -156,5 +160,41 @@ fn place(held: &[&Found], records: &mut Vec<R>) {
             next,
             replicas,
         }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_metadata::acl::Acl;
+    use thalweg_metadata::record::{AclRemoved, AclSet};
+    use thalweg_model::acl::{Operation, PatternType, Permission, ResourceType};
+
+    use super::*;
+
+    #[test]
+    fn a_revoked_acl_is_not_listed_for_recreation() {
+        let id = |number| Uuid::from_random([number; 16]);
+        let allow = |id, principal: &str| {
+            let acl = Acl {
+                resource: ResourceType::Topic,
+                pattern: PatternType::Literal,
+                name: "t".into(),
+                principal: principal.into(),
+                host: "*".into(),
+                operation: Operation::Read,
+                permission: Permission::Allow,
+            };
+            R::AclSet(AclSet { id, acl })
+        };
+        let records = [
+            allow(id(1), "User:alice"),
+            allow(id(2), "User:bob"),
+            R::AclRemoved(AclRemoved { id: id(1) }),
+        ];
+        let mut notes = Vec::new();
+        let image = image(&records, &[], &mut notes).unwrap();
+        assert_eq!(image.acls().iter().count(), 0);
+        assert_eq!(notes.len(), 1);
+        assert!(notes[0].contains("User:bob"));
     }
 }

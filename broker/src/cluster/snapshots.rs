@@ -35,9 +35,10 @@ pub(super) async fn keep_trimming(node: Rc<Node>) {
             }
         }
     });
+    let mut too_large_at = None;
     loop {
         tokio::time::sleep(UPKEEP_EVERY).await;
-        trim(&node).await;
+        trim(&node, &mut too_large_at).await;
     }
 }
 
@@ -46,10 +47,12 @@ async fn confirm(node: &Node, offset: Offset) -> bool {
     if node.cluster.follower.borrow().applied() < offset {
         return false;
     }
-    if offset > Offset::ZERO {
-        checkpoint(node).await;
+    if offset == Offset::ZERO {
+        return true;
     }
-    true
+    checkpoint(node).await;
+    // A checkpoint also ends when the disk is full.
+    !node.with_shard(|shard| shard.has_pending_removals())
 }
 
 async fn confirm_all(node: &Node, offset: Offset) -> Option<()> {
@@ -71,8 +74,8 @@ async fn confirm_all(node: &Node, offset: Offset) -> Option<()> {
     confirm(node, offset).await.then_some(())
 }
 
-/// What cannot be done now is tried again in the next round.
-async fn trim(node: &Rc<Node>) -> Option<()> {
+/// What cannot be done now is tried again in the next round; a snapshot that was too large, only after more records.
+async fn trim(node: &Rc<Node>, too_large_at: &mut Option<Offset>) -> Option<()> {
     let group = node.cluster.metadata_group()?;
     let marks = node.with_shard(|shard| shard.marks(group, None)).ok()?;
     let start = node.cluster.follower.borrow().snapshot_offset();
@@ -86,12 +89,22 @@ async fn trim(node: &Rc<Node>) -> Option<()> {
         checkpoint(node).await;
         tracing::info!("the metadata log starts with the snapshot at offset {start}");
     }
-    if node.cluster.follower.borrow().is_snapshot_due(RECORDS_MIN) {
+    let applied = node.cluster.follower.borrow().applied();
+    if node.cluster.follower.borrow().is_snapshot_due(RECORDS_MIN)
+        && too_large_at.is_none_or(|at| applied - at > RECORDS_MIN)
+    {
         let asked = node.cluster.image();
         confirm_all(node, Offset::ZERO).await?;
         node.command(|controller| {
             let mut records = snapshot::of(controller.image());
-            if records.len() > RECORDS_MAX || controller.image().quorum() != asked.quorum() {
+            if records.len() > RECORDS_MAX {
+                tracing::warn!(
+                    "the metadata log is not trimmed: a snapshot would exceed {RECORDS_MAX} records"
+                );
+                *too_large_at = Some(applied);
+                records.clear();
+            }
+            if controller.image().quorum() != asked.quorum() {
                 records.clear();
             }
             Outcome { records, reply: () }

@@ -59,3 +59,22 @@ fn three_nodes_are_repaired_together() {
     trio.start_missing();
     has_everything(trio.running[0].as_ref().unwrap());
 }
+
+#[test]
+fn an_interrupted_repair_blocks_the_start_until_it_is_repeated() {
+    let mut trio = Trio::prepare("controller.quorum.voters", |id| format!("{id}@"));
+    let dirs: Vec<_> = trio.settings.iter().map(|of| of.0.as_path()).collect();
+    unpack("4e3d9af-expired-3", dirs[0].parent().unwrap());
+    let obstacle = dirs[2].join("acls.lost");
+    std::fs::create_dir(&obstacle).unwrap();
+    assert!(!repair(&dirs));
+    let refusal = Broker::start_on(dirs[0], next_port(), &[]).err().unwrap();
+    assert!(refusal.contains("was interrupted"), "{refusal}");
+
+    std::fs::remove_dir(&obstacle).unwrap();
+    assert!(repair(&dirs));
+    let notices = std::fs::read_to_string(dirs[0].join("acls.lost")).unwrap();
+    assert!(notices.contains("keep was created again"), "{notices}");
+    trio.start_missing();
+    has_everything(trio.running[0].as_ref().unwrap());
+}
