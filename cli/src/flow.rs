@@ -31,7 +31,7 @@ pub(crate) fn run(args: &FlowArgs, connect: &ConnectArgs) -> ExitCode {
         .args(connect.to_arguments())
         .args(&args.arguments)
         .exec();
-    Output::stdio().notice(&format!(
+    Output::stdio().notice(format!(
         "error: cannot run {}: {error}\nInstall it with `scripts/flow.sh install`, beside thalweg or on the PATH.",
         program.display()
     ));

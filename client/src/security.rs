@@ -247,7 +247,7 @@ mod tests {
                 "always looked at",
             ),
         ] {
-            let error = of(text).err().expect(text);
+            let error = of(text).expect_err(text);
             assert!(error.contains(word), "{text}: {error}");
         }
     }

@@ -152,7 +152,7 @@ impl Producer {
             Some(transaction) => {
                 transaction
                     .add_offsets(self.identity, group, offsets)
-                    .await?
+                    .await?;
             }
             None => self.client.commit_offsets(group, offsets).await?,
         }
