@@ -10,6 +10,7 @@ mod clients;
 mod directory;
 mod ending;
 pub mod history;
+mod late_assignment;
 mod members;
 mod nemesis;
 mod network;
@@ -33,6 +34,7 @@ mod word;
 mod workload;
 mod world;
 
+pub use late_assignment::commit_assignment_late;
 pub use power_loss::{PowerLoss, PowerLossOutcome, Progress, power_loss};
 pub use random::Random;
 pub use replacement::replace_replicas;

@@ -236,3 +236,8 @@ fn the_metadata_log_is_trimmed_under_faults() {
     });
     assert!(trims.sum::<usize>() > 0);
 }
+
+#[test]
+fn an_assignment_that_commits_during_a_rebalance_is_not_handed_out() {
+    assert_eq!(thalweg_sim::commit_assignment_late(), Ok(()));
+}

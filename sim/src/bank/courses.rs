@@ -30,10 +30,12 @@ pub enum Course {
     Anomalies,
     /// A throttled reassignment, and disks that are replaced one after the other.
     Replacement,
+    /// An assignment that commits during the next rebalance.
+    LateAssignment,
 }
 
 impl Course {
-    const ALL: [Self; 18] = [
+    const ALL: [Self; 19] = [
         Self::PowerLoss,
         Self::Cluster(1),
         Self::Cluster(3),
@@ -52,6 +54,7 @@ impl Course {
         Self::Compaction(5),
         Self::Anomalies,
         Self::Replacement,
+        Self::LateAssignment,
     ];
 
     /// The course of that name.
@@ -73,6 +76,7 @@ impl Course {
             Self::Groups(nodes) => cluster(seed, nodes, Workload::Groups),
             Self::Compaction(nodes) => cluster(seed, nodes, Workload::Compaction),
             Self::Replacement => crate::replace_replicas(seed).err(),
+            Self::LateAssignment => crate::commit_assignment_late().err(),
             Self::Anomalies => play_anomaly(seed)?.err(),
         }
     }
@@ -114,6 +118,7 @@ impl fmt::Display for Course {
             Self::Groups(nodes) => write!(f, "groups on {nodes}"),
             Self::Compaction(nodes) => write!(f, "compaction on {nodes}"),
             Self::Replacement => f.write_str("replacement"),
+            Self::LateAssignment => f.write_str("late assignment"),
             Self::Anomalies => f.write_str("anomalies"),
         }
     }
@@ -162,6 +167,7 @@ pub(super) const fn courses_of(defect: Defect) -> &'static [Course] {
         Defect::LogMatchingSkipped | Defect::RestartCommitsAll | Defect::TrustEndedOnOne => CLUSTER,
         Defect::RestsBeforeAllHaveAll => SLOW,
         Defect::EmptyNodeInSync | Defect::VotesBeforeCaughtUp => &[Course::Replacement],
+        Defect::StaleAssignmentHandedOut => &[Course::LateAssignment],
         Defect::CopyNotSynced => LAG,
         Defect::BeginningNotStored => COPIES,
         Defect::ChangeOverWhenCommitted | Defect::LeavingReplicasUnknown => MOVES,
@@ -180,7 +186,6 @@ pub(super) const fn courses_of(defect: Defect) -> &'static [Course] {
         | Defect::PositionAckedBeforeStored
         | Defect::PositionsLostOnLoad
         | Defect::MembershipLostOnLoad
-        | Defect::StaleAssignmentHandedOut
         | Defect::MetadataExpires
         | Defect::TopicMadeTwice
         | Defect::RemovedTopicStays => GROUPS,
