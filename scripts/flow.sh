@@ -2,6 +2,7 @@
 # Builds thalweg-flow, with the system's RocksDB where there is one and the bundled source otherwise.
 #   flow.sh install [OPTION…]   installs it beside cargo's other programs
 #   flow.sh test [ARGUMENT…]    builds the broker and runs the tests of flow/
+#   flow.sh record [NAME]       records the results of Flink that the tests compare with
 #   flow.sh cargo ARGUMENT…     runs cargo in flow/
 #   flow.sh COMMAND…            builds it and runs it in the current directory, as in `flow.sh run job.sql`
 set -euo pipefail
@@ -32,6 +33,7 @@ case "${1:-}" in
         fi
         exec cargo test --manifest-path flow/Cargo.toml --locked --profile worker --workspace "${@:2}"
         ;;
+    record) exec "$root/flow/flink/record.sh" "${@:2}" ;;
     cargo)
         cd "$root/flow"
         exec "$@"

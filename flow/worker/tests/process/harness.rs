@@ -76,21 +76,21 @@ impl Process {
     }
 
     #[track_caller]
-    fn exits_with(&mut self, code: i32) {
+    pub(crate) fn exit_code(&mut self) -> Option<i32> {
         wait_until("the process exits", || !self.is_running());
-        assert_eq!(self.child.wait().unwrap().code(), Some(code));
+        self.child.wait().unwrap().code()
     }
 
     /// Returns its standard output.
     #[track_caller]
     pub(crate) fn succeeds(mut self) -> String {
-        self.exits_with(0);
+        assert_eq!(self.exit_code(), Some(0));
         self.stdout()
     }
 
     #[track_caller]
     pub(crate) fn fails_with(mut self, message: &str) {
-        self.exits_with(1);
+        assert_eq!(self.exit_code(), Some(1));
         assert!(self.stderr().contains(message), "expected: {message}");
     }
 }

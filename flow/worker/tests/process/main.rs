@@ -12,6 +12,7 @@ mod broker;
 mod client;
 mod commands;
 mod files;
+mod flink;
 mod harness;
 mod kafka;
 mod recovery;

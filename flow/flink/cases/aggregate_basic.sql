@@ -1,0 +1,3 @@
+SELECT customer, COUNT(*), COUNT(quantity), SUM(quantity), AVG(quantity), SUM(price), AVG(price),
+  MIN(product), MAX(ts)
+FROM orders GROUP BY customer;

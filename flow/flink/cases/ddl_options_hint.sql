@@ -1,0 +1,1 @@
+SELECT * FROM rates /*+ OPTIONS('csv.null-literal' = 'GBP') */;

@@ -1,0 +1,1 @@
+SELECT i = num FROM samples;

@@ -1,0 +1,1 @@
+SELECT j / i FROM samples;

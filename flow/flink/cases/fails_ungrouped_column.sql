@@ -1,0 +1,1 @@
+SELECT id, COUNT(*) FROM orders GROUP BY product;

@@ -1,0 +1,2 @@
+CREATE TABLE sink WITH ('path' = 'out') LIKE accounts;
+INSERT INTO sink SELECT * FROM accounts;

@@ -1,0 +1,2 @@
+CREATE TABLE sink WITH ('path' = 'out') LIKE customers;
+INSERT INTO sink SELECT * FROM customers;

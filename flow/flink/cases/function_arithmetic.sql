@@ -1,0 +1,17 @@
+SELECT id,
+  i + j,
+  i * i,
+  tiny + tiny,
+  small * tiny,
+  big * big,
+  i / j,
+  i % j,
+  MOD(big, j),
+  -tiny,
+  f + i,
+  f * d,
+  f + big,
+  x / i,
+  f / j,
+  x - d
+FROM samples;

@@ -1,0 +1,17 @@
+SELECT id,
+  CASE j WHEN 1 THEN 'one' WHEN 3 THEN 'three' END,
+  CASE WHEN b THEN i ELSE d END,
+  CASE WHEN b THEN f ELSE d END,
+  IF(b, s, t),
+  IF(j > 2, i, big),
+  COALESCE(i, d, 0),
+  IFNULL(s, 'none'),
+  IFNULL(d, 0),
+  NULLIF(j, 2),
+  GREATEST(i, j, 3),
+  LEAST(x, j),
+  GREATEST(s, t),
+  IS_DIGIT(num),
+  IS_ALPHA(num),
+  IS_DECIMAL(num)
+FROM samples;

@@ -1,0 +1,18 @@
+SELECT id,
+  d + i,
+  d * 1.5,
+  d / j,
+  d / 0.3,
+  wide * wide,
+  wide + d,
+  wide / j,
+  wide * big,
+  wide - wide,
+  d * d * d * d,
+  MOD(d, j),
+  d % 0.4,
+  -d,
+  0.908 * big,
+  i / 3.0,
+  wide + CAST(i AS DECIMAL(38, 0))
+FROM samples;

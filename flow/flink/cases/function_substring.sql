@@ -1,0 +1,16 @@
+SELECT id,
+  SUBSTRING(s, j),
+  SUBSTRING(s FROM 0 FOR j),
+  SUBSTR(s, -20, 12),
+  LEFT(s, j),
+  RIGHT(s, j),
+  POSITION(t IN s),
+  LOCATE(t, s, 3),
+  INSTR(s, t),
+  OVERLAY(s PLACING t FROM j),
+  OVERLAY(s PLACING 'X' FROM 2 FOR j),
+  SPLIT_INDEX(s, t, 1),
+  SPLIT_INDEX(s, ' ', 0),
+  SPLIT(s, t),
+  CARDINALITY(SPLIT(s, ';'))
+FROM samples;

@@ -1,0 +1,1 @@
+SELECT name, tier, tags FROM customers JOIN accounts USING (name);

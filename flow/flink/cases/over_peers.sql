@@ -1,0 +1,1 @@
+SELECT order_id, COUNT(*) OVER (ORDER BY ts) FROM shipments;

@@ -1,0 +1,1 @@
+SELECT name, tag FROM customers CROSS JOIN UNNEST(tags) AS t (tag);

@@ -1,0 +1,1 @@
+SELECT name, kind, credit FROM customers, UNNEST(cards) AS c (kind, credit);

@@ -1,0 +1,3 @@
+SELECT window_start, window_end, product, COUNT(*), SUM(price), MAX(quantity), COUNT(DISTINCT customer)
+FROM TABLE(HOP(TABLE orders, DESCRIPTOR(ts), INTERVAL '20' SECOND, INTERVAL '60' SECOND))
+GROUP BY window_start, window_end, product;
