@@ -1,1 +1,52 @@
-//! The operator graph of a job.
+//! The operator graph of a job: what the SQL planner produces and the engine runs.
+
+mod aggregate;
+mod describe;
+mod node;
+mod prune;
+mod table;
+
+use std::collections::BTreeMap;
+
+pub use aggregate::{AGGREGATES, Aggregate, Reducer};
+pub use describe::StateDescription;
+use flow_model::Zone;
+pub use node::{
+    Attribute, Clock, Frame, Join, JoinKind, Keyed, Node, Operator, Rank, Role, SortKey, Time,
+    Windows,
+};
+pub use table::{Column, Position, Sink, Source, Table};
+
+/// A job.
+#[derive(Debug, Clone)]
+pub struct Plan {
+    /// The tables that it reads.
+    pub sources: Vec<Source>,
+    /// The tables that it writes.
+    pub sinks: Vec<Sink>,
+    /// Its operators. Inputs precede their consumers.
+    pub nodes: Vec<Node>,
+    /// What `SET` said.
+    pub settings: Settings,
+}
+
+/// The settings of a job.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// `pipeline.name`.
+    pub name: Option<String>,
+    /// `table.local-time-zone`.
+    pub zone: Zone,
+    /// `execution.runtime-mode` is `batch`.
+    pub batch: bool,
+    /// `parallelism.default`.
+    pub parallelism: Option<usize>,
+    /// `table.exec.source.idle-timeout`.
+    pub idle_timeout_ms: Option<i64>,
+    /// `table.exec.state.ttl`.
+    pub state_ttl_ms: Option<i64>,
+    /// `table.exec.sink.not-null-enforcer` is `DROP`.
+    pub drop_nulls: bool,
+    /// Every setting as it was written.
+    pub all: BTreeMap<String, String>,
+}

@@ -1,0 +1,90 @@
+//! Aggregate functions and their types.
+
+use flow_model::DataType;
+
+/// What an aggregate computes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each is the SQL function of its name")]
+pub enum Reducer {
+    Count,
+    Sum,
+    Avg,
+    Min,
+    Max,
+    VarPop,
+    VarSamp,
+    StddevPop,
+    StddevSamp,
+    FirstValue,
+    LastValue,
+    ListAgg,
+    ArrayAgg,
+    Collect,
+    Lag,
+}
+
+/// The aggregate functions by name.
+pub const AGGREGATES: &[(&str, Reducer)] = &[
+    ("COUNT", Reducer::Count),
+    ("SUM", Reducer::Sum),
+    ("AVG", Reducer::Avg),
+    ("MIN", Reducer::Min),
+    ("MAX", Reducer::Max),
+    ("VAR_POP", Reducer::VarPop),
+    ("VAR_SAMP", Reducer::VarSamp),
+    ("VARIANCE", Reducer::VarSamp),
+    ("STDDEV_POP", Reducer::StddevPop),
+    ("STDDEV_SAMP", Reducer::StddevSamp),
+    ("STDDEV", Reducer::StddevSamp),
+    ("FIRST_VALUE", Reducer::FirstValue),
+    ("LAST_VALUE", Reducer::LastValue),
+    ("LISTAGG", Reducer::ListAgg),
+    ("ARRAY_AGG", Reducer::ArrayAgg),
+    ("COLLECT", Reducer::Collect),
+    ("LAG", Reducer::Lag),
+];
+
+/// One aggregate call.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Aggregate {
+    /// The function.
+    pub reducer: Reducer,
+    /// The input columns of its arguments.
+    pub arguments: Vec<usize>,
+    /// `DISTINCT`.
+    pub distinct: bool,
+    /// The input column of its `FILTER`.
+    pub filter: Option<usize>,
+    /// The scale of the first argument.
+    pub scale: u8,
+    /// The result type.
+    pub data_type: DataType,
+}
+
+impl Reducer {
+    /// Flink's result type, or `None` if the function does not take these arguments.
+    pub fn result_type(self, arguments: &[DataType]) -> Option<DataType> {
+        let is_mean = matches!(
+            self,
+            Self::Avg | Self::VarPop | Self::VarSamp | Self::StddevPop | Self::StddevSamp
+        );
+        Some(match (self, arguments) {
+            (Self::Count, _) => DataType::BigInt,
+            (Self::Sum, [DataType::Decimal(_, scale)]) => DataType::Decimal(38, *scale),
+            (_, [DataType::Decimal(_, scale)]) if is_mean => DataType::Decimal(38, (*scale).max(6)),
+            (_, [number]) if (is_mean || self == Self::Sum) && number.is_numeric() => {
+                number.clone()
+            }
+            (Self::Min | Self::Max | Self::FirstValue | Self::LastValue | Self::Lag, [any]) => {
+                any.clone()
+            }
+            (Self::Lag, [any, offset] | [any, offset, _]) if offset.is_integer() => any.clone(),
+            (Self::ListAgg, [DataType::String] | [DataType::String, DataType::String]) => {
+                DataType::String
+            }
+            (Self::ArrayAgg, [any]) => DataType::array(any.clone()),
+            (Self::Collect, [any]) => DataType::Multiset(any.clone().into()),
+            _ => return None,
+        })
+    }
+}

@@ -1,0 +1,211 @@
+//! Plans as text. The names and schemas of state are stored with a job, so their text is part of the state format.
+
+use flow_expr::ExprKind;
+use flow_model::Value;
+
+use crate::{Aggregate, Keyed, Node, Operator, Plan, SortKey};
+
+/// The state of one operator.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StateDescription {
+    /// The operator's node.
+    pub node: usize,
+    /// The sink that it feeds, its kind and its key.
+    pub name: String,
+    /// What it stores. State is kept across a change of the script if name and schema are the same.
+    pub schema: String,
+    /// The start of all its keys. The first byte is never 0 or 255.
+    pub prefix: [u8; 4],
+}
+
+fn list(items: impl Iterator<Item = String>) -> String {
+    items.collect::<Vec<_>>().join(", ")
+}
+
+impl Operator {
+    /// The kind of operator.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Source(..) => "Source",
+            Self::Start => "Values",
+            Self::Filter(_) => "Filter",
+            Self::Project(_) => "Project",
+            Self::Union => "Union",
+            Self::Unnest(..) => "Unnest",
+            Self::Windows(..) => "Windows",
+            Self::Sink(_) => "Sink",
+            Self::Keyed { logic, .. } => match logic {
+                Keyed::Aggregate(_, None) => "Aggregate",
+                Keyed::Aggregate(..) => "WindowAggregate",
+                Keyed::Sessions(..) => "Sessions",
+                Keyed::Rank(_) => "Rank",
+                Keyed::Over(..) => "Over",
+                Keyed::Join(_) => "Join",
+                Keyed::IntervalJoin(.., None) => "WindowJoin",
+                Keyed::IntervalJoin(..) => "IntervalJoin",
+                Keyed::TemporalJoin(..) => "TemporalJoin",
+                Keyed::Normalize => "Normalize",
+                Keyed::Materialize => "Materialize",
+                Keyed::Sort(..) => "Sort",
+            },
+        }
+    }
+}
+
+impl Plan {
+    /// One line for each operator.
+    pub fn explain(&self) -> String {
+        let line = |(index, node): (usize, &Node)| {
+            let inputs: String = node
+                .inputs
+                .iter()
+                .map(|input| format!(" <- #{input}"))
+                .collect();
+            format!(
+                "#{index} {}({}){inputs}{}\n",
+                node.operator.name(),
+                self.details(node),
+                if node.updates { ", updating" } else { "" }
+            )
+        };
+        self.nodes.iter().enumerate().map(line).collect()
+    }
+
+    fn names(&self, node: &Node, columns: &[usize]) -> String {
+        list(
+            columns
+                .iter()
+                .map(|column| self.nodes[node.inputs[0]].columns[*column].name.clone()),
+        )
+    }
+
+    fn details(&self, node: &Node) -> String {
+        let call = |call: &Aggregate| {
+            let filter = call
+                .filter
+                .map(|filter| format!(" FILTER {}", self.names(node, &[filter])))
+                .unwrap_or_default();
+            format!(
+                "{:?}({}{}){filter}",
+                call.reducer,
+                if call.distinct { "DISTINCT " } else { "" },
+                self.names(node, &call.arguments)
+            )
+        };
+        let order = |key: &SortKey| {
+            let (direction, nulls) = (
+                if key.descending { "DESC" } else { "ASC" },
+                if key.nulls_first { "FIRST" } else { "LAST" },
+            );
+            format!(
+                "{} {direction} NULLS {nulls}",
+                self.names(node, &[key.column])
+            )
+        };
+        match &node.operator {
+            Operator::Source(source, _) => self.sources[*source].table.name.clone(),
+            Operator::Sink(sink) => self.sinks[*sink].table.name.clone(),
+            Operator::Start | Operator::Union => String::new(),
+            Operator::Filter(expr) | Operator::Unnest(expr, _) => expr.to_string(),
+            Operator::Project(exprs) => list(exprs.iter().map(ToString::to_string)),
+            Operator::Windows(_, windows) => {
+                format!("{} ms every {} ms", windows.size, windows.step)
+            }
+            Operator::Keyed { keys, logic, .. } => {
+                let details = match logic {
+                    Keyed::Aggregate(calls, _) => list(calls.iter().map(call)),
+                    Keyed::Over(_, frame, calls) => {
+                        format!("{} over {frame:?}", list(calls.iter().map(call)))
+                    }
+                    Keyed::Sessions(_, gap) => format!("gap {gap} ms"),
+                    Keyed::Rank(rank) => format!(
+                        "{} {} by [{}]",
+                        if rank.latest_first { "latest" } else { "first" },
+                        rank.limit.unwrap_or(0),
+                        list(rank.order.iter().map(order))
+                    ),
+                    Keyed::Join(join)
+                    | Keyed::IntervalJoin(join, ..)
+                    | Keyed::TemporalJoin(join, _) => {
+                        format!(
+                            "{:?} with {:?} on [{}]",
+                            join.kind,
+                            keys[1],
+                            list(join.condition.iter().map(ToString::to_string))
+                        )
+                    }
+                    Keyed::Sort(_, keys) => list(keys.iter().map(order)),
+                    Keyed::Normalize | Keyed::Materialize => "rows".to_owned(),
+                };
+                format!("key [{}], {details}", self.names(node, &keys[0]))
+            }
+        }
+    }
+
+    /// The columns of an input. The planner puts a projection before each stateful operator, which shows the unused ones.
+    fn stored_columns(&self, input: &Node) -> String {
+        let unused = |index: usize| matches!(&input.operator, Operator::Project(exprs) if exprs[index].kind == ExprKind::Literal(Value::Null));
+        let columns = input.columns.iter().enumerate().map(|(index, column)| {
+            if unused(index) {
+                "_".to_owned()
+            } else {
+                format!("{} {}", column.name, column.data_type)
+            }
+        });
+        format!(
+            "{}({})",
+            if input.updates { "updating " } else { "" },
+            list(columns)
+        )
+    }
+
+    /// The state of each stateful operator.
+    pub fn states(&self) -> Vec<StateDescription> {
+        let mut states: Vec<StateDescription> = Vec::new();
+        for (root, node) in self.nodes.iter().enumerate() {
+            let Operator::Sink(sink) = node.operator else {
+                continue;
+            };
+            let feeds = self.reachable(|index| index == root);
+            for (index, node) in self.nodes.iter().enumerate() {
+                let Operator::Keyed { keys, .. } = &node.operator else {
+                    continue;
+                };
+                if !feeds[index] || states.iter().any(|state| state.node == index) {
+                    continue;
+                }
+                let mut name = format!(
+                    "{}/{}({})",
+                    self.sinks[sink].table.name,
+                    node.operator.name(),
+                    self.names(node, &keys[0])
+                );
+                while states.iter().any(|state| state.prefix == prefix(&name)) {
+                    name.push('+');
+                }
+                let schema = format!(
+                    "{} of {}",
+                    self.details(node),
+                    list(
+                        node.inputs
+                            .iter()
+                            .map(|input| self.stored_columns(&self.nodes[*input]))
+                    )
+                );
+                states.push(StateDescription {
+                    node: index,
+                    prefix: prefix(&name),
+                    name,
+                    schema,
+                });
+            }
+        }
+        states
+    }
+}
+
+fn prefix(name: &str) -> [u8; 4] {
+    let mut prefix = twox_hash::XxHash32::oneshot(0, name.as_bytes()).to_be_bytes();
+    prefix[0] = prefix[0].clamp(1, 254);
+    prefix
+}

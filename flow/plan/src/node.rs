@@ -1,0 +1,204 @@
+//! Operators.
+
+use flow_expr::Expr;
+use flow_model::DataType;
+
+use crate::Aggregate;
+
+/// An operator and what is known of its output.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Node {
+    /// What it does.
+    pub operator: Operator,
+    /// Indexes of its input nodes.
+    pub inputs: Vec<usize>,
+    /// Its output columns.
+    pub columns: Vec<Attribute>,
+    /// Whether it may retract rows.
+    pub updates: bool,
+    /// Sets of columns that are unique at every moment.
+    pub unique_keys: Vec<Vec<usize>>,
+    /// Whether a consumer needs the old row of an update.
+    pub update_before: bool,
+}
+
+/// An output column.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Attribute {
+    /// Its name.
+    pub name: String,
+    /// Its type.
+    pub data_type: DataType,
+    /// Its relation to time.
+    pub role: Role,
+}
+
+/// What a column says about time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// Nothing.
+    Plain,
+    /// A time attribute.
+    Time(Clock),
+    /// `window_start`.
+    WindowStart,
+    /// `window_end`.
+    WindowEnd(Clock),
+}
+
+/// What advances time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Clock {
+    /// The watermark of a TIMESTAMP column.
+    Event,
+    /// The watermark of a TIMESTAMP_LTZ column. Window bounds are in the session's zone.
+    EventInstant,
+    /// The wall clock. Window bounds are in the session's zone.
+    Processing,
+}
+
+/// A time attribute or window end among the input columns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Time {
+    /// Its index.
+    pub column: usize,
+    /// Its clock.
+    pub clock: Clock,
+}
+
+/// What a node does.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Operator {
+    /// Reads the source of this index, with the watermark that each row gives.
+    Source(usize, Option<Expr>),
+    /// Emits one empty row at each start.
+    Start,
+    /// Keeps the rows for which the condition is true.
+    Filter(Expr),
+    /// Computes the output columns.
+    Project(Vec<Expr>),
+    /// Merges its inputs.
+    Union,
+    /// Appends each element of a collection, and its position. With the flag, a row without elements is kept.
+    Unnest(Expr, bool),
+    /// Appends start, end and time of each window that holds the row.
+    Windows(Time, Windows),
+    /// Keeps state for each key.
+    Keyed {
+        /// The key columns of each input.
+        keys: Vec<Vec<usize>>,
+        /// What it does.
+        logic: Keyed,
+        /// How long state lives after its last change.
+        ttl_ms: Option<i64>,
+    },
+    /// Writes to the sink of this index.
+    Sink(usize),
+}
+
+/// Tumbling, hopping or cumulating windows, in milliseconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Windows {
+    /// The length of the longest window.
+    pub size: i64,
+    /// The distance between two window ends.
+    pub step: i64,
+    /// The shift of all windows.
+    pub offset: i64,
+    /// Whether windows grow from a common start.
+    pub cumulative: bool,
+}
+
+/// A stateful operator.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Keyed {
+    /// Emits key and aggregates: at each change, or once at the end of the window.
+    Aggregate(Vec<Aggregate>, Option<Time>),
+    /// Appends start, end and time of the session with this gap.
+    Sessions(Time, i64),
+    /// Top-N and deduplication. Appends the row number.
+    Rank(Rank),
+    /// Appends aggregates over a frame of earlier rows.
+    Over(Time, Frame, Vec<Aggregate>),
+    /// A regular join.
+    Join(Join),
+    /// Joins rows whose left time minus right time is within the inclusive bounds, or without bounds, rows of one window.
+    IntervalJoin(Join, [Time; 2], Option<(i64, i64)>),
+    /// Joins each left row with the version of the right row at its time.
+    TemporalJoin(Join, [Time; 2]),
+    /// Turns upserts into changes with old rows.
+    Normalize,
+    /// Turns changes into upserts: the newest row that is not retracted stands for its key.
+    Materialize,
+    /// Emits net rows in order: as the watermark passes their time, or at the end of input.
+    Sort(Option<Time>, Vec<SortKey>),
+}
+
+/// One item of `ORDER BY`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SortKey {
+    /// The input column.
+    pub column: usize,
+    /// `DESC`.
+    pub descending: bool,
+    /// `NULLS FIRST`.
+    pub nulls_first: bool,
+}
+
+/// The first rows of each key.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Rank {
+    /// The order. Ties go by arrival.
+    pub order: Vec<SortKey>,
+    /// Whether the later of two tied rows comes first.
+    pub latest_first: bool,
+    /// How many rows are kept. `None` until the planner has met the filter that says so.
+    pub limit: Option<usize>,
+    /// Whether a consumer reads the row number.
+    pub numbered: bool,
+    /// The window whose end releases the rows.
+    pub window: Option<Time>,
+}
+
+/// The frame of `OVER`, which ends at the current row. `None` is `UNBOUNDED PRECEDING`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Frame {
+    /// A number of rows.
+    Rows(Option<i64>),
+    /// Milliseconds.
+    Range(Option<i64>),
+}
+
+/// What all joins have.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Join {
+    /// Which unmatched rows are kept.
+    pub kind: JoinKind,
+    /// The condition beyond equal keys, over the left and then the right columns.
+    pub condition: Option<Expr>,
+    /// The number of columns of each input.
+    pub widths: [usize; 2],
+}
+
+/// Which unmatched rows a join keeps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JoinKind {
+    /// None.
+    Inner,
+    /// Those on the left.
+    Left,
+    /// Those on the right.
+    Right,
+    /// All.
+    Full,
+}
+
+impl JoinKind {
+    /// Whether unmatched rows of the left (0) or right (1) input are kept.
+    pub fn keeps(self, side: usize) -> bool {
+        matches!(
+            (self, side),
+            (Self::Full, _) | (Self::Left, 0) | (Self::Right, 1)
+        )
+    }
+}

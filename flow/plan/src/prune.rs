@@ -1,0 +1,156 @@
+//! Removes work whose result no sink sees. An unused column keeps its place and becomes NULL.
+
+use flow_expr::{Expr, ExprKind};
+use flow_model::{Changelog, Need, Value};
+
+use crate::{Aggregate, Keyed, Operator, Plan};
+
+fn require(expr: &Expr, need: &Need, columns: &mut [Need]) {
+    match &expr.kind {
+        ExprKind::Column(index) => columns[*index].add(need),
+        ExprKind::Field(row, index) => {
+            let mut fields = vec![Need::Nothing; *index];
+            fields.push(need.clone());
+            require(row, &Need::Fields(fields), columns);
+        }
+        _ => expr
+            .children()
+            .iter()
+            .for_each(|child| require(child, &Need::All, columns)),
+    }
+}
+
+fn inputs_of(calls: &[Aggregate]) -> impl Iterator<Item = usize> {
+    calls
+        .iter()
+        .flat_map(|call| call.arguments.iter().copied().chain(call.filter))
+}
+
+impl Plan {
+    /// Drops unreachable nodes, unused columns, and old rows that only an upsert sink would see.
+    pub fn prune(&mut self) {
+        self.drop_unreachable();
+        let mut needs: Vec<_> = self
+            .nodes
+            .iter()
+            .map(|node| vec![Need::Nothing; node.columns.len()])
+            .collect();
+        for index in (0..self.nodes.len()).rev() {
+            let inputs = self.nodes[index].inputs.clone();
+            let width = inputs.iter().map(|input| needs[*input].len()).sum();
+            let mut used = self
+                .prune_node(index, std::mem::take(&mut needs[index]), width)
+                .into_iter();
+            let update_before = match self.nodes[index].operator {
+                Operator::Project(_) => self.nodes[index].update_before,
+                Operator::Sink(sink) => self.sinks[sink].changelog != Changelog::Upsert,
+                _ => true,
+            };
+            for input in inputs {
+                needs[input]
+                    .iter_mut()
+                    .zip(&mut used)
+                    .for_each(|(need, used)| need.add(&used));
+                self.nodes[input].update_before |= update_before;
+            }
+        }
+    }
+
+    /// Returns what the node needs of the `width` columns of all its inputs.
+    fn prune_node(&mut self, index: usize, mut output: Vec<Need>, width: usize) -> Vec<Need> {
+        // Most operators pass their input columns on, in front of their own.
+        let mut used = output.clone();
+        used.resize(width, Need::Nothing);
+        let mut whole = Vec::new();
+        match &mut self.nodes[index].operator {
+            Operator::Source(source, watermark) => {
+                watermark
+                    .iter()
+                    .for_each(|expr| require(expr, &Need::All, &mut output));
+                self.sources[*source].needs = output;
+            }
+            Operator::Start => {}
+            Operator::Sink(_) => used.fill(Need::All),
+            Operator::Union => used = output.into_iter().cycle().take(width).collect(),
+            Operator::Filter(expr) | Operator::Unnest(expr, _) => {
+                require(expr, &Need::All, &mut used)
+            }
+            Operator::Windows(time, _) => whole.push(time.column),
+            Operator::Project(exprs) => {
+                used.fill(Need::Nothing);
+                for (expr, need) in exprs.iter_mut().zip(&output) {
+                    if need.any() {
+                        require(expr, need, &mut used)
+                    } else {
+                        expr.kind = ExprKind::Literal(Value::Null)
+                    }
+                }
+            }
+            Operator::Keyed { keys, logic, .. } => {
+                whole.extend(&keys[0]);
+                if let Keyed::Join(join)
+                | Keyed::IntervalJoin(join, ..)
+                | Keyed::TemporalJoin(join, _) = logic
+                {
+                    whole.extend(keys[1].iter().map(|key| join.widths[0] + key));
+                    join.condition
+                        .iter()
+                        .for_each(|expr| require(expr, &Need::All, &mut used));
+                }
+                match logic {
+                    Keyed::Aggregate(calls, _) => {
+                        used.fill(Need::Nothing);
+                        whole.extend(inputs_of(calls));
+                    }
+                    Keyed::Sessions(time, _) => whole.push(time.column),
+                    Keyed::Rank(rank) => {
+                        rank.numbered = output[width].any();
+                        whole.extend(rank.order.iter().map(|key| key.column));
+                    }
+                    Keyed::Over(time, _, calls) => {
+                        whole.extend(inputs_of(calls).chain([time.column]))
+                    }
+                    Keyed::IntervalJoin(join, [left, right], _)
+                    | Keyed::TemporalJoin(join, [left, right]) => {
+                        whole.extend([left.column, join.widths[0] + right.column])
+                    }
+                    Keyed::Sort(_, order) => whole.extend(order.iter().map(|key| key.column)),
+                    Keyed::Join(_) | Keyed::Normalize | Keyed::Materialize => {}
+                }
+            }
+        }
+        whole
+            .into_iter()
+            .for_each(|column| used[column] = Need::All);
+        used
+    }
+
+    /// Whether each node is one of `roots` or feeds one.
+    pub fn reachable(&self, roots: impl Fn(usize) -> bool) -> Vec<bool> {
+        let mut live: Vec<_> = (0..self.nodes.len()).map(roots).collect();
+        for (index, node) in self.nodes.iter().enumerate().rev() {
+            if live[index] {
+                node.inputs.iter().for_each(|input| live[*input] = true);
+            }
+        }
+        live
+    }
+
+    fn drop_unreachable(&mut self) {
+        let live = self.reachable(|index| matches!(self.nodes[index].operator, Operator::Sink(_)));
+        let (sources, mut moved) = (std::mem::take(&mut self.sources), Vec::new());
+        for (mut node, live) in std::mem::take(&mut self.nodes).into_iter().zip(live) {
+            moved.push(self.nodes.len());
+            if live {
+                node.inputs
+                    .iter_mut()
+                    .for_each(|input| *input = moved[*input]);
+                if let Operator::Source(source, _) = &mut node.operator {
+                    self.sources.push(sources[*source].clone());
+                    *source = self.sources.len() - 1;
+                }
+                self.nodes.push(node);
+            }
+        }
+    }
+}

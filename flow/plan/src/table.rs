@@ -1,0 +1,66 @@
+//! Tables as connectors see them.
+
+use flow_model::{Changelog, DataType, Need, Options};
+
+/// A place in a script.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    /// Counted from 1.
+    pub line: usize,
+    /// In characters, counted from 1.
+    pub column: usize,
+}
+
+/// A table without its computed columns.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Table {
+    /// Its name in the script.
+    pub name: String,
+    /// Physical and metadata columns in declared order. A sink has no `VIRTUAL` ones.
+    pub columns: Vec<Column>,
+    /// Indexes into `columns`.
+    pub primary_key: Vec<usize>,
+    /// Indexes into `columns`.
+    pub partition_keys: Vec<usize>,
+    /// The `WITH` clause.
+    pub options: Options,
+    /// Where it is declared.
+    pub position: Position,
+}
+
+/// A column that a connector reads or writes.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Column {
+    /// Its name.
+    pub name: String,
+    /// For metadata, the connector's type; the plan casts.
+    pub data_type: DataType,
+    /// False for `NOT NULL` and for the primary key.
+    pub nullable: bool,
+    /// The metadata key, unless the column is physical.
+    pub metadata: Option<String>,
+}
+
+/// A table that is read.
+#[derive(Debug, Clone)]
+pub struct Source {
+    /// The table.
+    pub table: Table,
+    /// What the job uses of each column.
+    pub needs: Vec<Need>,
+    /// What the connector produces.
+    pub changelog: Changelog,
+    /// Whether the table declares a watermark.
+    pub has_watermark: bool,
+}
+
+/// A table that is written.
+#[derive(Debug, Clone)]
+pub struct Sink {
+    /// The table.
+    pub table: Table,
+    /// What the connector is sent.
+    pub changelog: Changelog,
+    /// Whether it prints the result of a top-level `SELECT`.
+    pub is_query: bool,
+}
