@@ -1,1 +1,100 @@
-//! Flink SQL to a plan.
+//! Turns a Flink SQL script into a plan, or into a list of errors with their positions.
+
+mod ast;
+mod parse;
+mod planner;
+
+use flow_model::{Changelog, DataType, Options, Zone};
+use flow_plan::{Plan, Position, Table};
+
+/// What is wrong or unsupported in a script, and where.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{}:{}: {message}", position.line, position.column)]
+pub struct SqlError {
+    /// Where it is.
+    pub position: Position,
+    /// What it is.
+    pub message: String,
+}
+
+type Result<T = (), E = SqlError> = std::result::Result<T, E>;
+
+fn fail<T>(position: Position, message: impl Into<String>) -> Result<T> {
+    Err(SqlError {
+        position,
+        message: message.into(),
+    })
+}
+
+trait At<T> {
+    /// Gives a message its position.
+    fn at(self, position: Position) -> Result<T>;
+}
+
+impl<T, E: Into<String>> At<T> for Result<T, E> {
+    fn at(self, position: Position) -> Result<T> {
+        self.or_else(|message| fail(position, message))
+    }
+}
+
+/// What the planner asks about connectors.
+pub trait Connectors {
+    /// Validates a table's options for reading, and returns what it produces.
+    fn source(&self, table: &Table) -> Result<Changelog, String>;
+
+    /// Validates a table's options for writing, and returns what it accepts.
+    fn sink(&self, table: &Table) -> Result<Changelog, String>;
+
+    /// The type of a metadata key.
+    fn metadata(&self, options: &Options, key: &str, write: bool) -> Result<DataType, String>;
+}
+
+/// Plans all statements as one job, or returns the first error of each statement. `zone` is the default session zone.
+pub fn plan(script: &str, zone: Zone, connectors: &dyn Connectors) -> Result<Plan, Vec<SqlError>> {
+    let (mut planner, mut errors) = (planner::Planner::new(zone, connectors), Vec::new());
+    for mut parser in parse::statements(script).map_err(|error| vec![error])? {
+        let position = parser.position();
+        errors.extend(
+            parser
+                .statement()
+                .and_then(|statement| planner.execute(statement, position))
+                .err(),
+        );
+    }
+    errors.dedup();
+    if errors.is_empty() {
+        planner.finish().map_err(|error| vec![error])
+    } else {
+        Err(errors)
+    }
+}
+
+/// The text of each statement. `EXECUTE STATEMENT SET BEGIN … END` is one.
+pub fn split(script: &str) -> Result<Vec<String>> {
+    let script = script.trim_start_matches('\u{feff}');
+    let lines: Vec<_> = std::iter::once(0)
+        .chain(script.match_indices('\n').map(|(at, _)| at + 1))
+        .collect();
+    let offset = |at: Position| {
+        lines[at.line - 1]
+            + script[lines[at.line - 1]..]
+                .chars()
+                .take(at.column - 1)
+                .map(char::len_utf8)
+                .sum::<usize>()
+    };
+    let (mut texts, mut set_start) = (Vec::new(), None);
+    for parser in parse::statements(script)? {
+        if parser.is("EXECUTE STATEMENT SET") {
+            set_start = Some(parser.position());
+        } else if set_start.is_none() || parser.is("END") {
+            texts.push(
+                script[offset(set_start.take().unwrap_or(parser.position()))..offset(parser.end)]
+                    .to_owned(),
+            );
+        }
+    }
+    set_start.map_or(Ok(texts), |start| {
+        fail(start, "the statement set has no END")
+    })
+}

@@ -1,0 +1,216 @@
+//! The syntax tree.
+
+use flow_expr::Expr;
+use flow_model::{DataType, Options};
+use flow_plan::{Frame, JoinKind, Position};
+
+#[derive(Clone)]
+pub(crate) struct Name {
+    pub(crate) text: String,
+    pub(crate) position: Position,
+}
+
+pub(crate) enum Statement {
+    Create {
+        name: Name,
+        if_missing: bool,
+        object: Object,
+    },
+    Drop {
+        name: Name,
+        if_exists: bool,
+    },
+    Insert {
+        table: Name,
+        hints: Options,
+        columns: Vec<Name>,
+        query: Query,
+    },
+    Query(Query),
+    Set(String, Option<String>),
+    /// The brackets of a statement set, and statements that only show something in a terminal.
+    NoEffect,
+}
+
+pub(crate) enum Object {
+    Table {
+        definition: TableDefinition,
+        like: Option<Like>,
+        query: Option<Box<Query>>,
+    },
+    View(Vec<Name>, Box<Query>),
+}
+
+/// The table, and pairs such as `EXCLUDING`, `OPTIONS`.
+pub(crate) struct Like(
+    pub(crate) Name,
+    pub(crate) Vec<(&'static str, &'static str)>,
+);
+
+#[derive(Clone, Default)]
+pub(crate) struct TableDefinition {
+    pub(crate) columns: Vec<(Name, ColumnDefinition)>,
+    pub(crate) watermark: Option<(Name, Term)>,
+    pub(crate) primary_key: Vec<Name>,
+    pub(crate) partition_keys: Vec<Name>,
+    pub(crate) options: Options,
+    pub(crate) position: Position,
+}
+
+#[derive(Clone)]
+pub(crate) enum ColumnDefinition {
+    Stored {
+        declared: Declared,
+        metadata: Option<String>,
+        is_virtual: bool,
+    },
+    Computed(Term),
+}
+
+/// A type as it is written.
+#[derive(Clone)]
+pub(crate) struct Declared {
+    pub(crate) data_type: DataType,
+    /// The length of a string type, and whether it is fixed.
+    pub(crate) length: Option<(usize, bool)>,
+    pub(crate) nullable: bool,
+}
+
+#[derive(Clone)]
+pub(crate) struct Query {
+    pub(crate) with: Vec<(Name, Vec<Name>, Query)>,
+    pub(crate) body: Body,
+    pub(crate) order: Vec<Order>,
+    pub(crate) limit: Option<usize>,
+    pub(crate) position: Position,
+}
+
+#[derive(Clone)]
+pub(crate) enum Body {
+    Select(Box<Select>),
+    Values(Vec<Vec<Term>>),
+    /// With the flag, `ALL`.
+    Union(Vec<Body>, bool),
+    Nested(Box<Query>),
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Select {
+    pub(crate) distinct: bool,
+    pub(crate) items: Vec<(Term, Option<Name>)>,
+    pub(crate) from: Vec<Joined>,
+    pub(crate) filter: Option<Term>,
+    pub(crate) group: Option<Vec<Term>>,
+    pub(crate) having: Option<Term>,
+    pub(crate) windows: Vec<(Name, Window)>,
+    pub(crate) qualify: Option<Term>,
+}
+
+/// An item of `FROM`, and how it joins the items before it.
+#[derive(Clone)]
+pub(crate) struct Joined {
+    pub(crate) kind: JoinKind,
+    pub(crate) table: TableRef,
+    pub(crate) as_of: Option<Term>,
+    pub(crate) alias: Option<Name>,
+    pub(crate) columns: Vec<Name>,
+    pub(crate) on: Option<Term>,
+    pub(crate) using: Vec<Name>,
+    pub(crate) position: Position,
+}
+
+#[derive(Clone)]
+pub(crate) enum TableRef {
+    Named(Name, Options),
+    Query(Box<Query>),
+    /// With the flag, `WITH ORDINALITY`.
+    Unnest(Term, bool),
+    Windows {
+        function: &'static str,
+        input: Box<TableRef>,
+        partition: Vec<Name>,
+        time: Name,
+        intervals: Vec<Term>,
+    },
+}
+
+#[derive(Clone)]
+pub(crate) struct Order {
+    pub(crate) term: Term,
+    pub(crate) descending: bool,
+    pub(crate) nulls_first: bool,
+}
+
+#[derive(Clone)]
+pub(crate) enum Window {
+    Named(Name),
+    Inline {
+        partition: Vec<Term>,
+        order: Vec<Order>,
+        frame: Option<Frame>,
+    },
+}
+
+/// An expression whose names are not resolved.
+#[derive(Clone)]
+pub(crate) struct Term {
+    pub(crate) kind: TermKind,
+    pub(crate) args: Vec<Term>,
+    pub(crate) position: Position,
+}
+
+#[derive(Clone)]
+pub(crate) enum TermKind {
+    Name(String),
+    /// A field of its argument, or a column of the table that its argument names.
+    Member(String),
+    /// `*`, or with an argument `t.*`.
+    Star,
+    Literal(Box<Expr>),
+    Call(Box<Call>),
+    /// With the flag, `TRY_CAST`.
+    Cast(Box<Declared>, bool),
+    /// A scalar subquery, or with an argument `x IN (…)`.
+    Query(Box<Query>),
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Call {
+    pub(crate) name: String,
+    pub(crate) distinct: bool,
+    pub(crate) filter: Option<Term>,
+    pub(crate) over: Option<Window>,
+}
+
+impl Term {
+    pub(crate) fn call(name: &str, args: Vec<Self>, position: Position) -> Self {
+        Self {
+            kind: TermKind::Call(Box::new(Call {
+                name: name.to_owned(),
+                ..Call::default()
+            })),
+            args,
+            position,
+        }
+    }
+
+    /// The name of the function or operator, or nothing.
+    pub(crate) fn function(&self) -> &str {
+        if let TermKind::Call(call) = &self.kind {
+            &call.name
+        } else {
+            ""
+        }
+    }
+
+    /// The value of an integer or interval literal of this type.
+    pub(crate) fn constant(&self, data_type: &DataType) -> Option<i64> {
+        let TermKind::Literal(literal) = &self.kind else {
+            return None;
+        };
+        let flow_expr::ExprKind::Literal(value) = &literal.kind else {
+            return None;
+        };
+        (literal.data_type == *data_type).then(|| value.as_int())
+    }
+}

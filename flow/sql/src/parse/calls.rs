@@ -1,0 +1,214 @@
+//! Function calls. Keywords among the arguments become string literals.
+
+use flow_model::{DataType, Value};
+use flow_plan::Frame;
+
+use super::Parser;
+use super::expression::PREDICATE;
+use crate::ast::{Call, Term, TermKind, Window};
+use crate::{At, Result, fail};
+
+impl Parser {
+    pub(super) fn function(&mut self) -> Result<Term> {
+        let (position, name) = (self.position(), self.name()?.text.to_uppercase());
+        if matches!(name.as_str(), "CAST" | "TRY_CAST") {
+            let (value, (), declared) = self.parenthesized(|parser| {
+                Ok((parser.term()?, parser.expect("AS")?, parser.data_type()?))
+            })?;
+            return Ok(Term {
+                kind: TermKind::Cast(Box::new(declared), name != "CAST"),
+                args: vec![value],
+                position,
+            });
+        }
+        let (distinct, args) = self.parenthesized(|parser| {
+            Ok((
+                parser.eat_any(&["DISTINCT", "ALL"]) == Some("DISTINCT"),
+                parser.arguments(&name)?,
+            ))
+        })?;
+        let filter = self.clause("FILTER ( WHERE", |parser| {
+            parser
+                .term()
+                .and_then(|term| parser.expect(")").map(|()| term))
+        })?;
+        let over = self.clause("OVER", Self::window)?;
+        Ok(Term {
+            kind: TermKind::Call(Box::new(Call {
+                name,
+                distinct,
+                filter,
+                over,
+            })),
+            args,
+            position,
+        })
+    }
+
+    /// One of these keywords, by default the first.
+    pub(super) fn mode(&mut self, modes: &[&'static str]) -> Term {
+        let mode = self.eat_any(modes).unwrap_or(modes[0]);
+        self.symbol(
+            mode.trim_end_matches(" ON NULL")
+                .trim_end_matches(" ON ERROR"),
+        )
+    }
+
+    fn unit(&mut self) -> Result<Term> {
+        self.name()
+            .map(|unit| self.symbol(unit.text.to_uppercase().trim_start_matches("SQL_TSI_")))
+    }
+
+    fn arguments(&mut self, name: &str) -> Result<Vec<Term>> {
+        let mut args = match name {
+            "JSON_OBJECT" | "JSON_ARRAY" => return self.json_members(name == "JSON_OBJECT"),
+            "JSON_VALUE" | "JSON_QUERY" | "JSON_EXISTS" => return self.json_lookup(name),
+            _ if self.is(")") => return Ok(Vec::new()),
+            "EXTRACT" | "TIMESTAMPADD" | "TIMESTAMPDIFF" => vec![self.unit()?],
+            "POSITION" => vec![self.operand(PREDICATE)?],
+            "TRIM" => vec![
+                self.mode(&["BOTH", "LEADING", "TRAILING"]),
+                if self.is("FROM") {
+                    self.symbol(" ")
+                } else {
+                    self.term()?
+                },
+            ],
+            _ => vec![self.term()?],
+        };
+        let has_keywords = matches!(
+            name,
+            "EXTRACT" | "POSITION" | "TRIM" | "SUBSTRING" | "OVERLAY"
+        );
+        while self.eat(",")
+            || (has_keywords && self.eat_any(&["FROM", "FOR", "IN", "PLACING"]).is_some())
+        {
+            args.push(self.term()?);
+        }
+        args.extend(self.clause("TO", Self::unit)?);
+        if name == "TRIM" && args.len() == 2 {
+            args.insert(1, self.symbol(" "));
+        }
+        Ok(args)
+    }
+
+    fn json_members(&mut self, is_object: bool) -> Result<Vec<Term>> {
+        let member = |parser: &mut Self| {
+            if !is_object {
+                return Ok(vec![parser.term()?]);
+            }
+            parser.eat("KEY");
+            let key = parser.term()?;
+            parser.expect_any(&["VALUE", ":"])?;
+            Ok(vec![key, parser.term()?])
+        };
+        let mut args = if self.is(")") {
+            Vec::new()
+        } else {
+            self.list(member)?.concat()
+        };
+        args.insert(
+            0,
+            self.mode(if is_object {
+                &["NULL ON NULL", "ABSENT ON NULL"]
+            } else {
+                &["ABSENT ON NULL", "NULL ON NULL"]
+            }),
+        );
+        Ok(args)
+    }
+
+    fn json_lookup(&mut self, name: &str) -> Result<Vec<Term>> {
+        let mut args = self.list(Self::term)?;
+        if name == "JSON_EXISTS" {
+            args.push(self.mode(&[
+                "FALSE ON ERROR",
+                "TRUE ON ERROR",
+                "UNKNOWN ON ERROR",
+                "ERROR ON ERROR",
+            ]));
+            return Ok(args);
+        }
+        let is_value = name == "JSON_VALUE";
+        if is_value {
+            let returning = self.clause("RETURNING", Self::data_type)?;
+            args.push(self.constant(
+                Value::Null,
+                returning.map_or(DataType::String, |declared| declared.data_type),
+            ));
+        } else {
+            args.push(if self.eat("WITH") {
+                self.mode(&["UNCONDITIONAL", "CONDITIONAL"])
+            } else {
+                self.mode(&["WITHOUT"])
+            });
+            self.eat_any(&["ARRAY WRAPPER", "WRAPPER"]);
+        }
+        let mut behaviours = [("NULL", self.null()), ("NULL", self.null())];
+        while let Some(mode) =
+            self.eat_any(&["NULL", "ERROR", "DEFAULT", "EMPTY ARRAY", "EMPTY OBJECT"])
+        {
+            let default = if mode == "DEFAULT" {
+                self.term()?
+            } else {
+                self.null()
+            };
+            behaviours[usize::from(self.expect_any(&["ON EMPTY", "ON ERROR"])? == "ON ERROR")] =
+                (mode, default);
+        }
+        for (mode, default) in behaviours {
+            args.push(self.symbol(mode));
+            args.extend(is_value.then_some(default));
+        }
+        Ok(args)
+    }
+
+    pub(super) fn window(&mut self) -> Result<Window> {
+        if !self.is("(") {
+            return self.name().map(Window::Named);
+        }
+        self.parenthesized(|parser| {
+            let partition = parser
+                .clause("PARTITION BY", |parser| parser.list(Self::term))?
+                .unwrap_or_default();
+            Ok(Window::Inline {
+                partition,
+                order: parser.order_by()?,
+                frame: parser
+                    .eat_any(&["ROWS", "RANGE"])
+                    .map(|unit| parser.frame(unit == "ROWS"))
+                    .transpose()?,
+            })
+        })
+    }
+
+    fn frame(&mut self, rows: bool) -> Result<Frame> {
+        let has_end = self.eat("BETWEEN");
+        let start = match self.eat_any(&["UNBOUNDED PRECEDING", "CURRENT ROW"]) {
+            Some(bound) => (bound == "CURRENT ROW").then_some(0),
+            None => {
+                let (bound, ()) = (self.term()?, self.expect("PRECEDING")?);
+                let length = bound
+                    .constant(if rows {
+                        &DataType::Int
+                    } else {
+                        &DataType::IntervalMillis
+                    })
+                    .filter(|length| *length >= 0);
+                Some(
+                    length
+                        .ok_or("ROWS takes a number and RANGE an interval")
+                        .at(bound.position)?,
+                )
+            }
+        };
+        if has_end && !self.eat("AND CURRENT ROW") {
+            return fail(self.position(), "a frame must end at CURRENT ROW");
+        }
+        Ok(if rows {
+            Frame::Rows(start)
+        } else {
+            Frame::Range(start)
+        })
+    }
+}

@@ -1,0 +1,299 @@
+//! Tokens, and a cursor over those of one statement.
+
+use flow_plan::Position;
+use sqlparser::dialect::Dialect;
+use sqlparser::tokenizer::{Location, Token as Raw, Tokenizer, Whitespace};
+
+use crate::ast::Name;
+use crate::{Result, fail};
+
+/// The deepest nesting of expressions, types and queries. Everything after the parser recurses as deep.
+const DEPTH_MAX: usize = 200;
+
+/// Words that end an expression or a table, so they are a name only in backticks.
+const RESERVED: &str = "SELECT FROM WHERE GROUP HAVING WINDOW QUALIFY ORDER LIMIT OFFSET FETCH UNION INTERSECT EXCEPT JOIN INNER LEFT RIGHT FULL \
+    CROSS NATURAL ON USING AS AND OR WHEN THEN ELSE END FOR WITH MATCH_RECOGNIZE";
+
+#[derive(Debug)]
+struct Flink;
+
+impl Dialect for Flink {
+    fn is_identifier_start(&self, c: char) -> bool {
+        c.is_alphabetic() || c == '_'
+    }
+
+    fn is_identifier_part(&self, c: char) -> bool {
+        c.is_alphanumeric() || matches!(c, '_' | '$')
+    }
+
+    fn is_delimited_identifier_start(&self, c: char) -> bool {
+        c == '`'
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Class {
+    Word,
+    Quoted,
+    String,
+    Hex,
+    Number,
+    Symbol,
+    Hint,
+}
+
+pub(super) struct Token {
+    class: Class,
+    text: String,
+    position: Position,
+}
+
+#[derive(Default)]
+pub(crate) struct Parser {
+    tokens: Vec<Token>,
+    pub(super) at: usize,
+    depth: usize,
+    /// Just past the last token.
+    pub(crate) end: Position,
+}
+
+fn position(location: Location) -> Position {
+    Position {
+        line: location.line as usize,
+        column: location.column as usize,
+    }
+}
+
+/// A parser for each part between semicolons.
+pub(crate) fn statements(script: &str) -> Result<Vec<Parser>> {
+    let tokens =
+        Tokenizer::new(&Flink, script.trim_start_matches('\u{feff}')).tokenize_with_location();
+    let (mut parsers, mut parser) = (Vec::new(), Parser::default());
+    for token in tokens.or_else(|error| fail(position(error.location), error.message))? {
+        let start = position(token.span.start);
+        let mut push = |class, text| {
+            parser.tokens.push(Token {
+                class,
+                text,
+                position: start,
+            })
+        };
+        match token.token {
+            Raw::SemiColon => parsers.push(std::mem::take(&mut parser)),
+            Raw::Whitespace(Whitespace::MultiLineComment(text)) if text.starts_with('+') => {
+                push(Class::Hint, text[1..].to_owned())
+            }
+            Raw::Whitespace(_) => continue,
+            Raw::Word(word) => push(
+                if word.quote_style.is_some() {
+                    Class::Quoted
+                } else {
+                    Class::Word
+                },
+                word.value,
+            ),
+            Raw::SingleQuotedString(text) => push(Class::String, text),
+            Raw::HexStringLiteral(text) => push(Class::Hex, text),
+            Raw::Number(text, _) => push(Class::Number, text),
+            Raw::ShiftRight => (0..2).for_each(|_| push(Class::Symbol, ">".to_owned())),
+            other => push(Class::Symbol, other.to_string()),
+        }
+        parser.end = position(token.span.end);
+    }
+    parsers.push(parser);
+    parsers.retain(|parser| !parser.tokens.is_empty());
+    Ok(parsers)
+}
+
+impl Parser {
+    pub(crate) fn position(&self) -> Position {
+        self.tokens
+            .get(self.at)
+            .map_or(self.end, |token| token.position)
+    }
+
+    pub(super) fn class(&self, ahead: usize) -> Option<Class> {
+        self.tokens.get(self.at + ahead).map(|token| token.class)
+    }
+
+    /// Whether these keywords and symbols come next. They are separated by spaces, and `_` is any token.
+    pub(crate) fn is(&self, words: &str) -> bool {
+        let matches = |token: &Token, word: &str| {
+            word == "_"
+                || (matches!(token.class, Class::Word | Class::Symbol)
+                    && token.text.eq_ignore_ascii_case(word))
+        };
+        words.split(' ').zip(self.at..).all(|(word, at)| {
+            self.tokens
+                .get(at)
+                .is_some_and(|token| matches(token, word))
+        })
+    }
+
+    pub(super) fn eat(&mut self, words: &str) -> bool {
+        let found = self.is(words);
+        self.at += if found { words.split(' ').count() } else { 0 };
+        found
+    }
+
+    pub(super) fn eat_any(&mut self, choices: &[&'static str]) -> Option<&'static str> {
+        choices.iter().copied().find(|words| self.eat(words))
+    }
+
+    pub(super) fn expect(&mut self, words: &'static str) -> Result {
+        self.expect_any(&[words]).map(drop)
+    }
+
+    pub(super) fn expect_any(&mut self, choices: &[&'static str]) -> Result<&'static str> {
+        self.eat_any(choices)
+            .map_or_else(|| self.expected(&choices.join(" or ")), Ok)
+    }
+
+    /// Strings are not repeated in the message, since they may be passwords.
+    pub(super) fn expected<T>(&self, what: &str) -> Result<T> {
+        let found = match self.tokens.get(self.at) {
+            None => "the end of the statement",
+            Some(token) if token.text.starts_with('"') => {
+                "double quotes; strings take single quotes and names take backticks"
+            }
+            Some(Token {
+                class: Class::String,
+                ..
+            }) => "a string",
+            Some(Token {
+                class: Class::Hint, ..
+            }) => "a hint",
+            Some(token) => &token.text,
+        };
+        fail(self.position(), format!("expected {what}, found {found}"))
+    }
+
+    /// Fails if one of these comes next.
+    pub(super) fn refuse(&self, features: &[&str]) -> Result {
+        features
+            .iter()
+            .find(|words| self.is(words))
+            .map_or(Ok(()), |words| {
+                fail(
+                    self.position(),
+                    format!("{} is not supported", words.trim_end_matches(" (")),
+                )
+            })
+    }
+
+    pub(super) fn take(&mut self, class: Class) -> Option<String> {
+        let text = self
+            .tokens
+            .get(self.at)
+            .filter(|token| token.class == class)?
+            .text
+            .clone();
+        self.at += 1;
+        Some(text)
+    }
+
+    /// The text of the tokens up to `end`, run together.
+    pub(super) fn text_until(&mut self, end: &str) -> String {
+        let mut text = String::new();
+        while let Some(class) = self.class(0).filter(|_| !self.is(end)) {
+            text.extend(self.take(class));
+        }
+        text
+    }
+
+    pub(super) fn string(&mut self) -> Result<String> {
+        self.take(Class::String)
+            .map_or_else(|| self.expected("a string"), Ok)
+    }
+
+    pub(super) fn integer(&mut self) -> Result<usize> {
+        let position = self.position();
+        let number = self
+            .take(Class::Number)
+            .and_then(|text| text.parse::<u32>().ok());
+        number.map_or_else(
+            || fail(position, "expected a whole number"),
+            |number| Ok(number as usize),
+        )
+    }
+
+    pub(super) fn is_name(&self) -> bool {
+        matches!(self.class(0), Some(Class::Word | Class::Quoted))
+            && !RESERVED.split(' ').any(|word| self.is(word))
+    }
+
+    pub(super) fn name(&mut self) -> Result<Name> {
+        let position = self.position();
+        self.take(Class::Word)
+            .or_else(|| self.take(Class::Quoted))
+            .map_or_else(
+                || self.expected("a name"),
+                |text| Ok(Name { text, position }),
+            )
+    }
+
+    /// `(a, b)` if it comes next.
+    pub(super) fn names(&mut self) -> Result<Vec<Name>> {
+        if self.is("(") {
+            self.group(Self::name)
+        } else {
+            Ok(Vec::new())
+        }
+    }
+
+    /// One or more items with commas between them.
+    pub(super) fn list<T>(
+        &mut self,
+        mut item: impl FnMut(&mut Self) -> Result<T>,
+    ) -> Result<Vec<T>> {
+        let mut items = vec![item(self)?];
+        while self.eat(",") {
+            items.push(item(self)?);
+        }
+        Ok(items)
+    }
+
+    /// A list in parentheses.
+    pub(super) fn group<T>(&mut self, item: impl FnMut(&mut Self) -> Result<T>) -> Result<Vec<T>> {
+        self.parenthesized(|parser| parser.list(item))
+    }
+
+    pub(super) fn parenthesized<T>(
+        &mut self,
+        inner: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        self.expect("(")?;
+        let inner = inner(self)?;
+        self.expect(")").map(|()| inner)
+    }
+
+    /// A clause that starts with `words`, if it comes next.
+    pub(super) fn clause<T>(
+        &mut self,
+        words: &str,
+        inner: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<Option<T>> {
+        self.eat(words).then(|| inner(self)).transpose()
+    }
+
+    /// Counts one more level until the enclosing [`Self::nested`] ends.
+    pub(super) fn deepen(&mut self) -> Result {
+        self.depth += 1;
+        if self.depth > DEPTH_MAX {
+            fail(
+                self.position(),
+                format!("the statement is nested more than {DEPTH_MAX} levels deep"),
+            )
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) fn nested<T>(&mut self, inner: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        let depth = self.depth;
+        self.deepen()?;
+        let inner = inner(self);
+        self.depth = depth;
+        inner
+    }
+}

@@ -1,0 +1,127 @@
+//! Type names.
+
+use flow_model::{DataType, Field};
+
+use super::Parser;
+use super::cursor::Class;
+use crate::ast::Declared;
+use crate::{Result, fail};
+
+impl Parser {
+    pub(super) fn data_type(&mut self) -> Result<Declared> {
+        self.nested(Self::declared)
+    }
+
+    fn declared(&mut self) -> Result<Declared> {
+        let name = self.name()?;
+        let upper = name.text.to_uppercase();
+        let sizes = if upper != "ROW" && self.is("(") {
+            self.group(Self::integer)?
+        } else {
+            Vec::new()
+        };
+        let size =
+            |index: usize, default: usize, range: std::ops::RangeInclusive<usize>| match sizes
+                .get(index)
+                .unwrap_or(&default)
+            {
+                size if range.contains(size) => Ok(*size as u8),
+                size => fail(
+                    name.position,
+                    format!(
+                        "{upper}: {size} is not between {} and {}",
+                        range.start(),
+                        range.end()
+                    ),
+                ),
+            };
+        let mut length = None;
+        let mut data_type = match upper.as_str() {
+            "BOOLEAN" => DataType::Boolean,
+            "TINYINT" => DataType::TinyInt,
+            "SMALLINT" => DataType::SmallInt,
+            "INT" | "INTEGER" => DataType::Int,
+            "BIGINT" => DataType::BigInt,
+            "FLOAT" => DataType::Float,
+            "DOUBLE" => DataType::Double,
+            "DECIMAL" | "DEC" | "NUMERIC" => {
+                let precision = size(0, 10, 1..=38)?;
+                DataType::Decimal(precision, size(1, 0, 0..=precision.into())?)
+            }
+            "STRING" | "VARCHAR" | "CHAR" | "BYTES" | "VARBINARY" | "BINARY" => {
+                let fixed = matches!(upper.as_str(), "CHAR" | "BINARY");
+                length = sizes
+                    .first()
+                    .copied()
+                    .or(fixed.then_some(1))
+                    .map(|length| (length, fixed));
+                if upper.contains('B') {
+                    DataType::Bytes
+                } else {
+                    DataType::String
+                }
+            }
+            "DATE" => DataType::Date,
+            "TIME" => DataType::Time(size(0, 0, 0..=9)?),
+            "TIMESTAMP" if !self.eat("WITH LOCAL TIME ZONE") => {
+                DataType::Timestamp(size(0, 6, 0..=9)?)
+            }
+            "TIMESTAMP" | "TIMESTAMP_LTZ" => DataType::TimestampLtz(size(0, 6, 0..=9)?),
+            "ROW" => DataType::Row(self.type_arguments(Self::field)?.into()),
+            "ARRAY" | "MULTISET" | "MAP" => {
+                match (upper.as_str(), &self.type_arguments(Self::data_type)?[..]) {
+                    ("ARRAY", [element]) => DataType::array(element.data_type.clone()),
+                    ("MULTISET", [element]) => DataType::Multiset(element.data_type.clone().into()),
+                    ("MAP", [key, value]) => {
+                        DataType::map(key.data_type.clone(), value.data_type.clone())
+                    }
+                    _ => {
+                        return fail(
+                            name.position,
+                            format!("{upper} has the wrong number of types"),
+                        );
+                    }
+                }
+            }
+            _ => return fail(name.position, format!("type {upper} is not supported")),
+        };
+        self.eat_any(&["PRECISION", "WITHOUT TIME ZONE"]);
+        while self.eat("ARRAY") {
+            self.deepen()?;
+            (data_type, length) = (DataType::array(data_type), None);
+        }
+        Ok(Declared {
+            data_type,
+            length,
+            nullable: self.eat_any(&["NOT NULL", "NULL"]) != Some("NOT NULL"),
+        })
+    }
+
+    fn type_arguments<T>(&mut self, item: fn(&mut Self) -> Result<T>) -> Result<Vec<T>> {
+        let close = if self.expect_any(&["<", "("])? == "<" {
+            ">"
+        } else {
+            ")"
+        };
+        let items = self.list(item)?;
+        self.expect(close).map(|()| items)
+    }
+
+    fn field(&mut self) -> Result<Field> {
+        let (
+            name,
+            Declared {
+                data_type,
+                nullable,
+                ..
+            },
+        ) = (self.name()?.text, self.data_type()?);
+        // Its comment.
+        self.take(Class::String);
+        Ok(Field {
+            name,
+            data_type,
+            nullable,
+        })
+    }
+}

@@ -1,0 +1,211 @@
+//! Operators and their precedence.
+
+use super::Parser;
+use crate::Result;
+use crate::ast::{Term, TermKind};
+
+const NOT: u8 = 3;
+const IS: u8 = 4;
+/// Operands that bind tighter than this contain no comparison and no `IN`.
+pub(super) const PREDICATE: u8 = 6;
+const SIGN: u8 = 9;
+
+const OPERATORS: &[(u8, &[&str])] = &[
+    (1, &["OR"]),
+    (2, &["AND"]),
+    (IS, &["IS NOT", "IS"]),
+    (5, &["=", "<>", "<=", ">=", "<", ">"]),
+    (
+        PREDICATE,
+        &[
+            "BETWEEN",
+            "IN",
+            "LIKE",
+            "SIMILAR TO",
+            "NOT BETWEEN",
+            "NOT IN",
+            "NOT LIKE",
+            "NOT SIMILAR TO",
+        ],
+    ),
+    (7, &["+", "-"]),
+    (8, &["*", "/", "%", "||"]),
+    (10, &[".", "["]),
+];
+
+const NILADIC: &[&str] = &[
+    "CURRENT_TIMESTAMP",
+    "CURRENT_DATE",
+    "CURRENT_TIME",
+    "LOCALTIMESTAMP",
+    "LOCALTIME",
+    "PI",
+];
+
+impl Parser {
+    pub(super) fn term(&mut self) -> Result<Term> {
+        self.operand(0)
+    }
+
+    /// An expression whose operators bind tighter than `above`.
+    pub(super) fn operand(&mut self, above: u8) -> Result<Term> {
+        self.nested(|parser| {
+            let mut left = parser.primary()?;
+            loop {
+                let mut tighter = OPERATORS.iter().filter(|(level, _)| *level > above);
+                let Some((level, operator)) =
+                    tighter.find_map(|(level, words)| Some((*level, parser.eat_any(words)?)))
+                else {
+                    return Ok(left);
+                };
+                if level < NOT && left.function() == operator {
+                    left.args.push(parser.operand(level)?);
+                } else {
+                    parser.deepen()?;
+                    left = parser.infix(left, operator, level)?;
+                }
+            }
+        })
+    }
+
+    fn infix(&mut self, left: Term, operator: &str, level: u8) -> Result<Term> {
+        let position = left.position;
+        let call = |name: &str, args| Term::call(name, args, position);
+        let positive = operator.trim_start_matches("NOT ").trim_end_matches(" NOT");
+        let term = match positive {
+            "." => Term {
+                kind: if self.eat("*") {
+                    TermKind::Star
+                } else {
+                    TermKind::Member(self.name()?.text)
+                },
+                args: vec![left],
+                position,
+            },
+            "[" => call(
+                "ITEM",
+                vec![
+                    left,
+                    self.term()
+                        .and_then(|index| self.expect("]").map(|()| index))?,
+                ],
+            ),
+            "IS" => match self.expect_any(&[
+                "NULL",
+                "UNKNOWN",
+                "TRUE",
+                "FALSE",
+                "DISTINCT FROM",
+                "JSON",
+            ])? {
+                "DISTINCT FROM" => call("IS DISTINCT FROM", vec![left, self.operand(PREDICATE)?]),
+                "JSON" => call(
+                    "IS JSON",
+                    vec![left, self.mode(&["VALUE", "OBJECT", "ARRAY", "SCALAR"])],
+                ),
+                "UNKNOWN" => call("IS NULL", vec![left]),
+                word => call(&format!("IS {word}"), vec![left]),
+            },
+            "BETWEEN" => {
+                let symmetric = self.eat_any(&["SYMMETRIC", "ASYMMETRIC"]) == Some("SYMMETRIC");
+                let (low, (), high) = (
+                    self.operand(level)?,
+                    self.expect("AND")?,
+                    self.operand(level)?,
+                );
+                let within = |low: &Term, high: &Term| {
+                    call(
+                        "AND",
+                        vec![
+                            call(">=", vec![left.clone(), low.clone()]),
+                            call("<=", vec![left.clone(), high.clone()]),
+                        ],
+                    )
+                };
+                if symmetric {
+                    call("OR", vec![within(&low, &high), within(&high, &low)])
+                } else {
+                    within(&low, &high)
+                }
+            }
+            "IN" if self.is_subquery() => Term {
+                kind: TermKind::Query(self.subquery()?),
+                args: vec![left],
+                position,
+            },
+            "IN" => call("IN", [vec![left], self.group(Self::term)?].concat()),
+            "LIKE" | "SIMILAR TO" => {
+                let mut args = vec![left, self.operand(level)?];
+                args.extend(self.clause("ESCAPE", |parser| parser.operand(level))?);
+                call(positive.trim_end_matches(" TO"), args)
+            }
+            _ => call(operator, vec![left, self.operand(level)?]),
+        };
+        Ok(if positive == operator {
+            term
+        } else {
+            call("NOT", vec![term])
+        })
+    }
+
+    fn primary(&mut self) -> Result<Term> {
+        let position = self.position();
+        let (call, leaf) = (
+            |name, args| Term::call(name, args, position),
+            |kind| Term {
+                kind,
+                args: Vec::new(),
+                position,
+            },
+        );
+        self.refuse(&["EXISTS (", "GROUPING SETS", "CUBE (", "ROLLUP ("])?;
+        if let Some(literal) = self.literal()? {
+            return Ok(literal);
+        }
+        Ok(
+            match self.eat_any(&["NOT", "-", "+", "*", "CASE", "ARRAY [", "MAP ["]) {
+                Some("NOT") => call("NOT", vec![self.operand(NOT)?]),
+                Some("-") => call("NEGATE", vec![self.operand(SIGN)?]),
+                Some("+") => self.operand(SIGN)?,
+                Some("*") => leaf(TermKind::Star),
+                Some("CASE") => call("CASE", self.branches()?),
+                Some(constructor) => call(
+                    constructor.trim_end_matches(" ["),
+                    self.list(Self::term)
+                        .and_then(|items| self.expect("]").map(|()| items))?,
+                ),
+                None if self.is_subquery() => leaf(TermKind::Query(self.subquery()?)),
+                None if self.is("(") => <[Term; 1]>::try_from(self.group(Self::term)?)
+                    .map_or_else(|items| call("ROW", items), |[only]| only),
+                None if self.is("_ (") => self.function()?,
+                None if !self.is_name() => return self.expected("an expression"),
+                None => match self.eat_any(NILADIC) {
+                    Some(name) => call(name, Vec::new()),
+                    None => leaf(TermKind::Name(self.name()?.text)),
+                },
+            },
+        )
+    }
+
+    fn branches(&mut self) -> Result<Vec<Term>> {
+        let subject = (!self.is("WHEN")).then(|| self.term()).transpose()?;
+        let mut args = Vec::new();
+        while self.eat("WHEN") {
+            args.push(match &subject {
+                None => self.term()?,
+                Some(subject) => Term::call(
+                    "IN",
+                    [vec![subject.clone()], self.list(Self::term)?].concat(),
+                    subject.position,
+                ),
+            });
+            self.expect("THEN")?;
+            args.push(self.term()?);
+        }
+        args.push(
+            self.clause("ELSE", Self::term)?
+                .unwrap_or_else(|| self.null()),
+        );
+        self.expect("END").map(|()| args)
+    }
+}

@@ -1,0 +1,176 @@
+//! Literals.
+
+use flow_expr::Expr;
+use flow_model::time::{self, DAY_MS};
+use flow_model::{DataType, Value, decimal};
+
+use super::Parser;
+use super::cursor::Class;
+use crate::ast::{Term, TermKind};
+use crate::{At, Result};
+
+/// Units of intervals, in months (the first three) or milliseconds.
+const UNITS: &[(&str, i64)] = &[
+    ("QUARTER", 3),
+    ("YEAR", 12),
+    ("MONTH", 1),
+    ("WEEK", 7 * DAY_MS),
+    ("DAY", DAY_MS),
+    ("HOUR", 3_600_000),
+    ("MINUTE", 60_000),
+    ("SECOND", 1_000),
+];
+const MONTH_UNITS: usize = 3;
+
+type Typed = (Value, DataType);
+
+fn fraction_digits(text: &str) -> u8 {
+    text.split_once('.')
+        .map_or(0, |(_, fraction)| fraction.len().min(99) as u8)
+}
+
+fn number(text: &str) -> Option<Typed> {
+    if let Ok(value) = text.parse::<i64>() {
+        return Some((
+            value.into(),
+            if i32::try_from(value).is_ok() {
+                DataType::Int
+            } else {
+                DataType::BigInt
+            },
+        ));
+    }
+    if text.contains(['e', 'E']) {
+        return Some((text.parse::<f64>().ok()?.into(), DataType::Double));
+    }
+    let whole = text
+        .split('.')
+        .next()?
+        .trim_start_matches(['-', '0'])
+        .len()
+        .max(usize::from(!text.trim_start_matches('-').starts_with('.')));
+    let scale = fraction_digits(text);
+    let precision = u8::try_from(whole + usize::from(scale))
+        .ok()
+        .filter(|precision| *precision <= decimal::PRECISION_MAX)?;
+    Some((
+        decimal::parse(text, (precision, scale))??.into(),
+        DataType::Decimal(precision, scale),
+    ))
+}
+
+fn interval(text: &str, first: usize, last: usize) -> Option<Typed> {
+    let parts: Vec<_> = text
+        .trim_start_matches(['+', '-'])
+        .split([' ', ':', '-'])
+        .collect();
+    let units = UNITS.get(first..=last).filter(|units| {
+        units.len() == parts.len() && (first < MONTH_UNITS) == (last < MONTH_UNITS)
+    })?;
+    let amount = |(part, (unit, factor)): (&&str, &(&str, i64))| match *unit {
+        "SECOND" => decimal::parse(part, (15, 3))?.map(|millis| millis as i64),
+        _ => part
+            .parse::<i32>()
+            .ok()
+            .map(|count| i64::from(count) * factor),
+    };
+    let sum = parts.iter().zip(units).map(amount).sum::<Option<i64>>()?;
+    Some((
+        Value::Int(if text.starts_with('-') { -sum } else { sum }),
+        if first < MONTH_UNITS {
+            DataType::IntervalMonths
+        } else {
+            DataType::IntervalMillis
+        },
+    ))
+}
+
+impl Parser {
+    pub(super) fn constant(&self, value: Value, data_type: DataType) -> Term {
+        Term {
+            kind: TermKind::Literal(Box::new(Expr::literal(value, data_type))),
+            args: Vec::new(),
+            position: self.position(),
+        }
+    }
+
+    /// A keyword as the argument of a function.
+    pub(super) fn symbol(&self, word: &str) -> Term {
+        self.constant(word.into(), DataType::String)
+    }
+
+    pub(super) fn null(&self) -> Term {
+        self.constant(Value::Null, DataType::Null)
+    }
+
+    pub(super) fn literal(&mut self) -> Result<Option<Term>> {
+        let position = self.position();
+        let sign = if self.class(1) == Some(Class::Number) && self.eat("-") {
+            "-"
+        } else {
+            ""
+        };
+        let typed = if let Some(text) = self.take(Class::Number) {
+            number(&format!("{sign}{text}"))
+        } else if let Some(text) = self.take(Class::String) {
+            Some((text.into(), DataType::String))
+        } else if let Some(hex) = self.take(Class::Hex) {
+            let bytes = (0..hex.len())
+                .step_by(2)
+                .map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok());
+            bytes
+                .collect::<Option<_>>()
+                .map(|bytes| (Value::Bytes(bytes), DataType::Bytes))
+        } else if let Some(word) = self.eat_any(&["TRUE", "FALSE"]) {
+            Some(((word == "TRUE").into(), DataType::Boolean))
+        } else if self.eat("NULL") {
+            Some((Value::Null, DataType::Null))
+        } else if self.eat("INTERVAL") {
+            let text = format!(
+                "{}{}",
+                self.eat_any(&["-"]).unwrap_or_default(),
+                self.take(Class::Number).map_or_else(|| self.string(), Ok)?
+            );
+            let first = self.interval_unit()?;
+            interval(
+                text.trim().trim_start_matches("--"),
+                first,
+                self.clause("TO", Self::interval_unit)?.unwrap_or(first),
+            )
+        } else if self.class(1) == Some(Class::String)
+            && let Some(word) = self.eat_any(&["DATE", "TIME", "TIMESTAMP"])
+        {
+            let text = self.string()?;
+            let (bytes, precision) = (text.as_bytes(), fraction_digits(&text));
+            match word {
+                "DATE" => time::parse_date(bytes).map(|days| (days.into(), DataType::Date)),
+                "TIME" => time::parse_time(bytes)
+                    .map(|time| (time.millis.into(), DataType::Time(precision))),
+                _ => time::parse_timestamp(bytes, b' ')
+                    .map(|time| (time.into(), DataType::Timestamp(precision))),
+            }
+        } else {
+            return Ok(None);
+        };
+        let (value, data_type) = typed
+            .ok_or("the literal is malformed or out of range")
+            .at(position)?;
+        Ok(Some(Term {
+            position,
+            ..self.constant(value, data_type)
+        }))
+    }
+
+    fn interval_unit(&mut self) -> Result<usize> {
+        let Some(unit) = UNITS
+            .iter()
+            .position(|(unit, _)| self.eat(unit) || self.eat(&format!("{unit}S")))
+        else {
+            return self.expected("a unit from YEAR to SECOND");
+        };
+        if self.is("(") {
+            self.group(Self::integer)?;
+        }
+        Ok(unit)
+    }
+}

@@ -1,0 +1,11 @@
+//! Flink's grammar, by recursive descent over the tokens of `sqlparser`.
+
+mod calls;
+mod cursor;
+mod data_type;
+mod expression;
+mod literal;
+mod query;
+mod statement;
+
+pub(crate) use cursor::{Parser, statements};

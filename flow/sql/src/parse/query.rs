@@ -1,0 +1,289 @@
+//! Queries.
+
+use flow_model::Options;
+use flow_plan::JoinKind;
+
+use super::cursor::Class;
+use super::{Parser, statements};
+use crate::ast::{Body, Joined, Name, Order, Query, Select, TableRef};
+use crate::{At, Result, fail};
+
+/// Hints that choose among Flink's join algorithms.
+const TUNING_HINTS: &[&str] = &[
+    "BROADCAST",
+    "SHUFFLE_HASH",
+    "SHUFFLE_MERGE",
+    "NEST_LOOP",
+    "MULTI_JOIN",
+];
+
+impl Parser {
+    pub(super) fn is_subquery(&self) -> bool {
+        ["( SELECT", "( WITH", "( VALUES"]
+            .iter()
+            .any(|start| self.is(start))
+    }
+
+    pub(super) fn subquery(&mut self) -> Result<Box<Query>> {
+        self.parenthesized(Self::query).map(Box::new)
+    }
+
+    pub(super) fn query(&mut self) -> Result<Query> {
+        self.nested(|parser| {
+            let position = parser.position();
+            let view = |parser: &mut Self| {
+                Ok((
+                    parser.name()?,
+                    parser.names()?,
+                    *parser.expect("AS").and_then(|()| parser.subquery())?,
+                ))
+            };
+            let with = parser
+                .clause("WITH", |parser| parser.list(view))?
+                .unwrap_or_default();
+            let mut body = parser.body()?;
+            while let Some(all) = parser
+                .eat_any(&["UNION ALL", "UNION DISTINCT", "UNION"])
+                .map(|union| union == "UNION ALL")
+            {
+                match &mut body {
+                    Body::Union(parts, same) if *same == all => parts.push(parser.body()?),
+                    _ => {
+                        body = Body::Union(
+                            vec![body, parser.deepen().and_then(|()| parser.body())?],
+                            all,
+                        )
+                    }
+                }
+            }
+            let order = parser.order_by()?;
+            let limit = parser
+                .eat_any(&["LIMIT", "FETCH FIRST", "FETCH NEXT"])
+                .map(|_| parser.integer())
+                .transpose()?;
+            parser.eat_any(&["ROWS ONLY", "ROW ONLY"]);
+            parser.refuse(&["INTERSECT", "EXCEPT", "OFFSET"])?;
+            Ok(Query {
+                with,
+                body,
+                order,
+                limit,
+                position,
+            })
+        })
+    }
+
+    pub(super) fn order_by(&mut self) -> Result<Vec<Order>> {
+        let item = |parser: &mut Self| {
+            let (term, descending) = (
+                parser.term()?,
+                parser.eat_any(&["ASC", "DESC"]) == Some("DESC"),
+            );
+            Ok(Order {
+                term,
+                descending,
+                nulls_first: parser
+                    .eat_any(&["NULLS FIRST", "NULLS LAST"])
+                    .map_or(!descending, |nulls| nulls == "NULLS FIRST"),
+            })
+        };
+        Ok(self
+            .clause("ORDER BY", |parser| parser.list(item))?
+            .unwrap_or_default())
+    }
+
+    fn body(&mut self) -> Result<Body> {
+        if self.is("(") {
+            return self.subquery().map(Body::Nested);
+        }
+        if self.expect_any(&["SELECT", "VALUES"])? == "VALUES" {
+            let row = |parser: &mut Self| {
+                if parser.eat("ROW") || parser.is("(") {
+                    parser.group(Self::term)
+                } else {
+                    Ok(vec![parser.term()?])
+                }
+            };
+            return self.list(row).map(Body::Values);
+        }
+        self.hints()?;
+        let window = |parser: &mut Self| {
+            Ok((
+                parser.name()?,
+                parser.expect("AS").and_then(|()| parser.window())?,
+            ))
+        };
+        Ok(Body::Select(Box::new(Select {
+            distinct: self.eat_any(&["DISTINCT", "ALL"]) == Some("DISTINCT"),
+            items: self.list(|parser| Ok((parser.term()?, parser.alias()?)))?,
+            from: self.clause("FROM", Self::joins)?.unwrap_or_default(),
+            filter: self.clause("WHERE", Self::term)?,
+            group: self.clause("GROUP BY", |parser| {
+                if parser.eat("( )") {
+                    Ok(Vec::new())
+                } else {
+                    parser.list(Self::term)
+                }
+            })?,
+            having: self.clause("HAVING", Self::term)?,
+            windows: self
+                .clause("WINDOW", |parser| parser.list(window))?
+                .unwrap_or_default(),
+            qualify: self.clause("QUALIFY", Self::term)?,
+        })))
+    }
+
+    fn alias(&mut self) -> Result<Option<Name>> {
+        (self.eat("AS") || self.is_name())
+            .then(|| self.name())
+            .transpose()
+    }
+
+    /// The table options of a hint comment, if one comes next.
+    pub(super) fn hints(&mut self) -> Result<Options> {
+        let (position, text, mut options) = (
+            self.position(),
+            self.take(Class::Hint).unwrap_or_default(),
+            Options::default(),
+        );
+        let mut hint = |parser: &mut Self| match parser.name()?.text.to_uppercase().as_str() {
+            "OPTIONS" => parser.options().map(|parsed| {
+                parsed
+                    .iter()
+                    .for_each(|(key, value)| options.set(key, value))
+            }),
+            name if TUNING_HINTS.contains(&name) => parser.names().map(drop),
+            name => fail(position, format!("the hint {name} is not supported")),
+        };
+        let parsed = statements(&text).and_then(|parsers| {
+            parsers
+                .into_iter()
+                .try_for_each(|mut parser| parser.list(&mut hint).and_then(|_| parser.finish()))
+        });
+        parsed
+            .map_err(|error| error.message)
+            .at(position)
+            .map(|()| options)
+    }
+
+    fn joins(&mut self) -> Result<Vec<Joined>> {
+        let (mut items, mut kind) = (Vec::new(), JoinKind::Inner);
+        loop {
+            let (position, table) = (self.position(), self.table_ref()?);
+            let (as_of, alias, columns) = (
+                self.clause("FOR SYSTEM_TIME AS OF", Self::term)?,
+                self.alias()?,
+                self.names()?,
+            );
+            self.refuse(&["MATCH_RECOGNIZE", "NATURAL"])?;
+            let (on, using) = if items.is_empty() {
+                (None, None)
+            } else {
+                (
+                    self.clause("ON", Self::term)?,
+                    self.clause("USING", Self::names)?,
+                )
+            };
+            items.push(Joined {
+                kind,
+                table,
+                as_of,
+                alias,
+                columns,
+                on,
+                using: using.unwrap_or_default(),
+                position,
+            });
+            kind = match self.eat_any(&[
+                ",",
+                "JOIN",
+                "INNER JOIN",
+                "CROSS JOIN",
+                "LEFT",
+                "RIGHT",
+                "FULL",
+            ]) {
+                None => return Ok(items),
+                Some("LEFT") => JoinKind::Left,
+                Some("RIGHT") => JoinKind::Right,
+                Some("FULL") => JoinKind::Full,
+                Some(_) => JoinKind::Inner,
+            };
+            if kind != JoinKind::Inner {
+                self.expect_any(&["JOIN", "OUTER JOIN"])?;
+            }
+            self.deepen()?;
+        }
+    }
+
+    fn table_ref(&mut self) -> Result<TableRef> {
+        if self.eat_any(&["UNNEST", "LATERAL UNNEST"]).is_some() {
+            return Ok(TableRef::Unnest(
+                self.parenthesized(Self::term)?,
+                self.eat("WITH ORDINALITY"),
+            ));
+        }
+        self.refuse(&["LATERAL"])?;
+        if self.eat("TABLE") {
+            self.parenthesized(Self::window_function)
+        } else if self.is_name() && self.is("_ (") {
+            self.window_function()
+        } else {
+            self.table_or_query()
+        }
+    }
+
+    fn table_or_query(&mut self) -> Result<TableRef> {
+        Ok(if self.is("(") {
+            TableRef::Query(self.subquery()?)
+        } else {
+            TableRef::Named(self.table_name()?, self.hints()?)
+        })
+    }
+
+    fn window_function(&mut self) -> Result<TableRef> {
+        let Some(function) = self.eat_any(&["TUMBLE", "HOP", "CUMULATE", "SESSION"]) else {
+            return fail(
+                self.position(),
+                "table functions other than TUMBLE, HOP, CUMULATE and SESSION are not supported",
+            );
+        };
+        self.expect("(")?;
+        self.eat("DATA =>");
+        self.eat("TABLE");
+        let input = Box::new(self.table_or_query()?);
+        let partition = self
+            .clause("PARTITION BY", |parser| {
+                if parser.is("(") {
+                    parser.names()
+                } else {
+                    Ok(vec![parser.name()?])
+                }
+            })?
+            .unwrap_or_default();
+        self.expect_any(&[", DESCRIPTOR", ", TIMECOL => DESCRIPTOR"])?;
+        let (time, ()) = (self.parenthesized(Self::name)?, self.expect(",")?);
+        let mut intervals = self.list(|parser| {
+            let name = parser.is("_ =>").then(|| parser.name()).transpose()?;
+            parser.eat("=>");
+            // Named arguments may come in any order: SIZE follows the others, and OFFSET is last.
+            Ok((
+                name.and_then(|name| {
+                    ["SIZE", "OFFSET"]
+                        .iter()
+                        .position(|known| name.text.eq_ignore_ascii_case(known))
+                }),
+                parser.term()?,
+            ))
+        })?;
+        intervals.sort_by_key(|(place, _)| *place);
+        self.expect(")")?;
+        Ok(TableRef::Windows {
+            function,
+            input,
+            partition,
+            time,
+            intervals: intervals.into_iter().map(|(_, term)| term).collect(),
+        })
+    }
+}

@@ -1,0 +1,282 @@
+//! Resolves the names in an expression.
+
+use std::collections::BTreeMap;
+
+use flow_expr::{Expr, ExprKind};
+use flow_model::DataType;
+use flow_plan::{JoinKind, Position};
+
+use super::Planner;
+use super::graph::Named;
+use super::rewrite::{as_column, columns_of, conjuncts, replace};
+use crate::ast::{Name, Term, TermKind, Window};
+use crate::{At, Result, fail};
+
+/// After `GROUP BY`, input columns are numbered from here until they are matched with a key.
+pub(super) const UNGROUPED: usize = 1 << 30;
+
+#[derive(Clone)]
+pub(super) struct Binding {
+    pub(super) table: Option<String>,
+    pub(super) name: String,
+    pub(super) expr: Expr,
+    /// A column of `USING` needs its table's name; the bare name means the merged column.
+    pub(super) qualified_only: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Scope {
+    /// The rows that expressions see. `OVER` and subqueries append columns to them; without rows they are refused.
+    pub(super) node: Option<usize>,
+    pub(super) bindings: Vec<Binding>,
+    pub(super) windows: Vec<(Name, Window)>,
+    /// The expressions of `GROUP BY`, which are the first columns of `node`.
+    pub(super) keys: Vec<Expr>,
+    /// Aggregate calls and window bounds, by position and name.
+    pub(super) computed: BTreeMap<(Position, String), Expr>,
+}
+
+pub(super) fn bindings(table: Option<&Name>, items: Vec<Named>) -> Vec<Binding> {
+    items
+        .into_iter()
+        .map(|(name, expr)| Binding {
+            table: table.map(|table| table.text.clone()),
+            name,
+            expr,
+            qualified_only: false,
+        })
+        .collect()
+}
+
+fn fields(row: &Expr) -> Vec<Named> {
+    let DataType::Row(fields) = &row.data_type else {
+        return Vec::new();
+    };
+    fields
+        .iter()
+        .enumerate()
+        .map(|(index, field)| {
+            (
+                field.name.clone(),
+                Expr {
+                    kind: ExprKind::Field(Box::new(row.clone()), index),
+                    data_type: field.data_type.clone(),
+                },
+            )
+        })
+        .collect()
+}
+
+impl Scope {
+    pub(super) fn of_expressions(items: Vec<Named>) -> Self {
+        Self {
+            bindings: bindings(None, items),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn rows(&self, position: Position) -> Result<usize> {
+        self.node
+            .ok_or("OVER and subqueries are not supported here")
+            .at(position)
+    }
+
+    fn visible(&self, table: Option<&str>) -> impl Iterator<Item = &Binding> {
+        self.bindings.iter().filter(move |binding| {
+            if table.is_some() {
+                binding.table.as_deref() == table
+            } else {
+                !binding.qualified_only
+            }
+        })
+    }
+
+    /// The table that a qualifier names.
+    fn table<'a>(&self, term: &'a Term) -> Option<&'a str> {
+        let TermKind::Name(name) = &term.kind else {
+            return None;
+        };
+        self.visible(Some(name)).next().map(|_| name.as_str())
+    }
+
+    fn find(&self, table: Option<&str>, name: &str) -> Result<Expr, String> {
+        let mut found: Vec<_> = self
+            .visible(table)
+            .filter(|binding| binding.name == name)
+            .map(|binding| binding.expr.clone())
+            .collect();
+        if found.is_empty() {
+            // Flink also finds a field of a ROW column by its bare name.
+            found.extend(
+                self.visible(table)
+                    .flat_map(|binding| fields(&binding.expr))
+                    .filter(|field| field.0 == name)
+                    .map(|field| field.1),
+            );
+        }
+        match (found.pop(), found.is_empty()) {
+            (Some(expr), true) => Ok(expr),
+            (Some(_), false) => Err(format!("column `{name}` is ambiguous")),
+            (None, _) => Err(
+                match self
+                    .visible(table)
+                    .find(|binding| binding.name.eq_ignore_ascii_case(name))
+                {
+                    Some(similar) => format!(
+                        "column `{name}` does not exist; names are case-sensitive, and there is `{}`",
+                        similar.name
+                    ),
+                    None => format!("column `{name}` does not exist"),
+                },
+            ),
+        }
+    }
+
+    pub(super) fn named(&self, name: &Name) -> Result<Expr> {
+        self.find(None, &name.text).at(name.position)
+    }
+
+    fn grouped(&self, expr: &Expr, position: Position) -> Result<Expr> {
+        let expr = replace(expr, &|expr| {
+            Some(Expr::column(
+                self.keys.iter().position(|key| key == expr)?,
+                expr.data_type.clone(),
+            ))
+        });
+        let Some(column) = columns_of(&expr)
+            .into_iter()
+            .find(|column| *column >= UNGROUPED)
+        else {
+            return Ok(expr);
+        };
+        let name = self
+            .bindings
+            .iter()
+            .find(|binding| as_column(&binding.expr) == Some(column))
+            .map_or("", |binding| &binding.name);
+        fail(
+            position,
+            format!("column `{name}` is neither in GROUP BY nor inside an aggregate"),
+        )
+    }
+}
+
+impl Planner<'_> {
+    pub(super) fn bind(&mut self, scope: &mut Scope, term: &Term) -> Result<Expr> {
+        self.resolve(scope, term)
+            .and_then(|expr| scope.grouped(&expr, term.position))
+    }
+
+    pub(super) fn bind_all<'t>(
+        &mut self,
+        scope: &mut Scope,
+        terms: impl IntoIterator<Item = &'t Term>,
+    ) -> Result<Vec<Expr>> {
+        terms
+            .into_iter()
+            .map(|term| self.bind(scope, term))
+            .collect()
+    }
+
+    /// The conjuncts of a condition.
+    pub(super) fn bind_condition(&mut self, scope: &mut Scope, term: &Term) -> Result<Vec<Expr>> {
+        match self.bind(scope, term)? {
+            expr if expr.data_type == DataType::Boolean => Ok(conjuncts(&expr)),
+            expr => fail(
+                term.position,
+                format!("a condition must be BOOLEAN, not {}", expr.data_type),
+            ),
+        }
+    }
+
+    /// The columns of `*`, `table.*` or `row.*`.
+    pub(super) fn expand(&mut self, scope: &mut Scope, star: &Term) -> Result<Vec<Named>> {
+        let table = star
+            .args
+            .first()
+            .and_then(|qualifier| scope.table(qualifier));
+        let items = match star.args.first() {
+            Some(row) if table.is_none() => fields(&self.resolve(scope, row)?),
+            _ => scope
+                .visible(table)
+                .map(|binding| (binding.name.clone(), binding.expr.clone()))
+                .collect(),
+        };
+        if items.is_empty() {
+            return fail(star.position, "* needs a table or a ROW");
+        }
+        items
+            .into_iter()
+            .map(|(name, expr)| Ok((name, scope.grouped(&expr, star.position)?)))
+            .collect()
+    }
+
+    fn resolve(&mut self, scope: &mut Scope, term: &Term) -> Result<Expr> {
+        let Term {
+            kind,
+            args,
+            position,
+        } = term;
+        match kind {
+            TermKind::Literal(literal) => Ok((**literal).clone()),
+            TermKind::Name(name) => scope.find(None, name),
+            TermKind::Member(name) => match scope.table(&args[0]) {
+                Some(table) => scope.find(Some(table), name),
+                None => {
+                    let row = self.resolve(scope, &args[0])?;
+                    fields(&row)
+                        .into_iter()
+                        .find(|field| field.0 == *name)
+                        .map(|field| field.1)
+                        .ok_or_else(|| format!("{} has no field `{name}`", row.data_type))
+                }
+            },
+            TermKind::Star => Err("* is not allowed here".to_owned()),
+            TermKind::Cast(to, or_null) => flow_expr::cast(
+                self.resolve(scope, &args[0])?,
+                &to.data_type,
+                to.length,
+                *or_null,
+            ),
+            TermKind::Query(_) if !args.is_empty() => Err(
+                "IN with a subquery is supported only as a condition of WHERE, not under NOT or OR"
+                    .to_owned(),
+            ),
+            TermKind::Query(query) => {
+                let (rows, single) = (scope.rows(*position)?, self.query(query)?);
+                if self.width(single) != 1 || self.key_within(single, &[]).is_none() {
+                    return fail(
+                        *position,
+                        "a scalar subquery must be one aggregate without GROUP BY",
+                    );
+                }
+                let joined =
+                    *scope
+                        .node
+                        .insert(self.join([rows, single], JoinKind::Left, Vec::new()));
+                Ok(self.column(joined, self.width(rows)))
+            }
+            TermKind::Call(call) => match (
+                &call.over,
+                scope.computed.get(&(*position, call.name.clone())),
+            ) {
+                (Some(window), _) => return self.over(scope, term, window),
+                (_, Some(computed)) => Ok(computed.clone()),
+                _ if super::group::reducer(term).is_some() => {
+                    Err(format!("the aggregate {} is not allowed here", call.name))
+                }
+                _ if call.distinct || call.filter.is_some() => Err(format!(
+                    "{} is not a supported aggregate function",
+                    call.name
+                )),
+                _ => flow_expr::call(
+                    &call.name,
+                    args.iter()
+                        .map(|arg| self.resolve(scope, arg))
+                        .collect::<Result<_>>()?,
+                ),
+            },
+        }
+        .at(*position)
+    }
+}

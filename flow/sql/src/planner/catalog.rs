@@ -1,0 +1,231 @@
+//! `CREATE TABLE` and `CREATE VIEW`.
+
+use flow_model::Options;
+use flow_plan::{Column, Table};
+
+use super::Planner;
+use crate::ast::{ColumnDefinition, Declared, Like, Name, Object, TableDefinition};
+use crate::{At, Result, fail};
+
+#[derive(Clone)]
+pub(super) enum Entry {
+    Table(Box<TableDefinition>),
+    View(usize),
+}
+
+/// The `LIKE` option that covers a column. Physical columns are always included.
+fn feature(column: &ColumnDefinition) -> Option<&'static str> {
+    match column {
+        ColumnDefinition::Computed(_) => Some("GENERATED"),
+        ColumnDefinition::Stored { metadata, .. } => metadata.as_ref().map(|_| "METADATA"),
+    }
+}
+
+impl Planner<'_> {
+    pub(super) fn lookup(&self, name: &Name) -> Result<Entry> {
+        let local = self
+            .with
+            .iter()
+            .rfind(|(other, _)| *other == name.text)
+            .map(|(_, node)| Entry::View(*node));
+        local
+            .or_else(|| self.catalog.get(&name.text).cloned())
+            .ok_or_else(|| format!("table or view `{}` does not exist", name.text))
+            .at(name.position)
+    }
+
+    pub(super) fn definition(&self, name: &Name) -> Result<TableDefinition> {
+        match self.lookup(name)? {
+            Entry::Table(definition) => Ok(*definition),
+            Entry::View(_) => fail(
+                name.position,
+                format!("`{}` is a view, not a table", name.text),
+            ),
+        }
+    }
+
+    pub(super) fn create(&mut self, name: &Name, if_missing: bool, object: Object) -> Result {
+        if self.catalog.contains_key(&name.text) {
+            return if if_missing {
+                Ok(())
+            } else {
+                fail(name.position, format!("`{}` exists already", name.text))
+            };
+        }
+        let (mut definition, like, query) = match object {
+            Object::Table {
+                definition,
+                like,
+                query,
+            } => (definition, like, query),
+            Object::View(columns, query) => {
+                let node = self
+                    .query(&query)
+                    .and_then(|node| self.rename(node, &columns))?;
+                self.catalog.insert(name.text.clone(), Entry::View(node));
+                return Ok(());
+            }
+        };
+        if let Some(like) = like {
+            self.inherit(&mut definition, &like)?;
+        }
+        let (rows, mut filled) = (
+            query.map(|query| self.query(&query)).transpose()?,
+            Vec::new(),
+        );
+        for column in rows.iter().flat_map(|rows| &self.node(*rows).columns) {
+            let (name, declared) = (
+                Name {
+                    text: column.name.clone(),
+                    ..*name
+                },
+                Declared {
+                    data_type: column.data_type.clone(),
+                    length: None,
+                    nullable: true,
+                },
+            );
+            filled.push(name.clone());
+            definition.columns.push((
+                name,
+                ColumnDefinition::Stored {
+                    declared,
+                    metadata: None,
+                    is_virtual: false,
+                },
+            ));
+        }
+        let mut seen = std::collections::BTreeSet::new();
+        if let Some((twice, _)) = definition
+            .columns
+            .iter()
+            .find(|(name, _)| !seen.insert(&name.text))
+        {
+            return fail(
+                twice.position,
+                format!("column `{}` is declared twice", twice.text),
+            );
+        }
+        self.catalog
+            .insert(name.text.clone(), Entry::Table(Box::new(definition)));
+        rows.map_or(Ok(()), |rows| {
+            self.insert(name, &Options::default(), &filled, rows)
+        })
+    }
+
+    fn inherit(&self, own: &mut TableDefinition, Like(name, rules): &Like) -> Result {
+        let mut base = self.definition(name)?;
+        let rule = |feature: &str| {
+            rules
+                .iter()
+                .rfind(|(_, named)| *named == feature)
+                .map(|(rule, _)| *rule)
+        };
+        let includes = |feature| rule(feature).or(rule("ALL")) != Some("EXCLUDING");
+        base.columns
+            .retain(|(_, column)| feature(column).is_none_or(includes));
+        for column in own.columns.drain(..) {
+            let overwritten = |(name, old): &&mut (Name, ColumnDefinition)| {
+                name.text == column.0.text && feature(old).and_then(rule) == Some("OVERWRITING")
+            };
+            match base.columns.iter_mut().find(overwritten) {
+                Some(old) => *old = column,
+                None => base.columns.push(column),
+            }
+        }
+        own.columns = base.columns;
+        own.watermark = own
+            .watermark
+            .take()
+            .or(base.watermark.filter(|_| includes("WATERMARKS")));
+        own.options = base
+            .options
+            .iter()
+            .filter(|_| includes("OPTIONS"))
+            .chain(own.options.iter())
+            .collect();
+        for (own, base, feature) in [
+            (&mut own.primary_key, base.primary_key, "CONSTRAINTS"),
+            (&mut own.partition_keys, base.partition_keys, "PARTITIONS"),
+        ] {
+            if own.is_empty() && includes(feature) {
+                *own = base;
+            }
+        }
+        Ok(())
+    }
+
+    /// The table as its connector sees it, and the declared type of each of those columns.
+    pub(super) fn stored(
+        &self,
+        name: &Name,
+        hints: &Options,
+        write: bool,
+    ) -> Result<(Table, Vec<flow_model::DataType>)> {
+        let definition = self.definition(name)?;
+        let options: Options = definition.options.iter().chain(hints.iter()).collect();
+        let (mut columns, mut types) = (Vec::new(), Vec::new());
+        for (name, column) in definition.columns {
+            let ColumnDefinition::Stored {
+                declared,
+                metadata,
+                is_virtual,
+            } = column
+            else {
+                continue;
+            };
+            if !(write && is_virtual) {
+                let data_type = metadata
+                    .as_ref()
+                    .map_or_else(
+                        || Ok(declared.data_type.clone()),
+                        |key| self.connectors.metadata(&options, key, write),
+                    )
+                    .at(name.position)?;
+                let nullable = declared.nullable
+                    && definition
+                        .primary_key
+                        .iter()
+                        .all(|key| key.text != name.text);
+                columns.push(Column {
+                    name: name.text,
+                    data_type,
+                    nullable,
+                    metadata,
+                });
+                types.push(declared.data_type);
+            }
+        }
+        let index = |key: &Name| {
+            let found = columns
+                .iter()
+                .position(|column| column.name == key.text && column.metadata.is_none());
+            found
+                .ok_or_else(|| format!("`{}` is not a physical column of the table", key.text))
+                .at(key.position)
+        };
+        let (primary_key, partition_keys) = (
+            definition
+                .primary_key
+                .iter()
+                .map(index)
+                .collect::<Result<_>>()?,
+            definition
+                .partition_keys
+                .iter()
+                .map(index)
+                .collect::<Result<_>>()?,
+        );
+        Ok((
+            Table {
+                name: name.text.clone(),
+                columns,
+                primary_key,
+                partition_keys,
+                options,
+                position: definition.position,
+            },
+            types,
+        ))
+    }
+}

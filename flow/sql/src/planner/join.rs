@@ -1,0 +1,305 @@
+//! Chooses between regular, interval, window and temporal joins.
+
+use flow_expr::Expr;
+use flow_model::DataType;
+use flow_plan::{Clock, Join, JoinKind, Keyed, Node, Role, Time};
+
+use super::Planner;
+use super::graph::forget_time;
+use super::rewrite::{
+    all_of, as_column, as_int, columns_of, difference_bounds, parts, renumber, unify,
+};
+
+/// The only input that an expression reads.
+fn side_of(expr: &Expr, left_width: usize) -> Option<usize> {
+    let mut sides = columns_of(expr)
+        .into_iter()
+        .map(|column| usize::from(column >= left_width));
+    sides
+        .next()
+        .filter(|first| sides.all(|side| side == *first))
+}
+
+/// The operands of an equality between the inputs, each over its own input and with equal encodings.
+fn key_pair(condition: &Expr, left_width: usize) -> Option<[Expr; 2]> {
+    let ("=", [a, b]) = parts(condition) else {
+        return None;
+    };
+    let (left, right) = match (side_of(a, left_width)?, side_of(b, left_width)?) {
+        (0, 1) => (a, b),
+        (1, 0) => (b, a),
+        _ => return None,
+    };
+    let pair = [left.clone(), renumber(right, |column| column - left_width)];
+    if pair
+        .iter()
+        .all(|expr| expr.data_type.is_integer() || expr.data_type.is_timestamp())
+    {
+        Some(pair)
+    } else {
+        unify(pair.into()).ok()?.try_into().ok()
+    }
+}
+
+/// A column plus a constant number of milliseconds.
+fn shifted_column(expr: &Expr) -> Option<(usize, i64)> {
+    let (operator @ ("+" | "-"), [time, interval]) = parts(expr) else {
+        return Some((as_column(expr)?, 0));
+    };
+    let ((column, shift), millis) = (
+        shifted_column(time)?,
+        as_int(interval).filter(|_| interval.data_type == DataType::IntervalMillis)?,
+    );
+    Some((
+        column,
+        if operator == "+" {
+            shift.checked_add(millis)?
+        } else {
+            shift.checked_sub(millis)?
+        },
+    ))
+}
+
+/// Inputs that have their keys as columns.
+struct Prepared {
+    inputs: [usize; 2],
+    /// The widths before computed keys were appended.
+    visible: [usize; 2],
+    keys: [Vec<usize>; 2],
+    join: Join,
+}
+
+impl Planner<'_> {
+    /// The conditions and the result have the left and then the right columns.
+    pub(super) fn join(
+        &mut self,
+        mut inputs: [usize; 2],
+        kind: JoinKind,
+        mut conditions: Vec<Expr>,
+    ) -> usize {
+        let width = self.width(inputs[0]);
+        for side in (0..2).filter(|side| !kind.keeps(*side)) {
+            let own =
+                conditions.extract_if(.., |condition| side_of(condition, width) == Some(side));
+            inputs[side] = self.filter(
+                inputs[side],
+                own.map(|condition| renumber(&condition, |column| column - side * width))
+                    .collect(),
+            );
+        }
+        let (original, appends) = (
+            (inputs, conditions.clone()),
+            inputs.iter().all(|input| !self.node(*input).updates),
+        );
+        let interval = if appends {
+            self.take_interval(inputs, &mut conditions)
+        } else {
+            None
+        };
+        let prepared = self.prepare(inputs, kind, conditions, |_| true);
+        let (join, windows) = (
+            prepared.join.clone(),
+            [0, 1].map(|side| self.window_of(prepared.inputs[side], &prepared.keys[side])),
+        );
+        let node = match (interval, windows) {
+            (Some((times, bounds)), _) => {
+                self.join_node(&prepared, Keyed::IntervalJoin(join, times, Some(bounds)))
+            }
+            (_, [Some(left), Some(right)]) if appends && left.clock == right.clock => {
+                self.join_node(&prepared, Keyed::IntervalJoin(join, [left, right], None))
+            }
+            _ => self.regular_join(&prepared, appends),
+        };
+        let node = self.without_keys(node, &prepared);
+        if kind == JoinKind::Inner {
+            self.inner_joins.insert(node, original);
+        }
+        node
+    }
+
+    fn regular_join(&mut self, prepared: &Prepared, appends: bool) -> Node {
+        let Prepared {
+            inputs, keys, join, ..
+        } = prepared;
+        let mut node = self.join_node(prepared, Keyed::Join(join.clone()));
+        forget_time(&mut node);
+        node.updates = !appends || join.kind != JoinKind::Inner;
+        // A side's keys stay unique if its rows have at most one partner and are never replaced by NULL.
+        for side in (0..2).filter(|side| {
+            !join.kind.keeps(1 - side)
+                && self.key_within(inputs[1 - side], &keys[1 - side]).is_some()
+        }) {
+            node.unique_keys
+                .extend(self.node(inputs[side]).unique_keys.iter().map(|key| {
+                    key.iter()
+                        .map(|column| column + side * join.widths[0])
+                        .collect()
+                }));
+        }
+        node
+    }
+
+    pub(super) fn temporal_join(
+        &mut self,
+        inputs: [usize; 2],
+        kind: JoinKind,
+        conditions: Vec<Expr>,
+        as_of: &Expr,
+    ) -> Result<usize, String> {
+        let left = self.time(
+            inputs[0],
+            as_column(as_of)
+                .ok_or("FOR SYSTEM_TIME AS OF takes a time attribute of the left table")?,
+        )?;
+        if left.clock == Clock::Processing || kind.keeps(1) {
+            return Err("a temporal join must be an INNER or LEFT join on event time; lookup joins are not supported".to_owned());
+        }
+        let column = self
+            .node(inputs[1])
+            .columns
+            .iter()
+            .position(|column| column.role == Role::Time(left.clock));
+        let right = Time { column: column.ok_or("the versioned table needs a watermark on a column of the same type as the left time attribute")?, ..left };
+        let compared: Vec<_> = conditions
+            .iter()
+            .filter_map(|condition| as_column(&key_pair(condition, self.width(inputs[0]))?[1]))
+            .collect();
+        let key = self
+            .key_within(inputs[1], &compared)
+            .ok_or("the versioned table needs a primary key, and ON must compare all of it with =")?
+            .clone();
+        let prepared = self.prepare(inputs, kind, conditions, |right| {
+            as_column(right).is_some_and(|column| key.contains(&column))
+        });
+        let mut node = self.join_node(
+            &prepared,
+            Keyed::TemporalJoin(prepared.join.clone(), [left, right]),
+        );
+        node.columns[prepared.join.widths[0]..]
+            .iter_mut()
+            .for_each(|column| column.role = Role::Plain);
+        Ok(self.without_keys(node, &prepared))
+    }
+
+    /// The time attributes that a condition compares, and its bounds on the left minus the right one.
+    fn time_bounds(
+        &self,
+        inputs: [usize; 2],
+        condition: &Expr,
+    ) -> Option<([Time; 2], [Option<i64>; 2])> {
+        let (operator, [a, b]) = parts(condition) else {
+            return None;
+        };
+        let ((a, a_shift), (b, b_shift), width) = (
+            shifted_column(a)?,
+            shifted_column(b)?,
+            self.width(inputs[0]),
+        );
+        let [lower, upper] = difference_bounds(operator)?
+            .map(|bound| bound?.checked_add(b_shift.checked_sub(a_shift)?));
+        let (left, right) = (
+            Some(a.min(b)).filter(|left| *left < width)?,
+            a.max(b).checked_sub(width)?,
+        );
+        let times = [
+            self.time(inputs[0], left).ok()?,
+            self.time(inputs[1], right).ok()?,
+        ];
+        (times[0].clock == times[1].clock && !self.plan.settings.batch).then(|| {
+            (
+                times,
+                if a < b {
+                    [lower, upper]
+                } else {
+                    [upper, lower].map(|bound| bound?.checked_neg())
+                },
+            )
+        })
+    }
+
+    /// Removes the conditions that bound one pair of time attributes from both sides.
+    fn take_interval(
+        &self,
+        inputs: [usize; 2],
+        conditions: &mut Vec<Expr>,
+    ) -> Option<([Time; 2], (i64, i64))> {
+        let (times, _) = conditions
+            .iter()
+            .find_map(|condition| self.time_bounds(inputs, condition))?;
+        let bounds = |condition: &Expr| {
+            self.time_bounds(inputs, condition)
+                .filter(|(other, _)| *other == times)
+                .map(|(_, bounds)| bounds)
+        };
+        let interval = (
+            conditions
+                .iter()
+                .filter_map(|condition| bounds(condition)?[0])
+                .max()?,
+            conditions
+                .iter()
+                .filter_map(|condition| bounds(condition)?[1])
+                .min()?,
+        );
+        conditions.retain(|condition| bounds(condition).is_none());
+        Some((times, interval))
+    }
+
+    fn prepare(
+        &mut self,
+        inputs: [usize; 2],
+        kind: JoinKind,
+        mut conditions: Vec<Expr>,
+        is_key: impl Fn(&Expr) -> bool,
+    ) -> Prepared {
+        let (visible, mut pairs) = (inputs.map(|input| self.width(input)), Vec::new());
+        conditions.retain(|condition| {
+            key_pair(condition, visible[0])
+                .filter(|pair| is_key(&pair[1]))
+                .map(|pair| pairs.push(pair))
+                .is_none()
+        });
+        let [(left, left_keys), (right, right_keys)] = [0, 1].map(|side| {
+            self.extend(
+                inputs[side],
+                pairs.iter().map(|pair| pair[side].clone()).collect(),
+            )
+        });
+        let widths = [self.width(left), self.width(right)];
+        let condition = all_of(conditions).map(|condition| {
+            renumber(&condition, |column| {
+                if column < visible[0] {
+                    column
+                } else {
+                    column - visible[0] + widths[0]
+                }
+            })
+        });
+        Prepared {
+            inputs: [left, right],
+            visible,
+            keys: [left_keys, right_keys],
+            join: Join {
+                kind,
+                condition,
+                widths,
+            },
+        }
+    }
+
+    fn join_node(&mut self, prepared: &Prepared, logic: Keyed) -> Node {
+        let mut node = self.keyed(&prepared.inputs, prepared.keys.to_vec(), logic);
+        node.columns
+            .extend_from_slice(&self.node(prepared.inputs[1]).columns);
+        node.unique_keys.clear();
+        node
+    }
+
+    fn without_keys(&mut self, node: Node, Prepared { visible, join, .. }: &Prepared) -> usize {
+        let node = self.add(node);
+        let mut items = self.identity(node);
+        items.drain(visible[0]..join.widths[0]);
+        items.truncate(visible[0] + visible[1]);
+        self.project(node, items)
+    }
+}

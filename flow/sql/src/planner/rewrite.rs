@@ -1,0 +1,103 @@
+//! Takes typed expressions apart and puts them together.
+
+use flow_expr::{Expr, ExprKind};
+use flow_model::{DataType, Value};
+
+/// The name of the function or operator, or nothing, and its arguments.
+pub(super) fn parts(expr: &Expr) -> (&str, &[Expr]) {
+    if let ExprKind::Call(function, args) = &expr.kind {
+        (function.name(), args)
+    } else {
+        ("", &[])
+    }
+}
+
+pub(super) fn as_column(expr: &Expr) -> Option<usize> {
+    if let ExprKind::Column(index) = expr.kind {
+        Some(index)
+    } else {
+        None
+    }
+}
+
+pub(super) fn as_int(expr: &Expr) -> Option<i64> {
+    if let ExprKind::Literal(Value::Int(value)) = expr.kind {
+        Some(value)
+    } else {
+        None
+    }
+}
+
+pub(super) fn null(data_type: &DataType) -> Expr {
+    Expr::literal(Value::Null, data_type.clone())
+}
+
+pub(super) fn columns_of(expr: &Expr) -> Vec<usize> {
+    as_column(expr)
+        .into_iter()
+        .chain(expr.children().iter().flat_map(columns_of))
+        .collect()
+}
+
+/// Replaces the outermost subexpressions for which `with` has a replacement.
+pub(super) fn replace(expr: &Expr, with: &dyn Fn(&Expr) -> Option<Expr>) -> Expr {
+    fn visit(expr: &mut Expr, with: &dyn Fn(&Expr) -> Option<Expr>) {
+        match with(expr) {
+            Some(replacement) => *expr = replacement,
+            None => expr
+                .children_mut()
+                .iter_mut()
+                .for_each(|child| visit(child, with)),
+        }
+    }
+    let mut expr = expr.clone();
+    visit(&mut expr, with);
+    expr
+}
+
+pub(super) fn renumber(expr: &Expr, to: impl Fn(usize) -> usize) -> Expr {
+    replace(expr, &|expr| {
+        Some(Expr::column(to(as_column(expr)?), expr.data_type.clone()))
+    })
+}
+
+pub(super) fn conjuncts(expr: &Expr) -> Vec<Expr> {
+    match parts(expr) {
+        ("AND", args) => args.iter().flat_map(conjuncts).collect(),
+        _ if expr.kind == ExprKind::Literal(Value::Bool(true)) => Vec::new(),
+        _ => vec![expr.clone()],
+    }
+}
+
+pub(super) fn all_of(mut conditions: Vec<Expr>) -> Option<Expr> {
+    if conditions.len() > 1 {
+        Some(flow_expr::call("AND", conditions).expect("conditions are boolean"))
+    } else {
+        conditions.pop()
+    }
+}
+
+/// A comparison of integers or times as inclusive bounds on its first operand minus its second.
+pub(super) fn difference_bounds(operator: &str) -> Option<[Option<i64>; 2]> {
+    Some(match operator {
+        "=" => [Some(0), Some(0)],
+        "<" => [None, Some(-1)],
+        "<=" => [None, Some(0)],
+        ">" => [Some(1), None],
+        ">=" => [Some(0), None],
+        _ => return None,
+    })
+}
+
+/// Casts to the common type of all.
+pub(super) fn unify(exprs: Vec<Expr>) -> Result<Vec<Expr>, String> {
+    let widen = |common: DataType, expr: &Expr| {
+        flow_expr::common_type(&common, &expr.data_type)
+            .ok_or_else(|| format!("{common} and {} have no common type", expr.data_type))
+    };
+    let common = exprs.iter().try_fold(DataType::Null, widen)?;
+    exprs
+        .into_iter()
+        .map(|expr| flow_expr::cast(expr, &common, None, false))
+        .collect()
+}

@@ -1,0 +1,109 @@
+//! Reading a table: source, watermark and computed columns.
+
+use flow_expr::Expr;
+use flow_model::{Changelog, Options};
+use flow_plan::{Keyed, Node, Operator, Role, Source};
+
+use super::Planner;
+use super::bind::Scope;
+use super::catalog::Entry;
+use super::graph::{event_clock, leaf, plain};
+use crate::ast::{ColumnDefinition, Name};
+use crate::{At, Result, fail};
+
+impl Planner<'_> {
+    /// A `versioned` table is the right side of a temporal join, which takes upserts as they are.
+    pub(super) fn scan(&mut self, name: &Name, hints: &Options, versioned: bool) -> Result<usize> {
+        if let (Entry::View(node), None) = (self.lookup(name)?, hints.iter().next()) {
+            return Ok(node);
+        }
+        let (definition, (table, types)) =
+            (self.definition(name)?, self.stored(name, hints, false)?);
+        let changelog = self.connectors.source(&table).at(table.position)?;
+        let declared = table
+            .columns
+            .iter()
+            .zip(&types)
+            .enumerate()
+            .map(|(index, (column, to))| {
+                Ok((
+                    column.name.clone(),
+                    flow_expr::cast(
+                        Expr::column(index, column.data_type.clone()),
+                        to,
+                        None,
+                        false,
+                    )
+                    .at(table.position)?,
+                ))
+            });
+        let mut scope = Scope::of_expressions(declared.collect::<Result<_>>()?);
+        let mut items = Vec::new();
+        for (name, column) in &definition.columns {
+            items.push((
+                name.text.clone(),
+                match column {
+                    ColumnDefinition::Computed(term) => self.bind(&mut scope, term)?,
+                    ColumnDefinition::Stored { .. } => scope.named(name)?,
+                },
+            ));
+        }
+        let mut watermark = None;
+        if let Some((column, term)) = &definition.watermark {
+            let mut scope = Scope::of_expressions(items.clone());
+            if !scope.named(column)?.data_type.is_timestamp()
+                || !watermark
+                    .insert(self.bind(&mut scope, term)?)
+                    .data_type
+                    .is_timestamp()
+            {
+                return fail(
+                    column.position,
+                    "a watermark and its column must be TIMESTAMP or TIMESTAMP_LTZ",
+                );
+            }
+        }
+        let (key, columns) = (
+            table.primary_key.clone(),
+            table
+                .columns
+                .iter()
+                .map(|column| plain(&column.name, column.data_type.clone()))
+                .collect(),
+        );
+        let source = self
+            .plan
+            .sources
+            .iter()
+            .position(|source| source.table == table)
+            .unwrap_or(self.plan.sources.len());
+        if source == self.plan.sources.len() {
+            self.plan.sources.push(Source {
+                table,
+                needs: Vec::new(),
+                changelog,
+                has_watermark: watermark.is_some(),
+            });
+        }
+        let unique_keys = Vec::from_iter((!key.is_empty()).then(|| key.clone()));
+        let mut node = self.add(Node {
+            updates: changelog != Changelog::Append,
+            unique_keys,
+            ..leaf(Operator::Source(source, watermark), columns)
+        });
+        if changelog == Changelog::Upsert && !versioned {
+            let normalize = self.keyed(&[node], vec![key], Keyed::Normalize);
+            node = self.add(normalize);
+        }
+        let mut computed = self.projection(node, items);
+        if let Some(time) = definition.watermark.and_then(|(name, _)| {
+            computed
+                .columns
+                .iter_mut()
+                .find(|column| column.name == name.text)
+        }) {
+            time.role = Role::Time(event_clock(&time.data_type));
+        }
+        Ok(self.add(computed))
+    }
+}

@@ -1,0 +1,273 @@
+//! `SELECT`, `VALUES`, `UNION` and `ORDER BY`.
+
+use flow_expr::Expr;
+use flow_model::DataType;
+use flow_plan::{Clock, JoinKind, Keyed, Node, Operator, Position, Role, SortKey, Time};
+
+use super::Planner;
+use super::bind::{Scope, bindings};
+use super::graph::{Named, leaf};
+use super::over::sort_keys;
+use super::rewrite::{renumber, unify};
+use crate::ast::{Body, Order, Query, Select, Term, TermKind};
+use crate::{At, Result, fail};
+
+/// Gives each column the common type of all rows.
+fn unify_columns(mut rows: Vec<Vec<Expr>>) -> Result<Vec<Vec<Expr>>, String> {
+    if rows.iter().any(|row| row.len() != rows[0].len()) {
+        return Err("the parts of UNION or VALUES differ in their number of columns".to_owned());
+    }
+    for index in 0..rows[0].len() {
+        let column = unify(rows.iter().map(|row| row[index].clone()).collect())?;
+        rows.iter_mut()
+            .zip(column)
+            .for_each(|(row, expr)| row[index] = expr);
+    }
+    Ok(rows)
+}
+
+/// The result column that an item of `ORDER BY` names or numbers.
+fn result_column(items: &[Named], term: &Term) -> Option<usize> {
+    match &term.kind {
+        TermKind::Name(name) => items.iter().position(|item| item.0 == *name),
+        _ => usize::try_from(term.constant(&DataType::Int)? - 1)
+            .ok()
+            .filter(|index| *index < items.len()),
+    }
+}
+
+impl Planner<'_> {
+    pub(super) fn query(&mut self, query: &Query) -> Result<usize> {
+        let outer = self.with.len();
+        for (name, columns, inner) in &query.with {
+            let node = self
+                .query(inner)
+                .and_then(|node| self.rename(node, columns))?;
+            self.with.push((name.text.clone(), node));
+        }
+        let (mut scope, mut items) = self.body(&query.body, &query.order, query.position)?;
+        let (width, mut columns) = (items.len(), Vec::new());
+        for Order { term, .. } in &query.order {
+            columns.push(match result_column(&items[..width], term) {
+                Some(column) => column,
+                None => {
+                    let expr = self.bind(&mut scope, term)?;
+                    self.place(scope.rows(query.position)?, &mut items, expr)
+                }
+            });
+        }
+        self.with.truncate(outer);
+        let (mut node, order) = (
+            self.project(scope.rows(query.position)?, items),
+            sort_keys(&query.order, &columns),
+        );
+        match query.limit {
+            Some(0) => {
+                node = self.filter(node, vec![Expr::literal(false.into(), DataType::Boolean)])
+            }
+            Some(limit) => node = self.rank(node, Vec::new(), order.clone(), Some(limit)),
+            None => {}
+        }
+        match order.first() {
+            Some(_) if self.plan.settings.batch => node = self.sort(node, Vec::new(), None, order),
+            Some(first) if query.limit.is_none() => {
+                let time = self
+                    .time(node, first.column)
+                    .ok()
+                    .filter(|_| !first.descending && !self.node(node).updates);
+                let time = time.ok_or("in a stream, ORDER BY needs a LIMIT or must start with an ascending time attribute").at(query.order[0].term.position)?;
+                if time.clock != Clock::Processing {
+                    node = self.sort(node, Vec::new(), Some(time), order);
+                }
+            }
+            _ => {}
+        }
+        Ok(self.truncate(node, width))
+    }
+
+    pub(super) fn sort(
+        &mut self,
+        input: usize,
+        keys: Vec<usize>,
+        time: Option<Time>,
+        order: Vec<SortKey>,
+    ) -> usize {
+        let node = self.keyed(&[input], vec![keys], Keyed::Sort(time, order));
+        self.add(Node {
+            updates: false,
+            ..node
+        })
+    }
+
+    pub(super) fn scope_of(&self, node: usize) -> Scope {
+        Scope {
+            node: Some(node),
+            ..Scope::of_expressions(self.identity(node))
+        }
+    }
+
+    /// The result as expressions over a scope, which `ORDER BY` may use too.
+    fn body(
+        &mut self,
+        body: &Body,
+        order: &[Order],
+        position: Position,
+    ) -> Result<(Scope, Vec<Named>)> {
+        let node = match body {
+            Body::Select(select) if !select.distinct => {
+                return self.select(select, order, position);
+            }
+            Body::Select(select) => {
+                let (scope, items) = self.select(select, &[], position)?;
+                let node = self.project(scope.rows(position)?, items);
+                self.distinct(node)
+            }
+            Body::Nested(query) => self.query(query)?,
+            Body::Values(rows) => {
+                let rows = rows
+                    .iter()
+                    .map(|row| self.bind_all(&mut Scope::default(), row))
+                    .collect::<Result<_>>()?;
+                self.values(rows).at(position)?
+            }
+            Body::Union(parts, all) => {
+                let mut inputs = Vec::new();
+                for part in parts {
+                    let (scope, items) = self.body(part, &[], position)?;
+                    inputs.push(self.project(scope.rows(position)?, items));
+                }
+                let union = self.union(&inputs).at(position)?;
+                if *all { union } else { self.distinct(union) }
+            }
+        };
+        Ok((self.scope_of(node), self.identity(node)))
+    }
+
+    /// One row without columns, emitted once in the life of a job.
+    pub(super) fn single_row(&mut self) -> usize {
+        let start = self.add(leaf(Operator::Start, Vec::new()));
+        let first = self.rank(start, Vec::new(), Vec::new(), Some(1));
+        self.truncate(first, 0)
+    }
+
+    fn values(&mut self, rows: Vec<Vec<Expr>>) -> Result<usize, String> {
+        let rows = unify_columns(rows)?
+            .into_iter()
+            .map(|row| flow_expr::call("ROW", row))
+            .collect::<Result<_, _>>()?;
+        let single = self.single_row();
+        self.unnest(single, flow_expr::call("ARRAY", rows)?, false, false)
+    }
+
+    pub(super) fn union(&mut self, inputs: &[usize]) -> Result<usize, String> {
+        let rows = unify_columns(
+            inputs
+                .iter()
+                .map(|input| {
+                    self.identity(*input)
+                        .into_iter()
+                        .map(|item| item.1)
+                        .collect()
+                })
+                .collect(),
+        )?;
+        let names: Vec<_> = self
+            .identity(inputs[0])
+            .into_iter()
+            .map(|item| item.0)
+            .collect();
+        let inputs: Vec<_> = inputs
+            .iter()
+            .zip(rows)
+            .map(|(input, row)| self.project(*input, names.iter().cloned().zip(row).collect()))
+            .collect();
+        let mut node = leaf(Operator::Union, self.node(inputs[0]).columns.clone());
+        for input in inputs.iter().map(|input| self.node(*input)) {
+            node.updates |= input.updates;
+            node.columns
+                .iter_mut()
+                .zip(&input.columns)
+                .filter(|(own, other)| own.role != other.role)
+                .for_each(|(own, _)| own.role = Role::Plain);
+        }
+        Ok(self.add(Node { inputs, ..node }))
+    }
+
+    fn select(
+        &mut self,
+        select: &Select,
+        order: &[Order],
+        position: Position,
+    ) -> Result<(Scope, Vec<Named>)> {
+        let mut scope = self.joined(&select.from)?;
+        scope.windows.clone_from(&select.windows);
+        self.restrict(&mut scope, select.filter.as_ref())?;
+        self.group(&mut scope, select, order, position)?;
+        self.restrict(&mut scope, select.having.as_ref())?;
+        let mut items = Vec::new();
+        for (term, alias) in &select.items {
+            let name = match (alias, &term.kind) {
+                (None, TermKind::Star) => {
+                    items.extend(self.expand(&mut scope, term)?);
+                    continue;
+                }
+                (Some(alias), _) => alias.text.clone(),
+                (None, TermKind::Name(name) | TermKind::Member(name)) => name.clone(),
+                (None, _) => format!("EXPR${}", items.len()),
+            };
+            items.push((name, self.bind(&mut scope, term)?));
+        }
+        let mut taken = std::collections::BTreeSet::new();
+        for (name, _) in &mut items {
+            let mut candidates =
+                std::iter::once(name.clone()).chain((0..).map(|number| format!("{name}{number}")));
+            *name = candidates
+                .find(|candidate| taken.insert(candidate.clone()))
+                .expect("the candidates never end");
+        }
+        let aliases = items
+            .iter()
+            .filter(|(name, _)| scope.bindings.iter().all(|binding| binding.name != *name))
+            .cloned()
+            .collect();
+        scope.bindings.extend(bindings(None, aliases));
+        self.restrict(&mut scope, select.qualify.as_ref())?;
+        Ok((scope, items))
+    }
+
+    /// Applies `WHERE`, `HAVING` or `QUALIFY`.
+    fn restrict(&mut self, scope: &mut Scope, condition: Option<&Term>) -> Result {
+        let Some(condition) = condition else {
+            return Ok(());
+        };
+        let mut conditions = Vec::new();
+        for term in if condition.function() == "AND" {
+            &condition.args[..]
+        } else {
+            std::slice::from_ref(condition)
+        } {
+            let (TermKind::Query(query), [value]) = (&term.kind, &term.args[..]) else {
+                conditions.extend(self.bind_condition(scope, term)?);
+                continue;
+            };
+            let (value, candidates) = (self.bind(scope, value)?, self.query(query)?);
+            if self.width(candidates) != 1 {
+                return fail(query.position, "the subquery of IN must have one column");
+            }
+            let (rows, candidates) = (scope.rows(term.position)?, self.distinct(candidates));
+            conditions.push(
+                flow_expr::call(
+                    "=",
+                    vec![
+                        value,
+                        renumber(&self.column(candidates, 0), |_| self.width(rows)),
+                    ],
+                )
+                .at(term.position)?,
+            );
+            scope.node = Some(self.join([rows, candidates], JoinKind::Inner, Vec::new()));
+        }
+        scope.node = Some(self.filter(scope.rows(condition.position)?, conditions));
+        Ok(())
+    }
+}

@@ -1,0 +1,118 @@
+//! `SET`. A setting is applied, known to leave results alone, or refused.
+
+use std::collections::BTreeMap;
+
+use flow_model::{Options, Zone, parse_duration_ms};
+use flow_plan::Settings;
+
+use super::Planner;
+
+/// Prefixes of settings that tune Flink's runtime, and of the worker's own.
+const WITHOUT_EFFECT: &[&str] = &[
+    "thalweg.",
+    "execution.checkpointing.",
+    "execution.buffer-timeout",
+    "execution.target",
+    "execution.attached",
+    "state.",
+    "restart-strategy",
+    "sql-client.",
+    "taskmanager.",
+    "jobmanager.",
+    "rest.",
+    "metrics.",
+    "kubernetes.",
+    "yarn.",
+    "pipeline.object-reuse",
+    "pipeline.operator-chaining",
+    "pipeline.max-parallelism",
+    "pipeline.auto-watermark-interval",
+    "table.optimizer.",
+    "table.exec.mini-batch.",
+    "table.exec.resource.",
+    "table.exec.sink.upsert-materialize",
+    "table.exec.sink.keyed-shuffle",
+    "table.exec.rank.topn-cache-size",
+    "table.dml-sync",
+    "table.display.",
+    "table.dynamic-table-options.",
+    "table.generated-code.",
+];
+
+/// Settings of which only the default is supported.
+const FIXED: &[(&str, &str)] = &[
+    ("table.sql-dialect", "default"),
+    ("table.exec.legacy-cast-behaviour", "DISABLED"),
+    ("table.exec.sink.type-length-enforcer", "IGNORE"),
+    ("table.exec.source.cdc-events-duplicate", "false"),
+];
+
+pub(super) fn interpret(
+    all: BTreeMap<String, String>,
+    default_zone: Zone,
+) -> Result<Settings, String> {
+    let options: Options = all.iter().collect();
+    let duration = |key| {
+        options
+            .get(key)
+            .map(parse_duration_ms)
+            .transpose()
+            .map(|millis| millis.filter(|millis| *millis > 0))
+    };
+    let settings = Settings {
+        name: options.get("pipeline.name").map(str::to_owned),
+        zone: match options.get("table.local-time-zone") {
+            None | Some("default") => default_zone,
+            Some(name) => Zone::parse(name).ok_or_else(|| format!("unknown time zone '{name}'"))?,
+        },
+        batch: options.choice("execution.runtime-mode", &["streaming", "batch"])? == "batch",
+        parallelism: options
+            .get("parallelism.default")
+            .map(|text| {
+                text.parse()
+                    .ok()
+                    .filter(|count| *count > 0)
+                    .ok_or("the parallelism must be a positive number")
+            })
+            .transpose()?,
+        idle_timeout_ms: duration("table.exec.source.idle-timeout")?,
+        state_ttl_ms: duration("table.exec.state.ttl")?,
+        drop_nulls: options.choice("table.exec.sink.not-null-enforcer", &["ERROR", "DROP"])?
+            == "DROP",
+        all,
+    };
+    FIXED
+        .iter()
+        .try_for_each(|(key, value)| options.choice(key, &[value]).map(drop))?;
+    let unknown = options
+        .unread()
+        .into_iter()
+        .find(|key| !WITHOUT_EFFECT.iter().any(|prefix| key.starts_with(prefix)));
+    unknown.map_or(Ok(settings), |key| {
+        Err(format!("the setting '{key}' is not supported"))
+    })
+}
+
+impl Planner<'_> {
+    pub(super) fn set(&mut self, key: String, value: Option<String>) -> Result<(), String> {
+        let mut all = self.plan.settings.all.clone();
+        all.remove(&key);
+        all.extend(value.map(|value| (key.clone(), value)));
+        let settings = interpret(all, self.default_zone)?;
+        let job_wide = |settings: &Settings| {
+            (
+                settings.zone,
+                settings.batch,
+                settings.idle_timeout_ms,
+                settings.state_ttl_ms,
+            )
+        };
+        if !self.plan.sinks.is_empty() && job_wide(&settings) != job_wide(&self.plan.settings) {
+            return Err(format!(
+                "'{key}' applies to the whole script: set it before the first INSERT or SELECT"
+            ));
+        }
+        self.plan.settings = settings;
+        Ok(())
+    }
+}
