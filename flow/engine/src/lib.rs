@@ -1,1 +1,13 @@
-//! Streaming operators and their state.
+//! Runs a plan: rows and the time go in, rows and state changes come out. There is no clock and no I/O here, and results
+//! depend neither on how input is cut into batches and epochs nor on the number of threads.
+
+mod engine;
+mod event;
+mod keyed;
+mod operators;
+mod state;
+mod watermarks;
+
+pub use engine::{Engine, EngineError, OperatorStats};
+pub use state::{Changes, Store, StoreError};
+pub use watermarks::Activity;

@@ -11,7 +11,7 @@ use crate::{Decode, Encode, RecordError};
 
 /// A table's Avro schema, and conversions between rows and records.
 #[derive(Debug, Clone)]
-pub struct Avro {
+pub(crate) struct Avro {
     schema: Schema,
     row_type: DataType,
 }
@@ -30,17 +30,17 @@ impl Avro {
     }
 
     /// The schema.
-    pub fn schema(&self) -> &Schema {
+    pub(crate) fn schema(&self) -> &Schema {
         &self.schema
     }
 
     /// Converts a record of [`Self::schema`].
-    pub fn to_row(&self, record: Datum) -> Result<Row, RecordError> {
+    fn to_row(&self, record: Datum) -> Result<Row, RecordError> {
         Ok(Row::insert(from_datum(record)?.as_list().to_vec()))
     }
 
     /// Converts a row.
-    pub fn to_record(&self, values: &[Value]) -> Result<Datum, RecordError> {
+    fn to_record(&self, values: &[Value]) -> Result<Datum, RecordError> {
         to_datum(&Value::List(values.into()), &self.row_type)
     }
 }

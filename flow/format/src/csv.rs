@@ -86,18 +86,6 @@ impl Csv {
         self.comments && bytes.starts_with(b"#")
     }
 
-    pub(crate) fn record_length(&self, bytes: &[u8]) -> Option<usize> {
-        let (mut lexer, mut start) = (Lexer::Start, 0);
-        memchr::memchr_iter(b'\n', bytes).find(|end| {
-            let line =
-                String::from_utf8_lossy(&bytes[std::mem::replace(&mut start, end + 1)..=*end]);
-            self.is_comment(bytes)
-                || line
-                    .chars()
-                    .any(|c| matches!(lexer.step(self, c), Step::EndOfRecord))
-        })
-    }
-
     fn cells(&self, text: &str) -> Result<Vec<String>, RecordError> {
         let (mut lexer, mut cells, mut cell) = (Lexer::Start, Vec::new(), String::new());
         for c in text.chars().chain(['\n']) {

@@ -1,6 +1,6 @@
 //! Record formats with Flink's options and conversions: `json`, `debezium-json`, `csv`, `raw` and `avro`.
 
-pub mod avro;
+mod avro;
 mod csv;
 mod debezium;
 pub mod json;
@@ -94,26 +94,18 @@ impl Format {
         }
     }
 
-    /// Schema and conversions for container files, if this is Avro.
-    pub fn avro(&self) -> Option<&avro::Avro> {
+    /// The schema of container files, if this is Avro.
+    pub fn avro_schema(&self) -> Option<&apache_avro::Schema> {
         if let Syntax::Avro(avro) = &self.syntax {
-            Some(avro)
+            Some(avro.schema())
         } else {
             None
         }
     }
 
-    /// The length of the first record of a text file, without its line feed, or `None` if `bytes` end before it does.
-    pub fn record_length(&self, bytes: &[u8]) -> Option<usize> {
-        match &self.syntax {
-            Syntax::Csv(csv) => csv.record_length(bytes),
-            _ => memchr::memchr(b'\n', bytes),
-        }
-    }
-
     /// A decoder that may leave NULL what `needs`, one for each field, does not ask for.
-    pub fn decoder(&self, needs: &[Need]) -> Decoder {
-        let need = Need::Fields(needs.to_vec());
+    pub fn decoder(&self, needs: Vec<Need>) -> Decoder {
+        let need = Need::Fields(needs);
         let (decode, skips_bad_records): (Box<dyn Decode>, _) = match &self.syntax {
             Syntax::Json(settings) => (
                 Box::new(json::Reader::new(settings, &self.fields, &need)),
@@ -173,21 +165,22 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    /// Appends the rows of one record: none, one or several. `None` is a null key or value. An error appends nothing.
+    /// Appends the rows of one record: none, one or several. `None` is a null key or value. A bad record
+    /// appends nothing, and is an error unless `ignore-parse-errors` is set.
     pub fn decode(&self, record: Option<&[u8]>, rows: &mut Vec<Row>) -> Result<(), RecordError> {
         let Some(record) = record else {
             rows.extend(self.decode.null());
             return Ok(());
         };
         let before = rows.len();
-        self.decode
-            .decode(record, rows)
-            .inspect_err(|_| rows.truncate(before))
-    }
-
-    /// Whether `ignore-parse-errors` is set: the caller counts a record that fails, and goes on.
-    pub fn skips_bad_records(&self) -> bool {
-        self.skips_bad_records
+        self.decode.decode(record, rows).or_else(|error| {
+            rows.truncate(before);
+            if self.skips_bad_records {
+                Ok(())
+            } else {
+                Err(error)
+            }
+        })
     }
 }
 

@@ -33,7 +33,7 @@ fn format(name: &str, width: usize) -> Format {
 fn decode(format: &Format, record: &[u8]) -> Result<Vec<Row>, RecordError> {
     let mut rows = Vec::new();
     format
-        .decoder(&vec![Need::All; 5])
+        .decoder(vec![Need::All; 5])
         .decode(Some(record), &mut rows)
         .map(|()| rows)
 }
@@ -103,14 +103,4 @@ fn an_error_names_field_and_cause() {
         "expected 5 cells separated by ',' ('csv.field-delimiter'), found 1"
     );
     assert!(error("debezium-json", br#"{"op":"d"}"#).contains("REPLICA IDENTITY FULL"));
-}
-
-#[test]
-fn a_line_feed_in_quotes_does_not_end_a_csv_record() {
-    assert_eq!(
-        format("csv", 2).record_length(b"\"a\n\"\"b\",1\r\nc"),
-        Some(10)
-    );
-    assert_eq!(format("csv", 2).record_length(b"5\" nail,1\nc"), Some(9));
-    assert_eq!(format("csv", 2).record_length(b"\"a\nb"), None);
 }

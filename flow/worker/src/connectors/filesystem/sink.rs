@@ -137,7 +137,9 @@ impl Sink for FileSink {
                 .expect("the bucket was just opened");
             let before = bucket.buffer.len();
             gather(&mut row, &self.table.columns);
-            self.encoder.encode(&row, &mut bucket.buffer)?;
+            self.encoder
+                .encode(row.kind, &row.values, &mut bucket.buffer)
+                .map_err(|cause| cause.to_string())?;
             if !matches!(self.table.framing, Framing::Avro(_)) {
                 bucket.buffer.push(b'\n');
             }

@@ -52,7 +52,7 @@ impl PartEncoder {
         let start = buffer.len();
         let is_present = self
             .encoder
-            .encode(row, buffer)
+            .encode(row.kind, &row.values, buffer)
             .map_err(|cause| cause.to_string())?;
         Ok(is_present.then_some(start..buffer.len()))
     }

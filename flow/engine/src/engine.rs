@@ -1,0 +1,378 @@
+//! Moves batches of events through the graph.
+
+use std::sync::Arc;
+
+use flow_expr::Context;
+use flow_model::Row;
+use flow_plan::{Operator, Plan};
+
+use crate::event::{Body, Event, Failure};
+use crate::keyed::KeyedOperator;
+use crate::operators::{sink, stateless};
+use crate::watermarks::SourceWatermark;
+use crate::{Activity, Changes, Store, StoreError};
+
+/// Why a job cannot go on. The engine must be dropped after it.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct EngineError {
+    /// The index of the pushed row that caused it.
+    pub row: Option<usize>,
+    /// The cause.
+    pub message: String,
+}
+
+impl From<StoreError> for EngineError {
+    fn from(error: StoreError) -> Self {
+        Self {
+            row: None,
+            message: error.0,
+        }
+    }
+}
+
+/// Counters of one operator since the start.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct OperatorStats {
+    /// The kind of operator.
+    pub name: String,
+    /// Rows received.
+    pub rows_in: u64,
+    /// Rows emitted.
+    pub rows_out: u64,
+    /// Rows dropped behind the watermark.
+    pub late_rows: u64,
+    /// The watermark of its input.
+    pub watermark: Option<i64>,
+    /// Memory of its cached state.
+    pub cache_bytes: usize,
+}
+
+struct Stage {
+    keyed: Option<KeyedOperator>,
+    context: Context,
+    input_watermarks: Vec<i64>,
+    watermark: i64,
+    idle: bool,
+    /// The node and input that may take the output without a copy.
+    last_consumer: (usize, usize),
+    output: Vec<Event>,
+    rows_in: u64,
+    rows_out: u64,
+}
+
+/// A running job.
+pub struct Engine {
+    plan: Arc<Plan>,
+    stages: Vec<Stage>,
+    sources: Vec<SourceWatermark>,
+    outputs: Vec<Vec<Row>>,
+    now_ms: Option<i64>,
+}
+
+fn count_rows(events: &[Event]) -> u64 {
+    events
+        .iter()
+        .filter(|event| matches!(event.body, Body::Row(_)))
+        .count() as u64
+}
+
+impl Engine {
+    /// Resumes from what `store` holds. `seed` is for `RAND` and `UUID`.
+    pub fn new(
+        plan: Arc<Plan>,
+        store: Arc<dyn Store>,
+        threads: usize,
+        seed: u64,
+    ) -> Result<Self, EngineError> {
+        let mut stages: Vec<Stage> = Vec::new();
+        for (index, node) in plan.nodes.iter().enumerate() {
+            node.inputs
+                .iter()
+                .enumerate()
+                .for_each(|(side, input)| stages[*input].last_consumer = (index, side));
+            stages.push(Stage {
+                keyed: None,
+                context: Context::new(plan.settings.zone, seed.wrapping_add(index as u64)),
+                input_watermarks: vec![i64::MIN; node.inputs.len()],
+                watermark: i64::MIN,
+                idle: false,
+                last_consumer: (0, 0),
+                output: Vec::new(),
+                rows_in: 0,
+                rows_out: 0,
+            });
+        }
+        for state in plan.states() {
+            stages[state.node].keyed = Some(KeyedOperator::new(
+                &plan,
+                &state,
+                &store,
+                threads.max(1),
+                seed,
+            )?);
+        }
+        let mut sources = Vec::new();
+        for (index, source) in plan.sources.iter().enumerate() {
+            let namesakes = plan.sources[..index]
+                .iter()
+                .filter(|other| other.table.name == source.table.name)
+                .count();
+            sources.push(SourceWatermark::restore(
+                &format!("{}/{namesakes}", source.table.name),
+                &*store,
+            )?);
+        }
+        Ok(Self {
+            outputs: vec![Vec::new(); plan.sinks.len()],
+            plan,
+            stages,
+            sources,
+            now_ms: None,
+        })
+    }
+
+    /// Declares a partition or changes its activity. All partitions are declared before the first push.
+    pub fn set_partition(&mut self, source: usize, partition: &str, activity: Activity) {
+        self.sources[source].set(partition, activity);
+    }
+
+    /// Ends a bounded source. Its windows close with the next push or epoch.
+    pub fn finish_source(&mut self, source: usize) {
+        self.sources[source].finished = true;
+    }
+
+    /// Processes rows of one partition.
+    pub fn push(
+        &mut self,
+        source: usize,
+        partition: &str,
+        rows: Vec<Row>,
+        now_ms: i64,
+    ) -> Result<(), EngineError> {
+        self.sources[source].set(partition, Activity::Active);
+        self.advance(now_ms)?;
+        self.read(source, partition, rows)
+            .and_then(|()| self.run())
+            .map_err(|(row, message)| EngineError {
+                row: Some(row),
+                message,
+            })
+    }
+
+    /// Takes the rows for a sink. An upsert sink never gets the old row of an update.
+    pub fn take_output(&mut self, sink: usize) -> Vec<Row> {
+        std::mem::take(&mut self.outputs[sink])
+    }
+
+    /// Fires due timers and returns the state changes since the last call.
+    pub fn finish_epoch(&mut self, now_ms: i64) -> Result<Changes, EngineError> {
+        self.advance(now_ms)?;
+        let mut changes = Changes::default();
+        self.stages
+            .iter_mut()
+            .flat_map(|stage| &mut stage.keyed)
+            .for_each(|keyed| keyed.drain(&mut changes));
+        if self.stages.iter().any(|stage| stage.keyed.is_some()) {
+            let timed = self
+                .sources
+                .iter_mut()
+                .zip(&self.plan.sources)
+                .filter(|(_, source)| source.has_watermark);
+            timed.for_each(|(watermark, _)| watermark.save(&mut changes));
+        }
+        Ok(changes)
+    }
+
+    /// Memory of all cached state.
+    pub fn cache_bytes(&self) -> usize {
+        self.stages
+            .iter()
+            .flat_map(|stage| &stage.keyed)
+            .map(KeyedOperator::cache_bytes)
+            .sum()
+    }
+
+    /// Empties the largest caches. Call it only between epochs, when the store has all changes.
+    pub fn evict(&mut self, target_bytes: usize) {
+        while self.cache_bytes() > target_bytes {
+            let caches = self.stages.iter_mut().flat_map(|stage| &mut stage.keyed);
+            caches
+                .max_by_key(|keyed| keyed.cache_bytes())
+                .expect("some cache holds the bytes")
+                .evict();
+        }
+    }
+
+    /// The event time that a partition has reached.
+    pub fn partition_watermark(&self, source: usize, partition: &str) -> Option<i64> {
+        self.sources[source]
+            .partitions
+            .get(partition)
+            .map(|partition| partition.watermark)
+            .filter(|time| *time > i64::MIN)
+    }
+
+    /// Counters, by node.
+    pub fn operators(&self) -> Vec<OperatorStats> {
+        let stats = self
+            .stages
+            .iter()
+            .zip(&self.plan.nodes)
+            .map(|(stage, node)| OperatorStats {
+                name: node.operator.name().to_owned(),
+                rows_in: stage.rows_in,
+                rows_out: stage.rows_out,
+                late_rows: stage.keyed.as_ref().map_or(0, KeyedOperator::late_rows),
+                watermark: Some(stage.watermark).filter(|time| *time > i64::MIN),
+                cache_bytes: stage.keyed.as_ref().map_or(0, KeyedOperator::cache_bytes),
+            });
+        stats.collect()
+    }
+
+    /// Announces the wall clock and the sources' watermarks. After a restart this also restores the operators' watermarks.
+    fn advance(&mut self, now_ms: i64) -> Result<(), EngineError> {
+        let is_start = self.now_ms.is_none();
+        self.now_ms = self.now_ms.max(Some(now_ms));
+        for (stage, node) in self.stages.iter_mut().zip(&self.plan.nodes) {
+            stage.context.now_ms = self.now_ms.unwrap_or(now_ms);
+            stage.watermark = match node.operator {
+                Operator::Source(source, _) => {
+                    stage.idle = self.sources[source].is_idle();
+                    self.sources[source].refresh()
+                }
+                Operator::Start if is_start => {
+                    stage
+                        .output
+                        .push(Event::new(0, Body::Row(Row::insert(Vec::new()))));
+                    i64::MAX
+                }
+                _ => continue,
+            };
+            stage
+                .output
+                .push(Event::new(0, Body::Watermark(stage.watermark)));
+        }
+        self.run()
+            .map_err(|(_, message)| EngineError { row: None, message })
+    }
+
+    /// Makes rows the output of their source node, each followed by the watermark if it advances.
+    fn read(&mut self, source: usize, partition: &str, rows: Vec<Row>) -> Result<(), Failure> {
+        let found = self
+            .stages
+            .iter_mut()
+            .zip(&self.plan.nodes)
+            .find_map(|(stage, node)| match &node.operator {
+                Operator::Source(index, watermark) if *index == source => Some((stage, watermark)),
+                _ => None,
+            });
+        let (stage, expr) = found.expect("each source has a node");
+        let source = &mut self.sources[source];
+        source.set(partition, Activity::Idle);
+        let others = source.lowest_active().unwrap_or(i64::MAX);
+        let own = &mut source.set(partition, Activity::Active).watermark;
+        stage.rows_in += rows.len() as u64;
+        stage.rows_out = stage.rows_in;
+        stage.output.reserve(rows.len());
+        for (origin, row) in rows.into_iter().enumerate() {
+            if let Some(expr) = expr {
+                let time = expr
+                    .eval(&row.values, &mut stage.context)
+                    .map_err(|cause| (origin, cause))?;
+                if !time.is_null() {
+                    *own = time.as_timestamp().millis.max(*own);
+                }
+            }
+            stage.output.push(Event::new(origin, Body::Row(row)));
+            if others.min(*own) > stage.watermark {
+                stage.watermark = others.min(*own);
+                stage
+                    .output
+                    .push(Event::new(origin, Body::Watermark(stage.watermark)));
+            }
+        }
+        source.current = stage.watermark;
+        Ok(())
+    }
+
+    fn run(&mut self) -> Result<(), Failure> {
+        for (index, node) in self
+            .plan
+            .nodes
+            .iter()
+            .enumerate()
+            .filter(|(_, node)| !node.inputs.is_empty())
+        {
+            let events = merge_inputs(&mut self.stages, index, &node.inputs);
+            let stage = &mut self.stages[index];
+            stage.rows_in += count_rows(&events);
+            if let Operator::Sink(index) = node.operator {
+                let (output, before) = (&mut self.outputs[index], stage.rows_out);
+                let queued = output.len();
+                sink::write(&self.plan.sinks[index], events, output)?;
+                stage.rows_out = before + (output.len() - queued) as u64;
+                continue;
+            }
+            stage.output = match &mut stage.keyed {
+                Some(keyed) => keyed.process(events, stage.context.now_ms)?,
+                None => {
+                    stateless::process(node, events, &mut stage.context, self.plan.settings.zone)?
+                }
+            };
+            stage.rows_out += count_rows(&stage.output);
+        }
+        Ok(())
+    }
+}
+
+/// The events of all inputs in order of origin, with each watermark replaced by the lowest of the inputs that are not idle.
+fn merge_inputs(stages: &mut [Stage], index: usize, inputs: &[usize]) -> Vec<Event> {
+    let (earlier, [stage, ..]) = stages.split_at_mut(index) else {
+        unreachable!("each node has a stage")
+    };
+    let mut events = Vec::new();
+    for (side, input) in inputs.iter().enumerate() {
+        let input = &mut earlier[*input];
+        let mut part = if input.last_consumer == (index, side) {
+            std::mem::take(&mut input.output)
+        } else {
+            input.output.clone()
+        };
+        part.iter_mut().for_each(|event| event.side = side);
+        if events.is_empty() {
+            events = part
+        } else {
+            events.append(&mut part)
+        }
+    }
+    if inputs.len() > 1 {
+        events.sort_by_key(|event| event.origin);
+    }
+    // A finished input beside an idle one must not end time for good.
+    stage.idle = inputs
+        .iter()
+        .all(|input| earlier[*input].idle || earlier[*input].watermark == i64::MAX);
+    for event in &mut events {
+        if let Body::Watermark(time) = &mut event.body {
+            stage.input_watermarks[event.side] = *time;
+            let open = || {
+                stage
+                    .input_watermarks
+                    .iter()
+                    .zip(inputs)
+                    .filter(|(time, _)| **time < i64::MAX)
+            };
+            let lowest = open()
+                .filter(|(_, input)| !earlier[**input].idle)
+                .min()
+                .or_else(|| open().max());
+            stage.watermark = stage
+                .watermark
+                .max(lowest.map_or(i64::MAX, |(time, _)| *time));
+            *time = stage.watermark;
+        }
+    }
+    stage.idle &= stage.watermark < i64::MAX;
+    events
+}

@@ -1,0 +1,364 @@
+//! Runs a stateful operator: spreads keys over shards, fires timers and expires state.
+
+use std::sync::Arc;
+
+use flow_expr::Context;
+use flow_model::{Row, codec};
+use flow_plan::{Clock, Operator, Plan, StateDescription};
+
+use crate::event::{Body, Event, Failure};
+use crate::operators::{self, Logic, Scope};
+use crate::state::{Backing, Bytes, Cells, Sorted, Timers};
+use crate::{Changes, Store, StoreError};
+
+/// Smaller batches are not worth a thread.
+const PARALLEL_EVENTS_MIN: usize = 2_048;
+
+pub(crate) struct KeyedOperator {
+    shared: Shared,
+    shards: Vec<Shard>,
+}
+
+struct Shared {
+    logic: Box<dyn Logic>,
+    keys: Vec<Vec<usize>>,
+    /// Set if keys expire as a whole.
+    ttl_ms: Option<i64>,
+    shard_count: usize,
+}
+
+struct Shard {
+    index: usize,
+    scope: Scope,
+    /// When each key was last written, under a time to live.
+    written: Cells,
+    expiries: Timers,
+    runs: Vec<Run>,
+}
+
+/// The rows that one input row or timer emitted. Sorted runs are in the order that a single shard would produce.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Run {
+    step: usize,
+    timer: Option<(i64, Bytes)>,
+    shard: usize,
+    /// The end of the run in the shard's output.
+    end: usize,
+}
+
+impl Shared {
+    fn key(&self, key: &mut Vec<u8>, side: usize, row: &Row) {
+        key.clear();
+        self.keys[side]
+            .iter()
+            .for_each(|column| codec::put(key, &row.values[*column]));
+    }
+
+    fn owner(&self, key: &[u8]) -> usize {
+        twox_hash::XxHash32::oneshot(0, key) as usize % self.shard_count
+    }
+}
+
+impl KeyedOperator {
+    pub(crate) fn new(
+        plan: &Plan,
+        state: &StateDescription,
+        store: &Arc<dyn Store>,
+        threads: usize,
+        seed: u64,
+    ) -> Result<Self, StoreError> {
+        let node = &plan.nodes[state.node];
+        let Operator::Keyed {
+            keys,
+            logic,
+            ttl_ms,
+        } = &node.operator
+        else {
+            unreachable!("only keyed operators have state")
+        };
+        let table = |number| Backing::open(store, state.prefix, number);
+        let shard = |index| {
+            let scope = Scope {
+                key: Vec::new(),
+                cells: Cells::new(table(0)?),
+                sorted: Sorted::new(table(1)?),
+                event_timers: Timers::new(table(2)?),
+                clock_timers: Timers::new(table(3)?),
+                context: Context::new(plan.settings.zone, seed.wrapping_add(index as u64)),
+                zone: plan.settings.zone,
+                update_before: node.update_before,
+                output: Vec::new(),
+                late_rows: 0,
+            };
+            Ok(Shard {
+                index,
+                scope,
+                written: Cells::new(table(4)?),
+                expiries: Timers::new(table(5)?),
+                runs: Vec::new(),
+            })
+        };
+        let logic = operators::create(logic, plan.nodes[node.inputs[0]].updates, *ttl_ms);
+        let shared = Shared {
+            ttl_ms: ttl_ms.filter(|_| !logic.expires_rows()),
+            logic,
+            keys: keys.clone(),
+            shard_count: threads,
+        };
+        Ok(Self {
+            shared,
+            shards: (0..threads).map(shard).collect::<Result<_, _>>()?,
+        })
+    }
+
+    pub(crate) fn process(
+        &mut self,
+        events: Vec<Event>,
+        now_ms: i64,
+    ) -> Result<Vec<Event>, Failure> {
+        let (shared, count) = (&self.shared, events.len());
+        // Each event is a step, and a last step fires the wall clock's timers.
+        let mut steps = Vec::with_capacity(count + 1);
+        let mut inputs: Vec<_> = self
+            .shards
+            .iter()
+            .map(|_| Vec::with_capacity(count))
+            .collect();
+        let mut key = Vec::new();
+        for (step, event) in events.into_iter().enumerate() {
+            steps.push((event.origin, None));
+            match &event.body {
+                Body::Watermark(time) => {
+                    steps[step].1 = Some(if *time == i64::MAX {
+                        *time
+                    } else {
+                        time.saturating_sub(shared.logic.delay_ms())
+                    });
+                    inputs
+                        .iter_mut()
+                        .for_each(|input| input.push((step, event.clone())));
+                }
+                Body::Row(_) if shared.shard_count == 1 => inputs[0].push((step, event)),
+                Body::Row(row) => {
+                    shared.key(&mut key, event.side, row);
+                    inputs[shared.owner(&key)].push((step, event));
+                }
+            }
+        }
+        steps.push((steps.last().map_or(0, |(origin, _)| *origin), None));
+        let tasks = self
+            .shards
+            .iter_mut()
+            .zip(inputs)
+            .map(|(shard, input)| move || shard.process(shared, input, count, now_ms).err());
+        let failure = if shared.shard_count > 1 && count >= PARALLEL_EVENTS_MIN {
+            std::thread::scope(|scope| {
+                let threads: Vec<_> = tasks.map(|task| scope.spawn(task)).collect();
+                threads
+                    .into_iter()
+                    .filter_map(|thread| {
+                        thread
+                            .join()
+                            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+                    })
+                    .min()
+            })
+        } else {
+            tasks.filter_map(|task| task()).min()
+        };
+        failure.map_or_else(|| Ok(self.merge(&steps)), Err)
+    }
+
+    fn merge(&mut self, steps: &[(usize, Option<i64>)]) -> Vec<Event> {
+        let mut runs: Vec<_> = self
+            .shards
+            .iter_mut()
+            .flat_map(|shard| std::mem::take(&mut shard.runs))
+            .collect();
+        runs.sort();
+        let mut events = Vec::with_capacity(runs.len());
+        let mut runs = runs.into_iter().peekable();
+        let mut outputs: Vec<_> = self
+            .shards
+            .iter_mut()
+            .map(|shard| {
+                std::mem::take(&mut shard.scope.output)
+                    .into_iter()
+                    .enumerate()
+                    .peekable()
+            })
+            .collect();
+        for (step, (origin, watermark)) in steps.iter().enumerate() {
+            while let Some(run) = runs.next_if(|run| run.step == step) {
+                while let Some((_, row)) = outputs[run.shard].next_if(|(index, _)| *index < run.end)
+                {
+                    events.push(Event::new(*origin, Body::Row(row)));
+                }
+            }
+            events.extend(watermark.map(|time| Event::new(*origin, Body::Watermark(time))));
+        }
+        events
+    }
+
+    pub(crate) fn drain(&mut self, changes: &mut Changes) {
+        for Shard {
+            scope,
+            written,
+            expiries,
+            ..
+        } in &mut self.shards
+        {
+            [&mut scope.cells, written]
+                .into_iter()
+                .for_each(|cells| cells.drain(changes));
+            [
+                &mut scope.sorted,
+                &mut scope.event_timers.table,
+                &mut scope.clock_timers.table,
+                &mut expiries.table,
+            ]
+            .into_iter()
+            .for_each(|table| table.drain(changes));
+        }
+    }
+
+    pub(crate) fn evict(&mut self) {
+        for Shard {
+            scope,
+            written,
+            expiries,
+            ..
+        } in &mut self.shards
+        {
+            [&mut scope.cells, written]
+                .into_iter()
+                .for_each(Cells::evict);
+            [&mut scope.event_timers, &mut scope.clock_timers, expiries]
+                .into_iter()
+                .for_each(Timers::evict);
+            scope.sorted.evict();
+        }
+    }
+
+    pub(crate) fn cache_bytes(&self) -> usize {
+        let bytes = |Shard {
+                         scope,
+                         written,
+                         expiries,
+                         ..
+                     }: &Shard| {
+            scope.cells.bytes
+                + written.bytes
+                + scope.sorted.bytes
+                + scope.event_timers.table.bytes
+                + scope.clock_timers.table.bytes
+                + expiries.table.bytes
+        };
+        self.shards.iter().map(bytes).sum()
+    }
+
+    pub(crate) fn late_rows(&self) -> u64 {
+        self.shards.iter().map(|shard| shard.scope.late_rows).sum()
+    }
+}
+
+impl Shard {
+    fn process(
+        &mut self,
+        shared: &Shared,
+        events: Vec<(usize, Event)>,
+        last_step: usize,
+        now_ms: i64,
+    ) -> Result<(), Failure> {
+        self.scope.context.now_ms = now_ms;
+        self.expire(shared).map_err(|cause| (0, cause))?;
+        for (step, event) in events {
+            let done = match event.body {
+                Body::Row(row) => self
+                    .on_row(shared, event.side, row)
+                    .map(|()| self.end_run(step, None)),
+                Body::Watermark(time)
+                    if time > self.scope.context.watermark || time == i64::MAX =>
+                {
+                    self.scope.context.watermark = time;
+                    self.fire(shared, Clock::Event, time, step)
+                }
+                Body::Watermark(_) => Ok(()),
+            };
+            done.map_err(|cause| (event.origin, cause))?;
+        }
+        // More rows may arrive in the current millisecond.
+        self.fire(shared, Clock::Processing, now_ms - 1, last_step)
+            .map_err(|cause| (0, cause))
+    }
+
+    fn on_row(&mut self, shared: &Shared, side: usize, row: Row) -> Result<(), String> {
+        let scope = &mut self.scope;
+        shared.key(&mut scope.key, side, &row);
+        let writes = scope.cells.writes + scope.sorted.writes;
+        shared.logic.on_row(scope, side, row)?;
+        if let Some(ttl) = shared
+            .ttl_ms
+            .filter(|_| scope.cells.writes + scope.sorted.writes > writes)
+        {
+            if self.written.get(&scope.key)?.is_none() {
+                self.expiries
+                    .set(scope.context.now_ms.saturating_add(ttl), &scope.key);
+            }
+            self.written
+                .set(&scope.key, Some(&[scope.context.now_ms.into()]))?;
+        }
+        Ok(())
+    }
+
+    fn fire(&mut self, shared: &Shared, clock: Clock, now: i64, step: usize) -> Result<(), String> {
+        loop {
+            let timers = if clock == Clock::Processing {
+                &mut self.scope.clock_timers
+            } else {
+                &mut self.scope.event_timers
+            };
+            let Some((time, key)) = timers.pop(now, |key| shared.owner(key) == self.index)? else {
+                return Ok(());
+            };
+            key[..].clone_into(&mut self.scope.key);
+            shared.logic.on_timer(&mut self.scope, time)?;
+            self.end_run(step, Some((time, key)));
+        }
+    }
+
+    fn expire(&mut self, shared: &Shared) -> Result<(), String> {
+        let (Some(ttl), now) = (shared.ttl_ms, self.scope.context.now_ms) else {
+            return Ok(());
+        };
+        while let Some((_, key)) = self
+            .expiries
+            .pop(now, |key| shared.owner(key) == self.index)?
+        {
+            let deadline = self
+                .written
+                .get(&key)?
+                .map_or(now, |time| time[0].as_int().saturating_add(ttl));
+            if deadline > now {
+                self.expiries.set(deadline, &key);
+            } else {
+                key[..].clone_into(&mut self.scope.key);
+                self.scope.clear()?;
+                self.written.set(&key, None)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn end_run(&mut self, step: usize, timer: Option<(i64, Bytes)>) {
+        let end = self.scope.output.len();
+        if end > self.runs.last().map_or(0, |run| run.end) {
+            self.runs.push(Run {
+                step,
+                timer,
+                shard: self.index,
+                end,
+            });
+        }
+    }
+}

@@ -1,0 +1,283 @@
+//! Aggregate functions. The state is a row count followed by each call's slots. What grows with the input is in the
+//! sorted entries `call, DISTINCT, arguments` and `call, VALUES, …`.
+
+use flow_model::{DataType, Value, codec, decimal};
+use flow_plan::{Aggregate, Reducer};
+
+use super::{Result, Scope};
+use crate::state::{decode, decode_int, ints};
+
+const DISTINCT: i64 = 0;
+const VALUES: i64 = 1;
+
+pub(super) struct Accumulators {
+    calls: Vec<Call>,
+    width: usize,
+}
+
+struct Call {
+    aggregate: Aggregate,
+    retracts: bool,
+    slot: usize,
+    distinct: Vec<u8>,
+    values: Vec<u8>,
+}
+
+impl Accumulators {
+    pub(super) fn new(aggregates: Vec<Aggregate>, retracts: bool) -> Self {
+        let (mut calls, mut width) = (Vec::new(), 1);
+        for (aggregate, index) in aggregates.into_iter().zip(0..) {
+            let slot = width;
+            width += match aggregate.reducer {
+                Reducer::Sum | Reducer::Avg | Reducer::Lag => 2,
+                Reducer::VarPop | Reducer::VarSamp | Reducer::StddevPop | Reducer::StddevSamp => 3,
+                _ => 1,
+            };
+            calls.push(Call {
+                aggregate,
+                retracts,
+                slot,
+                distinct: ints(&[index, DISTINCT]),
+                values: ints(&[index, VALUES]),
+            });
+        }
+        Self { calls, width }
+    }
+
+    pub(super) fn empty(&self) -> Vec<Value> {
+        vec![Value::Null; self.width]
+    }
+
+    /// Adds (1) or retracts (-1) a row.
+    pub(super) fn apply(
+        &self,
+        scope: &mut Scope,
+        state: &mut [Value],
+        row: &[Value],
+        weight: i64,
+    ) -> Result {
+        add(&mut state[0], weight);
+        self.calls
+            .iter()
+            .try_for_each(|call| call.apply(scope, &mut state[call.slot..], row, weight))
+    }
+
+    /// Appends the results to `row`.
+    pub(super) fn results(
+        &self,
+        scope: &mut Scope,
+        state: &[Value],
+        mut row: Vec<Value>,
+    ) -> Result<Vec<Value>> {
+        row.reserve(self.calls.len());
+        for call in &self.calls {
+            row.push(call.result(scope, &state[call.slot..])?);
+        }
+        Ok(row)
+    }
+}
+
+fn add(counter: &mut Value, weight: i64) {
+    *counter = Value::Int(counter.as_int().wrapping_add(weight));
+}
+
+fn named(prefix: &[u8], values: &[Value]) -> Vec<u8> {
+    [prefix, &codec::to_bytes(values)].concat()
+}
+
+impl Call {
+    fn apply(&self, scope: &mut Scope, slots: &mut [Value], row: &[Value], weight: i64) -> Result {
+        let Aggregate {
+            reducer,
+            arguments,
+            distinct,
+            filter,
+            scale,
+            data_type,
+        } = &self.aggregate;
+        let skips_nulls = !matches!(reducer, Reducer::ArrayAgg | Reducer::Lag);
+        if filter.is_some_and(|filter| !row[filter].is_true())
+            || (skips_nulls && arguments.iter().any(|column| row[*column].is_null()))
+        {
+            return Ok(());
+        }
+        let all = || {
+            arguments
+                .iter()
+                .map(|column| row[*column].clone())
+                .collect::<Vec<_>>()
+        };
+        if *distinct && scope.count(&named(&self.distinct, &all()), weight)? != weight.max(0) {
+            return Ok(());
+        }
+        let argument = |index: usize| arguments.get(index).map(|column| &row[*column]);
+        let value = argument(0).unwrap_or(&Value::Null);
+        match (reducer, self.retracts) {
+            (Reducer::Count, _) => add(&mut slots[0], weight),
+            (Reducer::Sum | Reducer::Avg, _) => {
+                add(&mut slots[0], weight);
+                slots[1] = match value {
+                    Value::Double(value) => {
+                        let sum = slots[1].as_double() + value * weight as f64;
+                        Value::Double(if *reducer == Reducer::Sum {
+                            data_type.narrow(sum)
+                        } else {
+                            sum
+                        })
+                    }
+                    Value::Decimal(digits) => decimal::add(
+                        (slots[1].as_digits(), 0),
+                        (digits * i128::from(weight), 0),
+                        (38, 0),
+                    )
+                    .into(),
+                    _ => slots[1]
+                        .as_int()
+                        .wrapping_add(value.as_int().wrapping_mul(weight))
+                        .into(),
+                };
+            }
+            (Reducer::VarPop | Reducer::VarSamp | Reducer::StddevPop | Reducer::StddevSamp, _) => {
+                let value = if let Value::Double(value) = value {
+                    *value
+                } else {
+                    decimal::to_double((value.as_digits(), *scale))
+                };
+                add(&mut slots[0], weight);
+                slots[1] = (slots[1].as_double() + value * weight as f64).into();
+                slots[2] = (slots[2].as_double() + value * value * weight as f64).into();
+            }
+            (Reducer::Min | Reducer::Max | Reducer::FirstValue | Reducer::LastValue, false) => {
+                let wins = match reducer {
+                    Reducer::Min => *value < slots[0],
+                    Reducer::Max => *value > slots[0],
+                    _ => *reducer == Reducer::LastValue,
+                };
+                if wins || slots[0].is_null() {
+                    slots[0] = value.clone();
+                }
+            }
+            (Reducer::Min | Reducer::Max | Reducer::Collect, _) => {
+                _ = scope.count(&named(&self.values, &all()), weight)?
+            }
+            (Reducer::Lag, _) => {
+                let offset = usize::try_from(argument(1).map_or(1, Value::as_int))
+                    .map_err(|_| "the offset of LAG is negative")?;
+                let mut recent = [slots[1].as_list(), std::slice::from_ref(value)].concat();
+                slots[0] = if recent.len() > offset {
+                    recent.remove(0)
+                } else {
+                    argument(2).cloned().into()
+                };
+                slots[1] = Value::List(recent.into());
+            }
+            (
+                Reducer::FirstValue | Reducer::LastValue | Reducer::ListAgg | Reducer::ArrayAgg,
+                _,
+            ) => {
+                if weight > 0 {
+                    scope.append(self.values.clone(), &all())?;
+                } else if let Some(name) = scope.find(&self.values, &all())? {
+                    scope.remove(&name)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn result(&self, scope: &mut Scope, slots: &[Value]) -> Result<Value> {
+        let Aggregate {
+            reducer,
+            scale,
+            data_type,
+            ..
+        } = &self.aggregate;
+        let count = slots[0].as_int();
+        Ok(match reducer {
+            Reducer::Count => count.into(),
+            Reducer::Sum | Reducer::Avg if count == 0 => Value::Null,
+            Reducer::Sum | Reducer::Avg => {
+                let divisor = if *reducer == Reducer::Avg { count } else { 1 };
+                match slots[1] {
+                    Value::Int(sum) => data_type.wrap(sum.wrapping_div(divisor)).into(),
+                    Value::Double(sum) => data_type.narrow(sum / divisor as f64).into(),
+                    Value::Decimal(sum) => {
+                        decimal::divide((sum, *scale), (divisor.into(), 0), (38, data_type.scale()))
+                            .into()
+                    }
+                    _ => Value::Null,
+                }
+            }
+            Reducer::VarPop | Reducer::VarSamp | Reducer::StddevPop | Reducer::StddevSamp => {
+                self.spread(count, slots[1].as_double(), slots[2].as_double())
+            }
+            Reducer::Min | Reducer::Max | Reducer::FirstValue | Reducer::LastValue
+                if !self.retracts =>
+            {
+                slots[0].clone()
+            }
+            Reducer::Lag => slots[0].clone(),
+            _ => self.collected(scope)?,
+        })
+    }
+
+    /// Flink evaluates the formula in the argument's type, so integers truncate at each division.
+    fn spread(&self, count: i64, sum: f64, squares: f64) -> Value {
+        let Aggregate {
+            reducer, data_type, ..
+        } = &self.aggregate;
+        let divisor = count - i64::from(matches!(reducer, Reducer::VarSamp | Reducer::StddevSamp));
+        let divide = |a: f64, b: i64| {
+            if data_type.is_integer() {
+                (a / b as f64).trunc()
+            } else {
+                a / b as f64
+            }
+        };
+        let variance = divide(squares - divide(sum * sum, count), divisor);
+        let result = if matches!(reducer, Reducer::StddevPop | Reducer::StddevSamp) {
+            variance.sqrt()
+        } else {
+            variance
+        };
+        match data_type {
+            _ if divisor <= 0 => Value::Null,
+            DataType::Decimal(precision, scale) => {
+                decimal::parse(&result.to_string(), (*precision, *scale))
+                    .flatten()
+                    .into()
+            }
+            DataType::Float | DataType::Double => data_type.narrow(result).into(),
+            _ => data_type.wrap(result as i64).into(),
+        }
+    }
+
+    /// The result of a function that keeps its input.
+    fn collected(&self, scope: &mut Scope) -> Result<Value> {
+        let mut entries = scope.range(&self.values, &self.values)?.peekable();
+        let name = |(name, _): (&[u8], &[u8])| decode(&name[self.values.len()..]).swap_remove(0);
+        let value = |(_, value): (&[u8], &[u8])| decode(value).swap_remove(0);
+        Ok(match self.aggregate.reducer {
+            Reducer::Collect => Value::map(
+                entries
+                    .map(|entry| (name(entry), decode_int(entry.1).into()))
+                    .collect(),
+            ),
+            _ if entries.peek().is_none() => Value::Null,
+            Reducer::Min => entries.next().map(name).into(),
+            Reducer::Max => entries.next_back().map(name).into(),
+            Reducer::FirstValue => entries.next().map(value).into(),
+            Reducer::LastValue => entries.next_back().map(value).into(),
+            Reducer::ListAgg => {
+                let items: Vec<_> = entries.map(|(_, value)| decode(value)).collect();
+                items
+                    .iter()
+                    .flat_map(|item| [item.get(1).map_or(",", Value::as_str), item[0].as_str()])
+                    .skip(1)
+                    .collect::<String>()
+                    .into()
+            }
+            _ => entries.map(value).collect(),
+        })
+    }
+}

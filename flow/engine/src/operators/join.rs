@@ -1,0 +1,143 @@
+//! The regular join. Entries `side, row` hold the row's copies, matches and expiry; `EXPIRIES, time, side, row` index them.
+
+use flow_model::{Kind, Row, Value, codec};
+use flow_plan::{Clock, Join};
+
+use super::scope::entry;
+use super::{Logic, Result, Scope};
+use crate::state::{decode, ints};
+
+const EXPIRIES: i64 = 2;
+
+/// The joined row, if the condition holds.
+pub(super) fn joined(
+    join: &Join,
+    scope: &mut Scope,
+    side: usize,
+    own: &[Value],
+    other: &[Value],
+) -> Result<Option<Vec<Value>>> {
+    let values = if side == 0 {
+        [own, other]
+    } else {
+        [other, own]
+    }
+    .concat();
+    let holds = join
+        .condition
+        .as_ref()
+        .map_or(Ok(true.into()), |condition| {
+            condition.eval(&values, &mut scope.context)
+        })?;
+    Ok(holds.is_true().then_some(values))
+}
+
+/// Emits a row without a match, if the join keeps those of its side.
+pub(super) fn unmatched(join: &Join, scope: &mut Scope, side: usize, adds: bool, own: &[Value]) {
+    if join.kind.keeps(side) {
+        let nulls = vec![Value::Null; join.widths[1 - side]];
+        scope.emit(
+            if adds { Kind::Insert } else { Kind::Delete },
+            if side == 0 {
+                [own, &nulls]
+            } else {
+                [&nulls, own]
+            }
+            .concat(),
+        );
+    }
+}
+
+/// A NULL key matches nothing.
+pub(super) fn has_null_key(scope: &Scope) -> bool {
+    let mut key = scope.key.as_slice();
+    std::iter::from_fn(|| codec::take(&mut key)).any(|value| value.is_null())
+}
+
+pub(super) struct RegularJoin {
+    pub(super) join: Join,
+    pub(super) ttl_ms: Option<i64>,
+}
+
+impl RegularJoin {
+    /// Emits the row's matches and returns their number.
+    fn probe(&self, scope: &mut Scope, side: usize, row: &Row) -> Result<i64> {
+        let (other_side, mut matches) = (ints(&[1 - side as i64]), 0);
+        let others: Vec<_> = scope.range(&other_side, &other_side)?.map(entry).collect();
+        for (name, mut counts) in others {
+            let other = decode(&name[other_side.len()..]);
+            let Some(values) = joined(&self.join, scope, side, &row.values, &other)? else {
+                continue;
+            };
+            let (copies, before) = (counts[0].as_int(), counts[1].as_int());
+            let after = (before + row.kind.weight()).max(0);
+            matches += copies;
+            for values in std::iter::repeat_n(values, copies as usize) {
+                if (before, after) == (0, 1) {
+                    unmatched(&self.join, scope, 1 - side, false, &other);
+                }
+                scope.emit(row.kind, values);
+                if (before, after) == (1, 0) {
+                    unmatched(&self.join, scope, 1 - side, true, &other);
+                }
+            }
+            if self.join.kind.keeps(1 - side) {
+                counts[1] = after.into();
+                scope.put(&name, &counts);
+            }
+        }
+        Ok(matches)
+    }
+}
+
+impl Logic for RegularJoin {
+    fn on_row(&self, scope: &mut Scope, side: usize, row: Row) -> Result {
+        let is_joinable = !has_null_key(scope);
+        let matches = if is_joinable {
+            self.probe(scope, side, &row)?
+        } else {
+            0
+        };
+        if matches == 0 {
+            unmatched(&self.join, scope, side, row.kind.adds(), &row.values);
+        }
+        if !is_joinable {
+            return Ok(());
+        }
+        let mut name = ints(&[side as i64]);
+        codec::put_all(&mut name, &row.values);
+        let copies = scope.get(&name)?.map_or(0, |counts| counts[0].as_int()) + row.kind.weight();
+        if copies <= 0 {
+            return scope.remove(&name);
+        }
+        // A timer of the wall clock fires after its millisecond.
+        let expiry = self
+            .ttl_ms
+            .map(|ttl| scope.context.now_ms.saturating_add(ttl - 1));
+        scope.put(&name, &[copies.into(), matches.into(), expiry.into()]);
+        if let Some(expiry) = expiry {
+            scope.put(&[ints(&[EXPIRIES, expiry]), name].concat(), &[]);
+            scope.set_timer(Clock::Processing, expiry);
+        }
+        Ok(())
+    }
+
+    fn on_timer(&self, scope: &mut Scope, time: i64) -> Result {
+        let due = ints(&[EXPIRIES, time]);
+        for (name, _) in scope.take(&due, &due)? {
+            let name = &name[due.len()..];
+            if self.ttl_ms.is_some()
+                && scope
+                    .get(name)?
+                    .is_some_and(|counts| counts[2] == Value::Int(time))
+            {
+                scope.remove(name)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn expires_rows(&self) -> bool {
+        true
+    }
+}

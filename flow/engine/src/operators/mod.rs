@@ -1,0 +1,85 @@
+//! The operators. Each stateful one says how it lays out the cell and the sorted entries of a key.
+
+mod accumulators;
+mod aggregate;
+mod interval_join;
+mod join;
+mod over;
+mod rank;
+mod scope;
+pub(crate) mod sink;
+mod sort;
+pub(crate) mod stateless;
+mod temporal_join;
+mod upsert;
+mod windows;
+
+use accumulators::Accumulators;
+use flow_model::Row;
+use flow_plan::{Frame, Keyed};
+pub(crate) use scope::Scope;
+
+type Result<T = ()> = std::result::Result<T, String>;
+
+/// What a stateful operator does for one key.
+pub(crate) trait Logic: Send + Sync {
+    fn on_row(&self, scope: &mut Scope, side: usize, row: Row) -> Result;
+
+    fn on_timer(&self, _scope: &mut Scope, _time: i64) -> Result {
+        Ok(())
+    }
+
+    /// How far its output may be behind the watermark of its input.
+    fn delay_ms(&self) -> i64 {
+        0
+    }
+
+    /// Whether it applies the time to live itself, row by row.
+    fn expires_rows(&self) -> bool {
+        false
+    }
+}
+
+/// `retracts` says whether the first input has updates.
+pub(crate) fn create(logic: &Keyed, retracts: bool, ttl_ms: Option<i64>) -> Box<dyn Logic> {
+    match logic.clone() {
+        Keyed::Aggregate(calls, window) => Box::new(aggregate::GroupBy {
+            accumulators: Accumulators::new(calls, retracts),
+            window,
+            repeats: ttl_ms.is_some(),
+        }),
+        Keyed::Sessions(time, gap) => Box::new(windows::Sessions { time, gap }),
+        Keyed::Rank(rank) => Box::new(rank::TopN {
+            limit: rank
+                .limit
+                .expect("the planner refuses a rank without limit"),
+            rank,
+            retracts,
+        }),
+        Keyed::Over(time, frame, calls) => {
+            let bounded = matches!(frame, Frame::Rows(Some(_)) | Frame::Range(Some(_)));
+            Box::new(over::Over {
+                time,
+                frame,
+                bounded,
+                accumulators: Accumulators::new(calls, bounded),
+            })
+        }
+        Keyed::Join(join) => Box::new(join::RegularJoin { join, ttl_ms }),
+        Keyed::IntervalJoin(join, times, bounds) => Box::new(interval_join::IntervalJoin {
+            join,
+            times,
+            bounds,
+        }),
+        Keyed::TemporalJoin(join, times) => Box::new(temporal_join::TemporalJoin { join, times }),
+        Keyed::Normalize => Box::new(upsert::Normalize {
+            repeats: ttl_ms.is_some(),
+        }),
+        Keyed::Materialize => Box::new(upsert::Materialize),
+        Keyed::Sort(time, order) => Box::new(sort::Sort {
+            time,
+            order,
+            retracts,
+        }),
+    }
+}

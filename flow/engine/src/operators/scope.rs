@@ -1,0 +1,156 @@
+//! What an operator sees: the state of the current key, the time and the output.
+
+use flow_expr::Context;
+use flow_model::{Kind, Row, Value, Zone, codec};
+use flow_plan::{Clock, Time};
+
+use super::Result;
+use crate::state::{Bytes, Cells, Sorted, Timers, decode, decode_int, ints};
+
+pub(crate) struct Scope {
+    pub(crate) key: Vec<u8>,
+    pub(crate) cells: Cells,
+    pub(crate) sorted: Sorted,
+    pub(crate) event_timers: Timers,
+    pub(crate) clock_timers: Timers,
+    pub(crate) context: Context,
+    pub(crate) zone: Zone,
+    pub(crate) update_before: bool,
+    pub(crate) output: Vec<Row>,
+    pub(crate) late_rows: u64,
+}
+
+/// The name and the values of a sorted entry.
+pub(super) type Entry = (Bytes, Vec<Value>);
+
+pub(super) fn entry((name, value): (&[u8], &[u8])) -> Entry {
+    (Bytes::from_slice(name), decode(value))
+}
+
+/// A row's event time, or the wall clock.
+pub(super) fn time_of(time: Time, values: &[Value], context: &Context) -> Result<i64> {
+    match (time.clock, &values[time.column]) {
+        (Clock::Processing, _) => Ok(context.now_ms),
+        (_, Value::Timestamp(time)) => Ok(time.millis),
+        _ => Err("the event time of a row is NULL; filter such rows out or give them a time with COALESCE".to_owned()),
+    }
+}
+
+impl Scope {
+    pub(super) fn cell(&mut self) -> Result<Option<Vec<Value>>> {
+        self.cells.get(&self.key)
+    }
+
+    pub(super) fn set_cell(&mut self, values: &[Value]) -> Result {
+        self.cells.set(&self.key, Some(values))
+    }
+
+    pub(super) fn get(&self, name: &[u8]) -> Result<Option<Vec<Value>>> {
+        Ok(self.sorted.get(&self.key, name)?.as_deref().map(decode))
+    }
+
+    pub(super) fn put(&mut self, name: &[u8], values: &[Value]) {
+        self.sorted.put(&self.key, name, &codec::to_bytes(values));
+    }
+
+    pub(super) fn remove(&mut self, name: &[u8]) -> Result {
+        self.sorted.remove(&self.key, name)
+    }
+
+    /// The entries from `first` to all that start with `last`.
+    pub(super) fn range<'a>(
+        &'a mut self,
+        first: &[u8],
+        last: &[u8],
+    ) -> Result<impl DoubleEndedIterator<Item = (&'a [u8], &'a [u8])> + use<'a>> {
+        self.sorted.range(&self.key, first, last)
+    }
+
+    /// Removes and returns a range.
+    pub(super) fn take(&mut self, first: &[u8], last: &[u8]) -> Result<Vec<Entry>> {
+        let entries: Vec<_> = self.range(first, last)?.map(entry).collect();
+        entries.iter().try_for_each(|(name, _)| self.remove(name))?;
+        Ok(entries)
+    }
+
+    /// Adds to the end of the list of entries that are named `list` and a number.
+    pub(super) fn append(&mut self, mut list: Vec<u8>, values: &[Value]) -> Result {
+        let number = self
+            .range(&list, &list)?
+            .next_back()
+            .map_or(0, |(name, _)| decode_int(&name[list.len()..]) + 1);
+        codec::put_int(&mut list, number);
+        self.put(&list, values);
+        Ok(())
+    }
+
+    /// The name of the first entry of a list that holds `values`.
+    pub(super) fn find(&mut self, list: &[u8], values: &[Value]) -> Result<Option<Bytes>> {
+        let wanted = codec::to_bytes(values);
+        Ok(self
+            .range(list, list)?
+            .find(|(_, value)| *value == wanted)
+            .map(|(name, _)| Bytes::from_slice(name)))
+    }
+
+    /// Changes a counter, which is stored while it is positive, and returns the new count.
+    pub(super) fn count(&mut self, name: &[u8], weight: i64) -> Result<i64> {
+        let count = self
+            .sorted
+            .get(&self.key, name)?
+            .as_deref()
+            .map_or(0, decode_int)
+            + weight;
+        if count > 0 {
+            self.sorted.put(&self.key, name, &ints(&[count]))
+        } else {
+            self.remove(name)?
+        }
+        Ok(count)
+    }
+
+    /// Deletes the cell and all entries.
+    pub(crate) fn clear(&mut self) -> Result {
+        self.take(&[], &[])?;
+        self.cells.set(&self.key, None)
+    }
+
+    pub(super) fn set_timer(&mut self, clock: Clock, time: i64) {
+        let timers = if clock == Clock::Processing {
+            &mut self.clock_timers
+        } else {
+            &mut self.event_timers
+        };
+        timers.set(time, &self.key);
+    }
+
+    pub(super) fn has_passed(&self, clock: Clock, time: i64) -> bool {
+        clock != Clock::Processing && time <= self.context.watermark
+    }
+
+    /// Whether the watermark has reached `time`, which counts the current row as dropped.
+    pub(super) fn drops_late(&mut self, clock: Clock, time: i64) -> bool {
+        let late = self.has_passed(clock, time);
+        self.late_rows += u64::from(late);
+        late
+    }
+
+    pub(super) fn emit(&mut self, kind: Kind, values: Vec<Value>) {
+        self.output.push(Row { kind, values });
+    }
+
+    /// Emits the change from one row to another.
+    pub(super) fn replace(&mut self, old: Option<Vec<Value>>, new: Option<Vec<Value>>) {
+        match (old, new) {
+            (None, None) => {}
+            (None, Some(new)) => self.emit(Kind::Insert, new),
+            (Some(old), None) => self.emit(Kind::Delete, old),
+            (Some(old), Some(new)) => {
+                if self.update_before {
+                    self.emit(Kind::UpdateBefore, old);
+                }
+                self.emit(Kind::UpdateAfter, new);
+            }
+        }
+    }
+}

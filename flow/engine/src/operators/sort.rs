@@ -1,0 +1,67 @@
+//! `ORDER BY`. Entries `time, sort key, …` hold the waiting rows: as a list, or with retractions as counted values.
+
+use flow_model::{Kind, Row, Value, codec};
+use flow_plan::{Clock, SortKey, Time};
+
+use super::scope::time_of;
+use super::{Logic, Result, Scope};
+use crate::state::ints;
+
+/// Appends bytes that sort as the row does.
+pub(super) fn sort_key(mut out: Vec<u8>, order: &[SortKey], values: &[Value]) -> Vec<u8> {
+    for key in order {
+        out.push(u8::from(values[key.column].is_null() != key.nulls_first));
+        let start = out.len();
+        codec::put(&mut out, &values[key.column]);
+        if key.descending {
+            out[start..].iter_mut().for_each(|byte| *byte = !*byte);
+        }
+    }
+    out
+}
+
+pub(super) struct Sort {
+    pub(super) time: Option<Time>,
+    pub(super) order: Vec<SortKey>,
+    pub(super) retracts: bool,
+}
+
+impl Logic for Sort {
+    fn on_row(&self, scope: &mut Scope, _: usize, mut row: Row) -> Result {
+        let time = self.time.map_or(Ok(i64::MAX), |time| {
+            time_of(time, &row.values, &scope.context)
+        })?;
+        if scope.drops_late(Clock::Event, time) {
+            return Ok(());
+        }
+        scope.set_timer(Clock::Event, time);
+        let mut name = sort_key(ints(&[time]), &self.order, &row.values);
+        if !self.retracts {
+            return scope.append(name, &row.values);
+        }
+        codec::put_all(&mut name, &row.values);
+        let count = scope
+            .get(&name)?
+            .and_then(|mut values| values.pop())
+            .unwrap_or_default()
+            .as_int()
+            + row.kind.weight();
+        row.values.push(count.into());
+        if count > 0 {
+            scope.put(&name, &row.values)
+        } else {
+            scope.remove(&name)?
+        }
+        Ok(())
+    }
+
+    fn on_timer(&self, scope: &mut Scope, time: i64) -> Result {
+        for (_, mut values) in scope.take(&[], &ints(&[time]))? {
+            let count = values
+                .pop_if(|_| self.retracts)
+                .map_or(1, |count| count.as_int() as usize);
+            std::iter::repeat_n(values, count).for_each(|values| scope.emit(Kind::Insert, values));
+        }
+        Ok(())
+    }
+}

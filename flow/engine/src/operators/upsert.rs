@@ -1,0 +1,42 @@
+//! Between upserts and changes with old rows.
+
+use flow_model::Row;
+
+use super::scope::entry;
+use super::{Logic, Result, Scope};
+
+/// The cell holds the key's row.
+pub(super) struct Normalize {
+    /// Under a time to live, an unchanged row is emitted again to keep it alive downstream.
+    pub(super) repeats: bool,
+}
+
+impl Logic for Normalize {
+    fn on_row(&self, scope: &mut Scope, _: usize, row: Row) -> Result {
+        let (old, new) = (scope.cell()?, row.kind.adds().then_some(row.values));
+        if self.repeats || old != new {
+            scope.cells.set(&scope.key, new.as_deref())?;
+            scope.replace(old, new);
+        }
+        Ok(())
+    }
+}
+
+/// The entries are the key's rows in order of arrival.
+pub(super) struct Materialize;
+
+impl Logic for Materialize {
+    fn on_row(&self, scope: &mut Scope, _: usize, row: Row) -> Result {
+        let old = scope.range(&[], &[])?.next_back().map(entry);
+        if row.kind.adds() {
+            scope.append(Vec::new(), &row.values)?;
+        } else if let Some(name) = scope.find(&[], &row.values)? {
+            scope.remove(&name)?;
+        }
+        let new = scope.range(&[], &[])?.next_back().map(entry);
+        if old != new {
+            scope.replace(old.map(|(_, values)| values), new.map(|(_, values)| values));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,44 @@
+//! Write-back caches before the store.
+//!
+//! A stored key is an operator's prefix, the number of a table and the key in that table. A cache is authoritative for
+//! what it has loaded or written, so the store may lag behind until the cache is evicted.
+
+mod cells;
+mod sorted;
+mod store;
+mod timers;
+
+pub(crate) use cells::Cells;
+use flow_model::{Value, codec};
+pub(crate) use sorted::Sorted;
+pub(crate) use store::Backing;
+pub use store::{Changes, Store, StoreError};
+pub(crate) use timers::Timers;
+
+pub(crate) type Bytes = smallvec::SmallVec<[u8; 24]>;
+
+/// Memory of a cache entry beyond its bytes, with the slack of its container.
+const ENTRY_BYTES: usize = 160;
+
+pub(crate) fn concat(parts: &[&[u8]]) -> Bytes {
+    let mut bytes = Bytes::with_capacity(parts.iter().map(|part| part.len()).sum());
+    parts.iter().for_each(|part| bytes.extend_from_slice(part));
+    bytes
+}
+
+pub(crate) fn decode(bytes: &[u8]) -> Vec<Value> {
+    codec::from_bytes(bytes).expect("state is checksummed and in this release's encoding")
+}
+
+/// The integer at the start of `bytes`.
+pub(crate) fn decode_int(mut bytes: &[u8]) -> i64 {
+    codec::take_int(&mut bytes).expect("state is checksummed and in this release's encoding")
+}
+
+pub(crate) fn ints(values: &[i64]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(48);
+    values
+        .iter()
+        .for_each(|value| codec::put_int(&mut bytes, *value));
+    bytes
+}

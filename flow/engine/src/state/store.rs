@@ -1,0 +1,127 @@
+//! What the engine reads from and hands to its shell.
+
+use std::sync::Arc;
+
+use super::concat;
+
+/// Why the store cannot be read.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct StoreError(pub String);
+
+/// An ordered key-value store to which [`Changes`] are applied. The engine uses no key that starts with 255.
+pub trait Store: Send + Sync {
+    /// The value of a key.
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError>;
+
+    /// Visits `from <= key < to` in ascending order until `visit` returns false.
+    fn scan(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), StoreError>;
+}
+
+/// The writes and deletions of one epoch, to be applied in order.
+#[derive(Debug, Default)]
+pub struct Changes {
+    bytes: Vec<u8>,
+    lengths: Vec<(u32, Option<u32>)>,
+}
+
+impl Changes {
+    pub(crate) fn push(&mut self, key: &[&[u8]], value: Option<&[u8]>) {
+        key.iter()
+            .copied()
+            .chain(value)
+            .for_each(|part| self.bytes.extend_from_slice(part));
+        self.lengths.push((
+            key.iter().map(|part| part.len() as u32).sum(),
+            value.map(|value| value.len() as u32),
+        ));
+    }
+
+    /// Keys and values. `None` is a deletion.
+    pub fn iter(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        let mut rest = self.bytes.as_slice();
+        let mut take = move |length: u32| {
+            rest.split_off(..length as usize)
+                .expect("the lengths add up")
+        };
+        self.lengths
+            .iter()
+            .map(move |(key, value)| (take(*key), value.map(&mut take)))
+    }
+
+    /// The number of changes.
+    pub fn len(&self) -> usize {
+        self.lengths.len()
+    }
+
+    /// Whether nothing changed.
+    pub fn is_empty(&self) -> bool {
+        self.lengths.is_empty()
+    }
+
+    /// The size of all keys and values.
+    pub fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+}
+
+/// One table of the store.
+#[derive(Clone)]
+pub(crate) struct Backing {
+    store: Arc<dyn Store>,
+    pub(super) prefix: [u8; 5],
+    /// The cache has everything, so the store is not read.
+    pub(super) all_cached: bool,
+}
+
+impl Backing {
+    pub(crate) fn open(
+        store: &Arc<dyn Store>,
+        [a, b, c, d]: [u8; 4],
+        table: u8,
+    ) -> Result<Self, StoreError> {
+        let (prefix, mut all_cached) = ([a, b, c, d, table], true);
+        store.scan(&prefix, &[a, b, c, d, table + 1], &mut |_, _| {
+            all_cached = false;
+            false
+        })?;
+        Ok(Self {
+            store: store.clone(),
+            prefix,
+            all_cached,
+        })
+    }
+
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, String> {
+        if self.all_cached {
+            Ok(None)
+        } else {
+            self.store
+                .get(&concat(&[&self.prefix, key]))
+                .map_err(|error| error.0)
+        }
+    }
+
+    /// Visits the keys from `from` on that start with `within`.
+    pub(super) fn scan(
+        &self,
+        from: &[u8],
+        within: &[u8],
+        mut visit: impl FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), String> {
+        let (from, to) = (
+            concat(&[&self.prefix, from]),
+            concat(&[&self.prefix, within, &[0xff]]),
+        );
+        self.store
+            .scan(&from, &to, &mut |key, value| {
+                visit(&key[self.prefix.len()..], value)
+            })
+            .map_err(|error| error.0)
+    }
+}

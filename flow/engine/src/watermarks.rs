@@ -1,0 +1,119 @@
+//! The watermark of a source: the lowest of its active partitions.
+
+use std::collections::BTreeMap;
+
+use flow_model::{Value, codec};
+
+use crate::state::decode;
+use crate::{Changes, Store, StoreError};
+
+/// Whether a partition holds the watermark back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Activity {
+    /// It does.
+    Active,
+    /// Not until its next row.
+    Idle,
+    /// It has no more rows.
+    Finished,
+}
+
+pub(crate) struct Partition {
+    pub(crate) activity: Activity,
+    pub(crate) watermark: i64,
+}
+
+pub(crate) struct SourceWatermark {
+    pub(crate) partitions: BTreeMap<String, Partition>,
+    pub(crate) current: i64,
+    pub(crate) finished: bool,
+    key: Vec<u8>,
+    stored: Vec<u8>,
+}
+
+impl SourceWatermark {
+    /// `name` tells the source from the others of its job.
+    pub(crate) fn restore(name: &str, store: &dyn Store) -> Result<Self, StoreError> {
+        let key = [&[0; 4], name.as_bytes()].concat();
+        let stored = store.get(&key)?.unwrap_or_default();
+        let mut values = decode(&stored);
+        let current = values.pop().map_or(i64::MIN, |value| value.as_int());
+        let partition = |pair: &[Value]| {
+            (
+                pair[0].as_str().to_owned(),
+                Partition {
+                    activity: Activity::Idle,
+                    watermark: pair[1].as_int(),
+                },
+            )
+        };
+        Ok(Self {
+            partitions: values.chunks_exact(2).map(partition).collect(),
+            current,
+            finished: false,
+            key,
+            stored,
+        })
+    }
+
+    pub(crate) fn save(&mut self, changes: &mut Changes) {
+        let mut bytes = Vec::new();
+        for (name, partition) in self
+            .partitions
+            .iter()
+            .filter(|(_, partition)| partition.watermark > self.current)
+        {
+            codec::put_all(
+                &mut bytes,
+                &[Value::string(name), partition.watermark.into()],
+            );
+        }
+        codec::put_int(&mut bytes, self.current);
+        if bytes != self.stored {
+            changes.push(&[&self.key], Some(&bytes));
+            self.stored = bytes;
+        }
+    }
+
+    pub(crate) fn set(&mut self, name: &str, activity: Activity) -> &mut Partition {
+        let partition = self.partitions.entry(name.to_owned()).or_insert(Partition {
+            activity,
+            watermark: self.current,
+        });
+        partition.activity = activity;
+        partition
+    }
+
+    pub(crate) fn lowest_active(&self) -> Option<i64> {
+        self.partitions
+            .values()
+            .filter(|partition| partition.activity == Activity::Active)
+            .map(|partition| partition.watermark)
+            .min()
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.finished
+            && self.lowest_active().is_none()
+            && self
+                .partitions
+                .values()
+                .any(|partition| partition.activity == Activity::Idle)
+    }
+
+    /// Follows the partitions' activity. With none active, the furthest one counts.
+    pub(crate) fn refresh(&mut self) -> i64 {
+        let reached = self.lowest_active().or_else(|| {
+            self.partitions
+                .values()
+                .map(|partition| partition.watermark)
+                .max()
+        });
+        self.current = if self.finished {
+            i64::MAX
+        } else {
+            self.current.max(reached.unwrap_or(i64::MIN))
+        };
+        self.current
+    }
+}
