@@ -71,6 +71,12 @@ impl Plan {
             );
         }
         let mut rights = catalog.rights.take(source.node);
+        if !rights.blocking_acls.is_empty() {
+            let what = "some ACLs cannot be imported, and omitting them could widen access";
+            return Err(failure(what)
+                .because(rights.blocking_acls.join("\n       "))
+                .fix("replace or remove them in Kafka with kafka-acls.sh, then import again"));
+        }
         notices.append(&mut rights.notices);
         Ok(Self {
             topics,

@@ -1,6 +1,6 @@
 //! What users have in Kafka: access rules, what is kept of their passwords, and quotas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_metadata::MetadataRecord;
 use thalweg_metadata::acl::Acl;
@@ -36,6 +36,8 @@ pub(super) struct Taken {
     pub(super) records: Vec<MetadataRecord>,
     /// What comes along, and what does not.
     pub(super) notices: Vec<String>,
+    /// ACLs that cannot be imported and whose omission could widen access.
+    pub(super) blocking_acls: Vec<String>,
 }
 
 impl Rights {
@@ -92,7 +94,9 @@ impl Rights {
         let mut taken = Taken {
             records: Vec::new(),
             notices: Vec::new(),
+            blocking_acls: Vec::new(),
         };
+        let (mut protected, mut omitted) = (BTreeSet::new(), Vec::new());
         let acls = self.acls.values().map(|acl| {
             let what = format!("access rule of {} for {}", acl.principal, acl.resource_name);
             let known = acl_of(acl).ok_or_else(|| "a later version of Kafka made it".to_owned());
@@ -100,9 +104,29 @@ impl Rights {
                 let made = controller.create_acls(&[known], || acl.id);
                 good(made.reply).map(|()| made.records)
             });
+            let pattern = (
+                acl.resource_type,
+                acl.pattern_type,
+                acl.resource_name.as_str(),
+            );
+            match &records {
+                Ok(_) => {
+                    protected.insert(pattern);
+                }
+                Err(why) => omitted.push((acl, pattern, format!("{what}: {why}"))),
+            }
             (what, records)
         });
         let acls = taken.add(acls);
+        for (acl, pattern, reason) in omitted {
+            let is_allow = Permission::numbered(acl.permission_type) == Some(Permission::Allow);
+            // With allow.everyone.if.no.acl.found, a resource that loses its last ACL is open to all.
+            let is_unprotected = ResourceType::numbered(acl.resource_type).is_some()
+                && !protected.contains(&pattern);
+            if !is_allow || is_unprotected {
+                taken.blocking_acls.push(reason);
+            }
+        }
         let passwords = self.passwords.values().map(|password| {
             let what = format!("password of user {}", password.name);
             let command = AlterUsers {

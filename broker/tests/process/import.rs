@@ -224,6 +224,43 @@ fn what_users_may_do_comes_along_and_what_is_not_known_here_is_named() {
 }
 
 #[test]
+fn an_acl_whose_omission_could_widen_access_stops_the_import() {
+    // A DENY, an unknown permission, and an ALLOW that is the only ACL of its topic.
+    for (topic, operation, permission_type) in
+        [("orders", 99, 2), ("orders", 3, 99), ("bills", 99, 3)]
+    {
+        let dir = tempfile::tempdir().unwrap();
+        let (old, new) = (dir.path().join("kafka"), dir.path().join("new"));
+        let mut kafka = Kafka::new(old.clone());
+        let allow = AccessControlEntryRecord {
+            id: Uuid::from_bytes([1; 16]),
+            resource_type: 2,
+            resource_name: Str::from("orders"),
+            pattern_type: 3,
+            principal: Str::from("User:bob"),
+            host: Str::from("*"),
+            operation: 2,
+            permission_type: 3,
+        };
+        kafka.record(&allow);
+        kafka.record(&AccessControlEntryRecord {
+            id: Uuid::from_bytes([2; 16]),
+            resource_name: Str::from(topic),
+            operation,
+            permission_type,
+            ..allow
+        });
+        kafka.close();
+        for flags in [&[][..], &["--partial"], &["--dry-run"]] {
+            let (output, succeeded) = import(&old, &new, flags);
+            assert!(!succeeded && !new.exists(), "{output}");
+            assert!(output.contains("could widen access"), "{output}");
+            assert!(output.contains(&format!("bob for {topic}")), "{output}");
+        }
+    }
+}
+
+#[test]
 fn what_cannot_be_taken_is_named_by_topic() {
     let dir = tempfile::tempdir().unwrap();
     let (old, new) = (dir.path().join("kafka"), dir.path().join("new"));
