@@ -61,8 +61,7 @@ pub(crate) struct Taker<'a> {
     pub(crate) settings: &'a ShareSettings,
     pub(crate) want: Acquire<'a>,
     pub(crate) bytes_max: usize,
-    /// Whether its session has just begun: the group may have been moved before.
-    pub(crate) is_new: bool,
+    pub(crate) session: &'a SessionKey,
 }
 
 /// What there was for a member.
@@ -133,14 +132,18 @@ impl Node {
         self.shared_log(key)?;
         let place = self.shares.place(key);
         let mut slot = place.loaded.lock().await;
-        if taker.is_new
-            && let Some(loaded) = &*slot
-        {
+        // The group's offsets may have been reset while an older session kept this state loaded.
+        let is_checked = self.shares.sessions.borrow().is_checked(taker.session, key);
+        if !is_checked && let Some(loaded) = &*slot {
             let state = self.look_at_share(key).await?;
             if state.is_none_or(|state| state.epoch != loaded.epochs.state) {
                 *slot = None;
             }
         }
+        self.shares
+            .sessions
+            .borrow_mut()
+            .mark_checked(taker.session, key);
         let (loaded, route) = self.load_shared(key, &mut slot, taker.settings).await?;
         let marks = self.share_marks(loaded.log)?;
         let partition = &mut loaded.partition;

@@ -29,6 +29,8 @@ pub(crate) struct Wish {
 struct Session {
     next_epoch: i32,
     partitions: BTreeSet<Named>,
+    /// The partitions whose loaded state this session has compared with the coordinator's.
+    checked: BTreeSet<Named>,
     /// The one that came first the last time.
     first: Option<Named>,
     /// Where it was last heard of.
@@ -70,6 +72,7 @@ impl Sessions {
         partitions.extend(wish.named);
         for partition in &wish.forgotten {
             partitions.remove(partition);
+            session.checked.remove(partition);
         }
         if partitions.len() > SHARED_PARTITIONS_MAX {
             self.0.remove(key);
@@ -91,6 +94,19 @@ impl Sessions {
         sessions.any(|((group, _), session)| {
             *group == key.group && session.partitions.contains(&(key.topic, key.partition))
         })
+    }
+
+    /// Whether a session has checked a partition for an offset reset.
+    pub(super) fn is_checked(&self, session: &SessionKey, key: &ShareKey) -> bool {
+        let session = self.0.get(session);
+        session.is_some_and(|session| session.checked.contains(&(key.topic, key.partition)))
+    }
+
+    /// Records a successful check for an offset reset.
+    pub(super) fn mark_checked(&mut self, session: &SessionKey, key: &ShareKey) {
+        if let Some(session) = self.0.get_mut(session) {
+            session.checked.insert((key.topic, key.partition));
+        }
     }
 
     /// Ends a session.

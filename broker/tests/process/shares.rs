@@ -275,6 +275,18 @@ fn what_was_accepted_stays_so_and_all_else_comes_again() {
     third.epoch = 0;
     assert_eq!(third.fetch(0), [got(3, 1, "3"), got(4, 1, "4")]);
 
+    // A new session reaches the partition only in its second fetch, while the old session lingers.
+    assert_eq!(moved(&mut client, 1), 0);
+    let mut fourth = Sharer::new(port, (GROUP, "d"), topic);
+    let open = ShareFetchRequest {
+        group_id: Some(Str::from(GROUP)),
+        member_id: Some(Str::from("d")),
+        ..ShareFetchRequest::default()
+    };
+    assert_eq!(fourth.client.ask(&open, 2).unwrap().error_code, 0);
+    fourth.epoch = 1;
+    assert_eq!(fourth.fetch(0), [got(1, 1, "1"), got(2, 1, "2")]);
+
     let forget = DeleteShareGroupOffsetsRequest {
         group_id: Str::from(GROUP),
         topics: vec![DeleteShareGroupOffsetsRequestTopic {

@@ -8,7 +8,6 @@
 //!
 //! Not done: `min_bytes` is not waited for: the first records are the answer.
 
-use std::cell::Cell;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -76,7 +75,6 @@ async fn answer(mut request: ShareFetchRequest, caller: Caller) -> ShareFetchRes
         batch_size: u64::try_from(request.batch_size).unwrap_or(0),
         is_strict: request.share_acquire_mode == STRICTLY,
         bytes_max: usize::try_from(request.max_bytes).unwrap_or(0),
-        is_new: Cell::new(epoch == 0),
     };
     let mut found: Vec<(Named, PartitionData)> = Vec::new();
     let (said, refused): (Vec<_>, Vec<_>) = said
@@ -154,8 +152,6 @@ struct ShareFetch {
     batch_size: u64,
     is_strict: bool,
     bytes_max: usize,
-    /// Whether nothing was looked for in this session.
-    is_new: Cell<bool>,
 }
 
 impl ShareFetch {
@@ -209,7 +205,6 @@ impl ShareFetch {
 
     /// Takes what there is now.
     async fn look(&self, wanted: &[Named]) -> Vec<(Named, Result<Got, ErrorCode>)> {
-        let is_new = self.is_new.take();
         let mut found = Vec::with_capacity(wanted.len());
         let (mut records_left, mut bytes_left) = (self.records_max, self.bytes_max);
         for &(topic, partition) in wanted {
@@ -235,7 +230,7 @@ impl ShareFetch {
                     batch_size: self.batch_size,
                 },
                 bytes_max: bytes_left,
-                is_new,
+                session: &self.key,
             };
             let got = match self.node.take_shared(&key, &taker).await {
                 // Clients know no such answer, and ask again.
