@@ -7,6 +7,7 @@ use thalweg_model::batch::StoredBatch;
 use thalweg_model::{ErrorCode, Now, Offset, Tick, Uuid};
 
 use super::record::{ShareRecord, ShareUpdate};
+use super::snapshots::Snapshots;
 use super::state::{ShareChanges, ShareKey, ShareState, StoredShare};
 use crate::limits::{SHARE_RECORDS_KEPT_MAX, SHARE_UPDATES_MAX};
 use crate::runtime::{
@@ -36,7 +37,7 @@ pub struct Writer {
 #[derive(Debug, Default)]
 pub struct ShareStateLoader {
     states: BTreeMap<ShareKey, Arc<ShareState>>,
-    snapshots: BTreeMap<ShareKey, Offset>,
+    snapshots: Snapshots,
 }
 
 /// Keeps the states of one partition of `__share_group_state`, as its leader.
@@ -45,7 +46,7 @@ pub struct ShareStateShard {
     table: Table<ShareKey, Arc<ShareState>>,
     open: OpenAppends<ShareRecord, (ReplyToken, ShareStateReply)>,
     /// Where the newest snapshot of each state is: what is before all of them can go.
-    snapshots: BTreeMap<ShareKey, Offset>,
+    snapshots: Snapshots,
     pruned: Offset,
     append_timeout_ms: u64,
 }
@@ -67,7 +68,7 @@ impl ShareStateLoader {
 
     /// Takes up a committed record of the batch at an offset.
     pub fn replay(&mut self, record: &ShareRecord, at: Offset) {
-        note_snapshot(&mut self.snapshots, record, at);
+        self.snapshots.apply(record, at);
         let before = self.states.get(record.key());
         match after(before, record) {
             Some(state) => self.states.insert(record.key().clone(), state),
@@ -103,14 +104,6 @@ fn after(before: Option<&Arc<ShareState>>, record: &ShareRecord) -> Option<Arc<S
                 ..(**before).clone()
             }))
         }
-    }
-}
-
-fn note_snapshot(snapshots: &mut BTreeMap<ShareKey, Offset>, record: &ShareRecord, at: Offset) {
-    match record {
-        ShareRecord::Snapshot(key, Some(_)) => drop(snapshots.insert(key.clone(), at)),
-        ShareRecord::Snapshot(key, None) => drop(snapshots.remove(key)),
-        ShareRecord::Update(..) => {}
     }
 }
 
@@ -251,7 +244,7 @@ impl ShareStateShard {
         let append = self.open.commit(id);
         for record in &*append.records {
             self.table.commit(id, record.key());
-            note_snapshot(&mut self.snapshots, record, base);
+            self.snapshots.apply(record, base);
         }
         let mut effects = self.prune(now, base);
         effects.replies.extend(append.parked);
@@ -384,9 +377,8 @@ impl ShareStateShard {
 
     /// Lets go of what no state needs. One that nobody writes is written again, so that it does not hold the log.
     fn prune(&mut self, now: Now, end: Offset) -> ShareStateEffects {
-        let oldest = self.snapshots.iter().min_by_key(|(_, at)| **at);
-        let (key, at) = match oldest {
-            Some((key, at)) => (Some(key.clone()), *at),
+        let (key, at) = match self.snapshots.oldest() {
+            Some((at, key)) => (Some(key.clone()), *at),
             None => (None, end),
         };
         let mut effects = ShareStateEffects::default();

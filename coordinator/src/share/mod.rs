@@ -8,6 +8,7 @@ mod group;
 mod partition;
 mod record;
 mod runs;
+mod snapshots;
 mod state;
 
 pub use coordinator::{
