@@ -8,15 +8,20 @@ use flow_plan::{Clock, Operator, Plan, StateDescription};
 
 use crate::event::{Body, Event, Failure};
 use crate::operators::{self, Logic, Scope};
-use crate::state::{Backing, Bytes, Cells, Sorted, Timers};
+use crate::state::{Backing, Bytes, Cells, Sorted, Timers, decode_int, ints};
 use crate::{Changes, Store, StoreError};
 
 /// Smaller batches are not worth a thread.
 const PARALLEL_EVENTS_MIN: usize = 2_048;
+/// Follows the six tables that each shard opens.
+const WATERMARK_TABLE: u8 = 6;
 
 pub(crate) struct KeyedOperator {
     shared: Shared,
     shards: Vec<Shard>,
+    /// The key and the last written value of the watermark, which is ahead of a source's while that is idle.
+    watermark_key: Vec<u8>,
+    stored_watermark: i64,
 }
 
 struct Shared {
@@ -77,8 +82,13 @@ impl KeyedOperator {
             unreachable!("only keyed operators have state")
         };
         let table = |number| Backing::open(store, state.prefix, number);
+        let watermark_key = [&state.prefix[..], &[WATERMARK_TABLE]].concat();
+        let stored_watermark = store
+            .get(&watermark_key)?
+            .as_deref()
+            .map_or(i64::MIN, decode_int);
         let shard = |index| {
-            let scope = Scope {
+            let mut scope = Scope {
                 key: Vec::new(),
                 cells: Cells::new(table(0)?),
                 sorted: Sorted::new(table(1)?),
@@ -90,6 +100,7 @@ impl KeyedOperator {
                 output: Vec::new(),
                 late_rows: 0,
             };
+            scope.context.watermark = stored_watermark;
             Ok(Shard {
                 index,
                 scope,
@@ -106,6 +117,8 @@ impl KeyedOperator {
             shard_count: threads,
         };
         Ok(Self {
+            watermark_key,
+            stored_watermark,
             shared,
             shards: (0..threads).map(shard).collect::<Result<_, _>>()?,
         })
@@ -201,6 +214,12 @@ impl KeyedOperator {
     }
 
     pub(crate) fn drain(&mut self, changes: &mut Changes) {
+        // The end of input is not stored here: a bounded job without watermarks may be given more.
+        let watermark = self.shards[0].scope.context.watermark;
+        if watermark > self.stored_watermark && watermark < i64::MAX {
+            changes.push(&[&self.watermark_key], Some(&ints(&[watermark])));
+            self.stored_watermark = watermark;
+        }
         for Shard {
             scope,
             written,

@@ -109,7 +109,17 @@ impl Plan {
             Operator::Filter(expr) | Operator::Unnest(expr, _) => expr.to_string(),
             Operator::Project(exprs) => list(exprs.iter().map(ToString::to_string)),
             Operator::Windows(_, windows) => {
-                format!("{} ms every {} ms", windows.size, windows.step)
+                format!(
+                    "{} ms {} {} ms from {}",
+                    windows.size,
+                    if windows.cumulative {
+                        "in steps of"
+                    } else {
+                        "every"
+                    },
+                    windows.step,
+                    windows.offset
+                )
             }
             Operator::Keyed { keys, logic, .. } => {
                 let details = match logic {
@@ -159,6 +169,15 @@ impl Plan {
         )
     }
 
+    /// The windows that feed a node. State of other windows would close with partial results.
+    fn windows_before(&self, node: usize) -> String {
+        let upstream = self.nodes.iter().zip(self.reachable(|index| index == node));
+        upstream
+            .filter(|(node, feeds)| *feeds && matches!(node.operator, Operator::Windows(..)))
+            .map(|(node, _)| format!(" in {}", self.details(node)))
+            .collect()
+    }
+
     /// The state of each stateful operator.
     pub fn states(&self) -> Vec<StateDescription> {
         let mut states: Vec<StateDescription> = Vec::new();
@@ -192,6 +211,7 @@ impl Plan {
                             .map(|input| self.stored_columns(&self.nodes[*input]))
                     )
                 );
+                let schema = schema + &self.windows_before(index);
                 states.push(StateDescription {
                     node: index,
                     prefix: prefix(&name),

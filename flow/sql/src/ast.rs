@@ -34,7 +34,7 @@ pub(crate) enum Statement {
 
 pub(crate) enum Object {
     Table {
-        definition: TableDefinition,
+        definition: Box<TableDefinition>,
         like: Option<Like>,
         query: Option<Box<Query>>,
     },

@@ -145,7 +145,7 @@ impl Parser {
             .unwrap_or_default();
         definition.options = self.clause("WITH", Self::options)?.unwrap_or_default();
         let object = Object::Table {
-            definition,
+            definition: Box::new(definition),
             like: self.clause("LIKE", Self::like)?,
             query: self.clause("AS", Self::query)?.map(Box::new),
         };

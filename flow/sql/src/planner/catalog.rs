@@ -107,7 +107,7 @@ impl Planner<'_> {
             );
         }
         self.catalog
-            .insert(name.text.clone(), Entry::Table(Box::new(definition)));
+            .insert(name.text.clone(), Entry::Table(definition));
         rows.map_or(Ok(()), |rows| {
             self.insert(name, &Options::default(), &filled, rows)
         })

@@ -18,7 +18,7 @@ impl Planner<'_> {
         for item in items {
             rows = Some(self.join_item(&mut scope, rows, item)?);
         }
-        scope.node = Some(rows.unwrap_or_else(|| self.single_row()));
+        scope.node = Some(rows.unwrap_or_else(|| self.single_row(Vec::new())));
         Ok(scope)
     }
 
@@ -32,7 +32,7 @@ impl Planner<'_> {
         let (right, mut columns) = if let TableRef::Unnest(term, ordinality) = &item.table {
             let (collection, left) = (
                 self.bind(scope, term)?,
-                left.unwrap_or_else(|| self.single_row()),
+                left.unwrap_or_else(|| self.single_row(Vec::new())),
             );
             let node = self
                 .unnest(left, collection, item.kind == JoinKind::Left, *ordinality)

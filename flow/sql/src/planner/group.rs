@@ -186,7 +186,7 @@ impl Planner<'_> {
             .iter_mut()
             .for_each(|call| _ = call.filter.get_or_insert(is_real));
         let (single, nulls) = (
-            self.single_row(),
+            self.single_row(Vec::new()),
             items
                 .iter()
                 .map(|(name, expr)| (name.clone(), null(&expr.data_type)))

@@ -99,7 +99,11 @@ impl<'a> Planner<'a> {
             match &mut node.operator {
                 // In a batch no row is late and no state expires.
                 Operator::Source(_, watermark) if plan.settings.batch => *watermark = None,
-                Operator::Keyed { logic, ttl_ms, .. } if !plan.settings.batch && expires(logic) => {
+                Operator::Keyed {
+                    keys,
+                    logic,
+                    ttl_ms,
+                } if !plan.settings.batch && expires(logic, &keys[0]) => {
                     *ttl_ms = plan.settings.state_ttl_ms
                 }
                 _ => {}
@@ -111,10 +115,11 @@ impl<'a> Planner<'a> {
 }
 
 /// The time to live applies to state that time does not clean up anyway.
-fn expires(logic: &Keyed) -> bool {
+fn expires(logic: &Keyed, keys: &[usize]) -> bool {
     match logic {
         Keyed::Aggregate(_, window) => window.is_none(),
-        Keyed::Rank(rank) => rank.window.is_none(),
+        // A plain LIMIT, which also guards constant rows, must not start over.
+        Keyed::Rank(rank) => rank.window.is_none() && !(keys.is_empty() && rank.order.is_empty()),
         Keyed::Over(_, frame, _) => !matches!(frame, flow_plan::Frame::Range(Some(_))),
         Keyed::Join(_) | Keyed::Normalize | Keyed::Materialize => true,
         Keyed::Sessions(..)

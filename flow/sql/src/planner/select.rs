@@ -143,11 +143,18 @@ impl Planner<'_> {
         Ok((self.scope_of(node), self.identity(node)))
     }
 
-    /// One row without columns, emitted once in the life of a job.
-    pub(super) fn single_row(&mut self) -> usize {
-        let start = self.add(leaf(Operator::Start, Vec::new()));
-        let first = self.rank(start, Vec::new(), Vec::new(), Some(1));
-        self.truncate(first, 0)
+    /// One row of constants, emitted once in the life of a job. They name its columns, so that other constants are other state.
+    pub(super) fn single_row(&mut self, constants: Vec<Expr>) -> usize {
+        let (start, width) = (self.add(leaf(Operator::Start, Vec::new())), constants.len());
+        let row = self.project(
+            start,
+            constants
+                .into_iter()
+                .map(|expr| (expr.to_string(), expr))
+                .collect(),
+        );
+        let first = self.rank(row, Vec::new(), Vec::new(), Some(1));
+        self.truncate(first, width)
     }
 
     fn values(&mut self, rows: Vec<Vec<Expr>>) -> Result<usize, String> {
@@ -155,8 +162,9 @@ impl Planner<'_> {
             .into_iter()
             .map(|row| flow_expr::call("ROW", row))
             .collect::<Result<_, _>>()?;
-        let single = self.single_row();
-        self.unnest(single, flow_expr::call("ARRAY", rows)?, false, false)
+        let single = self.single_row(vec![flow_expr::call("ARRAY", rows)?]);
+        let rows = self.unnest(single, self.column(single, 0), false, false)?;
+        Ok(self.project(rows, self.identity(rows).split_off(1)))
     }
 
     pub(super) fn union(&mut self, inputs: &[usize]) -> Result<usize, String> {

@@ -1,0 +1,114 @@
+//! Batches, epochs, evictions, restarts and threads change no output. `FLOW_SEEDS` sets the number of seeds.
+
+use flow_model::{Kind, Row};
+
+use crate::job::{Job, row};
+
+const UNBOUNDED_STATE: &[&str] = &[
+    "SELECT k, COUNT(DISTINCT v), SUM(v), MAX(v) FROM a GROUP BY k",
+    "SELECT v, MIN(k), MAX(k), COUNT(DISTINCT k % 2), LISTAGG(CAST(k AS STRING)) FROM u GROUP BY v",
+    "SELECT k, v, ROW_NUMBER() OVER (PARTITION BY k ORDER BY v DESC) AS n FROM a QUALIFY n <= 3",
+    "SELECT k, v, ROW_NUMBER() OVER (ORDER BY v) AS n FROM u QUALIFY n <= 3",
+    "SELECT k, v FROM u ORDER BY v DESC LIMIT 2",
+    "SELECT k, v FROM a QUALIFY ROW_NUMBER() OVER (PARTITION BY k ORDER BY ts) = 1",
+    "SELECT k, v FROM a QUALIFY ROW_NUMBER() OVER (PARTITION BY k ORDER BY ts DESC) = 1",
+    "SELECT k, SUM(v) OVER (PARTITION BY k ORDER BY ts ROWS 2 PRECEDING) FROM a",
+    "SELECT a.k, a.v, u.v FROM a FULL JOIN u ON a.k = u.k AND a.v < u.v",
+    "SELECT x.k, y.k FROM u x LEFT JOIN u y ON x.v = y.k",
+    "SELECT a.v, u.v FROM a LEFT JOIN u FOR SYSTEM_TIME AS OF a.ts ON a.k = u.k",
+    "INSERT INTO upserts SELECT v, k FROM u",
+    "SELECT k FROM a UNION ALL VALUES (-1), (-2)",
+];
+
+/// These leave no state behind.
+const BOUNDED_STATE: &[&str] = &[
+    "SELECT k, window_end, COUNT(DISTINCT v) FROM HOP(TABLE a, DESCRIPTOR(ts), INTERVAL '1' SECOND, INTERVAL '3' SECOND) GROUP BY k, window_start, window_end",
+    "SELECT k, SUM(v) FROM (SELECT * FROM a UNION ALL SELECT * FROM b) GROUP BY k, SESSION(ts, INTERVAL '1' SECOND)",
+    "SELECT k, v FROM TUMBLE(TABLE a, DESCRIPTOR(ts), INTERVAL '2' SECOND) QUALIFY ROW_NUMBER() OVER (PARTITION BY window_start, window_end ORDER BY v) <= 2",
+    "SELECT k, MIN(v) OVER (PARTITION BY k ORDER BY ts RANGE INTERVAL '2' SECOND PRECEDING) FROM a",
+    "SELECT a.v, b.v FROM a FULL JOIN b ON a.k = b.k AND a.ts BETWEEN b.ts - INTERVAL '1' SECOND AND b.ts + INTERVAL '2' SECOND",
+];
+
+/// Runs of rows for one table each, some of them late.
+fn input(rng: &mut fastrand::Rng) -> Vec<(&'static str, Vec<Row>)> {
+    let run = |step: i64| {
+        let table = ["a", "b", "u"][rng.usize(..3)];
+        let rows = (0..8).map(|_| Row {
+            kind: if table == "u" && rng.u8(..4) == 0 {
+                Kind::Delete
+            } else {
+                Kind::Insert
+            },
+            ..row(
+                rng.i64(0..8),
+                rng.i64(0..10),
+                step * 400 + rng.i64(0..25) * 100,
+            )
+        });
+        (table, rows.collect())
+    };
+    (0..50).map(run).collect()
+}
+
+#[test]
+fn output_does_not_depend_on_how_a_job_is_run() {
+    for seed in 0..std::env::var("FLOW_SEEDS").map_or(5, |count| count.parse().unwrap()) {
+        for query in UNBOUNDED_STATE.iter().chain(BOUNDED_STATE) {
+            let (mut rng, mut calm, mut disturbed) = (
+                fastrand::Rng::with_seed(seed),
+                Job::new(query),
+                Job::new(query),
+            );
+            for (table, rows) in input(&mut rng) {
+                calm.push(table, &rows);
+                for rows in rows.chunks(rng.usize(1..8)) {
+                    disturbed.push(table, rows);
+                    match rng.u8(..12) {
+                        0 => disturbed.restart(rng.usize(1..5)),
+                        1 => {
+                            disturbed.flush();
+                            disturbed.engine.evict(0);
+                        }
+                        2..7 => disturbed.end_epoch(),
+                        _ => {}
+                    }
+                }
+            }
+            let expected = calm.finish();
+            assert!(!expected.is_empty(), "seed {seed}: {query}");
+            assert_eq!(disturbed.finish(), expected, "seed {seed}: {query}");
+            assert_eq!(
+                disturbed.flush(),
+                if BOUNDED_STATE.contains(query) {
+                    0
+                } else {
+                    calm.flush()
+                },
+                "seed {seed}: {query}"
+            );
+        }
+    }
+}
+
+#[test]
+fn large_batches_on_threads_and_pages_of_stored_timers_keep_the_order() {
+    let mut job = Job::new("SELECT k, SUM(v) FROM a GROUP BY k, TUMBLE(ts, INTERVAL '1' HOUR)");
+    for threads in [3, 2] {
+        job.restart(threads);
+        job.push("a", &(0..10_000).map(|k| row(k, 2, 0)).collect::<Vec<_>>());
+    }
+    assert_eq!(
+        job.finish(),
+        (0..10_000)
+            .map(|k| format!("+I[{k}, 4]"))
+            .collect::<Vec<_>>()
+    );
+}
+
+#[test]
+fn an_upsert_sink_gets_a_tombstone_only_when_a_key_disappears() {
+    let mut job =
+        Job::new("INSERT INTO upserts SELECT k, SUM(v) FROM a GROUP BY k HAVING SUM(v) < 5");
+    job.push("a", &vec![row(1, 2, 0); 3]);
+    assert_eq!(job.take(), ["+I[1, 2]", "+I[1, 4]", "-D[1, 4]"]);
+}

@@ -1,0 +1,163 @@
+//! Runs a query as a worker would, with a store that lags behind.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use flow_engine::{Activity, Changes, Engine, Store, StoreError};
+use flow_model::{Changelog, DataType, Options, Row, Value, Zone, print_row};
+use flow_plan::{Plan, Table};
+
+const TABLES: &str = "
+    CREATE TABLE a (k INT, v INT, ts TIMESTAMP(3), pt AS PROCTIME(), WATERMARK FOR ts AS ts - INTERVAL '1' SECOND);
+    CREATE TABLE b LIKE a;
+    CREATE TABLE u (PRIMARY KEY (k) NOT ENFORCED) LIKE a;
+    CREATE TABLE upserts (k BIGINT PRIMARY KEY NOT ENFORCED, v BIGINT);";
+
+struct ByKey;
+
+impl flow_sql::Connectors for ByKey {
+    fn source(&self, table: &Table) -> Result<Changelog, String> {
+        Ok(if table.primary_key.is_empty() {
+            Changelog::Append
+        } else {
+            Changelog::Upsert
+        })
+    }
+
+    fn sink(&self, table: &Table) -> Result<Changelog, String> {
+        Ok(if table.primary_key.is_empty() {
+            Changelog::Retract
+        } else {
+            Changelog::Upsert
+        })
+    }
+
+    fn metadata(&self, _: &Options, key: &str, _: bool) -> Result<DataType, String> {
+        Err(key.to_owned())
+    }
+}
+
+#[derive(Default)]
+struct Memory(Mutex<BTreeMap<Vec<u8>, Vec<u8>>>);
+
+impl Store for Memory {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(self.0.lock().unwrap().get(key).cloned())
+    }
+
+    fn scan(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), StoreError> {
+        self.0
+            .lock()
+            .unwrap()
+            .range(from.to_vec()..to.to_vec())
+            .all(|(key, value)| visit(key, value));
+        Ok(())
+    }
+}
+
+pub(crate) struct Job {
+    pub(crate) engine: Engine,
+    pub(crate) now_ms: i64,
+    plan: Arc<Plan>,
+    store: Arc<Memory>,
+    unapplied: Vec<Changes>,
+    output: Vec<Row>,
+}
+
+pub(crate) fn row(k: i64, v: i64, ts: i64) -> Row {
+    Row::insert(vec![k.into(), v.into(), Value::millis(ts)])
+}
+
+fn start(plan: &Arc<Plan>, store: &Arc<Memory>, threads: usize) -> Engine {
+    let mut engine = Engine::new(plan.clone(), store.clone(), threads, 0).unwrap();
+    (0..plan.sources.len()).for_each(|source| engine.set_partition(source, "0", Activity::Active));
+    engine
+}
+
+impl Job {
+    pub(crate) fn new(query: &str) -> Self {
+        let (plan, store) = (
+            Arc::new(flow_sql::plan(&format!("{TABLES}{query}"), Zone::UTC, &ByKey).expect(query)),
+            Arc::default(),
+        );
+        Self {
+            engine: start(&plan, &store, 1),
+            now_ms: 0,
+            plan,
+            store,
+            unapplied: Vec::new(),
+            output: Vec::new(),
+        }
+    }
+
+    pub(crate) fn push(&mut self, table: &str, rows: &[Row]) {
+        if let Some(source) = self
+            .plan
+            .sources
+            .iter()
+            .position(|source| source.table.name == table)
+        {
+            self.engine
+                .push(source, "0", rows.to_vec(), self.now_ms)
+                .unwrap();
+        }
+    }
+
+    pub(crate) fn end_epoch(&mut self) {
+        self.unapplied
+            .push(self.engine.finish_epoch(self.now_ms).unwrap());
+        self.output.extend(self.engine.take_output(0));
+    }
+
+    /// Ends the epoch, brings the store up to date and returns how many entries it has besides watermarks.
+    pub(crate) fn flush(&mut self) -> usize {
+        self.end_epoch();
+        let mut store = self.store.0.lock().unwrap();
+        for (key, value) in std::mem::take(&mut self.unapplied)
+            .iter()
+            .flat_map(Changes::iter)
+        {
+            match value {
+                Some(value) => store.insert(key.to_vec(), value.to_vec()),
+                None => store.remove(key),
+            };
+        }
+        store
+            .range(vec![1]..)
+            .filter(|(key, _)| key[4] != 6)
+            .count()
+    }
+
+    pub(crate) fn restart(&mut self, threads: usize) {
+        self.flush();
+        self.engine = start(&self.plan, &self.store, threads);
+    }
+
+    pub(crate) fn finish(&mut self) -> Vec<String> {
+        (0..self.plan.sources.len()).for_each(|source| self.engine.finish_source(source));
+        self.take()
+    }
+
+    pub(crate) fn take(&mut self) -> Vec<String> {
+        self.end_epoch();
+        let text = |row| {
+            let mut line = Vec::new();
+            print_row(
+                &mut line,
+                &row,
+                self.plan.sinks[0]
+                    .table
+                    .columns
+                    .iter()
+                    .map(|column| &column.data_type),
+            );
+            String::from_utf8(line).unwrap()
+        };
+        self.output.drain(..).map(text).collect()
+    }
+}

@@ -1,0 +1,235 @@
+//! Errors, spellings and seeded fuzzing of scripts, and the support table of the manual.
+#![cfg(test)]
+
+use flow_model::{Changelog, DataType, Options, Zone};
+use flow_plan::{AGGREGATES, Plan, Table};
+
+struct Any;
+
+impl flow_sql::Connectors for Any {
+    fn source(&self, _: &Table) -> Result<Changelog, String> {
+        Ok(Changelog::Append)
+    }
+
+    fn sink(&self, _: &Table) -> Result<Changelog, String> {
+        Ok(Changelog::Retract)
+    }
+
+    fn metadata(&self, _: &Options, _: &str, _: bool) -> Result<DataType, String> {
+        Ok(DataType::String)
+    }
+}
+
+/// The script starts on line 2.
+fn plan(script: &str) -> Result<Plan, Vec<String>> {
+    let table = "\u{feff}CREATE TABLE t (k INT PRIMARY KEY NOT ENFORCED, v INT, ts TIMESTAMP(3), WATERMARK FOR ts AS ts);\r\n";
+    flow_sql::plan(&format!("{table}{script}"), Zone::UTC, &Any)
+        .map_err(|errors| errors.iter().map(ToString::to_string).collect())
+}
+
+#[test]
+fn each_bad_statement_is_reported_with_line_and_column() {
+    let script = "CREATE FUNCTION f AS 'a.B';\nSELECT * FROM t MATCH_RECOGNIZE (x);\nSELECT K FROM t;\nSET 'table.exec.emit.early-fire.enabled' = 'true';\nCREATE TABLE s WITH ('password' 'secret')";
+    assert_eq!(
+        plan(script).unwrap_err(),
+        [
+            "2:8: user-defined functions are not supported",
+            "3:17: MATCH_RECOGNIZE is not supported",
+            "4:8: column `K` does not exist; names are case-sensitive, and there is `k`",
+            "5:1: the setting 'table.exec.emit.early-fire.enabled' is not supported",
+            "6:33: expected =, found a string",
+        ]
+    );
+}
+
+#[test]
+fn case_comments_and_line_ends_do_not_change_a_plan() {
+    let explain = |script| plan(script).unwrap().explain();
+    assert_eq!(
+        explain("select `k`, /* a; */ sum(v) -- it's;\r\nfrom t where v<-1 group by k;;"),
+        explain("SELECT k, SUM(v) FROM t WHERE v < -1 GROUP BY k")
+    );
+}
+
+#[test]
+fn a_statement_set_is_split_off_whole() {
+    let set = "EXECUTE STATEMENT SET BEGIN\nINSERT INTO a SELECT 1;\nINSERT INTO b SELECT 2;\nEND";
+    assert_eq!(
+        flow_sql::split(&format!("SET 'é' = ';'; {set};")).unwrap(),
+        ["SET 'é' = ';'", set]
+    );
+}
+
+#[test]
+fn state_keeps_its_name_when_a_filter_is_added_and_changes_its_schema_with_its_meaning() {
+    let state = |script| {
+        plan(script)
+            .unwrap()
+            .states()
+            .into_iter()
+            .map(|state| (state.name, state.schema))
+            .next()
+            .unwrap()
+    };
+    let stored = (
+        "query/Aggregate(k)".to_owned(),
+        "key [k], Sum(v) of (k INT, v INT)".to_owned(),
+    );
+    assert_eq!(state("SELECT k, SUM(v) FROM t GROUP BY k"), stored);
+    assert_eq!(
+        state("SELECT k, SUM(v) + 1 FROM t WHERE v > 0 GROUP BY k"),
+        stored
+    );
+    assert_ne!(state("SELECT k, SUM(v * 2) FROM t GROUP BY k"), stored);
+    assert_ne!(state("VALUES (1)"), state("VALUES (2)"));
+    assert_ne!(
+        state("SELECT SUM(v) FROM t GROUP BY TUMBLE(ts, INTERVAL '1' HOUR)"),
+        state("SELECT SUM(v) FROM t GROUP BY TUMBLE(ts, INTERVAL '2' HOUR)")
+    );
+}
+
+#[test]
+fn mutated_scripts_give_a_plan_or_an_error() {
+    let prelude = std::fs::read_to_string("../flink/prelude.sql").unwrap();
+    let cases = std::fs::read_dir("../flink/cases")
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension().unwrap() == "sql");
+    for case in cases {
+        let (script, mut rng) = (
+            std::fs::read_to_string(case).unwrap(),
+            fastrand::Rng::with_seed(3),
+        );
+        let tokens: Vec<_> = script.split_inclusive([' ', '(', ')']).collect();
+        for _ in 0..std::env::var("FLOW_SEEDS").map_or(10, |count| count.parse().unwrap()) {
+            let mut mutated = tokens.clone();
+            mutated[rng.usize(..tokens.len())] = if rng.bool() {
+                ""
+            } else {
+                tokens[rng.usize(..tokens.len())]
+            };
+            match plan(&format!("{prelude}{}", mutated.concat())) {
+                Ok(plan) => assert!(plan.explain().contains("Sink")),
+                Err(errors) => assert!(errors.iter().all(|error| !error.starts_with("0:"))),
+            }
+        }
+    }
+}
+
+const FEATURES: &[(&str, &str)] = &[
+    (
+        "`LIKE`, views, `WITH`, `CREATE TABLE … AS`",
+        "CREATE TABLE s LIKE t; CREATE VIEW w AS WITH x AS (SELECT * FROM s) SELECT * FROM x; CREATE TABLE y AS SELECT * FROM w",
+    ),
+    (
+        "Statement sets, `OPTIONS` hints",
+        "EXECUTE STATEMENT SET BEGIN INSERT INTO t SELECT * FROM t /*+ OPTIONS('a'='b') */; END",
+    ),
+    (
+        "`VALUES`, `UNNEST`, `UNION [ALL]`",
+        "SELECT x FROM t, UNNEST(ARRAY[k]) AS u(x) UNION VALUES (1)",
+    ),
+    (
+        "Aggregates with `DISTINCT` and `FILTER`",
+        "SELECT COUNT(DISTINCT v) FILTER (WHERE k > 0) FROM t",
+    ),
+    (
+        "Window table functions",
+        "SELECT * FROM TABLE(CUMULATE(TABLE t, DESCRIPTOR(ts), INTERVAL '1' HOUR, INTERVAL '1' DAY))",
+    ),
+    (
+        "Group windows",
+        "SELECT COUNT(*) FROM t GROUP BY SESSION(ts, INTERVAL '1' HOUR)",
+    ),
+    (
+        "Deduplication, top-N, `QUALIFY`",
+        "SELECT * FROM t QUALIFY ROW_NUMBER() OVER (ORDER BY v) <= 3",
+    ),
+    (
+        "`OVER`, `LAG`",
+        "SELECT SUM(v) OVER w, LAG(v) OVER w FROM t WINDOW w AS (ORDER BY ts)",
+    ),
+    (
+        "Inner, outer and interval joins",
+        "SELECT * FROM t FULL JOIN t s ON t.k = s.k AND t.ts BETWEEN s.ts AND s.ts + INTERVAL '1' HOUR",
+    ),
+    (
+        "Temporal joins on event time",
+        "SELECT * FROM t JOIN t FOR SYSTEM_TIME AS OF t.ts s ON t.v = s.k",
+    ),
+    (
+        "Uncorrelated `IN` and scalar subqueries",
+        "SELECT (SELECT MAX(v) FROM t) FROM t WHERE k IN (SELECT v FROM t)",
+    ),
+    ("`EXISTS`", "SELECT * FROM t WHERE EXISTS (SELECT 1 FROM t)"),
+    (
+        "`NOT IN` with a subquery",
+        "SELECT * FROM t WHERE k NOT IN (SELECT v FROM t)",
+    ),
+    (
+        "`INTERSECT`, `EXCEPT`",
+        "SELECT k FROM t EXCEPT SELECT v FROM t",
+    ),
+    (
+        "`GROUPING SETS`, `ROLLUP`, `CUBE`",
+        "SELECT k FROM t GROUP BY ROLLUP (k)",
+    ),
+    (
+        "`RANK`, `DENSE_RANK`, `LEAD`",
+        "SELECT RANK() OVER (ORDER BY ts) FROM t",
+    ),
+    (
+        "`MATCH_RECOGNIZE`",
+        "SELECT * FROM t MATCH_RECOGNIZE (ORDER BY ts PATTERN (a) DEFINE a AS TRUE)",
+    ),
+    (
+        "User-defined functions",
+        "CREATE FUNCTION f AS 'a.B'; SELECT 1",
+    ),
+    ("Catalogs and databases", "CREATE DATABASE d; SELECT 1"),
+    (
+        "`STATE_TTL` hints",
+        "SELECT /*+ STATE_TTL('t'='1d') */ COUNT(*) FROM t",
+    ),
+    (
+        "`INSERT OVERWRITE`, static partitions",
+        "INSERT OVERWRITE t SELECT * FROM t",
+    ),
+];
+
+#[test]
+fn the_support_table_is_current() {
+    let (path, marker) = (
+        "../../docs/flow/migrating-from-flink.md",
+        "<!-- Generated by `FLOW_REWRITE=1 scripts/flow.sh test support_table`. -->\n",
+    );
+    let rows: String = FEATURES
+        .iter()
+        .map(|(name, script)| {
+            format!(
+                "| {name} | {} |\n",
+                if plan(script).is_ok() { "yes" } else { "no" }
+            )
+        })
+        .collect();
+    let list = |names: Vec<&str>| {
+        names
+            .chunks(8)
+            .map(|line| format!("`{}`", line.join("`, `")))
+            .collect::<Vec<_>>()
+            .join(",\n")
+    };
+    let (aggregates, functions) = (
+        list(AGGREGATES.iter().map(|(name, _)| *name).collect()),
+        list(flow_expr::function_names()),
+    );
+    let page = std::fs::read_to_string(path).unwrap();
+    let expected = format!(
+        "{}{marker}\n| feature | supported |\n|---|---|\n{rows}\nAggregates: {aggregates}.\n\nFunctions and operators: {functions}.\n",
+        page.split_once(marker).unwrap().0
+    );
+    if std::env::var_os("FLOW_REWRITE").is_some() {
+        std::fs::write(path, &expected).unwrap();
+    }
+    assert_eq!(std::fs::read_to_string(path).unwrap(), expected);
+}
