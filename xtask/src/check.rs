@@ -35,6 +35,7 @@ const STEPS: &[Step] = &[
     ("answers", |_| answers()),
     ("import", |_| import::check(&thalweg()?)),
     ("clients", |_| clients()),
+    ("flow", flow),
 ];
 
 /// First of the ports that the comparison of answers takes on loopback.
@@ -110,8 +111,35 @@ fn cargo(args: &[&str]) -> Result<()> {
 
 /// All tests of all crates; their summaries are added up.
 fn tests(totals: &mut Totals) -> Result<()> {
-    let args = ["test", "--workspace", "--no-fail-fast"];
-    let mut child = command(&args)
+    count_tests(command(&["test", "--workspace", "--no-fail-fast"]), totals)
+}
+
+/// Format, lints and tests of the workspace in `flow/`.
+fn flow(totals: &mut Totals) -> Result<()> {
+    let script = |args: &str| {
+        let mut script = Command::new(paths::workspace_root().join("scripts/flow.sh"));
+        script
+            .args(args.split(' '))
+            .env("CARGO_TARGET_DIR", paths::target_dir());
+        script
+    };
+    for args in [
+        "cargo fmt --check",
+        "cargo clippy --profile worker --workspace --all-targets --quiet -- -D warnings",
+    ] {
+        let status = script(args).status().context("cannot run flow.sh")?;
+        ensure!(status.success(), "{args} ended with {status}");
+    }
+    let mut tests = script("test --no-fail-fast");
+    tests.env("THALWEG_BIN", thalweg()?);
+    let mut own = Totals::default();
+    let outcome = count_tests(tests, &mut own);
+    totals.passed += own.passed;
+    outcome
+}
+
+fn count_tests(mut tests: Command, totals: &mut Totals) -> Result<()> {
+    let mut child = tests
         .stdout(Stdio::piped())
         .spawn()
         .context("cannot run cargo")?;

@@ -11,6 +11,7 @@
 mod broker;
 mod client;
 mod commands;
+mod example;
 mod files;
 mod flink;
 mod harness;
