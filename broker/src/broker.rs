@@ -179,7 +179,7 @@ async fn serve(
             .between_nodes()
             .map_or_else(Transport::plain, protected),
     );
-    let tiered = Tiered::new(config.tiered()).map_err(anyhow::Error::msg)?;
+    let tiered = Tiered::new(config.tiered(), config.data()).map_err(anyhow::Error::msg)?;
     let node = Node::new(
         clock,
         Rc::clone(&config),

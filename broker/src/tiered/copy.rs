@@ -81,6 +81,7 @@ impl Node {
             self.end_tier(group, epoch).await?;
             return Ok(false);
         }
+        self.tiered.ownership.require()?;
         self.sweep(group, epoch).await?;
         let expired = self.expire(group, epoch).await;
         // Uploads free the disk, so they go on while deletes fail.

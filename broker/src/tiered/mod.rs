@@ -10,6 +10,7 @@ mod http;
 mod index;
 mod list;
 mod names;
+mod ownership;
 mod pack;
 mod read;
 mod removed;
@@ -23,6 +24,7 @@ mod upkeep;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -36,6 +38,7 @@ use tokio::task::{JoinHandle, spawn_local};
 use self::bucket::{Bucket, BucketError};
 use self::cache::{Cache, Key};
 use self::copy::Led;
+use self::ownership::Ownership;
 use self::read::{Loading, damaged};
 use self::threads::Threads;
 use self::trouble::Trouble;
@@ -62,6 +65,12 @@ pub(crate) enum TierError {
         "{0} in the bucket is newer than this data directory: restore the objects from the same backup, under their own thalweg.tiered.s3.prefix (docs/tiered-storage.md)"
     )]
     BucketAhead(String),
+    #[error(
+        "this data directory is a copy and only reads the bucket. If the original will never run on this bucket and prefix again, delete {0} to make this node the owner (docs/tiered-storage.md)"
+    )]
+    NotOwner(String),
+    #[error("this node only reads the bucket until it can read or create {0}")]
+    Marker(String),
     /// Another replica leads by now, or the partition is gone.
     #[error("the partition is no longer led here")]
     NotLed,
@@ -98,6 +107,8 @@ impl TierError {
             | Self::Bucket(_)
             | Self::Damaged { .. }
             | Self::BucketAhead(_)
+            | Self::NotOwner(_)
+            | Self::Marker(_)
             | Self::Local(_)
             | Self::NoThread => ErrorCode::KafkaStorageError,
         }
@@ -108,6 +119,7 @@ impl TierError {
 #[derive(Debug)]
 pub(crate) struct Tiered {
     bucket: Option<Arc<Bucket>>,
+    ownership: Ownership,
     copiers: Threads,
     readers: Threads,
     cache: RefCell<Cache>,
@@ -177,10 +189,18 @@ impl Tiered {
     ///
     /// # Errors
     /// The certificates that the settings name cannot be read.
-    pub(crate) fn new(settings: Option<&TieredSettings>) -> Result<Self, String> {
+    pub(crate) fn new(settings: Option<&TieredSettings>, data: &Path) -> Result<Self, String> {
         let bucket = settings.map(Bucket::new).transpose()?;
+        let ownership = Ownership::new(data);
+        // The marker has to exist before the first backup, which may precede the first upload.
+        if bucket.is_some()
+            && let Err(error) = ownership.require()
+        {
+            tracing::warn!("{error}");
+        }
         Ok(Self {
             bucket: bucket.map(Arc::new),
+            ownership,
             copiers: Threads::new("tiered-copy", TIER_COPIES_AT_ONCE),
             readers: Threads::new("tiered-read", TIER_READS_AT_ONCE),
             cache: RefCell::new(Cache::new(settings.map_or(0, |of| of.cache_bytes))),

@@ -154,6 +154,7 @@ impl Node {
 
     /// Removes objects; whether there were none any more.
     async fn remove_leftover(self: &Rc<Self>, leftover: &Leftover) -> Result<bool, TierError> {
+        self.tiered.ownership.require()?;
         let Some(live) = self.objects_to_keep(leftover).await? else {
             return Ok(false);
         };

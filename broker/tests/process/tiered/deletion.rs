@@ -156,6 +156,66 @@ fn a_start_without_the_bucket_settings_deletes_nothing() {
     assert_all_there(&mut broker.connect(), 0, 112);
 }
 
+fn copy_of(broker: &Broker, dir: &TempDir) -> TempDir {
+    let copy = TempDir::new().unwrap();
+    broker.signal("STOP");
+    assert!(becomes(|| broker.is_stopped()));
+    let mut cp = Command::new("cp");
+    cp.arg("-a").arg(dir.path().join(".")).arg(copy.path());
+    assert!(cp.status().unwrap().success());
+    broker.signal("CONT");
+    copy
+}
+
+fn make_owner(dir: &TempDir) {
+    fs::remove_file(dir.path().join("tiered-owner")).unwrap();
+}
+
+#[test]
+fn a_fresh_copy_only_reads_the_bucket_until_it_is_made_the_owner() {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    let broker = start(&dir, &bucket);
+    assert_eq!(create(&mut broker.connect(), SMALL), 0);
+    upload(&mut broker.connect(), 0, 80);
+    assert!(becomes(|| bucket.is_tidy()));
+    let (copy, backup) = (copy_of(&broker, &dir), copy_of(&broker, &dir));
+    let objects = bucket.all();
+    let assert_refuses = |node: &Broker, what: &str| {
+        let warning = format!("{what}: this data directory is a copy");
+        assert!(becomes(
+            || node.said().contains(&warning) || bucket.all() != objects
+        ));
+        assert_eq!(bucket.all(), objects);
+    };
+
+    start(&copy, &bucket).kill();
+    let drill = start(&copy, &bucket);
+    fill(&mut drill.connect(), 80, 160);
+    assert_all_there(&mut drill.connect(), 0, 160);
+    assert_refuses(&drill, "of all topics by now");
+    done(&drill, &["topic", "delete", TOPIC], b"");
+    assert_refuses(&drill, "stay in the bucket for now");
+    assert_all_there(&mut broker.connect(), 0, 80);
+    broker.kill();
+
+    let restored = start(&backup, &bucket);
+    assert!(becomes(|| restored.said().contains("tiered-owner to make")));
+    make_owner(&backup);
+    upload(&mut restored.connect(), 80, 120);
+    restored.kill();
+    let restored = start(&backup, &bucket);
+    upload(&mut restored.connect(), 120, 160);
+    assert_all_there(&mut restored.connect(), 0, 160);
+    restored.kill();
+
+    // A volume snapshot keeps the inode; the operator empties its marker.
+    fs::write(backup.path().join("tiered-owner"), "").unwrap();
+    let snapshot = start(&backup, &bucket);
+    assert!(becomes(|| snapshot
+        .said()
+        .contains("by now: this data directory is a copy")));
+}
+
 #[test]
 fn an_old_copy_of_the_directory_reads_its_records_and_leaves_newer_objects_alone() {
     let error = "is newer than this data directory";
@@ -165,13 +225,8 @@ fn an_old_copy_of_the_directory_reads_its_records_and_leaves_newer_objects_alone
         let broker = start(&dir, &bucket);
         assert_eq!(create(&mut broker.connect(), SMALL), 0);
         upload(&mut broker.connect(), 0, end);
-        let copy = TempDir::new().unwrap();
-        broker.signal("STOP");
-        assert!(becomes(|| broker.is_stopped()));
-        let mut cp = Command::new("cp");
-        cp.arg("-a").arg(dir.path().join(".")).arg(copy.path());
-        assert!(cp.status().unwrap().success());
-        broker.signal("CONT");
+        let copy = copy_of(&broker, &dir);
+        make_owner(&copy);
         upload(&mut broker.connect(), end, 96);
         assert!(becomes(|| bucket.is_tidy()));
         let objects = bucket.all();
