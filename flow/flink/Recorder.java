@@ -56,7 +56,8 @@ public class Recorder {
         Files.createDirectory(OUTPUT);
         var printed = new ByteArrayOutputStream();
         System.setOut(new PrintStream(printed, true, UTF_8));
-        var tables = TableEnvironment.create(EnvironmentSettings.inStreamingMode());
+        boolean batch = script.contains("'execution.runtime-mode' = 'batch'");
+        var tables = TableEnvironment.create(batch ? EnvironmentSettings.inBatchMode() : EnvironmentSettings.inStreamingMode());
         tables.getConfig().set("parallelism.default", "1");
         tables.getConfig().set("rest.bind-address", "127.0.0.1");
         // A statement ends at a semicolon, unless an indented line or the END of a set follows.
