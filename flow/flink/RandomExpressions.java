@@ -23,7 +23,7 @@ public class RandomExpressions {
     private static final Map<String, String> FORMS = Map.of(
             "I", """
                 (#I + #I); (#I - #I); (#I * #I); (#I / j); MOD(#I, j); ABS(#I); CHAR_LENGTH(#S);
-                CAST(#N + d AS BIGINT); CAST(#F * x AS INT); POSITION(#S IN #S); DAYOFYEAR(#T);
+                CAST(#N + d AS BIGINT); CAST(#F * x AS INT); LOCATE(#S, #S); DAYOFYEAR(#T);
                 TIMESTAMPDIFF(HOUR, #T, #T); COALESCE(i, #I); CASE WHEN #B THEN #I ELSE #I END""",
             "N", """
                 (#N + #N); (#N - #I); (#N * #N); (#N / j); (#N / 0.7); ROUND(#N, 1); FLOOR(#N);

@@ -130,6 +130,15 @@ impl Call {
 
     /// Converts the arguments at the `selected` positions to their common type, and returns it.
     pub(crate) fn unify(&mut self, selected: impl Fn(usize) -> bool) -> Result<DataType> {
+        self.unify_by(common_type, selected)
+    }
+
+    /// As [`Self::unify`], with another rule for the common type.
+    pub(crate) fn unify_by(
+        &mut self,
+        common_type: fn(&DataType, &DataType) -> Option<DataType>,
+        selected: impl Fn(usize) -> bool,
+    ) -> Result<DataType> {
         let positions: Vec<_> = (0..self.args.len())
             .filter(|index| selected(*index))
             .collect();
@@ -246,7 +255,9 @@ impl Call {
         compile: fn(&str) -> Result<T>,
     ) -> Result<Pattern<T>> {
         let text = if index < self.args.len() {
-            self.literal(index).map(Value::as_str)
+            self.literal(index)
+                .filter(|value| !value.is_null())
+                .map(Value::as_str)
         } else {
             Some(default)
         };

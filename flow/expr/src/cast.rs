@@ -174,7 +174,14 @@ pub(crate) fn to_local(value: &Value, from: &T, zone: Zone) -> Timestamp {
 /// The reverse of [`to_local`].
 pub(crate) fn from_local(local: Timestamp, to: &T, zone: Zone) -> Value {
     match to {
-        T::Time(precision) => local.truncate(*precision).time_of_day().into(),
+        // Flink 2.2 ignores the declared precision of TIME.
+        T::Time(_) => local.truncate(0).time_of_day().into(),
+        // Flink counts the digits of the fraction without its leading zeros.
+        T::Timestamp(precision @ 4..9)
+            if local.nano_of_second() < 10_u32.pow((*precision).into()) =>
+        {
+            local.into()
+        }
         T::Timestamp(precision) => local.truncate(*precision).into(),
         T::TimestampLtz(precision) => zone.to_instant(local).truncate(*precision).into(),
         _ => local.days().into(),

@@ -5,7 +5,7 @@ use flow_model::{DataType as T, Field};
 
 use crate::{Expr, Result, cast};
 
-/// The narrowest type that holds values of both types, as in CASE and UNION.
+/// The narrowest type that holds values of both types, as in COALESCE and UNION.
 pub fn common_type(a: &T, b: &T) -> Option<T> {
     Some(match (a, b) {
         _ if a == b => a.clone(),
@@ -41,6 +41,15 @@ pub fn common_type(a: &T, b: &T) -> Option<T> {
         }
         _ => return None,
     })
+}
+
+/// The type of arithmetic and CASE, where Flink ranks FLOAT and DOUBLE equally and keeps the first.
+pub(crate) fn operator_type(a: &T, b: &T) -> Option<T> {
+    if (a, b) == (&T::Float, &T::Double) {
+        Some(T::Float)
+    } else {
+        common_type(a, b)
+    }
 }
 
 /// Converts a value for the column that an INSERT writes it to.

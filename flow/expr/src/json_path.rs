@@ -1,6 +1,8 @@
 //! SQL/JSON paths: members, indexes and wildcards.
 
-use serde_json::Value as Json;
+use std::collections::BTreeMap;
+
+use serde_json::value::RawValue;
 
 use crate::Result;
 
@@ -35,33 +37,41 @@ impl JsonPath {
         Ok(Self { lax, steps })
     }
 
-    /// What the path selects: an array if it has a wildcard. Finding nothing is an error unless the path is lax.
-    pub(crate) fn select(&self, document: &str) -> Result<Option<Json>> {
-        let root: Json = serde_json::from_str(document).unwrap_or_default();
-        let (mut nodes, mut many) = (vec![&root], false);
+    /// The JSON text that the path selects: an array if it has a wildcard. Finding nothing is an
+    /// error unless the path is lax.
+    pub(crate) fn select(&self, document: &str) -> Result<Option<String>> {
+        let mut nodes = Vec::from_iter(serde_json::from_str(document).map(RawValue::get));
+        let mut many = false;
         for step in &self.steps {
             let mut children = Vec::new();
-            for node in nodes {
-                many |= matches!(step, Step::Wildcard) && (node.is_array() || node.is_object());
-                match (step, node) {
-                    (Step::Member(name), _) => children.extend(node.get(name)),
-                    (Step::Index(index @ 0..), _) => {
-                        children.extend(node.get(index.unsigned_abs()))
+            for node in nodes.into_iter().filter(|node| !is_scalar(node)) {
+                many |= matches!(step, Step::Wildcard);
+                match step {
+                    Step::Member(name) => children.extend(members(node).remove(name)),
+                    Step::Index(index @ 0..) => {
+                        children.extend(items(node).get(index.unsigned_abs()))
                     }
-                    (Step::Index(index), Json::Array(items)) => {
-                        children.extend(items.iter().nth_back(index.unsigned_abs() - 1))
+                    Step::Index(index) => {
+                        children.extend(items(node).iter().nth_back(index.unsigned_abs() - 1))
                     }
-                    (Step::Wildcard, Json::Array(items)) => children.extend(items),
-                    (Step::Wildcard, Json::Object(members)) => children.extend(members.values()),
-                    _ => {}
+                    Step::Wildcard => {
+                        let mut all = items(node);
+                        all.extend(members(node).into_values());
+                        // They are slices of the document, so this is its order.
+                        all.sort_by_key(|child| child.get().as_ptr());
+                        children.extend(all);
+                    }
                 }
             }
-            nodes = children;
+            nodes = children.into_iter().map(RawValue::get).collect();
         }
         let found = if many {
-            Some(nodes.into_iter().cloned().collect())
+            Some(format!("[{}]", nodes.join(",")))
         } else {
-            nodes.pop().filter(|node| !node.is_null()).cloned()
+            nodes
+                .pop()
+                .filter(|node| *node != "null")
+                .map(str::to_owned)
         };
         if found.is_none() && !self.lax {
             return Err("the text is not JSON, or has no value at the path".to_owned());
@@ -70,8 +80,8 @@ impl JsonPath {
     }
 
     /// Checks that what was found is, or is not, a `scalar`. The other kind counts as nothing if the path is lax.
-    pub(crate) fn expect(&self, found: Option<Json>, scalar: bool) -> Result<Option<Json>> {
-        match found.filter(|json| (json.is_array() || json.is_object()) != scalar) {
+    pub(crate) fn expect(&self, found: Option<String>, scalar: bool) -> Result<Option<String>> {
+        match found.filter(|json| is_scalar(json) == scalar) {
             None if !self.lax => Err(format!(
                 "the value is not {}",
                 if scalar {
@@ -83,6 +93,20 @@ impl JsonPath {
             found => Ok(found),
         }
     }
+}
+
+fn is_scalar(json: &str) -> bool {
+    !json.starts_with(['[', '{'])
+}
+
+/// The members of an object. They stay text, so that numbers keep all their digits.
+pub(crate) fn members(json: &str) -> BTreeMap<String, &RawValue> {
+    serde_json::from_str(json).unwrap_or_default()
+}
+
+/// The elements of an array.
+pub(crate) fn items(json: &str) -> Vec<&RawValue> {
+    serde_json::from_str(json).unwrap_or_default()
 }
 
 fn parse_step(text: &str) -> Option<(Step, &str)> {

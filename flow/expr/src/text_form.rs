@@ -22,10 +22,10 @@ fn write(out: &mut Vec<u8>, value: &Value, data_type: &T, zone: Zone) {
         (Value::Null, _) => out.extend_from_slice(b"NULL"),
         (Value::Bool(flag), _) => out.extend_from_slice(if *flag { b"TRUE" } else { b"FALSE" }),
         (Value::Int(days), T::Date) => time::write_date(out, *days),
-        (Value::Int(millis), T::Time(precision)) => time::write_time(
+        (Value::Int(millis), T::Time(_)) => time::write_time(
             out,
-            Timestamp::from_millis(*millis).truncate(*precision),
-            Fraction::AtLeast(1.min(*precision)),
+            Timestamp::from_millis(*millis).truncate(0),
+            Fraction::AtLeast(0),
         ),
         (Value::Int(months), T::IntervalMonths) => {
             out.extend(format!("{sign}{}-{:02}", (months / 12).abs(), (months % 12).abs()).bytes())

@@ -13,5 +13,6 @@ SELECT id,
   JSON_ARRAY(i, d NULL ON NULL),
   JSON_QUOTE(s),
   JSON_QUOTE(url),
-  JSON_UNQUOTE(doc)
+  JSON_UNQUOTE(doc),
+  JSON_ARRAY(j * 1E7, j / 1E4, wide, ROW(i, t))
 FROM samples;

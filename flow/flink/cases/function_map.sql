@@ -9,5 +9,8 @@ SELECT id,
   MAP[20, s, 3, t],
   MAP_FROM_ARRAYS(ARRAY['z', 'a'], ARRAY[i, j]),
   MAP_UNION(MAP['a', i, 'b', i], MAP['a', j]),
+  MAP['a', j, 'b', 1] = MAP['b', 1, 'a', 2],
+  MAP_KEYS(STR_TO_MAP('one=1,two=2,six=6,seven=7,k=' || t)),
+  MAP_KEYS(MAP_UNION(MAP['one', i, 'two', i], MAP['six', j, 'seven', j])),
   ROW(i, t)
 FROM samples;

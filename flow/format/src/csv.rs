@@ -18,7 +18,7 @@ pub(crate) struct Csv {
     element_delimiter: char,
     null: Option<String>,
     comments: bool,
-    notation: Notation,
+    pub(crate) notation: Notation,
     pub(crate) ignore_errors: bool,
 }
 
@@ -76,7 +76,7 @@ impl Csv {
             notation: if flag("write-bigdecimal-in-scientific-notation", false)? {
                 Notation::Stripped
             } else {
-                Notation::Java
+                Notation::Plain
             },
             ignore_errors: flag("ignore-parse-errors", false)?,
         })
@@ -103,7 +103,8 @@ impl Csv {
     }
 
     fn value(&self, cell: &str, data_type: &DataType) -> Result<Value, RecordError> {
-        if self.null.as_deref() == Some(cell) {
+        // Flink splits an array first, so the NULL literal is one NULL element.
+        if self.null.as_deref() == Some(cell) && !matches!(data_type, DataType::Array(_)) {
             return Ok(Value::Null);
         }
         let value = if member_type(data_type, 0).is_some() {

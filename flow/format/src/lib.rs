@@ -85,6 +85,15 @@ impl Format {
         Ok(Self { fields, syntax })
     }
 
+    /// The variant for files. Flink writes decimals to CSV files in scientific notation, whatever the
+    /// options say.
+    pub fn for_files(mut self) -> Self {
+        if let Syntax::Csv(csv) = &mut self.syntax {
+            csv.notation = flow_model::decimal::Notation::Stripped;
+        }
+        self
+    }
+
     /// The kinds of change that the format can carry.
     pub fn changelog(&self) -> Changelog {
         if matches!(self.syntax, Syntax::Debezium(_)) {

@@ -20,7 +20,8 @@ pub(crate) fn parse(text: &str, data_type: &DataType, separator: u8) -> Option<V
         }
         DataType::Bytes => Value::Bytes(BASE64_STANDARD.decode(text).ok()?.into()),
         DataType::Date => time::parse_date(bytes)?.into(),
-        DataType::Time(precision) => time::parse_time(bytes)?.truncate(*precision).millis.into(),
+        // Flink 2.2 ignores the declared precision of TIME.
+        DataType::Time(_) => time::parse_time(bytes)?.truncate(0).millis.into(),
         DataType::Timestamp(precision) => timestamp(bytes, separator, *precision)?,
         DataType::TimestampLtz(precision) => {
             timestamp(bytes.strip_suffix(b"Z")?, separator, *precision)?

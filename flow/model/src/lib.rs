@@ -18,5 +18,5 @@ pub use options::{Options, parse_duration_ms};
 pub use print::print_row;
 pub use row::{Changelog, Kind, Row};
 pub use time::Timestamp;
-pub use value::Value;
+pub use value::{Value, sort_as_hash_map};
 pub use zone::Zone;

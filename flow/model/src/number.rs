@@ -20,7 +20,9 @@ pub fn write_double(out: &mut Vec<u8>, value: f64, data_type: &DataType) {
         };
         return out.extend_from_slice(text.as_bytes());
     }
-    let text = if single {
+    let text = if let Some(whole) = whole_number(value, single) {
+        format!("{whole:E}")
+    } else if single {
         format!("{:E}", value as f32)
     } else {
         format!("{value:E}")
@@ -31,6 +33,20 @@ pub fn write_double(out: &mut Vec<u8>, value: f64, data_type: &DataType) {
         text.replace('E', ".0E").replace("inf", "Infinity")
     };
     out.extend_from_slice(text.as_bytes());
+}
+
+/// Java 17 writes a whole number below 2^63 with all its significant digits, not in the shortest form.
+fn whole_number(value: f64, single: bool) -> Option<i64> {
+    (value.fract() == 0.0 && value.abs() < i64::MAX as f64).then(|| {
+        let whole = value.abs() as i64;
+        let bits = if single {
+            f32::MANTISSA_DIGITS
+        } else {
+            f64::MANTISSA_DIGITS
+        };
+        let unit = 10_i64.pow((1_i64 << whole.ilog2().saturating_sub(bits + 1)).ilog10());
+        (whole + unit / 2) / unit * unit * value.signum() as i64
+    })
 }
 
 /// Parses a FLOAT or DOUBLE.

@@ -38,12 +38,29 @@ fn local_time(out: &mut Vec<u8>, time: Timestamp) {
     }
 }
 
+/// ISO 8601, as in `PT1H30M`.
+fn duration(out: &mut Vec<u8>, millis: i64) {
+    out.extend_from_slice(b"PT");
+    for (count, unit) in [(millis / 3_600_000, b'H'), (millis / 60_000 % 60, b'M')] {
+        if count != 0 {
+            write_int(out, count);
+            out.push(unit);
+        }
+    }
+    if millis == 0 || millis % 60_000 != 0 {
+        out.extend(format!("{}S", (millis % 60_000) as f64 / 1e3).bytes());
+    }
+}
+
 fn print(out: &mut Vec<u8>, (value, data_type): (&Value, &DataType)) {
     match (value, data_type) {
         (Value::Null, _) => out.extend_from_slice(b"null"),
         (Value::Bool(value), _) => out.extend(value.to_string().bytes()),
         (Value::Int(days), DataType::Date) => write_date(out, *days),
         (Value::Int(millis), DataType::Time(_)) => local_time(out, Timestamp::from_millis(*millis)),
+        (Value::Int(0), DataType::IntervalMonths) => out.extend_from_slice(b"P0D"),
+        (Value::Int(months), DataType::IntervalMonths) => out.extend(format!("P{months}M").bytes()),
+        (Value::Int(millis), DataType::IntervalMillis) => duration(out, *millis),
         (Value::Int(value), _) => write_int(out, *value),
         (Value::Double(value), _) => write_double(out, *value, data_type),
         (Value::Decimal(digits), _) => {
@@ -81,7 +98,9 @@ fn print(out: &mut Vec<u8>, (value, data_type): (&Value, &DataType)) {
             let types = data_type
                 .entry()
                 .expect("a value has the type of its column");
-            list(out, b"{}", value.as_map().iter(), |out, (key, value)| {
+            let mut entries = value.as_map().to_vec();
+            crate::value::sort_as_hash_map(&mut entries, Value::java_hash, None);
+            list(out, b"{}", entries.iter(), |out, (key, value)| {
                 print(out, (key, types.0));
                 out.push(b'=');
                 print(out, (value, types.1));

@@ -49,10 +49,17 @@ impl Value {
     }
 
     /// A map with its entries in the order of Java's `HashMap`, which shows in Flink's output. The last of equal keys wins.
-    pub fn map(mut entries: Vec<(Self, Self)>) -> Self {
+    pub fn map(entries: Vec<(Self, Self)>) -> Self {
+        let mut entries = Self::unique_entries(entries);
+        sort_as_hash_map(&mut entries, Self::flink_hash, None);
+        Self::Map(entries.into())
+    }
+
+    /// One entry for each key, in the position of its first and with its last value.
+    pub fn unique_entries(entries: Vec<(Self, Self)>) -> Vec<(Self, Self)> {
         let mut first_of = std::collections::BTreeMap::new();
         let mut unique = Vec::with_capacity(entries.len());
-        for entry in entries.drain(..) {
+        for entry in entries {
             let at = *first_of
                 .entry(crate::codec::to_bytes(std::slice::from_ref(&entry.0)))
                 .or_insert(unique.len());
@@ -62,12 +69,16 @@ impl Value {
                 unique[at] = entry
             }
         }
-        let buckets = (unique.len() * 4).div_ceil(3).next_power_of_two().max(16);
-        unique.sort_by_cached_key(|(key, _)| {
-            let hash = key.flink_hash();
-            (hash ^ (hash >> 16)) as usize % buckets
-        });
-        Self::Map(unique.into())
+        unique
+    }
+
+    /// Java's `hashCode` of a string or an INT.
+    pub fn java_hash(&self) -> u32 {
+        self.as_str()
+            .encode_utf16()
+            .fold(self.as_int() as u32, |hash, unit| {
+                hash.wrapping_mul(31).wrapping_add(unit.into())
+            })
     }
 
     /// Flink hashes strings by a variant of Murmur3 that mixes each trailing byte as a whole word.
@@ -185,6 +196,22 @@ impl Value {
             &[]
         }
     }
+}
+
+/// Puts entries in the order in which Java's `HashMap` iterates them, given its initial capacity.
+pub fn sort_as_hash_map(
+    entries: &mut [(Value, Value)],
+    hash: fn(&Value) -> u32,
+    capacity: Option<usize>,
+) {
+    let buckets = (entries.len() * 4)
+        .div_ceil(3)
+        .max(capacity.unwrap_or(16))
+        .next_power_of_two();
+    entries.sort_by_cached_key(|(key, _)| {
+        let hash = hash(key);
+        (hash ^ (hash >> 16)) as usize % buckets
+    });
 }
 
 macro_rules! value_from {

@@ -7,6 +7,7 @@ use super::{Family, calendar};
 use crate::call::Call;
 use crate::call::Param::{Any, Number};
 use crate::cast::convert;
+use crate::coercion::operator_type;
 use crate::{Expr, Result, common_type};
 
 pub(super) const FUNCTIONS: Family = &[
@@ -80,7 +81,7 @@ fn integers(call: Call, result: T) -> Result<Expr> {
 }
 
 fn doubles(mut call: Call) -> Result<Expr> {
-    let result = call.unify(|_| true)?;
+    let result = call.unify_by(operator_type, |_| true)?;
     let apply: fn(f64, f64) -> f64 = match call.name {
         "+" => |a, b| a + b,
         "-" => |a, b| a - b,

@@ -225,14 +225,17 @@ pub(super) fn round(call: Call, up: bool) -> Result<Expr> {
     let call = call.takes(&[Temporal, Text])?;
     let (result, unit) = (call.type_of(0), Unit::parse(call.keyword(1))?);
     call.fallible(result.clone(), move |a, context| {
-        let time = to_local(&a[0], &result, context.zone);
+        // Flink keeps the offset of the input, also across a change of daylight saving time.
+        let zone = Zone::Fixed(context.zone.offset_ms(a[0].as_timestamp().millis));
+        let time = to_local(&a[0], &result, zone);
         let rounded = unit.floor(time).and_then(|floor| match unit {
             _ if !up => Some(floor),
-            // In Flink the ceiling of a week is its Saturday, and that of a month ignores the time of day.
-            Unit::Millis(WEEK_MS) => Some(floor.plus(6 * DAY_MS)),
-            Unit::Months(_) => unit.add(floor, (floor.days() < time.days()).into()),
+            // For units above a day, Flink ignores the time of day.
+            Unit::Months(_) | Unit::Millis(WEEK_MS) => {
+                unit.add(floor, (floor.days() < time.days()).into())
+            }
             Unit::Millis(_) => unit.add(floor, (floor.millis < time.millis).into()),
         });
-        Ok(rounded.map(|time| from_local(time, &result, context.zone)))
+        Ok(rounded.map(|time| from_local(time, &result, zone)))
     })
 }

@@ -1,6 +1,6 @@
 //! Arrays, maps and rows.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use flow_model::{DataType as T, Field, Value, codec};
 
@@ -8,6 +8,7 @@ use super::conditional::best;
 use super::{Family, string};
 use crate::call::Call;
 use crate::call::Param::{Any, Array, Bool, Int, Text};
+use crate::coercion::operator_type;
 use crate::{Expr, ExprKind, Result, common_type};
 
 pub(super) const FUNCTIONS: Family = &[
@@ -76,9 +77,7 @@ pub(super) const FUNCTIONS: Family = &[
         combine(c.takes(&[Array, Array])?, |a| matching(a, false))
     }),
     (&["ARRAY_INTERSECT"], |c| {
-        combine(c.takes(&[Array, Array])?, |a| {
-            distinct(&[matching(a, true)])
-        })
+        combine(c.takes(&[Array, Array])?, |a| matching(a, true))
     }),
     (&["ARRAY_CONCAT"], |c| {
         combine(c.takes_repeated(&[Array], Array)?, |a| {
@@ -97,13 +96,20 @@ pub(super) const FUNCTIONS: Family = &[
     (&["MAP_UNION"], |c| {
         c.require(matches!(c.type_of(0), T::Map(..)))?;
         combine(c, |a| {
-            Value::map(a.iter().flat_map(Value::as_map).cloned().collect())
+            let mut seen = BTreeSet::new();
+            let entries = a.iter().rev().flat_map(Value::as_map);
+            Value::Map(
+                entries
+                    .filter(|(key, _)| seen.insert(sort_key(key)))
+                    .cloned()
+                    .collect(),
+            )
         })
     }),
 ];
 
 fn array(mut call: Call) -> Result<Expr> {
-    let result = T::array(call.unify(|_| true)?);
+    let result = T::array(call.unify_by(operator_type, |_| true)?);
     call.nullable(result, 0, |a| Ok(Value::List(a.into())))
 }
 
@@ -114,14 +120,8 @@ fn map(mut call: Call) -> Result<Expr> {
         call.unify(|index| index % 2 == 1)?,
     );
     call.nullable(result, 0, |a| {
-        Ok(Value::map(
-            a.as_chunks::<2>()
-                .0
-                .iter()
-                .cloned()
-                .map(Into::into)
-                .collect(),
-        ))
+        let entries = a.as_chunks::<2>().0.iter().cloned().map(Into::into);
+        Ok(Value::Map(Value::unique_entries(entries.collect()).into()))
     })
 }
 
@@ -235,6 +235,15 @@ fn sort_key(value: &Value) -> Vec<u8> {
     codec::to_bytes(std::slice::from_ref(value))
 }
 
+/// The entries of a map sorted by key, for comparisons that must ignore their order.
+pub(super) fn sorted_map(map: Expr) -> Result<Expr> {
+    transform(Call::new("MAP_SORT", vec![map]), |a| {
+        let mut entries = a[0].as_map().to_vec();
+        entries.sort_by_cached_key(|(key, _)| sort_key(key));
+        Value::Map(entries.into())
+    })
+}
+
 fn distinct(arrays: &[Value]) -> Value {
     let mut seen = BTreeSet::new();
     arrays
@@ -245,21 +254,13 @@ fn distinct(arrays: &[Value]) -> Value {
         .collect()
 }
 
-/// The elements of the first array that are, or are not, `paired` one to one with those of the second.
-fn matching(a: &[Value], paired: bool) -> Value {
-    let mut counts = BTreeMap::new();
-    let mut adjust = |value, by: i64| {
-        *counts
-            .entry(sort_key(value))
-            .and_modify(|count| *count += by)
-            .or_insert(by)
-    };
-    for value in a[1].as_list() {
-        adjust(value, 1);
-    }
-    a[0].as_list()
+/// The distinct elements of the first array that are, or are not, `present` in the second.
+fn matching(a: &[Value], present: bool) -> Value {
+    let second: BTreeSet<_> = a[1].as_list().iter().map(sort_key).collect();
+    distinct(&a[..1])
+        .as_list()
         .iter()
-        .filter(|value| (adjust(*value, -1) >= 0) == paired)
+        .filter(|value| second.contains(&sort_key(value)) == present)
         .cloned()
         .collect()
 }

@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use flow_model::{DataType as T, Value, decimal};
 
 use super::Family;
+use super::collection::sorted_map;
 use crate::call::Call;
 use crate::call::Param::{Any, Bool};
 use crate::{Expr, Result, common_type};
@@ -63,6 +64,13 @@ fn comparable(mut call: Call) -> Result<Call> {
             _ if common.is_integer() => {}
             _ => call.convert(index, &common)?,
         }
+    }
+    if common.entry().is_some() {
+        call.args = call
+            .args
+            .into_iter()
+            .map(sorted_map)
+            .collect::<Result<_>>()?;
     }
     Ok(call)
 }

@@ -5,6 +5,7 @@ use flow_model::{DataType as T, Value};
 use super::Family;
 use crate::call::Call;
 use crate::call::Param::{Any, Bool};
+use crate::coercion::operator_type;
 use crate::{Expr, Result};
 
 pub(super) const FUNCTIONS: Family = &[
@@ -26,7 +27,7 @@ fn case(mut call: Call) -> Result<Expr> {
                 .all(|[when, _]| matches!(when.data_type, T::Boolean | T::Null)),
     )?;
     let last = call.args.len() - 1;
-    let result = call.unify(|index| index % 2 == 1 || index == last)?;
+    let result = call.unify_by(operator_type, |index| index % 2 == 1 || index == last)?;
     call.lazy(result, move |args, row, context| {
         for [when, then] in args.as_chunks::<2>().0 {
             if when.eval(row, context)?.is_true() {

@@ -112,7 +112,7 @@ fn unix_timestamp(call: Call) -> Result<Expr> {
             };
             let parsed = pattern.with(a, |pattern| pattern.parse(text.as_str()))?;
             Ok(parsed.map_or(i64::MIN, |(local, zone)| {
-                zone.unwrap_or(context.zone).to_instant(local).millis / 1_000
+                legacy_instant(zone.unwrap_or(context.zone), local).millis / 1_000
             }))
         })
 }
@@ -179,8 +179,14 @@ fn convert_zone(call: Call) -> Result<Expr> {
     call.takes(&[Text, Text, Text])?
         .strict(T::String, move |a| {
             let [from, to] = [&a[1], &a[2]].map(|name| legacy_zone(name.as_str()));
-            Some(pattern.format(from.to_instant(pattern.parse(a[0].as_str())?.0), to))
+            Some(pattern.format(legacy_instant(from, pattern.parse(a[0].as_str())?.0), to))
         })
+}
+
+/// `SimpleDateFormat` takes the later instant of a local time that occurs twice.
+fn legacy_instant(zone: Zone, local: Timestamp) -> Timestamp {
+    zone.to_instant(local)
+        .max(Timestamp::from_millis(zone.last_instant(local.millis)))
 }
 
 /// Java's `TimeZone` knows some abbreviations, and takes every unknown name for UTC.

@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use flow_format::Charset;
 use flow_model::{DataType as T, Value};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
@@ -32,6 +33,9 @@ pub(super) const FUNCTIONS: Family = &[
         c.takes(&[Text])?
             .fallible(T::String, |a, _| from_base64(a[0].as_str()))
     }),
+    (&["ENCODE"], encode),
+    (&["DECODE"], decode),
+    (&["HASH_CODE"], |c| unary(c, T::Int, hash_code)),
     (&["BIN"], |c| {
         c.takes(&[Int])?
             .strict(T::String, |a| format!("{:b}", a[0].as_int()))
@@ -89,6 +93,29 @@ fn from_base64(text: &str) -> Result<Value> {
             .decode(text.trim_end_matches('='))
             .map_err(|cause| format!("cannot decode '{text:.100}' as Base64: {cause}"))?,
     ))
+}
+
+fn hash_code(text: &str) -> Value {
+    let hash = Value::string(text).java_hash() as i32;
+    Value::Int(hash.wrapping_abs().into())
+}
+
+fn encode(call: Call) -> Result<Expr> {
+    let call = call.takes(&[Text, Text])?;
+    let charset = call.pattern(1, "", Charset::parse)?;
+    call.fallible(T::Bytes, move |a, _| {
+        let mut out = Vec::new();
+        charset.with(a, |charset| charset.encode(a[0].as_str(), &mut out))?;
+        Ok(Value::Bytes(out.into()))
+    })
+}
+
+fn decode(call: Call) -> Result<Expr> {
+    let call = call.takes(&[Binary, Text])?;
+    let charset = call.pattern(1, "", Charset::parse)?;
+    call.fallible(T::String, move |a, _| {
+        charset.with(a, |charset| charset.decode(a[0].as_bytes()))
+    })
 }
 
 fn to_hex(call: Call) -> Result<Expr> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use flow_format::json::{Settings, supports, write_string, write_value};
-use flow_model::{DataType as T, Value, Zone};
+use flow_model::{DataType as T, Value, Zone, decimal};
 use serde_json::Value as Json;
 
 use super::Family;
@@ -11,8 +11,8 @@ use super::string::unary;
 use crate::call::Call;
 use crate::call::Param::{Any, Text};
 use crate::cast::convert;
-use crate::json_path::JsonPath;
-use crate::text_form::utf8;
+use crate::json_path::{JsonPath, items, members};
+use crate::text_form::{to_text, utf8};
 use crate::{Expr, ExprKind, Result};
 
 pub(super) const FUNCTIONS: Family = &[
@@ -24,16 +24,33 @@ pub(super) const FUNCTIONS: Family = &[
     (&["JSON_VALUE"], value),
     (&["JSON_QUERY"], query),
     (&["JSON_OBJECT", "JSON_ARRAY"], construct),
-    (&["JSON_STRING", "JSON_QUOTE"], serialize),
-    (&["JSON_UNQUOTE"], |c| {
-        unary(c, T::String, |text| {
-            serde_json::from_str::<String>(text)
-                .as_deref()
-                .unwrap_or(text)
-                .into()
-        })
-    }),
+    (&["JSON_STRING"], serialize),
+    (&["JSON_QUOTE"], |c| unary(c, T::String, quote)),
+    (&["JSON_UNQUOTE"], |c| unary(c, T::String, unquote)),
 ];
+
+/// How deeply the result of JSON_QUERY may nest.
+const DEPTH_MAX: usize = 128;
+
+/// Also escapes the slash and everything beyond ASCII.
+fn quote(text: &str) -> Value {
+    let mut out = String::new();
+    for unit in Json::from(text).to_string().encode_utf16() {
+        match u8::try_from(unit) {
+            Ok(b'/') => out += r"\/",
+            Ok(ascii @ ..0x80) => out.push(ascii.into()),
+            _ => out += &format!(r"\u{unit:04x}"),
+        }
+    }
+    out.into()
+}
+
+fn unquote(json: &str) -> Value {
+    serde_json::from_str::<String>(json)
+        .as_deref()
+        .unwrap_or(json)
+        .into()
+}
 
 fn is_json(text: &str, kind: &str) -> bool {
     serde_json::from_str::<Json>(text).is_ok_and(|json| match kind {
@@ -78,14 +95,7 @@ fn value(call: Call) -> Result<Expr> {
         let found = path.with(a, |path| path.expect(path.select(a[0].as_str())?, true))?;
         let converted = match found {
             Ok(None) => return fallback(&a[3], &a[4], "the result is empty"),
-            Ok(Some(json)) => convert(
-                &json
-                    .as_str()
-                    .map_or_else(|| json.to_string().into(), Value::string),
-                &T::String,
-                &result,
-                Zone::UTC,
-            ),
+            Ok(Some(json)) => convert(&unquote(&json), &T::String, &result, Zone::UTC),
             Err(cause) => Err(cause),
         };
         converted.or_else(|cause| fallback(&a[5], &a[6], &cause))
@@ -95,26 +105,73 @@ fn value(call: Call) -> Result<Expr> {
 fn query(call: Call) -> Result<Expr> {
     let path = call.pattern(1, "", JsonPath::new)?;
     call.takes(&[Text; 5])?.fallible(T::String, move |a, _| {
-        let wrap = |json: Json| match (a[2].as_str(), json.is_array()) {
-            ("UNCONDITIONAL", _) | ("CONDITIONAL", false) => Json::Array(vec![json]),
+        let wrap = |json: String| match (a[2].as_str(), json.starts_with('[')) {
+            ("UNCONDITIONAL", _) | ("CONDITIONAL", false) => format!("[{json}]"),
             _ => json,
         };
         match path.with(a, |path| {
             path.expect(path.select(a[0].as_str())?.map(wrap), false)
         })? {
-            Ok(Some(mut json)) => {
-                json.sort_all_objects();
-                Ok(json.to_string().into())
-            }
+            Ok(Some(json)) => normalize(&json, 0)
+                .map(|text| utf8(&text))
+                .or_else(|cause| fallback(&a[4], &Value::Null, &cause)),
             Ok(None) => fallback(&a[3], &Value::Null, "the result is empty"),
             Err(cause) => fallback(&a[4], &Value::Null, &cause),
         }
     })
 }
 
+/// Removes white space and sorts members.
+fn normalize(json: &str, depth: usize) -> Result<Vec<u8>> {
+    match json.bytes().next() {
+        _ if depth > DEPTH_MAX => Err(format!("the value nests deeper than {DEPTH_MAX} levels")),
+        Some(b'{') => object(
+            members(json)
+                .iter()
+                .map(|(name, value)| (name.as_str(), normalize(value.get(), depth + 1))),
+        ),
+        Some(b'[') => array(
+            items(json)
+                .iter()
+                .map(|item| normalize(item.get(), depth + 1)),
+        ),
+        Some(b'"') => encode(&unquote(json), &T::String),
+        _ => Ok(json.into()),
+    }
+}
+
+/// A DOUBLE as Java writes it after a conversion to `BigDecimal`: `0.00010`, `2.0E+7`.
+fn double_text(number: f64) -> String {
+    let text = to_text(&(number + 0.0).into(), &T::Double, Zone::UTC);
+    let (mantissa, exponent) = text
+        .as_str()
+        .split_once('E')
+        .unwrap_or((text.as_str(), "0"));
+    let exponent: isize = exponent.parse().unwrap_or_default();
+    let places = mantissa
+        .bytes()
+        .rev()
+        .take_while(u8::is_ascii_digit)
+        .count();
+    match places.checked_add_signed(-exponent) {
+        Some(scale) if exponent >= -6 => format!("{:.scale$}", number + 0.0),
+        _ => format!("{mantissa}E{exponent:+}"),
+    }
+}
+
 /// Unlike the `json` format, the functions sort the members of objects.
 fn encode(value: &Value, data_type: &T) -> Result<Vec<u8>> {
     match (value, data_type) {
+        (Value::Decimal(digits), _) => {
+            let mut out = Vec::new();
+            decimal::write(
+                &mut out,
+                (*digits, data_type.scale()),
+                decimal::Notation::Java,
+            );
+            Ok(out)
+        }
+        (Value::Double(number), _) if number.is_finite() => Ok(double_text(*number).into()),
         (Value::List(values), T::Array(element)) => {
             array(values.iter().map(|value| encode(value, element)))
         }
@@ -131,7 +188,7 @@ fn encode(value: &Value, data_type: &T) -> Result<Vec<u8>> {
         ),
         _ => {
             let (mut out, mut settings) = (Vec::new(), Settings::default());
-            (settings.iso, settings.plain_decimals) = (true, true);
+            settings.iso = true;
             write_value(&mut out, value, data_type, &settings)
                 .map_err(|error| error.to_string())?;
             Ok(out)

@@ -1,7 +1,7 @@
 //! LIKE, SIMILAR TO and Java's regular expressions.
 
-use fancy_regex::{NoExpand, Regex};
-use flow_model::{DataType as T, Value};
+use fancy_regex::{Match, Regex};
+use flow_model::{DataType as T, Value, sort_as_hash_map};
 
 use super::{Family, string};
 use crate::call::Call;
@@ -12,7 +12,7 @@ pub(super) const FUNCTIONS: Family = &[
     (&["LIKE", "SIMILAR"], like),
     (&["REGEXP"], |c| {
         bind(c, &[], T::Boolean, |regex, text, _| {
-            Ok(regex.is_match(text).map_err(failed)?.into())
+            Ok((!regex.as_str().is_empty() && regex.is_match(text).map_err(failed)?).into())
         })
     }),
     (&["REGEXP_REPLACE"], |c| {
@@ -25,10 +25,7 @@ pub(super) const FUNCTIONS: Family = &[
     }),
     (&["REGEXP_COUNT"], |c| {
         bind(c, &[], T::Int, |regex, text, _| {
-            regex
-                .find_iter(text)
-                .try_fold(0, |count, found| found.map_err(failed).map(|_| count + 1))
-                .map(Value::Int)
+            Ok(Value::Int(all_matches(regex, text)?.len() as i64))
         })
     }),
     (&["REGEXP_INSTR"], |c| {
@@ -104,10 +101,33 @@ fn bind(
 }
 
 fn replace(regex: &Regex, text: &str, replacement: Option<&Value>) -> Result<Value> {
-    regex
-        .try_replacen(text, 0, NoExpand(replacement.map_or("", Value::as_str)))
-        .map(Value::string)
-        .map_err(failed)
+    let (mut out, mut end) = (String::new(), 0);
+    for found in all_matches(regex, text)? {
+        out += &text[end..found.start()];
+        out += replacement.map_or("", Value::as_str);
+        end = found.end();
+    }
+    Ok((out + &text[end..]).into())
+}
+
+/// Unlike the crate's iterator, Java also finds an empty match directly after another match.
+fn all_matches<'a>(regex: &Regex, text: &'a str) -> Result<Vec<Match<'a>>> {
+    let (mut all, mut at) = (Vec::new(), 0);
+    while let Some(found) = regex.find_from_pos(text, at).map_err(failed)? {
+        // `\K` in a look-behind can move the start backwards.
+        if found.start() < at {
+            break;
+        }
+        all.push(found);
+        at = found.end();
+        if found.range().is_empty() {
+            let Some(next) = text[at..].chars().next() else {
+                break;
+            };
+            at += next.len_utf8();
+        }
+    }
+    Ok(all)
 }
 
 fn group_index(regex: &Regex, group: i64) -> Option<usize> {
@@ -129,14 +149,14 @@ fn extract_all(regex: &Regex, text: &str, group: Option<&Value>) -> Result<Value
     let Some(group) = group_index(regex, group.map_or(1, Value::as_int)) else {
         return Ok(Value::Null);
     };
-    regex
-        .captures_iter(text)
-        .map(|groups| {
+    all_matches(regex, text)?
+        .iter()
+        .map(|found| {
+            let groups = regex
+                .captures_from_pos(text, found.start())
+                .map_err(failed)?;
             Ok(Value::from(
-                groups
-                    .map_err(failed)?
-                    .get(group)
-                    .map(|found| found.as_str()),
+                groups.and_then(|groups| Some(groups.get(group)?.as_str())),
             ))
         })
         .collect()
@@ -163,14 +183,15 @@ fn to_map(call: Call) -> Result<Expr> {
                     None => (pair.into(), Value::Null),
                 })
             };
-            within
-                .with(a, |regex| {
-                    pairs
-                        .iter()
-                        .map(|pair| entry(regex, pair))
-                        .collect::<Result<_>>()
-                })?
-                .map(Value::map)
+            let entries = within.with(a, |regex| {
+                pairs
+                    .iter()
+                    .map(|pair| entry(regex, pair))
+                    .collect::<Result<_>>()
+            })??;
+            let mut entries = Value::unique_entries(entries);
+            sort_as_hash_map(&mut entries, Value::java_hash, Some(pairs.len()));
+            Ok(Value::Map(entries.into()))
         },
     )
 }

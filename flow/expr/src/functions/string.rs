@@ -4,7 +4,7 @@ use flow_model::{DataType as T, Value, number};
 
 use super::Family;
 use crate::call::Call;
-use crate::call::Param::{Any, Binary, Int, Text};
+use crate::call::Param::{Binary, Int, Text};
 use crate::{Expr, Result};
 
 pub(super) const FUNCTIONS: Family = &[
@@ -176,15 +176,7 @@ pub(super) fn join<'a>(parts: impl Iterator<Item = &'a Value>, separator: &Value
 }
 
 fn concat(call: Call) -> Result<Expr> {
-    let mut call = call.takes_repeated(&[Any], Any)?;
-    for index in 0..call.args.len() {
-        call.require(!matches!(
-            call.type_of(index),
-            T::Bytes | T::Array(_) | T::Map(..) | T::Row(_)
-        ))?;
-        call.convert(index, &T::String)?;
-    }
-    call.strict(T::String, |a| {
+    call.takes_repeated(&[Text], Text)?.strict(T::String, |a| {
         Value::String(a.iter().map(Value::as_str).collect())
     })
 }

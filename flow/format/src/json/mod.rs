@@ -16,7 +16,7 @@ pub struct Settings {
     /// `timestamp-format.standard` is `ISO-8601`.
     pub iso: bool,
     /// `encode.decimal-as-plain-number`.
-    pub plain_decimals: bool,
+    plain_decimals: bool,
     pub(crate) ignore_errors: bool,
     fail_on_missing: bool,
     omit_nulls: bool,

@@ -138,11 +138,7 @@ pub fn write_value(
             close(out, b'}');
         }
         (Value::Decimal(digits), DataType::Decimal(_, scale)) if settings.plain_decimals => {
-            let (mut digits, mut scale) = (*digits, *scale);
-            while scale > 0 && digits % 10 == 0 {
-                (digits, scale) = (digits / 10, scale - 1);
-            }
-            decimal::write(out, (digits, scale), Notation::Plain);
+            decimal::write(out, (*digits, *scale), Notation::Plain);
         }
         _ => {
             let quoted = data_type.is_temporal()

@@ -92,7 +92,8 @@ impl FileTable {
                 .iter()
                 .map(|column| field(&table.columns[*column]))
                 .collect(),
-        )?;
+        )?
+        .for_files();
         let rolling =
             |key| Ok::<_, String>(options.duration(key)?.unwrap_or(Duration::from_mins(30)));
         Ok(Self {
