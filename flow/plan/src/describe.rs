@@ -3,7 +3,7 @@
 use flow_expr::ExprKind;
 use flow_model::Value;
 
-use crate::{Aggregate, Keyed, Node, Operator, Plan, SortKey};
+use crate::{Aggregate, Keyed, Node, Operator, Plan, SortKey, lineage};
 
 /// The state of one operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -153,13 +153,15 @@ impl Plan {
     }
 
     /// The columns of an input. The planner puts a projection before each stateful operator, which shows the unused ones.
-    fn stored_columns(&self, input: &Node) -> String {
+    fn stored_columns(&self, input: &Node, lineage: &[String]) -> String {
         let unused = |index: usize| matches!(&input.operator, Operator::Project(exprs) if exprs[index].kind == ExprKind::Literal(Value::Null));
         let columns = input.columns.iter().enumerate().map(|(index, column)| {
             if unused(index) {
                 "_".to_owned()
-            } else {
+            } else if lineage[index] == column.name {
                 format!("{} {}", column.name, column.data_type)
+            } else {
+                format!("{} {} = {}", column.name, column.data_type, lineage[index])
             }
         });
         format!(
@@ -169,17 +171,30 @@ impl Plan {
         )
     }
 
-    /// The windows that feed a node. State of other windows would close with partial results.
-    fn windows_before(&self, node: usize) -> String {
+    /// What decides which rows a node holds. State of other windows or join intervals would give partial results, and
+    /// another filter on updates would retract rows that were never added, or leave rows behind.
+    fn conditions(&self, node: usize, lineage: &[Vec<String>]) -> String {
         let upstream = self.nodes.iter().zip(self.reachable(|index| index == node));
         upstream
-            .filter(|(node, feeds)| *feeds && matches!(node.operator, Operator::Windows(..)))
-            .map(|(node, _)| format!(" in {}", self.details(node)))
+            .filter(|(_, feeds)| *feeds)
+            .filter_map(|(node, _)| match &node.operator {
+                Operator::Windows(..) => Some(format!(" in {}", self.details(node))),
+                Operator::Filter(expr) if node.updates => Some(format!(
+                    " where {}",
+                    lineage::of_expr(expr, &lineage[node.inputs[0]])
+                )),
+                Operator::Keyed {
+                    logic: Keyed::IntervalJoin(.., Some((from, to))),
+                    ..
+                } => Some(format!(" within {from} to {to} ms")),
+                _ => None,
+            })
             .collect()
     }
 
     /// The state of each stateful operator.
     pub fn states(&self) -> Vec<StateDescription> {
+        let lineage = lineage::of_columns(self);
         let mut states: Vec<StateDescription> = Vec::new();
         for (root, node) in self.nodes.iter().enumerate() {
             let Operator::Sink(sink) = node.operator else {
@@ -205,13 +220,11 @@ impl Plan {
                 let schema = format!(
                     "{} of {}",
                     self.details(node),
-                    list(
-                        node.inputs
-                            .iter()
-                            .map(|input| self.stored_columns(&self.nodes[*input]))
-                    )
+                    list(node.inputs.iter().map(|input| {
+                        self.stored_columns(&self.nodes[*input], &lineage[*input])
+                    }))
                 );
-                let schema = schema + &self.windows_before(index);
+                let schema = schema + &self.conditions(index, &lineage);
                 states.push(StateDescription {
                     node: index,
                     prefix: prefix(&name),
@@ -220,7 +233,38 @@ impl Plan {
                 });
             }
         }
+        // Equal states are named by their order. Their filters keep them from changing places unnoticed.
+        let unnumbered: Vec<_> = states
+            .iter()
+            .map(|state| {
+                (
+                    state.name.trim_end_matches('+').to_owned(),
+                    state.schema.clone(),
+                )
+            })
+            .collect();
+        for (state, own) in states.iter_mut().zip(&unnumbered) {
+            if unnumbered.iter().filter(|other| *other == own).count() > 1 {
+                state.schema += &self.selection(state.node, &lineage);
+            }
+        }
         states
+    }
+
+    /// The tables and filters that feed a node.
+    fn selection(&self, node: usize, lineage: &[Vec<String>]) -> String {
+        let upstream = self.nodes.iter().zip(self.reachable(|index| index == node));
+        upstream
+            .filter(|(_, feeds)| *feeds)
+            .filter_map(|(node, _)| match &node.operator {
+                Operator::Source(..) => Some(format!(" from {}", self.details(node))),
+                Operator::Filter(expr) => Some(format!(
+                    " where {}",
+                    lineage::of_expr(expr, &lineage[node.inputs[0]])
+                )),
+                _ => None,
+            })
+            .collect()
     }
 }
 

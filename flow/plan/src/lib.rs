@@ -2,6 +2,7 @@
 
 mod aggregate;
 mod describe;
+mod lineage;
 mod node;
 mod prune;
 mod table;

@@ -89,6 +89,33 @@ fn state_keeps_its_name_when_a_filter_is_added_and_changes_its_schema_with_its_m
 }
 
 #[test]
+fn state_changes_with_aliased_expressions_filters_on_updates_and_join_intervals() {
+    for script in [
+        "SELECT SUM(x) FROM (SELECT v * ? AS x FROM t)",
+        "SELECT COUNT(*) FROM (SELECT k + ? AS x FROM t) WHERE x > 0 GROUP BY x",
+        "SELECT SUM(v) FROM (SELECT v FROM t UNION ALL SELECT v * ? FROM t)",
+        "SELECT SUM(n) FROM (SELECT COUNT(*) AS n FROM t GROUP BY v) WHERE n > ?",
+        "SELECT a.k FROM t a, t b WHERE a.v = b.v AND a.ts BETWEEN b.ts AND b.ts + INTERVAL '?' HOUR",
+    ] {
+        let states = |number| plan(&script.replace('?', number)).unwrap().states();
+        assert_eq!(states("2"), states("2"), "{script}");
+        assert_ne!(states("2"), states("3"), "{script}");
+    }
+}
+
+#[test]
+fn reordered_branches_do_not_exchange_their_state() {
+    let states = |a, b| {
+        plan(&format!(
+            "SELECT SUM(v) FROM t WHERE k = {a} UNION ALL SELECT SUM(v) FROM t WHERE k = {b}"
+        ))
+        .unwrap()
+        .states()
+    };
+    assert_ne!(states(1, 2), states(2, 1));
+}
+
+#[test]
 fn mutated_scripts_give_a_plan_or_an_error() {
     let prelude = std::fs::read_to_string("../flink/prelude.sql").unwrap();
     let cases = std::fs::read_dir("../flink/cases")
