@@ -22,6 +22,14 @@ impl Logic for TemporalJoin {
         if side == 1 && (kind == Kind::UpdateBefore || has_null_key(scope)) {
             return Ok(());
         }
+        if side == 1 && kind == Kind::Delete && values[self.times[1].column].is_null() {
+            // A tombstone has only a key. Like a deletion with an old row, it takes the time of the version it deletes.
+            let versions = ints(&[VERSIONS]);
+            match scope.range(&versions, &versions)?.next_back().map(entry) {
+                Some((_, latest)) if !latest.is_empty() => values = latest,
+                _ => return Ok(()),
+            }
+        }
         let time = time_of(self.times[side], &values, &scope.context)?;
         scope.set_timer(
             Clock::Event,

@@ -31,6 +31,36 @@ struct Partition {
     activity: Activity,
     watermark: Option<i64>,
     last_read: Instant,
+    /// It does not become idle before this.
+    active_until: Instant,
+}
+
+impl Partition {
+    /// When an idle source `resumes`, all its partitions count again for a moment. Otherwise the first one fetched would
+    /// advance the watermark alone, and make the others' records late.
+    fn next_activity(
+        &mut self,
+        availability: Availability,
+        resumes: bool,
+        idle_timeout: Option<Duration>,
+        now: Instant,
+    ) -> Activity {
+        if resumes {
+            self.active_until = now + ALIGNMENT_TIMEOUT;
+        }
+        match availability {
+            Availability::Finished => Activity::Finished,
+            Availability::Ready => Activity::Active,
+            _ if now < self.active_until => Activity::Active,
+            // A partition that is behind does not become idle, however long its broker takes.
+            Availability::CaughtUp
+                if idle_timeout.is_some_and(|timeout| now - self.last_read >= timeout) =>
+            {
+                Activity::Idle
+            }
+            _ => self.activity,
+        }
+    }
 }
 
 struct Input {
@@ -226,21 +256,22 @@ impl Input {
                     activity: Activity::Active,
                     watermark: engine.partition_watermark(index, name),
                     last_read: now,
+                    active_until: now,
                 });
             }
+            let resumes = self
+                .partitions
+                .iter()
+                .all(|partition| partition.activity != Activity::Active)
+                && (0..self.partitions.len())
+                    .any(|number| matches!(source.availability(number), Availability::Ready));
             for (number, partition) in self.partitions.iter_mut().enumerate() {
-                let activity = match source.availability(number) {
-                    Availability::Finished => Activity::Finished,
-                    // A partition that is behind is never idle, however long its broker takes.
-                    Availability::CaughtUp
-                        if self
-                            .idle_timeout
-                            .is_some_and(|timeout| now - partition.last_read >= timeout) =>
-                    {
-                        Activity::Idle
-                    }
-                    _ => continue,
-                };
+                let activity = partition.next_activity(
+                    source.availability(number),
+                    resumes,
+                    self.idle_timeout,
+                    now,
+                );
                 if std::mem::replace(&mut partition.activity, activity) != activity {
                     engine.set_partition(index, source.partition_name(number), activity);
                 }
@@ -258,5 +289,33 @@ impl Input {
             engine.finish_source(index);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_idle_partition_holds_the_watermark_when_it_has_records_or_its_source_resumes() {
+        let start = clock::now();
+        let mut partition = Partition {
+            activity: Activity::Active,
+            watermark: None,
+            last_read: start,
+            active_until: start,
+        };
+        for (ms, availability, resumes, expected) in [
+            (5_000, Availability::CaughtUp, false, Activity::Idle),
+            (6_000, Availability::CaughtUp, true, Activity::Active),
+            (6_999, Availability::CaughtUp, false, Activity::Active),
+            (7_000, Availability::CaughtUp, false, Activity::Idle),
+            (8_000, Availability::Ready, false, Activity::Active),
+        ] {
+            let now = start + Duration::from_millis(ms);
+            partition.activity =
+                partition.next_activity(availability, resumes, Some(Duration::from_secs(5)), now);
+            assert_eq!(partition.activity, expected, "at {ms} ms");
+        }
     }
 }

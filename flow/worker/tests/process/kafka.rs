@@ -291,3 +291,38 @@ fn a_job_reads_one_cluster_with_sasl_and_writes_another() {
         .succeeds();
     assert_eq!(to.values("dst"), VALUES.repeat(2));
 }
+
+#[test]
+fn a_tombstone_without_an_event_time_deletes_the_latest_version_of_a_temporal_table() {
+    let broker = Broker::start();
+    broker.create("rates", 3);
+    let rates = [
+        None,
+        Some(r#"{"k":1,"s":1}"#),
+        Some(r#"{"k":1,"s":5}"#),
+        None,
+        None,
+        Some(r#"{"k":1,"s":8}"#),
+    ];
+    broker.send(batches(
+        "rates",
+        1,
+        rates.map(|value| NewRecord {
+            key: Some(br#"{"k":1}"#),
+            value: value.map(str::as_bytes),
+            ..record("")
+        }),
+    ));
+    broker.produce(
+        "orders",
+        &[r#"{"k":1,"s":2}"#, r#"{"k":1,"s":7}"#, r#"{"k":1,"s":9}"#],
+    );
+    let columns = "k INT, s BIGINT, t AS TO_TIMESTAMP_LTZ(s, 0), WATERMARK FOR t AS t";
+    let script = broker.upsert_table("rates", columns, BOUNDED)
+        + &broker.table("orders", columns, &format!("{EARLIEST}{BOUNDED}"))
+        + "SELECT o.s, r.s FROM orders o LEFT JOIN rates FOR SYSTEM_TIME AS OF o.t r ON o.k = r.k;";
+    assert_eq!(
+        Workspace::new(&script).run().succeeds(),
+        "+I[2, 1]\n+I[7, null]\n+I[9, 8]\n"
+    );
+}
