@@ -57,6 +57,12 @@ impl Script {
             path.display().to_string()
         };
         let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+        // With only carriage returns as line ends, a comment would hide the rest of the script.
+        let text = if text.contains('\n') {
+            text
+        } else {
+            text.replace('\r', "\n").into()
+        };
         if is_malformed || text.contains('\0') {
             let line = text
                 .lines()

@@ -30,6 +30,11 @@ fn check_reads_windows_files_and_names_wrong_options() {
         workspace.flow("check job.sql").succeeds(),
         "job 'job' is valid\n"
     );
+    workspace.write(
+        "job.sql",
+        format!("-- comment\n{}", script()).replace('\n', "\r"),
+    );
+    workspace.flow("check job.sql").succeeds();
     for (from, to, message) in [
         ("'kafka'", "'hbase'", "connector 'hbase' is not supported"),
         ("'kafka'", "'upsert-kafka'", "needs a PRIMARY KEY"),
