@@ -10,11 +10,13 @@ use thalweg_cluster::rebuild::{self, Found};
 use thalweg_cluster::{committed, metadata_log, snapshot};
 use thalweg_log::{GroupId, disk::RealDisk, journal::JournalOptions, limits::MANIFEST_BYTES_MIN};
 use thalweg_metadata::MetadataRecord as R;
+use thalweg_metadata::acl::Acl;
 use thalweg_metadata::limits::VOTERS_MAX;
 use thalweg_metadata::record::{
-    BrokerRegistered, ClusterFounded, ClusterIdSet, NodeJoined, ProducerIdsAllocated, Replica,
-    VotersChosen,
+    AclSet, BrokerRegistered, ClusterFounded, ClusterIdSet, NodeJoined, ProducerIdsAllocated,
+    Replica, VotersChosen,
 };
+use thalweg_model::acl::{Operation, PatternType, Permission, ResourceType};
 use thalweg_model::{BrokerId, Now, Offset, ProducerId};
 use thalweg_replica::{PartitionSpec, Shard, ShardConfig};
 
@@ -38,8 +40,24 @@ struct Stopped {
     group: GroupId,
     spec: PartitionSpec,
     records: Vec<R>,
-    end: Offset,
-    is_damaged: bool,
+    recency: Recency,
+}
+
+/// Orders metadata logs: the newest wins, and an intact one only breaks a tie.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Recency {
+    end: i128,
+    is_intact: bool,
+}
+
+impl Recency {
+    /// A log that lost all its records ends where it starts.
+    fn new(log_start: i128, read_to: Offset, is_damaged: bool) -> Self {
+        Self {
+            end: log_start.max(read_to.value().into()),
+            is_intact: !is_damaged,
+        }
+    }
 }
 
 /// Recovers the partitions of a stopped node.
@@ -58,9 +76,10 @@ fn open(path: &Path, now: Now) -> Result<Stopped> {
     let (id, data) = open_existing(path)?;
     let mut shard = open_shard(&data, now)?;
     let (group, spec) = metadata_log::find(&shard).context("a directory has no metadata log")?;
-    let mut is_damaged = shard
+    let log_start = shard
         .replica_gauges(group)
-        .is_some_and(|log| log.log_start > 0);
+        .map_or(0, |log| i128::from(log.log_start));
+    let mut is_damaged = log_start > 0;
     let (mut records, mut end) = (Vec::new(), Offset::ZERO);
     loop {
         let batches = committed::next(&mut shard, group, end)?;
@@ -72,8 +91,7 @@ fn open(path: &Path, now: Now) -> Result<Stopped> {
                 group,
                 spec,
                 records,
-                end,
-                is_damaged,
+                recency: Recency::new(log_start, end, is_damaged),
             });
         }
         for batch in batches {
@@ -126,6 +144,36 @@ fn cluster(nodes: &[Stopped], now: Now) -> Vec<R> {
     records
 }
 
+/// Gives every resource an ACL, so that `allow.everyone.if.no.acl.found` opens nothing on any node.
+fn guard_acls() -> [R; 6] {
+    [
+        ResourceType::Topic,
+        ResourceType::Group,
+        ResourceType::Cluster,
+        ResourceType::TransactionalId,
+        ResourceType::DelegationToken,
+        ResourceType::User,
+    ]
+    .map(|resource| {
+        R::AclSet(AclSet {
+            id: random_uuid(),
+            acl: Acl {
+                resource,
+                pattern: PatternType::Literal,
+                name: if resource == ResourceType::Cluster {
+                    "kafka-cluster".into()
+                } else {
+                    "*".into()
+                },
+                principal: "User:thalweg-repair".into(),
+                host: "*".into(),
+                operation: Operation::All,
+                permission: Permission::Deny,
+            },
+        })
+    })
+}
+
 pub(crate) fn repair(options: &RepairOptions) -> Result<Listing> {
     let now = Clock::start().now();
     let nodes = options
@@ -136,7 +184,7 @@ pub(crate) fn repair(options: &RepairOptions) -> Result<Listing> {
     ensure!(
         nodes
             .iter()
-            .any(|of| of.is_damaged || of.data.path.join(UNFINISHED).exists()),
+            .any(|of| !of.recency.is_intact || of.data.path.join(UNFINISHED).exists()),
         "the metadata log is complete: there is nothing to repair"
     );
     let mut found = Vec::new();
@@ -169,7 +217,7 @@ pub(crate) fn repair(options: &RepairOptions) -> Result<Listing> {
     }
     let best = nodes
         .iter()
-        .max_by_key(|of| (!of.is_damaged, of.end))
+        .max_by_key(|of| of.recency)
         .context("no directory is named")?;
     let mut notices = vec![LOST.to_owned()];
     let image = rebuild::image(
@@ -177,6 +225,8 @@ pub(crate) fn repair(options: &RepairOptions) -> Result<Listing> {
         &found,
         &mut notices,
     )?;
+    let (image, _) = image.apply(&guard_acls())?;
+    notices.push("the ACLs of User:thalweg-repair keep allow.everyone.if.no.acl.found from taking effect: delete them after you have recreated yours".to_owned());
     if !options.dry_run {
         replace_logs(nodes, &image.to_records(), &notices, now)
             .context("the repair is unfinished: run it again")?;
@@ -192,7 +242,12 @@ pub(crate) fn repair(options: &RepairOptions) -> Result<Listing> {
     })
 }
 
-fn replace_logs(nodes: Vec<Stopped>, records: &[R], notices: &[String], now: Now) -> Result<()> {
+fn replace_logs(
+    mut nodes: Vec<Stopped>,
+    records: &[R],
+    notices: &[String],
+    now: Now,
+) -> Result<()> {
     let voters: Vec<_> = nodes
         .iter()
         .take(VOTERS_MAX)
@@ -201,6 +256,8 @@ fn replace_logs(nodes: Vec<Stopped>, records: &[R], notices: &[String], now: Now
     for node in &nodes {
         append(&node.data.path.join(UNFINISHED), "")?;
     }
+    // The newest log goes last, or a repeated run could choose an outdated one.
+    nodes.sort_by_key(|of| of.recency);
     let mut locked = Vec::new();
     for node in nodes {
         let name = format!("{}.{}", node.spec.directory(), random_uuid());
@@ -230,4 +287,17 @@ fn append(path: &Path, text: &str) -> Result<()> {
         Ok(rustix::fs::syncfs(file)?)
     };
     write().with_context(|| format!("cannot write {}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_intact_log_wins_only_if_no_log_is_newer() {
+        let intact = Recency::new(0, Offset::new(10), false);
+        assert!(intact < Recency::new(8, Offset::new(11), true));
+        assert!(intact < Recency::new(11, Offset::ZERO, true));
+        assert!(intact > Recency::new(8, Offset::new(10), true));
+    }
 }

@@ -78,3 +78,15 @@ fn an_interrupted_repair_blocks_the_start_until_it_is_repeated() {
     trio.start_missing();
     has_everything(trio.running[0].as_ref().unwrap());
 }
+
+#[test]
+fn a_node_without_the_marker_file_stays_closed() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    unpack("4e3d9af-expired-1", dir);
+    assert!(repair(&[dir]));
+    std::fs::remove_file(dir.join("acls.lost")).unwrap();
+    let broker = Broker::start_with(dir, &[AUTHORIZER, "allow.everyone.if.no.acl.found=true"]);
+    let topics = done(&broker, &["topic", "list"], b"");
+    assert!(!topics.contains("solo"), "{topics}");
+}
