@@ -213,7 +213,8 @@ impl Lexer {
 impl Decode for Csv {
     fn decode(&self, record: &[u8], rows: &mut Vec<Row>) -> Result<(), RecordError> {
         let text = text_of(record)?;
-        if text.is_empty() || self.is_comment(text.as_bytes()) {
+        // With a single column, an empty record is an empty cell.
+        if (text.is_empty() && self.fields.len() > 1) || self.is_comment(text.as_bytes()) {
             return Ok(());
         }
         let (mut cells, columns) = (self.cells(text)?, self.fields.len());

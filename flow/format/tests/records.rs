@@ -104,3 +104,11 @@ fn an_error_names_field_and_cause() {
     );
     assert!(error("debezium-json", br#"{"op":"d"}"#).contains("REPLICA IDENTITY FULL"));
 }
+
+#[test]
+fn an_empty_csv_record_is_a_row_of_a_table_with_one_column() {
+    assert_eq!(
+        decode(&format("csv", 1), b"").unwrap(),
+        [Row::insert(vec!["".into()])]
+    );
+}
