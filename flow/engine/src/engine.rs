@@ -1,6 +1,7 @@
 //! Moves batches of events through the graph.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use flow_expr::Context;
 use flow_model::Row;
@@ -46,6 +47,10 @@ pub struct OperatorStats {
     pub watermark: Option<i64>,
     /// Memory of its cached state.
     pub cache_bytes: usize,
+    /// The size of its keys and values after the last epoch, cached or not, without timers.
+    pub state_bytes: u64,
+    /// The time spent in it, if the engine [has a clock](Engine::measure_with).
+    pub busy: Duration,
 }
 
 struct Stage {
@@ -59,6 +64,7 @@ struct Stage {
     output: Vec<Event>,
     rows_in: u64,
     rows_out: u64,
+    busy: Duration,
 }
 
 /// A running job.
@@ -68,6 +74,7 @@ pub struct Engine {
     sources: Vec<SourceWatermark>,
     outputs: Vec<Vec<Row>>,
     now_ms: Option<i64>,
+    clock: Option<fn() -> Instant>,
 }
 
 fn count_rows(events: &[Event]) -> u64 {
@@ -101,6 +108,7 @@ impl Engine {
                 output: Vec::new(),
                 rows_in: 0,
                 rows_out: 0,
+                busy: Duration::ZERO,
             });
         }
         for state in plan.states() {
@@ -129,7 +137,13 @@ impl Engine {
             stages,
             sources,
             now_ms: None,
+            clock: None,
         })
+    }
+
+    /// Measures the time spent in each operator. No result depends on this clock.
+    pub fn measure_with(&mut self, clock: fn() -> Instant) {
+        self.clock = Some(clock);
     }
 
     /// Declares a partition or changes its activity. All partitions are declared before the first push.
@@ -226,6 +240,11 @@ impl Engine {
                 late_rows: stage.keyed.as_ref().map_or(0, KeyedOperator::late_rows),
                 watermark: Some(stage.watermark).filter(|time| *time > i64::MIN),
                 cache_bytes: stage.keyed.as_ref().map_or(0, KeyedOperator::cache_bytes),
+                state_bytes: stage
+                    .keyed
+                    .as_ref()
+                    .map_or(0, |keyed| keyed.state_bytes.max(0) as u64),
+                busy: stage.busy,
             });
         stats.collect()
     }
@@ -304,6 +323,7 @@ impl Engine {
             .enumerate()
             .filter(|(_, node)| !node.inputs.is_empty())
         {
+            let started = self.clock.map(|clock| (clock, clock()));
             let events = merge_inputs(&mut self.stages, index, &node.inputs);
             let stage = &mut self.stages[index];
             stage.rows_in += count_rows(&events);
@@ -312,15 +332,19 @@ impl Engine {
                 let queued = output.len();
                 sink::write(&self.plan.sinks[index], events, output)?;
                 stage.rows_out = before + (output.len() - queued) as u64;
-                continue;
+            } else {
+                stage.output = match &mut stage.keyed {
+                    Some(keyed) => keyed.process(events, stage.context.now_ms)?,
+                    None => stateless::process(
+                        node,
+                        events,
+                        &mut stage.context,
+                        self.plan.settings.zone,
+                    )?,
+                };
+                stage.rows_out += count_rows(&stage.output);
             }
-            stage.output = match &mut stage.keyed {
-                Some(keyed) => keyed.process(events, stage.context.now_ms)?,
-                None => {
-                    stateless::process(node, events, &mut stage.context, self.plan.settings.zone)?
-                }
-            };
-            stage.rows_out += count_rows(&stage.output);
+            stage.busy += started.map_or(Duration::ZERO, |(clock, started)| clock() - started);
         }
         Ok(())
     }

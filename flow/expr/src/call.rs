@@ -178,14 +178,19 @@ impl Call {
         body: impl Fn(&Value, &Value) -> Result<Value> + Send + Sync + 'static,
     ) -> Result<Expr> {
         self.lazy(data_type, move |args, row, context| {
-            let (a, b) = (
-                args[0].eval_ref(row, context)?,
-                args[1].eval_ref(row, context)?,
-            );
-            if a.is_null() || b.is_null() {
-                Ok(Value::Null)
-            } else {
-                body(&a, &b)
+            let strict = |a: &Value, b: &Value| {
+                if a.is_null() || b.is_null() {
+                    Ok(Value::Null)
+                } else {
+                    body(a, b)
+                }
+            };
+            match (args[0].borrowed(row), args[1].borrowed(row)) {
+                (Some(a), Some(b)) => strict(a, b),
+                _ => strict(
+                    &*args[0].eval_ref(row, context)?,
+                    &*args[1].eval_ref(row, context)?,
+                ),
             }
         })
     }

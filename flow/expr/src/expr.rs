@@ -129,6 +129,20 @@ impl Expr {
         }
     }
 
+    /// The value of a literal, a column or a column's field, which need no evaluation.
+    #[inline]
+    pub fn borrowed<'a>(&'a self, row: &'a [Value]) -> Option<&'a Value> {
+        match &self.kind {
+            ExprKind::Column(index) => Some(&row[*index]),
+            ExprKind::Literal(value) => Some(value),
+            ExprKind::Field(parent, index) => match parent.kind {
+                ExprKind::Column(column) => row[column].as_list().get(*index),
+                _ => None,
+            },
+            ExprKind::Call(..) => None,
+        }
+    }
+
     fn eval_field<'a>(
         &'a self,
         index: usize,

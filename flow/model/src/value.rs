@@ -106,6 +106,18 @@ impl Value {
         hash ^ (hash >> 16)
     }
 
+    /// Appends a clone. The usual kinds are written in place, which is much faster than a call and a move.
+    #[inline(always)]
+    pub fn push_to(&self, values: &mut Vec<Self>) {
+        use std::iter::once_with;
+        match self {
+            Self::Null => values.extend(once_with(|| Self::Null)),
+            Self::Int(value) => values.extend(once_with(|| Self::Int(*value))),
+            Self::Timestamp(value) => values.extend(once_with(|| Self::Timestamp(*value))),
+            _ => values.push(self.clone()),
+        }
+    }
+
     /// Whether this is NULL.
     #[inline]
     pub fn is_null(&self) -> bool {

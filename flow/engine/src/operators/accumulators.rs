@@ -48,6 +48,11 @@ impl Accumulators {
         vec![Value::Null; self.width]
     }
 
+    /// The number of values in the state.
+    pub(super) fn width(&self) -> usize {
+        self.width
+    }
+
     /// Adds (1) or retracts (-1) a row.
     pub(super) fn apply(
         &self,
@@ -60,6 +65,14 @@ impl Accumulators {
         self.calls
             .iter()
             .try_for_each(|call| call.apply(scope, &mut state[call.slot..], row, weight))
+    }
+
+    /// Appends the results to `values`, which starts with the state.
+    pub(super) fn push_results(&self, scope: &mut Scope, values: &mut Vec<Value>) -> Result {
+        for call in &self.calls {
+            values.push(call.result(scope, &values[call.slot..])?);
+        }
+        Ok(())
     }
 
     /// Appends the results to `row`.

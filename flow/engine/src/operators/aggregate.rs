@@ -1,10 +1,10 @@
 //! `GROUP BY`, with or without a window in the key. The cell holds the accumulators.
 
-use flow_model::{Row, Value};
+use flow_model::{Kind, Row, Value};
 use flow_plan::Time;
 
 use super::{Accumulators, Logic, Result, Scope, windows};
-use crate::state::decode;
+use crate::state::{decode, decode_into};
 
 pub(super) struct GroupBy {
     pub(super) accumulators: Accumulators,
@@ -14,17 +14,11 @@ pub(super) struct GroupBy {
 }
 
 impl GroupBy {
-    fn result(&self, scope: &mut Scope, state: &[Value]) -> Result<Option<Vec<Value>>> {
-        (state[0].as_int() > 0)
-            .then(|| self.accumulators.results(scope, state, decode(&scope.key)))
-            .transpose()
-    }
-}
-
-impl Logic for GroupBy {
-    fn on_row(&self, scope: &mut Scope, _: usize, row: Row) -> Result {
-        let mut state = match scope.cell()? {
-            Some(state) => state,
+    /// `values` is empty. It gets the accumulators, and behind them the old and the new results.
+    fn update(&self, scope: &mut Scope, row: &Row, values: &mut Vec<Value>) -> Result {
+        let width = self.accumulators.width();
+        match scope.cells.get(&scope.key)? {
+            Some(state) => decode_into(values, state),
             // The retracted row has expired.
             None if !row.kind.adds() => return Ok(()),
             None => {
@@ -35,34 +29,64 @@ impl Logic for GroupBy {
                     }
                     scope.set_timer(window.clock, deadline);
                 }
-                self.accumulators.empty()
+                values.resize(width, Value::Null);
             }
-        };
-        let visible = |scope: &mut Scope, state: &[Value]| {
-            if self.window.is_some() {
-                Ok(None)
-            } else {
-                self.result(scope, state)
-            }
-        };
-        let old = visible(scope, &state)?;
-        self.accumulators
-            .apply(scope, &mut state, &row.values, row.kind.weight())?;
-        let new = visible(scope, &state)?;
-        if self.repeats || old != new {
-            scope.replace(old, new);
         }
-        if state[0].as_int() > 0 {
-            scope.set_cell(&state)
+        let existed = values[0].as_int() > 0;
+        if existed && self.window.is_none() {
+            self.accumulators.push_results(scope, values)?;
+        }
+        self.accumulators
+            .apply(scope, values, &row.values, row.kind.weight())?;
+        let exists = values[0].as_int() > 0;
+        if self.window.is_none() {
+            let middle = values.len();
+            if exists {
+                self.accumulators.push_results(scope, values)?;
+            }
+            let (old, new) = (&values[width..middle], &values[middle..]);
+            if !existed {
+                emit(scope, Kind::Insert, new);
+            } else if !exists {
+                emit(scope, Kind::Delete, old);
+            } else if self.repeats || old != new {
+                if scope.update_before {
+                    emit(scope, Kind::UpdateBefore, old);
+                }
+                emit(scope, Kind::UpdateAfter, new);
+            }
+        }
+        if exists {
+            scope.set_cell(&values[..width])
         } else {
             scope.clear()
         }
     }
+}
+
+fn emit(scope: &mut Scope, kind: Kind, results: &[Value]) {
+    // Few keys have more than three columns.
+    let mut values = Vec::with_capacity(3 + results.len());
+    decode_into(&mut values, &scope.key);
+    values.extend_from_slice(results);
+    scope.emit(kind, values);
+}
+
+impl Logic for GroupBy {
+    fn on_row(&self, scope: &mut Scope, _: usize, row: Row) -> Result {
+        let mut values = std::mem::take(&mut scope.scratch);
+        self.update(scope, &row, &mut values)?;
+        values.clear();
+        scope.scratch = values;
+        Ok(())
+    }
 
     fn on_timer(&self, scope: &mut Scope, _: i64) -> Result {
         if let Some(state) = scope.cell()? {
-            let result = self.result(scope, &state)?;
-            scope.replace(None, result);
+            let result = self
+                .accumulators
+                .results(scope, &state, decode(&scope.key))?;
+            scope.emit(Kind::Insert, result);
         }
         scope.clear()
     }

@@ -56,7 +56,7 @@ impl Logic for IntervalJoin {
             matched = true;
             if !had_matched && self.join.kind.keeps(1 - side) {
                 other.push(true.into());
-                scope.put(&name, &other);
+                scope.put(&name, &other)?;
             }
         }
         let expiry = time.saturating_add(self.lifetime(side));

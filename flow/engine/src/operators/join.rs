@@ -83,7 +83,7 @@ impl RegularJoin {
             }
             if self.join.kind.keeps(1 - side) {
                 counts[1] = after.into();
-                scope.put(&name, &counts);
+                scope.put(&name, &counts)?;
             }
         }
         Ok(matches)
@@ -114,9 +114,9 @@ impl Logic for RegularJoin {
         let expiry = self
             .ttl_ms
             .map(|ttl| scope.context.now_ms.saturating_add(ttl - 1));
-        scope.put(&name, &[copies.into(), matches.into(), expiry.into()]);
+        scope.put(&name, &[copies.into(), matches.into(), expiry.into()])?;
         if let Some(expiry) = expiry {
-            scope.put(&[ints(&[EXPIRIES, expiry]), name].concat(), &[]);
+            scope.put(&[ints(&[EXPIRIES, expiry]), name].concat(), &[])?;
             scope.set_timer(Clock::Processing, expiry);
         }
         Ok(())

@@ -76,6 +76,10 @@ impl TopN {
             .collect();
         let mut moved = moved.into_iter().peekable();
         while let Some((index, with)) = moved.next_if(|(index, _)| *index < self.limit) {
+            if adds && !scope.update_before && moved.peek().is_some() {
+                scope.emit(Kind::UpdateAfter, self.numbered(with, index));
+                continue;
+            }
             let (with, without) = (
                 Some(self.numbered(with, index)),
                 moved
@@ -126,7 +130,7 @@ impl Logic for TopN {
                     return Ok(());
                 }
             }
-            scope.put(&name, &row.values);
+            scope.put(&name, &row.values)?;
             size += 1;
         } else {
             let Some(found) = scope.find(&name, &row.values)? else {

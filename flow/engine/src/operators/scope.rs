@@ -18,6 +18,9 @@ pub(crate) struct Scope {
     pub(crate) update_before: bool,
     pub(crate) output: Vec<Row>,
     pub(crate) late_rows: u64,
+    /// Reused from row to row, for encoding and for the operator.
+    pub(crate) buffer: Vec<u8>,
+    pub(crate) scratch: Vec<Value>,
 }
 
 /// The name and the values of a sorted entry.
@@ -38,19 +41,21 @@ pub(super) fn time_of(time: Time, values: &[Value], context: &Context) -> Result
 
 impl Scope {
     pub(super) fn cell(&mut self) -> Result<Option<Vec<Value>>> {
-        self.cells.get(&self.key)
+        Ok(self.cells.get(&self.key)?.map(decode))
     }
 
     pub(super) fn set_cell(&mut self, values: &[Value]) -> Result {
         self.cells.set(&self.key, Some(values))
     }
 
-    pub(super) fn get(&self, name: &[u8]) -> Result<Option<Vec<Value>>> {
-        Ok(self.sorted.get(&self.key, name)?.as_deref().map(decode))
+    pub(super) fn get(&mut self, name: &[u8]) -> Result<Option<Vec<Value>>> {
+        Ok(self.sorted.get(&self.key, name)?.map(decode))
     }
 
-    pub(super) fn put(&mut self, name: &[u8], values: &[Value]) {
-        self.sorted.put(&self.key, name, &codec::to_bytes(values));
+    pub(super) fn put(&mut self, name: &[u8], values: &[Value]) -> Result {
+        self.buffer.clear();
+        codec::put_all(&mut self.buffer, values);
+        self.sorted.put(&self.key, name, &self.buffer)
     }
 
     pub(super) fn remove(&mut self, name: &[u8]) -> Result {
@@ -68,8 +73,10 @@ impl Scope {
 
     /// Removes and returns a range.
     pub(super) fn take(&mut self, first: &[u8], last: &[u8]) -> Result<Vec<Entry>> {
-        let entries: Vec<_> = self.range(first, last)?.map(entry).collect();
-        entries.iter().try_for_each(|(name, _)| self.remove(name))?;
+        let mut entries = Vec::new();
+        self.sorted.take(&self.key, first, last, |name, value| {
+            entries.push((name, decode(value)))
+        })?;
         Ok(entries)
     }
 
@@ -80,8 +87,7 @@ impl Scope {
             .next_back()
             .map_or(0, |(name, _)| decode_int(&name[list.len()..]) + 1);
         codec::put_int(&mut list, number);
-        self.put(&list, values);
-        Ok(())
+        self.put(&list, values)
     }
 
     /// The name of the first entry of a list that holds `values`.
@@ -95,14 +101,9 @@ impl Scope {
 
     /// Changes a counter, which is stored while it is positive, and returns the new count.
     pub(super) fn count(&mut self, name: &[u8], weight: i64) -> Result<i64> {
-        let count = self
-            .sorted
-            .get(&self.key, name)?
-            .as_deref()
-            .map_or(0, decode_int)
-            + weight;
+        let count = self.sorted.get(&self.key, name)?.map_or(0, decode_int) + weight;
         if count > 0 {
-            self.sorted.put(&self.key, name, &ints(&[count]))
+            self.sorted.put(&self.key, name, &ints(&[count]))?
         } else {
             self.remove(name)?
         }
@@ -111,7 +112,7 @@ impl Scope {
 
     /// Deletes the cell and all entries.
     pub(crate) fn clear(&mut self) -> Result {
-        self.take(&[], &[])?;
+        self.sorted.take(&self.key, &[], &[], |_, _| ())?;
         self.cells.set(&self.key, None)
     }
 

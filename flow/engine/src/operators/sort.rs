@@ -48,7 +48,7 @@ impl Logic for Sort {
             + row.kind.weight();
         row.values.push(count.into());
         if count > 0 {
-            scope.put(&name, &row.values)
+            scope.put(&name, &row.values)?
         } else {
             scope.remove(&name)?
         }

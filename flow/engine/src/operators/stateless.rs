@@ -7,13 +7,52 @@ use flow_plan::{Node, Operator};
 use super::{Result, windows};
 use crate::event::{Body, Event, Failure};
 
+/// Filters and projections work in place.
 pub(crate) fn process(
+    node: &Node,
+    mut events: Vec<Event>,
+    context: &mut Context,
+    zone: Zone,
+) -> std::result::Result<Vec<Event>, Failure> {
+    match &node.operator {
+        Operator::Union => {}
+        Operator::Filter(condition) => retain(&mut events, context, |values, context| {
+            Ok(condition.eval(values, context)?.is_true())
+        })?,
+        Operator::Project(exprs) => project(exprs, &mut events, context)?,
+        _ => return expand(node, events, context, zone),
+    }
+    Ok(events)
+}
+
+/// Keeps watermarks, and the rows for which `keep` is true.
+fn retain(
+    events: &mut Vec<Event>,
+    context: &mut Context,
+    mut keep: impl FnMut(&mut Vec<Value>, &mut Context) -> Result<bool>,
+) -> std::result::Result<(), Failure> {
+    let mut failure = None;
+    events.retain_mut(|event| match &mut event.body {
+        Body::Row(row) => keep(&mut row.values, context).unwrap_or_else(|cause| {
+            failure.get_or_insert((event.origin, cause));
+            false
+        }),
+        Body::Watermark(time) => {
+            context.watermark = *time;
+            true
+        }
+    });
+    failure.map_or(Ok(()), Err)
+}
+
+/// Runs an operator that makes any number of rows of one.
+fn expand(
     node: &Node,
     events: Vec<Event>,
     context: &mut Context,
     zone: Zone,
 ) -> std::result::Result<Vec<Event>, Failure> {
-    let (mut output, mut spare) = (Vec::with_capacity(events.len()), Vec::new());
+    let mut output = Vec::with_capacity(events.len());
     for event in events {
         let Row { kind, values } = match event.body {
             Body::Row(row) => row,
@@ -26,13 +65,6 @@ pub(crate) fn process(
         let mut emit =
             |values| output.push(Event::new(event.origin, Body::Row(Row { kind, values })));
         let done = match &node.operator {
-            Operator::Filter(condition) => condition.eval(&values, context).map(|keep| {
-                if keep.is_true() {
-                    emit(values)
-                }
-            }),
-            Operator::Project(exprs) => project(exprs, &values, &mut spare, context)
-                .map(|()| emit(std::mem::replace(&mut spare, values))),
             Operator::Unnest(expr, outer) => expr.eval(&values, context).map(|collection| {
                 let (elements, width) =
                     (elements(&collection, &expr.data_type), node.columns.len());
@@ -57,13 +89,7 @@ pub(crate) fn process(
             Operator::Windows(time, shape) => {
                 windows::assign(*time, shape, &values, context, zone, emit)
             }
-            Operator::Union => {
-                emit(values);
-                Ok(())
-            }
-            Operator::Source(..) | Operator::Start | Operator::Keyed { .. } | Operator::Sink(_) => {
-                unreachable!("the engine runs these")
-            }
+            _ => unreachable!("no other operator adds rows"),
         };
         done.map_err(|cause| (event.origin, cause))?;
     }
@@ -72,16 +98,56 @@ pub(crate) fn process(
 
 fn project(
     exprs: &[Expr],
-    values: &[Value],
-    out: &mut Vec<Value>,
+    events: &mut Vec<Event>,
+    context: &mut Context,
+) -> std::result::Result<(), Failure> {
+    if events
+        .iter()
+        .all(|event| matches!(event.body, Body::Watermark(_)))
+    {
+        return retain(events, context, |_, _| Ok(true));
+    }
+    // Columns that stay in place are not touched.
+    let changed: Vec<_> = exprs
+        .iter()
+        .enumerate()
+        .filter(|(index, expr)| expr.kind != ExprKind::Column(*index))
+        .collect();
+    let mut results = Vec::with_capacity(exprs.len());
+    let replaces_most = changed.len() * 2 > exprs.len();
+    retain(events, context, |values, context| {
+        results.clear();
+        if replaces_most || values.len() < exprs.len() {
+            if results.capacity() < exprs.len() {
+                results = Vec::with_capacity(exprs.len());
+            }
+            for expr in exprs {
+                push_result(&mut results, expr, values, context)?;
+            }
+            std::mem::swap(values, &mut results);
+        } else {
+            for (_, expr) in &changed {
+                push_result(&mut results, expr, values, context)?;
+            }
+            values.truncate(exprs.len());
+            for ((index, _), result) in changed.iter().zip(&mut results) {
+                std::mem::swap(&mut values[*index], result);
+            }
+        }
+        Ok(true)
+    })
+}
+
+#[inline(always)]
+fn push_result(
+    results: &mut Vec<Value>,
+    expr: &Expr,
+    row: &[Value],
     context: &mut Context,
 ) -> Result {
-    out.clear();
-    for expr in exprs {
-        out.push(match &expr.kind {
-            ExprKind::Column(index) => values[*index].clone(),
-            _ => expr.eval(values, context)?,
-        });
+    match expr.borrowed(row) {
+        Some(value) => value.push_to(results),
+        None => results.push(expr.eval(row, context)?),
     }
     Ok(())
 }

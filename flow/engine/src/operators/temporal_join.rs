@@ -39,7 +39,7 @@ impl Logic for TemporalJoin {
             scope.put(
                 &ints(&[VERSIONS, time]),
                 if kind.adds() { &values } else { &[] },
-            );
+            )?;
             return Ok(());
         }
         values.push(kind.adds().into());

@@ -36,11 +36,14 @@ pub(super) fn deadline(end: Time, values: &[Value], zone: Zone) -> i64 {
 }
 
 fn with_window(values: &[Value], start: i64, end: i64, clock: Clock, zone: Zone) -> Vec<Value> {
-    values
-        .iter()
-        .cloned()
-        .chain([start, end, closing_time(clock, end, zone)].map(Value::millis))
-        .collect()
+    let mut row = Vec::with_capacity(values.len() + 3);
+    values.iter().for_each(|value| value.push_to(&mut row));
+    row.extend(
+        [start, end, closing_time(clock, end, zone)]
+            .into_iter()
+            .map(Value::millis),
+    );
+    row
 }
 
 pub(super) fn assign(
@@ -96,6 +99,10 @@ impl Logic for Sessions {
         while let Some(other) = Self::next(scope, at)?.filter(|other| other.0 <= end) {
             scope.remove(&ints(&[SESSIONS, other.1]))?;
             (start, end, is_new) = (start.min(other.0), end.max(other.1), false);
+            if other.1 == end {
+                // Sessions do not touch, so the next one is out of reach.
+                break;
+            }
         }
         if is_new {
             let closes = closing_time(self.time.clock, end, scope.zone);
@@ -104,7 +111,7 @@ impl Logic for Sessions {
             }
             scope.set_timer(self.time.clock, closes);
         }
-        scope.put(&ints(&[SESSIONS, end]), &[start.into(), end.into()]);
+        scope.put(&ints(&[SESSIONS, end]), &[start.into(), end.into()])?;
         row.values.push(row.kind.adds().into());
         scope.append(ints(&[ROWS, at]), &row.values)
     }

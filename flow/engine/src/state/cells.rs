@@ -3,22 +3,38 @@
 use flow_model::{Value, codec};
 use hashbrown::HashMap;
 
-use super::{Backing, Bytes, Changes, ENTRY_BYTES, decode};
+use super::{Backing, Bytes, Changes, ENTRY_BYTES, has_outgrown};
 
 #[derive(Default)]
 struct Cell {
-    value: Option<Bytes>,
+    /// Empty unless the cell `exists`.
+    value: Bytes,
+    exists: bool,
     dirty: bool,
     /// Whether the store has the key, or will once earlier epochs are applied.
     stored: bool,
 }
 
+impl Cell {
+    fn value(&self) -> Option<&[u8]> {
+        self.exists.then_some(&self.value)
+    }
+
+    fn size(&self, key: &[u8]) -> i64 {
+        self.value()
+            .map_or(0, |value| (key.len() + value.len()) as i64)
+    }
+}
+
 pub(crate) struct Cells {
     backing: Backing,
     cache: HashMap<Bytes, Cell>,
+    /// Includes the key of each dirty cell.
     dirty: Vec<Bytes>,
     buffer: Vec<u8>,
     pub(crate) bytes: usize,
+    /// The change in the size of all keys and values, cached or not.
+    pub(crate) growth: i64,
     pub(crate) writes: u64,
 }
 
@@ -30,33 +46,32 @@ impl Cells {
             dirty: Vec::new(),
             buffer: Vec::new(),
             bytes: 0,
+            growth: 0,
             writes: 0,
         }
     }
 
     fn load(&mut self, key: &[u8]) -> Result<(), String> {
         if !self.backing.all_cached && !self.cache.contains_key(key) {
-            let value = self.backing.get(key)?.map(Bytes::from_vec);
-            self.bytes += ENTRY_BYTES + key.len() + value.as_ref().map_or(0, Bytes::len);
-            self.cache.insert(
-                Bytes::from_slice(key),
-                Cell {
-                    stored: value.is_some(),
-                    value,
+            let cell = self
+                .backing
+                .get(key)?
+                .map_or_else(Cell::default, |value| Cell {
+                    value: Bytes::from_vec(value),
+                    exists: true,
                     dirty: false,
-                },
-            );
+                    stored: true,
+                });
+            self.bytes += ENTRY_BYTES + key.len() + cell.value.len();
+            self.cache.insert(Bytes::from_slice(key), cell);
         }
         Ok(())
     }
 
-    pub(crate) fn get(&mut self, key: &[u8]) -> Result<Option<Vec<Value>>, String> {
+    /// The encoded values.
+    pub(crate) fn get(&mut self, key: &[u8]) -> Result<Option<&[u8]>, String> {
         self.load(key)?;
-        Ok(self
-            .cache
-            .get(key)
-            .and_then(|cell| cell.value.as_deref())
-            .map(decode))
+        Ok(self.cache.get(key).and_then(Cell::value))
     }
 
     /// `None` deletes.
@@ -72,25 +87,47 @@ impl Cells {
         };
         self.buffer.clear();
         codec::put_all(&mut self.buffer, values.unwrap_or_default());
-        self.bytes = self.bytes + self.buffer.len() - cell.value.as_ref().map_or(0, Bytes::len);
+        self.bytes = self.bytes + self.buffer.len() - cell.value.len();
         self.writes += 1;
-        cell.value = values.map(|_| Bytes::from_slice(&self.buffer));
-        if !std::mem::replace(&mut cell.dirty, true) {
+        self.growth -= cell.size(key);
+        if cell.value.len() == self.buffer.len() {
+            cell.value.copy_from_slice(&self.buffer);
+        } else {
+            cell.value = Bytes::from_slice(&self.buffer);
+        }
+        cell.exists = values.is_some();
+        self.growth += cell.size(key);
+        if !cell.exists && !cell.stored {
+            self.forget(key);
+        } else if !std::mem::replace(&mut cell.dirty, true) {
             self.dirty.push(Bytes::from_slice(key));
+            if has_outgrown(&self.dirty, self.cache.len()) {
+                let dirty = self.cache.iter().filter(|(_, cell)| cell.dirty);
+                self.dirty = dirty.map(|(key, _)| Bytes::from_slice(key)).collect();
+            }
         }
         Ok(())
     }
 
+    /// Drops a deleted cell, unless it hides what the store may still have.
+    fn forget(&mut self, key: &[u8]) {
+        if self.backing.all_cached {
+            self.cache.remove(key);
+            self.bytes -= ENTRY_BYTES + key.len();
+        }
+    }
+
     pub(crate) fn drain(&mut self, changes: &mut Changes) {
         for key in std::mem::take(&mut self.dirty) {
-            let cell = self.cache.get_mut(&key).expect("dirty cells stay cached");
-            if cell.stored || cell.value.is_some() {
-                changes.push(&[&self.backing.prefix, &key], cell.value.as_deref());
+            let Some(cell) = self.cache.get_mut(&key).filter(|cell| cell.dirty) else {
+                continue;
+            };
+            if cell.stored || cell.exists {
+                changes.push(&[&self.backing.prefix, &key], cell.value());
             }
-            (cell.dirty, cell.stored) = (false, cell.value.is_some());
-            if !cell.stored && self.backing.all_cached {
-                self.cache.remove(&key);
-                self.bytes -= ENTRY_BYTES + key.len();
+            (cell.dirty, cell.stored) = (false, cell.exists);
+            if !cell.exists {
+                self.forget(&key);
             }
         }
     }

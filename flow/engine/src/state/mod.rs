@@ -4,6 +4,7 @@
 //! what it has loaded or written, so the store may lag behind until the cache is evicted.
 
 mod cells;
+mod entries;
 mod sorted;
 mod store;
 mod timers;
@@ -20,6 +21,11 @@ pub(crate) type Bytes = smallvec::SmallVec<[u8; 24]>;
 /// Memory of a cache entry beyond its bytes, with the slack of its container.
 const ENTRY_BYTES: usize = 160;
 
+/// Whether a list of dirty keys is mostly about entries that are gone, and should be made anew.
+fn has_outgrown(dirty: &[Bytes], entries: usize) -> bool {
+    dirty.len() > 2 * entries + 256
+}
+
 pub(crate) fn concat(parts: &[&[u8]]) -> Bytes {
     let mut bytes = Bytes::with_capacity(parts.iter().map(|part| part.len()).sum());
     parts.iter().for_each(|part| bytes.extend_from_slice(part));
@@ -28,6 +34,15 @@ pub(crate) fn concat(parts: &[&[u8]]) -> Bytes {
 
 pub(crate) fn decode(bytes: &[u8]) -> Vec<Value> {
     codec::from_bytes(bytes).expect("state is checksummed and in this release's encoding")
+}
+
+/// As [`decode`], at the end of `values`.
+pub(crate) fn decode_into(values: &mut Vec<Value>, mut bytes: &[u8]) {
+    while !bytes.is_empty() {
+        values.push(
+            codec::take(&mut bytes).expect("state is checksummed and in this release's encoding"),
+        );
+    }
 }
 
 /// The integer at the start of `bytes`.

@@ -1,26 +1,31 @@
 //! An ordered map for each key. The entries of one key are loaded together, so they must fit in memory.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
+use hashbrown::HashMap;
 
-use hashbrown::HashSet;
+use super::entries::{Entries, Entry};
+use super::{Backing, Bytes, Changes, ENTRY_BYTES, concat, has_outgrown};
 
-use super::{Backing, Bytes, Changes, ENTRY_BYTES, concat};
+/// Memory of an entry of a key beyond its bytes, with the slack of its container.
+const MEMBER_BYTES: usize = 112;
 
-pub(super) struct Entry {
-    value: Bytes,
+struct Group {
+    entries: Entries,
+    /// Whether the store has no further entries of the key.
+    loaded: bool,
     dirty: bool,
-    /// Whether the store may have the key.
-    stored: bool,
 }
 
 pub(crate) struct Sorted {
-    pub(super) backing: Backing,
-    pub(super) cache: BTreeMap<Bytes, Entry>,
-    loaded: HashSet<Bytes>,
+    backing: Backing,
+    cache: HashMap<Bytes, Group>,
+    /// Includes the key of each dirty group.
     dirty: Vec<Bytes>,
     deleted: Vec<Bytes>,
+    /// The entry that the store was last found to lack. It is usually written next.
+    absent: Option<Bytes>,
     pub(crate) bytes: usize,
+    /// The change in the size of all keys and values, cached or not.
+    pub(crate) growth: i64,
     pub(crate) writes: u64,
 }
 
@@ -28,49 +33,73 @@ impl Sorted {
     pub(crate) fn new(backing: Backing) -> Self {
         Self {
             backing,
-            cache: BTreeMap::new(),
-            loaded: HashSet::new(),
+            cache: HashMap::new(),
             dirty: Vec::new(),
             deleted: Vec::new(),
+            absent: None,
             bytes: 0,
+            growth: 0,
             writes: 0,
         }
     }
 
-    /// Caches an entry of the store, unless a newer one is cached.
-    pub(super) fn adopt(&mut self, key: &[u8], value: &[u8]) {
-        self.cache.entry(Bytes::from_slice(key)).or_insert_with(|| {
-            self.bytes += ENTRY_BYTES + key.len() + value.len();
-            Entry {
-                value: Bytes::from_slice(value),
+    fn group(&mut self, key: &[u8]) -> &mut Group {
+        let new = || {
+            self.bytes += ENTRY_BYTES + key.len();
+            let group = Group {
+                entries: Entries::Few(Vec::new()),
+                loaded: self.backing.all_cached,
                 dirty: false,
-                stored: true,
-            }
-        });
+            };
+            (Bytes::from_slice(key), group)
+        };
+        self.cache
+            .raw_entry_mut()
+            .from_key(key)
+            .or_insert_with(new)
+            .1
     }
 
-    fn is_loaded(&self, key: &[u8]) -> bool {
-        self.backing.all_cached || self.loaded.contains(key)
+    /// Caches an entry of the store, unless a newer one is cached.
+    fn adopt(&mut self, key: &[u8], name: &[u8], value: &[u8]) {
+        let entries = &mut self.group(key).entries;
+        if entries.get(name).is_none() {
+            entries.put(name, value, true);
+            self.bytes += MEMBER_BYTES + name.len() + value.len();
+        }
     }
 
-    fn load(&mut self, key: &[u8]) -> Result<(), String> {
-        if self.is_loaded(key) {
+    fn load_all(&mut self, key: &[u8]) -> Result<(), String> {
+        if self.backing.all_cached || std::mem::replace(&mut self.group(key).loaded, true) {
             return Ok(());
         }
-        self.loaded.insert(Bytes::from_slice(key));
-        self.bytes += ENTRY_BYTES / 2 + key.len();
-        self.backing.clone().scan(key, key, |key, value| {
-            self.adopt(key, value);
+        self.backing.clone().scan(key, key, |full, value| {
+            self.adopt(key, &full[key.len()..], value);
             true
         })
     }
 
-    pub(crate) fn get(&self, key: &[u8], name: &[u8]) -> Result<Option<Bytes>, String> {
-        let full = concat(&[key, name]);
-        match self.cache.get(&full) {
-            None if !self.is_loaded(key) => Ok(self.backing.get(&full)?.map(Bytes::from_vec)),
-            entry => Ok(entry.map(|entry| Bytes::from_slice(&entry.value))),
+    fn load(&mut self, key: &[u8], name: &[u8]) -> Result<(), String> {
+        let is_known = |group: &Group| group.loaded || group.entries.get(name).is_some();
+        if self.backing.all_cached || self.cache.get(key).is_some_and(is_known) {
+            return Ok(());
         }
+        let full = concat(&[key, name]);
+        if self.absent.as_ref() != Some(&full) {
+            match self.backing.get(&full)? {
+                Some(value) => self.adopt(key, name, &value),
+                None => self.absent = Some(full),
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn get(&mut self, key: &[u8], name: &[u8]) -> Result<Option<&[u8]>, String> {
+        self.load(key, name)?;
+        Ok(self
+            .cache
+            .get(key)
+            .and_then(|group| group.entries.get(name)))
     }
 
     /// Names and values from `first` to all that start with `last`.
@@ -80,51 +109,84 @@ impl Sorted {
         first: &[u8],
         last: &[u8],
     ) -> Result<impl DoubleEndedIterator<Item = (&'a [u8], &'a [u8])> + use<'a>, String> {
-        self.load(key)?;
-        let (from, to, skip) = (
-            concat(&[key, first]),
-            concat(&[key, last, &[0xff]]),
-            key.len(),
-        );
-        let bounds = (
-            Bound::Included(&*from),
-            Bound::Excluded(&**(&to).max(&from)),
-        );
-        Ok(self
-            .cache
-            .range::<[u8], _>(bounds)
-            .map(move |(name, entry)| (&name[skip..], &*entry.value)))
+        static NONE: Entries = Entries::Few(Vec::new());
+        self.load_all(key)?;
+        let entries = self.cache.get(key).map_or(&NONE, |group| &group.entries);
+        Ok(entries.range(first, first.max(&end(last))))
     }
 
-    pub(crate) fn put(&mut self, key: &[u8], name: &[u8], value: &[u8]) {
-        let stored = !self.is_loaded(key);
-        let entry = self.cache.entry(concat(&[key, name])).or_insert_with(|| {
-            self.bytes += ENTRY_BYTES + key.len() + name.len();
-            Entry {
-                value: Bytes::new(),
-                dirty: false,
-                stored,
-            }
-        });
-        self.bytes = self.bytes + value.len() - entry.value.len();
-        self.writes += 1;
-        entry.value = Bytes::from_slice(value);
-        if !std::mem::replace(&mut entry.dirty, true) {
-            self.dirty.push(concat(&[key, name]));
+    pub(crate) fn put(&mut self, key: &[u8], name: &[u8], value: &[u8]) -> Result<(), String> {
+        self.load(key, name)?;
+        let group = self.group(key);
+        let old = group.entries.put(name, value, false);
+        if !std::mem::replace(&mut group.dirty, true) {
+            self.dirty.push(Bytes::from_slice(key));
         }
-    }
-
-    pub(crate) fn remove(&mut self, key: &[u8], name: &[u8]) -> Result<(), String> {
-        self.load(key)?;
-        self.remove_cached(&concat(&[key, name]));
+        if has_outgrown(&self.dirty, self.cache.len()) {
+            let dirty = self.cache.iter().filter(|(_, group)| group.dirty);
+            self.dirty = dirty.map(|(key, _)| Bytes::from_slice(key)).collect();
+        }
+        let old = old.unwrap_or_else(|| {
+            self.bytes += MEMBER_BYTES + name.len();
+            self.growth += (key.len() + name.len()) as i64;
+            0
+        });
+        self.bytes = self.bytes + value.len() - old;
+        self.growth += value.len() as i64 - old as i64;
+        self.writes += 1;
         Ok(())
     }
 
-    pub(super) fn remove_cached(&mut self, key: &[u8]) {
-        if let Some((key, entry)) = self.cache.remove_entry(key) {
-            self.bytes -= ENTRY_BYTES + key.len() + entry.value.len();
-            self.deleted.extend(entry.stored.then_some(key));
+    pub(crate) fn remove(&mut self, key: &[u8], name: &[u8]) -> Result<(), String> {
+        self.remove_with(key, |entries, removed| {
+            if let Some(entry) = entries.remove(name) {
+                removed(name, &entry);
+            }
+        })
+    }
+
+    /// Removes what [`Self::range`] gives.
+    pub(crate) fn take(
+        &mut self,
+        key: &[u8],
+        first: &[u8],
+        last: &[u8],
+        mut visit: impl FnMut(Bytes, &[u8]),
+    ) -> Result<(), String> {
+        self.remove_with(key, |entries, removed| {
+            entries.take(first, first.max(&end(last)), |(name, entry)| {
+                removed(&name, &entry);
+                visit(name, &entry.value);
+            });
+        })
+    }
+
+    /// `remove` reports each entry that it removes to its second argument.
+    fn remove_with(
+        &mut self,
+        key: &[u8],
+        remove: impl FnOnce(&mut Entries, &mut dyn FnMut(&[u8], &Entry)),
+    ) -> Result<(), String> {
+        self.load_all(key)?;
+        let Some(group) = self.cache.get_mut(key) else {
+            return Ok(());
+        };
+        remove(&mut group.entries, &mut |name, entry| {
+            self.bytes -= MEMBER_BYTES + name.len() + entry.value.len();
+            self.growth -= (key.len() + name.len() + entry.value.len()) as i64;
+            self.deleted
+                .extend(entry.stored.then(|| concat(&[key, name])));
+        });
+        if group.entries.is_empty() {
+            if self.backing.all_cached {
+                self.cache.remove(key);
+                self.bytes -= ENTRY_BYTES + key.len();
+            } else {
+                // The empty group hides what the store may still have.
+                group.entries = Entries::Few(Vec::new());
+            }
         }
+        Ok(())
     }
 
     pub(crate) fn drain(&mut self, changes: &mut Changes) {
@@ -132,9 +194,11 @@ impl Sorted {
             changes.push(&[&self.backing.prefix, &key], None);
         }
         for key in std::mem::take(&mut self.dirty) {
-            if let Some(entry) = self.cache.get_mut(&key).filter(|entry| entry.dirty) {
-                (entry.dirty, entry.stored) = (false, true);
-                changes.push(&[&self.backing.prefix, &key], Some(&entry.value));
+            if let Some(group) = self.cache.get_mut(&key) {
+                group.dirty = false;
+                group.entries.drain(|name, value| {
+                    changes.push(&[&self.backing.prefix, &key, name], Some(value))
+                });
             }
         }
     }
@@ -145,6 +209,13 @@ impl Sorted {
             "caches are evicted between epochs"
         );
         self.backing.all_cached &= self.cache.is_empty();
-        (self.cache, self.loaded, self.bytes) = (BTreeMap::new(), HashSet::new(), 0);
+        (self.cache, self.absent, self.bytes) = (HashMap::new(), None, 0);
     }
+}
+
+/// Above all names that start with `last`.
+fn end(last: &[u8]) -> Bytes {
+    let mut end = Bytes::from_slice(last);
+    end.push(0xff);
+    end
 }

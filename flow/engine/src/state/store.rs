@@ -107,6 +107,17 @@ impl Backing {
         }
     }
 
+    /// The size of all keys and values.
+    pub(crate) fn measure(&self) -> Result<i64, StoreError> {
+        let mut bytes = 0;
+        self.scan(&[], &[], |key, value| {
+            bytes += (key.len() + value.len()) as i64;
+            true
+        })
+        .map_err(StoreError)?;
+        Ok(bytes)
+    }
+
     /// Visits the keys from `from` on that start with `within`.
     pub(super) fn scan(
         &self,

@@ -1,35 +1,56 @@
 //! Timers of all keys, in the order of time. They cannot be cancelled: operators ignore stale ones.
 
+use std::collections::BTreeSet;
+
 use flow_model::codec;
 
-use super::{Backing, Bytes, Sorted, concat, decode_int, ints};
+use super::{Backing, Bytes, Changes, concat, ints};
 
 /// How many timers are read from the store at once.
 const PAGE: usize = 4_096;
+/// Memory of a timer beyond its key, with the slack of its tree.
+const TIMER_BYTES: usize = 80;
+
+/// A time and a key.
+type Timer = (i64, Bytes);
 
 pub(crate) struct Timers {
-    pub(crate) table: Sorted,
+    backing: Backing,
+    /// Set in this epoch. The store has none of them below `unread`.
+    new: BTreeSet<Timer>,
+    stored: BTreeSet<Timer>,
+    /// Stored timers that have fired in this epoch.
+    fired: Vec<Timer>,
     /// Stored timers from this one on are not cached yet.
-    unread: Option<Bytes>,
-}
-
-fn split(mut timer: &[u8]) -> (i64, &[u8]) {
-    (
-        codec::take_int(&mut timer).expect("a timer starts with its time"),
-        timer,
-    )
+    unread: Option<Timer>,
+    pub(crate) bytes: usize,
 }
 
 impl Timers {
     pub(crate) fn new(backing: Backing) -> Self {
         Self {
-            unread: (!backing.all_cached).then(Bytes::new),
-            table: Sorted::new(backing),
+            unread: (!backing.all_cached).then(|| (i64::MIN, Bytes::new())),
+            backing,
+            new: BTreeSet::new(),
+            stored: BTreeSet::new(),
+            fired: Vec::new(),
+            bytes: 0,
         }
     }
 
     pub(crate) fn set(&mut self, time: i64, key: &[u8]) {
-        self.table.put(&ints(&[time]), key, &[]);
+        let timer = (time, Bytes::from_slice(key));
+        if !self.stored.contains(&timer) && self.new.insert(timer) {
+            self.bytes += TIMER_BYTES + key.len();
+        }
+    }
+
+    /// The first cached timer, and whether it is stored.
+    fn first(&self) -> Option<(&Timer, bool)> {
+        let new = self.new.first().map(|timer| (timer, false));
+        new.into_iter()
+            .chain(self.stored.first().map(|timer| (timer, true)))
+            .min()
     }
 
     /// Removes the first timer if it is due. `owns` selects this shard's keys.
@@ -37,42 +58,64 @@ impl Timers {
         &mut self,
         now: i64,
         owns: impl Fn(&[u8]) -> bool,
-    ) -> Result<Option<(i64, Bytes)>, String> {
-        while let Some(from) = self.unread.take_if(|unread| {
-            self.table
-                .cache
-                .keys()
-                .next()
-                .is_none_or(|first| first >= unread)
-        }) {
-            let mut count = 0;
-            self.table.backing.clone().scan(&from, &[], |timer, _| {
-                count += 1;
-                if count > PAGE {
-                    self.unread = Some(Bytes::from_slice(timer));
-                } else if owns(split(timer).1) {
-                    self.table.adopt(timer, &[]);
-                }
-                count <= PAGE
-            })?;
+    ) -> Result<Option<Timer>, String> {
+        while let Some(unread) = &self.unread
+            && self.first().is_none_or(|(first, _)| first >= unread)
+        {
+            self.read_page(&concat(&[&ints(&[unread.0]), &unread.1]), &owns)?;
         }
-        let Some(timer) = self
-            .table
-            .cache
-            .keys()
-            .next()
-            .filter(|timer| decode_int(timer) <= now)
-            .map(|timer| concat(&[timer]))
-        else {
-            return Ok(None);
+        let timer = match self.first().filter(|((time, _), _)| *time <= now) {
+            None => None,
+            Some((_, false)) => self.new.pop_first(),
+            Some((_, true)) => self
+                .stored
+                .pop_first()
+                .inspect(|timer| self.fired.push(timer.clone())),
         };
-        self.table.remove_cached(&timer);
-        let (time, key) = split(&timer);
-        Ok(Some((time, Bytes::from_slice(key))))
+        Ok(timer.inspect(|(_, key)| self.bytes -= TIMER_BYTES + key.len()))
+    }
+
+    fn read_page(&mut self, from: &[u8], owns: impl Fn(&[u8]) -> bool) -> Result<(), String> {
+        let mut count = 0;
+        self.unread = None;
+        self.backing.scan(from, &[], |mut key, _| {
+            let time = codec::take_int(&mut key).expect("a timer starts with its time");
+            let timer = (time, Bytes::from_slice(key));
+            count += 1;
+            if count > PAGE {
+                self.unread = Some(timer);
+            } else if owns(key) {
+                let was_new = self.new.remove(&timer);
+                if self.stored.insert(timer) && !was_new {
+                    self.bytes += TIMER_BYTES + key.len();
+                }
+            }
+            count <= PAGE
+        })
+    }
+
+    pub(crate) fn drain(&mut self, changes: &mut Changes) {
+        for (time, key) in std::mem::take(&mut self.fired) {
+            changes.push(&[&self.backing.prefix, &ints(&[time]), &key], None);
+        }
+        for (time, key) in std::mem::take(&mut self.new) {
+            changes.push(&[&self.backing.prefix, &ints(&[time]), &key], Some(&[]));
+            self.stored.insert((time, key));
+        }
     }
 
     pub(crate) fn evict(&mut self) {
-        self.table.evict();
-        self.unread = (!self.table.backing.all_cached).then(Bytes::new);
+        assert!(
+            self.new.is_empty() && self.fired.is_empty(),
+            "caches are evicted between epochs"
+        );
+        // Reading on from the first timer skips the tombstones of those that have fired.
+        self.unread = self
+            .unread
+            .take()
+            .into_iter()
+            .chain(self.stored.pop_first())
+            .min();
+        (self.stored, self.bytes) = (BTreeSet::new(), 0);
     }
 }

@@ -105,6 +105,33 @@ fn large_batches_on_threads_and_pages_of_stored_timers_keep_the_order() {
     );
 }
 
+/// Keys with hundreds of entries, and epochs in which most entries come and go.
+#[test]
+fn long_epochs_and_large_keys_are_stored_completely() {
+    let mut rng = fastrand::Rng::with_seed(1);
+    let rows: Vec<_> = (0..4_000)
+        .map(|step| row(rng.i64(0..300), rng.i64(0..1_000), step * 20))
+        .collect();
+    for query in [
+        "SELECT MIN(v), MAX(v), COUNT(DISTINCT v) FROM u",
+        "SELECT v, MIN(k) FROM u GROUP BY v",
+        "SELECT MIN(v) OVER (ORDER BY ts RANGE INTERVAL '2' SECOND PRECEDING) FROM a",
+        "SELECT v, COUNT(*) FROM a GROUP BY v, SESSION(ts, INTERVAL '1' SECOND)",
+        "SELECT k % 2, SUM(v) FROM a GROUP BY k % 2, SESSION(ts, INTERVAL '0.15' SECOND)",
+    ] {
+        let (mut calm, mut disturbed) = (Job::new(query), Job::new(query));
+        for rows in rows.chunks(1_500) {
+            for table in ["a", "u"] {
+                calm.push(table, rows);
+                disturbed.push(table, rows);
+            }
+            disturbed.restart(1);
+        }
+        assert_eq!(disturbed.finish(), calm.finish(), "{query}");
+        assert_eq!(disturbed.flush(), calm.flush(), "{query}");
+    }
+}
+
 #[test]
 fn an_upsert_sink_gets_a_tombstone_only_when_a_key_disappears() {
     let mut job =

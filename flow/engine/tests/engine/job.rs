@@ -127,6 +127,17 @@ impl Job {
                 None => store.remove(key),
             };
         }
+        let cells_and_entries = store.range(vec![1]..).filter(|(key, _)| key[4] < 2);
+        let bytes: usize = cells_and_entries
+            .map(|(key, value)| key[5..].len() + value.len())
+            .sum();
+        let reported: u64 = self
+            .engine
+            .operators()
+            .iter()
+            .map(|operator| operator.state_bytes)
+            .sum();
+        assert_eq!(reported, bytes as u64);
         store
             .range(vec![1]..)
             .filter(|(key, _)| key[4] != 6)

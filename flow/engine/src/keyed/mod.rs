@@ -1,10 +1,12 @@
 //! Runs a stateful operator: spreads keys over shards, fires timers and expires state.
 
+mod shard;
+
 use std::sync::Arc;
 
 use flow_expr::Context;
 use flow_model::{Row, codec};
-use flow_plan::{Clock, Operator, Plan, StateDescription};
+use flow_plan::{Operator, Plan, StateDescription};
 
 use crate::event::{Body, Event, Failure};
 use crate::operators::{self, Logic, Scope};
@@ -15,6 +17,8 @@ use crate::{Changes, Store, StoreError};
 const PARALLEL_EVENTS_MIN: usize = 2_048;
 /// Follows the six tables that each shard opens.
 const WATERMARK_TABLE: u8 = 6;
+/// The key of the state's size in that table.
+const SIZE_KEY: &[u8] = b"size";
 
 pub(crate) struct KeyedOperator {
     shared: Shared,
@@ -22,6 +26,8 @@ pub(crate) struct KeyedOperator {
     /// The key and the last written value of the watermark, which is ahead of a source's while that is idle.
     watermark_key: Vec<u8>,
     stored_watermark: i64,
+    /// The size of cells and sorted entries at the end of the last epoch.
+    pub(crate) state_bytes: i64,
 }
 
 struct Shared {
@@ -59,6 +65,15 @@ impl Shared {
             .for_each(|column| codec::put(key, &row.values[*column]));
     }
 
+    /// The watermark of the output.
+    fn delayed(&self, time: i64) -> i64 {
+        if time == i64::MAX {
+            time
+        } else {
+            time.saturating_sub(self.logic.delay_ms())
+        }
+    }
+
     fn owner(&self, key: &[u8]) -> usize {
         twox_hash::XxHash32::oneshot(0, key) as usize % self.shard_count
     }
@@ -87,6 +102,10 @@ impl KeyedOperator {
             .get(&watermark_key)?
             .as_deref()
             .map_or(i64::MIN, decode_int);
+        let state_bytes = match store.get(&[&watermark_key, SIZE_KEY].concat())? {
+            Some(size) => decode_int(&size),
+            None => table(0)?.measure()? + table(1)?.measure()?,
+        };
         let shard = |index| {
             let mut scope = Scope {
                 key: Vec::new(),
@@ -99,6 +118,8 @@ impl KeyedOperator {
                 update_before: node.update_before,
                 output: Vec::new(),
                 late_rows: 0,
+                buffer: Vec::new(),
+                scratch: Vec::new(),
             };
             scope.context.watermark = stored_watermark;
             Ok(Shard {
@@ -119,6 +140,7 @@ impl KeyedOperator {
         Ok(Self {
             watermark_key,
             stored_watermark,
+            state_bytes,
             shared,
             shards: (0..threads).map(shard).collect::<Result<_, _>>()?,
         })
@@ -130,6 +152,9 @@ impl KeyedOperator {
         now_ms: i64,
     ) -> Result<Vec<Event>, Failure> {
         let (shared, count) = (&self.shared, events.len());
+        if let [shard] = &mut self.shards[..] {
+            return shard.process_alone(shared, events, now_ms);
+        }
         // Each event is a step, and a last step fires the wall clock's timers.
         let mut steps = Vec::with_capacity(count + 1);
         let mut inputs: Vec<_> = self
@@ -142,16 +167,12 @@ impl KeyedOperator {
             steps.push((event.origin, None));
             match &event.body {
                 Body::Watermark(time) => {
-                    steps[step].1 = Some(if *time == i64::MAX {
-                        *time
-                    } else {
-                        time.saturating_sub(shared.logic.delay_ms())
-                    });
+                    steps[step].1 = Some(shared.delayed(*time));
                     inputs
                         .iter_mut()
                         .for_each(|input| input.push((step, event.clone())));
                 }
-                Body::Row(_) if shared.shard_count == 1 => inputs[0].push((step, event)),
+
                 Body::Row(row) => {
                     shared.key(&mut key, event.side, row);
                     inputs[shared.owner(&key)].push((step, event));
@@ -164,7 +185,7 @@ impl KeyedOperator {
             .iter_mut()
             .zip(inputs)
             .map(|(shard, input)| move || shard.process(shared, input, count, now_ms).err());
-        let failure = if shared.shard_count > 1 && count >= PARALLEL_EVENTS_MIN {
+        let failure = if count >= PARALLEL_EVENTS_MIN {
             std::thread::scope(|scope| {
                 let threads: Vec<_> = tasks.map(|task| scope.spawn(task)).collect();
                 threads
@@ -220,6 +241,7 @@ impl KeyedOperator {
             changes.push(&[&self.watermark_key], Some(&ints(&[watermark])));
             self.stored_watermark = watermark;
         }
+        let mut growth = 0;
         for Shard {
             scope,
             written,
@@ -230,14 +252,19 @@ impl KeyedOperator {
             [&mut scope.cells, written]
                 .into_iter()
                 .for_each(|cells| cells.drain(changes));
-            [
-                &mut scope.sorted,
-                &mut scope.event_timers.table,
-                &mut scope.clock_timers.table,
-                &mut expiries.table,
-            ]
-            .into_iter()
-            .for_each(|table| table.drain(changes));
+            [&mut scope.event_timers, &mut scope.clock_timers, expiries]
+                .into_iter()
+                .for_each(|timers| timers.drain(changes));
+            scope.sorted.drain(changes);
+            growth +=
+                std::mem::take(&mut scope.cells.growth) + std::mem::take(&mut scope.sorted.growth);
+        }
+        if growth != 0 {
+            self.state_bytes += growth;
+            changes.push(
+                &[&self.watermark_key, SIZE_KEY],
+                Some(&ints(&[self.state_bytes])),
+            );
         }
     }
 
@@ -269,115 +296,14 @@ impl KeyedOperator {
             scope.cells.bytes
                 + written.bytes
                 + scope.sorted.bytes
-                + scope.event_timers.table.bytes
-                + scope.clock_timers.table.bytes
-                + expiries.table.bytes
+                + scope.event_timers.bytes
+                + scope.clock_timers.bytes
+                + expiries.bytes
         };
         self.shards.iter().map(bytes).sum()
     }
 
     pub(crate) fn late_rows(&self) -> u64 {
         self.shards.iter().map(|shard| shard.scope.late_rows).sum()
-    }
-}
-
-impl Shard {
-    fn process(
-        &mut self,
-        shared: &Shared,
-        events: Vec<(usize, Event)>,
-        last_step: usize,
-        now_ms: i64,
-    ) -> Result<(), Failure> {
-        self.scope.context.now_ms = now_ms;
-        self.expire(shared).map_err(|cause| (0, cause))?;
-        for (step, event) in events {
-            let done = match event.body {
-                Body::Row(row) => self
-                    .on_row(shared, event.side, row)
-                    .map(|()| self.end_run(step, None)),
-                Body::Watermark(time)
-                    if time > self.scope.context.watermark || time == i64::MAX =>
-                {
-                    self.scope.context.watermark = time;
-                    self.fire(shared, Clock::Event, time, step)
-                }
-                Body::Watermark(_) => Ok(()),
-            };
-            done.map_err(|cause| (event.origin, cause))?;
-        }
-        // More rows may arrive in the current millisecond.
-        self.fire(shared, Clock::Processing, now_ms - 1, last_step)
-            .map_err(|cause| (0, cause))
-    }
-
-    fn on_row(&mut self, shared: &Shared, side: usize, row: Row) -> Result<(), String> {
-        let scope = &mut self.scope;
-        shared.key(&mut scope.key, side, &row);
-        let writes = scope.cells.writes + scope.sorted.writes;
-        shared.logic.on_row(scope, side, row)?;
-        if let Some(ttl) = shared
-            .ttl_ms
-            .filter(|_| scope.cells.writes + scope.sorted.writes > writes)
-        {
-            if self.written.get(&scope.key)?.is_none() {
-                self.expiries
-                    .set(scope.context.now_ms.saturating_add(ttl), &scope.key);
-            }
-            self.written
-                .set(&scope.key, Some(&[scope.context.now_ms.into()]))?;
-        }
-        Ok(())
-    }
-
-    fn fire(&mut self, shared: &Shared, clock: Clock, now: i64, step: usize) -> Result<(), String> {
-        loop {
-            let timers = if clock == Clock::Processing {
-                &mut self.scope.clock_timers
-            } else {
-                &mut self.scope.event_timers
-            };
-            let Some((time, key)) = timers.pop(now, |key| shared.owner(key) == self.index)? else {
-                return Ok(());
-            };
-            key[..].clone_into(&mut self.scope.key);
-            shared.logic.on_timer(&mut self.scope, time)?;
-            self.end_run(step, Some((time, key)));
-        }
-    }
-
-    fn expire(&mut self, shared: &Shared) -> Result<(), String> {
-        let (Some(ttl), now) = (shared.ttl_ms, self.scope.context.now_ms) else {
-            return Ok(());
-        };
-        while let Some((_, key)) = self
-            .expiries
-            .pop(now, |key| shared.owner(key) == self.index)?
-        {
-            let deadline = self
-                .written
-                .get(&key)?
-                .map_or(now, |time| time[0].as_int().saturating_add(ttl));
-            if deadline > now {
-                self.expiries.set(deadline, &key);
-            } else {
-                key[..].clone_into(&mut self.scope.key);
-                self.scope.clear()?;
-                self.written.set(&key, None)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn end_run(&mut self, step: usize, timer: Option<(i64, Bytes)>) {
-        let end = self.scope.output.len();
-        if end > self.runs.last().map_or(0, |run| run.end) {
-            self.runs.push(Run {
-                step,
-                timer,
-                shard: self.index,
-                end,
-            });
-        }
     }
 }

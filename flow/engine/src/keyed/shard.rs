@@ -1,0 +1,150 @@
+//! Processes the rows and timers of one thread's keys.
+
+use flow_model::Row;
+use flow_plan::Clock;
+
+use super::{Run, Shard, Shared};
+use crate::event::{Body, Event, Failure};
+use crate::state::{Bytes, decode_int};
+
+impl Shard {
+    pub(super) fn process(
+        &mut self,
+        shared: &Shared,
+        events: Vec<(usize, Event)>,
+        last_step: usize,
+        now_ms: i64,
+    ) -> Result<(), Failure> {
+        self.scope.context.now_ms = now_ms;
+        self.expire(shared).map_err(|cause| (0, cause))?;
+        for (step, event) in events {
+            self.on_event(shared, event, step)?;
+            self.end_run(step, None);
+        }
+        // More rows may arrive in the current millisecond.
+        self.fire(shared, Clock::Processing, now_ms - 1, last_step)
+            .map_err(|cause| (0, cause))
+    }
+
+    /// The only shard emits in order, and needs neither steps nor runs.
+    pub(super) fn process_alone(
+        &mut self,
+        shared: &Shared,
+        events: Vec<Event>,
+        now_ms: i64,
+    ) -> Result<Vec<Event>, Failure> {
+        self.scope.context.now_ms = now_ms;
+        self.expire(shared).map_err(|cause| (0, cause))?;
+        let (mut output, mut origin) = (Vec::with_capacity(events.len()), 0);
+        for event in events {
+            origin = event.origin;
+            let watermark = match event.body {
+                Body::Watermark(time) => Some(shared.delayed(time)),
+                Body::Row(_) => None,
+            };
+            self.on_event(shared, event, 0)?;
+            self.take_output(origin, &mut output);
+            if let Some(time) = watermark {
+                output.push(Event::new(origin, Body::Watermark(time)));
+            }
+        }
+        self.fire(shared, Clock::Processing, now_ms - 1, 0)
+            .map_err(|cause| (0, cause))?;
+        self.take_output(origin, &mut output);
+        self.scope.output = Vec::new();
+        Ok(output)
+    }
+
+    #[inline]
+    fn take_output(&mut self, origin: usize, output: &mut Vec<Event>) {
+        if !self.scope.output.is_empty() {
+            let rows = self.scope.output.drain(..);
+            output.extend(rows.map(|row| Event::new(origin, Body::Row(row))));
+        }
+    }
+
+    #[inline]
+    fn on_event(&mut self, shared: &Shared, event: Event, step: usize) -> Result<(), Failure> {
+        let done = match event.body {
+            Body::Row(row) => self.on_row(shared, event.side, row),
+            Body::Watermark(time) if time > self.scope.context.watermark || time == i64::MAX => {
+                self.scope.context.watermark = time;
+                self.fire(shared, Clock::Event, time, step)
+            }
+            Body::Watermark(_) => Ok(()),
+        };
+        done.map_err(|cause| (event.origin, cause))
+    }
+
+    fn on_row(&mut self, shared: &Shared, side: usize, row: Row) -> Result<(), String> {
+        let scope = &mut self.scope;
+        shared.key(&mut scope.key, side, &row);
+        let writes = scope.cells.writes + scope.sorted.writes;
+        shared.logic.on_row(scope, side, row)?;
+        if let Some(ttl) = shared
+            .ttl_ms
+            .filter(|_| scope.cells.writes + scope.sorted.writes > writes)
+        {
+            if self.written.get(&scope.key)?.is_none() {
+                self.expiries
+                    .set(scope.context.now_ms.saturating_add(ttl), &scope.key);
+            }
+            self.written
+                .set(&scope.key, Some(&[scope.context.now_ms.into()]))?;
+        }
+        Ok(())
+    }
+
+    fn fire(&mut self, shared: &Shared, clock: Clock, now: i64, step: usize) -> Result<(), String> {
+        loop {
+            let timers = if clock == Clock::Processing {
+                &mut self.scope.clock_timers
+            } else {
+                &mut self.scope.event_timers
+            };
+            let Some((time, key)) = timers.pop(now, |key| shared.owner(key) == self.index)? else {
+                return Ok(());
+            };
+            key[..].clone_into(&mut self.scope.key);
+            shared.logic.on_timer(&mut self.scope, time)?;
+            if shared.shard_count > 1 {
+                self.end_run(step, Some((time, key)));
+            }
+        }
+    }
+
+    fn expire(&mut self, shared: &Shared) -> Result<(), String> {
+        let (Some(ttl), now) = (shared.ttl_ms, self.scope.context.now_ms) else {
+            return Ok(());
+        };
+        while let Some((_, key)) = self
+            .expiries
+            .pop(now, |key| shared.owner(key) == self.index)?
+        {
+            let deadline = self
+                .written
+                .get(&key)?
+                .map_or(now, |time| decode_int(time).saturating_add(ttl));
+            if deadline > now {
+                self.expiries.set(deadline, &key);
+            } else {
+                key[..].clone_into(&mut self.scope.key);
+                self.scope.clear()?;
+                self.written.set(&key, None)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn end_run(&mut self, step: usize, timer: Option<(i64, Bytes)>) {
+        let end = self.scope.output.len();
+        if end > self.runs.last().map_or(0, |run| run.end) {
+            self.runs.push(Run {
+                step,
+                timer,
+                shard: self.index,
+                end,
+            });
+        }
+    }
+}
