@@ -1,5 +1,4 @@
-//! The one map from causes to Kafka's error codes, by context: the same cause has different codes
-//! in different places.
+//! Kafka's error codes for the errors of the lower crates. Each service maps its own errors.
 
 use thalweg_log::producers::ProducerError;
 use thalweg_metadata::controller::Refusal;
@@ -7,12 +6,6 @@ use thalweg_model::ErrorCode;
 use thalweg_model::batch::BatchError;
 use thalweg_replica::{AccessError, AppendError};
 use thalweg_wire::Str;
-
-use crate::cluster::CommandError;
-use crate::partition::scan::ScanError;
-use crate::records::view::ViewError;
-use crate::transform::library::LibraryError;
-use crate::transform::topic::ChainError;
 
 /// What a producer is told about bytes that are not a good batch.
 pub(crate) fn batch(error: &BatchError) -> ErrorCode {
@@ -75,33 +68,6 @@ pub(crate) fn access(error: &AccessError) -> ErrorCode {
     }
 }
 
-/// What a reader of a view is told. It tries again, as long as nobody changes the view's transforms.
-pub(crate) fn view(error: &ViewError) -> ErrorCode {
-    match error {
-        ViewError::Access(error) => access(error),
-        ViewError::Tier(error) => error.code(),
-        ViewError::Source(ScanError::Refused(error)) => *error,
-        ViewError::Chain(_) | ViewError::Source(_) | ViewError::Fault(_) | ViewError::Thread => {
-            ErrorCode::KafkaStorageError
-        }
-    }
-}
-
-/// What a producer is told whose records have no chain to go through.
-pub(crate) fn chain(error: &ChainError) -> ErrorCode {
-    match error {
-        // Only an administrator can help.
-        ChainError::Stopped(_) | ChainError::Steps(_) => ErrorCode::InvalidRecord,
-        ChainError::Module { cause, .. } => match cause {
-            LibraryError::Module(_) => ErrorCode::InvalidRecord,
-            LibraryError::Read(_)
-            | LibraryError::Gone
-            | LibraryError::Write(_)
-            | LibraryError::Engine(_) => ErrorCode::KafkaStorageError,
-        },
-    }
-}
-
 /// What an administrator is told whose command the controller refused: the refusal carries Kafka's code and text.
 pub(crate) fn refusal(refusal: &Refusal) -> (i16, Option<Str>) {
     (
@@ -113,27 +79,4 @@ pub(crate) fn refusal(refusal: &Refusal) -> (i16, Option<Str>) {
 /// A hash as people compare it.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// What an administrator is told whose SmartModule cannot be stored.
-pub(crate) fn library(error: &LibraryError) -> Refusal {
-    let code = match error {
-        LibraryError::Module(_) => ErrorCode::InvalidRequest,
-        LibraryError::Read(_)
-        | LibraryError::Gone
-        | LibraryError::Write(_)
-        | LibraryError::Engine(_) => ErrorCode::KafkaStorageError,
-    };
-    Refusal::new(code, error.to_string())
-}
-
-/// What an administrator is told whose command was accepted and could not be committed.
-pub(crate) fn command(error: &CommandError) -> Refusal {
-    let code = match error {
-        CommandError::NotController => ErrorCode::NotController,
-        CommandError::Refused(_) => ErrorCode::KafkaStorageError,
-        CommandError::Unknown => ErrorCode::RequestTimedOut,
-        CommandError::TooLarge(_) => ErrorCode::InvalidRequest,
-    };
-    Refusal::new(code, error.to_string())
 }

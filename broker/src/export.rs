@@ -8,7 +8,7 @@ use thalweg_replica::Piece;
 
 use crate::clock::Clock;
 use crate::partition::scan::batches_of;
-use crate::records::read::is_shown;
+use crate::records::read::cursor::is_shown;
 use crate::repair::open_shard;
 use crate::storage::data_dir::open_existing;
 

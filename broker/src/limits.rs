@@ -164,7 +164,7 @@ pub(crate) const METRICS_PIECE_BYTES: usize = 64 << 10;
 pub(crate) const METRICS_CONNECTIONS_MAX: usize = 16;
 
 /// Longest head of a request for metrics: scrapers send some 300 bytes.
-pub(crate) const METRICS_HEAD_BYTES_MAX: u64 = 8 << 10;
+pub(crate) const METRICS_HEAD_BYTES_MAX: usize = 8 << 10;
 
 /// How long `/readyz` waits for partitions that have no leader: a new one has its own within milliseconds, and Kubernetes
 /// waits a second for the answer.

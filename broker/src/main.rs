@@ -1,22 +1,25 @@
 //! The `thalweg` binary: a broker, and the command line for any.
 
-mod api;
 mod broker;
 mod clock;
 mod cluster;
 mod config;
 mod coordinators;
 mod debug;
+mod environment;
 mod errors;
 mod export;
 mod fluvio;
+mod http;
 mod import;
+mod kafka;
+mod lifecycle;
 mod limits;
+mod metrics;
 mod net;
-mod node;
-mod observe;
 mod partition;
 mod peers;
+mod random;
 mod records;
 mod repair;
 mod security;

@@ -21,8 +21,8 @@ use thalweg_model::{BrokerId, Now, Offset, ProducerId};
 use thalweg_replica::{PartitionSpec, Shard, ShardConfig};
 
 use crate::clock::Clock;
-use crate::cluster::boot::random_uuid;
 use crate::import::write_metadata_log;
+use crate::random::random_uuid;
 use crate::storage::data_dir::{DataDir, open_existing};
 
 /// Marks a repaired directory until the operator has recreated the ACLs.

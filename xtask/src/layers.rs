@@ -97,40 +97,24 @@ pub(crate) const PURE: &[&str] = &[
     "sim",
 ];
 
-/// Inside `broker/src`: a folder, and the modules it must not name. What is below never knows who
-/// asked.
-pub(crate) const BROKER_DIRECTION: &[(&str, &[&str])] = &[
-    (
-        "api",
-        &["net::connection", "net::dispatch", "net::listener"],
-    ),
-    ("fluvio", &["api", "partition", "storage"]),
-    ("records", &["api", "net"]),
-    ("transform", &["api", "net", "records"]),
-    ("partition", &["api", "net", "coordinators"]),
-    ("storage", &["api", "net", "partition", "coordinators"]),
-    (
-        "config",
-        &[
-            "api",
-            "net",
-            "partition",
-            "storage",
-            "cluster",
-            "coordinators",
-        ],
-    ),
-    ("coordinators", &["api", "net"]),
-    ("cluster", &["api", "net"]),
-    (
-        "peers",
-        &["api", "net", "partition", "cluster", "coordinators"],
-    ),
-    ("observe", &["api", "net"]),
-    (
-        "import",
-        &["api", "net", "partition", "coordinators", "peers"],
-    ),
-    ("security", &["api", "net"]),
-    ("quota", &["api", "net"]),
+/// The top-level modules of `broker/src`, lowest layer first. A module may use only those of lower layers.
+pub(crate) const BROKER_LAYERS: &[&[&str]] = &[
+    &["clock", "errors", "lifecycle", "limits", "random"],
+    &["metrics", "security"],
+    &["config"],
+    &["environment"],
+    &["net", "peers", "storage"],
+    &["partition"],
+    &["cluster"],
+    &["coordinators", "tiered", "transform"],
+    &["records"],
+    &["shares"],
+    &["kafka"],
+    &["fluvio", "http", "debug", "import"],
+    &["repair"],
+    &["broker", "export"],
+    &["main"],
 ];
+
+/// The modules of `broker/src` that may borrow the shard.
+pub(crate) const SHARD_USERS: &[&str] = &["partition", "cluster"];

@@ -14,14 +14,14 @@ use thalweg_metadata::controller::{CreateTopics, Outcome};
 use thalweg_model::{BrokerId, ErrorCode, Offset, check_topic_name};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::boot::random_uuid;
+use super::Cluster;
 use super::commands::CommandError;
 use crate::limits::{
     CONTROLLER_AWAITED, CONTROLLER_LOOKED_FOR, ELECTION_AWAITED, LEADERS_AWAITED,
     PREDECESSOR_AWAITED,
 };
-use crate::node::Node;
 use crate::peers::{AskError as PeerError, Subject};
+use crate::random::random_uuid;
 
 /// The controller is asked for something: a [`Question`], and an [`Answer`].
 pub(super) const CONTROLLER: Subject = Subject(2);
@@ -53,13 +53,13 @@ impl AskError {
     }
 }
 
-impl Node {
+impl Cluster {
     /// Asks the controller, and looks for it as long as there is none. What the answer rests on is in this node's image when
     /// it is given.
     pub(crate) async fn ask_controller(self: &Rc<Self>, ask: Ask) -> Result<Told, AskError> {
         let deadline = Instant::now() + CONTROLLER_AWAITED;
         loop {
-            let changed = self.cluster.leaders_changed.notified();
+            let changed = self.leaders_changed.notified();
             let told = if self.is_controller() {
                 self.answer(ask.clone()).await
             } else if let Some(controller) = self.controller() {
@@ -129,7 +129,7 @@ impl Node {
     /// Waits until another node is the controller, and for as long again as an answer may be on its way.
     async fn await_deposed(&self, controller: BrokerId) {
         loop {
-            let changed = self.cluster.leaders_changed.notified();
+            let changed = self.leaders_changed.notified();
             if self.controller().is_some_and(|now| now != controller) {
                 sleep(ELECTION_AWAITED).await;
                 return;
@@ -153,7 +153,7 @@ impl Node {
             None if !self.is_controller() => Some(Told::Elsewhere(-1)),
             Some(_) | None => None,
         };
-        let applied = self.cluster.follower.borrow().applied().value();
+        let applied = self.follower.borrow().applied().value();
         Bytes::from(Answer { applied, told }.encode_to_vec())
     }
 
@@ -171,8 +171,8 @@ impl Node {
             Ask::ProducerIds(broker) => self.give_producer_ids(BrokerId(broker)).await,
             Ask::Join(join) => self.take_in(&join).await,
             Ask::Moved(moved) => told(self.command(|of| controller::note_moved(of, &moved)).await),
-            Ask::Forward(request) => match self.cluster.serve_forwarded.get() {
-                Some(serve) => Told::Frame(serve(Rc::clone(self), request).await),
+            Ask::Forward(request) => match self.call_hook(|hooks| hooks.serve_forwarded(request)) {
+                Some(response) => Told::Frame(response.await),
                 None => Told::Elsewhere(-1),
             },
         }
@@ -181,7 +181,7 @@ impl Node {
     /// Makes a node part of the cluster.
     async fn take_in(self: &Rc<Self>, join: &Join) -> Told {
         let node = BrokerId(join.node);
-        if let Some(topic) = topic_for_one_node(&self.cluster.image()) {
+        if let Some(topic) = topic_for_one_node(&self.image()) {
             let why = format!(
                 "topic {topic} has remote.storage.enable=true, which works on a single node: nobody can join it"
             );
@@ -206,8 +206,8 @@ impl Node {
             return failed(&error);
         }
         tracing::info!("node {} joins the cluster", join.node);
-        let image = self.cluster.image();
-        Told::Joined(controller::joined(&image, self.cluster.broker, replica))
+        let image = self.image();
+        Told::Joined(controller::joined(&image, self.broker, replica))
     }
 
     /// Makes those of the topics that are not there, as a client's question does.
@@ -272,7 +272,7 @@ impl Node {
 
     /// Has topics made that a client asked for and that are not there.
     pub(crate) async fn create_missing(self: &Rc<Self>, names: impl Iterator<Item = &str>) {
-        let image = self.cluster.image();
+        let image = self.image();
         let is_missing =
             |name: &&str| image.topic(name).is_none() && check_topic_name(name).is_ok();
         let names: Vec<_> = names.filter(is_missing).map(str::to_owned).collect();

@@ -12,6 +12,7 @@ use thalweg_metadata::image::FOUNDING_REPLICA;
 use thalweg_metadata::record::{BrokerRegistered, Endpoint};
 use thalweg_model::{TopicPartition, Uuid};
 
+use super::Cluster;
 use super::ask::AskError;
 use super::clocks::keep_comparing;
 use super::commands::CommandError;
@@ -22,8 +23,8 @@ use super::moves::keep_moving;
 use super::preferred::keep_preferred;
 use super::upkeep::keep_up;
 use crate::config::Listener;
-use crate::node::Node;
 use crate::peers::ClusterName;
+use crate::random::{RandomError, random_bytes};
 use crate::storage::data_dir::{DataDir, DataDirError};
 
 /// Level of `metadata.version` that a new cluster begins with: Apache Kafka 4.4's.
@@ -45,82 +46,76 @@ pub(crate) enum BootError {
     #[error("the node cannot register with the cluster")]
     Register(#[from] AskError),
     /// The operating system has no random bytes.
-    #[error("no random bytes: {0}")]
-    Random(String),
-}
-
-/// 16 random bytes of the operating system.
-pub(crate) fn random_bytes() -> Result<[u8; 16], BootError> {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).map_err(|error| BootError::Random(error.to_string()))?;
-    Ok(bytes)
-}
-
-/// A random id.
-///
-/// # Panics
-/// If the operating system has no random bytes any more; it had some at the start.
-pub(crate) fn random_uuid() -> Uuid {
-    Uuid::from_random(random_bytes().expect("the operating system had random bytes before"))
+    #[error(transparent)]
+    Random(#[from] RandomError),
 }
 
 /// Brings the node to the point where clients may come.
-pub(crate) async fn boot(node: &Rc<Node>, data: &DataDir) -> Result<(), BootError> {
-    node.with_shard(moves::forbid);
-    let known = node.with_shard(|shard| metadata_log::find(shard));
+pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), BootError> {
+    cluster.partitions.with_shard(moves::forbid);
+    let known = cluster
+        .partitions
+        .with_shard(|shard| metadata_log::find(shard));
     let is_new = known.is_none();
     let spec = match known {
         Some((_, spec)) => {
-            answer_others(node, &Wish::default());
+            answer_others(cluster, &Wish::default());
             spec
         }
-        None => enter(node, data).await?,
+        None => enter(cluster, data).await?,
     };
     let is_first = spec.replica == FOUNDING_REPLICA;
     let founder = spec
         .voters
         .first()
-        .map_or(node.cluster.broker, |&(_, founder)| founder);
-    let now = node.clock.now();
-    let group = node.with_shard(|shard| {
+        .map_or(cluster.broker, |&(_, founder)| founder);
+    let now = cluster.clock.now();
+    let group = cluster.partitions.with_shard(|shard| {
         let group = shard.add(spec, now);
         metadata_log::know_members(shard, group, founder);
-        shard.set_lag_max(node.config.replica_lag_max_ms());
+        shard.set_lag_max(cluster.config.replica_lag_max_ms());
         group
     });
-    node.cluster.metadata_group.set(Some(group));
-    node.meet_others();
-    node.work_arrived.notify_one();
-    node.deadline_changed.notify_one();
-    tokio::task::spawn_local(keep_following(Rc::clone(node), group));
-    tokio::task::spawn_local(meet_seeds(Rc::clone(node)));
-    tokio::task::spawn_local(keep_moving(Rc::clone(node)));
-    tokio::task::spawn_local(keep_up(Rc::clone(node)));
-    tokio::task::spawn_local(keep_preferred(Rc::clone(node)));
-    if node.config.peer_listener().is_some() {
-        tokio::task::spawn_local(keep_telling(Rc::clone(node)));
-        tokio::task::spawn_local(keep_comparing(Rc::clone(node)));
+    cluster.metadata_group.set(Some(group));
+    cluster.meet_others();
+    cluster.partitions.schedule_flush();
+    cluster.partitions.reschedule_timer();
+    tokio::task::spawn_local(keep_following(Rc::clone(cluster), group));
+    tokio::task::spawn_local(meet_seeds(Rc::clone(cluster)));
+    tokio::task::spawn_local(keep_moving(Rc::clone(cluster)));
+    tokio::task::spawn_local(keep_up(Rc::clone(cluster)));
+    tokio::task::spawn_local(keep_preferred(Rc::clone(cluster)));
+    if cluster.config.peer_listener().is_some() {
+        tokio::task::spawn_local(keep_telling(Rc::clone(cluster)));
+        tokio::task::spawn_local(keep_comparing(Rc::clone(cluster)));
     }
     // The founder may have lost its disk, and be one of many with another replica.
-    if is_first && node.with_shard(|shard| shard.members(group)).len() == 1 {
-        node.await_led(&[METADATA_PARTITION]).await;
-        found(node, data.cluster_id.clone()).await?;
+    if is_first
+        && cluster
+            .partitions
+            .with_shard(|shard| shard.members(group))
+            .len()
+            == 1
+    {
+        cluster.await_led(&[METADATA_PARTITION]).await;
+        found(cluster, data.cluster_id.clone()).await?;
     }
     let directory = (data.id, is_first);
-    register(node, node.config.listeners(), directory).await?;
-    node.await_current().await;
-    belong(node, data)?;
-    tokio::task::spawn_local(super::snapshots::keep_trimming(Rc::clone(node)));
+    register(cluster, cluster.config.listeners(), directory).await?;
+    cluster.await_current().await;
+    belong(cluster, data)?;
+    tokio::task::spawn_local(super::snapshots::keep_trimming(Rc::clone(cluster)));
     if is_new {
-        node.await_vote().await;
+        cluster.await_vote().await;
     }
-    node.await_led(&held(node)).await;
-    node.cluster.left_lead.set(node.clock.tick());
+    cluster.await_led(&held(cluster)).await;
+    cluster.left_lead.set(cluster.clock.tick());
+    super::leader_append::listen(cluster);
     Ok(())
 }
 
 /// Writes the first records of a cluster, if there are none.
-async fn found(node: &Rc<Node>, cluster_id: Option<String>) -> Result<(), BootError> {
+async fn found(cluster: &Rc<Cluster>, cluster_id: Option<String>) -> Result<(), BootError> {
     let cluster_id = match cluster_id {
         Some(given) => given,
         None => Uuid::from_random(random_bytes()?).to_string(),
@@ -133,25 +128,26 @@ async fn found(node: &Rc<Node>, cluster_id: Option<String>) -> Result<(), BootEr
         cluster_id,
         features,
     };
-    node.command(|controller| controller.bootstrap(&bootstrap))
+    cluster
+        .command(|controller| controller.bootstrap(&bootstrap))
         .await?;
     Ok(())
 }
 
 /// Tells other nodes, and the next start, which cluster this is.
-fn belong(node: &Node, data: &DataDir) -> Result<(), BootError> {
-    if node.config.peer_listener().is_none() {
+fn belong(cluster: &Cluster, data: &DataDir) -> Result<(), BootError> {
+    if cluster.config.peer_listener().is_none() {
         return Ok(());
     }
-    let image = node.cluster.image();
+    let image = cluster.image();
     if let (Some(id), Some(founding)) = (image.cluster_id(), image.quorum().founding_id()) {
         data.belong_to(id, founding)?;
         let name = ClusterName {
             id: id.to_owned(),
             founding,
         };
-        if node.peers.identity().cluster.as_ref() != Some(&name) {
-            node.peers.belong_to(name);
+        if cluster.peers.identity().cluster.as_ref() != Some(&name) {
+            cluster.peers.belong_to(name);
         }
     }
     Ok(())
@@ -159,7 +155,7 @@ fn belong(node: &Node, data: &DataDir) -> Result<(), BootError> {
 
 /// Says who this node is.
 async fn register(
-    node: &Rc<Node>,
+    cluster: &Rc<Cluster>,
     listeners: &[Listener],
     directory: (Uuid, bool),
 ) -> Result<(), BootError> {
@@ -173,28 +169,29 @@ async fn register(
         .iter()
         .map(|of| endpoint(of, &of.advertised_host, of.advertised_port))
         .collect();
-    if let (Some(own), Some((host, port))) =
-        (node.config.peer_listener(), node.config.peer_address())
-    {
+    if let (Some(own), Some((host, port))) = (
+        cluster.config.peer_listener(),
+        cluster.config.peer_address(),
+    ) {
         endpoints.push(endpoint(own, &host, port));
     }
     loop {
-        let image = node.cluster.image();
-        let directories = controller::directories(&image, node.cluster.broker, directory);
+        let image = cluster.image();
+        let directories = controller::directories(&image, cluster.broker, directory);
         let record = MetadataRecord::BrokerRegistered(BrokerRegistered {
-            id: node.cluster.broker,
-            incarnation: node.cluster.incarnation,
+            id: cluster.broker,
+            incarnation: cluster.incarnation,
             endpoints: endpoints.clone(),
-            rack: node.config.rack().map(Into::into),
+            rack: cluster.config.rack().map(Into::into),
             directories,
         });
         let record = record.encode();
         let record = record.map_err(|error| CommandError::TooLarge(error.to_string()))?;
-        match node.ask_controller(Ask::Register(record)).await {
+        match cluster.ask_controller(Ask::Register(record)).await {
             Ok(_) => return Ok(()),
             // The others may take their time to come.
             Err(AskError::NoController(_)) => {
-                tracing::warn!("{}", node.whom_the_controller_lacks());
+                tracing::warn!("{}", cluster.whom_the_controller_lacks());
             }
             // It may have happened; a second time it changes nothing.
             Err(error @ AskError::Unknown(_)) => {
@@ -206,8 +203,8 @@ async fn register(
 }
 
 /// The partitions whose only replica is here.
-fn held(node: &Node) -> Vec<TopicPartition> {
-    node.with_shard(|shard| {
+fn held(cluster: &Cluster) -> Vec<TopicPartition> {
+    cluster.partitions.with_shard(|shard| {
         let alone = shard
             .partitions()
             .filter(|(_, spec)| spec.voters.len() == 1);

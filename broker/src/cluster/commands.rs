@@ -5,13 +5,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use thalweg_cluster::Fate;
-use thalweg_metadata::controller::Outcome;
+use thalweg_metadata::controller::{Outcome, Refusal};
 use thalweg_metadata::{Controller, MetadataRecord};
-use thalweg_model::TopicPartition;
+use thalweg_model::{ErrorCode, TopicPartition};
 use thalweg_replica::{Acks, Origin};
 
-use crate::node::Node;
-use crate::transform::native::HostSteps;
+use super::Cluster;
+use super::native_steps::HostSteps;
 
 /// Why a command did not happen, or may not have.
 #[derive(Debug, thiserror::Error)]
@@ -31,16 +31,27 @@ pub(crate) enum CommandError {
 }
 
 impl CommandError {
+    /// The error for an admin client.
+    pub(crate) fn refusal(&self) -> Refusal {
+        let code = match self {
+            Self::NotController => ErrorCode::NotController,
+            Self::Refused(_) => ErrorCode::KafkaStorageError,
+            Self::Unknown => ErrorCode::RequestTimedOut,
+            Self::TooLarge(_) => ErrorCode::InvalidRequest,
+        };
+        Refusal::new(code, self.to_string())
+    }
+
     fn stopping() -> Self {
         Self::Refused("the node is stopping".to_owned())
     }
 }
 
-impl Node {
+impl Cluster {
     /// Whether this node leads the metadata log and takes commands.
     pub(crate) fn is_controller(&self) -> bool {
-        let group = self.cluster.metadata_group();
-        group.is_some_and(|group| self.with_shard(|shard| shard.is_serving(group)))
+        let group = self.metadata_group();
+        group.is_some_and(|group| self.partitions.with_shard(|shard| shard.is_serving(group)))
     }
 
     /// Carries out a command of the controller, which this node has to be. When it returns, the records are committed, the
@@ -53,24 +64,24 @@ impl Node {
         self: &Rc<Self>,
         handle: impl FnOnce(&Controller<'_>) -> Outcome<R>,
     ) -> Result<R, CommandError> {
-        let commanding = Arc::clone(&self.cluster.commanding).lock_owned().await;
+        let commanding = Arc::clone(&self.commanding).lock_owned().await;
         if !self.is_controller() {
             return Err(CommandError::NotController);
         }
         // All that its predecessors had committed is committed now, and nothing else of theirs will be.
         self.follow_metadata();
-        let image = self.cluster.image();
-        let controller = Controller::new(&image, self.cluster.broker, &self.cluster.start)
-            .with_native_steps(&HostSteps);
+        let image = self.image();
+        let controller =
+            Controller::new(&image, self.broker, &self.start).with_native_steps(&HostSteps);
         let Outcome { records, reply } = handle(&controller);
         if records.is_empty() {
             return Ok(reply);
         }
         let placed = placed(&records);
-        let node = Rc::clone(self);
+        let cluster = Rc::clone(self);
         let carried_out = tokio::task::spawn_local(async move {
-            let committed = node.commit_metadata(&records).await;
-            node.follow_metadata();
+            let committed = cluster.commit_metadata(&records).await;
+            cluster.follow_metadata();
             drop(commanding);
             committed
         });
@@ -88,11 +99,13 @@ impl Node {
     async fn commit_metadata(&self, records: &[MetadataRecord]) -> Result<(), CommandError> {
         let batch = MetadataRecord::to_batch(records, self.clock.now().wall)
             .map_err(|error| CommandError::TooLarge(error.to_string()))?;
-        let group = self.cluster.metadata_group();
+        let group = self.metadata_group();
         let group = group.ok_or(CommandError::NotController)?;
         let begun = self.clock.tick();
-        let wait = self.append(vec![(group, batch)], Origin::Coordinator, Acks::All);
-        let outcome = wait.outcome(&self.appends).await;
+        let wait = self
+            .partitions
+            .append(vec![(group, batch)], Origin::Coordinator, Acks::All);
+        let outcome = wait.outcome(&self.partitions).await;
         match outcome.map(Fate::of_taken) {
             Some(Fate::Committed) => {
                 let took = self.clock.tick().since(begun);

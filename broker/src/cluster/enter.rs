@@ -19,10 +19,10 @@ use thalweg_replica::PartitionSpec;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use super::Cluster;
 use super::ask::CONTROLLER;
 use super::boot::BootError;
 use crate::limits::CONTROLLER_AWAITED;
-use crate::node::Node;
 use crate::peers::{AskError, ClusterName, Identity, Subject};
 use crate::storage::data_dir::DataDir;
 
@@ -36,13 +36,16 @@ const PATIENCE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Finds out which replica of the metadata log an empty directory is to have: the first of a new cluster, or one more.
-pub(super) async fn enter(node: &Rc<Node>, data: &DataDir) -> Result<PartitionSpec, BootError> {
-    let own = node.cluster.broker;
+pub(super) async fn enter(
+    cluster: &Rc<Cluster>,
+    data: &DataDir,
+) -> Result<PartitionSpec, BootError> {
+    let own = cluster.broker;
     let founding = metadata_log::spec(FOUNDING_REPLICA, own);
-    let quorum = node.config.quorum();
+    let quorum = cluster.config.quorum();
     if !quorum.has_others(own) && data.founding_id.is_none() {
         // Others may look for it from now on.
-        answer_others(node, &Wish::default());
+        answer_others(cluster, &Wish::default());
         return Ok(founding);
     }
     let wish = Wish {
@@ -56,11 +59,11 @@ pub(super) async fn enter(node: &Rc<Node>, data: &DataDir) -> Result<PartitionSp
         cluster_id: data.cluster_id.clone(),
     };
     let search = Rc::new(RefCell::new(Search::new(own, wish)));
-    answer_others(node, search.borrow().wish());
+    answer_others(cluster, search.borrow().wish());
     let mut said = String::new();
     let mut refusals = BTreeSet::new();
     loop {
-        ask_all(node, &search, &mut refusals).await;
+        ask_all(cluster, &search, &mut refusals).await;
         let step = search.borrow().next();
         match step {
             Step::Wait(why) => {
@@ -76,7 +79,7 @@ pub(super) async fn enter(node: &Rc<Node>, data: &DataDir) -> Result<PartitionSp
                 return Ok(founding);
             }
             Step::Join(member) => {
-                if let Some(spec) = join(node, data, &search, member).await? {
+                if let Some(spec) = join(cluster, data, &search, member).await? {
                     return Ok(spec);
                 }
             }
@@ -87,9 +90,9 @@ pub(super) async fn enter(node: &Rc<Node>, data: &DataDir) -> Result<PartitionSp
 }
 
 /// Tells other nodes without data what this one looks for; nothing if it belongs to a cluster, which its hello says.
-pub(super) fn answer_others(node: &Node, wish: &Wish) {
+pub(super) fn answer_others(cluster: &Cluster, wish: &Wish) {
     let answer = Bytes::from(Seeking::from(wish).encode_to_vec());
-    node.peers.on_ask(SEEKING, move |_, _| {
+    cluster.peers.on_ask(SEEKING, move |_, _| {
         let answer = answer.clone();
         async { answer }
     });
@@ -97,9 +100,9 @@ pub(super) fn answer_others(node: &Node, wish: &Wish) {
 
 /// Finds out who is at the addresses of the settings that name nobody, and keeps links to them: the image may not know
 /// of them yet, and without them it never will.
-pub(super) async fn meet_seeds(node: Rc<Node>) {
-    let own = node.cluster.broker;
-    let quorum = node.config.quorum();
+pub(super) async fn meet_seeds(cluster: Rc<Cluster>) {
+    let own = cluster.broker;
+    let quorum = cluster.config.quorum();
     let unnamed = quorum.seeds.iter().filter(|seed| seed.node.is_none());
     let unnamed = unnamed.filter(|seed| !quorum.is_own(seed, own));
     let mut unknown: Vec<_> = unnamed.map(|seed| seed.address.clone()).collect();
@@ -108,13 +111,13 @@ pub(super) async fn meet_seeds(node: Rc<Node>) {
     while !unknown.is_empty() {
         let mut left = Vec::new();
         for address in unknown {
-            let asked = node
+            let asked = cluster
                 .peers
                 .ask_address(&address, SEEKING, question.clone(), PATIENCE);
             match asked.await {
                 Ok((there, _)) if there.node == own => {}
                 Ok((there, _)) if there.cluster.is_some() => {
-                    node.peers.meet(there.node, &[address]);
+                    cluster.peers.meet(there.node, &[address]);
                 }
                 Ok(_) | Err(_) => left.push(address),
             }
@@ -126,12 +129,16 @@ pub(super) async fn meet_seeds(node: Rc<Node>) {
 }
 
 /// Asks at every address who is there. Each refusal is logged once.
-async fn ask_all(node: &Rc<Node>, search: &Rc<RefCell<Search>>, refusals: &mut BTreeSet<String>) {
+async fn ask_all(
+    cluster: &Rc<Cluster>,
+    search: &Rc<RefCell<Search>>,
+    refusals: &mut BTreeSet<String>,
+) {
     let wish = search.borrow().wish().clone();
     let question = Bytes::from(Seeking::from(&wish).encode_to_vec());
     let mut asked = JoinSet::new();
     for address in wish.addresses {
-        let (peers, question) = (Rc::clone(&node.peers), question.clone());
+        let (peers, question) = (Rc::clone(&cluster.peers), question.clone());
         asked.spawn_local(async move {
             let answer = peers
                 .ask_address(&address, SEEKING, question, PATIENCE)
@@ -143,7 +150,7 @@ async fn ask_all(node: &Rc<Node>, search: &Rc<RefCell<Search>>, refusals: &mut B
         let Ok((address, answer)) = answered else {
             continue;
         };
-        let heard = answer.map(|(identity, answer)| heard(node, identity, answer));
+        let heard = answer.map(|(identity, answer)| heard(cluster, identity, answer));
         let mut search = search.borrow_mut();
         match heard {
             Ok(Some(heard)) => search.hear(&address, heard),
@@ -161,8 +168,8 @@ async fn ask_all(node: &Rc<Node>, search: &Rc<RefCell<Search>>, refusals: &mut B
     }
 }
 
-fn heard(node: &Node, identity: Identity, answer: Bytes) -> Option<Heard> {
-    if identity.incarnation == node.cluster.incarnation {
+fn heard(cluster: &Cluster, identity: Identity, answer: Bytes) -> Option<Heard> {
+    if identity.incarnation == cluster.incarnation {
         return Some(Heard::Itself);
     }
     Some(match identity.cluster {
@@ -173,7 +180,7 @@ fn heard(node: &Node, identity: Identity, answer: Bytes) -> Option<Heard> {
 
 /// Asks a member to be taken in; none if that has to be tried again.
 async fn join(
-    node: &Rc<Node>,
+    cluster: &Rc<Cluster>,
     data: &DataDir,
     search: &Rc<RefCell<Search>>,
     member: BrokerId,
@@ -181,10 +188,10 @@ async fn join(
     let Some(address) = search.borrow().address_of(member) else {
         return Ok(None);
     };
-    let own = node.config.peer_address();
+    let own = cluster.config.peer_address();
     let question = Question {
         ask: Some(Ask::Join(Join {
-            node: node.cluster.broker.0,
+            node: cluster.broker.0,
             directory: Bytes::copy_from_slice(data.id.as_bytes()),
             address: own.map_or_else(String::new, |(host, port)| format!("{host}:{port}")),
         })),
@@ -192,7 +199,7 @@ async fn join(
     let question = Bytes::from(question.encode_to_vec());
     // The member looks for the controller as long, and then has to say that there is none.
     let patience = CONTROLLER_AWAITED + PATIENCE;
-    let asked = node
+    let asked = cluster
         .peers
         .ask_address(&address, CONTROLLER, question, patience);
     let answer = asked.await;
@@ -204,17 +211,21 @@ async fn join(
         }
     };
     match answer {
-        Some(Told::Joined(joined)) => joined_as(node, data, &joined).map(Some),
+        Some(Told::Joined(joined)) => joined_as(cluster, data, &joined).map(Some),
         Some(Told::Refused(Refused { why, .. })) => Err(BootError::NoCluster(why)),
         // Another node may be the controller by now.
         Some(_) | None => Ok(None),
     }
 }
 
-fn joined_as(node: &Node, data: &DataDir, joined: &Joined) -> Result<PartitionSpec, BootError> {
+fn joined_as(
+    cluster: &Cluster,
+    data: &DataDir,
+    joined: &Joined,
+) -> Result<PartitionSpec, BootError> {
     let founding = uuid(&joined.founding_id).unwrap_or(Uuid::NIL);
     data.belong_to(&joined.cluster_id, founding)?;
-    node.peers.belong_to(ClusterName {
+    cluster.peers.belong_to(ClusterName {
         id: joined.cluster_id.clone(),
         founding,
     });

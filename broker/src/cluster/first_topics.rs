@@ -6,20 +6,20 @@ use thalweg_metadata::Controller;
 use thalweg_metadata::controller::{CreateTopics, NewTopic, ReplicationFactor};
 use thalweg_metadata::start::FirstTopic;
 
-use super::boot::random_uuid;
+use super::Cluster;
 use super::commands::CommandError;
-use crate::node::Node;
+use crate::random::random_uuid;
 
 /// Makes those that are not there. What cannot be made is said, and the node goes on: its other topics are wanted, too.
-pub(crate) async fn create_first_topics(node: &Rc<Node>) -> Result<(), CommandError> {
-    let image = node.cluster.image();
-    let wanted = node.config.first_topics().iter();
+pub(crate) async fn create_first_topics(cluster: &Rc<Cluster>) -> Result<(), CommandError> {
+    let image = cluster.image();
+    let wanted = cluster.config.first_topics().iter();
     let missing: Vec<NewTopic> = wanted
         .filter(|topic| image.topic(&topic.name).is_none())
         .map(new_topic)
         .collect();
     // Whoever is the controller makes them for all.
-    if missing.is_empty() || !node.is_controller() {
+    if missing.is_empty() || !cluster.is_controller() {
         return Ok(());
     }
     let command = CreateTopics {
@@ -27,7 +27,7 @@ pub(crate) async fn create_first_topics(node: &Rc<Node>) -> Result<(), CommandEr
         validate_only: false,
     };
     let create = |controller: &Controller<'_>| controller.create_topics(&command, random_uuid);
-    for reply in node.command(create).await? {
+    for reply in cluster.command(create).await? {
         match reply.result {
             Ok(created) => {
                 tracing::info!("created {}, {} partitions", reply.name, created.partitions);

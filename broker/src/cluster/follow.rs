@@ -11,52 +11,51 @@ use thalweg_metadata::MetadataChanges;
 use thalweg_metadata::config::{ConfigLayers, ConfigResource, TopicConfig};
 use thalweg_metadata::image::TopicImage;
 use thalweg_model::{Offset, Tick, Uuid};
-use thalweg_replica::{Isolation, Shard};
-use tokio::sync::oneshot;
+use thalweg_replica::Isolation;
 
-use super::{TopicRoute, TopicRules};
-use crate::node::Node;
-use crate::transform::topic::{OnRefused, ProduceChain, TopicTransforms};
+use super::{Cluster, TopicRoute, TopicRules};
+use crate::partition::wait::Awaited;
 
 /// A moment that never comes.
 const NEVER: Tick = Tick(u64::MAX >> 16);
 
 /// Keeps the image up to the metadata log.
-pub(super) async fn keep_following(node: Rc<Node>, group: GroupId) {
+pub(super) async fn keep_following(cluster: Rc<Cluster>, group: GroupId) {
     loop {
-        node.follow_metadata();
-        node.changed(group).await;
+        cluster.follow_metadata();
+        cluster.changed(group).await;
     }
 }
 
-impl Node {
+impl Cluster {
     /// Waits until more of a partition is committed, or it changes hands.
     async fn changed(&self, group: GroupId) {
-        let wait = |shard: &mut Shard<_>| shard.wait(vec![group], 1, Isolation::Uncommitted, NEVER);
-        let Some(waiter) = self.with_shard(wait) else {
-            // Too many fetches wait: look again soon.
-            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-            return;
+        let awaited = Awaited {
+            groups: vec![group],
+            bytes: 1,
+            isolation: Isolation::Uncommitted,
+            deadline: NEVER,
         };
-        let (sender, woken) = oneshot::channel();
-        self.fetch_waiters.borrow_mut().insert(waiter, sender);
-        // The sender is only dropped with the node.
-        let _gone = woken.await;
+        if !self.partitions.wait_for_more(awaited).await {
+            // Too many fetches wait: poll instead.
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
     }
 
     /// Brings the image up to what is known to be committed, and does what it says.
     pub(crate) fn follow_metadata(self: &Rc<Self>) {
-        let Some(group) = self.cluster.metadata_group() else {
+        let Some(group) = self.metadata_group() else {
             return;
         };
         let followed = {
-            let mut follower = self.cluster.follower.borrow_mut();
-            self.with_shard(|shard| follower.follow(shard, group))
+            let mut follower = self.follower.borrow_mut();
+            self.partitions
+                .with_shard(|shard| follower.follow(shard, group))
         };
         match followed {
             Ok(news) if news.is_empty() => {
                 // Who votes on the log has to be known to whoever is to vote, current or not.
-                if !self.cluster.follower.borrow().is_current() {
+                if !self.follower.borrow().is_current() {
                     self.match_quorum();
                     self.meet_others();
                 }
@@ -69,8 +68,8 @@ impl Node {
                     }
                 }
                 self.end_if_removed();
-                self.cluster.image_changed.notify_waiters();
-                self.work_arrived.notify_one();
+                self.image_changed.notify_waiters();
+                self.partitions.schedule_flush();
             }
             Err(error) => self.on_metadata_damaged(&error),
         }
@@ -78,28 +77,30 @@ impl Node {
 
     /// A node that was removed serves nobody any more.
     fn end_if_removed(&self) {
-        let node = self.cluster.broker;
-        let image = self.cluster.image();
+        let node = self.broker;
+        let image = self.image();
         if controller::has_left(&image, node) {
-            self.stop.fail(&controller::removed(node));
+            self.lifecycle.fail(&controller::removed(node));
         }
     }
 
     fn on_metadata_damaged(&self, error: &FollowError) {
         tracing::error!(%error, "the metadata log cannot be followed");
-        self.stop.fail(&error.to_string());
+        self.lifecycle.fail(&error.to_string());
     }
 
     /// The image has all that was committed when this node registered: from here on it holds what it is given.
     fn hold_all(self: &Rc<Self>, removed: &BTreeSet<Uuid>) {
-        let image = self.cluster.image();
-        let gone = self.with_shard(|shard| {
+        let image = self.image();
+        let gone = self.partitions.with_shard(|shard| {
             let all = shard.partitions();
             let gone = all.filter(|(_, spec)| removed.contains(&spec.topic));
             gone.map(|(group, _)| group).collect::<Vec<_>>()
         });
-        self.forget_tiers(gone.into_iter());
-        let unknown = self.with_shard(|shard| drop_removed(shard, &image, removed));
+        self.call_hook(|hooks| hooks.removing_replicas(&gone));
+        let unknown = self
+            .partitions
+            .with_shard(|shard| drop_removed(shard, &image, removed));
         for partition in unknown {
             tracing::warn!(
                 %partition,
@@ -116,10 +117,11 @@ impl Node {
 
     /// Tells the shard who keeps the metadata log.
     fn match_quorum(&self) {
-        if let Some(group) = self.cluster.metadata_group() {
-            let image = self.cluster.image();
-            self.with_shard(|shard| metadata_log::match_quorum(shard, group, image.quorum()));
-            self.deadline_changed.notify_one();
+        if let Some(group) = self.metadata_group() {
+            let image = self.image();
+            self.partitions
+                .with_shard(|shard| metadata_log::match_quorum(shard, group, image.quorum()));
+            self.partitions.reschedule_timer();
         }
     }
 
@@ -138,7 +140,7 @@ impl Node {
         for topic in sources_first(touched) {
             self.place_topic(topic);
         }
-        let image = self.cluster.image();
+        let image = self.image();
         for resource in &changes.configs {
             match resource {
                 ConfigResource::Topic(name) => {
@@ -159,8 +161,8 @@ impl Node {
 
     /// Brings a topic's partitions, settings and route up to the image.
     pub(super) fn place_topic(&self, topic: &TopicImage) {
-        let image = self.cluster.image();
-        let layers = ConfigLayers::new(&image, self.cluster.broker, &self.cluster.start);
+        let image = self.image();
+        let layers = ConfigLayers::new(&image, self.broker, &self.start);
         let mut config = layers.topic_config(&topic.name);
         let own = image.configs(&ConfigResource::Topic(Arc::clone(&topic.name)));
         if topic.is_internal() && !own.contains_key("retention.bytes") {
@@ -173,33 +175,33 @@ impl Node {
             min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),
         };
         let now = self.clock.now();
-        let node = self.cluster.broker;
+        let node = self.broker;
         let own = image.broker(node);
         let directories = own.map_or(&[][..], |own| &own.directories);
         let here = (node, directories);
-        let before = self.cluster.route_by_id(topic.id);
-        let transforms = self.topic_transforms(topic, before.as_deref());
+        let before = self.route_by_id(topic.id);
+        self.call_hook(|hooks| hooks.topic_updated(topic));
         let places = match topic.view_of {
             // It has no replicas, and shows what its source's have.
             Some(source) => {
-                let source = self.cluster.route_by_id(source);
+                let source = self.route_by_id(source);
                 source.map_or_else(Vec::new, |source| source.places.clone())
             }
             None => {
-                let held = self.with_shard(|shard| hold(shard, here, topic, &settings, now));
+                let held = self
+                    .partitions
+                    .with_shard(|shard| hold(shard, here, topic, &settings, now));
                 self.give_up(&held.obsolete);
                 self.match_paced(topic, &held.places);
                 held.places
             }
         };
-        self.cluster.routes.borrow_mut().insert(TopicRoute {
+        self.routes.borrow_mut().insert(TopicRoute {
             id: topic.id,
             name: Rc::from(&*topic.name),
             is_internal: topic.is_internal(),
             places,
             rules: TopicRules::of(&config),
-            transforms,
-            produce: self.produce_chain(topic, before.as_deref()),
             view_of: topic.view_of,
             traffic: before
                 .map(|before| Rc::clone(&before.traffic))
@@ -207,92 +209,41 @@ impl Node {
         });
     }
 
-    /// The transforms of a view: those that it has, if they are the same.
-    fn topic_transforms(
-        &self,
-        topic: &TopicImage,
-        before: Option<&TopicRoute>,
-    ) -> Option<Rc<TopicTransforms>> {
-        topic.view_of?;
-        let image = self.cluster.image();
-        let configs = image.configs(&ConfigResource::Topic(Arc::clone(&topic.name)));
-        let text = configs.get("view.transforms").map_or("", |text| &**text);
-        if let Some(known) = before.and_then(|route| route.transforms.as_ref()) {
-            if known.is_of(text, &topic.modules) {
-                return Some(Rc::clone(known));
-            }
-            self.transforms.results.borrow_mut().forget(known.share);
-        }
-        Some(Rc::new(self.transforms.topic(text, &topic.modules)))
-    }
-
-    /// What a topic does with records before it takes them: as before, if it is the same.
-    fn produce_chain(
-        &self,
-        topic: &TopicImage,
-        before: Option<&TopicRoute>,
-    ) -> Option<ProduceChain> {
-        let image = self.cluster.image();
-        let configs = image.configs(&ConfigResource::Topic(Arc::clone(&topic.name)));
-        let text = configs.get("produce.transforms")?.trim();
-        if text.is_empty() {
-            return None;
-        }
-        let known = before.and_then(|route| route.produce.as_ref());
-        let known = known.map(|known| &known.transforms);
-        let known = known.filter(|known| known.is_of(text, &topic.modules));
-        Some(ProduceChain {
-            transforms: known.map_or_else(
-                || Rc::new(self.transforms.topic(text, &topic.modules)),
-                Rc::clone,
-            ),
-            refused: OnRefused::of(configs),
-        })
-    }
-
     fn remove_topic(self: &Rc<Self>, topic: &TopicImage) {
-        let Some(route) = self.cluster.routes.borrow_mut().remove(topic.id) else {
+        let Some(route) = self.routes.borrow_mut().remove(topic.id) else {
             return;
         };
-        if let Some(transforms) = &route.transforms {
-            self.transforms
-                .results
-                .borrow_mut()
-                .forget(transforms.share);
-        }
         let own = if route.is_view() {
             &[][..]
         } else {
             &route.places
         };
-        let groups = own.iter().filter_map(|place| place.here());
-        self.forget_tiers(groups);
-        for group in own.iter().filter_map(|place| place.here()) {
-            self.with_shard(|shard| shard.remove(group));
-            self.lanes.forget(group);
-            self.partition_removed.notify_one();
+        let groups: Vec<_> = own.iter().filter_map(|place| place.here()).collect();
+        self.call_hook(|hooks| hooks.removing_replicas(&groups));
+        for group in groups {
+            self.partitions.with_shard(|shard| shard.remove(group));
+            self.partitions.schedule_cleanup();
         }
         self.drop_obsolete_of(topic.id);
-        self.cluster.leaders.borrow_mut().forget(topic.id);
-        self.forget_topic_offsets(&topic.name, topic.id);
-        self.forget_topic_shares(topic.id);
+        self.leaders.borrow_mut().forget(topic.id);
+        self.call_hook(|hooks| hooks.topic_removed(topic));
     }
 
     /// Waits until the image has everything before an offset of the metadata log.
     pub(super) async fn await_applied(&self, offset: Offset) {
-        self.await_image(|node| node.cluster.follower.borrow().applied() >= offset)
+        self.await_image(|cluster| cluster.follower.borrow().applied() >= offset)
             .await;
     }
 
     /// Waits until this node does what the image says.
     pub(super) async fn await_current(&self) {
-        self.await_image(|node| node.cluster.follower.borrow().is_current())
+        self.await_image(|cluster| cluster.follower.borrow().is_current())
             .await;
     }
 
     async fn await_image(&self, is_there: impl Fn(&Self) -> bool) {
         loop {
-            let changed = self.cluster.image_changed.notified();
+            let changed = self.image_changed.notified();
             if is_there(self) {
                 return;
             }

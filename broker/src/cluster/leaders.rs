@@ -15,11 +15,10 @@ use thalweg_model::{
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout, timeout_at};
 
-use super::TopicRoute;
+use super::{Cluster, TopicRoute};
 use crate::limits::{
     CONFIRMED_WITHIN, ELECTION_AWAITED, LEADERS_AWAITED, LEADS_PER_MESSAGE, SILENCE_LOOKED_FOR,
 };
-use crate::node::Node;
 use crate::peers::Subject;
 
 /// A node says what it leads: [`Leads`].
@@ -54,17 +53,18 @@ impl PartitionState {
     }
 }
 
-impl Node {
+impl Cluster {
     /// Whether a broker of the cluster can be reached from here and is heard of: one that stands still keeps its connections.
     pub(crate) fn is_live(&self, broker: BrokerId) -> bool {
-        broker == self.cluster.broker
-            || self.peers.is_up(broker) && !self.with_shard(|shard| shard.is_silent(broker))
+        broker == self.broker
+            || self.peers.is_up(broker)
+                && !self.partitions.with_shard(|shard| shard.is_silent(broker))
     }
 
     /// Whether this node reaches most of those that keep the cluster's metadata. Where it does not, it may be the one that is
     /// cut off, and cannot tell who else is there.
     pub(crate) fn sees_most(&self) -> bool {
-        let image = self.cluster.image();
+        let image = self.image();
         let voters = image.quorum().voters();
         let seen = voters.iter().filter(|&&voter| self.is_live(voter));
         voters.is_empty() || 2 * seen.count() > voters.len()
@@ -107,10 +107,10 @@ impl Node {
     pub(crate) fn leading(&self, partition: TopicPartition) -> Option<Leading> {
         let group = self.group_of(partition);
         let own = group.and_then(|group| self.led_here(partition, group));
-        let leaders = self.cluster.leaders.borrow();
+        let leaders = self.leaders.borrow();
         // What this node said itself counts as long as it leads.
         let said = leaders.get(partition);
-        let said = said.filter(|said| said.broker != self.cluster.broker);
+        let said = said.filter(|said| said.broker != self.broker);
         match (own, said) {
             (Some(own), Some(said)) if said.epoch > own.epoch => Some(said.clone()),
             (None, Some(said)) => Some(said.clone()),
@@ -127,11 +127,11 @@ impl Node {
     /// Makes sure that the nodes are there which this one takes for live. A client may notice the end of a leader first, and one that
     /// is told of it again asks much later: franz-go after 5 s.
     pub(crate) async fn confirm_others(self: &Rc<Self>) {
-        let others = self.cluster.others.borrow().clone();
+        let others = self.others.borrow().clone();
         let mut asked = JoinSet::new();
         for other in others.into_iter().filter(|&other| self.is_live(other)) {
-            let node = Rc::clone(self);
-            asked.spawn_local(async move { node.confirm(other).await });
+            let cluster = Rc::clone(self);
+            asked.spawn_local(async move { cluster.confirm(other).await });
         }
         while asked.join_next().await.is_some() {}
     }
@@ -152,8 +152,8 @@ impl Node {
 
     /// Until when elections are under way, if leaders were lost a moment ago.
     fn elections_end(&self) -> Option<Tick> {
-        let lost = self.with_shard(|shard| shard.last_loss());
-        let end = lost.max(self.cluster.left_lead.get());
+        let lost = self.partitions.with_shard(|shard| shard.last_loss());
+        let end = lost.max(self.left_lead.get());
         let end = end.after(ELECTION_AWAITED);
         (self.clock.tick() < end).then_some(end)
     }
@@ -172,7 +172,7 @@ impl Node {
     /// long after there is one.
     pub(crate) async fn await_elections(&self, mut partitions: Vec<TopicPartition>) {
         loop {
-            let changed = self.cluster.leaders_changed.notified();
+            let changed = self.leaders_changed.notified();
             while partitions.last().is_some_and(|&last| self.is_led(last)) {
                 partitions.pop();
             }
@@ -186,14 +186,14 @@ impl Node {
 
     fn group_of(&self, partition: TopicPartition) -> Option<GroupId> {
         if partition == METADATA_PARTITION {
-            return self.cluster.metadata_group();
+            return self.metadata_group();
         }
-        let route = self.cluster.route_by_id(partition.topic)?;
+        let route = self.route_by_id(partition.topic)?;
         route.group(partition.partition.0)
     }
 
     fn led_here(&self, partition: TopicPartition, group: GroupId) -> Option<Leading> {
-        let (epoch, in_sync) = self.with_shard(|shard| {
+        let (epoch, in_sync) = self.partitions.with_shard(|shard| {
             let epoch = shard.leader_epoch(group)?;
             let mut in_sync = shard.in_sync(group).unwrap_or_default().to_vec();
             // A leader that is alone does not look who follows it.
@@ -203,7 +203,7 @@ impl Node {
         let homes = self.homes(partition);
         let is_in_sync = |(replica, _): &(ReplicaId, BrokerId)| in_sync.contains(replica);
         Some(Leading {
-            broker: self.cluster.broker,
+            broker: self.broker,
             epoch,
             // What is said later counts, within one epoch.
             version: u32::try_from(self.clock.tick().0 / 1_000).unwrap_or(u32::MAX),
@@ -217,7 +217,7 @@ impl Node {
 
     /// Where the replicas of a partition live, the preferred leader's first.
     pub(super) fn homes(&self, partition: TopicPartition) -> Vec<(ReplicaId, BrokerId)> {
-        let image = self.cluster.image();
+        let image = self.image();
         if partition == METADATA_PARTITION {
             return image.quorum().homes().collect();
         }
@@ -228,7 +228,7 @@ impl Node {
 
     /// Who leads a partition of a topic, if somebody is known to and can be reached.
     pub(crate) fn leader_of(&self, topic: &str, partition: i32) -> Option<BrokerId> {
-        let route = self.cluster.route(topic)?;
+        let route = self.route(topic)?;
         let leading = self.leading(TopicPartition {
             topic: route.id,
             partition: PartitionIndex(partition),
@@ -245,7 +245,7 @@ impl Node {
                 topic: route.id,
                 partition: PartitionIndex(*partition),
             });
-            leading.is_some_and(|of| of.broker != self.cluster.broker)
+            leading.is_some_and(|of| of.broker != self.broker)
         };
         all.filter(|partition| !elsewhere(partition)).collect()
     }
@@ -258,8 +258,8 @@ impl Node {
 
     /// Whether the metadata quorum cannot count on this voter yet. No topic's ISR shows that.
     pub(crate) fn is_missing_from_quorum(&self) -> bool {
-        let own = self.cluster.broker;
-        self.cluster.image().quorum().voters().contains(&own)
+        let own = self.broker;
+        self.image().quorum().voters().contains(&own)
             && self
                 .leading(METADATA_PARTITION)
                 .is_some_and(|leading| !leading.in_sync.contains(&own))
@@ -269,7 +269,7 @@ impl Node {
     pub(super) async fn await_vote(&self) {
         let votes = async {
             while self.is_missing_from_quorum() {
-                self.cluster.leaders_changed().await;
+                self.leaders_changed().await;
             }
         };
         if timeout(LEADERS_AWAITED, votes).await.is_err() {
@@ -279,26 +279,28 @@ impl Node {
 
     /// A partition began or ceased to be led here.
     pub(crate) fn on_leader_changed(&self, group: GroupId) {
-        self.cluster.leaders_changed.notify_waiters();
-        let partition = self.with_shard(|shard| shard.partition_of(group));
-        let Some(partition) = partition.filter(|_| !self.cluster.others.borrow().is_empty()) else {
+        self.leaders_changed.notify_waiters();
+        let partition = self
+            .partitions
+            .with_shard(|shard| shard.partition_of(group));
+        let Some(partition) = partition.filter(|_| !self.others.borrow().is_empty()) else {
             return;
         };
         let Some(leading) = self.led_here(partition, group) else {
-            self.cluster.left_lead.set(self.clock.tick());
+            self.left_lead.set(self.clock.tick());
             return;
         };
         let led = leads(vec![Led::new(partition, &leading)]);
-        for &node in self.cluster.others.borrow().iter() {
+        for &node in self.others.borrow().iter() {
             self.peers.tell(node, LEADS, led.clone());
         }
         // What others said before is over, also when this node leads no more.
-        self.cluster.leaders.borrow_mut().take(partition, leading);
+        self.leaders.borrow_mut().take(partition, leading);
     }
 
     /// Tells a node that has just come all that is led here.
     pub(super) fn tell_leads(&self, to: BrokerId) {
-        let here: Vec<_> = self.with_shard(|shard| {
+        let here: Vec<_> = self.partitions.with_shard(|shard| {
             let all = shard.partitions();
             all.map(|(group, spec)| (spec.topic_partition(), group))
                 .collect()
@@ -318,14 +320,14 @@ impl Node {
             tracing::warn!("node {from} says in a way that is not understood what it leads");
             return;
         };
-        let mut leaders = self.cluster.leaders.borrow_mut();
+        let mut leaders = self.leaders.borrow_mut();
         for led in &said.partitions {
             if let Some((partition, leading)) = led.leading(from) {
                 leaders.take(partition, leading);
             }
         }
         drop(leaders);
-        self.cluster.leaders_changed.notify_waiters();
+        self.leaders_changed.notify_waiters();
     }
 
     /// Waits until these partitions have leaders, but not for ever: a majority of their nodes may just have gone.
@@ -333,7 +335,7 @@ impl Node {
         let mut left = partitions.to_vec();
         let all_led = async {
             loop {
-                let changed = self.cluster.leaders_changed.notified();
+                let changed = self.leaders_changed.notified();
                 left.retain(|&of| !self.is_led(of));
                 if left.is_empty() {
                     return;

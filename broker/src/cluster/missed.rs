@@ -8,23 +8,23 @@ use thalweg_cluster::missed::Missed;
 use thalweg_model::{BrokerId, TopicPartition};
 use tokio::time::sleep;
 
+use super::Cluster;
 use crate::limits::{MISSED_LOOKED_FOR, MISSED_NAMED_MAX};
-use crate::node::Node;
 
 /// The partitions that wait, by what they wait for.
 type Waiting = BTreeMap<Missed, Vec<TopicPartition>>;
 
 /// Tells it as long as the node runs, when it changes.
-pub(super) async fn keep_telling(node: Rc<Node>) {
+pub(super) async fn keep_telling(cluster: Rc<Cluster>) {
     let (mut before, mut told) = (Waiting::new(), Waiting::new());
     loop {
         sleep(MISSED_LOOKED_FOR).await;
-        let waiting = node.waiting();
+        let waiting = cluster.waiting();
         // An election that is under way is over at the next look.
         if waiting == before && waiting != told {
             for (missed, partitions) in &waiting {
                 if told.get(missed) != Some(partitions) {
-                    tracing::warn!("{}", node.name_missed(missed, partitions));
+                    tracing::warn!("{}", cluster.name_missed(missed, partitions));
                 }
             }
             if waiting.is_empty() {
@@ -36,18 +36,18 @@ pub(super) async fn keep_telling(node: Rc<Node>) {
     }
 }
 
-impl Node {
+impl Cluster {
     /// The partitions without a leader that lack most of their nodes.
     fn waiting(&self) -> Waiting {
         let mut waiting = Waiting::new();
         let all_live = {
-            let others = self.cluster.others.borrow();
+            let others = self.others.borrow();
             others.iter().all(|&other| self.is_live(other))
         };
         if all_live {
             return waiting;
         }
-        let image = self.cluster.image();
+        let image = self.image();
         // A view has no replicas of its own.
         let topics = image.topics().filter(|topic| topic.view_of.is_none());
         let partitions = topics.flat_map(|topic| {
@@ -80,7 +80,7 @@ impl Node {
 
     /// Who votes on the metadata log; before this node has read that, whoever its settings name.
     fn metadata_voters(&self) -> BTreeSet<BrokerId> {
-        let image = self.cluster.image();
+        let image = self.image();
         let known = image.quorum().voters();
         if !known.is_empty() {
             return known.iter().copied().collect();
@@ -100,7 +100,7 @@ impl Node {
             );
         }
         if !data.is_empty() {
-            let image = self.cluster.image();
+            let image = self.image();
             let names = data.iter().take(MISSED_NAMED_MAX).map(|of| {
                 let topic = image.topic_by_id(of.topic);
                 let topic = topic.map_or("?", |topic| &*topic.name);

@@ -8,20 +8,25 @@ mod commands;
 mod enter;
 pub(crate) mod first_topics;
 mod follow;
+mod hooks;
+mod leader_append;
 mod leaders;
 mod missed;
 mod moves;
-pub(crate) mod others;
+mod native_steps;
+mod others;
 mod pace;
 mod preferred;
 pub(crate) mod principals;
+mod readiness;
 mod routes;
+mod shutdown;
 mod snapshots;
 mod upkeep;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use thalweg_cluster::clocks::Clocks;
@@ -34,20 +39,32 @@ use thalweg_model::{BrokerId, Tick, Uuid};
 use tokio::sync::futures::Notified;
 use tokio::sync::{Mutex, Notify};
 
-pub(crate) use self::commands::CommandError;
+pub(crate) use self::hooks::Hooks;
 pub(crate) use self::leaders::PartitionState;
-pub(crate) use self::others::ServeForwarded;
 use self::routes::Routes;
 pub(crate) use self::routes::{TopicRoute, TopicRules};
+use crate::clock::Clock;
+use crate::config::BrokerConfig;
+use crate::environment::Environment;
+use crate::lifecycle::Lifecycle;
+use crate::metrics::Metrics;
+use crate::partition::Partitions;
+use crate::peers::Peers;
 
 /// What this node knows of the cluster.
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    pub(crate) broker: BrokerId,
+    clock: Clock,
+    config: Rc<BrokerConfig>,
+    metrics: Rc<Metrics>,
+    lifecycle: Rc<Lifecycle>,
+    peers: Rc<Peers>,
+    partitions: Rc<Partitions>,
+    broker: BrokerId,
     /// Drawn at this start.
-    pub(crate) incarnation: Uuid,
+    incarnation: Uuid,
     /// Settings that the broker was started with.
-    pub(crate) start: StaticConfigs,
+    start: StaticConfigs,
     follower: RefCell<Follower>,
     routes: RefCell<Routes>,
     metadata_group: Cell<Option<GroupId>>,
@@ -59,8 +76,7 @@ pub(crate) struct Cluster {
     leaders: RefCell<Leaders>,
     /// Replicas that belong to their partitions no more.
     obsolete: RefCell<Obsolete>,
-    /// Answers requests that came to other nodes.
-    serve_forwarded: OnceCell<ServeForwarded>,
+    hooks: OnceCell<Weak<dyn Hooks>>,
     /// The image has more.
     image_changed: Notify,
     /// A partition began or ceased to be led, here or elsewhere.
@@ -72,11 +88,22 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn new(broker: BrokerId, incarnation: Uuid, start: StaticConfigs) -> Self {
-        Self {
+    pub(crate) fn new(
+        env: &Environment,
+        peers: &Rc<Peers>,
+        partitions: &Rc<Partitions>,
+    ) -> Rc<Self> {
+        let (broker, incarnation) = (env.config.node_id(), peers.identity().incarnation);
+        let cluster = Rc::new(Self {
+            clock: env.clock,
+            config: Rc::clone(&env.config),
+            metrics: Rc::clone(&env.metrics),
+            lifecycle: Rc::clone(&env.lifecycle),
+            peers: Rc::clone(peers),
+            partitions: Rc::clone(partitions),
             broker,
             incarnation,
-            start,
+            start: env.config.static_configs().clone(),
             follower: RefCell::new(Follower::new(broker, incarnation)),
             routes: RefCell::default(),
             metadata_group: Cell::default(),
@@ -84,12 +111,25 @@ impl Cluster {
             others: RefCell::default(),
             leaders: RefCell::default(),
             obsolete: RefCell::default(),
-            serve_forwarded: OnceCell::new(),
+            hooks: OnceCell::new(),
             image_changed: Notify::new(),
             leaders_changed: Notify::new(),
             clocks: RefCell::default(),
             left_lead: Cell::default(),
-        }
+        });
+        partitions.set_leader_hook(Rc::<Self>::downgrade(&cluster));
+        others::listen(&cluster);
+        cluster
+    }
+
+    /// This node's `node.id`.
+    pub(crate) fn node_id(&self) -> BrokerId {
+        self.broker
+    }
+
+    /// The settings that the broker was started with.
+    pub(crate) fn static_configs(&self) -> &StaticConfigs {
+        &self.start
     }
 
     /// The newest image; cheap.

@@ -14,29 +14,30 @@ use thalweg_log::GroupId;
 use thalweg_model::{TopicPartition, Uuid};
 use tokio::time::{sleep, timeout};
 
+use super::Cluster;
 use super::ask::CONTROLLER;
 use crate::limits::MOVES_LOOKED_AT;
-use crate::node::Node;
 
 /// Looks after moves as long as the node runs.
-pub(super) async fn keep_moving(node: Rc<Node>) {
+pub(super) async fn keep_moving(cluster: Rc<Cluster>) {
     loop {
         sleep(MOVES_LOOKED_AT).await;
-        node.allow_moves().await;
-        node.tell_moved().await;
-        node.drop_obsolete();
+        cluster.allow_moves().await;
+        cluster.tell_moved().await;
+        cluster.drop_obsolete();
     }
 }
 
-impl Node {
+impl Cluster {
     /// Lets leaders here change their groups, if one wants to and this node knows what is wanted.
     async fn allow_moves(self: &Rc<Self>) {
-        if !self.with_shard(|shard| shard.waits_to_change()) {
+        if !self.partitions.with_shard(|shard| shard.waits_to_change()) {
             return;
         }
         let asked = self.clock.tick();
         if self.has_read_all().await {
-            self.with_shard(|shard| moves::allow(shard, asked));
+            self.partitions
+                .with_shard(|shard| moves::allow(shard, asked));
         }
     }
 
@@ -64,11 +65,11 @@ impl Node {
 
     /// Tells the controller which moves are over.
     async fn tell_moved(self: &Rc<Self>) {
-        let image = self.cluster.image();
+        let image = self.image();
         if image.moving().is_empty() {
             return;
         }
-        let settled = self.with_shard(|shard| settled(shard, &image));
+        let settled = self.partitions.with_shard(|shard| settled(shard, &image));
         if settled.is_empty() {
             return;
         }
@@ -81,18 +82,20 @@ impl Node {
 
     /// These replicas are to go in a while.
     pub(super) fn give_up(&self, groups: &[GroupId]) {
-        let mut obsolete = self.cluster.obsolete.borrow_mut();
+        let mut obsolete = self.obsolete.borrow_mut();
         obsolete.give_up(groups, self.clock.tick());
     }
 
     /// Removes replicas whose time has come; their partitions may get new ones here then.
     fn drop_obsolete(&self) {
         let now = self.clock.tick();
-        let mut obsolete = self.cluster.obsolete.borrow_mut();
-        let gone = self.with_shard(|shard| obsolete.drop_due(shard, now));
+        let mut obsolete = self.obsolete.borrow_mut();
+        let gone = self
+            .partitions
+            .with_shard(|shard| obsolete.drop_due(shard, now));
         drop(obsolete);
         self.dropped(&gone);
-        let image = self.cluster.image();
+        let image = self.image();
         let topics: BTreeSet<_> = gone.iter().map(|of| of.topic).collect();
         for topic in topics.iter().filter_map(|&topic| image.topic_by_id(topic)) {
             self.place_topic(topic);
@@ -101,15 +104,17 @@ impl Node {
 
     /// Removes those of a topic that is gone.
     pub(super) fn drop_obsolete_of(&self, topic: Uuid) {
-        let mut obsolete = self.cluster.obsolete.borrow_mut();
-        let gone = self.with_shard(|shard| obsolete.drop_of(shard, topic));
+        let mut obsolete = self.obsolete.borrow_mut();
+        let gone = self
+            .partitions
+            .with_shard(|shard| obsolete.drop_of(shard, topic));
         drop(obsolete);
         self.dropped(&gone);
     }
 
     fn dropped(&self, gone: &[TopicPartition]) {
         for partition in gone {
-            self.partition_removed.notify_one();
+            self.partitions.schedule_cleanup();
             tracing::info!(%partition, "this node has no replica any more");
         }
     }

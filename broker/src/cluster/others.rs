@@ -1,12 +1,9 @@
 //! The other nodes of the cluster: where they are, and what they say beside the messages of replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
-use std::pin::Pin;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use thalweg_cluster::message::Forward;
 use thalweg_model::BrokerId;
 
 use super::Cluster;
@@ -14,87 +11,76 @@ use super::ask::CONTROLLER;
 use super::clocks::CLOCK;
 use super::leaders::{LEADS, LEADS_WANTED, THERE};
 use super::preferred::HAND_OVER;
-use crate::node::Node;
 use crate::peers::LinkEvent;
 
-/// Answers a request that came to another node.
-pub(crate) type ServeForwarded = fn(Rc<Node>, Forward) -> Pin<Box<dyn Future<Output = Bytes>>>;
-
-impl Cluster {
-    /// Says how requests are answered that came to other nodes.
-    pub(crate) fn serve_for_others(&self, serve: ServeForwarded) {
-        self.serve_forwarded.get_or_init(|| serve);
-    }
-}
-
 /// Listens to what other nodes say and ask.
-pub(crate) fn listen(node: &Rc<Node>) {
-    if let Some((host, port)) = node.config.peer_address() {
-        let seeds = node.config.quorum().seeds.iter();
-        node.peers.configure(
+pub(crate) fn listen(cluster: &Rc<Cluster>) {
+    if let Some((host, port)) = cluster.config.peer_address() {
+        let seeds = cluster.config.quorum().seeds.iter();
+        cluster.peers.configure(
             format!("{host}:{port}"),
             seeds.map(|seed| seed.address.clone()),
         );
     }
-    let here = Rc::downgrade(node);
-    node.peers.on_tell(LEADS, move |caller, said| {
-        if let Some(node) = here.upgrade() {
-            node.hear_leads(caller.identity.node, said);
+    let here = Rc::downgrade(cluster);
+    cluster.peers.on_tell(LEADS, move |caller, said| {
+        if let Some(cluster) = here.upgrade() {
+            cluster.hear_leads(caller.identity.node, said);
         }
     });
-    let here = Rc::downgrade(node);
-    node.peers.on_tell(LEADS_WANTED, move |caller, _| {
-        if let Some(node) = here.upgrade() {
-            node.tell_leads(caller.identity.node);
+    let here = Rc::downgrade(cluster);
+    cluster.peers.on_tell(LEADS_WANTED, move |caller, _| {
+        if let Some(cluster) = here.upgrade() {
+            cluster.tell_leads(caller.identity.node);
         }
     });
-    let here = Rc::downgrade(node);
-    node.peers.on_tell(HAND_OVER, move |caller, said| {
-        if let Some(node) = here.upgrade() {
-            node.hear_hand_over(caller.identity.node, said);
+    let here = Rc::downgrade(cluster);
+    cluster.peers.on_tell(HAND_OVER, move |caller, said| {
+        if let Some(cluster) = here.upgrade() {
+            cluster.hear_hand_over(caller.identity.node, said);
         }
     });
-    let here = Rc::downgrade(node);
-    node.peers.on_tell(CLOCK, move |caller, said| {
-        if let Some(node) = here.upgrade() {
-            node.hear_clock(caller.identity.node, said);
+    let here = Rc::downgrade(cluster);
+    cluster.peers.on_tell(CLOCK, move |caller, said| {
+        if let Some(cluster) = here.upgrade() {
+            cluster.hear_clock(caller.identity.node, said);
         }
     });
-    node.peers.on_ask(THERE, |_, _| async { Bytes::new() });
-    let here = Rc::downgrade(node);
-    node.peers.on_ask(CONTROLLER, move |caller, question| {
-        let node = here.upgrade();
+    cluster.peers.on_ask(THERE, |_, _| async { Bytes::new() });
+    let here = Rc::downgrade(cluster);
+    cluster.peers.on_ask(CONTROLLER, move |caller, question| {
+        let cluster = here.upgrade();
         async move {
-            match node {
-                Some(node) => node.answer_node(caller.is_member, question).await,
+            match cluster {
+                Some(cluster) => cluster.answer_node(caller.is_member, question).await,
                 None => Bytes::new(),
             }
         }
     });
-    let here = Rc::downgrade(node);
-    node.peers.on_link(move |other, event| {
-        if let Some(node) = here.upgrade() {
+    let here = Rc::downgrade(cluster);
+    cluster.peers.on_link(move |other, event| {
+        if let Some(cluster) = here.upgrade() {
             match event {
                 LinkEvent::Up => {
                     // What the other one leads it may have said while it was not heard.
-                    node.tell_leads(other);
-                    node.peers.tell(other, LEADS_WANTED, Bytes::new());
+                    cluster.tell_leads(other);
+                    cluster.peers.tell(other, LEADS_WANTED, Bytes::new());
                 }
-                LinkEvent::Down => node.cluster.leaders.borrow_mut().lose(other),
+                LinkEvent::Down => cluster.leaders.borrow_mut().lose(other),
             }
-            node.cluster.leaders_changed.notify_waiters();
+            cluster.leaders_changed.notify_waiters();
         }
     });
 }
 
-impl Node {
+impl Cluster {
     /// Keeps links to all nodes of the cluster that are known.
     pub(super) fn meet_others(&self) {
         if self.config.peer_listener().is_none() {
             return;
         }
         let mut known: BTreeMap<BrokerId, Vec<String>> = BTreeMap::new();
-        let image = self.cluster.image();
+        let image = self.image();
         let names: BTreeSet<_> = self
             .config
             .listeners()
@@ -122,13 +108,13 @@ impl Node {
         for node in seeds.iter().filter_map(|seed| seed.node) {
             known.entry(node).or_default();
         }
-        known.remove(&self.cluster.broker);
+        known.remove(&self.broker);
         for (&node, stored) in &known {
             let configured = seeds.iter().filter(|seed| seed.node == Some(node));
             let configured = configured.map(|seed| seed.address.clone()).collect();
             self.peers.locate(node, configured, stored.clone());
         }
-        let mut others = self.cluster.others.borrow_mut();
+        let mut others = self.others.borrow_mut();
         for gone in others.iter().filter(|node| !known.contains_key(node)) {
             self.peers.part(*gone);
         }
@@ -137,7 +123,7 @@ impl Node {
 
     /// Why there is no controller, for a person who waits for it.
     pub(super) fn whom_the_controller_lacks(&self) -> String {
-        let others = self.cluster.others.borrow();
+        let others = self.others.borrow();
         let missing = others.iter().filter(|node| !self.peers.is_up(**node));
         let missing: Vec<_> = missing.map(|&node| self.name_gone(node)).collect();
         if missing.is_empty() {

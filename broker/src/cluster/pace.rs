@@ -10,29 +10,29 @@ use thalweg_metadata::config::{ConfigLayers, ConfigResource};
 use thalweg_metadata::image::TopicImage;
 use thalweg_model::BrokerId;
 
-use crate::node::Node;
+use super::Cluster;
 
 const RATE: &str = "leader.replication.throttled.rate";
 const REPLICAS: &str = "leader.replication.throttled.replicas";
 
-impl Node {
+impl Cluster {
     /// Brings the rate of moves away from this node up to the image.
     pub(super) fn match_pace(&self) {
-        let image = self.cluster.image();
-        let layers = ConfigLayers::new(&image, self.cluster.broker, &self.cluster.start);
+        let image = self.image();
+        let layers = ConfigLayers::new(&image, self.broker, &self.start);
         let rate = layers.broker_integer(RATE);
         // Kafka's word for none.
         let rate = u64::try_from(rate).ok().filter(|_| rate != i64::MAX);
-        self.with_shard(|shard| shard.set_pace(rate));
+        self.partitions.with_shard(|shard| shard.set_pace(rate));
     }
 
     /// Says which partitions of a topic keep to it.
     pub(super) fn match_paced(&self, topic: &TopicImage, places: &[Place]) {
-        let image = self.cluster.image();
+        let image = self.image();
         let configs = image.configs(&ConfigResource::Topic(Arc::clone(&topic.name)));
         let listed = configs.get(REPLICAS).map_or("", |listed| &**listed);
-        let paced = Paced::of(listed, self.cluster.broker);
-        self.with_shard(|shard| {
+        let paced = Paced::of(listed, self.broker);
+        self.partitions.with_shard(|shard| {
             for (partition, place) in (0..).zip(places) {
                 if let Some(group) = place.here() {
                     shard.keep_pace(group, paced.has(partition));

@@ -12,43 +12,46 @@ use thalweg_cluster::preferred::{Preferred, hand_over};
 use thalweg_model::{BrokerId, TopicPartition};
 use tokio::time::{sleep, timeout};
 
+use super::Cluster;
 use crate::limits::{ELECTIONS_AWAITED, HAND_OVERS_AT_ONCE, HAND_OVERS_PAUSE};
-use crate::node::Node;
 use crate::peers::Subject;
 
 /// A node is to hand partitions over that it leads, to their preferred leaders: [`Leads`].
 pub(super) const HAND_OVER: Subject = Subject(6);
 
 /// Hands over by itself as long as the node runs, unless `auto.leader.rebalance.enable` says no.
-pub(super) async fn keep_preferred(node: Rc<Node>) {
-    let Some(every) = node.config.leader_check_interval() else {
+pub(super) async fn keep_preferred(cluster: Rc<Cluster>) {
+    let Some(every) = cluster.config.leader_check_interval() else {
         return;
     };
     let mut preferred = Preferred::default();
     loop {
         sleep(every / 4).await;
-        let (image, now) = (node.cluster.image(), node.clock.tick());
-        let due = node.with_shard(|shard| preferred.due(shard, &image, now, every));
+        let (image, now) = (cluster.image(), cluster.clock.tick());
+        let due = cluster
+            .partitions
+            .with_shard(|shard| preferred.due(shard, &image, now, every));
         for some in due.chunks(HAND_OVERS_AT_ONCE) {
-            node.hand_over_to_preferred(some);
+            cluster.hand_over_to_preferred(some);
             sleep(HAND_OVERS_PAUSE).await;
         }
     }
 }
 
-impl Node {
+impl Cluster {
     /// The broker that is to lead a partition.
     pub(crate) fn preferred(&self, partition: TopicPartition) -> Option<BrokerId> {
-        let image = self.cluster.image();
+        let image = self.image();
         let wanted = image.partition(partition)?.wanted();
         wanted.first().map(|replica| replica.broker)
     }
 
     /// Hands over what is led here of these partitions.
     pub(super) fn hand_over_to_preferred(&self, partitions: &[TopicPartition]) {
-        let (image, now) = (self.cluster.image(), self.clock.now());
-        self.with_shard(|shard| hand_over(shard, &image, partitions, now));
-        self.work_arrived.notify_one();
+        let (image, now) = (self.image(), self.clock.now());
+        self.partitions
+            .with_shard(|shard| hand_over(shard, &image, partitions, now));
+        self.partitions.schedule_flush();
     }
 
     /// Another node asks this one to hand over.
@@ -71,7 +74,7 @@ impl Node {
         }
         for (leader, partitions) in left {
             let said = Bytes::from(Leads { partitions }.encode_to_vec());
-            if leader == self.cluster.broker {
+            if leader == self.broker {
                 self.hear_hand_over(leader, said);
             } else {
                 let _lost = self.peers.tell(leader, HAND_OVER, said);
@@ -83,7 +86,7 @@ impl Node {
         };
         let all_led = async {
             loop {
-                let changed = self.cluster.leaders_changed();
+                let changed = self.leaders_changed();
                 if partitions.iter().all(is_led) {
                     return;
                 }

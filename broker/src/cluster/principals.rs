@@ -14,8 +14,8 @@ use thalweg_metadata::start::encoding::decode;
 use thalweg_model::BrokerId;
 use thalweg_model::acl::{Operation, ResourceType};
 
-use crate::node::Node;
-use crate::observe::health::Phase;
+use super::Cluster;
+use crate::lifecycle::Phase;
 use crate::peers::{Claim, Remote};
 
 /// In the data directory: a line `NODE=PRINCIPAL` for each peer.
@@ -43,8 +43,8 @@ struct Principals {
 }
 
 /// Authorizes peers, if there are an authorizer and TLS between nodes.
-pub(crate) fn authorize_peers(node: &Rc<Node>, data: &Path) -> Result<(), Unreadable> {
-    if node.config.access().is_none() || node.config.between_nodes().is_none() {
+pub(crate) fn authorize_peers(cluster: &Rc<Cluster>, data: &Path) -> Result<(), Unreadable> {
+    if cluster.config.access().is_none() || cluster.config.between_nodes().is_none() {
         return Ok(());
     }
     let path = data.join(FILE);
@@ -58,10 +58,12 @@ pub(crate) fn authorize_peers(node: &Rc<Node>, data: &Path) -> Result<(), Unread
         bound,
         ..Principals::default()
     });
-    let here = Rc::downgrade(node);
-    node.peers.authorize_with(move |peer, remote, claim| {
-        let node = here.upgrade().ok_or("this node is stopping")?;
-        principals.borrow_mut().decide(&node, peer, remote, claim)
+    let here = Rc::downgrade(cluster);
+    cluster.peers.authorize_with(move |peer, remote, claim| {
+        let cluster = here.upgrade().ok_or("this node is stopping")?;
+        principals
+            .borrow_mut()
+            .decide(&cluster, peer, remote, claim)
     });
     Ok(())
 }
@@ -69,17 +71,17 @@ pub(crate) fn authorize_peers(node: &Rc<Node>, data: &Path) -> Result<(), Unread
 impl Principals {
     fn decide(
         &mut self,
-        node: &Node,
+        cluster: &Cluster,
         peer: BrokerId,
         remote: &Remote,
         claim: Claim,
     ) -> Result<(), String> {
         let principal = remote.principal.escape_default().to_string();
-        if !has_cluster_action(node, remote) {
+        if !has_cluster_action(cluster, remote) {
             // A node that starts may not have read of the member yet.
-            let is_behind =
-                node.phase.get() == Phase::Starting && node.peers.identity().cluster.is_some();
-            let image = node.cluster.image();
+            let is_behind = cluster.lifecycle.phase() == Phase::Starting
+                && cluster.peers.identity().cluster.is_some();
+            let image = cluster.image();
             let is_member =
                 !has_left(&image, peer) && (is_behind || image.quorum().member(peer).is_some());
             if is_member && claim != Claim::Calls {
@@ -113,16 +115,16 @@ impl Principals {
     }
 }
 
-fn has_cluster_action(node: &Node, remote: &Remote) -> bool {
+fn has_cluster_action(cluster: &Cluster, remote: &Remote) -> bool {
     let asker = Asker {
         principal: &remote.principal,
         address: remote.address,
     };
-    let image = node.cluster.image();
-    let cluster = (ResourceType::Cluster, CLUSTER_NAME);
-    node.config.access().is_none_or(|access| {
+    let image = cluster.image();
+    let resource = (ResourceType::Cluster, CLUSTER_NAME);
+    cluster.config.access().is_none_or(|access| {
         access.is_super_user(asker.principal)
-            || access.allows(image.acls(), &asker, Operation::ClusterAction, cluster)
+            || access.allows(image.acls(), &asker, Operation::ClusterAction, resource)
     })
 }
 

@@ -9,8 +9,7 @@ use thalweg_metadata::config::{RecordValidation, TimestampType, TopicCompression
 use thalweg_model::compression::{Compression, Level};
 use thalweg_model::{ErrorCode, Timestamp, Uuid};
 
-use crate::observe::metrics::Traffic;
-use crate::transform::topic::{ProduceChain, TopicTransforms};
+use crate::metrics::Traffic;
 
 /// Where requests for a topic go, and what its records must keep to.
 #[derive(Debug)]
@@ -21,10 +20,6 @@ pub(crate) struct TopicRoute {
     /// Where each partition is; those of a view are its source's.
     pub(crate) places: Vec<Place>,
     pub(crate) rules: TopicRules,
-    /// What is done with a view's records when they are read.
-    pub(crate) transforms: Option<Rc<TopicTransforms>>,
-    /// What is done with records before they are stored.
-    pub(crate) produce: Option<ProduceChain>,
     /// The topic whose records it shows, if it is a view.
     pub(crate) view_of: Option<Uuid>,
     pub(crate) traffic: Rc<Traffic>,

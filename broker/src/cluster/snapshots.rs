@@ -7,8 +7,8 @@ use thalweg_cluster::snapshot;
 use thalweg_metadata::controller::Outcome;
 use thalweg_model::Offset;
 
+use super::Cluster;
 use crate::limits::{CONTROLLER_AWAITED, UPKEEP_EVERY};
-use crate::node::Node;
 use crate::partition::housekeeping::checkpoint;
 use crate::peers::Subject;
 
@@ -21,14 +21,14 @@ const RECORDS_MIN: i64 = 2_000;
 /// Most records of a snapshot, which is one batch: about 20 MB.
 const RECORDS_MAX: usize = 250_000;
 
-pub(super) async fn keep_trimming(node: Rc<Node>) {
-    let weak = Rc::downgrade(&node);
-    node.peers.on_ask(CONFIRM, move |caller, mut request| {
-        let node = weak.upgrade().filter(|_| caller.is_member);
+pub(super) async fn keep_trimming(cluster: Rc<Cluster>) {
+    let weak = Rc::downgrade(&cluster);
+    cluster.peers.on_ask(CONFIRM, move |caller, mut request| {
+        let cluster = weak.upgrade().filter(|_| caller.is_member);
         async move {
             let offset = request.try_get_i64().ok().and_then(Offset::from_wire);
-            match node.zip(offset) {
-                Some((node, offset)) if confirm(&node, offset).await => {
+            match cluster.zip(offset) {
+                Some((cluster, offset)) if confirm(&cluster, offset).await => {
                     Bytes::copy_from_slice(&snapshot::FORMAT.to_be_bytes())
                 }
                 _ => Bytes::new(),
@@ -38,32 +38,34 @@ pub(super) async fn keep_trimming(node: Rc<Node>) {
     let mut too_large_at = None;
     loop {
         tokio::time::sleep(UPKEEP_EVERY).await;
-        trim(&node, &mut too_large_at).await;
+        trim(&cluster, &mut too_large_at).await;
     }
 }
 
 /// Replicas of deleted topics must be gone for good before the records that deleted them are.
-async fn confirm(node: &Node, offset: Offset) -> bool {
-    if node.cluster.follower.borrow().applied() < offset {
+async fn confirm(cluster: &Cluster, offset: Offset) -> bool {
+    if cluster.follower.borrow().applied() < offset {
         return false;
     }
     if offset == Offset::ZERO {
         return true;
     }
-    checkpoint(node).await;
+    checkpoint(&cluster.partitions).await;
     // A checkpoint also ends when the disk is full.
-    !node.with_shard(|shard| shard.has_pending_removals())
+    !cluster
+        .partitions
+        .with_shard(|shard| shard.has_pending_removals())
 }
 
-async fn confirm_all(node: &Node, offset: Offset) -> Option<()> {
-    let image = node.cluster.image();
+async fn confirm_all(cluster: &Cluster, offset: Offset) -> Option<()> {
+    let image = cluster.image();
     let request = Bytes::copy_from_slice(&offset.value().to_be_bytes());
     for (other, _) in image
         .quorum()
         .members()
-        .filter(|(id, _)| *id != node.cluster.broker)
+        .filter(|(id, _)| *id != cluster.broker)
     {
-        let response = node
+        let response = cluster
             .peers
             .ask(other, CONFIRM, request.clone(), CONTROLLER_AWAITED)
             .await;
@@ -71,31 +73,33 @@ async fn confirm_all(node: &Node, offset: Offset) -> Option<()> {
             return None;
         }
     }
-    confirm(node, offset).await.then_some(())
+    confirm(cluster, offset).await.then_some(())
 }
 
 /// What cannot be done now is tried again in the next round; a snapshot that was too large, only after more records.
-async fn trim(node: &Rc<Node>, too_large_at: &mut Option<Offset>) -> Option<()> {
-    let group = node.cluster.metadata_group()?;
-    let marks = node.with_shard(|shard| shard.marks(group, None)).ok()?;
-    let start = node.cluster.follower.borrow().snapshot_offset();
+async fn trim(cluster: &Rc<Cluster>, too_large_at: &mut Option<Offset>) -> Option<()> {
+    let group = cluster.metadata_group()?;
+    let marks = cluster
+        .partitions
+        .with_shard(|shard| shard.marks(group, None))
+        .ok()?;
+    let start = cluster.follower.borrow().snapshot_offset();
     if start > marks.log_start {
-        confirm_all(node, Offset::ZERO).await?;
-        confirm_all(node, start).await?;
-        if let Err(wait) = node.delete_records(group, Some(start)).ok()? {
-            node.work_arrived.notify_one();
-            wait.outcome(&node.appends).await?.ok()?;
+        confirm_all(cluster, Offset::ZERO).await?;
+        confirm_all(cluster, start).await?;
+        if let Err(wait) = cluster.partitions.delete_records(group, Some(start)).ok()? {
+            wait.outcome(&cluster.partitions).await?.ok()?;
         }
-        checkpoint(node).await;
+        checkpoint(&cluster.partitions).await;
         tracing::info!("the metadata log starts with the snapshot at offset {start}");
     }
-    let applied = node.cluster.follower.borrow().applied();
-    if node.cluster.follower.borrow().is_snapshot_due(RECORDS_MIN)
+    let applied = cluster.follower.borrow().applied();
+    if cluster.follower.borrow().is_snapshot_due(RECORDS_MIN)
         && too_large_at.is_none_or(|at| applied - at > RECORDS_MIN)
     {
-        let asked = node.cluster.image();
-        confirm_all(node, Offset::ZERO).await?;
-        node.command(|controller| {
+        let asked = cluster.image();
+        confirm_all(cluster, Offset::ZERO).await?;
+        cluster.command(|controller| {
             let mut records = snapshot::of(controller.image());
             if records.len() > RECORDS_MAX {
                 tracing::warn!(

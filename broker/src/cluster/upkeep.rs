@@ -8,31 +8,32 @@ use thalweg_metadata::controller::Upkeep;
 use thalweg_model::BrokerId;
 use tokio::time::sleep;
 
+use super::Cluster;
 use crate::limits::UPKEEP_EVERY;
-use crate::node::Node;
 
 /// Looks after replicas as long as the node runs, while it is the controller.
-pub(super) async fn keep_up(node: Rc<Node>) {
+pub(super) async fn keep_up(cluster: Rc<Cluster>) {
     let mut done = None;
     loop {
         sleep(UPKEEP_EVERY).await;
-        let seen = node.seen_brokers();
+        let seen = cluster.seen_brokers();
         if let Some(brokers) = &seen
             && seen != done
-            && node.look_after_replicas(brokers.live()).await
+            && cluster.look_after_replicas(brokers.live()).await
         {
             done = seen;
         }
     }
 }
 
-impl Node {
+impl Cluster {
     fn seen_brokers(&self) -> Option<Brokers> {
-        let group = self.cluster.metadata_group()?;
-        let image = self.cluster.image();
+        let group = self.metadata_group()?;
+        let image = self.image();
         let brokers = image.brokers().map(|broker| broker.id);
         let live = brokers.filter(|&broker| self.is_live(broker)).collect();
-        self.with_shard(|shard| Brokers::seen(shard, group, &image, live))
+        self.partitions
+            .with_shard(|shard| Brokers::seen(shard, group, &image, live))
     }
 
     /// False if that has to be tried again.

@@ -5,7 +5,7 @@
 //! they lie over these, see `thalweg_metadata::config::ConfigLayers`.
 
 mod classes;
-mod compaction;
+pub(crate) mod compaction;
 mod effects;
 mod error;
 mod host_name;
@@ -29,6 +29,12 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
+use classes::UnsupportedClasses;
+pub(crate) use error::ConfigError;
+pub(crate) use listeners::Listener;
+use reachable::Surroundings;
+pub(crate) use report::ConfigReport;
+pub(crate) use streams::StreamsSettings;
 use thalweg_cli::StartOptions;
 use thalweg_coordinator::transaction::{ClientVersion, TransactionConfig};
 use thalweg_coordinator::{GroupConfig, MigrationPolicy};
@@ -41,14 +47,6 @@ use thalweg_metadata::start::{
     metrics_listener, quorum_settings, tiered_settings,
 };
 use thalweg_model::BrokerId;
-
-pub(crate) use error::ConfigError;
-pub(crate) use listeners::Listener;
-pub(crate) use report::ConfigReport;
-
-use classes::UnsupportedClasses;
-use reachable::Surroundings;
-pub(crate) use streams::StreamsSettings;
 
 use crate::security::{Access, Certificates, Guard, between_nodes, guards};
 

@@ -26,7 +26,7 @@ use thalweg_wire::messages::{
 };
 use thalweg_wire::{Message, Request, Str};
 
-use crate::node::Node;
+use super::Coordinators;
 use crate::peers::Subject;
 
 /// Partitions join a transaction, or somebody asks whether they did.
@@ -48,7 +48,7 @@ pub(crate) fn encode<M: Message>(message: &M, version: i16) -> Option<Bytes> {
     Some(encoder.finish().ok()?.freeze())
 }
 
-impl Node {
+impl Coordinators {
     async fn ask_node<R: Request>(
         &self,
         to: BrokerId,

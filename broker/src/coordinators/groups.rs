@@ -17,8 +17,8 @@ use thalweg_model::{
 };
 use thalweg_wire::codec::EncodeError;
 
+use super::Coordinators;
 use super::seats::{Asked, Kind, SeatId, Seats};
-use crate::node::Node;
 
 /// Name of the topic that group coordinators keep their state in.
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -30,26 +30,30 @@ impl Kind for GroupShard {
     type Job = Infallible;
     type Loader = ShardLoader;
 
-    fn seats(node: &Node) -> &Seats<Self> {
-        &node.groups
+    fn seats(coordinators: &Coordinators) -> &Seats<Self> {
+        &coordinators.groups
     }
 
     fn replay(loader: &mut ShardLoader, batch: &StoredBatch) -> Result<(), BatchError> {
         loader.replay_batch(batch)
     }
 
-    async fn begin(node: &Rc<Node>, loader: ShardLoader, _: LeaderEpoch) -> (Self, Effects) {
-        let mut stale = node.stale_topics(&loader);
+    async fn begin(
+        coordinators: &Rc<Coordinators>,
+        loader: ShardLoader,
+        _: LeaderEpoch,
+    ) -> (Self, Effects) {
+        let mut stale = coordinators.stale_topics(&loader);
         if !stale.is_empty() {
             // A topic that is not known here may be a new one, whose positions would be lost.
-            stale = match node.catch_up().await {
-                Ok(()) => node.stale_topics(&loader),
+            stale = match coordinators.cluster.catch_up().await {
+                Ok(()) => coordinators.stale_topics(&loader),
                 // The next coordinator finds them again.
                 Err(_) => Vec::new(),
             };
         }
-        let now = node.clock.now();
-        let config = node.config.groups(&node.cluster.image());
+        let now = coordinators.clock.now();
+        let config = coordinators.config.groups(&coordinators.cluster.image());
         let (mut shard, mut effects) = loader.finish(now, config);
         if !stale.is_empty() {
             let forgotten = shard.topics_deleted(now, &stale);
@@ -88,12 +92,12 @@ impl Kind for GroupShard {
         self.unload(now)
     }
 
-    fn perform(_: &Rc<Node>, _: SeatId, job: Infallible) {
+    fn perform(_: &Rc<Coordinators>, _: SeatId, job: Infallible) {
         match job {}
     }
 }
 
-impl Node {
+impl Coordinators {
     /// Asks the shard that coordinates a group, and waits for the answer.
     pub(crate) async fn ask_group(
         self: &Rc<Self>,
@@ -142,7 +146,7 @@ impl Node {
     /// The broker that coordinates a group, if one is known to.
     pub(crate) fn group_coordinator(&self, group: &str) -> Option<BrokerId> {
         let partition = self.partition_of_group(&GroupName::from(group)).ok()?;
-        self.leader_of(OFFSETS_TOPIC, partition)
+        self.cluster.leader_of(OFFSETS_TOPIC, partition)
     }
 
     /// Calls every shard that this node coordinates, in the order of the partitions.
@@ -153,7 +157,7 @@ impl Node {
         let Some(route) = self.cluster.route(OFFSETS_TOPIC) else {
             return Ok(());
         };
-        for partition in self.not_led_elsewhere(&route) {
+        for partition in self.cluster.not_led_elsewhere(&route) {
             self.call(partition, |shard: &mut GroupShard, _| call(shard))
                 .await?;
         }
@@ -171,7 +175,7 @@ impl Node {
     }
 
     /// Forgets positions in a topic that was deleted. Shards that are not loaded see to it then.
-    pub(crate) fn forget_topic_offsets(self: &Rc<Self>, name: &str, id: Uuid) {
+    pub(super) fn forget_topic_offsets(self: &Rc<Self>, name: &str, id: Uuid) {
         let name = name.into();
         let topic = [DeletedTopic { name, id }];
         for partition in self.groups.ready() {

@@ -18,22 +18,22 @@ use thalweg_model::{BrokerId, ErrorCode, Offset, ProducerId, Timestamp};
 use thalweg_replica::Acks;
 use tokio::time::sleep;
 
+use super::Coordinators;
 use super::groups::OFFSETS_TOPIC;
 use super::seats::SeatId;
 use crate::errors;
 use crate::limits::MARKER_RETRY;
-use crate::node::Node;
 
 /// Writes markers until every partition has its own, and tells the coordinator, as long as it is the one.
-pub(super) async fn write(node: Rc<Node>, seat: SeatId, markers: Markers) {
+pub(super) async fn write(coordinators: Rc<Coordinators>, seat: SeatId, markers: Markers) {
     let Markers {
         id,
         end,
         partitions,
     } = markers;
     let mut missing: Vec<_> = partitions.into_iter().collect();
-    while node.is_seated::<TransactionShard>(seat) {
-        let written = node.write_markers(end, missing).await;
+    while coordinators.is_seated::<TransactionShard>(seat) {
+        let written = coordinators.write_markers(end, missing).await;
         missing = Vec::new();
         let mut unknown = Vec::new();
         for (partition, error) in written {
@@ -47,12 +47,12 @@ pub(super) async fn write(node: Rc<Node>, seat: SeatId, markers: Markers) {
         }
         // Whoever says so may not have heard of it yet, or gave it up just now. Without their marker readers would wait for ever.
         if !unknown.is_empty() {
-            let knows_all = node.catch_up().await.is_ok();
-            unknown.retain(|partition| !knows_all || node.has_partition(partition));
+            let knows_all = coordinators.cluster.catch_up().await.is_ok();
+            unknown.retain(|partition| !knows_all || coordinators.has_partition(partition));
             missing.append(&mut unknown);
         }
         if missing.is_empty() {
-            return node.report(seat, |shard: &mut TransactionShard, now| {
+            return coordinators.report(seat, |shard: &mut TransactionShard, now| {
                 shard.marked(now, &id, end.identity)
             });
         }
@@ -79,7 +79,7 @@ pub(super) fn origin(end: &TransactionEnd) -> Origin {
     }
 }
 
-impl Node {
+impl Coordinators {
     /// Whether a partition exists, as far as is known here.
     pub(crate) fn has_partition(&self, named: &NamedPartition) -> bool {
         let route = self.cluster.route(named.topic.as_str());
@@ -95,7 +95,7 @@ impl Node {
     ) -> Option<Offset> {
         let route = self.cluster.route(partition.topic.as_str())?;
         let group = route.group(partition.partition.0)?;
-        self.with_shard(|shard| shard.producers(group).ok()?.last_marker(producer))
+        self.partitions.last_marker(group, producer).ok()?
     }
 
     /// Has the leaders of some partitions write markers, wherever they are; what became of each.
@@ -107,8 +107,10 @@ impl Node {
         let mut elsewhere: BTreeMap<BrokerId, Vec<_>> = BTreeMap::new();
         let mut here = Vec::new();
         for partition in partitions {
-            let leader = self.leader_of(partition.topic.as_str(), partition.partition.0);
-            match leader.filter(|leader| *leader != self.cluster.broker) {
+            let leader = self
+                .cluster
+                .leader_of(partition.topic.as_str(), partition.partition.0);
+            match leader.filter(|leader| *leader != self.cluster.node_id()) {
                 Some(leader) => elsewhere.entry(leader).or_default().push(partition),
                 None => here.push(partition),
             }
@@ -117,9 +119,9 @@ impl Node {
         let asked: Vec<_> = elsewhere
             .into_iter()
             .map(|(leader, partitions)| {
-                let node = Rc::clone(self);
+                let coordinators = Rc::clone(self);
                 tokio::task::spawn_local(async move {
-                    node.mark_elsewhere(leader, &end, partitions).await
+                    coordinators.mark_elsewhere(leader, &end, partitions).await
                 })
             })
             .collect();
@@ -154,7 +156,8 @@ impl Node {
                 None => written.push((partition, ErrorCode::UnknownTopicOrPartition)),
             }
         }
-        let appended = (!batches.is_empty()).then(|| self.append(batches, origin(&end), Acks::All));
+        let appended =
+            (!batches.is_empty()).then(|| self.partitions.append(batches, origin(&end), Acks::All));
         for partition in of_groups {
             let ask = |shard: &mut GroupShard, now, token| shard.end_transaction(now, token, end);
             let answer = match self.ask(partition.partition.0, ask).await {
@@ -168,7 +171,7 @@ impl Node {
             written.push((partition, error));
         }
         if let Some(appended) = appended {
-            let outcomes = appended.outcomes(&self.appends).await;
+            let outcomes = appended.outcomes(&self.partitions).await;
             let codes = outcomes.into_iter().map(|outcome| match outcome {
                 Some(Ok(_)) => ErrorCode::None,
                 Some(Err(error)) => errors::append(&error),

@@ -21,9 +21,8 @@ use thalweg_wire::codec::EncodeError;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::markers;
+use super::{Coordinators, markers};
 use crate::limits::COORDINATOR_LOAD_PATIENCE;
-use crate::node::Node;
 use crate::partition::appends::{AppendWait, Outcome};
 
 /// What a step of a coordinator wants done.
@@ -39,13 +38,13 @@ pub(crate) trait Kind: Sized + fmt::Debug + 'static {
     /// The machine while it reads its log.
     type Loader: Default;
 
-    fn seats(node: &Node) -> &Seats<Self>;
+    fn seats(coordinators: &Coordinators) -> &Seats<Self>;
 
     /// Takes up a committed batch; what is damaged is passed over and named.
     fn replay(loader: &mut Self::Loader, batch: &StoredBatch) -> Result<(), BatchError>;
     /// The log is read.
     async fn begin(
-        node: &Rc<Node>,
+        coordinators: &Rc<Coordinators>,
         loader: Self::Loader,
         epoch: LeaderEpoch,
     ) -> (Self, Wanted<Self>);
@@ -60,7 +59,7 @@ pub(crate) trait Kind: Sized + fmt::Debug + 'static {
     fn unload(self, now: Now) -> Wanted<Self>;
 
     /// Does what the machine cannot, and tells it.
-    fn perform(node: &Rc<Node>, seat: SeatId, job: Self::Job);
+    fn perform(coordinators: &Rc<Coordinators>, seat: SeatId, job: Self::Job);
 }
 
 /// A partition in the epoch that its coordinator leads it in.
@@ -191,7 +190,7 @@ impl<K: Kind> Seats<K> {
     }
 }
 
-impl Node {
+impl Coordinators {
     /// Asks the coordinator of a partition; the answer comes when all that it rests on is committed.
     pub(crate) async fn ask<K: Kind>(
         self: &Rc<Self>,
@@ -245,7 +244,7 @@ impl Node {
 
     /// Whether a coordinator still leads its partition in the same epoch.
     pub(crate) fn is_seated<K: Kind>(&self, seat: SeatId) -> bool {
-        let led_in = self.with_shard(|shard| shard.leader_epoch(seat.group));
+        let led_in = self.partitions.leader_epoch(seat.group);
         K::seats(self).is_taken(seat) && is_kept(seat.epoch, led_in)
     }
 
@@ -266,7 +265,7 @@ impl Node {
         let route = self.cluster.route(K::TOPIC);
         let group = route.and_then(|route| route.group(partition));
         let group = group.ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        let epoch = self.with_shard(|shard| shard.leader_epoch(group));
+        let epoch = self.partitions.leader_epoch(group);
         let seats = K::seats(self);
         if let Some(epoch) = epoch {
             let id = SeatId {
@@ -337,7 +336,10 @@ impl Node {
                 }
             };
             let wait = match batch {
-                Ok(batch) => Some(self.append(vec![(id.group, batch)], from, Acks::All)),
+                Ok(batch) => Some(
+                    self.partitions
+                        .append(vec![(id.group, batch)], from, Acks::All),
+                ),
                 Err(error) => {
                     let topic = K::TOPIC;
                     tracing::error!(topic, partition, %error, "a coordinator's record cannot be stored");
@@ -370,19 +372,19 @@ impl<K: Kind> Seats<K> {
 }
 
 /// Lets a coordinator read its log and begin.
-async fn load<K: Kind>(node: Rc<Node>, id: SeatId) {
+async fn load<K: Kind>(coordinators: Rc<Coordinators>, id: SeatId) {
     let (topic, partition) = (K::TOPIC, id.partition);
     let mut loader = K::Loader::default();
     let mut damaged = None;
-    let scanned = node.scan_by_steps(id.group, |batch| {
+    let scanned = coordinators.partitions.scan_by_steps(id.group, |batch| {
         damaged = K::replay(&mut loader, batch)
             .err()
             .or_else(|| damaged.take());
     });
     let scanned = scanned.await;
-    let seats = K::seats(&node);
-    if !node.is_seated::<K>(id) {
-        return node.give_up_loading::<K>(id);
+    let seats = K::seats(&coordinators);
+    if !coordinators.is_seated::<K>(id) {
+        return coordinators.give_up_loading::<K>(id);
     }
     if let Err(error) = scanned {
         tracing::error!(topic, partition, %error, "a coordinator cannot read its log");
@@ -394,40 +396,40 @@ async fn load<K: Kind>(node: Rc<Node>, id: SeatId) {
     if let Some(error) = damaged {
         tracing::warn!(topic, partition, %error, "a record of a coordinator was skipped");
     }
-    let (machine, effects) = K::begin(&node, loader, id.epoch).await;
-    if !node.is_seated::<K>(id) {
-        return node.give_up_loading::<K>(id);
+    let (machine, effects) = K::begin(&coordinators, loader, id.epoch).await;
+    if !coordinators.is_seated::<K>(id) {
+        return coordinators.give_up_loading::<K>(id);
     }
     let (appends, outcomes) = mpsc::unbounded_channel();
     seats.put(id, Some(Sitting { machine, appends }));
-    tokio::task::spawn_local(report_outcomes::<K>(Rc::clone(&node), id, outcomes));
-    node.carry_out_for::<K>(partition, effects);
+    tokio::task::spawn_local(report_outcomes::<K>(Rc::clone(&coordinators), id, outcomes));
+    coordinators.carry_out_for::<K>(partition, effects);
     seats.loaded.notify_waiters();
 }
 
 /// Tells a coordinator what became of its records, in their order.
 async fn report_outcomes<K: Kind>(
-    node: Rc<Node>,
+    coordinators: Rc<Coordinators>,
     seat: SeatId,
     mut outcomes: mpsc::UnboundedReceiver<(AppendId, Option<AppendWait>)>,
 ) {
     while let Some((id, wait)) = outcomes.recv().await {
         let ended = match wait {
-            Some(wait) => ended(wait.outcome(&node.appends).await),
+            Some(wait) => ended(wait.outcome(&coordinators.partitions).await),
             None => Ended::Failed(AppendFailure::TooLarge),
         };
         match ended {
             Ended::Committed(base) => {
-                node.report::<K>(seat, |machine, now| machine.committed(now, id, base));
+                coordinators.report::<K>(seat, |machine, now| machine.committed(now, id, base));
             }
             Ended::Failed(failure) => {
-                node.report::<K>(seat, |machine, now| machine.failed(now, id, failure));
+                coordinators.report::<K>(seat, |machine, now| machine.failed(now, id, failure));
             }
             Ended::Unknown => {
-                if K::seats(&node).is_taken(seat) {
-                    node.leave_seat::<K>(seat.partition);
+                if K::seats(&coordinators).is_taken(seat) {
+                    coordinators.leave_seat::<K>(seat.partition);
                     // Where it is led here still, the next one has to see to it: there may be transactions to end.
-                    let _elsewhere = node.take_seat::<K>(seat.partition);
+                    let _elsewhere = coordinators.take_seat::<K>(seat.partition);
                 }
                 return;
             }
@@ -454,20 +456,20 @@ fn ended(outcome: Outcome) -> Ended {
 }
 
 /// Keeps the deadlines of all coordinators of a kind.
-pub(crate) async fn keep_deadlines<K: Kind>(node: Rc<Node>) {
-    let seats = K::seats(&node);
+pub(crate) async fn keep_deadlines<K: Kind>(coordinators: Rc<Coordinators>) {
+    let seats = K::seats(&coordinators);
     loop {
         let next = seats.next_deadline();
-        let sleep = sleep_until(node.clock.instant(next.unwrap_or_default()));
+        let sleep = sleep_until(coordinators.clock.instant(next.unwrap_or_default()));
         tokio::select! {
             () = sleep, if next.is_some() => {}
             () = seats.deadline_changed.notified() => continue,
         }
-        let now = node.clock.now().tick;
+        let now = coordinators.clock.now().tick;
         for partition in seats.ready() {
             let due = seats.call(partition, |machine| machine.next_deadline());
             if due.flatten().is_some_and(|due| due <= now) {
-                node.tell::<K>(partition, K::on_tick);
+                coordinators.tell::<K>(partition, K::on_tick);
             }
         }
     }

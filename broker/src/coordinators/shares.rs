@@ -12,8 +12,8 @@ use thalweg_model::batch::{CheckedBatch, StoredBatch};
 use thalweg_model::{BrokerId, ErrorCode, LeaderEpoch, Now, Offset, Tick, Timestamp, Uuid};
 use thalweg_wire::codec::EncodeError;
 
+use super::Coordinators;
 use super::seats::{Kind, SeatId, Seats};
-use crate::node::Node;
 
 /// Name of the topic that keeps what share groups have read.
 pub(crate) const SHARES_TOPIC: &str = "__share_group_state";
@@ -25,8 +25,8 @@ impl Kind for ShareStateShard {
     type Job = Prune;
     type Loader = ShareStateLoader;
 
-    fn seats(node: &Node) -> &Seats<Self> {
-        &node.share_states
+    fn seats(coordinators: &Coordinators) -> &Seats<Self> {
+        &coordinators.share_states
     }
 
     fn replay(loader: &mut ShareStateLoader, batch: &StoredBatch) -> Result<(), BatchError> {
@@ -34,17 +34,17 @@ impl Kind for ShareStateShard {
     }
 
     async fn begin(
-        node: &Rc<Node>,
+        coordinators: &Rc<Coordinators>,
         loader: ShareStateLoader,
         _: LeaderEpoch,
     ) -> (Self, ShareStateEffects) {
-        let append_timeout_ms = node.config.share_write_timeout_ms();
+        let append_timeout_ms = coordinators.config.share_write_timeout_ms();
         let mut shard = loader.finish(append_timeout_ms);
-        let is_gone = |topic| node.cluster.route_by_id(topic).is_none();
+        let is_gone = |topic| coordinators.cluster.route_by_id(topic).is_none();
         let mut topics = shard.durable().keys().map(|key| key.topic);
         // A topic that is not known here may be a new one.
-        if topics.any(is_gone) && node.catch_up().await.is_ok() {
-            let forgotten = shard.forget_topics(node.clock.now(), is_gone);
+        if topics.any(is_gone) && coordinators.cluster.catch_up().await.is_ok() {
+            let forgotten = shard.forget_topics(coordinators.clock.now(), is_gone);
             return (shard, forgotten);
         }
         (shard, ShareStateEffects::default())
@@ -74,21 +74,20 @@ impl Kind for ShareStateShard {
         self.unload()
     }
 
-    fn perform(node: &Rc<Node>, seat: SeatId, Prune(up_to): Prune) {
-        let route = node.cluster.route(SHARES_TOPIC);
+    fn perform(coordinators: &Rc<Coordinators>, seat: SeatId, Prune(up_to): Prune) {
+        let route = coordinators.cluster.route(SHARES_TOPIC);
         let Some(log) = route.and_then(|route| route.group(seat.partition)) else {
             return;
         };
-        if let Err(error) = node.delete_records(log, Some(up_to)) {
+        if let Err(error) = coordinators.partitions.delete_records(log, Some(up_to)) {
             tracing::warn!(partition = seat.partition, %error, "old states of share groups stay in the log");
         }
-        node.work_arrived.notify_one();
     }
 }
 
-impl Node {
+impl Coordinators {
     /// Forgets what share groups have read of a topic that was deleted. Shards that are not loaded see to it then.
-    pub(crate) fn forget_topic_shares(self: &Rc<Self>, id: Uuid) {
+    pub(super) fn forget_topic_shares(self: &Rc<Self>, id: Uuid) {
         for partition in self.share_states.ready() {
             self.tell(partition, |shard: &mut ShareStateShard, now| {
                 shard.forget_topics(now, |topic| topic == id)
@@ -110,7 +109,7 @@ impl Node {
             partition,
         };
         let partition = self.partition_of_share(&key).ok();
-        Ok(partition.and_then(|partition| self.leader_of(SHARES_TOPIC, partition)))
+        Ok(partition.and_then(|partition| self.cluster.leader_of(SHARES_TOPIC, partition)))
     }
 
     /// The partition that keeps what a share group has read of a partition.

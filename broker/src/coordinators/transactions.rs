@@ -12,9 +12,8 @@ use thalweg_model::batch::{CheckedBatch, StoredBatch};
 use thalweg_model::{BrokerId, ErrorCode, LeaderEpoch, Now, Offset, Tick, Timestamp};
 use thalweg_wire::codec::EncodeError;
 
-use super::markers;
 use super::seats::{Kind, SeatId, Seats};
-use crate::node::Node;
+use super::{Coordinators, markers};
 
 /// Name of the topic that transaction coordinators keep their state in.
 pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
@@ -26,8 +25,8 @@ impl Kind for TransactionShard {
     type Job = Job;
     type Loader = TransactionLoader;
 
-    fn seats(node: &Node) -> &Seats<Self> {
-        &node.transactions
+    fn seats(coordinators: &Coordinators) -> &Seats<Self> {
+        &coordinators.transactions
     }
 
     fn replay(loader: &mut TransactionLoader, batch: &StoredBatch) -> Result<(), BatchError> {
@@ -40,12 +39,14 @@ impl Kind for TransactionShard {
     }
 
     async fn begin(
-        node: &Rc<Node>,
+        coordinators: &Rc<Coordinators>,
         loader: TransactionLoader,
         epoch: LeaderEpoch,
     ) -> (Self, TransactionEffects) {
-        let config = node.config.transactions(&node.cluster.image());
-        loader.finish(node.clock.now(), config, epoch)
+        let config = coordinators
+            .config
+            .transactions(&coordinators.cluster.image());
+        loader.finish(coordinators.clock.now(), config, epoch)
     }
 
     fn to_batch(
@@ -75,16 +76,16 @@ impl Kind for TransactionShard {
         self.unload(now)
     }
 
-    fn perform(node: &Rc<Node>, seat: SeatId, job: Job) {
-        let node = Rc::clone(node);
+    fn perform(coordinators: &Rc<Coordinators>, seat: SeatId, job: Job) {
+        let coordinators = Rc::clone(coordinators);
         match job {
             Job::WriteMarkers(markers) => {
-                tokio::task::spawn_local(markers::write(node, seat, markers));
+                tokio::task::spawn_local(markers::write(coordinators, seat, markers));
             }
             Job::NewProducerId => {
                 tokio::task::spawn_local(async move {
-                    let id = node.new_producer_id().await;
-                    node.report(seat, |shard: &mut TransactionShard, now| {
+                    let id = coordinators.new_producer_id().await;
+                    coordinators.report(seat, |shard: &mut TransactionShard, now| {
                         shard.take_producer_id(now, id)
                     });
                 });
@@ -93,7 +94,7 @@ impl Kind for TransactionShard {
     }
 }
 
-impl Node {
+impl Coordinators {
     /// Asks the coordinator of a transactional id, and waits for the answer.
     pub(crate) async fn ask_transactions(
         self: &Rc<Self>,
@@ -121,7 +122,7 @@ impl Node {
         let Some(route) = self.cluster.route(TRANSACTIONS_TOPIC) else {
             return Ok(());
         };
-        for partition in self.not_led_elsewhere(&route) {
+        for partition in self.cluster.not_led_elsewhere(&route) {
             self.call(partition, |shard: &mut TransactionShard, _| visit(shard))
                 .await?;
         }
@@ -135,7 +136,7 @@ impl Node {
         verify_only: bool,
     ) -> Result<Vec<(NamedPartition, ErrorCode)>, ErrorCode> {
         let coordinator = self.transaction_coordinator(add.id.as_str());
-        if let Some(coordinator) = coordinator.filter(|of| *of != self.cluster.broker) {
+        if let Some(coordinator) = coordinator.filter(|of| *of != self.cluster.node_id()) {
             return self.join_elsewhere(coordinator, &add, verify_only).await;
         }
         let id = add.id.clone();
@@ -182,7 +183,7 @@ impl Node {
     pub(crate) fn transaction_coordinator(&self, id: &str) -> Option<BrokerId> {
         let route = self.cluster.route(TRANSACTIONS_TOPIC)?;
         let partition = transaction_partition(&TransactionalId::from(id), route.places.len());
-        self.leader_of(TRANSACTIONS_TOPIC, partition.0)
+        self.cluster.leader_of(TRANSACTIONS_TOPIC, partition.0)
     }
 
     /// Takes the seats of all partitions that are led here, and leaves those of others.

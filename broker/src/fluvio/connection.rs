@@ -3,7 +3,6 @@
 //! Each request is a task of its own, and ends with the connection. A connection is never closed for being silent: a client that
 //! watches would not come back, and never hear of a new topic.
 
-use std::cell::Cell;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -17,23 +16,20 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
 use super::directory::Directory;
-use super::kafka::Kafka;
 use super::session::Session;
-use super::{Door, admin, data};
+use super::{Door, FluvioApi, admin, data};
+use crate::kafka::local::LocalClient;
 use crate::limits::{
     ANSWER_BYTES_HIGH, APPENDS_WAITING_BYTES_HIGH, REQUEST_BYTES_MAX, TRANSFER_STALL_MAX,
     UNCOUNTED_REQUEST_BYTES,
 };
+use crate::metrics::Ended;
 use crate::net::charge::Charge;
-use crate::net::connection::Peer;
 use crate::net::input::Input;
 use crate::net::output::Output;
 use crate::net::pace::Pace;
 use crate::net::piece::Piece;
 use crate::net::stream::Stream;
-use crate::node::Node;
-use crate::observe::metrics::Ended;
-use crate::security::Login;
 
 /// Largest request; Fluvio's own limit.
 const FRAME_BYTES_MAX: usize = 32 << 20;
@@ -98,7 +94,7 @@ struct Connection {
 
 /// Serves a connection until it ends.
 pub(super) async fn serve(
-    node: Rc<Node>,
+    fluvio: Rc<FluvioApi>,
     directory: Rc<Directory>,
     door: Door,
     (stream, address): (TcpStream, SocketAddr),
@@ -106,33 +102,25 @@ pub(super) async fn serve(
     let Ok(reached) = stream.local_addr() else {
         return;
     };
-    let peer = Peer {
-        address,
-        listener: Rc::from(LISTENER),
-        reaches: None,
-        login: Login::default(),
-        sent_on: Cell::default(),
-        muted: Cell::default(),
-    };
-    let kafka = Kafka::new(Rc::clone(&node), peer);
+    let kafka = LocalClient::anonymous(&fluvio.kafka, address, LISTENER, "fluvio");
     let mut connection = Connection {
         door,
         stream: Stream::Plain(stream),
-        input: Input::new(&node.receive_buffers),
+        input: fluvio.network.input(),
         output: Output::default(),
         under_way: JoinSet::new(),
-        charge: Charge::new(&node.request_bytes),
-        answers: Charge::new(&node.answer_bytes),
+        charge: fluvio.network.request_charge(),
+        answers: fluvio.network.response_charge(),
         receiving: None,
         sending: None,
-        session: Rc::new(Session::new(Rc::clone(&node), directory, kafka, reached)),
+        session: Rc::new(Session::new(Rc::clone(&fluvio), directory, kafka, reached)),
     };
     let end = loop {
         if let Err(end) = connection.turn().await {
             break end;
         }
     };
-    node.metrics.connections.end(end.reason());
+    fluvio.metrics.connections.end(end.reason());
     match end.reason() {
         Ended::Client => tracing::debug!(%address, %end, "connection of a Fluvio client ended"),
         Ended::Idle | Ended::Refused | Ended::Stalled | Ended::Storage => {
@@ -159,7 +147,7 @@ impl Connection {
                 self.receive()?;
             }
             Some(ended) = self.under_way.join_next() => ended.map_err(End::Failed)??,
-            () = self.session.node.room.notified(), if !may_read => {}
+            () = self.session.fluvio.partitions.room(), if !may_read => {}
             () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
                 return self.check_deadline();
             }
@@ -174,7 +162,7 @@ impl Connection {
 
     fn may_read(&self) -> bool {
         self.may_begin()
-            && self.session.node.appends_waiting_bytes() < APPENDS_WAITING_BYTES_HIGH
+            && self.session.fluvio.partitions.appends_waiting_bytes() < APPENDS_WAITING_BYTES_HIGH
             && (self.charge.total() < REQUEST_BYTES_MAX || self.charge.held() == 0)
     }
 
@@ -207,7 +195,7 @@ impl Connection {
         match self.input.try_read(&mut self.stream) {
             Ok(0) => Err(End::Closed),
             Ok(read) => {
-                let metrics = &self.session.node.metrics;
+                let metrics = &self.session.fluvio.metrics;
                 metrics.connections.received_bytes.add_len(read);
                 if let Some(pace) = &mut self.receiving {
                     pace.on_moved(read);
@@ -257,7 +245,7 @@ impl Connection {
         while !self.output.is_empty() {
             match self.output.try_send(&mut self.stream) {
                 Ok(sent) => {
-                    let metrics = &self.session.node.metrics;
+                    let metrics = &self.session.fluvio.metrics;
                     metrics.connections.sent_bytes.add_len(sent);
                     if let Some(pace) = &mut self.sending {
                         pace.on_moved(sent);

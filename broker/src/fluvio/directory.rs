@@ -17,10 +17,10 @@ use tokio::sync::futures::Notified;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::FluvioApi;
 use super::neighbours::Neighbours;
 use super::objects::{self, View};
-use crate::net::rights::May;
-use crate::node::Node;
+use crate::kafka::rights::Rights;
 
 /// Changes within this time are told together: a start or a lost node changes all partitions.
 const CHANGES_TOGETHER: Duration = Duration::from_millis(20);
@@ -34,7 +34,7 @@ type Key = (Kind, i16, Option<(String, u16)>);
 /// What there is, for clients that watch.
 #[derive(Debug)]
 pub(super) struct Directory {
-    node: Rc<Node>,
+    fluvio: Rc<FluvioApi>,
     data_port: u16,
     advertised: Option<Address>,
     neighbours: Rc<Neighbours>,
@@ -63,14 +63,14 @@ struct List {
 /// The list of one client that ACLs restrict: it cannot share the common one.
 #[derive(Debug)]
 pub(super) struct Restricted {
-    may: May,
+    rights: Rights,
     list: List,
 }
 
 impl Restricted {
-    pub(super) fn new(may: May) -> Self {
+    pub(super) fn new(rights: Rights) -> Self {
         Self {
-            may,
+            rights,
             list: List::default(),
         }
     }
@@ -86,9 +86,9 @@ pub(super) struct News {
 }
 
 impl Directory {
-    pub(super) fn new(node: &Rc<Node>, data_port: u16, advertised: Option<Address>) -> Self {
+    pub(super) fn new(fluvio: &Rc<FluvioApi>, data_port: u16, advertised: Option<Address>) -> Self {
         Self {
-            node: Rc::clone(node),
+            fluvio: Rc::clone(fluvio),
             data_port,
             advertised,
             neighbours: Rc::default(),
@@ -104,9 +104,9 @@ impl Directory {
         let mut told = Instant::now();
         let mut asking = JoinSet::new();
         loop {
-            let image = self.node.cluster.image_changed();
-            let leaders = self.node.cluster.leaders_changed();
-            self.neighbours.ask(&self.node, &mut asking);
+            let image = self.fluvio.cluster.image_changed();
+            let leaders = self.fluvio.cluster.leaders_changed();
+            self.neighbours.ask(&self.fluvio, &mut asking);
             // Whoever asks from now on sees it; those who watch are told a little later if they were just told something.
             self.epoch.set(self.epoch.get() + 1);
             let due = told + CHANGES_TOGETHER;
@@ -132,7 +132,7 @@ impl Directory {
 
     /// All nodes, for a client that came to `reached`.
     pub(super) fn spus(&self, reached: SocketAddr) -> Vec<Object<SpuSpec, SpuStatus>> {
-        objects::spus(&self.node, &self.data_address(reached), &self.neighbours)
+        objects::spus(&self.fluvio, &self.data_address(reached), &self.neighbours)
     }
 
     /// Tells those who watch of a change that was just made, and gives them time to note it. A client looks for a new topic among what it
@@ -169,13 +169,13 @@ impl Directory {
             (host, port)
         });
         let mut lists = self.lists.borrow_mut();
-        let (may, list) = match restricted {
-            Some(own) => (Some(&own.may), &mut own.list),
+        let (rights, list) = match restricted {
+            Some(own) => (Some(&own.rights), &mut own.list),
             None => (None, lists.entry((kind, version, address)).or_default()),
         };
         if list.epoch != self.epoch.get() {
             list.epoch = self.epoch.get();
-            list.renew(kind, version, self.objects(kind, version, reached, may));
+            list.renew(kind, version, self.objects(kind, version, reached, rights));
         }
         let body = match known {
             Some(known) if known == list.revision => return None,
@@ -194,13 +194,16 @@ impl Directory {
         kind: Kind,
         version: i16,
         reached: SocketAddr,
-        may: Option<&May>,
+        rights: Option<&Rights>,
     ) -> BTreeMap<Str, Bytes> {
         match kind {
-            Kind::Topic => encoded(objects::topics(&self.node, may, View::Way), version),
-            Kind::Partition => encoded(objects::partitions(&self.node, may, View::Way), version),
+            Kind::Topic => encoded(objects::topics(&self.fluvio, rights, View::Way), version),
+            Kind::Partition => encoded(
+                objects::partitions(&self.fluvio, rights, View::Way),
+                version,
+            ),
             Kind::Spu => encoded(self.spus(reached), version),
-            Kind::SmartModule => encoded(objects::smart_modules(&self.node, may), version),
+            Kind::SmartModule => encoded(objects::smart_modules(&self.fluvio, rights), version),
             Kind::CustomSpu | Kind::SpuGroup | Kind::TableFormat | Kind::Mirror => BTreeMap::new(),
         }
     }

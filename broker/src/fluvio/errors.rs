@@ -4,7 +4,7 @@ use thalweg_model::ErrorCode as Kafka;
 use thalweg_wire::Str;
 use thalweg_wire::fluvio::ErrorCode;
 
-use super::kafka::AskError;
+use crate::kafka::local::AskError;
 
 /// The error for a code of Kafka's, with what else was said. What Fluvio has no word for is told in Kafka's.
 pub(super) fn told(code: i16, text: Option<&Str>) -> ErrorCode {

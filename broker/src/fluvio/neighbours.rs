@@ -11,7 +11,7 @@ use thalweg_model::{BrokerId, Uuid};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::node::Node;
+use super::FluvioApi;
 use crate::peers::Subject;
 
 /// A node says where its door for records is, as `HOST:PORT`; without a host, it is where the node's other clients reach it.
@@ -33,32 +33,35 @@ pub(super) struct Neighbours {
 
 impl Neighbours {
     /// Answers other nodes that ask for the door here.
-    pub(super) fn listen(node: &Rc<Node>, port: u16, advertised: Option<&Address>) {
+    pub(super) fn listen(fluvio: &Rc<FluvioApi>, port: u16, advertised: Option<&Address>) {
         let door = match advertised {
             Some(Address { host, port }) => format!("{host}:{port}"),
             None => format!(":{port}"),
         };
         let door = Bytes::from(door);
-        node.peers.on_ask(DOOR, move |_, _| {
+        fluvio.peers.on_ask(DOOR, move |_, _| {
             let door = door.clone();
             async move { door }
         });
     }
 
     /// Begins to ask those nodes that were not asked since they started.
-    pub(super) fn ask(self: &Rc<Self>, node: &Rc<Node>, asking: &mut JoinSet<()>) {
-        let image = node.cluster.image();
-        for broker in image.brokers().filter(|broker| node.is_live(broker.id)) {
+    pub(super) fn ask(self: &Rc<Self>, fluvio: &Rc<FluvioApi>, asking: &mut JoinSet<()>) {
+        let image = fluvio.cluster.image();
+        for broker in image
+            .brokers()
+            .filter(|broker| fluvio.cluster.is_live(broker.id))
+        {
             let (id, incarnation) = (broker.id, broker.incarnation);
             let mut doors = self.doors.borrow_mut();
             let known = doors.get(&id).map(|(of, _)| *of);
-            if id == node.cluster.broker || known == Some(incarnation) {
+            if id == fluvio.cluster.node_id() || known == Some(incarnation) {
                 continue;
             }
             doors.insert(id, (incarnation, None));
-            let (doors, node) = (Rc::clone(self), Rc::clone(node));
+            let (doors, fluvio) = (Rc::clone(self), Rc::clone(fluvio));
             asking.spawn_local(async move {
-                let door = door_of(&node, id).await;
+                let door = door_of(&fluvio, id).await;
                 let mut doors = doors.doors.borrow_mut();
                 if let Some((of, known)) = doors.get_mut(&id)
                     && *of == incarnation
@@ -75,9 +78,9 @@ impl Neighbours {
     }
 }
 
-async fn door_of(node: &Node, broker: BrokerId) -> Option<Address> {
+async fn door_of(fluvio: &FluvioApi, broker: BrokerId) -> Option<Address> {
     for _ in 0..TIMES_ASKED_MAX {
-        let asked = node.peers.ask(broker, DOOR, Bytes::new(), PATIENCE);
+        let asked = fluvio.peers.ask(broker, DOOR, Bytes::new(), PATIENCE);
         if let Ok(door) = asked.await {
             let (host, port) = std::str::from_utf8(&door).ok()?.rsplit_once(':')?;
             return Some(Address {

@@ -21,9 +21,9 @@ use thalweg_wire::fluvio::objects::{
     Storage, TopicCodec, TopicSpec, TopicStatus, state,
 };
 
+use super::FluvioApi;
 use super::neighbours::Neighbours;
-use crate::net::rights::May;
-use crate::node::Node;
+use crate::kafka::rights::Rights;
 
 /// Where clients look for who keeps their consumers' offsets. There is no such topic, but without one that they see, clients wait for
 /// a minute before they do anything.
@@ -86,10 +86,14 @@ fn shape(topic: &Arc<TopicImage>, config: &TopicConfig) -> Shape {
 }
 
 /// The topics that the client may describe.
-fn shapes(node: &Node, may: Option<&May>) -> Vec<Shape> {
-    let image = node.cluster.image();
-    let layers = ConfigLayers::new(&image, node.cluster.broker, &node.cluster.start);
-    let allows = |operation, name: &str| may.is_none_or(|may| may.topic(operation, name));
+fn shapes(fluvio: &FluvioApi, rights: Option<&Rights>) -> Vec<Shape> {
+    let image = fluvio.cluster.image();
+    let layers = ConfigLayers::new(
+        &image,
+        fluvio.cluster.node_id(),
+        fluvio.cluster.static_configs(),
+    );
+    let allows = |operation, name: &str| rights.is_none_or(|rights| rights.topic(operation, name));
     let shape = |topic: &Arc<TopicImage>| {
         let mut shape = shape(topic, &layers.topic_config(&topic.name));
         // The codec stays: producers need it.
@@ -116,25 +120,25 @@ fn shapes(node: &Node, may: Option<&May>) -> Vec<Shape> {
 
 impl Shape {
     /// The nodes that have a partition, as a client is told.
-    fn homes(&self, node: &Node, partition: u32, view: View) -> Vec<i32> {
+    fn homes(&self, fluvio: &FluvioApi, partition: u32, view: View) -> Vec<i32> {
         let partition = usize::try_from(partition).unwrap_or(usize::MAX);
         let partitions = self.topic.iter().filter(|_| view == View::List);
         let partition = partitions.flat_map(|topic| topic.partitions.get(partition));
         let homes: Vec<_> = partition.flat_map(|of| of.brokers()).collect();
         if homes.is_empty() {
-            vec![node.cluster.broker.0]
+            vec![fluvio.cluster.node_id().0]
         } else {
             homes.into_iter().map(|home| home.0).collect()
         }
     }
 
     /// Who leads a partition, as a client is told; none if nobody does.
-    fn leader(&self, node: &Node, partition: u32, view: View) -> Option<i32> {
-        let own = node.cluster.broker;
+    fn leader(&self, fluvio: &FluvioApi, partition: u32, view: View) -> Option<i32> {
+        let own = fluvio.cluster.node_id();
         let leader = match (&self.topic, view) {
-            (Some(topic), View::List) => {
-                node.leader_of(&topic.name, i32::try_from(partition).unwrap_or(i32::MAX))
-            }
+            (Some(topic), View::List) => fluvio
+                .cluster
+                .leader_of(&topic.name, i32::try_from(partition).unwrap_or(i32::MAX)),
             (None, View::List) | (_, View::Way) => Some(own),
         };
         leader.map(|leader| leader.0)
@@ -143,12 +147,12 @@ impl Shape {
 
 /// All topics.
 pub(super) fn topics(
-    node: &Node,
-    may: Option<&May>,
+    fluvio: &FluvioApi,
+    rights: Option<&Rights>,
     view: View,
 ) -> Vec<Object<TopicSpec, TopicStatus>> {
-    let topics = shapes(node, may).into_iter().map(|shape| {
-        let homes = |partition| (partition, shape.homes(node, partition, view));
+    let topics = shapes(fluvio, rights).into_iter().map(|shape| {
+        let homes = |partition| (partition, shape.homes(fluvio, partition, view));
         let replicas: Vec<_> = (0..shape.partitions).map(homes).collect();
         Object {
             name: shape.name,
@@ -176,15 +180,17 @@ pub(super) fn topics(
 
 /// All partitions.
 pub(super) fn partitions(
-    node: &Node,
-    may: Option<&May>,
+    fluvio: &FluvioApi,
+    rights: Option<&Rights>,
     view: View,
 ) -> Vec<Object<PartitionSpec, PartitionStatus>> {
-    let partitions = shapes(node, may).into_iter().flat_map(|shape| {
+    let partitions = shapes(fluvio, rights).into_iter().flat_map(|shape| {
         (0..shape.partitions).map(move |partition| {
-            let leader = shape.leader(node, partition, view);
-            let homes = shape.homes(node, partition, view);
-            let live = homes.iter().filter(|&&home| node.is_live(BrokerId(home)));
+            let leader = shape.leader(fluvio, partition, view);
+            let homes = shape.homes(fluvio, partition, view);
+            let live = homes
+                .iter()
+                .filter(|&&home| fluvio.cluster.is_live(BrokerId(home)));
             let live = u32::try_from(live.count()).unwrap_or(u32::MAX);
             let state = match leader {
                 Some(_) => state::PARTITION_ONLINE,
@@ -221,14 +227,14 @@ pub(super) fn partitions(
 
 /// All nodes; a client reaches this one at `own`.
 pub(super) fn spus(
-    node: &Node,
+    fluvio: &FluvioApi,
     own: &Address,
     neighbours: &Neighbours,
 ) -> Vec<Object<SpuSpec, SpuStatus>> {
-    let image = node.cluster.image();
+    let image = fluvio.cluster.image();
     let spus = image.brokers().map(|broker| {
         let id = broker.id.0;
-        let door = if broker.id == node.cluster.broker {
+        let door = if broker.id == fluvio.cluster.node_id() {
             Some(own.clone())
         } else {
             neighbours.door(broker.id)
@@ -264,7 +270,7 @@ pub(super) fn spus(
             rack: broker.rack.as_deref().map(Str::from),
             ..SpuSpec::default()
         };
-        let state = if node.is_live(broker.id) {
+        let state = if fluvio.cluster.is_live(broker.id) {
             state::SPU_ONLINE
         } else {
             state::SPU_OFFLINE
@@ -280,13 +286,13 @@ pub(super) fn spus(
 
 /// All SmartModules, without their code.
 pub(super) fn smart_modules(
-    node: &Node,
-    may: Option<&May>,
+    fluvio: &FluvioApi,
+    rights: Option<&Rights>,
 ) -> Vec<Object<SmartModuleSpec, NoStatus>> {
-    if may.is_some_and(|may| !may.cluster(Operation::Describe)) {
+    if rights.is_some_and(|rights| !rights.cluster(Operation::Describe)) {
         return Vec::new();
     }
-    let image = node.cluster.image();
+    let image = fluvio.cluster.image();
     let modules = image
         .smart_modules()
         .map(|module| smart_module(Str::from(&*module.name), module.bytes, Bytes::new()));
@@ -311,7 +317,9 @@ pub(super) fn smart_module(
 }
 
 /// Names of the system's topics.
-pub(super) fn system_topics(node: &Node, may: Option<&May>) -> BTreeSet<Str> {
-    let system = shapes(node, may).into_iter().filter(|shape| shape.system);
+pub(super) fn system_topics(fluvio: &FluvioApi, rights: Option<&Rights>) -> BTreeSet<Str> {
+    let system = shapes(fluvio, rights)
+        .into_iter()
+        .filter(|shape| shape.system);
     system.map(|shape| shape.name).collect()
 }

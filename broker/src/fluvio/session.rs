@@ -10,10 +10,10 @@ use thalweg_wire::fluvio::api::{RequestHeader, data_key};
 use thalweg_wire::fluvio::data::PartitionKey;
 use tokio::sync::{Notify, oneshot};
 
+use super::FluvioApi;
 use super::directory::Directory;
-use super::kafka::Kafka;
 use super::outbox::Outbox;
-use crate::node::Node;
+use crate::kafka::local::LocalClient;
 
 /// Streams of one connection. A client opens one for each partition that it reads.
 pub(super) const STREAMS_MAX: usize = 1_024;
@@ -21,9 +21,9 @@ pub(super) const STREAMS_MAX: usize = 1_024;
 /// A client's connection, as its requests see it.
 #[derive(Debug)]
 pub(super) struct Session {
-    pub(super) node: Rc<Node>,
+    pub(super) fluvio: Rc<FluvioApi>,
     pub(super) directory: Rc<Directory>,
-    pub(super) kafka: Kafka,
+    pub(super) kafka: LocalClient,
     pub(super) outbox: Outbox,
     /// The address that the client came to.
     pub(super) reached: SocketAddr,
@@ -65,13 +65,13 @@ impl Turn {
 
 impl Session {
     pub(super) fn new(
-        node: Rc<Node>,
+        fluvio: Rc<FluvioApi>,
         directory: Rc<Directory>,
-        kafka: Kafka,
+        kafka: LocalClient,
         reached: SocketAddr,
     ) -> Self {
         Self {
-            node,
+            fluvio,
             directory,
             kafka,
             outbox: Outbox::default(),

@@ -23,7 +23,7 @@ use super::plan::{Plan, PlannedPartition, PlannedTopic};
 use super::source::Source;
 use super::{cannot_write, failure, settings};
 use crate::clock::Clock;
-use crate::cluster::boot::random_uuid;
+use crate::random::random_uuid;
 use crate::storage::filling::Filling;
 
 /// The one replica that each partition has.

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use thalweg_wire::frame::FrameError;
 
-use crate::observe::metrics::Ended;
+use crate::metrics::Ended;
 
 /// Why a connection ends.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum End {
+pub(crate) enum End {
     #[error("the client closed the connection")]
     Closed,
     #[error("the client closed the connection inside a request")]
@@ -38,7 +38,7 @@ pub(super) enum End {
 }
 
 impl End {
-    pub(super) fn reason(&self) -> Ended {
+    pub(crate) fn reason(&self) -> Ended {
         match self {
             Self::Closed | Self::Truncated | Self::Io(_) => Ended::Client,
             Self::Frame(_)
@@ -53,7 +53,7 @@ impl End {
     }
 
     /// Says it, as loudly as it deserves.
-    pub(super) fn log(&self, peer: SocketAddr) {
+    pub(crate) fn log(&self, peer: SocketAddr) {
         match self {
             Self::Closed => tracing::debug!(%peer, "connection closed"),
             // All clients go at once, and it is not their fault.

@@ -85,7 +85,7 @@ impl TlsStream {
     }
 
     /// The certificate that the client has shown.
-    pub(super) fn certificate(&self) -> Option<&[u8]> {
+    pub(crate) fn certificate(&self) -> Option<&[u8]> {
         let shown = self.session.peer_certificates()?;
         shown.first().map(|first| &**first)
     }

@@ -1,18 +1,19 @@
 //! Appends under way: one wait for a whole request, however many partitions it has.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use thalweg_log::GroupId;
-use thalweg_model::Offset;
 use thalweg_model::batch::CheckedBatch;
-use thalweg_replica::{AccessError, Acks, AppendError, Appended, Deletion, Origin, Ticket};
+use thalweg_model::{LeaderEpoch, Offset};
+use thalweg_replica::{
+    AccessError, Acks, AppendError, Appended, Deletion, Origin, Ticket, TierChange,
+};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::Partitions;
 use crate::limits::OWN_DISK_LOOK;
-use crate::node::Node;
 
 /// How one partition's append ended; none if it has not.
 pub(crate) type Outcome = Option<Result<Appended, AppendError>>;
@@ -125,7 +126,7 @@ fn is_passing(error: &AppendError) -> bool {
     }
 }
 
-impl Node {
+impl Partitions {
     /// Hands batches to their partitions in order; the answer is awaited with [`AppendWait::wait`].
     pub(crate) fn append(
         &self,
@@ -176,9 +177,20 @@ impl Node {
         self.work_arrived.notify_one();
         outcome
     }
-}
 
-impl Node {
+    /// Proposes a change of what tiered storage holds of a partition.
+    pub(crate) fn change_tier(
+        &self,
+        group: GroupId,
+        epoch: LeaderEpoch,
+        change: (TierChange, Offset),
+    ) -> Result<(), AccessError> {
+        self.with_shard(|shard| shard.change_tier(group, epoch, change))?;
+        self.schedule_flush();
+        self.carry_out();
+        Ok(())
+    }
+
     /// Deletes records of a partition: where its log begins then, or a wait for the other replicas.
     ///
     /// # Errors
@@ -197,6 +209,7 @@ impl Node {
         if !matches!(deleted, Ok(Deletion::UnderWay)) {
             self.appends.borrow_mut().abandon(wait.request);
         }
+        self.schedule_flush();
         match deleted? {
             Deletion::Done(marks) => Ok(Ok(marks.log_start)),
             Deletion::UnderWay => Ok(Err(wait)),
@@ -206,16 +219,16 @@ impl Node {
 
 impl AppendWait {
     /// Waits for the one append of a request, however long it takes.
-    pub(crate) async fn outcome(self, appends: &RefCell<Appends>) -> Outcome {
-        let outcomes = self.outcomes(appends).await;
+    pub(crate) async fn outcome(self, partitions: &Partitions) -> Outcome {
+        let outcomes = self.outcomes(partitions).await;
         outcomes.into_iter().next().flatten()
     }
 
     /// Waits for every append of a request, however long it takes.
-    pub(crate) async fn outcomes(self, appends: &RefCell<Appends>) -> Vec<Outcome> {
+    pub(crate) async fn outcomes(self, partitions: &Partitions) -> Vec<Outcome> {
         let parts = match self.done.await {
             Ok(parts) => parts,
-            Err(_gone) => appends.borrow_mut().abandon(self.request),
+            Err(_gone) => partitions.appends.borrow_mut().abandon(self.request),
         };
         parts.into_iter().map(|part| part.outcome).collect()
     }
@@ -226,7 +239,7 @@ impl AppendWait {
     /// full: then a person has to make room, and clients are to hear of it.
     pub(crate) async fn wait(
         mut self,
-        node: &Node,
+        partitions: &Partitions,
         appended: Instant,
         timeout: Duration,
     ) -> Vec<Part> {
@@ -234,26 +247,32 @@ impl AppendWait {
         loop {
             match tokio::time::timeout_at(until, &mut self.done).await {
                 Ok(Ok(parts)) => {
-                    if let Some(block) = node.metrics.journal.last() {
+                    if let Some(block) = partitions.metrics.journal.last() {
                         let now = Instant::now();
-                        node.metrics.produce.acknowledged(appended, block, now);
+                        partitions
+                            .metrics
+                            .produce
+                            .acknowledged(appended, block, now);
                     }
                     return parts;
                 }
-                Err(_over) if self.waits_for_own_disk(node) => {
+                Err(_over) if self.waits_for_own_disk(partitions) => {
                     until = Instant::now() + OWN_DISK_LOOK;
                 }
-                Ok(Err(_)) | Err(_) => return node.appends.borrow_mut().abandon(self.request),
+                Ok(Err(_)) | Err(_) => {
+                    return partitions.appends.borrow_mut().abandon(self.request);
+                }
             }
         }
     }
 
-    fn waits_for_own_disk(&self, node: &Node) -> bool {
-        if node.with_shard(|shard| shard.lacks_room()) {
+    fn waits_for_own_disk(&self, partitions: &Partitions) -> bool {
+        if partitions.with_shard(|shard| shard.lacks_room()) {
             return false;
         }
-        let appends = node.appends.borrow();
+        let appends = partitions.appends.borrow();
         let mut under_way = appends.under_way(self.request);
-        under_way.any(|(group, ticket)| !node.with_shard(|shard| shard.is_durable(group, ticket)))
+        under_way
+            .any(|(group, ticket)| !partitions.with_shard(|shard| shard.is_durable(group, ticket)))
     }
 }

@@ -12,20 +12,21 @@ use thalweg_log::disk::RealDisk;
 use thalweg_replica::CompactJob;
 use tokio::sync::mpsc::UnboundedSender;
 
+use super::Partitions;
 use super::io_threads::Done;
-use crate::node::Node;
+use crate::config::compaction::CompactionSettings;
 
 /// Has the partition that needs it most compacted, every `log.cleaner.backoff.ms`.
-pub(crate) async fn compact(node: Rc<Node>) {
+pub(crate) async fn compact(partitions: Rc<Partitions>, current: impl Fn() -> CompactionSettings) {
     loop {
-        let settings = node.config.compaction(&node.cluster.image());
+        let settings = current();
         tokio::time::sleep(settings.backoff).await;
-        let settings = node.config.compaction(&node.cluster.image());
-        node.io.compactor.set_pace(settings.bytes_per_second);
+        let settings = current();
+        partitions.io.compactor.set_pace(settings.bytes_per_second);
         if settings.is_on {
-            let now = node.clock.now();
-            node.with_shard(|shard| shard.compact(now, settings.key_bytes_max));
-            node.carry_out();
+            let now = partitions.clock.now();
+            partitions.with_shard(|shard| shard.compact(now, settings.key_bytes_max));
+            partitions.carry_out();
         }
     }
 }

@@ -9,8 +9,8 @@ use std::rc::Rc;
 use thalweg_model::Tick;
 use tokio::time::sleep_until;
 
+use super::Partitions;
 use crate::limits::{GATHER_BYTES, GATHER_BYTES_PER_MICROSECOND, GATHER_RATE_TIME, GATHER_TIME};
-use crate::node::Node;
 
 /// What the flow of appends is like.
 #[derive(Debug, Default)]
@@ -57,7 +57,7 @@ impl Gather {
     }
 }
 
-impl Node {
+impl Partitions {
     /// Starts journal blocks for what arrived, unless it waits for more, and carries out what the shard
     /// asks for.
     pub(crate) fn flush(&self) {
@@ -89,13 +89,13 @@ impl Node {
 }
 
 /// Starts the blocks that waited long enough.
-pub(crate) async fn keep_gathering(node: Rc<Node>) {
+pub(crate) async fn keep_gathering(partitions: Rc<Partitions>) {
     loop {
-        node.gathering.notified().await;
-        let deadline = node.gather.borrow().deadline();
+        partitions.gathering.notified().await;
+        let deadline = partitions.gather.borrow().deadline();
         if let Some(deadline) = deadline {
-            sleep_until(node.clock.instant(deadline)).await;
-            node.flush();
+            sleep_until(partitions.clock.instant(deadline)).await;
+            partitions.flush();
         }
     }
 }

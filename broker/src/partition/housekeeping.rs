@@ -3,56 +3,54 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::farewell;
+use super::Partitions;
 use crate::limits::DIRECTORY_CHECK;
-use crate::node::Node;
 use crate::storage::data_dir::DataDir;
 
 /// Applies retention at Kafka's interval, `log.retention.check.interval.ms`.
-pub(crate) async fn retain(node: Rc<Node>) {
+pub(crate) async fn retain(partitions: Rc<Partitions>) {
     loop {
-        tokio::time::sleep(node.config.retention_check_interval()).await;
-        let now = node.clock.now();
-        node.with_shard(|shard| shard.retain(now));
-        node.with_shard(|shard| shard.start_checkpoint());
-        node.carry_out();
+        tokio::time::sleep(partitions.config.retention_check_interval()).await;
+        let now = partitions.clock.now();
+        partitions.with_shard(|shard| shard.retain(now));
+        partitions.with_shard(|shard| shard.start_checkpoint());
+        partitions.carry_out();
     }
 }
 
 /// Lets the files of removed partitions go soon, those of one second together: whoever deletes a
 /// topic often needs its space.
-pub(crate) async fn give_back_space(node: Rc<Node>) {
+pub(crate) async fn give_back_space(partitions: Rc<Partitions>) {
     loop {
-        node.partition_removed.notified().await;
+        partitions.partition_removed.notified().await;
         tokio::time::sleep(Duration::from_secs(1)).await;
-        checkpoint(&node).await;
+        checkpoint(&partitions).await;
     }
 }
 
 /// Brings everything to its files, so that the next start has nothing to replay.
-pub(crate) async fn settle(node: &Rc<Node>) {
-    farewell::say(node).await;
+pub(crate) async fn settle(partitions: &Rc<Partitions>) {
     // What waits may turn out to need no write, and then no disk tells that it is over.
-    while !node.with_shard(|shard| shard.is_quiet()) {
+    while !partitions.with_shard(|shard| shard.is_quiet()) {
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
-    checkpoint(node).await;
+    checkpoint(partitions).await;
 }
 
 /// Makes everything that is not in the journal durable: log starts, for one.
-pub(crate) async fn checkpoint(node: &Node) {
+pub(crate) async fn checkpoint(partitions: &Partitions) {
     let mut started = false;
     loop {
-        let moved = node.disk_moved.notified();
-        if !node.with_shard(|shard| shard.is_checkpointing()) {
+        let moved = partitions.disk_moved.notified();
+        if !partitions.with_shard(|shard| shard.is_checkpointing()) {
             if started {
                 return;
             }
-            node.with_shard(|shard| shard.start_checkpoint());
-            node.carry_out();
+            partitions.with_shard(|shard| shard.start_checkpoint());
+            partitions.carry_out();
             started = true;
             // One that cannot take the first partition is over at once.
-            if !node.with_shard(|shard| shard.is_checkpointing()) {
+            if !partitions.with_shard(|shard| shard.is_checkpointing()) {
                 return;
             }
         }
@@ -61,12 +59,12 @@ pub(crate) async fn checkpoint(node: &Node) {
 }
 
 /// Ends the node when its directory is gone: what it acknowledged from then on would be nowhere.
-pub(crate) async fn watch(node: Rc<Node>, data: Rc<DataDir>) {
+pub(crate) async fn watch(partitions: Rc<Partitions>, data: Rc<DataDir>) {
     loop {
         tokio::time::sleep(DIRECTORY_CHECK).await;
         if data.is_gone() {
             let path = data.path.display();
-            node.on_storage_failed(&format!("the data directory {path} was removed"));
+            partitions.on_storage_failed(&format!("the data directory {path} was removed"));
             return;
         }
     }

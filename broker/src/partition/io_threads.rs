@@ -20,7 +20,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::Instant;
 
 use super::compaction::Compactor;
-use crate::observe::metrics::BlockTimes;
+use crate::metrics::BlockTimes;
 
 /// Work that came to its end.
 #[derive(Debug)]

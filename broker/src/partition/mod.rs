@@ -1,12 +1,184 @@
-//! Partitions: the one door for handlers ([`appends`]), and the shell that carries out what the shard
-//! asks for ([`worker`], [`gather`], [`io_threads`]).
+//! The replicas on this node: owns the shard, performs its effects, and completes appends and waits.
+//!
+//! Only this module and `cluster` borrow the shard. Higher layers use [`appends`], [`wait`], [`scan`] and the methods in `queries.rs`.
 
 pub(crate) mod appends;
-pub(crate) mod compaction;
-pub(crate) mod elsewhere;
-mod farewell;
-pub(crate) mod gather;
+mod compaction;
+mod gather;
 pub(crate) mod housekeeping;
-pub(crate) mod io_threads;
+mod io_threads;
+mod queries;
 pub(crate) mod scan;
-pub(crate) mod worker;
+pub(crate) mod wait;
+mod worker;
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::io;
+use std::rc::{Rc, Weak};
+
+use thalweg_log::GroupId;
+use thalweg_log::disk::RealDisk;
+use thalweg_model::Tick;
+use thalweg_replica::{Shard, WaiterId};
+use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::task::spawn_local;
+
+use self::appends::Appends;
+use self::gather::Gather;
+use self::io_threads::IoThreads;
+use crate::clock::Clock;
+use crate::config::BrokerConfig;
+use crate::config::compaction::CompactionSettings;
+use crate::environment::Environment;
+use crate::lifecycle::Lifecycle;
+use crate::metrics::Metrics;
+use crate::peers::Peers;
+use crate::storage::data_dir::DataDir;
+
+/// Told when the leader or the ISR of a local partition changes.
+pub(crate) trait LeaderHook {
+    fn leader_changed(&self, group: GroupId);
+}
+
+/// The replicas on this node.
+#[derive(Debug)]
+pub(crate) struct Partitions {
+    clock: Clock,
+    config: Rc<BrokerConfig>,
+    metrics: Rc<Metrics>,
+    lifecycle: Rc<Lifecycle>,
+    peers: Rc<Peers>,
+    shard: RefCell<Shard<RealDisk>>,
+    io: IoThreads,
+    appends: RefCell<Appends>,
+    /// Readers that wait for more records.
+    fetch_waiters: RefCell<BTreeMap<WaiterId, oneshot::Sender<()>>>,
+    leader_hook: OnceCell<Weak<dyn LeaderHook>>,
+    /// Decides whether pending appends wait for more.
+    gather: RefCell<Gather>,
+    /// Connections that will send more Produce requests before they get a response.
+    clients_sending_on: Rc<Cell<usize>>,
+    /// The deadline that the timer task sleeps for.
+    next_deadline: Cell<Option<Tick>>,
+    /// The shard has something to flush.
+    work_arrived: Notify,
+    /// Pending appends began to wait for more.
+    gathering: Notify,
+    /// A journal block was written.
+    block_came: Notify,
+    /// The shard may have an earlier deadline.
+    deadline_changed: Notify,
+    /// Paused producers may continue.
+    room: Notify,
+    /// A disk job finished.
+    disk_moved: Notify,
+    /// A replica was removed, so its files can be deleted.
+    partition_removed: Notify,
+}
+
+/// Aborts the process if the shard panics, because its state may be inconsistent.
+struct AbortOnPanic;
+
+impl Drop for AbortOnPanic {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            std::process::abort();
+        }
+    }
+}
+
+impl Partitions {
+    /// Starts the I/O threads and the tasks that drive the shard.
+    pub(crate) fn start(
+        env: &Environment,
+        peers: &Rc<Peers>,
+        shard: Shard<RealDisk>,
+    ) -> io::Result<Rc<Self>> {
+        let (done, finished) = mpsc::unbounded_channel();
+        let partitions = Rc::new(Self {
+            clock: env.clock,
+            config: Rc::clone(&env.config),
+            metrics: Rc::clone(&env.metrics),
+            lifecycle: Rc::clone(&env.lifecycle),
+            peers: Rc::clone(peers),
+            shard: RefCell::new(shard),
+            io: IoThreads::start(&done)?,
+            appends: RefCell::default(),
+            fetch_waiters: RefCell::default(),
+            leader_hook: OnceCell::new(),
+            gather: RefCell::default(),
+            clients_sending_on: Rc::default(),
+            next_deadline: Cell::default(),
+            work_arrived: Notify::new(),
+            gathering: Notify::new(),
+            block_came: Notify::new(),
+            deadline_changed: Notify::new(),
+            room: Notify::new(),
+            disk_moved: Notify::new(),
+            partition_removed: Notify::new(),
+        });
+        worker::spawn(&partitions, finished);
+        Ok(partitions)
+    }
+
+    /// Starts retention, compaction and the check of the data directory. Topic settings must be applied first.
+    pub(crate) fn start_housekeeping(
+        self: &Rc<Self>,
+        data: Rc<DataDir>,
+        compaction: impl Fn() -> CompactionSettings + 'static,
+    ) {
+        spawn_local(housekeeping::watch(Rc::clone(self), data));
+        spawn_local(housekeeping::retain(Rc::clone(self)));
+        spawn_local(housekeeping::give_back_space(Rc::clone(self)));
+        spawn_local(compaction::compact(Rc::clone(self), compaction));
+    }
+
+    pub(crate) fn set_leader_hook(&self, hook: Weak<dyn LeaderHook>) {
+        self.leader_hook.get_or_init(|| hook);
+    }
+
+    /// Calls the shard. A panic inside ends the process: crash rather than corrupt.
+    pub(crate) fn with_shard<T>(&self, call: impl FnOnce(&mut Shard<RealDisk>) -> T) -> T {
+        let guard = AbortOnPanic;
+        let result = call(&mut self.shard.borrow_mut());
+        drop(guard);
+        result
+    }
+
+    /// Flushes the shard at the end of this turn of the runtime.
+    pub(crate) fn schedule_flush(&self) {
+        self.work_arrived.notify_one();
+    }
+
+    /// Makes the timer task read the shard's next deadline again.
+    pub(crate) fn reschedule_timer(&self) {
+        self.deadline_changed.notify_one();
+    }
+
+    /// Deletes the files of removed replicas soon.
+    pub(crate) fn schedule_cleanup(&self) {
+        self.partition_removed.notify_one();
+    }
+
+    /// Completes when a paused producer should check whether it may continue.
+    pub(crate) fn room(&self) -> Notified<'_> {
+        self.room.notified()
+    }
+
+    /// Wakes paused producers.
+    pub(crate) fn announce_room(&self) {
+        self.room.notify_waiters();
+    }
+
+    /// The count of connections that pipeline Produce requests; group commit waits only for those.
+    pub(crate) fn pipelining_producers(&self) -> &Rc<Cell<usize>> {
+        &self.clients_sending_on
+    }
+
+    fn on_storage_failed(&self, why: &str) {
+        tracing::error!(why, "stable storage failed; nothing more is acknowledged");
+        self.lifecycle.fail(why);
+    }
+}

@@ -9,7 +9,7 @@ use thalweg_model::{ErrorCode, Offset};
 use thalweg_replica::{AccessError, Isolation, Piece, ReadRequest};
 use tokio::task::{spawn_blocking, yield_now};
 
-use crate::node::Node;
+use super::Partitions;
 
 /// Bytes read at a time while others are served: some thousand records, about a millisecond.
 const STEP_BYTES: usize = 128 << 10;
@@ -31,7 +31,7 @@ pub(crate) enum ScanError {
     Refused(ErrorCode),
 }
 
-impl Node {
+impl Partitions {
     /// Shows every committed batch of a partition, in order, to `visit`. No step is long, and another thread waits for the
     /// disk.
     pub(crate) async fn scan_by_steps(

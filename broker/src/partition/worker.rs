@@ -1,6 +1,6 @@
 //! The shell around the shard: waits for events, calls the machine, carries out its effects.
 
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
 use thalweg_cluster::metadata_log;
@@ -11,129 +11,137 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::yield_now;
 use tokio::time::{sleep, sleep_until};
 
+use super::Partitions;
 use super::gather::keep_gathering;
 use super::io_threads::Done;
 use crate::limits::VOUCH_AFTER;
-use crate::node::Node;
 use crate::peers::{LinkEvent, Subject};
 
 /// A shard tells another node's that it is there.
 const BEAT: Subject = Subject(1);
 
 /// Starts the shell's tasks on the current local set.
-pub(crate) fn spawn(node: &Rc<Node>, done: UnboundedReceiver<Done>) {
-    take_messages_of_peers(node);
-    tokio::task::spawn_local(flush_when_work_arrives(Rc::clone(node)));
-    tokio::task::spawn_local(keep_gathering(Rc::clone(node)));
-    tokio::task::spawn_local(take_finished_io(Rc::clone(node), done));
-    tokio::task::spawn_local(keep_deadlines(Rc::clone(node)));
-    tokio::task::spawn_local(vouch_when_quiet(Rc::clone(node)));
+pub(crate) fn spawn(partitions: &Rc<Partitions>, done: UnboundedReceiver<Done>) {
+    take_messages_of_peers(partitions);
+    tokio::task::spawn_local(flush_when_work_arrives(Rc::clone(partitions)));
+    tokio::task::spawn_local(keep_gathering(Rc::clone(partitions)));
+    tokio::task::spawn_local(take_finished_io(Rc::clone(partitions), done));
+    tokio::task::spawn_local(keep_deadlines(Rc::clone(partitions)));
+    tokio::task::spawn_local(vouch_when_quiet(Rc::clone(partitions)));
 }
 
 /// What other replicas say goes to the shard, and what that makes of it shares a block with all else of the turn.
-fn take_messages_of_peers(node: &Rc<Node>) {
-    let here = Rc::downgrade(node);
-    node.peers.on_replica(move |from, partition, message| {
-        if let Some(node) = here.upgrade() {
-            let now = node.clock.now();
-            node.with_shard(|shard| metadata_log::receive(shard, from, partition, message, now));
-            node.work_arrived.notify_one();
-        }
-    });
-    let here = Rc::downgrade(node);
-    node.peers.on_tell(BEAT, move |caller, life| {
-        if let Some(node) = here.upgrade()
+fn take_messages_of_peers(partitions: &Rc<Partitions>) {
+    let here = Rc::downgrade(partitions);
+    partitions
+        .peers
+        .on_replica(move |from, partition, message| {
+            if let Some(partitions) = here.upgrade() {
+                let now = partitions.clock.now();
+                partitions.with_shard(|shard| {
+                    metadata_log::receive(shard, from, partition, message, now)
+                });
+                partitions.work_arrived.notify_one();
+            }
+        });
+    let here = Rc::downgrade(partitions);
+    partitions.peers.on_tell(BEAT, move |caller, life| {
+        if let Some(partitions) = here.upgrade()
             && let Ok(life) = life.as_ref().try_into()
         {
             let (from, life) = (caller.identity.node, u64::from_be_bytes(life));
-            let now = node.clock.now();
-            node.with_shard(|shard| shard.heard(from, life, now));
-            node.work_arrived.notify_one();
+            let now = partitions.clock.now();
+            partitions.with_shard(|shard| shard.heard(from, life, now));
+            partitions.work_arrived.notify_one();
         }
     });
-    let here = Rc::downgrade(node);
-    node.peers.on_link(move |peer, event| {
-        if let Some(node) = here.upgrade()
+    let here = Rc::downgrade(partitions);
+    partitions.peers.on_link(move |peer, event| {
+        if let Some(partitions) = here.upgrade()
             && event == LinkEvent::Down
         {
-            let now = node.clock.now();
-            node.with_shard(|shard| shard.lost(peer, now));
-            node.work_arrived.notify_one();
+            let now = partitions.clock.now();
+            partitions.with_shard(|shard| shard.lost(peer, now));
+            partitions.work_arrived.notify_one();
         }
     });
 }
 
 /// Has the newest journal block vouched for when no other follows it by itself.
-async fn vouch_when_quiet(node: Rc<Node>) {
+async fn vouch_when_quiet(partitions: Rc<Partitions>) {
     loop {
-        node.block_came.notified().await;
+        partitions.block_came.notified().await;
         sleep(VOUCH_AFTER).await;
-        node.with_shard(Shard::vouch);
-        node.carry_out();
+        partitions.with_shard(Shard::vouch);
+        partitions.carry_out();
     }
 }
 
 /// One group commit for all that arrived in this turn of the runtime.
-async fn flush_when_work_arrives(node: Rc<Node>) {
+async fn flush_when_work_arrives(partitions: Rc<Partitions>) {
     loop {
-        node.work_arrived.notified().await;
+        partitions.work_arrived.notified().await;
         // Connections that are ready now go first: their appends share the block.
         yield_now().await;
-        node.flush();
+        partitions.flush();
     }
 }
 
-async fn take_finished_io(node: Rc<Node>, mut done: UnboundedReceiver<Done>) {
+async fn take_finished_io(partitions: Rc<Partitions>, mut done: UnboundedReceiver<Done>) {
     while let Some(first) = done.recv().await {
         let mut next = Some(first);
         while let Some(finished) = next {
-            node.with_shard(|shard| match finished {
+            partitions.with_shard(|shard| match finished {
                 Done::Block(written, times) => {
-                    node.metrics.journal.written(times);
+                    partitions.metrics.journal.written(times);
                     shard.block_written(written);
-                    node.block_came.notify_one();
+                    partitions.block_came.notify_one();
                 }
                 Done::Stretches(written) => shard.stretches_written(written),
                 Done::Checkpoint(result, took) => {
-                    node.metrics.journal.checkpointed(took);
+                    partitions.metrics.journal.checkpointed(took);
                     shard.checkpointed(result);
                 }
                 Done::Grown(grown) => shard.journal_grown(grown),
                 Done::LogRemoved(removed) => shard.log_removed(removed),
 
                 Done::Copied(copied) => shard.copied(*copied),
-                Done::Compacted(compacted) => shard.compacted(*compacted, node.clock.now()),
+                Done::Compacted(compacted) => shard.compacted(*compacted, partitions.clock.now()),
             });
             next = done.try_recv().ok();
         }
         // What waited for a block to come back, or for room in the journal, may go now.
-        node.flush();
-        node.room.notify_waiters();
-        node.disk_moved.notify_waiters();
+        partitions.flush();
+        partitions.room.notify_waiters();
+        partitions.disk_moved.notify_waiters();
     }
 }
 
 /// Wakes waiting fetches at their deadlines.
-async fn keep_deadlines(node: Rc<Node>) {
+async fn keep_deadlines(partitions: Rc<Partitions>) {
     loop {
-        let next = node.with_shard(|shard| shard.next_deadline());
-        node.next_deadline.set(next);
-        let sleep = sleep_until(node.clock.instant(next.unwrap_or(Tick(u64::MAX >> 16))));
+        let next = partitions.with_shard(|shard| shard.next_deadline());
+        partitions.next_deadline.set(next);
+        let sleep = sleep_until(
+            partitions
+                .clock
+                .instant(next.unwrap_or(Tick(u64::MAX >> 16))),
+        );
         tokio::select! {
             () = sleep, if next.is_some() => {}
-            () = node.deadline_changed.notified() => continue,
+            () = partitions.deadline_changed.notified() => continue,
         }
-        let now = node.clock.now();
-        node.with_shard(|shard| shard.tick(now));
-        node.carry_out();
+        let now = partitions.clock.now();
+        partitions.with_shard(|shard| shard.tick(now));
+        partitions.carry_out();
         // A vote is written before it is asked for.
-        node.work_arrived.notify_one();
+        partitions.work_arrived.notify_one();
     }
 }
 
-impl Node {
+impl Partitions {
     /// Carries out what the shard asks for.
-    pub(crate) fn carry_out(&self) {
+    pub(super) fn carry_out(&self) {
         let effects = self.with_shard(|shard| shard.take_effects());
         for effect in effects {
             self.carry_out_one(effect);
@@ -163,7 +171,9 @@ impl Node {
                 }
             }
             Effect::LeaderChanged(group) | Effect::InSyncChanged(group) => {
-                self.on_leader_changed(group);
+                if let Some(hook) = self.leader_hook.get().and_then(Weak::upgrade) {
+                    hook.leader_changed(group);
+                }
             }
             Effect::Send {
                 to,

@@ -3,7 +3,7 @@
 use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use thalweg_model::TopicPartition;
 
-use crate::observe::metrics::Counter;
+use crate::metrics::Counter;
 
 /// Messages and their bytes, in both directions.
 #[derive(Debug, Default)]

@@ -3,6 +3,7 @@
 
 mod access;
 mod certificates;
+pub(crate) mod key_sets;
 pub(crate) mod login;
 mod own;
 mod quotas;
@@ -11,17 +12,15 @@ mod tokens;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use thalweg_metadata::start::{Problem, Protocol, Settings};
-
 pub(crate) use access::Access;
 pub(crate) use certificates::Certificates;
 pub(crate) use login::{ANONYMOUS, Login, Rules};
+use own::Own;
 pub(crate) use quotas::{Flow, Quotas};
+use thalweg_metadata::start::{Problem, Protocol, Settings};
 pub(crate) use tokens::{Place, Tokens};
 
-use crate::config::BrokerConfig;
 use crate::limits::CERTIFICATES_CHECK;
-use own::Own;
 
 /// What a listener asks of those who connect.
 #[derive(Debug, Default)]
@@ -80,19 +79,20 @@ pub(crate) fn between_nodes(settings: &Settings, listener: &str) -> Result<Certi
 }
 
 /// Has listeners take new certificates when their files change.
-pub(crate) async fn watch_certificates(config: Rc<BrokerConfig>) {
-    let all = || {
-        let guards = config.guards();
-        let clients = guards.filter_map(|(name, guard)| Some((name, guard.certificates.as_ref()?)));
-        let nodes = config.between_nodes().map(|of| ("of other nodes", &**of));
-        clients.chain(nodes)
-    };
-    if all().next().is_none() {
+pub(crate) async fn watch_certificates<'a>(
+    guards: impl Iterator<Item = (&'a str, &'a Guard)>,
+    between_nodes: Option<&'a Certificates>,
+) {
+    let clients = guards.filter_map(|(name, guard)| Some((name, guard.certificates.as_ref()?)));
+    let all: Vec<_> = clients
+        .chain(between_nodes.map(|of| ("of other nodes", of)))
+        .collect();
+    if all.is_empty() {
         return;
     }
     loop {
         tokio::time::sleep(CERTIFICATES_CHECK).await;
-        for (listener, certificates) in all() {
+        for (listener, certificates) in &all {
             match certificates.look() {
                 Ok(true) => {
                     tracing::info!(%listener, "new connections get the new certificate");

@@ -17,26 +17,75 @@ use thalweg_coordinator::GroupId;
 use thalweg_coordinator::share::ShareKey;
 use thalweg_model::Uuid;
 use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 
 use self::place::Place;
 pub(crate) use self::place::{Got, Taker};
 use self::sessions::Sessions;
 pub(crate) use self::sessions::{SessionKey, Wish};
-use crate::net::answer::Peer;
-use crate::node::Node;
+use crate::clock::Clock;
+use crate::cluster::Cluster;
+use crate::config::BrokerConfig;
+use crate::coordinators::Coordinators;
+use crate::environment::Environment;
+use crate::net::ConnectionId;
+use crate::partition::Partitions;
+use crate::peers::Peers;
+use crate::records::read::Reader;
 
 /// What this node knows of share groups as a leader of partitions.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Shares {
+    clock: Clock,
+    config: Rc<BrokerConfig>,
+    peers: Rc<Peers>,
+    partitions: Rc<Partitions>,
+    cluster: Rc<Cluster>,
+    coordinators: Rc<Coordinators>,
+    reader: Rc<Reader>,
+
     places: RefCell<BTreeMap<ShareKey, Rc<Place>>>,
     sessions: RefCell<Sessions>,
     /// How many places were filled.
     lives: Cell<u64>,
     /// Records came back, or there is room for others.
-    pub(crate) changed: Notify,
+    changed: Notify,
 }
 
 impl Shares {
+    pub(crate) fn new(
+        env: &Environment,
+        peers: &Rc<Peers>,
+        partitions: &Rc<Partitions>,
+        cluster: &Rc<Cluster>,
+        coordinators: &Rc<Coordinators>,
+        reader: &Rc<Reader>,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            clock: env.clock,
+            config: Rc::clone(&env.config),
+            peers: Rc::clone(peers),
+            partitions: Rc::clone(partitions),
+            cluster: Rc::clone(cluster),
+            coordinators: Rc::clone(coordinators),
+            reader: Rc::clone(reader),
+            places: RefCell::default(),
+            sessions: RefCell::default(),
+            lives: Cell::default(),
+            changed: Notify::new(),
+        })
+    }
+
+    /// Starts serving share state to other nodes.
+    pub(crate) fn start(self: &Rc<Self>) {
+        stored::listen(self);
+    }
+
+    /// Completes when records are released or acknowledged.
+    pub(crate) fn changed(&self) -> Notified<'_> {
+        self.changed.notified()
+    }
+
     fn place(&self, key: &ShareKey) -> Rc<Place> {
         let mut places = self.places.borrow_mut();
         Rc::clone(places.entry(key.clone()).or_default())
@@ -72,12 +121,10 @@ impl Shares {
             }
         }
     }
-}
 
-impl Node {
     /// A connection has ended: what its members had is for others at once.
-    pub(crate) fn forget_sharer(self: &Rc<Self>, peer: &Rc<Peer>) {
-        let ended = self.shares.sessions.borrow_mut().end_of(peer);
+    pub(crate) fn connection_closed(self: &Rc<Self>, connection: ConnectionId) {
+        let ended = self.sessions.borrow_mut().end_of(connection);
         for key in ended {
             tokio::task::spawn_local(Rc::clone(self).release_shared(key));
         }

@@ -10,22 +10,22 @@ use thalweg_coordinator::share::{ReadTopics, ShareKey};
 use thalweg_coordinator::{Effects, GroupId, GroupShard};
 use thalweg_model::{ErrorCode, Now, PartitionIndex, TopicPartition};
 
+use super::Shares;
 use super::messages::{Answer, Ask, Nothing, Question};
 use super::stored::{PATIENCE, SHARES};
 use crate::coordinators::groups::OFFSETS_TOPIC;
-use crate::node::Node;
 
 /// A refusal, with what is wrong if there is more to say than the code.
 pub(crate) type Refusal = (ErrorCode, Option<String>);
 
-impl Node {
+impl Shares {
     /// Changes a share group, and waits until that is stored.
     pub(crate) async fn ask_share_group(
         self: &Rc<Self>,
         group: &GroupId,
         ask: impl FnOnce(&mut GroupShard, Now, ReplyToken) -> Effects,
     ) -> Result<(), Refusal> {
-        match self.ask_group(group, ask).await {
+        match self.coordinators.ask_group(group, ask).await {
             Ok(Reply::Share(reply)) => match reply.error {
                 Some(error) => Err((error, reply.why)),
                 None => Ok(()),
@@ -60,8 +60,8 @@ impl Node {
             topic: key.topic,
             partition: PartitionIndex(key.partition),
         };
-        let leader = self.leading(partition)?.broker;
-        if leader == self.cluster.broker {
+        let leader = self.cluster.leading(partition)?.broker;
+        if leader == self.cluster.node_id() {
             return self.end_here(key);
         }
         let question = Question::new(key, Ask::End(Nothing {}));
@@ -75,8 +75,8 @@ impl Node {
         if self.cluster.route(OFFSETS_TOPIC).is_none() {
             return Ok(false);
         }
-        let coordinator = self.group_coordinator(key.group.as_str());
-        let Some(other) = coordinator.filter(|other| *other != self.cluster.broker) else {
+        let coordinator = self.coordinators.group_coordinator(key.group.as_str());
+        let Some(other) = coordinator.filter(|other| *other != self.cluster.node_id()) else {
             return self.came_later_here(key).await;
         };
         let question = Question::new(key, Ask::CameLater(Nothing {}));
@@ -93,7 +93,7 @@ impl Node {
         self: &Rc<Self>,
         key: &ShareKey,
     ) -> Result<bool, ErrorCode> {
-        let asked = self.with_group(&key.group, |shard, _| {
+        let asked = self.coordinators.with_group(&key.group, |shard, _| {
             shard.came_later(&key.group, key.topic, key.partition)
         });
         let (_, came_later) = asked.await?;
@@ -104,7 +104,7 @@ impl Node {
     pub(super) fn end_here(&self, key: &ShareKey) -> Option<i64> {
         let route = self.cluster.route_by_id(key.topic)?;
         let log = route.asked(key.partition).ok()?;
-        let marks = self.with_shard(|shard| shard.marks(log, None)).ok()?;
+        let marks = self.partitions.marks(log, None).ok()?;
         Some(marks.high_watermark.value())
     }
 }

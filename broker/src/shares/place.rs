@@ -13,15 +13,15 @@ use thalweg_model::{ErrorCode, LeaderEpoch, Offset, Tick, Timestamp, Uuid};
 use thalweg_replica::{Isolation, Marks, OffsetTarget};
 use tokio::sync::Mutex;
 
+use super::Shares;
 use super::sessions::{SessionKey, Wish};
 use super::stored::Epochs;
 use crate::cluster::TopicRoute;
 use crate::config::shares::{ShareBegin, ShareSettings};
 use crate::errors;
 use crate::limits::SHARED_BYTES_MAX;
-use crate::net::answer::Peer;
-use crate::node::Node;
-use crate::records::read::Reader;
+use crate::net::ConnectionId;
+use crate::records::read::cursor::Cursor;
 
 /// How often the log is looked at for one member, where all that was found is nothing for it.
 const LOOKS_MAX: usize = 16;
@@ -75,30 +75,30 @@ pub(crate) struct Got {
     pub(crate) unlock: Option<Tick>,
 }
 
-impl Node {
+impl Shares {
     /// Finds out what a member wants to read; a session that ends has nothing more.
     pub(crate) fn open_share_session(
         &self,
         key: &SessionKey,
         wish: Wish,
-        peer: &Rc<Peer>,
+        connection: ConnectionId,
     ) -> Result<Vec<(Uuid, i32)>, ErrorCode> {
         let sessions_max = self.config.share_sessions_max();
-        let mut sessions = self.shares.sessions.borrow_mut();
-        sessions.open(key, wish, peer, sessions_max)
+        let mut sessions = self.sessions.borrow_mut();
+        sessions.open(key, wish, connection, sessions_max)
     }
 
     /// Ends a member's session; what it still has is for others.
     pub(crate) async fn end_share_session(self: &Rc<Self>, key: SessionKey) {
-        self.shares.sessions.borrow_mut().end(&key);
+        self.sessions.borrow_mut().end(&key);
         Rc::clone(self).release_shared(key).await;
     }
 
     /// Takes back what a member has.
     pub(super) async fn release_shared(self: Rc<Self>, (group, member): SessionKey) {
         let settings = self.share_settings(group.as_str());
-        for key in self.shares.places_of(&group) {
-            let Some(place) = self.shares.known_place(&key) else {
+        for key in self.places_of(&group) {
+            let Some(place) = self.known_place(&key) else {
                 continue;
             };
             let mut slot = place.loaded.lock().await;
@@ -108,12 +108,12 @@ impl Node {
             });
             drop(slot);
             if let Some(life) = released {
-                self.shares.changed.notify_waiters();
+                self.changed.notify_waiters();
                 // Where it is not stored, the next leader counts some deliveries less.
                 let _uncounted = self.store_shared(&key, life).await;
             }
             drop(place);
-            self.shares.give_up(&key);
+            self.give_up(&key);
         }
     }
 
@@ -130,28 +130,25 @@ impl Node {
         let rules = &taker.settings.rules;
         // Partitions that do not exist must not accumulate entries.
         self.shared_log(key)?;
-        let place = self.shares.place(key);
+        let place = self.place(key);
         let mut slot = place.loaded.lock().await;
         // The group's offsets may have been reset while an older session kept this state loaded.
-        let is_checked = self.shares.sessions.borrow().is_checked(taker.session, key);
+        let is_checked = self.sessions.borrow().is_checked(taker.session, key);
         if !is_checked && let Some(loaded) = &*slot {
             let state = self.look_at_share(key).await?;
             if state.is_none_or(|state| state.epoch != loaded.epochs.state) {
                 *slot = None;
             }
         }
-        self.shares
-            .sessions
-            .borrow_mut()
-            .mark_checked(taker.session, key);
+        self.sessions.borrow_mut().mark_checked(taker.session, key);
         let (loaded, route) = self.load_shared(key, &mut slot, taker.settings).await?;
         let marks = self.share_marks(loaded.log)?;
         let partition = &mut loaded.partition;
         partition.log_starts_at(marks.log_start.value());
         if partition.expire(self.clock.tick(), rules) {
-            let (node, key, life) = (Rc::clone(self), key.clone(), loaded.life);
+            let (shares, key, life) = (Rc::clone(self), key.clone(), loaded.life);
             tokio::task::spawn_local(async move {
-                let _uncounted = node.store_shared(&key, life).await;
+                let _uncounted = shares.store_shared(&key, life).await;
             });
         }
         let mut got = Got::default();
@@ -185,7 +182,7 @@ impl Node {
         member: &MemberId,
         (settings, words): (&ShareSettings, &[Acknowledgement]),
     ) -> Result<(), ErrorCode> {
-        let Some(place) = self.shares.known_place(key) else {
+        let Some(place) = self.known_place(key) else {
             // Nobody has records of it; where somebody else leads it, its members want to hear that.
             self.shared_log(key)?;
             return Err(ErrorCode::InvalidRecordState);
@@ -200,7 +197,7 @@ impl Node {
         let life = loaded.life;
         drop(slot);
         if is_new {
-            self.shares.changed.notify_waiters();
+            self.changed.notify_waiters();
         }
         self.store_shared(key, life).await
     }
@@ -211,13 +208,13 @@ impl Node {
         (log, from): (LogId, i64),
         isolation: Isolation,
     ) -> bool {
-        let marks = self.with_shard(|shard| shard.marks(log, None));
+        let marks = self.partitions.marks(log, None);
         // A change of leader is news, too.
         marks.map_or(true, |marks| readable(&marks, isolation) > from)
     }
 
     fn share_marks(&self, log: LogId) -> Result<Marks, ErrorCode> {
-        let marks = self.with_shard(|shard| shard.marks(log, None));
+        let marks = self.partitions.marks(log, None);
         marks.map_err(|error| errors::access(&error))
     }
 
@@ -229,7 +226,7 @@ impl Node {
         let route = self.cluster.route_by_id(key.topic);
         let route = route.ok_or(ErrorCode::UnknownTopicId)?;
         let log = route.asked(key.partition)?;
-        let leader = self.with_shard(|shard| shard.leader_epoch(log));
+        let leader = self.partitions.leader_epoch(log);
         let leader = leader.ok_or(ErrorCode::NotLeaderOrFollower)?;
         Ok((route, log, leader))
     }
@@ -273,8 +270,8 @@ impl Node {
             leader,
         };
         let partition = SharePartition::load(state.share.start, &state.share.delivered);
-        let life = self.shares.lives.get() + 1;
-        self.shares.lives.set(life);
+        let life = self.lives.get() + 1;
+        self.lives.set(life);
         Ok(Loaded {
             life,
             log,
@@ -299,23 +296,21 @@ impl Node {
         };
         let since = Timestamp(self.clock.now().wall.0.saturating_sub(back).max(0));
         let target = OffsetTarget::Timestamp(since);
-        let found = self.with_shard(|shard| shard.find_offset(log, target, isolation, None));
-        let found = found.map_err(|error| errors::access(&error))?;
-        let older = self.older_offset(log, target, found.as_ref()).await;
-        let found = older.map_err(|error| error.code())?.or(found);
+        let found = self.reader.find_offset(log, target, isolation, None).await;
+        let found = found.map_err(|error| error.code())?;
         Ok(found.map_or(end, |found| found.offset.value()))
     }
 
     /// Stores what changed in a place, or waits for who does. It goes on if whoever waits is gone: there may be others.
     async fn store_shared(self: &Rc<Self>, key: &ShareKey, life: u64) -> Result<(), ErrorCode> {
-        let (node, key) = (Rc::clone(self), key.clone());
-        let stored = tokio::task::spawn_local(async move { node.write_shared(&key, life).await });
+        let (shares, key) = (Rc::clone(self), key.clone());
+        let stored = tokio::task::spawn_local(async move { shares.write_shared(&key, life).await });
         // It ends without an answer only with the node.
         stored.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
     }
 
     async fn write_shared(self: &Rc<Self>, key: &ShareKey, life: u64) -> Result<(), ErrorCode> {
-        let place = self.shares.place(key);
+        let place = self.place(key);
         let turn = place.writing.lock().await;
         let mut slot = place.loaded.lock().await;
         let loaded = slot.as_mut().filter(|loaded| loaded.life == life);
@@ -347,24 +342,24 @@ fn readable(marks: &Marks, isolation: Isolation) -> i64 {
 }
 
 async fn look(
-    node: &Rc<Node>,
+    shares: &Rc<Shares>,
     route: &Rc<TopicRoute>,
     key: &ShareKey,
     from: i64,
     taker: &Taker<'_>,
 ) -> Result<(Seen, Vec<StoredBatch>), ErrorCode> {
     let isolation = taker.settings.isolation;
-    let mut reader = Reader::new(route, key.partition, Offset::new(from), isolation)?;
+    let mut cursor = Cursor::new(route, key.partition, Offset::new(from), isolation)?;
     let bytes_max = taker.bytes_max.min(SHARED_BYTES_MAX);
-    let batches = reader.read(node, bytes_max).await;
-    let batches = batches.map_err(|error| errors::view(&error))?;
+    let batches = cursor.read(&shares.reader, bytes_max).await;
+    let batches = batches.map_err(|error| error.code())?;
     let ends = batches.iter().map(|batch| {
         let header = batch.header();
         (header.first_offset().value(), header.last_offset().value())
     });
     let seen = Seen {
         from,
-        next: reader.next().value(),
+        next: cursor.next().value(),
         batches: ends.collect(),
     };
     Ok((seen, batches))

@@ -1,14 +1,13 @@
 //! Share sessions: what a member reads is named once, and its requests follow each other by number.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::{Rc, Weak};
 
 use thalweg_coordinator::share::ShareKey;
 use thalweg_coordinator::{GroupId, MemberId};
 use thalweg_model::{ErrorCode, Uuid};
 
 use crate::limits::SHARED_PARTITIONS_MAX;
-use crate::net::answer::Peer;
+use crate::net::ConnectionId;
 
 /// A member of a group.
 pub(crate) type SessionKey = (GroupId, MemberId);
@@ -34,7 +33,7 @@ struct Session {
     /// The one that came first the last time.
     first: Option<Named>,
     /// Where it was last heard of.
-    peer: Weak<Peer>,
+    connection: Option<ConnectionId>,
 }
 
 /// The sessions of a node.
@@ -47,7 +46,7 @@ impl Sessions {
         &mut self,
         key: &SessionKey,
         wish: Wish,
-        peer: &Rc<Peer>,
+        connection: ConnectionId,
         sessions_max: usize,
     ) -> Result<Vec<Named>, ErrorCode> {
         if wish.epoch == 0 {
@@ -66,7 +65,7 @@ impl Sessions {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
         session.next_epoch = wish.epoch.checked_add(1).unwrap_or(1);
-        session.peer = Rc::downgrade(peer);
+        session.connection = Some(connection);
         let partitions = &mut session.partitions;
         // One that is both is named for what is said of its records.
         partitions.extend(wish.named);
@@ -115,8 +114,8 @@ impl Sessions {
     }
 
     /// Ends the sessions of a connection that is gone: whose they were.
-    pub(super) fn end_of(&mut self, peer: &Rc<Peer>) -> Vec<SessionKey> {
-        let is_theirs = |of: &Session| Weak::as_ptr(&of.peer) == Rc::as_ptr(peer);
+    pub(super) fn end_of(&mut self, connection: ConnectionId) -> Vec<SessionKey> {
+        let is_theirs = |of: &Session| of.connection == Some(connection);
         let ended = self.0.extract_if(.., |_, session| is_theirs(session));
         ended.map(|(key, _)| key).collect()
     }

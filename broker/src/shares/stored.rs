@@ -12,9 +12,9 @@ use thalweg_coordinator::share::{
 use thalweg_model::{ErrorCode, LeaderEpoch};
 use tokio::time::{Instant, sleep};
 
+use super::Shares;
 use super::messages::{Answer, Ask, News, Nothing, Question, Start};
 use crate::coordinators::shares::SHARES_TOPIC;
-use crate::node::Node;
 use crate::peers::Subject;
 
 /// The coordinator of what a share group has read is asked: a [`Question`], and an [`Answer`].
@@ -34,7 +34,7 @@ pub(super) struct Epochs {
     pub(super) leader: LeaderEpoch,
 }
 
-impl Node {
+impl Shares {
     /// Begins to lead a partition: what the group has read of it, if anything.
     pub(super) async fn read_share_state(
         self: &Rc<Self>,
@@ -99,7 +99,9 @@ impl Node {
     /// Asks the coordinator, and looks for it while it moves.
     async fn ask_share_state(self: &Rc<Self>, key: &ShareKey, ask: Ask) -> ShareStateReply {
         if self.cluster.route(SHARES_TOPIC).is_none() {
-            self.create_missing(std::iter::once(SHARES_TOPIC)).await;
+            self.cluster
+                .create_missing(std::iter::once(SHARES_TOPIC))
+                .await;
         }
         let until = Instant::now() + SEARCH;
         loop {
@@ -118,9 +120,9 @@ impl Node {
     }
 
     async fn ask_share_coordinator(self: &Rc<Self>, key: &ShareKey, ask: &Ask) -> ShareStateReply {
-        let partition = self.partition_of_share(key)?;
-        let leader = self.leader_of(SHARES_TOPIC, partition);
-        let Some(leader) = leader.filter(|leader| *leader != self.cluster.broker) else {
+        let partition = self.coordinators.partition_of_share(key)?;
+        let leader = self.cluster.leader_of(SHARES_TOPIC, partition);
+        let Some(leader) = leader.filter(|leader| *leader != self.cluster.node_id()) else {
             return self.answer_share(key, ask).await;
         };
         let question = Question::new(key, ask.clone());
@@ -134,42 +136,45 @@ impl Node {
 
     /// Answers as the coordinator.
     async fn answer_share(self: &Rc<Self>, key: &ShareKey, ask: &Ask) -> ShareStateReply {
-        let partition = self.partition_of_share(key)?;
-        let asked = self.ask(
-            partition,
-            |shard: &mut ShareStateShard, now, token| match ask {
-                Ask::Read(epoch) => shard.read(now, token, (key, *epoch)),
-                Ask::Begin(start) => {
-                    shard.begin(now, token, (key, start.leader_epoch), start.offset)
-                }
-                Ask::Write(news) => shard.write(now, token, key, (news.writer(), &news.changes())),
-                Ask::Reset(start) => shard.reset(now, token, (key, *start)),
-                Ask::Delete(_) => shard.delete(now, token, key),
-                // Others are asked for the rest.
-                Ask::Look(_) | Ask::End(_) | Ask::CameLater(_) => shard.look(token, key),
-            },
-        );
+        let partition = self.coordinators.partition_of_share(key)?;
+        let asked =
+            self.coordinators.ask(
+                partition,
+                |shard: &mut ShareStateShard, now, token| match ask {
+                    Ask::Read(epoch) => shard.read(now, token, (key, *epoch)),
+                    Ask::Begin(start) => {
+                        shard.begin(now, token, (key, start.leader_epoch), start.offset)
+                    }
+                    Ask::Write(news) => {
+                        shard.write(now, token, key, (news.writer(), &news.changes()))
+                    }
+                    Ask::Reset(start) => shard.reset(now, token, (key, *start)),
+                    Ask::Delete(_) => shard.delete(now, token, key),
+                    // Others are asked for the rest.
+                    Ask::Look(_) | Ask::End(_) | Ask::CameLater(_) => shard.look(token, key),
+                },
+            );
         asked.await?.answer().await?
     }
 }
 
 /// Answers what the other nodes ask.
-pub(crate) fn listen(node: &Rc<Node>) {
-    let weak = Rc::downgrade(node);
-    node.peers.on_ask(SHARES, move |caller, bytes| {
-        let node = weak.upgrade().filter(|_| caller.is_member);
+pub(crate) fn listen(shares: &Rc<Shares>) {
+    let weak = Rc::downgrade(shares);
+    shares.peers.on_ask(SHARES, move |caller, bytes| {
+        let shares = weak.upgrade().filter(|_| caller.is_member);
         async move {
             let question = Question::decode(bytes).ok();
             let asked = question.and_then(|of| Some((of.key()?, of.ask?)));
-            let (Some(node), Some((key, ask))) = (node, asked) else {
+            let (Some(shares), Some((key, ask))) = (shares, asked) else {
                 return Bytes::new();
             };
             let answer = match ask {
                 Ask::End(_) => Answer {
-                    end: node.end_here(&key),
+                    end: shares.end_here(&key),
                     ..Answer::default()
                 },
-                Ask::CameLater(_) => match node.came_later_here(&key).await {
+                Ask::CameLater(_) => match shares.came_later_here(&key).await {
                     Ok(came_later) => Answer {
                         came_later,
                         ..Answer::default()
@@ -181,7 +186,7 @@ pub(crate) fn listen(node: &Rc<Node>) {
                 | Ask::Write(_)
                 | Ask::Reset(_)
                 | Ask::Delete(_)
-                | Ask::Look(_) => Answer::new(&node.answer_share(&key, &ask).await),
+                | Ask::Look(_) => Answer::new(&shares.answer_share(&key, &ask).await),
             };
             Bytes::from(answer.encode_to_vec())
         }

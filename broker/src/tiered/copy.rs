@@ -14,9 +14,8 @@ use super::list::{List, Object};
 use super::pack::{Packed, pack};
 use super::read::checksum;
 use super::sign::sha256;
-use super::{TierError, names};
+use super::{TierError, Tiered, names};
 use crate::limits::TIER_AGREEMENT_LOOK;
-use crate::node::Node;
 
 /// What a leader remembers of a partition in its epoch.
 #[derive(Debug)]
@@ -34,25 +33,25 @@ pub(super) struct Led {
     pub(super) again: Vec<String>,
 }
 
-impl Node {
+impl Tiered {
     pub(super) fn note_not_copied(&self, group: GroupId, error: &TierError) {
-        let status = self.with_shard(|shard| shard.tier(group));
+        let status = self.partitions.tier(group);
         let Some(status) = status else {
             return;
         };
-        self.tiered.counts.failed_copies.count();
-        let waiting = self.with_shard(|shard| shard.bytes_to_tier());
+        self.counts.failed_copies.count();
+        let waiting = self.partitions.bytes_to_tier();
         let what = format!(
             "older records of {} stay on this node's disk until they can be copied, {} MB of all topics by now",
             status.topic_name,
             waiting / 1_000_000
         );
-        self.tiered.copy_trouble.say(&what, &error);
+        self.copy_trouble.say(&what, &error);
     }
 
     /// What a partition's leader has to know, if this node leads it.
     pub(super) fn tier_led(&self, group: GroupId) -> Result<(TierStatus, LeaderEpoch), TierError> {
-        let status = self.with_shard(|shard| shard.tier(group));
+        let status = self.partitions.tier(group);
         let status = status.ok_or(TierError::NotLed)?;
         let epoch = status.leads_in.ok_or(TierError::NotLed)?;
         Ok((status, epoch))
@@ -62,9 +61,9 @@ impl Node {
     pub(super) async fn tend(self: &Rc<Self>, group: GroupId) -> Result<bool, TierError> {
         let (status, epoch) = self.tier_led(group)?;
         let topic = names::topic_folder(&status.topic_name, status.partition.topic);
-        self.tiered.tended.borrow_mut().push(topic.clone());
+        self.tended.borrow_mut().push(topic.clone());
         let tended = self.tend_led(group, (&status, epoch)).await;
-        let mut all = self.tiered.tended.borrow_mut();
+        let mut all = self.tended.borrow_mut();
         if let Some(at) = all.iter().position(|of| *of == topic) {
             all.swap_remove(at);
         }
@@ -81,19 +80,19 @@ impl Node {
             self.end_tier(group, epoch).await?;
             return Ok(false);
         }
-        self.tiered.ownership.require()?;
+        self.ownership.require()?;
         self.sweep(group, epoch).await?;
         let expired = self.expire(group, epoch).await;
         // Uploads free the disk, so they go on while deletes fail.
         if let Err(error) = self.remove_obsolete(group).await {
-            self.tiered.note_not_removed(&error);
+            self.note_not_removed(&error);
         }
         expired?;
         self.copy_next(group, epoch).await
     }
 
     fn begin_to_lead(&self, group: GroupId, epoch: LeaderEpoch, initial_end: Offset) {
-        let mut led = self.tiered.led.borrow_mut();
+        let mut led = self.led.borrow_mut();
         if led.get(&group).is_none_or(|led| led.epoch != epoch) {
             let begun = Led {
                 epoch,
@@ -109,21 +108,21 @@ impl Node {
 
     /// Notes objects that go when there is time.
     pub(super) fn note_obsolete(&self, group: GroupId, names: Vec<String>) {
-        if let Some(led) = self.tiered.led.borrow_mut().get_mut(&group) {
+        if let Some(led) = self.led.borrow_mut().get_mut(&group) {
             led.obsolete.extend(names);
         }
     }
 
     fn note_late(&self, group: GroupId, name: &str) {
-        if let Some(led) = self.tiered.led.borrow_mut().get_mut(&group) {
+        if let Some(led) = self.led.borrow_mut().get_mut(&group) {
             led.late.push(name.to_owned());
         }
     }
 
     /// A name that nobody else gives.
     pub(super) fn tier_id(&self, epoch: LeaderEpoch) -> TierList {
-        let number = self.tiered.next_number.get();
-        self.tiered.next_number.set(number.wrapping_add(1));
+        let number = self.next_number.get();
+        self.next_number.set(number.wrapping_add(1));
         TierList { epoch, number }
     }
 
@@ -133,7 +132,7 @@ impl Node {
         group: GroupId,
         epoch: LeaderEpoch,
     ) -> Result<bool, TierError> {
-        let copy = self.with_shard(|shard| shard.next_to_tier(group, epoch))?;
+        let copy = self.partitions.next_to_tier(group, epoch)?;
         let Some(copy) = copy else {
             return Ok(false);
         };
@@ -143,7 +142,7 @@ impl Node {
         let name = names::segment(&folder, copy.read.first, id);
         // Should this not be listed in the end, it is not to stay.
         self.note_obsolete(group, vec![name.clone()]);
-        let (bucket, object) = (self.tiered.bucket()?, name.clone());
+        let (bucket, object) = (self.bucket()?, name.clone());
         let work = move || -> Result<Packed, TierError> {
             let packed = pack(copy)?;
             let body = (
@@ -154,9 +153,9 @@ impl Node {
             bucket.store(&object, body, &packed.tail)?;
             Ok(packed)
         };
-        let packed = self.tiered.copiers.run(work).await?;
+        let packed = self.copiers.run(work).await?;
         let packed = packed.inspect_err(|_| self.note_late(group, &name))?;
-        self.tiered.counts.copied_bytes.add(packed.len());
+        self.counts.copied_bytes.add(packed.len());
         let mut list = self.listed(group).await?;
         let mut gone = Vec::new();
         // What a deletion of records jumped over is no part of the log any more.
@@ -213,7 +212,7 @@ impl Node {
             },
             bytes: list.bytes(),
         };
-        let bucket = self.tiered.bucket()?;
+        let bucket = self.bucket()?;
         let object = name.clone();
         let work = move || {
             let length = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
@@ -221,24 +220,21 @@ impl Node {
             bucket.store(&object, (&mut &bytes[..], length, &payload), &bytes)
         };
         self.note_obsolete(group, vec![name.clone()]);
-        let stored = self.tiered.copiers.run(work).await?;
+        let stored = self.copiers.run(work).await?;
         stored.inspect_err(|_| self.note_late(group, &name))?;
         // A proposal may commit even if waiting for it fails. If it does not, the next leader's sweep deletes these two.
         let newest = list.objects.last();
         let newest = newest.map(|of| names::segment(&folder, of.first, of.id));
-        if let Some(led) = self.tiered.led.borrow_mut().get_mut(&group) {
+        if let Some(led) = self.led.borrow_mut().get_mut(&group) {
             led.obsolete
                 .retain(|of| *of != name && Some(of) != newest.as_ref());
         }
         let kept = Kept::List(Rc::new(list));
-        self.tiered
-            .cache
-            .borrow_mut()
-            .put(Key::List(group, id), kept);
+        self.cache.borrow_mut().put(Key::List(group, id), kept);
         let before = status.tier.map(|tier| names::list(&folder, tier.list));
         self.propose_tier(group, epoch, (TierChange::Is(tier), start))
             .await?;
-        if let Some(led) = self.tiered.led.borrow_mut().get_mut(&group) {
+        if let Some(led) = self.led.borrow_mut().get_mut(&group) {
             led.obsolete.extend(before);
         }
         Ok(())
@@ -252,9 +248,7 @@ impl Node {
         (change, start): (TierChange, Offset),
     ) -> Result<(), TierError> {
         let start = start.max(self.tier_led(group)?.0.marks.log_start);
-        self.with_shard(|shard| shard.change_tier(group, epoch, (change, start)))?;
-        self.work_arrived.notify_one();
-        self.carry_out();
+        self.partitions.change_tier(group, epoch, (change, start))?;
         loop {
             let (status, now) = self.tier_led(group)?;
             let is_there = match change {

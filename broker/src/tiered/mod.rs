@@ -24,13 +24,11 @@ mod upkeep;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use thalweg_log::GroupId;
-use thalweg_metadata::start::TieredSettings;
 use thalweg_model::ErrorCode;
 use thalweg_replica::AccessError;
 use tokio::task::{JoinHandle, spawn_local};
@@ -39,16 +37,17 @@ use self::bucket::{Bucket, BucketError};
 use self::cache::{Cache, Key};
 use self::copy::Led;
 use self::ownership::Ownership;
+pub(crate) use self::read::Wish;
 use self::read::{Loading, damaged};
 use self::threads::Threads;
 use self::trouble::Trouble;
+use crate::clock::Clock;
+use crate::cluster::Cluster;
+use crate::config::BrokerConfig;
+use crate::environment::Environment;
 use crate::limits::{TIER_COPIES_AT_ONCE, TIER_READS_AT_ONCE};
-use crate::node::Node;
-use crate::observe::metrics::Counter;
-
-pub(crate) use self::read::Wish;
-pub(crate) use self::removed::keep_removing;
-pub(crate) use self::schedule::keep_copying;
+use crate::metrics::Counter;
+use crate::partition::Partitions;
 
 /// Why older records cannot be read or copied now.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -118,6 +117,11 @@ impl TierError {
 /// What a node has to do with the bucket.
 #[derive(Debug)]
 pub(crate) struct Tiered {
+    clock: Clock,
+    config: Rc<BrokerConfig>,
+    partitions: Rc<Partitions>,
+    cluster: Rc<Cluster>,
+
     bucket: Option<Arc<Bucket>>,
     ownership: Ownership,
     copiers: Threads,
@@ -162,21 +166,6 @@ pub(crate) struct TierTotals {
     pub(crate) waiting_bytes: u64,
 }
 
-impl Node {
-    /// What this node did with the bucket.
-    pub(crate) fn tier_totals(&self) -> TierTotals {
-        let counts = &self.tiered.counts;
-        TierTotals {
-            copied_bytes: counts.copied_bytes.get(),
-            fetched_bytes: counts.fetched_bytes.get(),
-            failed_copies: counts.failed_copies.get(),
-            failed_reads: counts.failed_reads.get(),
-            failed_removals: counts.failed_removals.get(),
-            waiting_bytes: self.with_shard(|shard| shard.bytes_to_tier()),
-        }
-    }
-}
-
 /// Begins something that nobody waits for.
 fn begin(work: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
     // Of one type, whatever it is: the runtime's part of a task is compiled once.
@@ -189,7 +178,12 @@ impl Tiered {
     ///
     /// # Errors
     /// The certificates that the settings name cannot be read.
-    pub(crate) fn new(settings: Option<&TieredSettings>, data: &Path) -> Result<Self, String> {
+    pub(crate) fn new(
+        env: &Environment,
+        partitions: &Rc<Partitions>,
+        cluster: &Rc<Cluster>,
+    ) -> Result<Self, String> {
+        let (settings, data) = (env.config.tiered(), env.config.data());
         let bucket = settings.map(Bucket::new).transpose()?;
         let ownership = Ownership::new(data);
         // The marker has to exist before the first backup, which may precede the first upload.
@@ -199,6 +193,11 @@ impl Tiered {
             tracing::warn!("{error}");
         }
         Ok(Self {
+            clock: env.clock,
+            config: Rc::clone(&env.config),
+            partitions: Rc::clone(partitions),
+            cluster: Rc::clone(cluster),
+
             bucket: bucket.map(Arc::new),
             ownership,
             copiers: Threads::new("tiered-copy", TIER_COPIES_AT_ONCE),
@@ -215,6 +214,25 @@ impl Tiered {
             removals: tokio::sync::Notify::new(),
             counts: Counts::default(),
         })
+    }
+
+    /// Starts the tasks that upload segments and delete objects.
+    pub(crate) fn start(self: &Rc<Self>) {
+        begin(schedule::keep_copying(Rc::clone(self)));
+        begin(removed::keep_removing(Rc::clone(self)));
+    }
+
+    /// What this node did with the bucket.
+    pub(crate) fn tier_totals(&self) -> TierTotals {
+        let counts = &self.counts;
+        TierTotals {
+            copied_bytes: counts.copied_bytes.get(),
+            fetched_bytes: counts.fetched_bytes.get(),
+            failed_copies: counts.failed_copies.get(),
+            failed_reads: counts.failed_reads.get(),
+            failed_removals: counts.failed_removals.get(),
+            waiting_bytes: self.partitions.bytes_to_tier(),
+        }
     }
 
     fn note_not_removed(&self, error: &TierError) {

@@ -13,9 +13,8 @@ use tokio::sync::Notify;
 use super::cache::{Kept, Key};
 use super::index::{Index, Piece};
 use super::list::{List, Object};
-use super::{TierError, begin, names, restored};
+use super::{TierError, Tiered, begin, names, restored};
 use crate::limits::{TIER_AHEAD, TIER_PIECE_BYTES};
-use crate::node::Node;
 
 /// What somebody wants to read.
 #[derive(Clone, Copy, Debug)]
@@ -96,10 +95,10 @@ fn end_of(object: &Object, index: &Index, at: usize) -> (u64, Offset) {
     })
 }
 
-impl Node {
+impl Tiered {
     /// Where the objects of a partition are, and what its replicas agreed on.
     fn tier_place(&self, group: GroupId) -> Result<(String, Tier), TierError> {
-        let status = self.with_shard(|shard| shard.tier(group));
+        let status = self.partitions.tier(group);
         let status = status.ok_or(TierError::NotLed)?;
         let tier = status.tier.ok_or(TierError::NotLed)?;
         Ok((names::folder(&status.topic_name, status.partition), tier))
@@ -108,7 +107,7 @@ impl Node {
     fn look_at_list(&self, group: GroupId) -> Result<Looked<(String, Rc<List>)>, TierError> {
         let (folder, tier) = self.tier_place(group)?;
         let key = Key::List(group, tier.list);
-        let kept = self.tiered.cache.borrow_mut().get(&key);
+        let kept = self.cache.borrow_mut().get(&key);
         if let Some(Kept::List(list)) = kept {
             return Ok(Looked::Here((folder, list)));
         }
@@ -121,7 +120,7 @@ impl Node {
 
     fn look_at_index(&self, group: GroupId, folder: &str, object: &Object) -> Looked<Rc<Index>> {
         let key = Key::Index(group, object.id);
-        let kept = self.tiered.cache.borrow_mut().get(&key);
+        let kept = self.cache.borrow_mut().get(&key);
         if let Some(Kept::Index(index)) = kept {
             return Looked::Here(index);
         }
@@ -142,7 +141,7 @@ impl Node {
         (object, index, at): (&Object, &Index, usize),
     ) -> Looked<Bytes> {
         let key = Key::Piece(group, object.id, at);
-        let kept = self.tiered.cache.borrow_mut().get(&key);
+        let kept = self.cache.borrow_mut().get(&key);
         if let Some(Kept::Piece(bytes)) = kept {
             return Looked::Here(bytes);
         }
@@ -195,12 +194,12 @@ impl Node {
         for ahead in at + 1..(at + 1 + TIER_AHEAD).min(index.pieces.len()) {
             let piece = self.look_at_piece(wish.group, &folder, (object, &index, ahead));
             if let Looked::Missing(missing) = piece
-                && self.tiered.may_look_ahead()
+                && self.may_look_ahead()
             {
-                let node = Rc::clone(self);
+                let tiered = Rc::clone(self);
                 begin(async move {
                     // Whoever comes for it hears of a failure.
-                    let _failed = node.fetch_missing(missing).await;
+                    let _failed = tiered.fetch_missing(missing).await;
                 });
             }
         }
@@ -217,10 +216,10 @@ impl Node {
 
     /// Has records fetched for somebody who does not wait for them.
     pub(crate) fn fetch_ahead(self: &Rc<Self>, wish: Wish) {
-        let node = Rc::clone(self);
+        let tiered = Rc::clone(self);
         begin(async move {
             // Whoever comes for them hears of a failure.
-            let _failed = node.read_tier(wish).await;
+            let _failed = tiered.read_tier(wish).await;
         });
     }
 
@@ -228,9 +227,9 @@ impl Node {
     pub(crate) async fn fetch_first(self: &Rc<Self>, wishes: Vec<Wish>) {
         let fetched = Rc::new(Notify::new());
         for wish in wishes {
-            let (node, fetched) = (Rc::clone(self), Rc::clone(&fetched));
+            let (tiered, fetched) = (Rc::clone(self), Rc::clone(&fetched));
             begin(async move {
-                if node.read_tier(wish).await.is_ok() {
+                if tiered.read_tier(wish).await.is_ok() {
                     fetched.notify_one();
                 }
             });
@@ -240,7 +239,7 @@ impl Node {
 
     /// What a client is told of a partition whose records could not be fetched a moment ago.
     pub(crate) fn tier_failure(&self, group: GroupId) -> Option<ErrorCode> {
-        let failed = self.tiered.failed.borrow();
+        let failed = self.failed.borrow();
         let found = failed.iter().find(|(of, _)| *of == group);
         found.map(|(_, code)| *code)
     }
@@ -294,7 +293,7 @@ impl Node {
         group: GroupId,
         (from, up_to): (Offset, Offset),
     ) -> Result<Vec<AbortedTxn>, TierError> {
-        let marks = self.with_shard(|shard| shard.marks(group, None))?;
+        let marks = self.partitions.marks(group, None)?;
         let mut aborted: Vec<AbortedTxn> = Vec::new();
         let mut at = from;
         // One that reaches over a seam is told of on both sides.
@@ -308,7 +307,7 @@ impl Node {
             at = object.next;
         }
         if at < up_to {
-            let here = self.with_shard(|shard| shard.aborted(group, at, up_to))?;
+            let here = self.partitions.aborted(group, at, up_to)?;
             aborted.extend(here.into_iter().filter(is_news(at)));
         }
         Ok(aborted)
@@ -318,23 +317,20 @@ impl Node {
     async fn fetch_missing(self: &Rc<Self>, missing: Missing) -> Result<(), TierError> {
         let key = missing.key;
         let known = {
-            let loading = self.tiered.loading.borrow();
+            let loading = self.loading.borrow();
             let known = loading.iter().find(|(of, _)| *of == key);
             known.map(|(_, loading)| Rc::clone(loading))
         };
         let loading = known.unwrap_or_else(|| {
             let loading = Rc::new(Loading::default());
-            let before = &self.tiered.loading;
+            let before = &self.loading;
             before.borrow_mut().push((key, Rc::clone(&loading)));
-            let (node, loading_now) = (Rc::clone(self), Rc::clone(&loading));
+            let (tiered, loading_now) = (Rc::clone(self), Rc::clone(&loading));
             // A task of its own: who is less patient than this takes finds it done when he comes again.
             begin(async move {
-                let loaded = node.load(missing).await;
-                node.tiered.note_read(key.group(), &loaded);
-                node.tiered
-                    .loading
-                    .borrow_mut()
-                    .retain(|(of, _)| *of != key);
+                let loaded = tiered.load(missing).await;
+                tiered.note_read(key.group(), &loaded);
+                tiered.loading.borrow_mut().retain(|(of, _)| *of != key);
                 *loading_now.result.borrow_mut() = Some(loaded);
                 loading_now.done.notify_waiters();
             });
@@ -350,14 +346,14 @@ impl Node {
     }
 
     async fn load(&self, missing: Missing) -> Result<(), TierError> {
-        let bucket = self.tiered.bucket()?;
+        let bucket = self.bucket()?;
         let Missing { key, name, load } = missing;
         let kept = match load {
             Load::List(tier) => {
                 let object = name.clone();
                 let work = move || restored::fetch_list(&bucket, &object, tier);
-                let bytes = self.tiered.readers.run(work).await??;
-                self.tiered.counts.fetched_bytes.add_len(bytes.len());
+                let bytes = self.readers.run(work).await??;
+                self.counts.fetched_bytes.add_len(bytes.len());
                 Kept::List(Rc::new(list_of(&name, bytes.into(), tier.checksum)?))
             }
             Load::Index { position, bytes } => {
@@ -378,12 +374,12 @@ impl Node {
                     let bytes = bucket.get(&object, position..end)?;
                     checked(&object, bytes.into(), (first, next))
                 };
-                let bytes = self.tiered.readers.run(work).await??;
-                self.tiered.counts.fetched_bytes.add_len(bytes.len());
+                let bytes = self.readers.run(work).await??;
+                self.counts.fetched_bytes.add_len(bytes.len());
                 Kept::Piece(bytes)
             }
         };
-        self.tiered.cache.borrow_mut().put(key, kept);
+        self.cache.borrow_mut().put(key, kept);
         Ok(())
     }
 
@@ -395,8 +391,8 @@ impl Node {
     ) -> Result<Bytes, TierError> {
         let name = name.to_owned();
         let work = move || bucket.get(&name, range);
-        let bytes = self.tiered.readers.run(work).await??;
-        self.tiered.counts.fetched_bytes.add_len(bytes.len());
+        let bytes = self.readers.run(work).await??;
+        self.counts.fetched_bytes.add_len(bytes.len());
         Ok(bytes.into())
     }
 }
@@ -463,7 +459,7 @@ fn cut(bytes: &Bytes, from: Offset, bytes_max: usize, at_least_one: bool) -> (By
     (bytes.slice(begin..end), next)
 }
 
-impl super::Tiered {
+impl Tiered {
     /// Whether there is room to fetch what nobody asked for yet.
     fn may_look_ahead(&self) -> bool {
         let piece = usize::try_from(TIER_PIECE_BYTES).unwrap_or(usize::MAX);

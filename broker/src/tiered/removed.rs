@@ -13,8 +13,7 @@ use thalweg_model::{LeaderEpoch, TopicPartition, Uuid};
 use thalweg_replica::TierStatus;
 use tokio::time::sleep;
 
-use super::{TierError, names};
-use crate::node::Node;
+use super::{TierError, Tiered, names};
 
 /// Where the files are, in the data directory.
 const FOLDER: &str = "tiered-removals";
@@ -56,24 +55,24 @@ impl Leftover {
 }
 
 /// Removes what nothing names any more.
-pub(crate) async fn keep_removing(node: Rc<Node>) {
-    if node.tiered.bucket.is_none() {
+pub(crate) async fn keep_removing(tiered: Rc<Tiered>) {
+    if tiered.bucket.is_none() {
         return;
     }
     loop {
-        let more = node.tiered.removals.notified();
+        let more = tiered.removals.notified();
         let mut is_left = false;
-        for (_, leftover) in leftovers(&node.removals()) {
-            match node.remove_leftover(&leftover).await {
+        for (_, leftover) in leftovers(&tiered.removals()) {
+            match tiered.remove_leftover(&leftover).await {
                 Ok(is_gone) => is_left |= !is_gone,
                 Err(error) => {
                     is_left = true;
-                    node.tiered.note_not_removed(&error);
+                    tiered.note_not_removed(&error);
                 }
             }
         }
         if is_left {
-            sleep(node.config.tier_interval()).await;
+            sleep(tiered.config.tier_interval()).await;
         } else {
             more.await;
         }
@@ -106,7 +105,7 @@ fn remember(folder: &Path, name: &str, leftover: &Leftover) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-impl Node {
+impl Tiered {
     fn removals(&self) -> PathBuf {
         self.config.data().join(FOLDER)
     }
@@ -114,7 +113,7 @@ impl Node {
     /// Replicas go with their topics: notes of what the bucket may have something.
     pub(crate) fn forget_tiers(&self, groups: impl Iterator<Item = GroupId>) {
         let mut topics = Vec::new();
-        for status in groups.filter_map(|group| self.with_shard(|shard| shard.tier(group))) {
+        for status in groups.filter_map(|group| self.partitions.tier(group)) {
             let note = self.removals().join(note_name(status.partition));
             if status.is_copied || status.tier.is_some() || note.exists() {
                 topics.push((status.partition.topic, status.topic_name));
@@ -149,16 +148,16 @@ impl Node {
             let folder = &leftover.folder;
             tracing::warn!(%error, "{folder} in the bucket has to be removed by hand");
         }
-        self.tiered.removals.notify_one();
+        self.removals.notify_one();
     }
 
     /// Removes objects; whether there were none any more.
     async fn remove_leftover(self: &Rc<Self>, leftover: &Leftover) -> Result<bool, TierError> {
-        self.tiered.ownership.require()?;
+        self.ownership.require()?;
         let Some(live) = self.objects_to_keep(leftover).await? else {
             return Ok(false);
         };
-        let (bucket, of) = (self.tiered.bucket()?, leftover.clone());
+        let (bucket, of) = (self.bucket()?, leftover.clone());
         let work = move || {
             let mut found = bucket.list(&of.folder)?;
             found.retain(|name| of.has(name) && !live.contains(name));
@@ -168,7 +167,7 @@ impl Node {
             Ok::<_, super::BucketError>(found.is_empty())
         };
         // A copy that was given up may arrive late: only a look that finds nothing is the last.
-        let is_gone = self.tiered.copiers.run(work).await??;
+        let is_gone = self.copiers.run(work).await??;
         if is_gone {
             // Read again: a note may have been replaced meanwhile. That of a topic settles those of its partitions.
             for (file, note) in leftovers(&self.removals()) {
@@ -188,15 +187,12 @@ impl Node {
         leftover: &Leftover,
     ) -> Result<Option<BTreeSet<String>>, TierError> {
         let Some(ended) = leftover.ended else {
-            let is_uploading = self.tiered.tended.borrow().contains(&leftover.folder);
+            let is_uploading = self.tended.borrow().contains(&leftover.folder);
             return Ok((!is_uploading).then(BTreeSet::new));
         };
-        let group = self.with_shard(|shard| {
-            let found = shard.partitions().find(|(_, spec)| {
-                leftover.folder.starts_with(&spec.topic_name)
-                    && names::folder(&spec.topic_name, spec.topic_partition()) == leftover.folder
-            });
-            found.map(|(group, _)| group)
+        let group = self.partitions.find(|spec| {
+            leftover.folder.starts_with(&spec.topic_name)
+                && names::folder(&spec.topic_name, spec.topic_partition()) == leftover.folder
         });
         // Only the leader knows all that is committed.
         let is_decided = |group: &GroupId| {

@@ -1,6 +1,6 @@
 //! When partitions are uploaded. Each has its own task and backoff, so one that fails or has a backlog does not stop the others.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use thalweg_log::GroupId;
@@ -8,46 +8,45 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use super::{TierError, begin};
+use super::{TierError, Tiered, begin};
 use crate::limits::{TIER_COPIES_AT_ONCE, TIER_RETRY_MIN};
-use crate::node::Node;
 
 /// Starts a task for every tiered partition that has none, once per interval.
-pub(crate) async fn keep_copying(node: Rc<Node>) {
+pub(crate) async fn keep_copying(tiered: Rc<Tiered>) {
     let slots = Rc::new(Semaphore::new(TIER_COPIES_AT_ONCE));
     let mut tasks: BTreeMap<GroupId, JoinHandle<()>> = BTreeMap::new();
     loop {
-        sleep(node.config.tier_interval()).await;
+        sleep(tiered.config.tier_interval()).await;
         tasks.retain(|_, task| !task.is_finished());
         if tasks.is_empty() {
-            node.tiered.copy_trouble.end();
+            tiered.copy_trouble.end();
         }
-        let groups: BTreeSet<GroupId> = node.with_shard(|shard| shard.tiered().collect());
-        node.tiered.led.borrow_mut().retain(|group, led| {
+        let groups = tiered.partitions.tiered();
+        tiered.led.borrow_mut().retain(|group, led| {
             led.obsolete.append(&mut led.again);
             groups.contains(group)
         });
         for group in groups {
-            let start = || begin(catch_up(Rc::clone(&node), group, Rc::clone(&slots)));
+            let start = || begin(catch_up(Rc::clone(&tiered), group, Rc::clone(&slots)));
             tasks.entry(group).or_insert_with(start);
         }
     }
 }
 
 /// Runs until the partition has nothing left to upload. It queues for a slot again after each segment.
-async fn catch_up(node: Rc<Node>, group: GroupId, slots: Rc<Semaphore>) {
-    let interval = node.config.tier_interval();
+async fn catch_up(tiered: Rc<Tiered>, group: GroupId, slots: Rc<Semaphore>) {
+    let interval = tiered.config.tier_interval();
     let first_backoff = TIER_RETRY_MIN.min(interval);
     let mut backoff = first_backoff;
     loop {
         let slot = slots.acquire().await;
-        let uploaded = node.tend(group).await;
+        let uploaded = tiered.tend(group).await;
         drop(slot);
         match uploaded {
             Ok(true) => backoff = first_backoff,
             Ok(false) | Err(TierError::NotLed) => return,
             Err(error) => {
-                node.note_not_copied(group, &error);
+                tiered.note_not_copied(group, &error);
                 sleep(backoff).await;
                 backoff = (backoff * 2).min(interval);
             }

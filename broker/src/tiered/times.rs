@@ -9,10 +9,9 @@ use thalweg_model::{Offset, Timestamp};
 use thalweg_replica::{FoundOffset, OffsetTarget};
 
 use super::read::Wish;
-use super::{TierError, damaged};
-use crate::node::Node;
+use super::{TierError, Tiered, damaged};
 
-impl Node {
+impl Tiered {
     /// What answers a search better than what this node's log found, if older records do.
     ///
     /// # Errors
@@ -23,7 +22,7 @@ impl Node {
         target: OffsetTarget,
         found: Option<&FoundOffset>,
     ) -> Result<Option<FoundOffset>, TierError> {
-        let marks = self.with_shard(|shard| shard.marks(group, None))?;
+        let marks = self.partitions.marks(group, None)?;
         if marks.local_start == marks.log_start {
             return Ok(None);
         }
@@ -62,7 +61,7 @@ impl Node {
         group: GroupId,
         timestamp: Timestamp,
     ) -> Result<Option<TimestampedOffset>, TierError> {
-        let marks = self.with_shard(|shard| shard.marks(group, None))?;
+        let marks = self.partitions.marks(group, None)?;
         let (folder, list) = self.tier_list(group).await?;
         let young = list.objects.iter().filter(|object| {
             object.max_timestamp >= timestamp

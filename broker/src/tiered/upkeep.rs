@@ -8,10 +8,9 @@ use thalweg_metadata::config::TopicConfig;
 use thalweg_model::{LeaderEpoch, Offset};
 use thalweg_replica::{TierChange, TierStatus};
 
-use super::{TierError, names};
-use crate::node::Node;
+use super::{TierError, Tiered, names};
 
-impl Node {
+impl Tiered {
     /// The settings of a partition's topic, never defaults. Found by id: after a repair the name on disk can belong to another topic.
     pub(super) fn committed_config(&self, status: &TierStatus) -> Result<TopicConfig, TierError> {
         let image = self.cluster.image();
@@ -40,19 +39,15 @@ impl Node {
         group: GroupId,
         epoch: LeaderEpoch,
     ) -> Result<(), TierError> {
-        let end = match self.tiered.led.borrow().get(&group) {
+        let end = match self.led.borrow().get(&group) {
             Some(led) if !led.is_swept => led.initial_end,
             Some(_) | None => return Ok(()),
         };
         let (status, _) = self.tier_led(group)?;
         let folder = names::folder(&status.topic_name, status.partition);
         let named = self.live_objects(group).await?;
-        let (bucket, begin) = (self.tiered.bucket()?, folder.clone());
-        let found = self
-            .tiered
-            .copiers
-            .run(move || bucket.list(&begin))
-            .await??;
+        let (bucket, begin) = (self.bucket()?, folder.clone());
+        let found = self.copiers.run(move || bucket.list(&begin)).await??;
         // Another copy of this directory wrote a segment beyond this log's end, or replaced the committed list.
         let own = status.tier.map(|tier| tier.list);
         let replaced = own.filter(|list| !found.contains(&names::list(&folder, *list)));
@@ -68,7 +63,7 @@ impl Node {
             is_over && !named.contains(name)
         });
         self.note_obsolete(group, left.collect());
-        if let Some(led) = self.tiered.led.borrow_mut().get_mut(&group) {
+        if let Some(led) = self.led.borrow_mut().get_mut(&group) {
             led.is_swept = true;
         }
         Ok(())
@@ -78,25 +73,25 @@ impl Node {
     pub(super) async fn remove_obsolete(self: &Rc<Self>, group: GroupId) -> Result<(), TierError> {
         loop {
             let next = {
-                let led = self.tiered.led.borrow();
+                let led = self.led.borrow();
                 let led = led.get(&group);
                 led.and_then(|led| led.obsolete.last().cloned())
             };
             let Some(name) = next else {
                 return Ok(());
             };
-            let (bucket, object) = (self.tiered.bucket()?, name.clone());
-            let removed = self.tiered.copiers.run(move || bucket.remove(&object));
+            let (bucket, object) = (self.bucket()?, name.clone());
+            let removed = self.copiers.run(move || bucket.remove(&object));
             if let Err(error) = removed.await? {
                 // One object that cannot be deleted must not keep the others.
-                if let Some(led) = self.tiered.led.borrow_mut().get_mut(&group) {
+                if let Some(led) = self.led.borrow_mut().get_mut(&group) {
                     led.obsolete.retain(|of| *of != name);
                     led.obsolete.insert(0, name);
                 }
                 return Err(error.into());
             }
-            self.tiered.removal_trouble.end();
-            if let Some(led) = self.tiered.led.borrow_mut().get_mut(&group) {
+            self.removal_trouble.end();
+            if let Some(led) = self.led.borrow_mut().get_mut(&group) {
                 // Others may have been noted meanwhile; the last one is found at once.
                 let at = led.obsolete.iter().rposition(|of| *of == name);
                 at.map(|at| led.obsolete.swap_remove(at));
@@ -168,7 +163,7 @@ impl Node {
         let change = TierChange::Ended(tier.list);
         self.propose_tier(group, epoch, (change, Offset::ZERO))
             .await?;
-        self.tiered.removals.notify_one();
+        self.removals.notify_one();
         Ok(())
     }
 }

@@ -14,18 +14,16 @@ use thalweg_metadata::controller::{CreateTopics, Outcome, Refusal, StoreSmartMod
 use thalweg_metadata::record::{ModuleUse, SmartModuleStored};
 use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord};
 use thalweg_model::compression::Compression;
-use thalweg_model::{Offset, SMARTMODULES_TOPIC};
+use thalweg_model::{ErrorCode, Offset, SMARTMODULES_TOPIC};
 use thalweg_replica::{Isolation, ReadRequest};
 use thalweg_smartmodule_host::{Engine, Kind, Module, ModuleError, ModuleHash, inspect, unpack};
 use tokio::sync::oneshot;
 
-use super::compiler;
 use super::threads::ShareId;
-use crate::cluster::boot::random_uuid;
-use crate::errors;
-use crate::node::Node;
+use super::{Transforms, compiler};
 use crate::partition::scan::{ScanError, batches_of};
 use crate::peers::Subject;
+use crate::random::random_uuid;
 
 /// Where compiled modules are kept, in the data directory.
 const CACHE: &str = "smartmodules";
@@ -57,6 +55,19 @@ pub(crate) enum LibraryError {
     Engine(String),
 }
 
+impl LibraryError {
+    /// The error for an admin client.
+    pub(crate) fn refusal(&self) -> Refusal {
+        let code = match self {
+            Self::Module(_) => ErrorCode::InvalidRequest,
+            Self::Read(_) | Self::Gone | Self::Write(_) | Self::Engine(_) => {
+                ErrorCode::KafkaStorageError
+            }
+        };
+        Refusal::new(code, self.to_string())
+    }
+}
+
 /// The modules that this node has ready.
 #[derive(Debug, Default)]
 pub(crate) struct Library {
@@ -78,7 +89,7 @@ pub(crate) struct NewModule<'a> {
     pub(crate) validate_only: bool,
 }
 
-impl Node {
+impl Transforms {
     /// Stores a module under a name, after it was checked and compiled.
     pub(crate) async fn store_module(
         self: &Rc<Self>,
@@ -88,10 +99,11 @@ impl Node {
             records: Vec::new(),
             reply: controller.check_smart_module(new.name, new.replace),
         };
-        self.command(check)
+        self.cluster
+            .command(check)
             .await
-            .map_err(|error| errors::command(&error))??;
-        let refused = |error: LibraryError| errors::library(&error);
+            .map_err(|error| error.refusal())??;
+        let refused = |error: LibraryError| error.refusal();
         let bytes = unpack(new.bytes).map_err(|error| refused(error.into()))?;
         let (hash, module) = self.compile(bytes.clone()).await.map_err(refused)?;
         let mut stored = SmartModuleStored {
@@ -123,9 +135,10 @@ impl Node {
             replace: new.replace,
         };
         let stored_now = self
+            .cluster
             .command(|controller| controller.store_smart_module(command))
             .await;
-        stored_now.map_err(|error| errors::command(&error))??;
+        stored_now.map_err(|error| error.refusal())??;
         Ok(stored)
     }
 
@@ -134,7 +147,7 @@ impl Node {
         if self.cluster.route(SMARTMODULES_TOPIC).is_some() {
             return Ok(());
         }
-        let created = self.command(|controller| {
+        let created = self.cluster.command(|controller| {
             let command = CreateTopics {
                 topics: vec![controller.automatic_topic(SMARTMODULES_TOPIC)],
                 validate_only: false,
@@ -145,12 +158,12 @@ impl Node {
     }
 
     async fn engine(&self) -> Result<Engine, LibraryError> {
-        let library = &self.transforms.library;
+        let library = &self.library;
         if let Some(engine) = library.engine.get() {
             return Ok(engine.clone());
         }
         let cache: PathBuf = self.config.data().join(CACHE);
-        let made = self.transforms.threads.run(COMPILING, 0, move || {
+        let made = self.threads.run(COMPILING, 0, move || {
             std::fs::create_dir_all(&cache)
                 .map_err(|error| format!("{}: {error}", cache.display()))
                 .and_then(|()| Engine::new(Some(&cache)).map_err(|error| error.to_string()))
@@ -185,7 +198,7 @@ impl Node {
         hash: ModuleHash,
         bytes: impl Future<Output = Result<Vec<u8>, LibraryError>>,
     ) -> Result<Module, LibraryError> {
-        let library = &self.transforms.library;
+        let library = &self.library;
         let known = || library.compiled.borrow().get(&hash).cloned();
         if let Some(module) = known() {
             return Ok(module);
@@ -227,8 +240,8 @@ impl Node {
         hash: ModuleHash,
     ) -> Result<Vec<u8>, LibraryError> {
         let here = self.module_bytes_here(offset, hash).await;
-        let leader = self.leader_of(SMARTMODULES_TOPIC, 0);
-        let Some(leader) = leader.filter(|leader| *leader != self.cluster.broker) else {
+        let leader = self.cluster.leader_of(SMARTMODULES_TOPIC, 0);
+        let Some(leader) = leader.filter(|leader| *leader != self.cluster.node_id()) else {
             return here;
         };
         if here.is_ok() {
@@ -262,7 +275,7 @@ impl Node {
             epoch: None,
             from_files: false,
         };
-        let read = self.with_shard(|shard| shard.read_at_replica(&request));
+        let read = self.partitions.read_at_replica(&request);
         let pieces = read.map_err(ScanError::from)?.pieces;
         let find = move || {
             let batches = batches_of(pieces)?;
@@ -274,7 +287,7 @@ impl Node {
             });
             found.ok_or(LibraryError::Gone)
         };
-        let found = self.transforms.threads.run(COMPILING, 0, find).await;
+        let found = self.threads.run(COMPILING, 0, find).await;
         found.unwrap_or(Err(LibraryError::Gone))
     }
 
@@ -299,16 +312,19 @@ impl Node {
         let batch = builder
             .finish()
             .map_err(|error| failed(error.to_string()))?;
-        let stored = self.append_at_leader(SMARTMODULES_TOPIC, 0, batch).await;
+        let stored = self
+            .cluster
+            .append_at_leader(SMARTMODULES_TOPIC, 0, batch)
+            .await;
         stored.map(Offset::value).map_err(failed)
     }
 }
 
 /// Answers the nodes that have no replica of the topic with the modules.
-pub(crate) fn listen(node: &Rc<Node>) {
-    let weak = Rc::downgrade(node);
-    node.peers.on_ask(MODULE, move |caller, question| {
-        let node = weak.upgrade().filter(|_| caller.is_member);
+pub(crate) fn listen(transforms: &Rc<Transforms>) {
+    let weak = Rc::downgrade(transforms);
+    transforms.peers.on_ask(MODULE, move |caller, question| {
+        let transforms = weak.upgrade().filter(|_| caller.is_member);
         async move {
             let asked = question
                 .split_first_chunk::<8>()
@@ -316,10 +332,10 @@ pub(crate) fn listen(node: &Rc<Node>) {
                     let hash = ModuleHash(hash.try_into().ok()?);
                     Some((i64::from_be_bytes(*offset), hash))
                 });
-            let (Some(node), Some((offset, hash))) = (node, asked) else {
+            let (Some(transforms), Some((offset, hash))) = (transforms, asked) else {
                 return Bytes::new();
             };
-            let found = node.module_bytes_here(offset, hash).await;
+            let found = transforms.module_bytes_here(offset, hash).await;
             found.map(Bytes::from).unwrap_or_default()
         }
     });

@@ -2,37 +2,83 @@
 //!
 //! A node that uses no module starts no thread here and touches nothing of WebAssembly.
 
+mod chains;
 pub(crate) mod compiler;
 pub(crate) mod library;
-pub(crate) mod native;
 pub(crate) mod results;
 pub(crate) mod threads;
 pub(crate) mod topic;
 pub(crate) mod trial;
 
 use std::cell::{Cell, RefCell};
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::rc::Rc;
 
-use thalweg_metadata::record::ModuleUse;
+use thalweg_model::Uuid;
 
 use self::library::Library;
 use self::results::Results;
 use self::threads::{ShareId, Threads};
-use self::topic::TopicTransforms;
+use self::topic::{ProduceChain, TopicTransforms};
+use crate::clock::Clock;
+use crate::cluster::Cluster;
+use crate::config::BrokerConfig;
+use crate::environment::Environment;
+use crate::partition::Partitions;
+use crate::peers::Peers;
 
-/// What a node has for transforms.
-#[derive(Debug, Default)]
+/// Modules, chains and the threads that run them.
+#[derive(Debug)]
 pub(crate) struct Transforms {
-    pub(crate) threads: Threads,
-    pub(crate) library: Library,
-    pub(crate) results: RefCell<Results>,
+    clock: Clock,
+    config: Rc<BrokerConfig>,
+    peers: Rc<Peers>,
+    partitions: Rc<Partitions>,
+    cluster: Rc<Cluster>,
+    threads: Threads,
+    library: Library,
+    results: RefCell<Results>,
     shares: Cell<u64>,
+    /// `view.transforms` of each view, by topic id.
+    views: RefCell<BTreeMap<Uuid, Rc<TopicTransforms>>>,
+    /// `produce.transforms` of the topics that have some, by topic id.
+    produce: RefCell<BTreeMap<Uuid, ProduceChain>>,
 }
 
 impl Transforms {
-    /// The chain that a topic's settings name.
-    pub(crate) fn topic(&self, text: &str, modules: &Arc<[ModuleUse]>) -> TopicTransforms {
-        TopicTransforms::new(text, modules, self.new_share().0)
+    pub(crate) fn new(
+        env: &Environment,
+        peers: &Rc<Peers>,
+        partitions: &Rc<Partitions>,
+        cluster: &Rc<Cluster>,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            clock: env.clock,
+            config: Rc::clone(&env.config),
+            peers: Rc::clone(peers),
+            partitions: Rc::clone(partitions),
+            cluster: Rc::clone(cluster),
+            threads: Threads::default(),
+            library: Library::default(),
+            results: RefCell::default(),
+            shares: Cell::default(),
+            views: RefCell::default(),
+            produce: RefCell::default(),
+        })
+    }
+
+    /// Starts serving modules to other nodes.
+    pub(crate) fn start(self: &Rc<Self>) {
+        library::listen(self);
+    }
+
+    pub(crate) fn threads(&self) -> &Threads {
+        &self.threads
+    }
+
+    /// The cached output of views.
+    pub(crate) fn results(&self) -> &RefCell<Results> {
+        &self.results
     }
 
     /// The place of one more who shares the threads.

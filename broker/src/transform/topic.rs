@@ -9,13 +9,13 @@ use std::time::Duration;
 use thalweg_metadata::image::ConfigMap;
 use thalweg_metadata::record::ModuleUse;
 use thalweg_metadata::transforms::{StepSpec, parse_transforms};
-use thalweg_model::Tick;
+use thalweg_model::{ErrorCode, Tick};
 use thalweg_smartmodule_host::native::Native;
 use thalweg_smartmodule_host::{Chain, LookBack, Step};
 
+use super::Transforms;
 use super::library::LibraryError;
 use super::threads::ShareId;
-use crate::node::Node;
 
 /// So many failures of modules within [`FAULTS_TIME`] stop a chain until somebody changes it.
 const FAULTS_MAX: usize = 5;
@@ -24,7 +24,7 @@ const FAULTS_MAX: usize = 5;
 const FAULTS_TIME: Duration = Duration::from_secs(60);
 
 /// What a topic does with records before it takes them.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ProduceChain {
     pub(crate) transforms: Rc<TopicTransforms>,
     pub(crate) refused: OnRefused,
@@ -78,6 +78,23 @@ pub(crate) enum ChainError {
     Steps(String),
 }
 
+impl ChainError {
+    /// The error code for a producer.
+    pub(crate) fn code(&self) -> ErrorCode {
+        match self {
+            // Only an administrator can help.
+            Self::Stopped(_) | Self::Steps(_) => ErrorCode::InvalidRecord,
+            Self::Module { cause, .. } => match cause {
+                LibraryError::Module(_) => ErrorCode::InvalidRecord,
+                LibraryError::Read(_)
+                | LibraryError::Gone
+                | LibraryError::Write(_)
+                | LibraryError::Engine(_) => ErrorCode::KafkaStorageError,
+            },
+        }
+    }
+}
+
 impl TopicTransforms {
     /// The chain that a setting and its modules make. `number` is another one for each.
     pub(crate) fn new(text: &str, modules: &Arc<[ModuleUse]>, number: u64) -> Self {
@@ -107,25 +124,28 @@ impl TopicTransforms {
     }
 
     /// The chain, ready to run.
-    pub(crate) async fn chain(&self, node: &Rc<Node>) -> Result<Arc<Chain>, ChainError> {
+    pub(crate) async fn chain(
+        &self,
+        transforms: &Rc<Transforms>,
+    ) -> Result<Arc<Chain>, ChainError> {
         if let Some(why) = &*self.stopped.borrow() {
             return Err(ChainError::Stopped(why.clone()));
         }
-        let chain = self.chain.get_or_try_init(|| self.make(node)).await?;
+        let chain = self.chain.get_or_try_init(|| self.make(transforms)).await?;
         Ok(Arc::clone(chain))
     }
 
-    async fn make(&self, node: &Rc<Node>) -> Result<Arc<Chain>, ChainError> {
+    async fn make(&self, transforms: &Rc<Transforms>) -> Result<Arc<Chain>, ChainError> {
         let specs =
             parse_transforms(&self.text).map_err(|error| ChainError::Steps(error.to_string()))?;
         let mut steps = Vec::with_capacity(specs.len());
         for spec in specs {
-            steps.push(self.step(node, spec).await?);
+            steps.push(self.step(transforms, spec).await?);
         }
         Ok(Arc::new(Chain { steps }))
     }
 
-    async fn step(&self, node: &Rc<Node>, spec: StepSpec) -> Result<Step, ChainError> {
+    async fn step(&self, transforms: &Rc<Transforms>, spec: StepSpec) -> Result<Step, ChainError> {
         let native = Native::new(&spec.uses, &spec.with);
         if let Some(native) = native.map_err(|error| ChainError::Steps(error.to_string()))? {
             return Ok(Step::Native(native));
@@ -135,7 +155,7 @@ impl TopicTransforms {
         let Some(used) = used else {
             return Err(ChainError::Steps(format!("there is no SmartModule {name}")));
         };
-        match node.module(used).await {
+        match transforms.module(used).await {
             Ok(module) => Ok(Step::Module {
                 name,
                 module,

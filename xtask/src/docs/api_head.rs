@@ -16,7 +16,7 @@ pub(super) struct ApiHead {
 }
 
 impl ApiHead {
-    /// Reads a file of `broker/src/api`; none if it has no registry row.
+    /// Reads a file of `broker/src/kafka/api`; none if it has no registry row.
     pub(super) fn of(text: &str) -> Option<Self> {
         let (_, row) = text.split_once("const API: Api")?;
         let (before, arguments) = row.split_once("Api::new(ApiKey::")?;

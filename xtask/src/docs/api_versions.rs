@@ -18,7 +18,7 @@ struct Known {
 
 pub(super) fn page() -> Result<String> {
     let mut served: BTreeMap<String, ApiHead> = BTreeMap::new();
-    for (_, text) in super::sources(&paths::workspace_root().join("broker/src/api"))? {
+    for (_, text) in super::sources(&paths::workspace_root().join("broker/src/kafka/api"))? {
         if let Some(head) = ApiHead::of(&text) {
             served.insert(head.name.clone(), head);
         }

@@ -3,7 +3,7 @@
 use super::Finding;
 use super::tracked::{TextFile, Tracked};
 
-const FOLDER: &str = "broker/src/api/";
+const FOLDER: &str = "broker/src/kafka/api/";
 
 /// What the head of an API's file tells.
 const PARTS: &[&str] = &["//! Versions: ", "//! Behaviour: ", "//! Not done: "];
@@ -66,7 +66,10 @@ mod tests {
     fn found(head: &str) -> Vec<String> {
         let row = "pub(super) const API: Api =\n    Api::new(ApiKey::Fetch, 4, 18, handle);\n";
         let text = format!("{head}\n{row}");
-        let findings = check(&Tracked::of(&[("broker/src/api/fetch/mod.rs", &text)]));
+        let findings = check(&Tracked::of(&[(
+            "broker/src/kafka/api/fetch/mod.rs",
+            &text,
+        )]));
         findings
             .into_iter()
             .map(|finding| finding.message)
@@ -88,7 +91,7 @@ mod tests {
 
     #[test]
     fn a_part_of_an_api_needs_no_versions() {
-        let files = Tracked::of(&[("broker/src/api/fetch/session.rs", "//! Sessions.\n")]);
+        let files = Tracked::of(&[("broker/src/kafka/api/fetch/session.rs", "//! Sessions.\n")]);
         assert!(check(&files).is_empty());
     }
 }

@@ -1,63 +1,134 @@
-//! Direction of `use crate::…` inside `broker`: what is below never names who asked.
+//! The order of the modules in `broker/src`.
+
+use std::collections::BTreeMap;
+
+use regex::Regex;
 
 use super::Finding;
 use super::tracked::Tracked;
-use crate::layers::BROKER_DIRECTION;
+use crate::layers::{BROKER_LAYERS, SHARD_USERS};
 
 const ROOT: &str = "broker/src/";
 
 pub(super) fn check(files: &Tracked) -> Vec<Finding> {
+    let pattern = |text| Regex::new(text).expect("a valid pattern");
+    let paths = pattern(r"\b(crate::|(?:super::)+)(\w+|\{[^;]*)");
+    let grouped = pattern(r"(?:^\{|,)\s*(\w+)");
+    let definitions = pattern(r"\b(?:struct|enum) (\w+)");
+    let inherent = pattern(r"(?m)^impl(?:<.*?>)? (\w+)(?:<[^ ]*>)? \{");
+    let sources: Vec<_> = files
+        .rust()
+        .filter_map(|(file, _)| {
+            let inside = file.path.strip_prefix(ROOT)?;
+            Some((
+                &file.path,
+                inside,
+                inside.split(['/', '.']).next()?,
+                file.product_code()?,
+            ))
+        })
+        .collect();
+    let mut defined: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (_, _, module, code) in &sources {
+        defined.entry(module).or_default().extend(
+            definitions
+                .captures_iter(code)
+                .map(|found| found[1].to_owned()),
+        );
+    }
     let mut findings = Vec::new();
-    for (file, _) in files.rust() {
-        let (Some(inside), Some(code)) = (file.path.strip_prefix(ROOT), file.product_code()) else {
+    for (path, inside, module, code) in &sources {
+        let mut report = |at: usize, message: String| {
+            findings.push(Finding::at(path, code[..at].matches('\n').count(), message));
+        };
+        let Some(own) = layer(module) else {
+            report(0, format!("add {module} to BROKER_LAYERS"));
             continue;
         };
-        let area = inside.split(['/', '.']).next().unwrap_or(inside);
-        let rules = BROKER_DIRECTION
-            .iter()
-            .filter(|(folder, _)| *folder == area);
-        for forbidden in rules.flat_map(|(_, forbidden)| forbidden.iter()) {
-            for (line, text) in code.lines().enumerate() {
-                if names_module(text, forbidden) {
-                    let message = format!("broker/{area} may not name crate::{forbidden}");
-                    findings.push(Finding::at(&file.path, line, message));
+        let to_root = "super::".repeat(inside.trim_end_matches("/mod.rs").split('/').count());
+        for found in paths
+            .captures_iter(code)
+            .filter(|found| &found[1] == "crate::" || found[1] == to_root)
+        {
+            let names = grouped
+                .captures_iter(&found[2])
+                .map(|name| name.extract::<1>().1[0]);
+            for used in names.chain([&found[2]]) {
+                if used != *module && layer(used).is_some_and(|other| other >= own) {
+                    report(
+                        found.get_match().start(),
+                        format!("{module} may not use {used}, which is not in a lower layer"),
+                    );
                 }
             }
+        }
+        // A method needs no import, so a lower layer could call one that a higher layer adds to its type.
+        for found in inherent.captures_iter(code) {
+            if !defined[module].iter().any(|name| *name == found[1]) {
+                report(
+                    found.get_match().start(),
+                    format!("{module} may not add methods to {}", &found[1]),
+                );
+            }
+        }
+        if let Some(at) = code
+            .find("with_shard")
+            .filter(|_| !SHARD_USERS.contains(module))
+        {
+            report(
+                at,
+                format!("{module} may not borrow the shard: add a method to Partitions"),
+            );
         }
     }
     findings
 }
 
-fn names_module(text: &str, module: &str) -> bool {
-    text.match_indices("crate::").any(|(at, prefix)| {
-        let rest = &text[at + prefix.len()..];
-        rest.strip_prefix(module)
-            .is_some_and(|rest| !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_'))
-    })
+fn layer(module: &str) -> Option<usize> {
+    BROKER_LAYERS
+        .iter()
+        .position(|layer| layer.contains(&module))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn places(file: &str, code: &str) -> Vec<String> {
+        let findings = check(&Tracked::of(&[(&format!("{ROOT}{file}"), code)]));
+        findings.into_iter().map(|finding| finding.place).collect()
+    }
+
     #[test]
-    fn a_partition_does_not_know_the_apis() {
-        let files = Tracked::of(&[
+    fn upward_and_sideways_dependencies_are_found() {
+        for (file, code) in [
+            ("partition/worker.rs", "use crate::kafka::api;"),
             (
-                "broker/src/partition/handle.rs",
-                "use crate::api::produce;\n",
+                "partition/worker.rs",
+                "use crate::{limits, cluster::Cluster};",
             ),
+            ("partition/worker.rs", "use super::super::cluster;"),
+            ("partition/mod.rs", "use super::cluster;"),
+            ("tiered/read.rs", "use crate::transform::Transforms;"),
+            ("kafka/mod.rs", "impl Cluster {}"),
+            ("kafka/mod.rs", "fn f() { partitions.with_shard(g) }"),
+            ("node.rs", "struct Node;"),
+        ] {
+            assert_eq!(places(file, code), [format!("{ROOT}{file}:1")], "{code}");
+        }
+    }
+
+    #[test]
+    fn downward_dependencies_pass() {
+        for (file, code) in [
+            ("kafka/mod.rs", "use crate::partition::Partitions;"),
+            ("tiered/read.rs", "use super::http;"),
             (
-                "broker/src/api/produce.rs",
-                "use crate::partition::Handle;\n",
+                "cluster/mod.rs",
+                "struct Cluster;\nimpl Cluster { fn f() { partitions.with_shard(g) } }",
             ),
-            (
-                "broker/src/partition/worker.rs",
-                "use crate::api_keys::X;\n",
-            ),
-        ]);
-        let findings = check(&files);
-        assert_eq!(findings.len(), 1, "{findings:?}");
-        assert_eq!(findings[0].place, "broker/src/partition/handle.rs:1");
+        ] {
+            assert!(places(file, code).is_empty(), "{code}");
+        }
     }
 }

@@ -16,16 +16,16 @@ pub(super) async fn objects(
     wanted: List,
     version: i16,
 ) -> Typed {
-    let node = &session.node;
-    let may = session.kafka.may();
+    let fluvio = &session.fluvio;
+    let rights = session.kafka.rights();
     let objects = match kind {
         Kind::Topic => {
-            let topics = objects::topics(node, may.as_ref(), View::List).into_iter();
+            let topics = objects::topics(fluvio, rights.as_ref(), View::List).into_iter();
             let topics = topics.filter(|topic| topic.spec.system == wanted.system);
             encoded(topics, &wanted, version)
         }
         Kind::Partition => {
-            let partitions = objects::partitions(node, may.as_ref(), View::List).into_iter();
+            let partitions = objects::partitions(fluvio, rights.as_ref(), View::List).into_iter();
             let partitions = partitions.filter(|one| one.spec.system == wanted.system);
             encoded(partitions, &wanted, version)
         }

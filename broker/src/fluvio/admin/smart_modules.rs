@@ -3,7 +3,6 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-
 use thalweg_model::acl::Operation;
 use thalweg_wire::codec::DecodeError;
 use thalweg_wire::fluvio::admin::{CreateHead, Delete, Status};
@@ -24,8 +23,8 @@ const PATIENCE: std::time::Duration = std::time::Duration::from_secs(30);
 fn is_denied(session: &Session, operation: Operation) -> bool {
     session
         .kafka
-        .may()
-        .is_some_and(|may| !may.cluster(operation))
+        .rights()
+        .is_some_and(|rights| !rights.cluster(operation))
 }
 
 pub(super) async fn create(
@@ -45,7 +44,7 @@ pub(super) async fn create(
         replace: true,
         validate_only: head.dry_run,
     };
-    let controller = session.node.controller();
+    let controller = session.fluvio.cluster.controller();
     let asked = session
         .kafka
         .ask_at(controller, &request, VERSION, PATIENCE);
@@ -67,14 +66,14 @@ pub(super) async fn delete(session: &Rc<Session>, delete: Delete) -> Status {
     if is_denied(session, Operation::Alter) {
         return status(name, ErrorCode::PermissionDenied, None);
     }
-    if session.node.cluster.image().smart_module(&name).is_none() {
+    if session.fluvio.cluster.image().smart_module(&name).is_none() {
         let error = ErrorCode::SmartModuleNotFound { name: name.clone() };
         return status(name, error, None);
     }
     let request = DeleteSmartModulesRequest {
         names: vec![name.clone()],
     };
-    let controller = session.node.controller();
+    let controller = session.fluvio.cluster.controller();
     let asked = session
         .kafka
         .ask_at(controller, &request, VERSION, PATIENCE);
@@ -94,7 +93,7 @@ pub(super) async fn all(
     summary: bool,
 ) -> Vec<Object<SmartModuleSpec, NoStatus>> {
     if summary {
-        return objects::smart_modules(&session.node, session.kafka.may().as_ref());
+        return objects::smart_modules(&session.fluvio, session.kafka.rights().as_ref());
     }
     if is_denied(session, Operation::Describe) {
         return Vec::new();

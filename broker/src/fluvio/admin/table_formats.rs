@@ -80,7 +80,7 @@ pub(super) async fn all(session: &Rc<Session>) -> Vec<Object<TableFormatSpec, Ta
 
 async fn read(session: &Session) -> Result<Formats, ErrorCode> {
     let mut formats = Formats::new();
-    if session.node.cluster.image().topic(TOPIC).is_none() {
+    if session.fluvio.cluster.image().topic(TOPIC).is_none() {
         return Ok(formats);
     }
     let partition = PartitionKey {
@@ -117,7 +117,7 @@ async fn write(session: &Session, name: &Str, spec: Option<&[u8]>) -> Result<(),
     make_topic(session).await?;
     let mut builder = BatchBuilder::new(BatchOptions::default());
     builder.push(&NewRecord {
-        timestamp: session.node.clock.now().wall,
+        timestamp: session.fluvio.clock.now().wall,
         key: Some(name.as_bytes()),
         value: spec,
         headers: &[],
@@ -137,7 +137,7 @@ async fn write(session: &Session, name: &Str, spec: Option<&[u8]>) -> Result<(),
         }],
         ..ProduceRequest::default()
     };
-    let leader = session.node.leader_of(TOPIC, 0);
+    let leader = session.fluvio.cluster.leader_of(TOPIC, 0);
     let asked = session
         .kafka
         .ask_at(leader, &request, PRODUCE_VERSION, TIMEOUT);
@@ -152,7 +152,7 @@ async fn write(session: &Session, name: &Str, spec: Option<&[u8]>) -> Result<(),
 }
 
 async fn make_topic(session: &Session) -> Result<(), ErrorCode> {
-    if session.node.cluster.image().topic(TOPIC).is_some() {
+    if session.fluvio.cluster.image().topic(TOPIC).is_some() {
         return Ok(());
     }
     let request = CreateTopicsRequest {

@@ -50,7 +50,7 @@ pub(super) async fn create(
 
 pub(super) async fn delete(session: &Rc<Session>, delete: Delete) -> Status {
     let name = delete.name;
-    if objects::system_topics(&session.node, session.kafka.may().as_ref()).contains(&name) {
+    if objects::system_topics(&session.fluvio, session.kafka.rights().as_ref()).contains(&name) {
         let text = format!("{name} belongs to the system and stays");
         return status(name, ErrorCode::other(text), None);
     }
@@ -72,11 +72,11 @@ pub(super) async fn delete(session: &Rc<Session>, delete: Delete) -> Status {
 
 pub(super) async fn update(session: &Rc<Session>, update: UpdateTopic) -> Status {
     let name = update.name;
-    let may = session.kafka.may();
-    if may.is_some_and(|may| !may.topic(Operation::Alter, &name)) {
+    let rights = session.kafka.rights();
+    if rights.is_some_and(|rights| !rights.topic(Operation::Alter, &name)) {
         return status(name, ErrorCode::PermissionDenied, None);
     }
-    let image = session.node.cluster.image();
+    let image = session.fluvio.cluster.image();
     let Some(topic) = image.topic(&name) else {
         return status(name, ErrorCode::TopicNotFound, None);
     };

@@ -10,7 +10,7 @@ use super::Session;
 
 pub(super) async fn serve(session: &Rc<Session>, kind: Kind, (version, id): (i16, i32)) {
     let mut known = None;
-    let mut restricted = session.kafka.may().map(Restricted::new);
+    let mut restricted = session.kafka.rights().map(Restricted::new);
     loop {
         let changed = session.directory.changed();
         let news =

@@ -59,7 +59,7 @@ pub(super) async fn begin(
     }
     Ok(Some(Chained {
         running: Some(running),
-        share: session.node.transforms.new_share(),
+        share: session.fluvio.transforms.new_share(),
     }))
 }
 
@@ -85,7 +85,7 @@ impl Chained {
         let lost = || ErrorCode::other("the SmartModules ended badly");
         let mut running = self.running.take().ok_or_else(lost)?;
         let marks = running.bad_marks();
-        let threads = &session.node.transforms.threads;
+        let threads = session.fluvio.transforms.threads();
         let worked = threads.run(self.share, marks, move || {
             let made = work(&mut running);
             (made, running)
@@ -114,10 +114,10 @@ async fn step(session: &Rc<Session>, invocation: &Invocation) -> Result<Step, Er
     let parameters: Parameters = pairs
         .map(|(name, value)| (name.to_string(), value.to_string()))
         .collect();
-    let node = &session.node;
+    let fluvio = &session.fluvio;
     let (name, module) = match &invocation.source {
         ModuleSource::Named(name) => {
-            let image = node.cluster.image();
+            let image = fluvio.cluster.image();
             let stored = [name.to_string(), store_id(name)];
             let stored = stored.iter().find_map(|name| image.smart_module(name));
             let Some(stored) = stored else {
@@ -128,13 +128,17 @@ async fn step(session: &Rc<Session>, invocation: &Invocation) -> Result<Step, Er
                 hash: stored.hash,
                 offset: stored.offset,
             };
-            (name.to_string(), node.module(&used).await)
+            (name.to_string(), fluvio.transforms.module(&used).await)
         }
         ModuleSource::AdHoc(code) => {
             let name = invocation.name.as_deref().unwrap_or(AD_HOC).to_owned();
             let unpacked = unpack(code).map_err(LibraryError::from);
             let compiled = match unpacked {
-                Ok(code) => node.compile(code).await.map(|(_, module)| module),
+                Ok(code) => fluvio
+                    .transforms
+                    .compile(code)
+                    .await
+                    .map(|(_, module)| module),
                 Err(error) => Err(error),
             };
             (name, compiled)

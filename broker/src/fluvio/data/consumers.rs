@@ -37,11 +37,14 @@ const LIST_VERSION: i16 = 4;
 
 /// Who coordinates a group. The topic that keeps positions is made when it is first needed.
 async fn coordinator(session: &Session, group: &str) -> Option<BrokerId> {
-    let node = &session.node;
-    if node.cluster.route(OFFSETS_TOPIC).is_none() {
-        node.create_missing(std::iter::once(OFFSETS_TOPIC)).await;
+    let fluvio = &session.fluvio;
+    if fluvio.cluster.route(OFFSETS_TOPIC).is_none() {
+        fluvio
+            .cluster
+            .create_missing(std::iter::once(OFFSETS_TOPIC))
+            .await;
     }
-    node.group_coordinator(group)
+    fluvio.coordinators.group_coordinator(group)
 }
 
 pub(super) async fn update(
@@ -65,7 +68,7 @@ async fn store(session: &Session, request: &UpdateConsumerOffset) -> Result<(), 
     let consumer = stream.consumer.clone();
     let consumer = consumer.ok_or(ErrorCode::OffsetManagementDisabled)?;
     let PartitionKey { topic, partition } = &stream.partition;
-    let now = session.node.clock.now().wall.0 / 1_000;
+    let now = session.fluvio.clock.now().wall.0 / 1_000;
     let commit = OffsetCommitRequest {
         group_id: consumer.clone(),
         generation_id_or_member_epoch: -1,
@@ -155,9 +158,9 @@ async fn find(session: &Session, filter: ConsumerFilter) -> Result<Vec<ConsumerO
 
 /// The names of all groups, from all who coordinate some.
 async fn groups(session: &Session) -> Result<Vec<Str>, ErrorCode> {
-    let image = session.node.cluster.image();
+    let image = session.fluvio.cluster.image();
     let brokers = image.brokers().map(|broker| broker.id);
-    let live = brokers.filter(|&broker| session.node.is_live(broker));
+    let live = brokers.filter(|&broker| session.fluvio.cluster.is_live(broker));
     let mut names = Vec::new();
     for broker in live {
         let list = ListGroupsRequest::default();

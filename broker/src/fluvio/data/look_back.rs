@@ -33,7 +33,7 @@ pub(super) async fn show(
     };
     if let Some(age) = wanted.age {
         let age = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
-        let oldest = session.node.clock.now().wall.0.saturating_sub(age).max(0);
+        let oldest = session.fluvio.clock.now().wall.0.saturating_sub(age).max(0);
         let young = offsets::at(session, &of.topic, of.partition, oldest).await?;
         next = next.max(young.unwrap_or(end));
     }

@@ -88,7 +88,7 @@ async fn one(session: &Session, topic: &Str, index: u32, which: i64) -> Result<i
         }],
         ..ListOffsetsRequest::default()
     };
-    let leader = session.node.leader_of(topic, partition);
+    let leader = session.fluvio.cluster.leader_of(topic, partition);
     let asked = session
         .kafka
         .ask_at(leader, &request, VERSION, Duration::ZERO);

@@ -19,10 +19,10 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::super::errors;
-use super::super::kafka::{AskError, Taken};
 use super::super::session::{Session, Turn};
 use super::chain::{self, Chained};
 use super::transcode;
+use crate::kafka::local::{AskError, Taken};
 
 /// Names topics, and tells of single records.
 const VERSION: i16 = 9;
@@ -181,10 +181,13 @@ async fn put(session: &Session, place: &Place, batch: Bytes, terms: Terms) -> Pu
             ..TopicProduceData::default()
         }],
     };
-    let leader = session.node.leader_of(&place.topic, place.partition);
-    if leader.is_none_or(|leader| leader == session.node.cluster.broker) {
+    let leader = session
+        .fluvio
+        .cluster
+        .leader_of(&place.topic, place.partition);
+    if leader.is_none_or(|leader| leader == session.fluvio.cluster.node_id()) {
         let taken = session.kafka.put(&request, VERSION);
-        taken.ordered(&session.node).await;
+        taken.ordered(&session.fluvio.kafka).await;
         return Put::Taken(taken);
     }
     let asked = session
@@ -201,7 +204,7 @@ async fn append(
     terms: Terms,
 ) -> ProducedPartition {
     loop {
-        let changed = session.node.cluster.leaders_changed();
+        let changed = session.fluvio.cluster.leaders_changed();
         let answer = match put_last {
             Put::Taken(taken) => taken.answer().await,
             Put::Answered(answer) => answer,

@@ -20,11 +20,11 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::super::errors;
-use super::super::kafka::AskError;
 use super::super::session::{STREAMS_MAX, Session, Stream};
 use super::chain::{self, Chained};
 use super::transcode::{Shown, StoredRecordsError, to_fluvio};
 use super::{look_back, offsets};
+use crate::kafka::local::AskError;
 
 /// Names topics, and needs no session.
 const VERSION: i16 = 12;
@@ -185,8 +185,8 @@ pub(in crate::fluvio) async fn fetch(
     waits: bool,
 ) -> Result<PartitionData, AskError> {
     let partition = i32::try_from(*partition).unwrap_or(i32::MAX);
-    let leader = session.node.leader_of(topic, partition);
-    let is_here = leader.is_none_or(|leader| leader == session.node.cluster.broker);
+    let leader = session.fluvio.cluster.leader_of(topic, partition);
+    let is_here = leader.is_none_or(|leader| leader == session.fluvio.cluster.node_id());
     let wait = match (waits, is_here) {
         (false, _) => Duration::ZERO,
         (true, true) => WAIT,

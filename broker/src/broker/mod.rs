@@ -1,0 +1,284 @@
+//! Start and shutdown of the broker.
+
+mod listeners;
+mod log;
+mod services;
+
+use std::ffi::OsString;
+use std::io::{self, Write};
+use std::net::SocketAddr;
+use std::process::ExitCode;
+use std::rc::Rc;
+
+use anyhow::Context;
+use thalweg_cli::StartOptions;
+use thalweg_log::disk::RealDisk;
+use thalweg_log::journal::JournalOptions;
+use thalweg_log::limits::MANIFEST_BYTES_MIN;
+use thalweg_model::Uuid;
+use thalweg_replica::{Shard, ShardConfig};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::task::LocalSet;
+
+use self::services::Services;
+use crate::clock::Clock;
+use crate::cluster::boot::boot;
+use crate::cluster::first_topics::create_first_topics;
+use crate::cluster::principals::authorize_peers;
+use crate::config::BrokerConfig;
+use crate::environment::Environment;
+use crate::fluvio;
+use crate::http;
+use crate::kafka::listener;
+use crate::lifecycle::Phase;
+use crate::limits::COLD_READERS_MAX;
+use crate::random::random_bytes;
+use crate::storage::data_dir::{DataDir, predates_class_check, refuse_foreign};
+use crate::storage::further;
+use crate::storage::owner::become_ordinary;
+
+/// Runs a node until it is told to stop or its storage fails.
+pub(crate) fn start(options: &StartOptions) -> ExitCode {
+    let clock = Clock::start();
+    log::start();
+    keep_small_pages();
+    match run(options, clock) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            say(&mut io::stderr(), &format!("thalweg: {error:#}"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Where the system puts all memory into huge pages, a 64 KiB buffer is resident as 2 MiB, but memory has to
+/// follow what clients send (docs/NON_OBVIOUS.md). Where it gives them to those who ask, the buffers of
+/// direct writes do.
+fn keep_small_pages() {
+    let policy = std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled");
+    if policy.is_ok_and(|policy| policy.contains("[madvise]")) {
+        return;
+    }
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::debug!(%error, "huge pages stay on");
+    }
+}
+
+/// The process's variables; one that is no text cannot be a setting.
+fn variables() -> impl Iterator<Item = (String, String)> {
+    let text = |(name, value): (OsString, OsString)| {
+        Some((name.into_string().ok()?, value.into_string().ok()?))
+    };
+    std::env::vars_os().filter_map(text)
+}
+
+fn run(options: &StartOptions, clock: Clock) -> anyhow::Result<()> {
+    let config = BrokerConfig::load(options, variables())?;
+    for folder in config.unused_data().iter().chain(config.further_data()) {
+        refuse_foreign(folder)?;
+    }
+    refuse_foreign(config.data())?;
+    let is_upgraded = predates_class_check(config.data());
+    config.unsupported_classes().check(is_upgraded)?;
+    if let Err(error) = become_ordinary(config.data()) {
+        tracing::warn!("this node goes on as a superuser: {error}");
+    }
+    for notice in &config.report().notices {
+        tracing::warn!("{notice}");
+    }
+    let fresh_id = Uuid::from_random(random_bytes()?);
+    let data = DataDir::open(
+        config.data(),
+        config.node_id(),
+        config.cluster_id(),
+        fresh_id,
+    )?;
+    let mut ids = Vec::new();
+    for _ in config.further_data() {
+        ids.push(Uuid::from_random(random_bytes()?));
+    }
+    let (disk, further) = further::open(&data, config.further_data(), ids)?;
+    for notice in &further.notices {
+        tracing::warn!("{notice}");
+    }
+    let shard_config = ShardConfig {
+        dir: data.path.clone(),
+        directory: data.id,
+        seed: u64::from_be_bytes(*random_bytes()?.first_chunk().expect("16 bytes hold 8")),
+        journal: JournalOptions::default(),
+        manifest_bytes_min: MANIFEST_BYTES_MIN,
+    };
+    anyhow::ensure!(
+        !data.path.join(crate::repair::UNFINISHED).exists(),
+        "a repair of {} was interrupted: stop all nodes and run `thalweg repair` again",
+        data.path.display()
+    );
+    let marker = data.path.join(crate::repair::ACLS_LOST);
+    anyhow::ensure!(
+        !(marker.exists() && config.access().is_some_and(|access| access.is_open())),
+        "the ACLs were lost before a repair, so allow.everyone.if.no.acl.found=true would open every topic: start with false, recreate the ACLs, then delete {}",
+        marker.display()
+    );
+    let mut shard = Shard::open(disk, shard_config, clock.now()).with_context(|| {
+        format!(
+            "the data in {} cannot be opened as directory.id {} of meta.properties",
+            data.path.display(),
+            data.id
+        )
+    })?;
+    thalweg_cluster::snapshot::check_start(&mut shard)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .max_blocking_threads(COLD_READERS_MAX)
+        .build()?;
+    LocalSet::new().block_on(&runtime, serve(config, data, shard, clock))
+}
+
+async fn serve(
+    config: BrokerConfig,
+    data: DataDir,
+    shard: Shard<RealDisk>,
+    clock: Clock,
+) -> anyhow::Result<()> {
+    let mut stop = StopSignals::install()?;
+    let env = Environment {
+        clock,
+        config: Rc::new(config),
+        metrics: Rc::default(),
+        lifecycle: Rc::default(),
+    };
+    let services = Services::new(env, &data, shard)?;
+    let Environment {
+        config, lifecycle, ..
+    } = &services.env;
+    authorize_peers(&services.cluster, &data.path)?;
+    if let Some(listener) = config.peer_listener() {
+        listeners::open_to_peers(config, &services.peers, listener)?;
+    }
+    // Probes are answered during start and shutdown, too.
+    let metrics = match config.metrics() {
+        Some(wanted) => http::start(services.exporter(), wanted)?,
+        None => None,
+    };
+    tokio::select! {
+        booted = boot(&services.cluster, &data) => booted?,
+        why = lifecycle.failed() => anyhow::bail!("{why}"),
+        () = stop.wait() => return Ok(()),
+    }
+    create_first_topics(&services.cluster).await?;
+    let data = Rc::new(data);
+    services.start(&data);
+    let sockets = listeners::bind(config)?;
+    let mut accepting = Vec::new();
+    for (name, socket) in sockets {
+        let task = listener::accept(Rc::clone(&services.kafka), socket, name);
+        accepting.push(tokio::task::spawn_local(task));
+    }
+    let mut profile = None;
+    if let Some(wanted) = config.fluvio() {
+        let doors = fluvio::open(&services.fluvio(), wanted)?;
+        accepting.extend(doors.tasks);
+        profile = Some(doors.admin);
+    }
+    lifecycle.enter(Phase::Serving);
+    announce(&services, &data, metrics, profile);
+    let failure = tokio::select! {
+        () = stop.wait() => None,
+        why = lifecycle.failed() => Some(why),
+    };
+    lifecycle.enter(Phase::Stopping);
+    for task in accepting {
+        task.abort();
+    }
+    let failure = match failure {
+        Some(why) => Some(why),
+        None => {
+            tracing::info!("stopping: the log is brought to its files");
+            // Without a disk that would never end.
+            tokio::select! {
+                () = services.shut_down() => None,
+                why = lifecycle.failed() => Some(why),
+            }
+        }
+    };
+    if let Some(why) = failure {
+        anyhow::bail!("{why}; nothing was acknowledged that is not on disk");
+    }
+    tracing::info!("stopped");
+    Ok(())
+}
+
+/// Tells a person what runs where, and scripts that the node is ready. Health checks, test containers and clients' own
+/// test suites wait for one of Kafka's lines.
+fn announce(
+    services: &Services,
+    data: &DataDir,
+    metrics: Option<SocketAddr>,
+    fluvio: Option<SocketAddr>,
+) {
+    let image = services.cluster.image();
+    let id = services.cluster.node_id();
+    tracing::info!(
+        "[BrokerLifecycleManager id={id}] The broker has been unfenced. Transitioning from RECOVERY to RUNNING."
+    );
+    tracing::info!("[KafkaRaftServer nodeId={id}] Kafka Server started");
+    for line in services.env.config.awaited() {
+        tracing::info!("{line}");
+    }
+    let mut text = format!(
+        "thalweg {}, node {}, cluster {}\n  data  {}\n",
+        env!("CARGO_PKG_VERSION"),
+        services.cluster.node_id(),
+        image.cluster_id().unwrap_or("-"),
+        data.path.display(),
+    );
+    for listener in services.env.config.listeners() {
+        text.push_str(&format!(
+            "  kafka {}:{} ({})\n",
+            listener.advertised_host, listener.advertised_port, listener.bound.name
+        ));
+    }
+    if let Some(address) = metrics {
+        text.push_str(&format!("  metrics http://{address}/metrics\n"));
+    }
+    if let Some(address) = fluvio {
+        text.push_str(&format!(
+            "  fluvio {address}: fluvio profile add thalweg {address}\n"
+        ));
+    }
+    text.push_str(&format!("  {} topics\n", image.topics().len()));
+    let ready = services.env.clock.tick().0 / 1000;
+    text.push_str(&format!(
+        "[KafkaServer id={}] started, ready in {ready} ms",
+        services.cluster.node_id()
+    ));
+    say(&mut io::stdout(), &text);
+}
+
+fn say(out: &mut impl Write, text: &str) {
+    // A reader that is gone must not keep the node from running or ending.
+    let _gone = writeln!(out, "{text}").and_then(|()| out.flush());
+}
+
+/// The signals that ask for a clean end. They are taken over before the node says that it is ready:
+/// whoever waits for that may ask at once.
+struct StopSignals {
+    terminate: Signal,
+    interrupt: Signal,
+}
+
+impl StopSignals {
+    fn install() -> io::Result<Self> {
+        Ok(Self {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+        })
+    }
+
+    async fn wait(&mut self) {
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+}

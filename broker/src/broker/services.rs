@@ -1,0 +1,210 @@
+//! Constructs the services bottom-up and connects their hooks.
+
+use std::pin::Pin;
+use std::rc::Rc;
+
+use anyhow::Context;
+use bytes::Bytes;
+use thalweg_cluster::message::Forward;
+use thalweg_log::GroupId;
+use thalweg_log::disk::RealDisk;
+use thalweg_metadata::image::TopicImage;
+use thalweg_model::Uuid;
+use thalweg_replica::Shard;
+use tokio::task::spawn_local;
+
+use crate::cluster::{Cluster, Hooks};
+use crate::config::BrokerConfig;
+use crate::coordinators::Coordinators;
+use crate::environment::Environment;
+use crate::fluvio::FluvioApi;
+use crate::http::Exporter;
+use crate::kafka::{Backend, KafkaApi, forward};
+use crate::limits::PEER_HEAD_BYTES_MAX;
+use crate::net::Network;
+use crate::partition::{Partitions, housekeeping};
+use crate::peers::{ClusterName, Identity, Peers, Transport, protected};
+use crate::random::{RandomError, random_bytes};
+use crate::records::read::Reader;
+use crate::records::write::Writer;
+use crate::security::{key_sets, watch_certificates};
+use crate::shares::Shares;
+use crate::storage::data_dir::DataDir;
+use crate::tiered::Tiered;
+use crate::transform::Transforms;
+
+/// The services of a running broker. No service refers to this.
+pub(super) struct Services {
+    pub(super) env: Environment,
+    network: Rc<Network>,
+    partitions: Rc<Partitions>,
+    coordinators: Rc<Coordinators>,
+    tiered: Rc<Tiered>,
+    transforms: Rc<Transforms>,
+    writer: Rc<Writer>,
+    shares: Rc<Shares>,
+    pub(super) peers: Rc<Peers>,
+    pub(super) cluster: Rc<Cluster>,
+    pub(super) kafka: Rc<KafkaApi>,
+}
+
+impl Services {
+    pub(super) fn new(
+        env: Environment,
+        data: &DataDir,
+        shard: Shard<RealDisk>,
+    ) -> anyhow::Result<Rc<Self>> {
+        let network = Network::new(&env);
+        let peers = Rc::new(peers(&env.config, data)?);
+        let partitions = Partitions::start(&env, &peers, shard).context(
+            "a thread cannot be started: there is too little memory, or too many processes",
+        )?;
+        let cluster = Cluster::new(&env, &peers, &partitions);
+        let coordinators = Coordinators::new(&env, &peers, &partitions, &cluster);
+        let tiered = Rc::new(Tiered::new(&env, &partitions, &cluster).map_err(anyhow::Error::msg)?);
+        let transforms = Transforms::new(&env, &peers, &partitions, &cluster);
+        let reader = Reader::new(&env, &partitions, &cluster, &tiered, &transforms);
+        let writer = Writer::new(
+            &env,
+            &peers,
+            &partitions,
+            &cluster,
+            &coordinators,
+            &transforms,
+            &reader,
+        );
+        let shares = Shares::new(&env, &peers, &partitions, &cluster, &coordinators, &reader);
+        let backend = Backend {
+            network: &network,
+            peers: &peers,
+            partitions: &partitions,
+            cluster: &cluster,
+            coordinators: &coordinators,
+            transforms: &transforms,
+            reader: &reader,
+            writer: &writer,
+            shares: &shares,
+        };
+        let kafka = KafkaApi::new(&env, backend);
+        let services = Rc::new(Self {
+            env,
+            network,
+            peers,
+            partitions,
+            cluster,
+            coordinators,
+            tiered,
+            transforms,
+            writer,
+            shares,
+            kafka,
+        });
+        services.cluster.set_hooks(Rc::<Self>::downgrade(&services));
+        Ok(services)
+    }
+
+    /// Starts the background tasks, once the metadata is current.
+    pub(super) fn start(&self, data: &Rc<DataDir>) {
+        self.coordinators.start();
+        self.tiered.start();
+        self.transforms.start();
+        self.writer.start();
+        self.shares.start();
+        self.kafka.start();
+        let (config, cluster) = (Rc::clone(&self.env.config), Rc::clone(&self.cluster));
+        self.partitions
+            .start_housekeeping(Rc::clone(data), move || config.compaction(&cluster.image()));
+        let config = Rc::clone(&self.env.config);
+        key_sets::keep(config.guards());
+        spawn_local(async move {
+            watch_certificates(config.guards(), config.between_nodes().map(Rc::as_ref)).await;
+        });
+    }
+
+    /// Transfers leadership, closes connections and writes a checkpoint, so that the next start replays nothing.
+    pub(super) async fn shut_down(&self) {
+        let transferred = self.cluster.transfer_leadership().await;
+        self.network
+            .departure()
+            .send_clients_away(transferred)
+            .await;
+        // Replication traffic would keep the journal busy.
+        self.peers.leave();
+        housekeeping::settle(&self.partitions).await;
+    }
+
+    pub(super) fn exporter(&self) -> Exporter {
+        Exporter {
+            clock: self.env.clock,
+            config: Rc::clone(&self.env.config),
+            metrics: Rc::clone(&self.env.metrics),
+            network: Rc::clone(&self.network),
+            peers: Rc::clone(&self.peers),
+            partitions: Rc::clone(&self.partitions),
+            cluster: Rc::clone(&self.cluster),
+            coordinators: Rc::clone(&self.coordinators),
+            tiered: Rc::clone(&self.tiered),
+            kafka: Rc::clone(&self.kafka),
+        }
+    }
+
+    pub(super) fn fluvio(&self) -> Rc<FluvioApi> {
+        Rc::new(FluvioApi {
+            clock: self.env.clock,
+            metrics: Rc::clone(&self.env.metrics),
+            network: Rc::clone(&self.network),
+            peers: Rc::clone(&self.peers),
+            partitions: Rc::clone(&self.partitions),
+            cluster: Rc::clone(&self.cluster),
+            coordinators: Rc::clone(&self.coordinators),
+            transforms: Rc::clone(&self.transforms),
+            kafka: Rc::clone(&self.kafka),
+        })
+    }
+}
+
+impl Hooks for Services {
+    fn topic_updated(&self, topic: &TopicImage) {
+        self.transforms.topic_updated(topic);
+    }
+
+    fn removing_replicas(&self, groups: &[GroupId]) {
+        self.tiered.forget_tiers(groups.iter().copied());
+        for &group in groups {
+            self.writer.partition_removed(group);
+        }
+    }
+
+    fn topic_removed(&self, topic: &TopicImage) {
+        self.transforms.topic_removed(topic.id);
+        self.coordinators.topic_removed(topic);
+    }
+
+    fn serve_forwarded(&self, request: Forward) -> Pin<Box<dyn Future<Output = Bytes>>> {
+        forward::serve(Rc::clone(&self.kafka), request)
+    }
+}
+
+fn peers(config: &BrokerConfig, data: &DataDir) -> Result<Peers, RandomError> {
+    let identity = Identity {
+        cluster: belongs_to(data),
+        node: config.node_id(),
+        incarnation: Uuid::from_random(random_bytes()?),
+        directory: data.id,
+    };
+    Ok(Peers::new(
+        identity,
+        config.socket_request_max_bytes() + PEER_HEAD_BYTES_MAX,
+        config
+            .between_nodes()
+            .map_or_else(Transport::plain, protected),
+    ))
+}
+
+/// The cluster that a directory is known to belong to.
+fn belongs_to(data: &DataDir) -> Option<ClusterName> {
+    Some(ClusterName {
+        id: data.cluster_id.clone()?,
+        founding: data.founding_id?,
+    })
+}

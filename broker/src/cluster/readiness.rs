@@ -1,0 +1,47 @@
+//! Whether the node serves: what `/readyz` tells.
+
+use tokio::time::{Instant, timeout_at};
+
+use super::Cluster;
+use crate::lifecycle::Phase;
+use crate::limits::READY_PATIENCE;
+
+impl Cluster {
+    /// What keeps the node from serving its partitions; none if it does. A partition that gets a leader in a moment, as a new
+    /// one does, is no reason.
+    pub(crate) async fn why_not_ready(&self) -> Option<String> {
+        match self.lifecycle.phase() {
+            Phase::Starting => return Some("starting".to_owned()),
+            Phase::Stopping => return Some("stopping".to_owned()),
+            Phase::Serving => {}
+        }
+        let deadline = Instant::now() + READY_PATIENCE;
+        loop {
+            let changed = self.leaders_changed();
+            let (without, all) = self.partitions_without_leader();
+            let reason = if without > 0 {
+                format!("{without} of {all} partitions have no leader")
+            } else if self.is_missing_from_quorum() {
+                "this voter of the metadata quorum is not in sync".to_owned()
+            } else {
+                return None;
+            };
+            if timeout_at(deadline, changed).await.is_err() {
+                return Some(reason);
+            }
+        }
+    }
+
+    /// Partitions with a replica here that nobody leads who can be reached, and all that have one.
+    fn partitions_without_leader(&self) -> (usize, usize) {
+        let mut all = 0;
+        let led_elsewhere: Vec<_> = self.partitions.with_shard(|shard| {
+            let shard = &*shard;
+            let partitions = shard.partitions().inspect(|_| all += 1);
+            let others = partitions.filter(|(group, _)| !shard.is_serving(*group));
+            others.map(|(_, spec)| spec.topic_partition()).collect()
+        });
+        let without = led_elsewhere.into_iter().filter(|&of| !self.is_led(of));
+        (without.count(), all)
+    }
+}

@@ -1,0 +1,28 @@
+//! Producer ids, taken in blocks from the controller.
+
+use std::rc::Rc;
+
+use thalweg_cluster::message::{Ask, Told};
+use thalweg_model::{ErrorCode, ProducerId};
+
+use super::Coordinators;
+
+impl Coordinators {
+    /// A producer id that was never given before.
+    pub(crate) async fn new_producer_id(self: &Rc<Self>) -> Result<ProducerId, ErrorCode> {
+        let mut ids = self.producer_ids.lock().await;
+        if ids.is_empty() {
+            let ask = Ask::ProducerIds(self.cluster.node_id().0);
+            match self.cluster.ask_controller(ask).await {
+                Ok(Told::ProducerIds(block)) => *ids = block.first..block.first + block.length,
+                Ok(_) => return Err(ErrorCode::UnknownServerError),
+                Err(error) => {
+                    tracing::warn!(%error, "no producer ids can be taken");
+                    return Err(error.code());
+                }
+            }
+        }
+        let id = ids.next().expect("a block was just taken");
+        Ok(ProducerId(id))
+    }
+}

@@ -1,0 +1,213 @@
+//! The text format of Prometheus, version 0.0.4.
+
+use std::fmt::{Display, Write};
+
+use super::families::{Family, Kind};
+use crate::metrics::Histogram;
+
+/// What the bounds of a histogram count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scale {
+    /// Microseconds, shown as seconds.
+    Micros,
+    /// Bytes or things, shown as they are.
+    Ones,
+}
+
+impl Scale {
+    fn show(self, value: u64) -> String {
+        match self {
+            Self::Micros => seconds(value),
+            Self::Ones => value.to_string(),
+        }
+    }
+}
+
+/// Microseconds as seconds, exactly and without trailing zeros.
+pub(super) fn seconds(micros: u64) -> String {
+    let text = format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000);
+    text.trim_end_matches('0').trim_end_matches('.').to_owned()
+}
+
+/// A page that grows family by family.
+#[derive(Debug, Default)]
+pub(super) struct Exposition {
+    text: String,
+    families: Vec<Family>,
+}
+
+impl Exposition {
+    /// Starts a family; its samples follow.
+    pub(super) fn family(&mut self, family: Family) -> &mut Self {
+        let (name, help) = (family.name, family.help);
+        self.push(format_args!(
+            "# HELP {name} {help}\n# TYPE {name} {}\n",
+            family.kind.name()
+        ));
+        self.families.push(family);
+        self
+    }
+
+    /// A family of one number.
+    pub(super) fn one(&mut self, family: Family, value: impl Display) {
+        self.family(family).sample(&[], value);
+    }
+
+    /// A number of the family that was started last; one value for each of its labels, or none for all samples together.
+    pub(super) fn sample(&mut self, labels: &[&str], value: impl Display) {
+        let family = self.current();
+        assert_ne!(
+            family.kind,
+            Kind::Histogram,
+            "a histogram is not one number"
+        );
+        self.line(family, "", (labels, None), value);
+    }
+
+    /// A distribution of the family that was started last.
+    pub(super) fn histogram(&mut self, labels: &[&str], scale: Scale, histogram: &Histogram) {
+        let family = self.current();
+        assert_eq!(
+            family.kind,
+            Kind::Histogram,
+            "one number is no distribution"
+        );
+        let mut count = 0;
+        for (bound, so_far) in histogram.cumulative() {
+            let bound = bound.map_or_else(|| "+Inf".to_owned(), |bound| scale.show(bound));
+            self.line(family, "_bucket", (labels, Some(&bound)), so_far);
+            count = so_far;
+        }
+        self.line(family, "_sum", (labels, None), scale.show(histogram.sum()));
+        self.line(family, "_count", (labels, None), count);
+    }
+
+    /// The families that were shown, in order.
+    #[cfg(test)]
+    pub(super) fn families(&self) -> &[Family] {
+        &self.families
+    }
+
+    /// How much there is that was not taken yet.
+    pub(super) fn text_len(&self) -> usize {
+        self.text.len()
+    }
+
+    /// What was written since this was called last.
+    pub(super) fn take_text(&mut self) -> String {
+        std::mem::take(&mut self.text)
+    }
+
+    /// One sample. Pages have a hundred thousand of them: nothing is allocated for one.
+    fn line(
+        &mut self,
+        family: Family,
+        ending: &str,
+        (labels, bound): (&[&str], Option<&str>),
+        value: impl Display,
+    ) {
+        let is_whole = labels.is_empty() || labels.len() == family.labels.len();
+        assert!(is_whole, "every label has a value, or none");
+        self.text.push_str(family.name);
+        self.text.push_str(ending);
+        let pairs = family.labels.iter().copied().zip(labels.iter().copied());
+        let mut before = '{';
+        for (label, value) in pairs.chain(bound.map(|bound| ("le", bound))) {
+            self.text.push(before);
+            self.text.push_str(label);
+            self.text.push_str("=\"");
+            self.escaped(value);
+            self.text.push('"');
+            before = ',';
+        }
+        if before == ',' {
+            self.text.push('}');
+        }
+        self.push(format_args!(" {value}\n"));
+    }
+
+    fn escaped(&mut self, value: &str) {
+        for part in value.split_inclusive(['\\', '"', '\n']) {
+            let Some(last) = part.chars().next_back() else {
+                continue;
+            };
+            let (plain, escape) = match last {
+                '\\' => (&part[..part.len() - 1], "\\\\"),
+                '"' => (&part[..part.len() - 1], "\\\""),
+                '\n' => (&part[..part.len() - 1], "\\n"),
+                _ => (part, ""),
+            };
+            self.text.push_str(plain);
+            self.text.push_str(escape);
+        }
+    }
+
+    fn current(&self) -> Family {
+        *self
+            .families
+            .last()
+            .expect("samples follow their family's start")
+    }
+
+    fn push(&mut self, text: std::fmt::Arguments<'_>) {
+        self.text
+            .write_fmt(text)
+            .expect("a string takes all that is written");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const COUNTED: Family = Family {
+        name: "a_total",
+        kind: Kind::Counter,
+        labels: &["x"],
+        help: "Help.",
+    };
+    const TIMED: Family = Family {
+        name: "t_seconds",
+        kind: Kind::Histogram,
+        labels: &[],
+        help: "Time.",
+    };
+
+    #[test]
+    fn samples_stand_under_their_family_and_labels_are_escaped() {
+        let mut page = Exposition::default();
+        page.family(COUNTED).sample(&["a\"b\\c\n"], 3);
+        assert_eq!(
+            page.take_text(),
+            "# HELP a_total Help.\n# TYPE a_total counter\na_total{x=\"a\\\"b\\\\c\\n\"} 3\n"
+        );
+    }
+
+    #[test]
+    fn a_histogram_is_shown_in_seconds() {
+        let histogram = Histogram::default();
+        histogram.record(3);
+        histogram.record(1_500_000);
+        let mut page = Exposition::default();
+        page.family(TIMED).histogram(&[], Scale::Micros, &histogram);
+        let text = page.take_text();
+        for line in [
+            "t_seconds_bucket{le=\"0.000001\"} 0",
+            "t_seconds_bucket{le=\"0.000003\"} 1",
+            "t_seconds_bucket{le=\"1.048576\"} 1",
+            "t_seconds_bucket{le=\"1.572864\"} 2",
+            "t_seconds_bucket{le=\"+Inf\"} 2",
+            "t_seconds_sum 1.500003",
+            "t_seconds_count 2",
+        ] {
+            assert!(text.lines().any(|found| found == line), "{line}\n{text}");
+        }
+    }
+
+    #[test]
+    fn seconds_are_exact() {
+        assert_eq!(seconds(0), "0");
+        assert_eq!(seconds(10_000_000), "10");
+        assert_eq!(seconds(1_000_500), "1.0005");
+    }
+}

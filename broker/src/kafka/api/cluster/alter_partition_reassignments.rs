@@ -1,0 +1,98 @@
+//! AlterPartitionReassignments: moves partitions to other brokers, or stops that.
+//!
+//! Versions: 0-1
+//! Behaviour: each partition moves or is refused by itself. The answer leaves when the wish is recorded; ListPartitionReassignments tells when a
+//! partition has arrived. Without brokers a move that is under way goes back.
+//! - 1: whether the number of replicas may change.
+//!
+//! Not done: the time limit of the request does not end the wait, which is one group commit.
+
+use thalweg_metadata::controller::{Move, ReassignPartitions, Refusal};
+use thalweg_model::{BrokerId, ErrorCode};
+use thalweg_wire::messages::alter_partition_reassignments_response::{
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
+use thalweg_wire::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+};
+use thalweg_wire::{ApiKey, Str};
+
+use crate::errors;
+use crate::kafka::answer::{Call, Caller, Reply};
+use crate::kafka::api::Api;
+
+pub(in crate::kafka::api) const API: Api =
+    Api::new(ApiKey::AlterPartitionReassignments, 0, 1, handle).for_controller();
+
+fn handle(call: Call) -> Reply {
+    call.answer_later(answer)
+}
+
+async fn answer(
+    request: AlterPartitionReassignmentsRequest,
+    caller: Caller,
+) -> AlterPartitionReassignmentsResponse {
+    let command = ReassignPartitions {
+        moves: moves(&request),
+        may_change_factor: request.allow_replication_factor_change,
+    };
+    let moved = caller
+        .kafka
+        .cluster
+        .command(|controller| controller.reassign_partitions(&command));
+    let mut response = AlterPartitionReassignmentsResponse {
+        allow_replication_factor_change: request.allow_replication_factor_change,
+        // Kafka's controller is not asked about nothing, and the message then is empty instead of null.
+        error_message: request.topics.is_empty().then(Str::default),
+        ..AlterPartitionReassignmentsResponse::default()
+    };
+    match moved.await {
+        Ok(replies) => response.responses = responses(&request, replies),
+        Err(error) => {
+            (response.error_code, response.error_message) = errors::refusal(&error.refusal());
+        }
+    }
+    response
+}
+
+fn moves(request: &AlterPartitionReassignmentsRequest) -> Vec<Move> {
+    let topics = request.topics.iter();
+    let moves = topics.flat_map(|topic| {
+        topic.partitions.iter().map(|partition| {
+            let brokers = partition.replicas.as_ref();
+            Move {
+                topic: topic.name.as_str().to_owned(),
+                partition: partition.partition_index,
+                brokers: brokers.map(|ids| ids.iter().copied().map(BrokerId).collect()),
+            }
+        })
+    });
+    moves.collect()
+}
+
+/// The replies, which came in the order of the request's partitions.
+fn responses(
+    request: &AlterPartitionReassignmentsRequest,
+    replies: Vec<Result<(), Refusal>>,
+) -> Vec<ReassignableTopicResponse> {
+    let mut replies = replies.into_iter();
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().zip(&mut replies);
+        let partitions = partitions.map(|(partition, reply)| {
+            let (error_code, error_message) = match &reply {
+                Ok(()) => (ErrorCode::None.code(), None),
+                Err(refusal) => errors::refusal(refusal),
+            };
+            ReassignablePartitionResponse {
+                partition_index: partition.partition_index,
+                error_code,
+                error_message,
+            }
+        });
+        ReassignableTopicResponse {
+            partitions: partitions.collect(),
+            name: topic.name.clone(),
+        }
+    });
+    topics.collect()
+}

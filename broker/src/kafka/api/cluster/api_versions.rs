@@ -1,0 +1,136 @@
+//! ApiVersions: what this broker serves, and which features are in force.
+//!
+//! Versions: 0-5
+//! Behaviour: answered before anything else is known about the client; the response header is always
+//! version 0. From version 3 the client names its software, which must be well formed (KIP-511).
+//! A version that is not served is answered in version 0 with `UNSUPPORTED_VERSION` and the range of
+//! this API, so that the client can ask again.
+//! From version 5 it may say which node of which cluster it believes to speak to (KIP-1242): another one answers
+//! `REBOOTSTRAP_REQUIRED`, and the client begins with its first addresses again.
+//! `transaction.version` is at level 2, `group.version` and `share.version` at 1, and every client is told so.
+//! Not done: features whose lowest level is 0 are left out below version 4 (KAFKA-17011) because
+//! clients cannot read them; other features are not named, and no level can be changed yet.
+
+use thalweg_model::ErrorCode;
+use thalweg_wire::header::RequestHeader;
+use thalweg_wire::messages::api_versions_response::{
+    ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
+};
+use thalweg_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use thalweg_wire::{ApiKey, Str};
+
+use crate::kafka::KafkaApi;
+use crate::kafka::answer::{Answer, Call, Caller, Reply};
+use crate::kafka::api::Api;
+
+pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::ApiVersions, 0, 5, handle);
+
+/// Features with their levels here, always: the new groups of consumers (KIP-848), share groups (KIP-932), and how producers and coordinators of transactions
+/// speak (KIP-890): clients raise their epoch with every transaction as soon as they see its second level.
+const FEATURES: [(&str, i16); 4] = [
+    ("group.version", 1),
+    ("share.version", 1),
+    ("streams.version", 1),
+    ("transaction.version", 2),
+];
+/// First version whose clients can read a feature with a lowest level of 0.
+const LOWEST_LEVEL_ZERO_FROM: i16 = 4;
+/// How the command line names itself.
+const OWN_CLIENT: &str = "thalweg-cli";
+
+fn handle(call: Call) -> Reply {
+    call.answer(|request, caller| answer(&request, caller))
+}
+
+fn answer(request: &ApiVersionsRequest, caller: &Caller) -> ApiVersionsResponse {
+    let named = |name: &str| {
+        // [a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?
+        let inner = |b: u8| b.is_ascii_alphanumeric() || b == b'-' || b == b'.';
+        let ends = [name.bytes().next(), name.bytes().last()];
+        ends.iter()
+            .all(|end| end.is_some_and(|b| b.is_ascii_alphanumeric()))
+            && name.bytes().all(inner)
+    };
+    let software = [
+        &request.client_software_name,
+        &request.client_software_version,
+    ];
+    if caller.version >= 3 && !software.into_iter().all(|name| named(name)) {
+        return refusal(ErrorCode::InvalidRequest);
+    }
+    if let Err(error) = believed(request, &caller.kafka) {
+        return refusal(error);
+    }
+    let supported = FEATURES.map(|(name, level)| SupportedFeatureKey {
+        name: Str::from(name),
+        min_version: 0,
+        max_version: level,
+    });
+    let in_force = FEATURES.map(|(name, level)| FinalizedFeatureKey {
+        name: Str::from(name),
+        min_version_level: level,
+        max_version_level: level,
+    });
+    let can_read = caller.version >= LOWEST_LEVEL_ZERO_FROM;
+    ApiVersionsResponse {
+        api_keys: announced(&request.client_software_name),
+        supported_features: if can_read {
+            supported.to_vec()
+        } else {
+            Vec::new()
+        },
+        finalized_features_epoch: 0,
+        finalized_features: in_force.to_vec(),
+        ..ApiVersionsResponse::default()
+    }
+}
+
+fn refusal(error: ErrorCode) -> ApiVersionsResponse {
+    ApiVersionsResponse {
+        error_code: error.code(),
+        ..ApiVersionsResponse::default()
+    }
+}
+
+/// Whether this is the node that the client takes it for. Addresses are used again, by other nodes and by other clusters.
+fn believed(request: &ApiVersionsRequest, kafka: &KafkaApi) -> Result<(), ErrorCode> {
+    match (request.cluster_id.as_deref(), request.node_id) {
+        (None, -1) => Ok(()),
+        (None, _) | (Some(_), -1) => Err(ErrorCode::InvalidRequest),
+        (Some(cluster), id) => {
+            let here = kafka.cluster.image().cluster_id() == Some(cluster)
+                && id == kafka.cluster.node_id().0;
+            here.then_some(()).ok_or(ErrorCode::RebootstrapRequired)
+        }
+    }
+}
+
+/// What a client may ask for. Requests of our own are named to our own client only: others need not be ready for keys that
+/// Kafka does not have.
+fn announced(client: &str) -> Vec<ApiVersion> {
+    let rows = crate::kafka::api::all().iter();
+    let rows = rows.filter(|api| !api.key.is_own() || client == OWN_CLIENT);
+    rows.map(|api| ApiVersion {
+        api_key: api.key.code(),
+        min_version: api.announced_min,
+        max_version: api.versions.1,
+    })
+    .collect()
+}
+
+/// Answers a request of a version that is not served.
+pub(crate) fn unsupported(kafka: &KafkaApi, header: &RequestHeader) -> Reply {
+    let own = announced("")
+        .into_iter()
+        .filter(|api| api.api_key == ApiKey::ApiVersions.code());
+    let response = ApiVersionsResponse {
+        error_code: ErrorCode::UnsupportedVersion.code(),
+        api_keys: own.collect(),
+        ..ApiVersionsResponse::default()
+    };
+    Reply::Now(Answer::response_at(
+        kafka,
+        &response,
+        (0, header.correlation_id),
+    ))
+}

@@ -1,0 +1,132 @@
+//! ConsumerGroupDescribe: groups of the consumer protocol with their members (KIP-848).
+//!
+//! Versions: 0-1
+//! Behaviour: groups that have no members of this protocol are not found; DescribeGroups shows them.
+//! - 1: which protocol a member speaks.
+//!
+//! Not done: nothing known.
+
+use thalweg_coordinator::GroupId;
+use thalweg_coordinator::consumer::{Consumer, ConsumerGroup, Partitions};
+use thalweg_coordinator::messages::GroupState;
+use thalweg_metadata::MetadataImage;
+use thalweg_model::ErrorCode;
+use thalweg_wire::messages::consumer_group_describe_response::{
+    Assignment, DescribedGroup, Member, TopicPartitions,
+};
+use thalweg_wire::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
+use thalweg_wire::{ApiKey, Str};
+
+use crate::kafka::answer::{Call, Caller, Reply};
+use crate::kafka::api::Api;
+use crate::kafka::api::security::authorized_operations::GROUP_OPERATIONS;
+
+pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::ConsumerGroupDescribe, 0, 1, handle);
+
+/// Kafka's number of a member that speaks the classic protocol.
+const CLASSIC: i8 = 0;
+/// Kafka's number of a member that speaks this protocol.
+const CONSUMER: i8 = 1;
+
+fn handle(call: Call) -> Reply {
+    call.answer_later(answer)
+}
+
+async fn answer(
+    request: ConsumerGroupDescribeRequest,
+    caller: Caller,
+) -> ConsumerGroupDescribeResponse {
+    let mut groups = Vec::with_capacity(request.group_ids.len());
+    for name in &request.group_ids {
+        let id = GroupId::from(&**name);
+        let image = caller.kafka.cluster.image();
+        let described = caller.kafka.coordinators.with_group(&id, |shard, _now| {
+            let Some((group, assignor)) = shard.consumers(&id) else {
+                let is_there =
+                    shard.describe(&id).state != GroupState::Dead || shard.sharers(&id).is_some();
+                return Err(if is_there {
+                    "is not a consumer group"
+                } else {
+                    "not found"
+                });
+            };
+            Ok(describe(group, assignor, &image))
+        });
+        let mut described = match described.await {
+            Ok((_, Ok(described))) => described,
+            Ok((_, Err(why))) => DescribedGroup {
+                error_code: ErrorCode::GroupIdNotFound.code(),
+                error_message: Some(format!("Group {id} {why}.").into()),
+                ..DescribedGroup::default()
+            },
+            Err(error) => DescribedGroup {
+                error_code: error.code(),
+                ..DescribedGroup::default()
+            },
+        };
+        described.group_id = name.clone();
+        if described.error_code == 0 && request.include_authorized_operations {
+            described.authorized_operations = GROUP_OPERATIONS;
+        }
+        groups.push(described);
+    }
+    ConsumerGroupDescribeResponse {
+        groups,
+        ..ConsumerGroupDescribeResponse::default()
+    }
+}
+
+fn describe(group: &ConsumerGroup, assignor: &str, image: &MetadataImage) -> DescribedGroup {
+    let members = group.members.iter();
+    DescribedGroup {
+        group_state: Str::from(group.state().name()),
+        group_epoch: group.epoch,
+        assignment_epoch: group.target_epoch,
+        assignor_name: Str::from(assignor),
+        members: members
+            .map(|(id, of)| member(id.as_str(), of, image))
+            .collect(),
+        ..DescribedGroup::default()
+    }
+}
+
+fn member(id: &str, member: &Consumer, image: &MetadataImage) -> Member {
+    let text = |text: &Option<std::sync::Arc<str>>| text.as_deref().map(Str::from);
+    let about = &member.about;
+    let topics = about.topics.iter();
+    Member {
+        member_id: Str::from(id),
+        instance_id: about.instance.as_ref().map(|id| Str::from(id.as_str())),
+        rack_id: text(&about.rack),
+        member_epoch: member.current.epoch,
+        client_id: Str::from(&*about.client_id),
+        client_host: Str::from(&*about.client_host),
+        subscribed_topic_names: topics.map(|name| Str::from(name.as_str())).collect(),
+        subscribed_topic_regex: text(&about.pattern),
+        assignment: named(&member.current.assigned, image),
+        target_assignment: named(&member.target, image),
+        member_type: if about.classic.is_some() {
+            CLASSIC
+        } else {
+            CONSUMER
+        },
+    }
+}
+
+/// Partitions with the names of their topics; of one that is gone there is nothing to say.
+fn named(partitions: &Partitions, image: &MetadataImage) -> Assignment {
+    let topics = partitions
+        .iter()
+        .filter(|(_, partitions)| !partitions.is_empty());
+    let topics = topics.filter_map(|(id, partitions)| {
+        let topic = image.topic_by_id(*id)?;
+        Some(TopicPartitions {
+            topic_id: *id,
+            topic_name: Str::from(&*topic.name),
+            partitions: partitions.iter().copied().collect(),
+        })
+    });
+    Assignment {
+        topic_partitions: topics.collect(),
+    }
+}

@@ -1,0 +1,184 @@
+//! ConsumerGroupHeartbeat: members of the consumer protocol join, live and leave, and hear what they are to read (KIP-848).
+//!
+//! Versions: 0-1
+//! Behaviour: the coordinator assigns, `uniform` or `range`. A member gives partitions up before others get them, and nobody
+//! else waits meanwhile. A group of the classic protocol becomes one of this protocol with its first member, and a classic one
+//! again when its last one leaves, as far as `group.consumer.migration.policy` allows.
+//! - 1: members make their ids themselves; topics by an RE2/J pattern, without those that the member may not describe.
+//!
+//! Not done: nothing known.
+
+use std::sync::Arc;
+
+use thalweg_coordinator::consumer::Partitions;
+use thalweg_coordinator::messages::{
+    ConsumerHeartbeat, ConsumerReply, Reply as GroupReply, Topics,
+};
+use thalweg_coordinator::{GroupId, InstanceId, MemberId, TopicName};
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::config::ConfigResource;
+use thalweg_model::acl::Operation;
+use thalweg_model::{ErrorCode, Uuid};
+use thalweg_wire::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
+use thalweg_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use thalweg_wire::{ApiKey, Str};
+
+use super::join_group::client_host;
+use crate::kafka::answer::{Call, Caller, Reply};
+use crate::kafka::api::permission::Rights;
+use crate::kafka::api::{Api, re2};
+use crate::random::random_bytes;
+
+pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::ConsumerGroupHeartbeat, 0, 1, handle);
+
+fn handle(call: Call) -> Reply {
+    call.answer_later(answer)
+}
+
+/// The topics of an image.
+pub(super) struct Known<'i>(pub(super) &'i MetadataImage);
+
+impl Topics for Known<'_> {
+    fn find(&self, name: &TopicName) -> Option<(Uuid, i32)> {
+        let topic = self.0.topic(name.as_str())?;
+        let count = i32::try_from(topic.indexed().count()).ok()?;
+        Some((topic.id, count))
+    }
+
+    fn matching(&self, pattern: &str) -> Vec<TopicName> {
+        // It was looked at when it came.
+        let Ok(pattern) = re2::compile(pattern) else {
+            return Vec::new();
+        };
+        let topics = self.0.topics().filter(|topic| !topic.is_internal());
+        topics
+            .filter(|topic| pattern.is_match(&topic.name))
+            .map(|topic| TopicName::from(&*topic.name))
+            .collect()
+    }
+}
+
+/// The topics of an image, with the rights of the member that sent the request.
+struct Authorized<'i> {
+    known: Known<'i>,
+    rights: Option<Rights>,
+}
+
+impl Topics for Authorized<'_> {
+    fn find(&self, name: &TopicName) -> Option<(Uuid, i32)> {
+        self.known.find(name)
+    }
+
+    fn matching(&self, pattern: &str) -> Vec<TopicName> {
+        self.known.matching(pattern)
+    }
+
+    fn is_visible(&self, name: &TopicName) -> bool {
+        let rights = self.rights.as_ref();
+        rights.is_none_or(|rights| rights.topic(Operation::Describe, name.as_str()))
+    }
+}
+
+async fn answer(
+    request: ConsumerGroupHeartbeatRequest,
+    caller: Caller,
+) -> ConsumerGroupHeartbeatResponse {
+    let heartbeat = match heartbeat(&request, &caller) {
+        Ok(heartbeat) => heartbeat,
+        Err((error, why)) => return refuse(error, why),
+    };
+    let image = caller.kafka.cluster.image();
+    let topics = Authorized {
+        known: Known(&image),
+        rights: Rights::of(&caller.kafka, &caller.peer, caller.version),
+    };
+    let asked = caller
+        .kafka
+        .coordinators
+        .ask_group(&heartbeat.group, |shard, now, token| {
+            shard.consumer_heartbeat(now, token, &heartbeat, &topics)
+        });
+    match asked.await {
+        Ok(GroupReply::Consumer(reply)) => respond(reply),
+        Ok(_) => refuse(ErrorCode::UnknownServerError, None),
+        Err(error) => refuse(error, None),
+    }
+}
+
+fn refuse(error: ErrorCode, why: Option<String>) -> ConsumerGroupHeartbeatResponse {
+    ConsumerGroupHeartbeatResponse {
+        error_code: error.code(),
+        error_message: why.map(Str::from),
+        ..ConsumerGroupHeartbeatResponse::default()
+    }
+}
+
+fn heartbeat(
+    request: &ConsumerGroupHeartbeatRequest,
+    caller: &Caller,
+) -> Result<ConsumerHeartbeat, (ErrorCode, Option<String>)> {
+    let text = |text: &Option<Str>| text.as_deref().map(Arc::from);
+    if let Some(pattern) = &request.subscribed_topic_regex
+        && let Err(error) = re2::compile(pattern)
+    {
+        let why = format!("SubscribedTopicRegex {pattern} is no pattern: {error}");
+        return Err((ErrorCode::InvalidRegularExpression, Some(why)));
+    }
+    let entropy = random_bytes().map_err(|error| {
+        tracing::error!(%error, "no randomness for a member id");
+        (ErrorCode::CoordinatorNotAvailable, None)
+    })?;
+    let owned = request.topic_partitions.as_ref().map(|topics| {
+        let topics = topics.iter();
+        topics
+            .map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect()))
+            .collect::<Partitions>()
+    });
+    let topics = request.subscribed_topic_names.as_ref();
+    let image = caller.kafka.cluster.image();
+    let configs = image.configs(&ConfigResource::Group((&*request.group_id).into()));
+    let time = |key: &str| configs.get(key)?.parse::<i32>().ok();
+    Ok(ConsumerHeartbeat {
+        group: GroupId::from(&*request.group_id),
+        member: MemberId::from(&*request.member_id),
+        epoch: request.member_epoch,
+        instance: request.instance_id.as_deref().map(InstanceId::from),
+        rack: text(&request.rack_id),
+        rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|&ms| ms != -1),
+        topics: topics.map(|names| names.iter().map(|name| (&**name).into()).collect()),
+        pattern: text(&request.subscribed_topic_regex),
+        assignor: text(&request.server_assignor),
+        owned,
+        session_timeout_ms: time("consumer.session.timeout.ms")
+            .and_then(|millis| u64::try_from(millis).ok()),
+        heartbeat_interval_ms: time("consumer.heartbeat.interval.ms"),
+        client_id: Arc::from(caller.client_id.as_deref().unwrap_or_default()),
+        client_host: Arc::from(client_host(caller.peer.address)),
+        entropy,
+    })
+}
+
+fn respond(reply: ConsumerReply) -> ConsumerGroupHeartbeatResponse {
+    if let Some(error) = reply.error {
+        return refuse(error, reply.why);
+    }
+    let assignment = reply.assignment.map(|assigned| {
+        let topics = assigned.into_iter();
+        let topics = topics.filter(|(_, partitions)| !partitions.is_empty());
+        Assignment {
+            topic_partitions: topics
+                .map(|(topic_id, partitions)| TopicPartitions {
+                    topic_id,
+                    partitions: partitions.into_iter().collect(),
+                })
+                .collect(),
+        }
+    });
+    ConsumerGroupHeartbeatResponse {
+        member_id: Some(Str::from(reply.member.as_str())),
+        member_epoch: reply.epoch,
+        heartbeat_interval_ms: reply.heartbeat_interval_ms,
+        assignment,
+        ..ConsumerGroupHeartbeatResponse::default()
+    }
+}

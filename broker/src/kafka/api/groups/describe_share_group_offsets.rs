@@ -1,0 +1,138 @@
+//! DescribeShareGroupOffsets: where share groups begin in their partitions, and how much is left for them (KIP-932).
+//!
+//! Versions: 0-1
+//! Behaviour: without topics, all that the group has read and that are still there.
+//! - 1: how many records are left (KIP-1226).
+//!
+//! Not done: nothing known.
+
+use std::rc::Rc;
+
+use thalweg_coordinator::GroupId;
+use thalweg_coordinator::share::{ReadTopics, ShareKey};
+use thalweg_model::{ErrorCode, Uuid};
+use thalweg_wire::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
+};
+use thalweg_wire::messages::describe_share_group_offsets_response::{
+    DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition,
+    DescribeShareGroupOffsetsResponseTopic,
+};
+use thalweg_wire::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
+use thalweg_wire::{ApiKey, Str};
+
+use crate::kafka::KafkaApi;
+use crate::kafka::answer::{Call, Caller, Reply};
+use crate::kafka::api::Api;
+
+pub(in crate::kafka::api) const API: Api =
+    Api::new(ApiKey::DescribeShareGroupOffsets, 0, 1, handle);
+
+fn handle(call: Call) -> Reply {
+    call.answer_later(answer)
+}
+
+async fn answer(
+    request: DescribeShareGroupOffsetsRequest,
+    caller: Caller,
+) -> DescribeShareGroupOffsetsResponse {
+    let mut groups = Vec::with_capacity(request.groups.len());
+    for asked in request.groups {
+        let group_id = asked.group_id.clone();
+        let described = describe(&caller.kafka, asked).await;
+        groups.push(DescribeShareGroupOffsetsResponseGroup {
+            group_id,
+            ..described.unwrap_or_else(|(error, why)| DescribeShareGroupOffsetsResponseGroup {
+                error_code: error.code(),
+                error_message: why.map(Str::from),
+                ..DescribeShareGroupOffsetsResponseGroup::default()
+            })
+        });
+    }
+    DescribeShareGroupOffsetsResponse {
+        groups,
+        ..DescribeShareGroupOffsetsResponse::default()
+    }
+}
+
+async fn describe(
+    kafka: &Rc<KafkaApi>,
+    asked: DescribeShareGroupOffsetsRequestGroup,
+) -> Result<DescribeShareGroupOffsetsResponseGroup, (ErrorCode, Option<String>)> {
+    let group = GroupId::from(&*asked.group_id);
+    let read = kafka.coordinators.with_group(&group, |shard, _| {
+        shard.sharers(&group).map(|group| group.read.clone())
+    });
+    let (_, read) = read.await.map_err(|error| (error, None))?;
+    let missing = || Some(format!("Group {group} not found."));
+    let read = read.ok_or_else(|| (ErrorCode::GroupIdNotFound, missing()))?;
+    let mut topics = Vec::new();
+    for topic in asked.topics.unwrap_or_else(|| all(kafka, &read)) {
+        let id = kafka.cluster.route(&topic.topic_name).map(|route| route.id);
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for partition in topic.partitions {
+            partitions.push(match id {
+                Some(id) => one(kafka, (&group, id, partition)).await,
+                None => refused(partition, ErrorCode::UnknownTopicOrPartition),
+            });
+        }
+        topics.push(DescribeShareGroupOffsetsResponseTopic {
+            topic_name: topic.topic_name,
+            topic_id: id.unwrap_or(Uuid::NIL),
+            partitions,
+        });
+    }
+    Ok(DescribeShareGroupOffsetsResponseGroup {
+        topics,
+        ..DescribeShareGroupOffsetsResponseGroup::default()
+    })
+}
+
+/// All that a group has read and that is still there.
+fn all(kafka: &KafkaApi, read: &ReadTopics) -> Vec<DescribeShareGroupOffsetsRequestTopic> {
+    let topics = read
+        .iter()
+        .filter(|(id, _)| kafka.cluster.route_by_id(**id).is_some());
+    let topics = topics.map(|(_, topic)| DescribeShareGroupOffsetsRequestTopic {
+        topic_name: Str::from(topic.name.as_str()),
+        partitions: topic.partitions.iter().copied().collect(),
+    });
+    topics.collect()
+}
+
+fn refused(partition_index: i32, error: ErrorCode) -> DescribeShareGroupOffsetsResponsePartition {
+    DescribeShareGroupOffsetsResponsePartition {
+        partition_index,
+        start_offset: -1,
+        lag: -1,
+        error_code: error.code(),
+        ..DescribeShareGroupOffsetsResponsePartition::default()
+    }
+}
+
+async fn one(
+    kafka: &Rc<KafkaApi>,
+    (group, topic, partition): (&GroupId, Uuid, i32),
+) -> DescribeShareGroupOffsetsResponsePartition {
+    let key = ShareKey {
+        group: group.clone(),
+        topic,
+        partition,
+    };
+    let state = match kafka.shares.look_at_share(&key).await {
+        Ok(Some(state)) => state,
+        // Nobody has read it yet.
+        Ok(None) => return refused(partition, ErrorCode::None),
+        Err(error) => return refused(partition, error),
+    };
+    let start = state.share.start;
+    let over = i64::try_from(state.share.over).unwrap_or(i64::MAX);
+    let end = kafka.shares.end_of_shared(&key).await;
+    DescribeShareGroupOffsetsResponsePartition {
+        partition_index: partition,
+        start_offset: start,
+        leader_epoch: state.leader_epoch.max(0),
+        lag: end.map_or(-1, |end| (end - start - over).max(0)),
+        ..DescribeShareGroupOffsetsResponsePartition::default()
+    }
+}

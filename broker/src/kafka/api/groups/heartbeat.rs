@@ -1,0 +1,48 @@
+//! Heartbeat: a member of a classic group says that it is alive.
+//!
+//! Versions: 0-4
+//! Behaviour: answers at once; a member that shall rejoin learns it here.
+//! - 3: static members.
+//!
+//! Not done: nothing known.
+
+use thalweg_coordinator::messages::HeartbeatRequest as Heartbeat;
+use thalweg_coordinator::{Generation, GroupId, InstanceId, MemberId};
+use thalweg_model::ErrorCode;
+use thalweg_wire::ApiKey;
+use thalweg_wire::messages::{HeartbeatRequest, HeartbeatResponse};
+
+use super::consumer_group_heartbeat::Known;
+use crate::kafka::answer::{Call, Caller, Reply};
+use crate::kafka::api::Api;
+
+pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::Heartbeat, 0, 4, handle);
+
+fn handle(call: Call) -> Reply {
+    call.answer_later(answer)
+}
+
+async fn answer(request: HeartbeatRequest, caller: Caller) -> HeartbeatResponse {
+    let heartbeat = Heartbeat {
+        group: GroupId::from(&*request.group_id),
+        member: MemberId::from(&*request.member_id),
+        instance: request.group_instance_id.as_deref().map(InstanceId::from),
+        generation: Generation(request.generation_id),
+    };
+    let group = heartbeat.group.clone();
+    let image = caller.kafka.cluster.image();
+    let asked = caller.kafka.coordinators.with_group(&group, |shard, now| {
+        shard.heartbeat(now, &heartbeat, &Known(&image))
+    });
+    let error = match asked.await {
+        Ok((_, Ok(()))) => ErrorCode::None,
+        Ok((_, Err(error))) => error,
+        // A member need not rejoin because its coordinator is still reading.
+        Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,
+        Err(error) => error,
+    };
+    HeartbeatResponse {
+        error_code: error.code(),
+        ..HeartbeatResponse::default()
+    }
+}

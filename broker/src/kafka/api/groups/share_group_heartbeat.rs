@@ -1,0 +1,97 @@
+//! ShareGroupHeartbeat: members of share groups join, live and leave, and hear what they are to read (KIP-932).
+//!
+//! Versions: 1
+//! Behaviour: the coordinator assigns: each partition has a reader, and each member something to read. A group stays without
+//! members until it is deleted.
+//!
+//! Not done: nothing known.
+
+use std::sync::Arc;
+
+use thalweg_coordinator::messages::{Reply as GroupReply, ShareHeartbeat, ShareReply};
+use thalweg_coordinator::{GroupId, MemberId};
+use thalweg_metadata::config::ConfigResource;
+use thalweg_model::ErrorCode;
+use thalweg_wire::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
+use thalweg_wire::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use thalweg_wire::{ApiKey, Str};
+
+use super::consumer_group_heartbeat::Known;
+use super::join_group::client_host;
+use crate::kafka::answer::{Call, Caller, Reply};
+use crate::kafka::api::Api;
+
+pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::ShareGroupHeartbeat, 1, 1, handle);
+
+fn handle(call: Call) -> Reply {
+    call.answer_later(answer)
+}
+
+async fn answer(
+    request: ShareGroupHeartbeatRequest,
+    caller: Caller,
+) -> ShareGroupHeartbeatResponse {
+    let heartbeat = heartbeat(&request, &caller);
+    let image = caller.kafka.cluster.image();
+    let asked = caller
+        .kafka
+        .coordinators
+        .ask_group(&heartbeat.group, |shard, now, token| {
+            shard.share_heartbeat(now, token, &heartbeat, &Known(&image))
+        });
+    match asked.await {
+        Ok(GroupReply::Share(reply)) => respond(reply),
+        Ok(_) => refuse(ErrorCode::UnknownServerError, None),
+        Err(error) => refuse(error, None),
+    }
+}
+
+fn refuse(error: ErrorCode, why: Option<String>) -> ShareGroupHeartbeatResponse {
+    ShareGroupHeartbeatResponse {
+        error_code: error.code(),
+        error_message: why.map(Str::from),
+        ..ShareGroupHeartbeatResponse::default()
+    }
+}
+
+fn heartbeat(request: &ShareGroupHeartbeatRequest, caller: &Caller) -> ShareHeartbeat {
+    let topics = request.subscribed_topic_names.as_ref();
+    let image = caller.kafka.cluster.image();
+    let configs = image.configs(&ConfigResource::Group((&*request.group_id).into()));
+    let time = |key: &str| configs.get(key)?.parse::<i32>().ok();
+    ShareHeartbeat {
+        group: GroupId::from(&*request.group_id),
+        member: MemberId::from(&*request.member_id),
+        epoch: request.member_epoch,
+        rack: request.rack_id.as_deref().map(Arc::from),
+        topics: topics.map(|names| names.iter().map(|name| (&**name).into()).collect()),
+        session_timeout_ms: time("share.session.timeout.ms")
+            .and_then(|millis| u64::try_from(millis).ok()),
+        heartbeat_interval_ms: time("share.heartbeat.interval.ms"),
+        client_id: Arc::from(caller.client_id.as_deref().unwrap_or_default()),
+        client_host: Arc::from(client_host(caller.peer.address)),
+    }
+}
+
+fn respond(reply: ShareReply) -> ShareGroupHeartbeatResponse {
+    if let Some(error) = reply.error {
+        return refuse(error, reply.why);
+    }
+    let assignment = reply.assignment.map(|assigned| {
+        let topics = assigned.into_iter();
+        let topics = topics.map(|(topic_id, partitions)| TopicPartitions {
+            topic_id,
+            partitions: partitions.into_iter().collect(),
+        });
+        Assignment {
+            topic_partitions: topics.collect(),
+        }
+    });
+    ShareGroupHeartbeatResponse {
+        member_id: Some(Str::from(reply.member.as_str())),
+        member_epoch: reply.epoch,
+        heartbeat_interval_ms: reply.heartbeat_interval_ms,
+        assignment,
+        ..ShareGroupHeartbeatResponse::default()
+    }
+}

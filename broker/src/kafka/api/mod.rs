@@ -1,0 +1,137 @@
+//! The APIs: one file each, with its registry row, in rooms by what they are about.
+
+pub(crate) mod cluster;
+mod groups;
+pub(crate) mod permission;
+mod re2;
+pub(crate) mod records;
+pub(crate) mod security;
+mod smartmodules;
+mod topics;
+pub(crate) mod transactions;
+
+use thalweg_wire::ApiKey;
+
+use super::answer::{Call, Reply};
+
+/// A row of the registry.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Api {
+    pub(crate) key: ApiKey,
+    /// Versions served.
+    pub(crate) versions: (i16, i16),
+    /// Oldest version that is announced, which may be older than what is served.
+    pub(crate) announced_min: i16,
+    pub(crate) handle: fn(Call) -> Reply,
+    /// Only the controller can answer: other nodes pass it on.
+    pub(crate) is_for_controller: bool,
+}
+
+impl Api {
+    const fn new(key: ApiKey, min: i16, max: i16, handle: fn(Call) -> Reply) -> Self {
+        Self {
+            key,
+            versions: (min, max),
+            announced_min: min,
+            handle,
+            is_for_controller: false,
+        }
+    }
+
+    const fn for_controller(self) -> Self {
+        Self {
+            is_for_controller: true,
+            ..self
+        }
+    }
+
+    pub(crate) fn accepts(&self, version: i16) -> bool {
+        (self.versions.0..=self.versions.1).contains(&version)
+    }
+}
+
+/// Everything that is served, in the order of the keys.
+const APIS: &[Api] = &[
+    records::produce::API,
+    records::fetch::API,
+    records::list_offsets::API,
+    topics::metadata::API,
+    groups::offset_commit::API,
+    groups::offset_fetch::API,
+    groups::find_coordinator::API,
+    groups::join_group::API,
+    groups::heartbeat::API,
+    groups::leave_group::API,
+    groups::sync_group::API,
+    groups::describe_groups::API,
+    groups::list_groups::API,
+    security::sasl_handshake::API,
+    cluster::api_versions::API,
+    topics::create_topics::API,
+    topics::delete_topics::API,
+    records::delete_records::API,
+    transactions::init_producer_id::API,
+    records::offset_for_leader_epoch::API,
+    transactions::add_partitions_to_txn::API,
+    transactions::add_offsets_to_txn::API,
+    transactions::end_txn::API,
+    transactions::write_txn_markers::API,
+    transactions::txn_offset_commit::API,
+    security::describe_acls::API,
+    security::create_acls::API,
+    security::delete_acls::API,
+    topics::describe_configs::API,
+    topics::alter_configs::API,
+    cluster::alter_replica_log_dirs::API,
+    cluster::describe_log_dirs::API,
+    security::sasl_authenticate::API,
+    topics::create_partitions::API,
+    security::create_delegation_token::API,
+    security::renew_delegation_token::API,
+    security::expire_delegation_token::API,
+    security::describe_delegation_token::API,
+    groups::delete_groups::API,
+    cluster::elect_leaders::API,
+    topics::incremental_alter_configs::API,
+    cluster::alter_partition_reassignments::API,
+    cluster::list_partition_reassignments::API,
+    groups::offset_delete::API,
+    security::describe_client_quotas::API,
+    security::alter_client_quotas::API,
+    security::describe_user_scram_credentials::API,
+    security::alter_user_scram_credentials::API,
+    cluster::describe_quorum::API,
+    cluster::describe_cluster::API,
+    records::describe_producers::API,
+    cluster::unregister_broker::API,
+    transactions::describe_transactions::API,
+    transactions::list_transactions::API,
+    groups::consumer_group_heartbeat::API,
+    groups::consumer_group_describe::API,
+    groups::streams_group_heartbeat::API,
+    groups::streams_group_describe::API,
+    groups::streams_group_topology_description_update::API,
+    topics::list_config_resources::API,
+    topics::describe_topic_partitions::API,
+    groups::share_group_heartbeat::API,
+    groups::share_group_describe::API,
+    records::share_fetch::API,
+    records::share_acknowledge::API,
+    groups::describe_share_group_offsets::API,
+    groups::alter_share_group_offsets::API,
+    groups::delete_share_group_offsets::API,
+    smartmodules::store_smart_module::API,
+    smartmodules::describe_smart_modules::API,
+    smartmodules::delete_smart_modules::API,
+    topics::describe_compaction::API,
+];
+
+/// The row of an API, if it is served.
+pub(crate) fn find(key: ApiKey) -> Option<&'static Api> {
+    APIS.iter().find(|api| api.key == key)
+}
+
+/// All rows.
+pub(crate) fn all() -> &'static [Api] {
+    APIS
+}

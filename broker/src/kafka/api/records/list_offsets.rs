@@ -1,0 +1,139 @@
+//! ListOffsets: offsets by position or by time.
+//!
+//! Versions: 1-11
+//! Behaviour: -1 is the end as far as the isolation level lets one see, -2 the start, -3 the record
+//! with the highest timestamp, -4 the start of what is on local disks, -5 the last offset that is in tiered storage, -6 the
+//! first that is not there yet. A timestamp finds the first record, not batch, that has it or a later one, wherever it is
+//! kept. Nothing found is offset -1, timestamp -1, no error.
+//! - 2: isolation level. - 4: leader epochs. - 10: a timeout; a bucket that does not answer is given up before.
+//!
+//! Not done: nothing.
+
+use std::collections::BTreeMap;
+
+use thalweg_model::{ErrorCode, LeaderEpoch, Timestamp};
+use thalweg_replica::{AccessError, FoundOffset, Isolation, OffsetTarget};
+use thalweg_wire::ApiKey;
+use thalweg_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use thalweg_wire::messages::list_offsets_response::{
+    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+};
+use thalweg_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
+
+use crate::kafka::answer::{Call, Caller, Reply};
+use crate::kafka::api::Api;
+use crate::records::read::ReadError;
+
+pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::ListOffsets, 1, 11, handle);
+
+fn handle(call: Call) -> Reply {
+    call.answer_later(answer)
+}
+
+async fn answer(request: ListOffsetsRequest, caller: Caller) -> ListOffsetsResponse {
+    let isolation = if request.isolation_level == 1 {
+        Isolation::Committed
+    } else {
+        Isolation::Uncommitted
+    };
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in &request.topics {
+        topics.push(ListOffsetsTopicResponse {
+            name: topic.name.clone(),
+            partitions: partitions(&caller, topic, isolation).await,
+        });
+    }
+    ListOffsetsResponse {
+        topics,
+        ..ListOffsetsResponse::default()
+    }
+}
+
+/// One answer for each partition; one that is asked for twice gets none but an error.
+async fn partitions(
+    caller: &Caller,
+    topic: &ListOffsetsTopic,
+    isolation: Isolation,
+) -> Vec<ListOffsetsPartitionResponse> {
+    let mut asked = BTreeMap::<i32, u32>::new();
+    for partition in &topic.partitions {
+        *asked.entry(partition.partition_index).or_default() += 1;
+    }
+    let mut answers = Vec::with_capacity(asked.len());
+    for partition in &topic.partitions {
+        answers.push(match asked.remove(&partition.partition_index) {
+            None => continue,
+            Some(1) => one(caller, topic, partition, isolation).await,
+            Some(_) => ListOffsetsPartitionResponse {
+                error_code: ErrorCode::InvalidRequest.code(),
+                ..unanswered(partition)
+            },
+        });
+    }
+    answers
+}
+
+fn unanswered(partition: &ListOffsetsPartition) -> ListOffsetsPartitionResponse {
+    ListOffsetsPartitionResponse {
+        partition_index: partition.partition_index,
+        timestamp: -1,
+        offset: -1,
+        leader_epoch: -1,
+        ..ListOffsetsPartitionResponse::default()
+    }
+}
+
+async fn one(
+    caller: &Caller,
+    topic: &ListOffsetsTopic,
+    partition: &ListOffsetsPartition,
+    isolation: Isolation,
+) -> ListOffsetsPartitionResponse {
+    let mut response = unanswered(partition);
+    match find(caller, topic, partition, isolation).await {
+        Ok(Some(found)) => {
+            response.timestamp = found.timestamp.0;
+            response.offset = found.offset.value();
+            response.leader_epoch = LeaderEpoch::to_wire(found.epoch);
+        }
+        Ok(None) => {}
+        Err(error) => response.error_code = error.code(),
+    }
+    response
+}
+
+async fn find(
+    caller: &Caller,
+    topic: &ListOffsetsTopic,
+    partition: &ListOffsetsPartition,
+    isolation: Isolation,
+) -> Result<Option<FoundOffset>, ErrorCode> {
+    let route = caller.kafka.cluster.route(&topic.name);
+    let route = route.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let group = route.asked(partition.partition_index)?;
+    let epoch = LeaderEpoch::from_wire(partition.current_leader_epoch);
+    let supported = |since: i16| caller.version >= since;
+    let target = match partition.timestamp {
+        -1 => OffsetTarget::Latest,
+        -2 => OffsetTarget::Earliest,
+        -3 if supported(7) => OffsetTarget::MaxTimestamp,
+        -4 if supported(8) => OffsetTarget::EarliestHere,
+        -5 if supported(9) => OffsetTarget::LatestElsewhere,
+        -6 if supported(11) => OffsetTarget::NextElsewhere,
+        timestamp if timestamp >= 0 => OffsetTarget::Timestamp(Timestamp(timestamp)),
+        _ => return Err(ErrorCode::UnsupportedVersion),
+    };
+    let kafka = &caller.kafka;
+    let found = kafka
+        .reader
+        .find_offset(group, target, isolation, epoch)
+        .await;
+    found.map_err(|error| {
+        if let ReadError::Access(AccessError::Log(cause)) = &error {
+            tracing::error!(topic = %topic.name, %cause, "cannot look up an offset");
+        } else {
+            tracing::debug!(topic = %topic.name, %error, "cannot look up an offset");
+        }
+        error.code()
+    })
+}

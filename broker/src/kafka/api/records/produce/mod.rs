@@ -1,0 +1,256 @@
+//! Produce: batches in, offsets out.
+//!
+//! Versions: 3-13
+//! Behaviour: versions 0-2 are announced and refused, because librdkafka stops compressing when they
+//! are missing (KAFKA-18659). Exactly one batch for each partition. The order of a partition's
+//! records is fixed before this handler first waits, so the next request of the connection may enter
+//! meanwhile. `acks=all` is answered when the batch is committed, which includes this node's own
+//! `fdatasync`; `acks=1` when it is on this node's stable storage; `acks=0` never, and an error then
+//! closes the connection. Batches that hold many times their size are looked at by another thread first.
+//! - 7: zstd is accepted. - 8: errors of single records. - 10: who leads instead (KIP-951). - 12: a partition joins the producer's transaction
+//!   with its first record (KIP-890). - 13: topics by id.
+//!
+//! Not done: nothing known.
+
+mod permission;
+
+use std::rc::Rc;
+
+use thalweg_model::{ErrorCode, Offset, Timestamp};
+use thalweg_replica::Acks;
+use thalweg_wire::header::RequestHeader;
+use thalweg_wire::messages::ProduceResponse;
+use thalweg_wire::messages::produce_response::{
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
+    TopicProduceResponse,
+};
+use thalweg_wire::produce::{Produce, TopicRef};
+use thalweg_wire::{ApiKey, Str};
+
+use super::new_leader::{NewLeaders, await_leaders, led_elsewhere};
+use crate::cluster::TopicRoute;
+use crate::kafka::KafkaApi;
+use crate::kafka::answer::{Answer, Call, Client, Reply};
+use crate::kafka::api::Api;
+use crate::records::write::{
+    InFlight, PartitionResult, Placed, Rejection, Submitted, WriteRequest,
+};
+use crate::security::Flow;
+
+pub(in crate::kafka::api) const API: Api = Api {
+    announced_min: 0,
+    ..Api::new(ApiKey::Produce, 3, 13, handle)
+};
+
+fn handle(call: Call) -> Reply {
+    let Call {
+        kafka,
+        peer,
+        header,
+        arrived,
+        body,
+    } = call;
+    let bytes = body.len();
+    let mut request = match Produce::decode(body, header.version) {
+        Ok(request) => request,
+        Err(error) => {
+            return Reply::Now(Answer::Close(format!(
+                "a Produce request cannot be read: {error}"
+            )));
+        }
+    };
+    let forbidden = match permission::ask(&kafka, &peer, &mut request, header.version) {
+        Ok(forbidden) => forbidden,
+        Err(code) => return refuse_all(&kafka, request, &header, code),
+    };
+    let acks = match request.acks {
+        0 => Acks::None,
+        1 => Acks::Leader,
+        -1 => Acks::All,
+        _ => return refuse_all(&kafka, request, &header, ErrorCode::InvalidRequiredAcks),
+    };
+    let client_id = header.client_id.as_deref().unwrap_or_default();
+    let throttle_ms = peer.charge(&kafka, client_id, Flow::Produce, bytes);
+    let submitted = kafka.writer.write(WriteRequest {
+        produce: request,
+        forbidden,
+        version: header.version,
+        acks,
+        buffer_bytes: bytes,
+        arrived,
+    });
+    match submitted {
+        Submitted::Placed(Placed::Unacknowledged(result)) => Reply::Now(unacknowledged(result)),
+        Submitted::Placed(Placed::InFlight(batches)) => {
+            Reply::later(respond(kafka, peer, header, batches, throttle_ms))
+        }
+        Submitted::Deferred(order, placed) => {
+            let response = async move {
+                match placed.await {
+                    Ok(Placed::Unacknowledged(result)) => unacknowledged(result),
+                    Ok(Placed::InFlight(batches)) => {
+                        respond(kafka, peer, header, batches, throttle_ms).await
+                    }
+                    Err(_) => Answer::Close("the node is stopping".to_owned()),
+                }
+            };
+            Reply::Ordering(order, Box::pin(response))
+        }
+    }
+}
+
+/// With `acks=0`, closing the connection is the only way to report an error.
+fn unacknowledged(result: Result<(), String>) -> Answer {
+    match result {
+        Ok(()) => Answer::Silent,
+        Err(why) => Answer::Close(format!("an unacknowledged produce was refused: {why}")),
+    }
+}
+
+fn refuse_all(
+    kafka: &KafkaApi,
+    request: Produce,
+    header: &RequestHeader,
+    code: ErrorCode,
+) -> Reply {
+    if request.acks == 0 {
+        return Reply::Now(unacknowledged(Err(code.to_string())));
+    }
+    let responses = request.topics.into_iter().map(|topic| {
+        let results = topic
+            .partitions
+            .iter()
+            .map(|partition| (partition.index, Err(Rejection::code(code))));
+        topic_response(topic.topic, results.collect())
+    });
+    let response = ProduceResponse {
+        responses: responses.collect(),
+        ..ProduceResponse::default()
+    };
+    Reply::Now(Answer::response(kafka, &response, header))
+}
+
+async fn respond(
+    kafka: Rc<KafkaApi>,
+    peer: Rc<Client>,
+    header: RequestHeader,
+    batches: InFlight,
+    throttle_time_ms: i32,
+) -> Answer {
+    let (kafka, header) = (&*kafka, &header);
+    let responses = batches
+        .results(&kafka.writer)
+        .await
+        .into_iter()
+        .map(|(topic, results)| topic_response(topic, results))
+        .inspect(|response| count_failed(kafka, response))
+        .collect();
+    let mut response = ProduceResponse {
+        responses,
+        throttle_time_ms,
+        ..ProduceResponse::default()
+    };
+    let refused = response.responses.iter().flat_map(|topic| {
+        let parts = topic.partition_responses.iter();
+        let failed = parts.filter(|part| part.error_code != 0);
+        failed.filter_map(|part| {
+            let route = route_of(kafka, topic);
+            led_elsewhere(part.error_code, route.as_deref(), part.index)
+        })
+    });
+    let refused: Vec<_> = refused.collect();
+    if !refused.is_empty() {
+        if let Some(away) = await_leaders(kafka, &refused).await {
+            return away;
+        }
+        name_leaders(kafka, &peer, &mut response);
+    }
+    Answer::response(kafka, &response, header)
+}
+
+fn route_of(kafka: &KafkaApi, topic: &TopicProduceResponse) -> Option<Rc<TopicRoute>> {
+    if topic.topic_id.is_nil() {
+        kafka.cluster.route(&topic.name)
+    } else {
+        kafka.cluster.route_by_id(topic.topic_id)
+    }
+}
+
+/// Says of partitions that are led by another node by which.
+fn name_leaders(kafka: &KafkaApi, peer: &Client, response: &mut ProduceResponse) {
+    let mut leaders = NewLeaders::new(kafka, peer);
+    for topic in &mut response.responses {
+        let route = route_of(kafka, topic);
+        for partition in &mut topic.partition_responses {
+            let leader = leaders.of(partition.error_code, route.as_deref(), partition.index);
+            if let Some((leader_id, leader_epoch)) = leader {
+                partition.current_leader = LeaderIdAndEpoch {
+                    leader_id,
+                    leader_epoch,
+                };
+            }
+        }
+    }
+    let endpoints = leaders.endpoints().map(|of| NodeEndpoint {
+        node_id: of.node_id,
+        host: of.host,
+        port: of.port,
+        rack: of.rack,
+    });
+    response.node_endpoints = endpoints.collect();
+}
+
+/// Counts batches that could not be stored with their topic.
+fn count_failed(kafka: &KafkaApi, topic: &TopicProduceResponse) {
+    let parts = topic.partition_responses.iter();
+    let failed = parts.filter(|part| part.error_code == ErrorCode::KafkaStorageError.code());
+    let failed = failed.count();
+    if failed > 0 {
+        let by_name = kafka.cluster.route(&topic.name);
+        let route = by_name.or_else(|| kafka.cluster.route_by_id(topic.topic_id));
+        if let Some(route) = route {
+            route.traffic.failed_in.add_len(failed);
+        }
+    }
+}
+
+fn topic_response(topic: TopicRef, results: Vec<PartitionResult>) -> TopicProduceResponse {
+    let mut response = TopicProduceResponse::default();
+    match topic {
+        TopicRef::Name(name) => response.name = name,
+        TopicRef::Id(id) => response.topic_id = id,
+    }
+    response.partition_responses = results
+        .into_iter()
+        .map(|(index, result)| match result {
+            Ok(stored) => PartitionProduceResponse {
+                index,
+                // Clients read -1 as an unknown offset.
+                base_offset: stored.base.map_or(-1, Offset::value),
+                log_append_time_ms: stored.log_append_time.unwrap_or(Timestamp::NONE).0,
+                log_start_offset: stored.log_start.value(),
+                ..PartitionProduceResponse::default()
+            },
+            Err(rejection) => refused(index, rejection),
+        })
+        .collect();
+    response
+}
+
+fn refused(index: i32, rejection: Rejection) -> PartitionProduceResponse {
+    let record_errors = rejection
+        .records
+        .into_iter()
+        .map(|(at, text)| BatchIndexAndErrorMessage {
+            batch_index: at,
+            batch_index_error_message: text.map(Str::from),
+        });
+    PartitionProduceResponse {
+        index,
+        error_code: rejection.error.code(),
+        base_offset: -1,
+        record_errors: record_errors.collect(),
+        error_message: rejection.text.map(Str::from),
+        ..PartitionProduceResponse::default()
+    }
+}

@@ -1,0 +1,115 @@
+//! DescribeClientQuotas: how much users, clients and addresses may ask for.
+//!
+//! Versions: 0-1
+//! Behaviour: the quotas of all entities that are as asked; with `strict` those that are nothing else, too.
+//! Not done: nothing known.
+
+use std::collections::BTreeSet;
+
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::quota::QuotaEntity;
+use thalweg_model::ErrorCode;
+use thalweg_wire::messages::describe_client_quotas_request::ComponentData;
+use thalweg_wire::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
+use thalweg_wire::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
+use thalweg_wire::{ApiKey, Str};
+
+use crate::kafka::answer::{Call, Reply};
+use crate::kafka::api::Api;
+
+pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::DescribeClientQuotas, 0, 1, handle);
+
+/// Kafka's numbers of the ways to name an entity.
+const EXACTLY: i8 = 0;
+const DEFAULT: i8 = 1;
+const ANY: i8 = 2;
+
+fn handle(call: Call) -> Reply {
+    call.answer(|request, caller| answer(&request, &caller.kafka.cluster.image()))
+}
+
+fn answer(
+    request: &DescribeClientQuotasRequest,
+    image: &MetadataImage,
+) -> DescribeClientQuotasResponse {
+    match check(&request.components) {
+        Ok(()) => DescribeClientQuotasResponse {
+            error_message: Some(Str::default()),
+            entries: Some(found(request, image)),
+            ..DescribeClientQuotasResponse::default()
+        },
+        Err((code, words)) => DescribeClientQuotasResponse {
+            error_code: code.code(),
+            error_message: Some(Str::from(words)),
+            entries: None,
+            ..DescribeClientQuotasResponse::default()
+        },
+    }
+}
+
+fn found(request: &DescribeClientQuotasRequest, image: &MetadataImage) -> Vec<EntryData> {
+    let fits = |entity: &QuotaEntity, component: &ComponentData| {
+        let name = entity.get(&*component.entity_type);
+        name.is_some_and(|name| match component.match_type {
+            EXACTLY => name.as_deref() == component.r#match.as_deref(),
+            DEFAULT => name.is_none(),
+            _ => true,
+        })
+    };
+    let quotas = image.quotas().filter(|(entity, _)| {
+        let is_whole = !request.strict || entity.len() == request.components.len();
+        is_whole
+            && request
+                .components
+                .iter()
+                .all(|component| fits(entity, component))
+    });
+    let entries = quotas.map(|(entity, quotas)| EntryData {
+        entity: entity
+            .iter()
+            .map(|(kind, name)| EntityData {
+                entity_type: Str::from(&**kind),
+                entity_name: name.as_deref().map(Str::from),
+            })
+            .collect(),
+        values: quotas
+            .iter()
+            .map(|(key, rate)| ValueData {
+                key: Str::from(&**key),
+                value: rate.value(),
+            })
+            .collect(),
+    });
+    entries.collect()
+}
+
+fn check(components: &[ComponentData]) -> Result<(), (ErrorCode, String)> {
+    let invalid = |words: String| Err((ErrorCode::InvalidRequest, words));
+    let mut kinds = BTreeSet::new();
+    for component in components {
+        let kind = &*component.entity_type;
+        match kind {
+            "" => return invalid("an entity needs a type".to_owned()),
+            "user" | "client-id" | "ip" => {}
+            other => {
+                let words = format!("no entity has the type {other}");
+                return Err((ErrorCode::UnsupportedVersion, words));
+            }
+        }
+        if !kinds.insert(kind) {
+            return invalid(format!("the type {kind} is named twice"));
+        }
+        match (component.match_type, &component.r#match) {
+            (EXACTLY, Some(_)) | (DEFAULT | ANY, None) => {}
+            (EXACTLY, None) => return invalid(format!("which {kind} is not said")),
+            (DEFAULT | ANY, Some(_)) => {
+                return invalid(format!("a {kind} is named where none can be"));
+            }
+            (unknown, _) => return invalid(format!("there is no match of type {unknown}")),
+        }
+    }
+    if kinds.contains("ip") && kinds.len() > 1 {
+        return invalid("an address has no users and no clients".to_owned());
+    }
+    Ok(())
+}

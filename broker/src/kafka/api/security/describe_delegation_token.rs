@@ -1,0 +1,85 @@
+//! DescribeDelegationToken: which tokens there are, with what their owners show.
+//!
+//! Versions: 1-3
+//! Behaviour: one's own and those that one may renew, and others with leave. Those that are over are left out.
+//! Not done: nothing known.
+
+use thalweg_credentials::delegation::secret;
+use thalweg_metadata::record::DelegationTokenSet;
+use thalweg_model::ErrorCode;
+use thalweg_model::acl::Operation;
+use thalweg_wire::messages::describe_delegation_token_response::{
+    DescribedDelegationToken, DescribedDelegationTokenRenewer,
+};
+use thalweg_wire::messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse};
+use thalweg_wire::{ApiKey, Str};
+
+use super::delegation::{asker, key, parts};
+use crate::kafka::answer::{Call, Caller, Reply};
+use crate::kafka::api::Api;
+use crate::kafka::api::permission::Rights;
+
+pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::DescribeDelegationToken, 1, 3, handle);
+
+fn handle(call: Call) -> Reply {
+    call.answer(|request, caller| {
+        let found = find(&request, caller);
+        DescribeDelegationTokenResponse {
+            error_code: found.as_ref().err().map_or(0, |code| code.code()),
+            tokens: found.unwrap_or_default(),
+            ..DescribeDelegationTokenResponse::default()
+        }
+    })
+}
+
+fn find(
+    request: &DescribeDelegationTokenRequest,
+    caller: &Caller,
+) -> Result<Vec<DescribedDelegationToken>, ErrorCode> {
+    let asker = asker(caller)?;
+    let key = key(caller)?;
+    let owners = request.owners.as_ref().map(|owners| {
+        let owners = owners.iter();
+        let owners = owners.map(|of| format!("{}:{}", of.principal_type, of.principal_name));
+        owners.collect::<Vec<_>>()
+    });
+    let rights = Rights::of(&caller.kafka, &caller.peer, caller.version);
+    let now_ms = caller.kafka.clock.now().wall.0;
+    let is_seen = |token: &DelegationTokenSet| {
+        let owners = owners.as_ref();
+        !token.is_over(now_ms)
+            && owners.is_none_or(|owners| owners.iter().any(|owner| token.is_of(owner)))
+            && (token.is_of(&asker)
+                || rights.as_ref().is_none_or(|rights| {
+                    rights.delegation_token(Operation::Describe, &token.id)
+                        || rights.user(Operation::DescribeTokens, &token.owner)
+                }))
+    };
+    let image = caller.kafka.cluster.image();
+    let seen = image.delegation_tokens().filter(|token| is_seen(token));
+    Ok(seen.map(|token| described(key, token)).collect())
+}
+
+fn described(key: &str, token: &DelegationTokenSet) -> DescribedDelegationToken {
+    let (principal_type, principal_name) = parts(&token.owner);
+    let (token_requester_principal_type, token_requester_principal_name) = parts(&token.requester);
+    let renewers = token.renewers.iter().map(|of| {
+        let (principal_type, principal_name) = parts(of);
+        DescribedDelegationTokenRenewer {
+            principal_type,
+            principal_name,
+        }
+    });
+    DescribedDelegationToken {
+        principal_type,
+        principal_name,
+        token_requester_principal_type,
+        token_requester_principal_name,
+        issue_timestamp: token.issued_ms,
+        expiry_timestamp: token.ends_ms,
+        max_timestamp: token.last_ms,
+        token_id: Str::from(&*token.id),
+        hmac: secret(key, &token.id).into(),
+        renewers: renewers.collect(),
+    }
+}

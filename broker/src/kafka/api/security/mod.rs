@@ -1,0 +1,17 @@
+//! Requests about who may do what, and how much.
+
+pub(super) mod alter_client_quotas;
+pub(super) mod alter_user_scram_credentials;
+pub(in crate::kafka::api) mod authorized_operations;
+pub(super) mod create_acls;
+pub(super) mod create_delegation_token;
+mod delegation;
+pub(super) mod delete_acls;
+pub(super) mod describe_acls;
+pub(super) mod describe_client_quotas;
+pub(super) mod describe_delegation_token;
+pub(super) mod describe_user_scram_credentials;
+pub(super) mod expire_delegation_token;
+pub(super) mod renew_delegation_token;
+pub(crate) mod sasl_authenticate;
+pub(super) mod sasl_handshake;

@@ -1,0 +1,36 @@
+//! RenewDelegationToken: lets a token be good for longer.
+//!
+//! Versions: 1-2
+//! Behaviour: for its owner, and for those that were named when it was made.
+//! Not done: nothing known.
+
+use thalweg_metadata::controller::TokenChange;
+use thalweg_wire::ApiKey;
+use thalweg_wire::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
+
+use super::delegation::{change, no_time};
+use crate::kafka::answer::{Call, Caller, Reply};
+use crate::kafka::api::Api;
+
+pub(in crate::kafka::api) const API: Api =
+    Api::new(ApiKey::RenewDelegationToken, 1, 2, handle).for_controller();
+
+fn handle(call: Call) -> Reply {
+    call.answer_later(answer)
+}
+
+async fn answer(
+    request: RenewDelegationTokenRequest,
+    caller: Caller,
+) -> RenewDelegationTokenResponse {
+    let change = match request.renew_period_ms {
+        ms @ 1.. => TokenChange::Lasts(ms.min(caller.kafka.config.delegation_ms().1)),
+        _ => TokenChange::Lasts(caller.kafka.config.delegation_ms().1),
+    };
+    let changed = self::change(&caller, &request.hmac, change).await;
+    RenewDelegationTokenResponse {
+        error_code: changed.err().map_or(0, |code| code.code()),
+        expiry_timestamp_ms: changed.unwrap_or_else(no_time),
+        ..RenewDelegationTokenResponse::default()
+    }
+}

@@ -1,0 +1,163 @@
+//! SaslAuthenticate: a message of a login.
+//!
+//! Versions: 0-2
+//! Behaviour: PLAIN, SCRAM and OAUTHBEARER. A refusal comes after a moment, takes as long for names that nobody has as for wrong
+//! passwords, and is the last that the client hears. From version 1 on it is told how long its session lasts (KIP-368).
+//! Not done: GSSAPI.
+
+use std::num::NonZeroU32;
+use std::rc::Rc;
+use std::sync::OnceLock;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use thalweg_credentials::delegation;
+use thalweg_credentials::sasl::{Mechanism, SaslError, ScramKeys};
+use thalweg_model::{ErrorCode, Now};
+use thalweg_wire::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use thalweg_wire::{ApiKey, Str};
+
+use crate::kafka::KafkaApi;
+use crate::kafka::answer::{Answer, Call, Client, Reply};
+use crate::kafka::api::Api;
+use crate::random::random_uuid;
+use crate::security::login::{Delegate, Users};
+
+pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::SaslAuthenticate, 0, 2, handle);
+
+/// How often the passwords of users are hashed who do not exist: as often as Kafka's tools do it.
+const USUAL_ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).expect("it is not 0");
+
+fn handle(call: Call) -> Reply {
+    let login = &call.peer.login;
+    if !login.is_awaited() {
+        return if login.is_over() {
+            call.answer(|_: SaslAuthenticateRequest, _| {
+                let why = "SaslAuthenticate request received after successful authentication";
+                refusal(ErrorCode::IllegalSaslState, why)
+            })
+        } else {
+            Reply::Now(Answer::Close(
+                "a client logs in without saying how".to_owned(),
+            ))
+        };
+    }
+    call.answer_later(|request: SaslAuthenticateRequest, caller| {
+        // What comes behind it is judged by what it says. Only a token whose key is new has to wait.
+        let message = &request.auth_bytes;
+        let taken = match caller.peer.login.lacks_key(message) {
+            Some(tokens) => Err(tokens),
+            None => Ok(take(&caller.kafka, &caller.peer, message)),
+        };
+        async move {
+            let taken = match taken {
+                Ok(taken) => taken,
+                Err(tokens) => {
+                    tokens.look_again().await;
+                    take(&caller.kafka, &caller.peer, &request.auth_bytes)
+                }
+            };
+            match taken {
+                Ok(auth_bytes) => SaslAuthenticateResponse {
+                    auth_bytes,
+                    session_lifetime_ms: lifetime_ms(&caller.peer),
+                    ..SaslAuthenticateResponse::default()
+                },
+                Err(error) => {
+                    tokio::time::sleep(caller.kafka.config.failed_login_delay()).await;
+                    refusal(ErrorCode::SaslAuthenticationFailed, &error.to_string())
+                }
+            }
+        }
+    })
+}
+
+/// How long the client may go on before it logs in again; 0 is for ever.
+fn lifetime_ms(peer: &Client) -> i64 {
+    let session = peer.login.session().unwrap_or_default();
+    i64::try_from(session.as_millis()).unwrap_or(i64::MAX)
+}
+
+fn refusal(error: ErrorCode, why: &str) -> SaslAuthenticateResponse {
+    SaslAuthenticateResponse {
+        error_code: error.code(),
+        error_message: Some(Str::from(why)),
+        ..SaslAuthenticateResponse::default()
+    }
+}
+
+/// A message that comes without a request around it: the answer does, too, and a refusal is the end.
+pub(crate) fn take_bare(kafka: &Rc<KafkaApi>, peer: &Client, message: &[u8]) -> Answer {
+    match take(kafka, peer, message) {
+        Ok(answer) => {
+            let mut frame = BytesMut::with_capacity(4 + answer.len());
+            frame.put_u32(u32::try_from(answer.len()).expect("a message of a login is short"));
+            frame.put_slice(&answer);
+            Answer::bytes(frame.freeze())
+        }
+        Err(error) => Answer::Close(error.to_string()),
+    }
+}
+
+fn take(kafka: &Rc<KafkaApi>, peer: &Client, message: &[u8]) -> Result<Bytes, SaslError> {
+    let taken = peer.login.take(message, &**kafka);
+    match &taken {
+        Ok(_) if peer.login.is_over() => {
+            let principal = peer.login.principal();
+            tracing::debug!(peer = %peer.address, %principal, "logged in");
+        }
+        Ok(_) => {}
+        Err(error) => {
+            let listener = &peer.listener;
+            tracing::warn!(peer = %peer.address, %listener, %error, "nobody is logged in");
+        }
+    }
+    taken.map(Bytes::from)
+}
+
+impl Users for KafkaApi {
+    fn scram(&self, mechanism: Mechanism, name: &str) -> ScramKeys {
+        let image = self.cluster.image();
+        let kept = mechanism
+            .number()
+            .and_then(|number| image.scram(name, number));
+        if let Some(kept) = kept
+            && let Ok(iterations) = u32::try_from(kept.iterations)
+        {
+            return ScramKeys {
+                salt: kept.salt.to_vec(),
+                iterations,
+                stored: kept.stored_key.to_vec(),
+                server: kept.server_key.to_vec(),
+            };
+        }
+        // The same salt each time, as a user would have.
+        static SECRET: OnceLock<String> = OnceLock::new();
+        let secret = SECRET.get_or_init(|| random_uuid().to_string());
+        ScramKeys::of_nobody(mechanism, secret, name, USUAL_ITERATIONS)
+    }
+
+    fn delegate(&self, mechanism: Mechanism, id: &str) -> Option<(ScramKeys, Delegate)> {
+        let key = self.config.delegation_key()?;
+        let image = self.cluster.image();
+        let token = image.delegation_token(id)?;
+        if token.is_over(self.clock.now().wall.0) {
+            return None;
+        }
+        let secret = delegation::secret(key, id);
+        let salt = random_uuid();
+        let keys = delegation::keys(mechanism, &secret, salt.as_bytes(), USUAL_ITERATIONS);
+        let delegate = Delegate {
+            owner: Rc::from(&*token.owner),
+            ends_ms: token.ends_ms,
+        };
+        Some((keys, delegate))
+    }
+
+    fn nonce(&self) -> String {
+        format!("{}{}", random_uuid(), random_uuid())
+    }
+
+    fn now(&self) -> Now {
+        self.clock.now()
+    }
+}

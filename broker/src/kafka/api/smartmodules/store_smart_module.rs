@@ -1,0 +1,49 @@
+//! StoreSmartModule: a module from its bytes.
+//!
+//! Versions: 0
+//! Behaviour: the module may be gzipped. It is checked and compiled before anything is stored, and the answer says what is wrong with
+//! it. A name that means another module already is refused unless `Replace` is set; topics that use it go on with what it meant.
+//! `ValidateOnly` stores nothing.
+//! Not done: modules in several parts: one has 1 MiB at most.
+
+use thalweg_model::ErrorCode;
+use thalweg_wire::messages::{StoreSmartModuleRequest, StoreSmartModuleResponse};
+use thalweg_wire::{ApiKey, Str};
+
+use crate::errors;
+use crate::kafka::answer::{Call, Caller, Reply};
+use crate::kafka::api::Api;
+use crate::transform::library::NewModule;
+
+pub(in crate::kafka::api) const API: Api =
+    Api::new(ApiKey::StoreSmartModule, 0, 0, handle).for_controller();
+
+fn handle(call: Call) -> Reply {
+    call.answer_later(answer)
+}
+
+async fn answer(request: StoreSmartModuleRequest, caller: Caller) -> StoreSmartModuleResponse {
+    let new = NewModule {
+        name: request.name.as_str(),
+        bytes: &request.module,
+        replace: request.replace,
+        validate_only: request.validate_only,
+    };
+    match caller.kafka.transforms.store_module(new).await {
+        Ok(stored) => StoreSmartModuleResponse {
+            error_code: ErrorCode::None.code(),
+            kind: Str::from(&*stored.kind),
+            hash: Str::from(errors::hex(&stored.hash)),
+            bytes: i32::try_from(stored.bytes).unwrap_or(i32::MAX),
+            ..StoreSmartModuleResponse::default()
+        },
+        Err(refusal) => {
+            let (error_code, error_message) = errors::refusal(&refusal);
+            StoreSmartModuleResponse {
+                error_code,
+                error_message,
+                ..StoreSmartModuleResponse::default()
+            }
+        }
+    }
+}

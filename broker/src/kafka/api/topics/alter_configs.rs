@@ -1,0 +1,122 @@
+//! AlterConfigs: all settings of a resource at once; what is not named gets its default again.
+//!
+//! Versions: 0-2
+//! Behaviour: each resource is changed or refused by itself.
+//! Not done: log levels; Kafka does not change them by this request either.
+
+use thalweg_metadata::Controller;
+use thalweg_metadata::controller::{
+    AlterConfigs, AlteredResource, ConfigUpdates, Outcome, ResourceUpdate,
+};
+use thalweg_model::ErrorCode;
+use thalweg_wire::messages::alter_configs_request::AlterConfigsResource;
+use thalweg_wire::messages::alter_configs_response::AlterConfigsResourceResponse;
+use thalweg_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
+use thalweg_wire::{ApiKey, Str};
+
+use crate::errors;
+use crate::kafka::answer::{Call, Caller, Reply};
+use crate::kafka::api::Api;
+use crate::kafka::api::permission::Rights;
+
+pub(in crate::kafka::api) const API: Api =
+    Api::new(ApiKey::AlterConfigs, 0, 2, handle).for_controller();
+
+fn handle(call: Call) -> Reply {
+    call.answer_later(answer)
+}
+
+async fn answer(request: AlterConfigsRequest, caller: Caller) -> AlterConfigsResponse {
+    let command = AlterConfigs {
+        resources: request.resources.iter().map(update).collect(),
+        validate_only: request.validate_only,
+    };
+    let replies = alter(command, &caller).await;
+    let responses = replies.iter().map(|reply| {
+        let (error_code, error_message) = outcome(reply);
+        AlterConfigsResourceResponse {
+            error_code,
+            error_message,
+            resource_type: reply.kind,
+            resource_name: Str::from(reply.name.as_str()),
+        }
+    });
+    AlterConfigsResponse {
+        responses: responses.collect(),
+        ..AlterConfigsResponse::default()
+    }
+}
+
+fn update(resource: &AlterConfigsResource) -> ResourceUpdate {
+    let values = resource.configs.iter().map(|config| {
+        let value = config.value.as_ref().map(|value| value.as_str().to_owned());
+        (config.name.as_str().to_owned(), value)
+    });
+    ResourceUpdate {
+        kind: resource.resource_type,
+        name: resource.resource_name.as_str().to_owned(),
+        updates: ConfigUpdates::ReplaceAll(values.collect()),
+    }
+}
+
+/// Changes settings; if nothing could be committed, every resource says so.
+pub(super) async fn alter(command: AlterConfigs, caller: &Caller) -> Vec<AlteredResource> {
+    let rights = Rights::of(&caller.kafka, &caller.peer, caller.version);
+    let altered = caller
+        .kafka
+        .cluster
+        .command(|controller| match &rights {
+            Some(rights) => alter_authorized(controller, &command, rights),
+            None => controller.alter_configs(&command),
+        })
+        .await;
+    altered.unwrap_or_else(|error| {
+        let refusal = error.refusal();
+        let refused = |resource: ResourceUpdate| AlteredResource {
+            kind: resource.kind,
+            name: resource.name,
+            result: Err(refusal.clone()),
+        };
+        command.resources.into_iter().map(refused).collect()
+    })
+}
+
+/// Applies the updates whose configs the principal may set. The replies keep the order of the request.
+fn alter_authorized(
+    controller: &Controller<'_>,
+    command: &AlterConfigs,
+    rights: &Rights,
+) -> Outcome<Vec<AlteredResource>> {
+    let updates = command.resources.iter();
+    let checked: Vec<_> = updates
+        .map(|update| (update, rights.authorize_update(update)))
+        .collect();
+    let allowed = checked.iter().filter(|(_, result)| result.is_ok());
+    let Outcome { records, reply } = controller.alter_configs(&AlterConfigs {
+        resources: allowed.map(|(update, _)| (*update).clone()).collect(),
+        validate_only: command.validate_only,
+    });
+    let mut applied = reply.into_iter();
+    let replies = checked
+        .into_iter()
+        .filter_map(|(update, result)| match result {
+            Ok(()) => applied.next(),
+            Err(_) => Some(AlteredResource {
+                kind: update.kind,
+                name: update.name.clone(),
+                result,
+            }),
+        });
+    Outcome {
+        records,
+        reply: replies.collect(),
+    }
+}
+
+/// Code and text for a resource.
+pub(super) fn outcome(reply: &AlteredResource) -> (i16, Option<Str>) {
+    match &reply.result {
+        Ok(()) => (ErrorCode::None.code(), None),
+        Err(refusal) => errors::refusal(refusal),
+    }
+}

@@ -1,0 +1,115 @@
+//! DeleteTopics: topics with their records, settings and committed offsets.
+//!
+//! Versions: 1-6
+//! Behaviour: each topic is deleted or refused by itself.
+//! From 5: a text beside the error. From 6: topics may be named by id.
+//! Not done: the time limit of the request does not end the wait; deletion takes one group commit.
+
+use thalweg_metadata::controller::{DeletedTopic, TopicTarget};
+use thalweg_model::acl::Operation;
+use thalweg_model::{ErrorCode, Uuid};
+use thalweg_wire::messages::delete_topics_response::DeletableTopicResult;
+use thalweg_wire::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
+use thalweg_wire::{ApiKey, Str};
+
+use crate::errors;
+use crate::kafka::answer::{Call, Caller, Reply};
+use crate::kafka::api::Api;
+use crate::kafka::api::permission::Rights;
+
+pub(in crate::kafka::api) const API: Api =
+    Api::new(ApiKey::DeleteTopics, 1, 6, handle).for_controller();
+
+/// First version that may name topics by id.
+const IDS_FROM: i16 = 6;
+
+/// First version that knows that deletion may be switched off.
+const DISABLED_FROM: i16 = 3;
+
+fn handle(call: Call) -> Reply {
+    call.answer_later(answer)
+}
+
+async fn answer(request: DeleteTopicsRequest, caller: Caller) -> DeleteTopicsResponse {
+    let targets = targets(&request, caller.version);
+    let deleted = caller
+        .kafka
+        .cluster
+        .command(|controller| {
+            let mut outcome = controller.delete_topics(&targets);
+            hide_views(&mut outcome.reply, &caller);
+            outcome
+        })
+        .await;
+    let replies = deleted.unwrap_or_else(|error| {
+        let refusal = error.refusal();
+        let refused = |target: TopicTarget| DeletedTopic {
+            name: target.name,
+            id: target.id.unwrap_or(Uuid::NIL),
+            refusal: Some(refusal.clone()),
+        };
+        targets.into_iter().map(refused).collect()
+    });
+    DeleteTopicsResponse {
+        responses: replies
+            .iter()
+            .map(|reply| result(reply, caller.version))
+            .collect(),
+        ..DeleteTopicsResponse::default()
+    }
+}
+
+/// The refusal to delete a topic with views lists them, unless the principal may not describe them all.
+fn hide_views(replies: &mut [DeletedTopic], caller: &Caller) {
+    let Some(rights) = Rights::of(&caller.kafka, &caller.peer, caller.version) else {
+        return;
+    };
+    let image = caller.kafka.cluster.image();
+    for reply in replies {
+        let named = reply.name.as_deref().and_then(|name| image.topic(name));
+        if let Some(refusal) = &mut reply.refusal
+            && refusal.code == ErrorCode::InvalidRequest
+            && let Some(topic) = named.or_else(|| image.topic_by_id(reply.id))
+            && image
+                .views_of(topic.id)
+                .any(|view| !rights.topic(Operation::Describe, &view.name))
+        {
+            let message = "The topic has views that the client is not authorized to describe: an administrator must delete them first.";
+            refusal.message = Some(message.to_owned());
+        }
+    }
+}
+
+fn targets(request: &DeleteTopicsRequest, version: i16) -> Vec<TopicTarget> {
+    let text = |name: &Str| name.as_str().to_owned();
+    if version < IDS_FROM {
+        let names = request.topic_names.iter();
+        return names
+            .map(|name| TopicTarget {
+                name: Some(text(name)),
+                id: None,
+            })
+            .collect();
+    }
+    let topics = request.topics.iter().map(|topic| TopicTarget {
+        name: topic.name.as_ref().map(text),
+        id: (!topic.topic_id.is_nil()).then_some(topic.topic_id),
+    });
+    topics.collect()
+}
+
+fn result(reply: &DeletedTopic, version: i16) -> DeletableTopicResult {
+    let (mut error_code, error_message) = match &reply.refusal {
+        Some(refusal) => errors::refusal(refusal),
+        None => (ErrorCode::None.code(), None),
+    };
+    if version < DISABLED_FROM && error_code == ErrorCode::TopicDeletionDisabled.code() {
+        error_code = ErrorCode::InvalidRequest.code();
+    }
+    DeletableTopicResult {
+        name: reply.name.as_deref().map(Str::from),
+        topic_id: reply.id,
+        error_code,
+        error_message,
+    }
+}

@@ -1,0 +1,215 @@
+//! Metadata: brokers, topics, partitions and their leaders, from this node's image.
+//!
+//! Versions: 0-13
+//! Behaviour: no topics named means all (version 0: an empty list does). A topic that does not exist
+//! is created if the request (version 4, before that always) and `auto.create.topics.enable` allow
+//! it, and is answered only when it is served: clients that see a leader use it at once. Brokers that cannot be reached
+//! from here are left out, and their replicas are offline. The others are asked whether they are still there, and where a leader
+//! was lost a moment ago the answer waits for the next one, for a second at most.
+//! - 8: what the client may do, if it asks.
+//! - 10: topic ids. - 12: topics may be asked for by id.
+//!
+//! Not done: nothing known.
+
+use std::collections::BTreeSet;
+
+use thalweg_metadata::image::{BrokerImage, MetadataImage, TopicImage};
+use thalweg_model::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition, Uuid, check_topic_name};
+use thalweg_wire::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use thalweg_wire::messages::{MetadataRequest, MetadataResponse};
+use thalweg_wire::{ApiKey, Str};
+
+use crate::kafka::KafkaApi;
+use crate::kafka::answer::{Call, Caller, Reply};
+use crate::kafka::api::Api;
+use crate::kafka::api::security::authorized_operations::{
+    CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS,
+};
+
+pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::Metadata, 0, 13, handle);
+
+fn handle(call: Call) -> Reply {
+    call.answer_later(answer)
+}
+
+/// Leaves each topic with a name or an id, so that authorization and lookup mean the same topic. The id wins in the versions
+/// that look ids up: the Java client sends it with an empty name.
+pub(in crate::kafka::api) fn choose_name_or_id(request: &mut MetadataRequest, version: i16) {
+    const IDS_FROM: i16 = 12;
+    for topic in request.topics.iter_mut().flatten() {
+        if version >= IDS_FROM && !topic.topic_id.is_nil() {
+            topic.name = None;
+        } else if topic.name.is_some() {
+            topic.topic_id = Uuid::NIL;
+        }
+    }
+}
+
+async fn answer(mut request: MetadataRequest, caller: Caller) -> MetadataResponse {
+    choose_name_or_id(&mut request, caller.version);
+    let topic_operations = request.include_topic_authorized_operations;
+    let cluster_operations = request.include_cluster_authorized_operations;
+    let mut response = describe(request, caller).await;
+    if topic_operations {
+        // A topic that was asked for by an unknown id has no name to be authorised for.
+        let named = response
+            .topics
+            .iter_mut()
+            .filter(|topic| topic.name.is_some());
+        named.for_each(|topic| topic.topic_authorized_operations = TOPIC_OPERATIONS);
+    }
+    if cluster_operations {
+        response.cluster_authorized_operations = CLUSTER_OPERATIONS;
+    }
+    response
+}
+
+async fn describe(request: MetadataRequest, caller: Caller) -> MetadataResponse {
+    caller.kafka.cluster.confirm_others().await;
+    let all = match &request.topics {
+        None => true,
+        Some(topics) => topics.is_empty() && caller.version == 0,
+    };
+    if all {
+        if caller.kafka.cluster.is_electing() {
+            let image = caller.kafka.cluster.image();
+            let topics = image.topics().map(|topic| &**topic);
+            caller
+                .kafka
+                .cluster
+                .await_elections(partitions(topics))
+                .await;
+        }
+        let image = caller.kafka.cluster.image();
+        let topics = image
+            .topics()
+            .map(|topic| found(&caller.kafka, topic))
+            .collect();
+        return respond(&caller, &image, topics);
+    }
+    let asked = request.topics.unwrap_or_default();
+    let may_create = caller.version < 4 || request.allow_auto_topic_creation;
+    if may_create && caller.kafka.config.auto_create_topics_enable() {
+        let names = asked.iter().filter_map(|topic| topic.name.as_deref());
+        caller.kafka.cluster.create_missing(names).await;
+    }
+    if caller.kafka.cluster.is_electing() {
+        let image = caller.kafka.cluster.image();
+        let topics = asked.iter().filter_map(|topic| match &topic.name {
+            Some(name) => image.topic(name),
+            None => image.topic_by_id(topic.topic_id),
+        });
+        let partitions = partitions(topics.map(|topic| &**topic));
+        caller.kafka.cluster.await_elections(partitions).await;
+    }
+    let image = caller.kafka.cluster.image();
+    let mut seen = BTreeSet::new();
+    let topics = asked
+        .into_iter()
+        // A topic that is asked for twice is shown once.
+        .filter(|topic| seen.insert((topic.name.clone(), topic.topic_id)))
+        .map(|topic| match topic.name {
+            Some(name) => by_name(&caller.kafka, &image, name),
+            None => by_id(&caller.kafka, &image, topic.topic_id),
+        })
+        .collect();
+    respond(&caller, &image, topics)
+}
+
+/// The partitions of topics; a view's are its source's.
+fn partitions<'i>(topics: impl Iterator<Item = &'i TopicImage>) -> Vec<TopicPartition> {
+    let all = topics.flat_map(|topic| {
+        let indexed = topic.indexed();
+        indexed.map(|(partition, _)| TopicPartition {
+            topic: topic.view_of.unwrap_or(topic.id),
+            partition,
+        })
+    });
+    all.collect()
+}
+
+fn respond(
+    caller: &Caller,
+    image: &MetadataImage,
+    topics: Vec<MetadataResponseTopic>,
+) -> MetadataResponse {
+    let broker = |broker: &BrokerImage| {
+        let (host, port) = caller.peer.finds(broker, caller.kafka.cluster.node_id())?;
+        Some(MetadataResponseBroker {
+            node_id: broker.id.0,
+            host,
+            port,
+            rack: broker.rack.as_deref().map(Str::from),
+        })
+    };
+    // Whoever may be cut off names all, or its clients would find nobody else.
+    let sees_most = caller.kafka.cluster.sees_most();
+    let live = image
+        .brokers()
+        .filter(|of| !sees_most || caller.kafka.cluster.is_live(of.id));
+    let controller = caller.kafka.cluster.controller();
+    MetadataResponse {
+        brokers: live.filter_map(broker).collect(),
+        cluster_id: image.cluster_id().map(Str::from),
+        controller_id: controller.map_or(-1, |controller| controller.0),
+        topics,
+        cluster_authorized_operations: OPERATIONS_NOT_ASKED,
+        ..MetadataResponse::default()
+    }
+}
+
+fn by_name(kafka: &KafkaApi, image: &MetadataImage, name: Str) -> MetadataResponseTopic {
+    match image.topic(&name) {
+        Some(topic) => found(kafka, topic),
+        None => {
+            let error = match check_topic_name(&name) {
+                Ok(()) => ErrorCode::UnknownTopicOrPartition,
+                Err(_) => ErrorCode::InvalidTopicException,
+            };
+            missing(error, Some(name), Uuid::NIL)
+        }
+    }
+}
+
+fn by_id(kafka: &KafkaApi, image: &MetadataImage, id: Uuid) -> MetadataResponseTopic {
+    match image.topic_by_id(id) {
+        Some(topic) => found(kafka, topic),
+        None => missing(ErrorCode::UnknownTopicId, None, id),
+    }
+}
+
+fn missing(error: ErrorCode, name: Option<Str>, topic_id: Uuid) -> MetadataResponseTopic {
+    MetadataResponseTopic {
+        error_code: error.code(),
+        name,
+        topic_id,
+        topic_authorized_operations: OPERATIONS_NOT_ASKED,
+        ..MetadataResponseTopic::default()
+    }
+}
+
+fn found(kafka: &KafkaApi, topic: &TopicImage) -> MetadataResponseTopic {
+    let partitions = topic.indexed().map(|(index, partition)| {
+        let state = kafka.cluster.partition_state(topic, index, partition);
+        let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
+        MetadataResponsePartition {
+            error_code: state.error().code(),
+            partition_index: index.0,
+            leader_id: state.leader.map_or(-1, |leader| leader.0),
+            leader_epoch: LeaderEpoch::to_wire(Some(state.epoch)),
+            replica_nodes: partition.brokers().map(|broker| broker.0).collect(),
+            isr_nodes: ids(&state.in_sync),
+            offline_replicas: ids(&state.offline),
+        }
+    });
+    MetadataResponseTopic {
+        error_code: ErrorCode::None.code(),
+        name: Some(Str::from(&*topic.name)),
+        topic_id: topic.id,
+        is_internal: topic.is_internal(),
+        partitions: partitions.collect(),
+        topic_authorized_operations: OPERATIONS_NOT_ASKED,
+    }
+}

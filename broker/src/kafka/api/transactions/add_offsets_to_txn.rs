@@ -1,0 +1,63 @@
+//! AddOffsetsToTxn: a group's positions join a transaction.
+//!
+//! Versions: 0-4
+//! Behaviour: the partition that keeps the group's positions joins as any other does with
+//! AddPartitionsToTxn. Its topic is created if nobody needed it before.
+//! - 2: a fenced producer is told so.
+//!
+//! Not done: nothing known.
+
+use thalweg_coordinator::transaction::{AddPartitions, ClientVersion, Identity, TransactionShard};
+use thalweg_coordinator::{GroupId, TransactionalId};
+use thalweg_model::{ErrorCode, ProducerEpoch, ProducerId};
+use thalweg_wire::ApiKey;
+use thalweg_wire::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+
+use crate::coordinators::groups::OFFSETS_TOPIC;
+use crate::errors;
+use crate::kafka::answer::{Call, Caller, Reply};
+use crate::kafka::api::Api;
+
+pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::AddOffsetsToTxn, 0, 4, handle);
+
+/// First version that knows `PRODUCER_FENCED`.
+const FENCED_FROM: i16 = 2;
+
+fn handle(call: Call) -> Reply {
+    call.answer_later(answer)
+}
+
+async fn answer(request: AddOffsetsToTxnRequest, caller: Caller) -> AddOffsetsToTxnResponse {
+    let error = match add(&request, &caller).await {
+        Ok(()) => ErrorCode::None,
+        Err(error) if caller.version < FENCED_FROM => errors::before_fencing(error),
+        Err(error) => error,
+    };
+    AddOffsetsToTxnResponse {
+        error_code: error.code(),
+        ..AddOffsetsToTxnResponse::default()
+    }
+}
+
+async fn add(request: &AddOffsetsToTxnRequest, caller: &Caller) -> Result<(), ErrorCode> {
+    let topic = std::iter::once(OFFSETS_TOPIC);
+    caller.kafka.cluster.create_missing(topic).await;
+    let id = TransactionalId::from(&*request.transactional_id);
+    let group = GroupId::from(&*request.group_id);
+    let add = AddPartitions {
+        id: id.clone(),
+        identity: Identity {
+            producer: ProducerId(request.producer_id),
+            epoch: ProducerEpoch(request.producer_epoch),
+        },
+        partitions: [caller.kafka.coordinators.named_partition_of_group(&group)?].into(),
+        version: ClientVersion::First,
+    };
+    let ask = |shard: &mut TransactionShard, now, token| shard.add_partitions(now, token, add);
+    caller
+        .kafka
+        .coordinators
+        .ask_transactions(&id, ask)
+        .await
+        .map(drop)
+}

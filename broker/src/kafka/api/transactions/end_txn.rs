@@ -1,0 +1,70 @@
+//! EndTxn: a transaction is committed or aborted.
+//!
+//! Versions: 0-5
+//! Behaviour: answered when the decision is committed. Its markers follow at once, and again after a
+//! restart if one is missing; the producer's next transaction waits for them.
+//! - 2: a fenced producer is told so. - 5: the producer gets a higher epoch with the answer (KIP-890).
+//!
+//! Not done: nothing known.
+
+use thalweg_coordinator::TransactionalId;
+use thalweg_coordinator::transaction::{
+    ClientVersion, EndTransaction, Ending, Identity, TransactionShard,
+};
+use thalweg_model::{ProducerEpoch, ProducerId};
+use thalweg_wire::ApiKey;
+use thalweg_wire::messages::{EndTxnRequest, EndTxnResponse};
+
+use crate::errors;
+use crate::kafka::answer::{Call, Caller, Reply};
+use crate::kafka::api::Api;
+
+pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::EndTxn, 0, 5, handle);
+
+/// First version that knows `PRODUCER_FENCED`.
+const FENCED_FROM: i16 = 2;
+/// First version whose clients go on with the epoch of the answer.
+const RAISES_EPOCH_FROM: i16 = 5;
+
+fn handle(call: Call) -> Reply {
+    call.answer_later(answer)
+}
+
+async fn answer(request: EndTxnRequest, caller: Caller) -> EndTxnResponse {
+    let version = if caller.version >= RAISES_EPOCH_FROM {
+        ClientVersion::Second
+    } else {
+        ClientVersion::First
+    };
+    let id = TransactionalId::from(&*request.transactional_id);
+    let end = EndTransaction {
+        id: id.clone(),
+        identity: Identity {
+            producer: ProducerId(request.producer_id),
+            epoch: ProducerEpoch(request.producer_epoch),
+        },
+        ending: if request.committed {
+            Ending::Commit
+        } else {
+            Ending::Abort
+        },
+        version,
+    };
+    let ask = |shard: &mut TransactionShard, now, token| shard.end(now, token, end);
+    match caller.kafka.coordinators.ask_transactions(&id, ask).await {
+        Ok(next) if version == ClientVersion::Second => EndTxnResponse {
+            producer_id: next.producer.0,
+            producer_epoch: next.epoch.0,
+            ..EndTxnResponse::default()
+        },
+        Ok(_) => EndTxnResponse::default(),
+        Err(error) if caller.version < FENCED_FROM => EndTxnResponse {
+            error_code: errors::before_fencing(error).code(),
+            ..EndTxnResponse::default()
+        },
+        Err(error) => EndTxnResponse {
+            error_code: error.code(),
+            ..EndTxnResponse::default()
+        },
+    }
+}

@@ -1,0 +1,85 @@
+//! The client of a connection: its address, principal and throttling.
+
+use std::cell::Cell;
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use thalweg_metadata::image::BrokerImage;
+use thalweg_model::BrokerId;
+use thalweg_wire::Str;
+use tokio::time::Instant;
+
+use super::KafkaApi;
+use crate::net::ConnectionId;
+use crate::security::{Flow, Login};
+
+/// Who is at the other end.
+#[derive(Debug)]
+pub(crate) struct Client {
+    pub(super) id: ConnectionId,
+    /// Where it connects from.
+    pub(super) address: SocketAddr,
+    /// Name of the listener that it came to.
+    pub(super) listener: Rc<str>,
+    /// Where it reaches this node, if that is for each client to tell.
+    pub(super) reaches: Option<(String, u16)>,
+    /// Who it says it is, if it has to.
+    pub(super) login: Login,
+    /// When a refusal last named a partition's new leader.
+    pub(super) sent_on: Cell<Option<Instant>>,
+    /// Until when nothing is read from it: it had more than its quota.
+    pub(super) muted: Cell<Option<Instant>>,
+}
+
+impl Client {
+    pub(super) fn new(
+        kafka: &KafkaApi,
+        address: SocketAddr,
+        listener: Rc<str>,
+        login: Login,
+    ) -> Self {
+        Self {
+            id: kafka.network.next_connection_id(),
+            address,
+            listener,
+            reaches: None,
+            login,
+            sent_on: Cell::default(),
+            muted: Cell::default(),
+        }
+    }
+
+    /// Counts bytes towards the client's quota; what the answer says of the time that it has to wait, in milliseconds.
+    pub(super) fn charge(&self, kafka: &KafkaApi, client: &str, flow: Flow, bytes: usize) -> i32 {
+        if !kafka.cluster.has_quotas() {
+            return 0;
+        }
+        let image = kafka.cluster.image();
+        let principal = self.login.principal();
+        let user = principal.strip_prefix("User:").unwrap_or(&principal);
+        let now = kafka.clock.tick();
+        let wait = kafka
+            .quotas
+            .charge(&image, (user, client), (flow, bytes), now);
+        let millis = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
+        if millis > 0 {
+            self.muted.set(Instant::now().checked_add(wait));
+        }
+        millis
+    }
+
+    /// Until when nothing is read, if that is not over.
+    pub(super) fn is_muted_until(&self) -> Option<Instant> {
+        self.muted.get().filter(|until| Instant::now() < *until)
+    }
+
+    /// Where this client finds a broker; `None` if the broker has no such listener.
+    pub(super) fn finds(&self, broker: &BrokerImage, own: BrokerId) -> Option<(Str, i32)> {
+        let endpoint = broker.endpoint(&self.listener)?;
+        let (host, port) = match &self.reaches {
+            Some((host, port)) if broker.id == own => (&**host, *port),
+            Some(_) | None => (&*endpoint.host, endpoint.port),
+        };
+        Some((Str::from(host), i32::from(port)))
+    }
+}

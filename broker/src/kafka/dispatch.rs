@@ -1,0 +1,120 @@
+//! From a frame to its handler.
+
+use std::rc::Rc;
+
+use bytes::BytesMut;
+use thalweg_wire::ApiKey;
+use thalweg_wire::header::{HeaderError, RequestHeader};
+use tokio::time::Instant;
+use tracing::Instrument;
+
+use super::answer::{Answer, Call, Reply};
+use super::client::Client;
+use super::forward::forward;
+use super::{KafkaApi, api};
+use crate::metrics::Stamp;
+
+/// Reads a request's header: what is asked, and the call or why there is none.
+pub(crate) fn receive(
+    kafka: &Rc<KafkaApi>,
+    peer: &Rc<Client>,
+    mut frame: BytesMut,
+    arrived: Instant,
+) -> (Stamp, Result<Call, Answer>) {
+    if peer.login.is_bare() {
+        let answer = api::security::sasl_authenticate::take_bare(kafka, peer, &frame);
+        return (Stamp { api: None, arrived }, Err(answer));
+    }
+    let call = read_header(&mut frame).map(|header| {
+        kafka.metrics.requests.receive(header.key);
+        Call {
+            kafka: Rc::clone(kafka),
+            peer: Rc::clone(peer),
+            header,
+            arrived,
+            body: frame,
+        }
+    });
+    let api = call.as_ref().ok().map(|call| call.header.key);
+    (Stamp { api, arrived }, call)
+}
+
+fn read_header(frame: &mut BytesMut) -> Result<RequestHeader, Answer> {
+    RequestHeader::split_from(frame).map_err(|error| match error {
+        // As Kafka does: without the API's schema the request's end cannot be known.
+        HeaderError::UnknownApi(key) => Answer::Close(format!("no API has the key {key}")),
+        HeaderError::Decode(error) => {
+            Answer::Close(format!("a request header cannot be read: {error}"))
+        }
+    })
+}
+
+/// Finds the handler of a request and calls it inside a span, which lives until the answer is there. At
+/// the usual level of the log the span costs one comparison.
+pub(crate) fn perform(call: Call) -> Reply {
+    let header = &call.header;
+    let span = tracing::debug_span!(
+        "request",
+        api = header.key.spec().name,
+        version = header.version,
+        correlation = header.correlation_id,
+        client = header.client_id.as_deref(),
+        peer = %call.peer.address,
+        bytes = call.body.len(),
+    );
+    if span.is_disabled() {
+        return handle(call);
+    }
+    match span.in_scope(|| handle(call)) {
+        Reply::Later(future) => Reply::Later(Box::pin(future.instrument(span))),
+        Reply::Ordering(order, future) => Reply::Ordering(order, Box::pin(future.instrument(span))),
+        now @ Reply::Now(_) => now,
+    }
+}
+
+fn handle(call: Call) -> Reply {
+    if !call.peer.login.is_over() && !is_for_strangers(call.header.key) {
+        return Reply::Now(Answer::Close(format!(
+            "a client asked for {} before it logged in",
+            call.header.key.spec().name
+        )));
+    }
+    // A client that logs in again does so before anything else.
+    if call.header.key != ApiKey::SaslHandshake
+        && call.peer.login.is_session_over(|| call.kafka.clock.tick())
+    {
+        let why = "its session is over, and it did not log in again";
+        return Reply::Now(Answer::SendAway(why));
+    }
+    let api = api::find(call.header.key).filter(|api| api.accepts(call.header.version));
+    if api.is_some_and(|api| api.is_for_controller) && !call.kafka.cluster.is_controller() {
+        forward(call)
+    } else {
+        handle_here(call)
+    }
+}
+
+/// What a client needs to log in.
+fn is_for_strangers(key: ApiKey) -> bool {
+    matches!(
+        key,
+        ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
+    )
+}
+
+/// Calls the handler of a request, whoever the controller is.
+pub(super) fn handle_here(call: Call) -> Reply {
+    let header = &call.header;
+    match api::find(header.key) {
+        Some(api) if api.accepts(header.version) => (api.handle)(call),
+        // KIP-511: a client may ask with a version from the future to learn which there are.
+        _ if header.key == ApiKey::ApiVersions => {
+            api::cluster::api_versions::unsupported(&call.kafka, header)
+        }
+        Some(_) | None => Reply::Now(Answer::Close(format!(
+            "version {} of {} is not served",
+            header.version,
+            header.key.spec().name
+        ))),
+    }
+}

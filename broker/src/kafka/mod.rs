@@ -1,0 +1,98 @@
+//! The Kafka protocol: listeners, request ordering, authorization, quotas and one handler for each API.
+
+mod answer;
+mod api;
+mod client;
+mod dispatch;
+pub(crate) mod forward;
+pub(crate) mod listener;
+pub(crate) mod local;
+mod pipeline;
+pub(crate) mod rights;
+mod session;
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use self::api::records::fetch::session::Sessions;
+use crate::clock::Clock;
+use crate::cluster::Cluster;
+use crate::config::BrokerConfig;
+use crate::coordinators::Coordinators;
+use crate::environment::Environment;
+use crate::metrics::Metrics;
+use crate::net::Network;
+use crate::partition::Partitions;
+use crate::peers::Peers;
+use crate::records::read::Reader;
+use crate::records::write::Writer;
+use crate::security::Quotas;
+use crate::shares::Shares;
+use crate::transform::Transforms;
+
+/// The services that the handlers call.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Backend<'a> {
+    pub(crate) network: &'a Rc<Network>,
+    pub(crate) peers: &'a Rc<Peers>,
+    pub(crate) partitions: &'a Rc<Partitions>,
+    pub(crate) cluster: &'a Rc<Cluster>,
+    pub(crate) coordinators: &'a Rc<Coordinators>,
+    pub(crate) transforms: &'a Rc<Transforms>,
+    pub(crate) reader: &'a Rc<Reader>,
+    pub(crate) writer: &'a Rc<Writer>,
+    pub(crate) shares: &'a Rc<Shares>,
+}
+
+/// What the handlers of all Kafka listeners share.
+#[derive(Debug)]
+pub(crate) struct KafkaApi {
+    clock: Clock,
+    config: Rc<BrokerConfig>,
+    metrics: Rc<Metrics>,
+    network: Rc<Network>,
+    peers: Rc<Peers>,
+    partitions: Rc<Partitions>,
+    cluster: Rc<Cluster>,
+    coordinators: Rc<Coordinators>,
+    transforms: Rc<Transforms>,
+    reader: Rc<Reader>,
+    writer: Rc<Writer>,
+    shares: Rc<Shares>,
+    fetch_sessions: RefCell<Sessions>,
+    quotas: Quotas,
+    /// `socket.request.max.bytes`.
+    request_bytes_max: usize,
+}
+
+impl KafkaApi {
+    pub(crate) fn new(env: &Environment, backend: Backend<'_>) -> Rc<Self> {
+        Rc::new(Self {
+            clock: env.clock,
+            config: Rc::clone(&env.config),
+            metrics: Rc::clone(&env.metrics),
+            network: Rc::clone(backend.network),
+            peers: Rc::clone(backend.peers),
+            partitions: Rc::clone(backend.partitions),
+            cluster: Rc::clone(backend.cluster),
+            coordinators: Rc::clone(backend.coordinators),
+            transforms: Rc::clone(backend.transforms),
+            reader: Rc::clone(backend.reader),
+            writer: Rc::clone(backend.writer),
+            shares: Rc::clone(backend.shares),
+            fetch_sessions: RefCell::default(),
+            quotas: Quotas::default(),
+            request_bytes_max: env.config.socket_request_max_bytes(),
+        })
+    }
+
+    /// Starts serving the Kafka requests of other nodes.
+    pub(crate) fn start(self: &Rc<Self>) {
+        api::transactions::between_nodes::listen(self);
+        local::listen(self);
+    }
+
+    pub(crate) fn fetch_session_count(&self) -> usize {
+        self.fetch_sessions.borrow().len()
+    }
+}

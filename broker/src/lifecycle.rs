@@ -1,0 +1,51 @@
+//! The phase of the process, and fatal errors that stop it.
+
+use std::cell::{Cell, OnceCell};
+
+use tokio::sync::Notify;
+
+/// The phase of the broker.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// It is joining its cluster or loading its data.
+    #[default]
+    Starting,
+    /// It accepts clients.
+    Serving,
+    /// It is shutting down.
+    Stopping,
+}
+
+/// Shared by the services that can stop the broker or depend on its phase.
+#[derive(Debug, Default)]
+pub(crate) struct Lifecycle {
+    phase: Cell<Phase>,
+    failure: OnceCell<String>,
+    failed: Notify,
+}
+
+impl Lifecycle {
+    pub(crate) fn phase(&self) -> Phase {
+        self.phase.get()
+    }
+
+    pub(crate) fn enter(&self, phase: Phase) {
+        self.phase.set(phase);
+    }
+
+    /// Stops the broker. The first reason is reported.
+    pub(crate) fn fail(&self, reason: &str) {
+        self.failure.get_or_init(|| reason.to_owned());
+        self.failed.notify_one();
+    }
+
+    /// Waits for a fatal error and returns its reason.
+    pub(crate) async fn failed(&self) -> String {
+        loop {
+            if let Some(reason) = self.failure.get() {
+                return reason.clone();
+            }
+            self.failed.notified().await;
+        }
+    }
+}

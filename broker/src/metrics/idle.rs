@@ -1,0 +1,62 @@
+//! How much time the thread that does all the work has left.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
+use thalweg_model::Tick;
+
+/// Shortest time over which it is measured: several who ask for it at once get the same number.
+const SPAN_MIN: Duration = Duration::from_secs(1);
+
+/// The share of its time that the thread waited, from one page to the next.
+#[derive(Debug)]
+pub(crate) struct Idle {
+    since: Cell<(Tick, Duration)>,
+    share: Cell<f64>,
+}
+
+impl Default for Idle {
+    fn default() -> Self {
+        Self {
+            since: Cell::new((Tick(0), Duration::ZERO)),
+            share: Cell::new(1.0),
+        }
+    }
+}
+
+impl Idle {
+    /// From 0, which is busy all the time, to 1. It has to be called by the thread itself.
+    pub(crate) fn share(&self, now: Tick) -> f64 {
+        let busy = clock_gettime(ClockId::ThreadCPUTime);
+        self.measure(now, Duration::try_from(busy).unwrap_or_default())
+    }
+
+    fn measure(&self, now: Tick, busy: Duration) -> f64 {
+        let (since, busy_then) = self.since.get();
+        let span = Duration::from_micros(now.0.saturating_sub(since.0));
+        if span >= SPAN_MIN {
+            let busy_since = busy.saturating_sub(busy_then);
+            let share = 1.0 - busy_since.as_secs_f64() / span.as_secs_f64();
+            self.share.set(share.clamp(0.0, 1.0));
+            self.since.set((now, busy));
+        }
+        self.share.get()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_share_is_that_since_the_page_before() {
+        let idle = Idle::default();
+        let second = |at: u64| Tick(at * 1_000_000);
+        assert_eq!(idle.measure(second(4), Duration::from_secs(1)), 0.75);
+        let soon = Tick(4_100_000);
+        assert_eq!(idle.measure(soon, Duration::from_millis(1_100)), 0.75);
+        assert_eq!(idle.measure(second(6), Duration::from_secs(2)), 0.5);
+        assert_eq!(idle.measure(second(8), Duration::from_secs(5)), 0.0);
+    }
+}

@@ -1,0 +1,70 @@
+//! Commit latency and growth of the metadata log.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use thalweg_model::Tick;
+
+/// Shortest time over which growth is measured: several who ask for it at once get the same number.
+const SPAN_MIN: Duration = Duration::from_secs(1);
+
+/// What happened to it since the last page.
+#[derive(Debug, Default)]
+pub(crate) struct Quorum {
+    /// Commands that were committed, and how long that took.
+    commits: Cell<(u32, Duration)>,
+    commit_time: Cell<Duration>,
+    seen: Cell<(Tick, u64)>,
+    growth: Cell<f64>,
+}
+
+impl Quorum {
+    /// A command was committed.
+    pub(crate) fn committed(&self, took: Duration) {
+        let (count, sum) = self.commits.get();
+        self.commits
+            .set((count.saturating_add(1), sum.saturating_add(took)));
+    }
+
+    /// The mean of those since the last page, or of the last ones before it.
+    pub(crate) fn commit_time(&self) -> Duration {
+        let (count, sum) = self.commits.take();
+        if let Some(mean) = sum.checked_div(count) {
+            self.commit_time.set(mean);
+        }
+        self.commit_time.get()
+    }
+
+    /// Records a second that the log grew by since the last page.
+    pub(crate) fn growth(&self, now: Tick, end: u64) -> f64 {
+        let (since, end_then) = self.seen.get();
+        let span = now.since(since);
+        if span >= SPAN_MIN {
+            let more = u32::try_from(end.saturating_sub(end_then)).unwrap_or(u32::MAX);
+            self.growth.set(f64::from(more) / span.as_secs_f64());
+            self.seen.set((now, end));
+        }
+        self.growth.get()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_tells_what_happened_since_the_last_one() {
+        let quorum = Quorum::default();
+        assert_eq!(quorum.commit_time(), Duration::ZERO);
+        quorum.committed(Duration::from_millis(3));
+        quorum.committed(Duration::from_millis(5));
+        assert_eq!(quorum.commit_time(), Duration::from_millis(4));
+        // Nothing was committed since.
+        assert_eq!(quorum.commit_time(), Duration::from_millis(4));
+
+        let second = |at: u64| Tick(at * 1_000_000);
+        assert_eq!(quorum.growth(second(2), 10), 5.0);
+        assert_eq!(quorum.growth(Tick(2_100_000), 90), 5.0);
+        assert_eq!(quorum.growth(second(4), 11), 0.5);
+    }
+}

@@ -1,0 +1,147 @@
+//! The read path: finds records in the local log, a view or tiered storage.
+//!
+//! [`Reader::fetch`] returns byte ranges without waiting or decoding. A [`cursor::Cursor`] returns decoded batches.
+
+pub(crate) mod cursor;
+mod error;
+pub(crate) mod fetch;
+mod nearer;
+pub(crate) mod view;
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use thalweg_log::disk::RealDisk;
+use thalweg_log::{AbortedTxn, GroupId};
+use thalweg_model::{ErrorCode, LeaderEpoch, Offset};
+use thalweg_replica::{
+    AccessError, FoundOffset, Isolation, Marks, OffsetTarget, Piece, Read, ReadRequest,
+};
+
+pub(crate) use self::error::ReadError;
+use self::view::ViewReader;
+use crate::clock::Clock;
+use crate::cluster::{Cluster, TopicRoute};
+use crate::config::BrokerConfig;
+use crate::environment::Environment;
+use crate::partition::Partitions;
+use crate::partition::wait::Awaited;
+use crate::tiered::{Tiered, Wish};
+use crate::transform::Transforms;
+
+/// Reads records for all listeners.
+#[derive(Debug)]
+pub(crate) struct Reader {
+    clock: Clock,
+    config: Rc<BrokerConfig>,
+    partitions: Rc<Partitions>,
+    cluster: Rc<Cluster>,
+    tiered: Rc<Tiered>,
+    transforms: Rc<Transforms>,
+}
+
+impl Reader {
+    pub(crate) fn new(
+        env: &Environment,
+        partitions: &Rc<Partitions>,
+        cluster: &Rc<Cluster>,
+        tiered: &Rc<Tiered>,
+        transforms: &Rc<Transforms>,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            clock: env.clock,
+            config: Rc::clone(&env.config),
+            partitions: Rc::clone(partitions),
+            cluster: Rc::clone(cluster),
+            tiered: Rc::clone(tiered),
+            transforms: Rc::clone(transforms),
+        })
+    }
+
+    /// Opens a partition of a view; `None` if the topic is not a view or was deleted.
+    pub(crate) fn open_view(
+        &self,
+        route: &TopicRoute,
+        group: GroupId,
+        from: Offset,
+        isolation: Isolation,
+    ) -> Option<ViewReader> {
+        let chain = self.transforms.view_chain(route.id)?;
+        Some(ViewReader::new(
+            (&chain, &route.name),
+            group,
+            from,
+            isolation,
+        ))
+    }
+
+    /// Looks up an offset in the log and in tiered storage.
+    pub(crate) async fn find_offset(
+        &self,
+        group: GroupId,
+        target: OffsetTarget,
+        isolation: Isolation,
+        epoch: Option<LeaderEpoch>,
+    ) -> Result<Option<FoundOffset>, ReadError> {
+        let local = self
+            .partitions
+            .find_offset(group, target, isolation, epoch)?;
+        let remote = self
+            .tiered
+            .older_offset(group, target, local.as_ref())
+            .await?;
+        Ok(remote.or(local))
+    }
+
+    /// Waits for new records or for one of the downloads. Returns false at once if too many readers wait.
+    ///
+    /// Nothing may be awaited between the read and this call, or records that arrive in between are missed.
+    pub(crate) async fn wait(&self, awaited: Awaited, downloads: Vec<Wish>) -> bool {
+        if downloads.is_empty() {
+            return self.partitions.wait_for_more(awaited).await;
+        }
+        tokio::select! {
+            () = self.tiered.fetch_first(downloads) => true,
+            has_waited = self.partitions.wait_for_more(awaited) => has_waited,
+        }
+    }
+
+    /// Starts a download that the client's next fetch will need.
+    pub(crate) fn prefetch(&self, download: Wish) {
+        self.tiered.fetch_ahead(download);
+    }
+
+    /// The error of the partition's last download, if it failed.
+    pub(crate) fn download_failure(&self, download: Wish) -> Option<ErrorCode> {
+        self.tiered.tier_failure(download.group)
+    }
+
+    /// Reads from the leader's log, or waits for tiered storage.
+    async fn read_anywhere(&self, request: &ReadRequest) -> Result<Read<RealDisk>, ReadError> {
+        match self.partitions.read(request) {
+            Err(AccessError::Elsewhere(marks)) => {
+                let read = self.tiered.read_tier(Wish::of(request)).await?;
+                Ok(remote_read(request, marks, read.batches, read.aborted))
+            }
+            read => Ok(read?),
+        }
+    }
+}
+
+/// Batches from tiered storage in the form of a local read.
+fn remote_read(
+    request: &ReadRequest,
+    marks: Marks,
+    batches: Vec<Bytes>,
+    aborted: Vec<AbortedTxn>,
+) -> Read<RealDisk> {
+    Read {
+        pieces: batches.into_iter().map(Piece::Bytes).collect(),
+        aborted: match request.isolation {
+            Isolation::Committed => aborted,
+            Isolation::Uncommitted => Vec::new(),
+        },
+        marks,
+        has_more: true,
+    }
+}

@@ -1,0 +1,79 @@
+//! Records that a chain refused, kept in a topic of their own with the reason in their headers. The names of the headers are those of
+//! Kafka Connect, which people's tools for dead letters know.
+
+use std::rc::Rc;
+
+use thalweg_model::ErrorCode;
+use thalweg_model::batch::{BatchBuilder, BatchOptions, CheckedBatch, NewRecord};
+
+use super::Writer;
+use super::chained::DeadLetter;
+use super::rejection::Rejection;
+
+/// Bytes of records in one batch, unless one record has more.
+const BATCH_BYTES: usize = 512 << 10;
+
+/// Stores refused records of a partition in the topic `to`.
+///
+/// # Errors
+/// They are not stored: the client is to send the whole batch again.
+pub(super) async fn store(
+    writer: &Rc<Writer>,
+    to: &str,
+    from: (&str, i32),
+    letters: Vec<DeadLetter>,
+) -> Result<(), Rejection> {
+    let failed = |why: String| {
+        let text = format!("refused records cannot be stored in {to}: {why}");
+        Rejection::text(ErrorCode::KafkaStorageError, text)
+    };
+    let Some(route) = writer.cluster.route(to) else {
+        return Err(failed("there is no such topic".to_owned()));
+    };
+    // The same number, as far as there are so many.
+    let count = i32::try_from(route.places.len()).unwrap_or(i32::MAX);
+    let partition = from.1 % count.max(1);
+    for batch in batches(from, &letters).map_err(failed)? {
+        let stored = writer.cluster.append_at_leader(to, partition, batch).await;
+        stored.map_err(failed)?;
+    }
+    Ok(())
+}
+
+fn batches(
+    (topic, partition): (&str, i32),
+    letters: &[DeadLetter],
+) -> Result<Vec<CheckedBatch>, String> {
+    let partition = partition.to_string();
+    let mut batches = Vec::new();
+    let mut builder = BatchBuilder::new(BatchOptions::default());
+    for letter in letters {
+        let own = letter.headers.iter();
+        let own = own.map(|(name, value)| (name.as_slice(), value.as_deref()));
+        let why: [(&[u8], Option<&[u8]>); 4] = [
+            (b"__connect.errors.topic", Some(topic.as_bytes())),
+            (b"__connect.errors.partition", Some(partition.as_bytes())),
+            (b"__connect.errors.stage", Some(letter.step.as_bytes())),
+            (
+                b"__connect.errors.exception.message",
+                Some(letter.why.as_bytes()),
+            ),
+        ];
+        let headers: Vec<_> = own.chain(why).collect();
+        builder.push(&NewRecord {
+            timestamp: letter.timestamp,
+            key: letter.key.as_deref(),
+            value: letter.value.as_deref(),
+            headers: &headers,
+        });
+        if builder.plain_bytes() >= BATCH_BYTES {
+            let next = BatchBuilder::new(BatchOptions::default());
+            let full = std::mem::replace(&mut builder, next);
+            batches.push(full.finish().map_err(|error| error.to_string())?);
+        }
+    }
+    if builder.count() > 0 {
+        batches.push(builder.finish().map_err(|error| error.to_string())?);
+    }
+    Ok(batches)
+}

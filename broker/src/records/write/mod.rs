@@ -1,0 +1,184 @@
+//! The write path: validation, producer ordering, transaction checks, transforms and the append.
+//!
+//! Requests keep the order in which [`Writer::write`] is called, provided that the caller submits nothing further for the same
+//! client while a [`Submitted::Deferred`] request has no order yet. Nothing is awaited between a batch's sequence check and its append.
+
+mod believed;
+mod chained;
+mod dead_letters;
+mod hand_over;
+mod lane;
+mod long;
+mod look_back;
+mod overtaken;
+mod plan;
+mod rejection;
+mod sequences;
+mod state;
+mod transaction;
+mod validate;
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use thalweg_log::GroupId;
+use thalweg_replica::Acks;
+use thalweg_wire::produce::{Produce, TopicRef};
+use tokio::sync::{Mutex, oneshot};
+use tokio::task::spawn_local;
+use tokio::time::Instant;
+
+pub(crate) use self::hand_over::{InFlight, PartitionResult, Placed};
+use self::lane::Lanes;
+use self::long::Examined;
+use self::overtaken::Refusals;
+use self::plan::Plan;
+pub(crate) use self::rejection::Rejection;
+use super::read::Reader;
+use crate::clock::Clock;
+use crate::cluster::{Cluster, TopicRoute};
+use crate::coordinators::Coordinators;
+use crate::environment::Environment;
+use crate::metrics::Metrics;
+use crate::partition::Partitions;
+use crate::peers::Peers;
+use crate::transform::Transforms;
+
+/// Writes the records of all listeners.
+#[derive(Debug)]
+pub(crate) struct Writer {
+    clock: Clock,
+    metrics: Rc<Metrics>,
+    peers: Rc<Peers>,
+    partitions: Rc<Partitions>,
+    cluster: Rc<Cluster>,
+    coordinators: Rc<Coordinators>,
+    transforms: Rc<Transforms>,
+    reader: Rc<Reader>,
+    /// Batches that wait for their topic's transforms.
+    lanes: Lanes,
+    /// Rejected batches that must be retried before later ones of their producer.
+    refusals: RefCell<Refusals>,
+    /// Held while a very large batch is validated.
+    long_batches: Mutex<()>,
+}
+
+/// A client's batches, at most one for each partition.
+#[derive(Debug)]
+pub(crate) struct WriteRequest {
+    pub(crate) produce: Produce,
+    /// Indexes of the topics that the principal may not write to.
+    pub(crate) forbidden: Vec<usize>,
+    /// The Produce version, which selects the codec and transaction rules.
+    pub(crate) version: i16,
+    pub(crate) acks: Acks,
+    /// Size of the buffer that the batches share.
+    pub(crate) buffer_bytes: usize,
+    pub(crate) arrived: Instant,
+}
+
+/// A request that the writer has taken.
+pub(crate) enum Submitted {
+    /// The order of its batches is fixed.
+    Placed(Placed),
+    /// It waits for validation, the transaction coordinator or room in a lane. The sender is dropped only at shutdown.
+    Deferred(Order, oneshot::Receiver<Placed>),
+}
+
+/// Whether the order of a deferred request is fixed. [`Partitions::room`] signals the change.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Order(Rc<Cell<bool>>);
+
+impl Order {
+    pub(crate) fn is_fixed(&self) -> bool {
+        self.0.get()
+    }
+}
+
+impl Writer {
+    pub(crate) fn new(
+        env: &Environment,
+        peers: &Rc<Peers>,
+        partitions: &Rc<Partitions>,
+        cluster: &Rc<Cluster>,
+        coordinators: &Rc<Coordinators>,
+        transforms: &Rc<Transforms>,
+        reader: &Rc<Reader>,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            clock: env.clock,
+            metrics: Rc::clone(&env.metrics),
+            peers: Rc::clone(peers),
+            partitions: Rc::clone(partitions),
+            cluster: Rc::clone(cluster),
+            coordinators: Rc::clone(coordinators),
+            transforms: Rc::clone(transforms),
+            reader: Rc::clone(reader),
+            lanes: Lanes::default(),
+            refusals: RefCell::default(),
+            long_batches: Mutex::new(()),
+        })
+    }
+
+    /// Starts serving the state of transforms to other nodes.
+    pub(crate) fn start(self: &Rc<Self>) {
+        state::topic::listen(self);
+    }
+
+    pub(crate) fn partition_removed(&self, group: GroupId) {
+        self.lanes.forget(group);
+    }
+
+    /// Validates and appends the batches of a request.
+    pub(crate) fn write(self: &Rc<Self>, mut request: WriteRequest) -> Submitted {
+        let long = long::take(self, &mut request.produce, request.version);
+        if !long.is_empty() {
+            let writer = Rc::clone(self);
+            return self.defer(async move {
+                let examined = long::examine(&writer, long).await;
+                Plan::new(&writer, request, examined)
+            });
+        }
+        let arrived = request.arrived;
+        let plan = Plan::new(self, request, Examined::new());
+        if plan.joining.is_some() || !plan.has_room(self) {
+            return self.defer(async { plan });
+        }
+        let has_batches = !plan.batches.is_empty();
+        let placed = plan.hand_over(self);
+        if has_batches && let Placed::InFlight(in_flight) = &placed {
+            self.metrics
+                .produce
+                .check
+                .record_time(in_flight.since - arrived);
+        }
+        Submitted::Placed(placed)
+    }
+
+    /// Continues in a task of its own, because a connection polls only its oldest response.
+    fn defer(self: &Rc<Self>, plan: impl Future<Output = Plan> + 'static) -> Submitted {
+        let (sender, placed) = oneshot::channel();
+        let order = Order::default();
+        let (writer, fixed) = (Rc::clone(self), order.clone());
+        spawn_local(async move {
+            let mut plan = plan.await;
+            if let Some(joining) = plan.joining.take() {
+                joining.settle(&writer, &mut plan).await;
+            }
+            while !plan.has_room(&writer) {
+                writer.lanes.movement().await;
+            }
+            let _disconnected = sender.send(plan.hand_over(&writer));
+            fixed.0.set(true);
+            writer.partitions.announce_room();
+        });
+        Submitted::Deferred(order, placed)
+    }
+
+    fn route(&self, topic: &TopicRef) -> Option<Rc<TopicRoute>> {
+        match topic {
+            TopicRef::Name(name) => self.cluster.route(name),
+            TopicRef::Id(id) => self.cluster.route_by_id(*id),
+        }
+    }
+}
