@@ -46,8 +46,7 @@ impl Clocks {
             if ahead > 0 { "ahead of" } else { "behind" },
         );
         Some(format!(
-            "the clock of node {node} is {by} {way} this node's. One of them is wrong, and records are dated and kept by the \
-             clock of the node that leads them: set it right"
+            "clock skew: the clock of node {node} is {by} {way} this node's. Timestamps and retention use the leader's clock; synchronize the clocks"
         ))
     }
 }

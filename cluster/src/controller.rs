@@ -43,7 +43,7 @@ pub fn register(controller: &Controller<'_>, record: &Bytes) -> Outcome<Told> {
         }),
     };
     let Ok(MetadataRecord::BrokerRegistered(record)) = MetadataRecord::decode(record) else {
-        return refused("the registration cannot be understood".to_owned());
+        return refused("malformed broker registration".to_owned());
     };
     if has_left(controller.image(), record.id) {
         return refused(removed(record.id));
@@ -97,6 +97,6 @@ pub fn has_left(image: &MetadataImage, node: BrokerId) -> bool {
 #[must_use]
 pub fn removed(node: BrokerId) -> String {
     format!(
-        "node {node} was removed from this cluster; to become part of it again it has to start with an empty data directory"
+        "node {node} was removed from this cluster; to rejoin, start it with an empty data directory"
     )
 }

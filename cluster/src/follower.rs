@@ -21,7 +21,7 @@ pub enum FollowError {
     #[error("the metadata log cannot be read: {0}")]
     Read(#[from] ReadError),
     /// A batch makes no sense.
-    #[error("the metadata log cannot be understood: {0}")]
+    #[error("the metadata log cannot be decoded: {0}")]
     Batch(#[from] BatchError),
     /// Its records contradict each other.
     #[error("the metadata log cannot be replayed: {0}")]

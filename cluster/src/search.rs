@@ -102,7 +102,7 @@ impl Search {
             .collect();
         if !silent.is_empty() {
             return Step::Wait(format!(
-                "waiting for {}: whoever is there may have the cluster's data",
+                "waiting for {}: an unreachable node may hold the cluster's data",
                 silent.join(", ")
             ));
         }
@@ -151,14 +151,13 @@ impl Search {
             if wish.addresses != self.wish.addresses {
                 let theirs: Vec<_> = wish.addresses.iter().map(String::as_str).collect();
                 return Step::Wait(format!(
-                    "node {node} looks for other addresses than this one ({}): as long as they differ nobody can found a \
-                     cluster",
+                    "node {node} has other quorum addresses than this one ({}): the cluster cannot bootstrap until they match",
                     theirs.join(", ")
                 ));
             }
             if wish.cluster_id != self.wish.cluster_id {
                 return Step::Wait(format!(
-                    "node {node} was given another cluster id than this one: as long as they differ nobody can found a cluster"
+                    "node {node} has another cluster id than this one: the cluster cannot bootstrap until they match"
                 ));
             }
             lowest = lowest.min(*node);
@@ -166,7 +165,7 @@ impl Search {
         if lowest == self.node {
             Step::Found
         } else {
-            Step::Wait(format!("node {lowest} founds the cluster"))
+            Step::Wait(format!("node {lowest} bootstraps the cluster"))
         }
     }
 }
@@ -232,7 +231,9 @@ mod tests {
         let mut first = search(1);
         first.hear("b", empty(2));
         first.hear("c", Heard::Seeking(BrokerId(3), wish(&["c"])));
-        assert!(matches!(first.next(), Step::Wait(why) if why.contains("node 3 looks for other")));
+        assert!(
+            matches!(first.next(), Step::Wait(why) if why.contains("node 3 has other quorum addresses"))
+        );
         let other = Wish {
             cluster_id: Some("y".to_owned()),
             ..wish(&["a", "b", "c"])

@@ -373,13 +373,11 @@ impl Group {
             ));
         }
         if message.is_snapshot() && message.snapshot().is_none() {
-            return Err(StepError("its snapshot cannot be understood".to_owned()));
+            return Err(StepError("its snapshot is malformed".to_owned()));
         }
         if message.0.msg_type == MessageType::MsgAppend && self.replaces_committed(&message) {
             // As above: this replica or the other one has lost what most of them had.
-            return Err(StepError(
-                "it has other entries in the place of committed ones".to_owned(),
-            ));
+            return Err(StepError("it conflicts with committed entries".to_owned()));
         }
         if self.gives_up(&message) {
             self.end_trust();

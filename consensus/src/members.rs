@@ -26,7 +26,7 @@ pub enum ChangeError {
     #[error("this replica does not lead its group")]
     NotLeader,
     /// An earlier change is not over.
-    #[error("the members are being changed already")]
+    #[error("a membership change is already in progress")]
     UnderWay,
 }
 

@@ -262,7 +262,7 @@ fn take_snapshot(head: &mut &[u8]) -> Result<Snapshot, MessageError> {
         auto_leave,
     };
     if index == LogIndex(0) || !membership.is_possible() {
-        return Err(MessageError("nobody could be a member of its group"));
+        return Err(MessageError("its membership is invalid"));
     }
     let length = take_length(head)?;
     let data = take_bytes(head, length)?;

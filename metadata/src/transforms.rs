@@ -36,7 +36,7 @@ pub struct LookBackSpec {
 /// Why a text says nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the transforms are not understood: {0}; write NAME, NAME(parameter: value) or several with | between"
+    "cannot parse the transforms: {0}; write NAME or NAME(parameter: value), and separate steps with |"
 )]
 pub struct TransformsError(String);
 
@@ -154,7 +154,7 @@ impl LongLookBack {
             None => None,
             Some(text) => match parse_short_time(&text) {
                 Some(age) => Some(age),
-                None => return wrong(format!("{text} is no time")),
+                None => return wrong(format!("{text} is not a duration")),
             },
         };
         Ok(LookBackSpec {
@@ -172,7 +172,7 @@ fn name(text: &str) -> Result<String, TransformsError> {
         return wrong("a step has no name");
     }
     if !text.chars().all(legal) {
-        return wrong(format!("'{text}' is no name of a module"));
+        return wrong(format!("'{text}' is not a valid module name"));
     }
     Ok(text.to_owned())
 }
@@ -195,7 +195,7 @@ fn short_form(text: &str) -> Result<Vec<StepSpec>, TransformsError> {
             return Ok(steps);
         }
         let Some(next) = rest.strip_prefix('|') else {
-            return wrong(format!("'{rest}' stands where a | is expected"));
+            return wrong(format!("expected | before '{rest}'"));
         };
         rest = next;
     }
@@ -248,7 +248,7 @@ fn value<'t>(text: &'t str, step: &str) -> Result<(String, &'t str), TransformsE
     }
     match text.find([',', ')']) {
         Some(end) => Ok((text[..end].trim().to_owned(), &text[end..])),
-        None => wrong(format!("the bracket behind {step} is not closed")),
+        None => wrong(format!("the bracket after {step} is not closed")),
     }
 }
 
@@ -261,7 +261,9 @@ fn short_look_back(text: &str) -> Result<LookBackSpec, TransformsError> {
         } else if let Some(age) = parse_short_time(word) {
             spec.age = Some(age);
         } else {
-            return wrong(format!("look-back: {word} is neither a number nor a time"));
+            return wrong(format!(
+                "look-back: {word} is neither a number nor a duration"
+            ));
         }
     }
     Ok(spec)
@@ -335,14 +337,14 @@ mod tests {
     fn what_is_not_understood_says_what_and_what_to_write() {
         for (text, part) in [
             ("|", "a step has no name"),
-            ("a b", "'a b' is no name"),
+            ("a b", "'a b' is not a valid module name"),
             ("a(x)", "a parameter of a has no value"),
-            ("a(x: 1", "the bracket behind a is not closed"),
+            ("a(x: 1", "the bracket after a is not closed"),
             ("a(x: \"1", "a quoted value of a does not end"),
             ("a(x: 'DE)", "a quoted value of a does not end"),
             ("a(x: “DE”)", "typographic quotes"),
             ("a(x: 1, x: 2)", "the parameter x twice"),
-            ("a(x: 1) b", "'b' stands where a |"),
+            ("a(x: 1) b", "expected | before 'b'"),
             ("a(look-back: soon)", "soon is neither"),
             ("a|a|a|a|a|a|a|a|a", "there are 9 steps"),
             ("[{\"use\": \"a\"}]", "unknown field `use`"),

@@ -169,13 +169,13 @@ fn what_cannot_be_a_view_is_told_why() {
         "a",
         None,
         &[source, ("view.transforms", "words")],
-        "makes several records of one",
+        "turns one record into several",
     );
     refused(
         "a",
         None,
         &[source, ("view.transforms", "sum")],
-        "remembers records",
+        "is stateful",
     );
     refused(
         "a",
@@ -186,7 +186,7 @@ fn what_cannot_be_a_view_is_told_why() {
     let why = text(set(&mut cluster, "orders-eu", &[("view.source", "other")]));
     assert!(why.contains("view.source cannot change"), "{why}");
     let why = text(set(&mut cluster, "orders", &[("view.transforms", "eu")]));
-    assert!(why.contains("'orders' is no view"), "{why}");
+    assert!(why.contains("'orders' is not a view"), "{why}");
 }
 
 #[test]
@@ -221,7 +221,9 @@ fn a_topic_keeps_its_module_until_it_is_told_to_take_the_new_one() {
     assert_eq!(used(&cluster), 1);
     set(&mut cluster, "orders-eu", EU).unwrap();
     assert_eq!(used(&cluster), 2);
-    assert!(text(store(&mut cluster, "a b", 1, "filter")).contains("is no name"));
+    assert!(
+        text(store(&mut cluster, "a b", 1, "filter")).contains("is not a valid SmartModule name")
+    );
 }
 
 #[test]
@@ -255,9 +257,9 @@ fn a_topic_names_what_is_done_before_it_takes_records() {
     refused(
         "orders",
         &[(queue, "orders")],
-        "cannot take what it refuses",
+        "cannot be its own dead-letter topic",
     );
     let view = [EU[0], chain[0]];
     let why = text(create(&mut cluster, "orders-eu", None, &view));
-    assert!(why.contains("nobody writes to a view"), "{why}");
+    assert!(why.contains("a view is read-only"), "{why}");
 }

@@ -18,18 +18,18 @@ use crate::{Acks, Appended, Effect, Shard, Ticket};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
     /// This shard holds no such partition.
-    #[error("the partition is not here")]
+    #[error("this node has no replica of the partition")]
     UnknownPartition,
     /// Another replica leads. If it was the leader when it took the batch, the batch may yet be
     /// committed.
     #[error("this replica does not lead the partition")]
     NotLeader,
     /// Fewer replicas are in sync than `min.insync.replicas` asks for.
-    #[error("too few replicas are in sync")]
+    #[error("too few replicas are in sync for min.insync.replicas")]
     NotEnoughReplicas,
     /// The batch is committed, and fewer replicas are in sync than `min.insync.replicas` asks for: it may yet be lost with those that
     /// have it.
-    #[error("too few replicas are in sync to have what was appended")]
+    #[error("the batch was appended, but too few replicas are in sync for min.insync.replicas")]
     NotEnoughReplicasAfterAppend,
     /// The idempotent producer's sequence or epoch does not fit.
     #[error(transparent)]

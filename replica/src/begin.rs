@@ -120,13 +120,12 @@ impl<D: Disk> Shard<D> {
             Ok(Some((last, bytes))) => replica.group.offer(last, bytes),
             Ok(None) => {
                 let dir = &replica.dir;
-                let notice =
-                    format!("{dir}: there are too many segments for a follower's beginning");
+                let notice = format!("{dir}: too many segments for a follower's snapshot");
                 self.effects.push(Effect::Notice(notice));
             }
             Err(error) => {
                 // The follower asks again with the next heartbeat.
-                let notice = format!("the beginning of {} was not read: {error}", replica.dir);
+                let notice = format!("cannot read the snapshot of {}: {error}", replica.dir);
                 self.effects.push(Effect::Notice(notice));
             }
         }
@@ -165,7 +164,7 @@ impl<D: Disk> Shard<D> {
         };
         if let Err(error) = self.begin(group, *beginning) {
             self.fail(format!(
-                "the log of group {group} was not begun anew: {error}"
+                "cannot install the snapshot of Raft group {group}: {error}"
             ));
             return;
         }
@@ -184,7 +183,7 @@ impl<D: Disk> Shard<D> {
         let old = replica.begin(&snapshot, (dir, log))?;
         let (count, bytes) = (state.segments.len(), replica.log.size_bytes());
         let notice = format!(
-            "{} begins anew at offset {} after {count} segments of {bytes} bytes that were copied",
+            "{} installed a snapshot and resumes at offset {}, after copying {count} segments of {bytes} bytes",
             replica.dir,
             replica.log.log_end()
         );

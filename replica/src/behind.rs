@@ -179,7 +179,7 @@ impl<D: Disk> Shard<D> {
                     Ok(Some(stretch)) => stretches.push((group, stretch)),
                     Ok(None) => {}
                     Err(error) => self.effects.push(Effect::Notice(format!(
-                        "the segment of {} is written later: {error}",
+                        "writing the segment of {} failed and will be retried: {error}",
                         replica.dir
                     ))),
                 }

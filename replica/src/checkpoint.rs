@@ -266,7 +266,7 @@ impl<D: Disk> Shard<D> {
             if self.manifest.has_failed() {
                 self.fail(format!("the manifest was not written: {error}"));
             } else {
-                let notice = format!("the manifest was not written, it is tried again: {error}");
+                let notice = format!("writing the manifest failed and will be retried: {error}");
                 self.effects.push(Effect::Notice(notice));
             }
             return;

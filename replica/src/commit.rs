@@ -139,7 +139,7 @@ impl<D: Disk> Shard<D> {
             return;
         };
         if !std::mem::replace(&mut replica.refuses, true) {
-            let notice = format!("batches of {} are refused: {cause}", replica.dir);
+            let notice = format!("appends to {} are rejected: {cause}", replica.dir);
             self.effects.push(Effect::Warning(notice));
         }
         let pending = std::mem::take(&mut leader.pending);

@@ -211,7 +211,10 @@ impl<D: Disk> Shard<D> {
         self.compacting.totals.failed += 1;
         let replica = self.replicas.get_mut(&group).expect("the caller found it");
         replica.compact_from = now.tick.after_ms(COMPACTION_RETRY_MS);
-        let warning = format!("{} is not compacted, and grows: {cause}", replica.dir);
+        let warning = format!(
+            "compaction of {} failed, so the partition grows: {cause}",
+            replica.dir
+        );
         self.effects.push(Effect::Warning(warning));
     }
 

@@ -224,7 +224,10 @@ impl<D: Disk> Shard<D> {
         let Some(replica) = self.replicas.get(&group) else {
             return;
         };
-        let notice = format!("a part of {} was not read: {error}", replica.dir);
+        let notice = format!(
+            "cannot read {} for a follower's snapshot: {error}",
+            replica.dir
+        );
         self.effects.push(Effect::Notice(notice));
     }
 
@@ -305,11 +308,11 @@ impl<D: Disk> Shard<D> {
             }
             Err(error @ IncomingError::Sync(_)) => {
                 let dir = &copying.dir;
-                let why = format!("the copy of another replica's log for {dir}: {error}");
+                let why = format!("snapshot transfer for {dir} failed: {error}");
                 self.fail(why);
             }
             Err(error) => {
-                let warning = format!("a copy of another replica's log is given up: {error}");
+                let warning = format!("snapshot transfer aborted: {error}");
                 self.effects.push(Effect::Warning(warning));
                 self.give_up_copy(group);
             }

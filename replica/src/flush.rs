@@ -309,7 +309,7 @@ impl<D: Disk> Shard<D> {
                 break;
             }
             if std::mem::take(&mut replica.refuses) {
-                let notice = format!("the disk takes batches of {} again", replica.dir);
+                let notice = format!("appends to {} succeed again", replica.dir);
                 self.effects.push(Effect::Notice(notice));
             }
             proposed += data.len();

@@ -44,7 +44,7 @@ impl<D: Disk> Replica<D> {
     /// Notes that the disk has no room for what the leader has.
     pub(crate) fn wait_for_room(&mut self, full: &AppendError, cargo: &mut Cargo<D>) {
         if !std::mem::replace(&mut self.refuses, true) {
-            let warning = format!("what the leader of {} has must wait: {full}", self.dir);
+            let warning = format!("replication of {} is paused: {full}", self.dir);
             cargo.notices.push(Effect::Warning(warning));
         }
     }
@@ -59,8 +59,7 @@ impl<D: Disk> Replica<D> {
         match self.follow(&entry, cargo, now) {
             Ok(base) => {
                 if std::mem::take(&mut self.refuses) {
-                    let notice =
-                        format!("the disk takes what the leader of {} has again", self.dir);
+                    let notice = format!("replication of {} resumed", self.dir);
                     cargo.notices.push(Effect::Notice(notice));
                 }
                 self.unwritten.push_front(Unwritten::Entry(entry, base));
@@ -171,7 +170,7 @@ impl<D: Disk> Replica<D> {
             CutStep::UnderWay => (step, Filled::All),
             CutStep::Safe => {
                 let cut = self.cut(last, cargo);
-                if cut.map_err(|error| format!("the log was not cut: {error}"))? {
+                if cut.map_err(|error| format!("log truncation failed: {error}"))? {
                     return Ok(None);
                 }
                 (step, Filled::All)

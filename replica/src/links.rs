@@ -152,7 +152,7 @@ impl<D: Disk> Shard<D> {
         };
         link.is_trusted = false;
         link.lost = now.tick;
-        let notice = format!("node {node} is not heard of any more");
+        let notice = format!("heartbeats from node {node} timed out");
         self.effects.push(Effect::Notice(notice));
         for group in self.shared_with(node) {
             let Some(replica) = self.replicas.get(&group) else {
@@ -194,7 +194,7 @@ impl<D: Disk> Shard<D> {
         link.is_trusted = true;
         link.wanted_ticks = 0;
         link.silent_ticks = 0;
-        let notice = format!("node {node} is heard of");
+        let notice = format!("receiving heartbeats from node {node}");
         self.effects.push(Effect::Notice(notice));
         for group in self.shared_with(node) {
             let Some(replica) = self.replicas.get_mut(&group) else {

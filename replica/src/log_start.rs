@@ -125,7 +125,8 @@ impl<D: Disk> Shard<D> {
         let followed = tier.map_or(Ok(()), |tier| replica.follow_tier(tier, start));
         if let Err(error) = followed.and_then(|()| self.cut_start(group, start)) {
             let dir = &self.replicas[&group].dir;
-            let notice = format!("old records of {dir} are removed later: {error}");
+            let notice =
+                format!("deleting old records of {dir} failed and will be retried: {error}");
             self.effects.push(Effect::Notice(notice));
         }
         let replica = self.replicas.get_mut(&group).expect("it was just there");

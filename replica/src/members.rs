@@ -142,7 +142,7 @@ impl<D: Disk> Shard<D> {
                 self.hand_over(group, None, self.latest);
             }
             Err(error) => {
-                let notice = format!("the replicas of {} were not changed: {error}", replica.dir);
+                let notice = format!("the membership change of {} failed: {error}", replica.dir);
                 self.effects.push(crate::Effect::Notice(notice));
             }
         }

@@ -61,7 +61,7 @@ impl<D: Disk> Shard<D> {
     fn receive_raft(&mut self, group: GroupId, message: Message) {
         if !is_usable(&message) {
             let dir = &self.replicas[&group].dir;
-            let notice = format!("a beginning of {dir} cannot be understood");
+            let notice = format!("a snapshot of {dir} is malformed");
             self.effects.push(Effect::Notice(notice));
             return;
         }

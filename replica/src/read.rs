@@ -83,13 +83,13 @@ pub struct Read<D: Disk> {
 #[derive(Debug, thiserror::Error)]
 pub enum AccessError {
     /// This shard holds no such partition.
-    #[error("the partition is not here")]
+    #[error("this node has no replica of the partition")]
     UnknownPartition,
     /// Another replica leads.
     #[error("this replica does not lead the partition")]
     NotLeader,
     /// The reader's epoch is over.
-    #[error("the leader epoch is over; the current one is {current}")]
+    #[error("the leader epoch is fenced; the current one is {current}")]
     FencedEpoch {
         /// The current epoch.
         current: LeaderEpoch,
@@ -104,7 +104,7 @@ pub enum AccessError {
     #[error("the offset is outside the log")]
     OutOfRange(Marks),
     /// The offset's record is only elsewhere.
-    #[error("the record is kept elsewhere")]
+    #[error("the offset is in tiered storage")]
     Elsewhere(Marks),
     /// Stored bytes could not be read.
     #[error(transparent)]

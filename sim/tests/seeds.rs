@@ -66,7 +66,9 @@ fn replicas_that_nobody_has_the_entries_for_copy_segments() {
         let lines = outcome.trace.text();
         copies += lines
             .lines()
-            .filter(|line| line.contains("begins anew") && !line.contains("after 0 segments"))
+            .filter(|line| {
+                line.contains("installed a snapshot") && !line.contains("after 0 segments")
+            })
             .count();
     }
     assert!(copies > 2, "only {copies} logs began with a copy");
@@ -85,7 +87,7 @@ fn replicas_compact_by_themselves_and_copy_what_others_compacted() {
         let lines = outcome.trace.text();
         let count = |what: &str| lines.lines().filter(|line| line.contains(what)).count();
         passes += count("was compacted from");
-        copies += count("begins anew") - count("after 0 segments");
+        copies += count("installed a snapshot") - count("after 0 segments");
     }
     assert!(
         passes > 10 && copies > 0,

@@ -20,7 +20,7 @@ pub(crate) const INIT_REFUSED: i32 = -2;
 /// `look_back` returned an error of its author's.
 pub(crate) const LOOK_BACK_REFUSED: i32 = -99;
 
-const UNREADABLE: Cause = Cause::Nonsense("the output breaks the format");
+const UNREADABLE: Cause = Cause::Nonsense("the output is malformed");
 
 /// The parameters, as `init` gets them.
 pub(crate) fn init_input(parameters: &Parameters, look_back: Option<LookBack>) -> Vec<u8> {

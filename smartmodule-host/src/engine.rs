@@ -9,7 +9,7 @@ use crate::limits::{INSTANCES_MAX, MEMORY_BYTES_MAX, STACK_BYTES_MAX, TABLE_ELEM
 
 /// Why no module can run on this machine.
 #[derive(Debug, thiserror::Error)]
-#[error("WebAssembly cannot be run here: {0}")]
+#[error("cannot start the WebAssembly runtime: {0}")]
 pub struct EngineError(String);
 
 /// Address space for an instance's guard regions when it is allocated on demand.

@@ -41,18 +41,18 @@ pub enum Cause {
         max: usize,
     },
     /// What it returned is not what such a module returns.
-    #[error("returned what cannot be read: {0}")]
+    #[error("returned malformed output: {0}")]
     Nonsense(&'static str),
     /// It could not read what it was given, or not write what it made.
     #[error(
-        "was built with a release of fluvio-smartmodule that does not fit (code {0}): build it with 0.50"
+        "was built with an incompatible release of fluvio-smartmodule (code {0}): build it with 0.50"
     )]
     Code(i32),
     /// Its `init` function refused the parameters.
     #[error("refused its parameters: {0}")]
     Init(String),
     /// Its `look_back` function refused a record.
-    #[error("refused a record that it looked back at: {0}")]
+    #[error("rejected a record during look-back: {0}")]
     LookBack(String),
     /// There is no room for another instance; not the module's fault.
     #[error("cannot be started: {0}")]

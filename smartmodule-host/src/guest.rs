@@ -115,7 +115,7 @@ impl Guest {
             Err(error) => return Err(Cause::NoInstance(format!("{error:#}"))),
         };
         let memory = instance.get_memory(&mut store, "memory");
-        let memory = memory.ok_or(Cause::Nonsense("there is no memory"))?;
+        let memory = memory.ok_or(Cause::Nonsense("the module exports no memory"))?;
         let alloc = instance.get_typed_func(&mut store, "alloc");
         let alloc = alloc.map_err(|_other| Cause::Nonsense("alloc has another signature"))?;
         let process = function(&mut store, &instance, module.kind().export())?;

@@ -80,7 +80,7 @@ pub struct ModuleFacts {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ModuleError {
     /// The bytes are something else.
-    #[error("this is no WebAssembly module: it begins with {0}")]
+    #[error("this is not a WebAssembly module: it begins with {0}")]
     NotWasm(String),
     /// A component of the component model.
     #[error(

@@ -123,7 +123,7 @@ fn copy_records(
 ) -> wasmtime::Result<()> {
     let memory = caller.get_export("memory").and_then(Extern::into_memory);
     let Some(memory) = memory else {
-        return Err(wasmtime::Error::msg("there is no memory"));
+        return Err(wasmtime::Error::msg("the module exports no memory"));
     };
     // Addresses of a guest are unsigned, whatever the signature says.
     let at = usize::try_from(pointer.cast_unsigned()).unwrap_or(usize::MAX);

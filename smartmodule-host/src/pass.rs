@@ -178,7 +178,7 @@ impl State {
             Some(error) => {
                 let delta = error.offset.wrapping_sub(chunk[0].offset);
                 let position = deltas.binary_search(&delta).map_err(|_unknown| {
-                    Cause::Nonsense("an error names a record that was not there")
+                    Cause::Nonsense("an error refers to a record that was not in the input")
                 })?;
                 Some((position, error.text))
             }
@@ -230,7 +230,7 @@ fn take<'a>(
         let found = deltas[next..chunk.len()].binary_search(&record.offset_delta);
         let position = next
             + found.map_err(|_other| {
-                Cause::Nonsense("records have offsets that were not there, or are out of order")
+                Cause::Nonsense("output records have unknown offsets or are out of order")
             })?;
         let mut item = chunk[position].clone();
         if kind != Kind::Filter {
@@ -243,7 +243,7 @@ fn take<'a>(
     let keeps_all = matches!(kind, Kind::Map | Kind::Aggregate);
     if keeps_all && records.len() != chunk.len() {
         return Err(Cause::Nonsense(
-            "records are missing that it may not leave out",
+            "it dropped records, which this kind of module must not do",
         ));
     }
     Ok(())

@@ -23,7 +23,7 @@ pub struct RequestHeader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum HeaderError {
     /// The broker listener has no such API, so how the header goes on is unknown.
-    #[error("no API has the key {0}")]
+    #[error("unknown API key {0}")]
     UnknownApi(i16),
     /// The bytes are not a header.
     #[error(transparent)]

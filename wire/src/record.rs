@@ -39,7 +39,7 @@ pub enum RecordError {
         found: i16,
     },
     /// A record of Kafka's controllers in a form that is not known.
-    #[error("a metadata record in the form {0}, which is not known")]
+    #[error("a metadata record has the unknown frame version {0}")]
     Frame(u32),
     /// The rest is not the message.
     #[error(transparent)]

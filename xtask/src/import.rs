@@ -89,7 +89,7 @@ pub(crate) fn check(thalweg: &Path) -> Result<()> {
         let said = import(thalweg, &from, &place.home.join("data"))?;
         ensure!(before == files(&from)?, "Kafka's own directory was changed");
         ensure!(
-            said.contains("quota of user carol is not taken: request_percentage"),
+            said.contains("quota of user carol is not imported: request_percentage"),
             "what there is no quota of is said: {said}"
         );
         ensure!(

@@ -46,8 +46,7 @@ fn bind_one(listener: &Listener) -> anyhow::Result<Vec<TcpListener>> {
     let addresses = listener.addresses().with_context(|| {
         let host = &listener.bound.host;
         format!(
-            "listener {name} cannot listen on {host}, a name without an address of this machine; write \
-             {name}://:{} for all its addresses",
+            "listener {name} cannot listen on {host}: the name does not resolve to a local address; use {name}://:{} to listen on all addresses",
             listener.bound.port
         )
     })?;
@@ -56,7 +55,7 @@ fn bind_one(listener: &Listener) -> anyhow::Result<Vec<TcpListener>> {
         let mut tried = choice
             .into_iter()
             .map(|address| (address, listener::bind(address)));
-        let (address, socket) = tried.next().context("a listener has an address")?;
+        let (address, socket) = tried.next().context("the listener has no address")?;
         let socket = match socket {
             Ok(socket) => Ok(socket),
             Err(error) => tried.find_map(|(_, socket)| socket.ok()).ok_or(error),

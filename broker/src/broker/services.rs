@@ -56,9 +56,8 @@ impl Services {
     ) -> anyhow::Result<Rc<Self>> {
         let network = Network::new(&env);
         let peers = Rc::new(peers(&env.config, data)?);
-        let partitions = Partitions::start(&env, &peers, shard).context(
-            "a thread cannot be started: there is too little memory, or too many processes",
-        )?;
+        let partitions = Partitions::start(&env, &peers, shard)
+            .context("cannot start the I/O threads; check the limits on memory and processes")?;
         let cluster = Cluster::new(&env, &peers, &partitions);
         let coordinators = Coordinators::new(&env, &peers, &partitions, &cluster);
         let tiered = Rc::new(Tiered::new(&env, &partitions, &cluster).map_err(anyhow::Error::msg)?);

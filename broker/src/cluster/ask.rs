@@ -31,7 +31,7 @@ pub(super) const CONTROLLER: Subject = Subject(2);
 pub(crate) enum AskError {
     /// Nobody leads the metadata log.
     #[error(
-        "the cluster has had no controller for {} s: most nodes that keep its metadata cannot be reached",
+        "the cluster has had no controller for {} s: a majority of the metadata quorum is unreachable",
         .0.as_secs()
     )]
     NoController(Duration),
@@ -119,7 +119,7 @@ impl Cluster {
             let heard = timeout(LEADERS_AWAITED, self.await_applied(applied)).await;
             // Other answers are right, whether this node has heard of it yet or not.
             if heard.is_err() && *ask == news() {
-                let why = "this node does not hear what the controller decides".to_owned();
+                let why = "timed out waiting for metadata from the controller".to_owned();
                 return Err(AskError::Unknown(why));
             }
         }
@@ -183,7 +183,7 @@ impl Cluster {
         let node = BrokerId(join.node);
         if let Some(topic) = topic_for_one_node(&self.image()) {
             let why = format!(
-                "topic {topic} has remote.storage.enable=true, which works on a single node: nobody can join it"
+                "cannot join the cluster: topic {topic} has remote.storage.enable=true, which works on a single node only"
             );
             return refused(ErrorCode::InvalidRequest, why);
         }
@@ -192,7 +192,7 @@ impl Cluster {
         while self.is_live(node) {
             if Instant::now() >= deadline {
                 let why = format!(
-                    "there is a node with node.id {node} in the cluster, and it is running: give this one another id"
+                    "duplicate broker registration: a running node already has node.id {node}; choose another id"
                 );
                 return refused(ErrorCode::DuplicateBrokerRegistration, why);
             }
@@ -232,7 +232,7 @@ impl Cluster {
                     }
                 }
                 Err(refusal) => {
-                    tracing::warn!(topic = %topic.name, %refusal, "a topic cannot be created");
+                    tracing::warn!(topic = %topic.name, %refusal, "automatic topic creation failed");
                 }
             }
         }
@@ -281,7 +281,7 @@ impl Cluster {
         }
         let asked = self.ask_controller(Ask::CreateTopics(Names { names }));
         if let Err(error) = asked.await {
-            tracing::warn!(%error, "topics cannot be created automatically");
+            tracing::warn!(%error, "cannot request automatic topic creation from the controller");
         }
     }
 }

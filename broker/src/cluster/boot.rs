@@ -195,7 +195,7 @@ async fn register(
             }
             // It may have happened; a second time it changes nothing.
             Err(error @ AskError::Unknown(_)) => {
-                tracing::info!("the node registers again: {error}");
+                tracing::info!("retrying the broker registration: {error}");
             }
             Err(error) => return Err(error.into()),
         }

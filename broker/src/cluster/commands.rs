@@ -20,13 +20,15 @@ pub(crate) enum CommandError {
     #[error("this node is not the controller")]
     NotController,
     /// Nothing happened.
-    #[error("the metadata log takes nothing: {0}")]
+    #[error("cannot append to the metadata log: {0}")]
     Refused(String),
     /// A record cannot be encoded; nothing happened.
     #[error("a metadata record is too large: {0}")]
     TooLarge(String),
     /// It may have happened, or may yet.
-    #[error("the controller lost its place before the command was committed: it may have happened")]
+    #[error(
+        "the controller lost leadership before the change was committed; it may still be applied"
+    )]
     Unknown,
 }
 

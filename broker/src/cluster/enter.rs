@@ -74,7 +74,7 @@ pub(super) async fn enter(
             }
             Step::Found => {
                 tracing::info!(
-                    "all nodes are there and none has data: this one founds the cluster"
+                    "all nodes are reachable and empty: this node bootstraps the cluster"
                 );
                 return Ok(founding);
             }
@@ -206,7 +206,7 @@ async fn join(
     let answer = match answer {
         Ok((_, answer)) => Answer::decode(answer).ok().and_then(|answer| answer.told),
         Err(error) => {
-            tracing::warn!("node {member} at {address} did not take this node in: {error}");
+            tracing::warn!("the join request to node {member} at {address} failed: {error}");
             return Ok(None);
         }
     };

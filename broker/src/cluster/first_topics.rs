@@ -37,7 +37,7 @@ pub(crate) async fn create_first_topics(cluster: &Rc<Cluster>) -> Result<(), Com
                     .message
                     .as_deref()
                     .unwrap_or_else(|| refusal.code.name());
-                tracing::error!("{} is not created: {why}", reply.name);
+                tracing::error!("cannot create topic {}: {why}", reply.name);
             }
         }
     }

@@ -85,7 +85,7 @@ impl Cluster {
     }
 
     fn on_metadata_damaged(&self, error: &FollowError) {
-        tracing::error!(%error, "the metadata log cannot be followed");
+        tracing::error!(%error, "cannot replay the metadata log");
         self.lifecycle.fail(&error.to_string());
     }
 
@@ -104,7 +104,7 @@ impl Cluster {
         for partition in unknown {
             tracing::warn!(
                 %partition,
-                "there is a replica here of a topic that the cluster's metadata does not have; it is left alone"
+                "found a replica of a topic that is not in the cluster metadata; keeping its data"
             );
         }
         self.match_quorum();

@@ -108,7 +108,7 @@ impl Cluster {
     ) -> Result<Offset, String> {
         let route = self.route(topic);
         let group = route.and_then(|route| route.group(partition));
-        let group = group.ok_or("the partition is not here")?;
+        let group = group.ok_or("this node has no replica of the partition")?;
         let wait = self
             .partitions
             .append(vec![(group, batch)], Origin::Coordinator, Acks::All);

@@ -317,7 +317,7 @@ impl Cluster {
     /// Takes what another node says that it leads.
     pub(super) fn hear_leads(&self, from: BrokerId, said: Bytes) {
         let Some(said) = message::read::<Leads>(said) else {
-            tracing::warn!("node {from} says in a way that is not understood what it leads");
+            tracing::warn!("ignoring a malformed leadership update from node {from}");
             return;
         };
         let mut leaders = self.leaders.borrow_mut();
@@ -345,7 +345,7 @@ impl Cluster {
         };
         if timeout(LEADERS_AWAITED, all_led).await.is_err() {
             tracing::warn!(
-                "{} partitions have no leader yet; most nodes that hold them cannot be reached",
+                "{} partitions have no leader yet: a majority of their replicas is unreachable",
                 left.len()
             );
         }

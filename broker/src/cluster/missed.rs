@@ -28,7 +28,7 @@ pub(super) async fn keep_telling(cluster: Rc<Cluster>) {
                 }
             }
             if waiting.is_empty() {
-                tracing::info!("no partition waits for other nodes any more");
+                tracing::info!("all partitions have a quorum again");
             }
             told.clone_from(&waiting);
         }
@@ -118,6 +118,6 @@ impl Cluster {
                 data.len()
             ));
         }
-        format!("{text}. Most of their replicas cannot be reached; waiting for {whom}")
+        format!("{text}. A majority of their replicas is unreachable; waiting for {whom}")
     }
 }

@@ -76,7 +76,7 @@ impl Cluster {
         let partitions = settled.iter().map(MovedPartition::from).collect();
         // What is not noted is said again.
         if let Err(error) = self.ask_controller(Ask::Moved(Moved { partitions })).await {
-            tracing::warn!(%error, "{} partitions have moved, which nobody notes", settled.len());
+            tracing::warn!(%error, "failed to report {} completed reassignments; retrying", settled.len());
         }
     }
 
@@ -115,7 +115,7 @@ impl Cluster {
     fn dropped(&self, gone: &[TopicPartition]) {
         for partition in gone {
             self.partitions.schedule_cleanup();
-            tracing::info!(%partition, "this node has no replica any more");
+            tracing::info!(%partition, "removed the local replica after a reassignment");
         }
     }
 }

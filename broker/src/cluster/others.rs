@@ -127,11 +127,10 @@ impl Cluster {
         let missing = others.iter().filter(|node| !self.peers.is_up(**node));
         let missing: Vec<_> = missing.map(|&node| self.name_gone(node)).collect();
         if missing.is_empty() {
-            "waiting for the nodes that keep the cluster's metadata to choose a controller"
-                .to_owned()
+            "waiting for the metadata quorum to elect a controller".to_owned()
         } else {
             format!(
-                "waiting for most of the nodes that keep the cluster's metadata; not reached: {}",
+                "waiting for a majority of the metadata quorum; unreachable: {}",
                 missing.join(", ")
             )
         }
@@ -141,7 +140,7 @@ impl Cluster {
     pub(super) fn name_gone(&self, node: BrokerId) -> String {
         let why = match self.peers.trouble(node) {
             Some(why) => why,
-            None if self.peers.is_up(node) => "connected, but it does not answer".to_owned(),
+            None if self.peers.is_up(node) => "connected, but not responding".to_owned(),
             None => "not tried yet".to_owned(),
         };
         format!("node {node} ({why})")

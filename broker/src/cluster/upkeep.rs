@@ -47,23 +47,23 @@ impl Cluster {
             }) => {
                 if replaced > 0 {
                     tracing::info!(
-                        "{replaced} partitions get a new replica in the place of one whose disk is lost"
+                        "replacing the replicas of {replaced} partitions that were on a lost disk"
                     );
                 }
                 if raised > 0 {
                     tracing::info!(
-                        "{raised} partitions of coordinators get more replicas: there are brokers enough now"
+                        "raising the replication factor of {raised} internal partitions, now that enough brokers are registered"
                     );
                 }
                 if lost > 0 {
                     tracing::warn!(
-                        "{lost} partitions had all their replicas on disks that are lost: their topics have to be deleted and made again"
+                        "{lost} partitions had all their replicas on lost disks; delete and recreate their topics"
                     );
                 }
                 true
             }
             Err(error) => {
-                tracing::warn!(%error, "nobody looked after replicas whose disk is lost");
+                tracing::warn!(%error, "failed to replace the replicas on lost disks; retrying");
                 false
             }
         }

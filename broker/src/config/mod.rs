@@ -225,8 +225,7 @@ impl BrokerConfig {
             peer_listener.map(|found| listeners::complete(&settings, surroundings, found));
         let mut report = ConfigReport::of(&mut settings, &listeners);
         if access.as_ref().is_some_and(Access::has_no_super_user) {
-            let notice =
-                "access is controlled, and without super.users nobody can make the first rule";
+            let notice = "an authorizer is configured without super.users, so no principal can create the first ACL";
             report.notices.push(notice.to_owned());
         }
         if access.is_some() && peer_listener.is_some() && between_nodes.is_none() {

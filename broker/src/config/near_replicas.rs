@@ -16,7 +16,7 @@ pub(super) fn doubt(settings: &Settings) -> Option<String> {
     let is_own = !class.is_empty() && !is_by_rack(class);
     is_own.then(|| {
         format!(
-            "replica.selector.class: {class} cannot run here, so clients read from leaders; {BY_RACK} is built in"
+            "replica.selector.class: {class} is not supported, so clients fetch from leaders; {BY_RACK} is built in"
         )
     })
 }

@@ -34,7 +34,7 @@ impl ConfigReport {
         without_effect.extend(variables.iter().map(String::as_str));
         if !without_effect.is_empty() {
             report.notices.push(format!(
-                "{} of {given} settings change nothing here: {}",
+                "{} of {given} settings have no effect: {}",
                 without_effect.len(),
                 without_effect.join(", ")
             ));
@@ -53,7 +53,7 @@ impl ConfigReport {
             .filter(|listener| silent && !listener.is_auto && listener.bound.is_any())
         {
             self.notices.push(format!(
-                "listener {} tells clients to connect to {}:{}; for clients elsewhere set advertised.listeners",
+                "listener {} tells clients to connect to {}:{}; for clients on other hosts set advertised.listeners",
                 listener.bound.name, listener.advertised_host, listener.advertised_port
             ));
         }
@@ -89,15 +89,15 @@ fn unknown(key: &str, origin: &Origin) -> String {
         .min();
     match closest {
         Some((distance, name)) if distance <= key.len() / 5 + 1 => {
-            format!("{key} ({origin}) is no setting and is ignored; did you mean {name}?")
+            format!("{key} ({origin}) is an unknown setting and is ignored; did you mean {name}?")
         }
         // A line of a private key or of a JAAS text whose line before lacks the backslash.
         Some(_) | None if matches!(origin, Origin::File(..)) && !is_setting_name(key) => {
             format!(
-                "{origin} is no setting and is ignored; a value continues on the next line only after a backslash"
+                "{origin} is an unknown setting and is ignored; a value continues on the next line only after a backslash"
             )
         }
-        Some(_) | None => format!("{key} ({origin}) is no setting and is ignored"),
+        Some(_) | None => format!("{key} ({origin}) is an unknown setting and is ignored"),
     }
 }
 

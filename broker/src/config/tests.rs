@@ -61,7 +61,10 @@ fn files_are_read_however_they_were_saved() {
         assert_eq!(config.report().notices.len(), 1, "{:?}", config.report());
     }
     let said = wrong(b"\x7fELF\0\0\0");
-    assert!(said.contains("server.properties: it is no text"), "{said}");
+    assert!(
+        said.contains("server.properties: it is not a text file"),
+        "{said}"
+    );
 }
 
 /// A value that cannot be is complained about once, and nothing is concluded from it.
@@ -126,7 +129,7 @@ fn quoted_variables_mean_what_is_within() {
     assert_eq!(config.cluster_id(), Some("a-cluster"));
     assert_eq!(
         config.report().notices[0],
-        "KAFKA_LOG_RETENTION_HOURS, KAFKA_AUTO_CREATE_TOPICS_ENABLE, KAFKA_BROKER_RACK: taken without the quotation \
+        "KAFKA_LOG_RETENTION_HOURS, KAFKA_AUTO_CREATE_TOPICS_ENABLE, KAFKA_BROKER_RACK: ignoring the quotation \
          marks around the value"
     );
 }
@@ -224,7 +227,7 @@ fn what_an_image_of_kafka_would_use_is_counted() {
     let config = load("", &variables, &[]).unwrap();
     assert_eq!(
         config.report().notices[0],
-        "2 of 3 settings change nothing here: KAFKA_HEAP_OPTS, KAFKA_JMX_PORT"
+        "2 of 3 settings have no effect: KAFKA_HEAP_OPTS, KAFKA_JMX_PORT"
     );
 }
 
@@ -273,7 +276,7 @@ fn a_node_needs_no_settings() {
     assert_eq!(
         config.report().notices,
         [
-            "listener PLAINTEXT tells clients to connect to localhost:9092; for clients elsewhere set advertised.listeners"
+            "listener PLAINTEXT tells clients to connect to localhost:9092; for clients on other hosts set advertised.listeners"
         ]
     );
 }
@@ -382,7 +385,7 @@ fn listeners_of_a_kafka_file_are_taken_over() {
     assert_eq!(external.addresses().unwrap().len(), 1);
     assert_eq!(
         config.report().notices,
-        ["1 of 8 settings change nothing here: inter.broker.listener.name",]
+        ["1 of 8 settings have no effect: inter.broker.listener.name",]
     );
     let six = load("listeners=PLAINTEXT://[::1]:9092\n", &[], &[]).unwrap();
     assert_eq!(six.listeners()[0].bound.host, "::1");
@@ -431,7 +434,7 @@ fn what_would_cost_safety_is_not_ignored() {
             "listeners=PLAINTEXT://:9092,C://:9093\ncontroller.listener.names=C\n\
              listener.security.protocol.map=C:SASL_SSL,PLAINTEXT:PLAINTEXT\n\
              controller.quorum.voters=1@a:1,2@b:1",
-            "which know each other by certificates",
+            "SASL between nodes is not supported",
         ),
         (
             "listeners=PLAINTEXT://:9092,C://:9093\ncontroller.listener.names=C\n\
@@ -439,7 +442,7 @@ fn what_would_cost_safety_is_not_ignored() {
              controller.quorum.voters=1@a:1,2@b:1",
             "listener C: TLS needs a key and a certificate",
         ),
-        ("authorizer.class.name=x.Y", "x.Y is not served"),
+        ("authorizer.class.name=x.Y", "x.Y is not supported"),
         (
             "authorizer.class.name=kafka.security.authorizer.AclAuthorizer\nsuper.users=admin",
             "write User:admin",
@@ -450,9 +453,9 @@ fn what_would_cost_safety_is_not_ignored() {
         ),
         (
             "controller.quorum.voters=1@a:1,2@b:1,3@c:1",
-            "has no listener for them",
+            "has no controller listener",
         ),
-        ("process.roles=controller", "only a controller"),
+        ("process.roles=controller", "controller-only nodes"),
         (
             "advertised.listeners=PLAINTEXT://0.0.0.0:9092",
             "clients cannot connect to 0.0.0.0",
@@ -466,7 +469,7 @@ fn what_would_cost_safety_is_not_ignored() {
             "listeners=PLAINTEXT://:1,PLAINTEXT://:2",
             "must have a different name",
         ),
-        ("listeners=9092", "9092 is no listener"),
+        ("listeners=9092", "9092 is not a valid listener"),
         (
             "log.retention.hours=0",
             "must be unlimited (-1) or, greater than or equal to 1",
@@ -518,17 +521,17 @@ fn a_mistyped_key_is_reported_and_others_are_counted() {
     let report = config.report();
     assert!(
         report.notices[0]
-            .ends_with("is no setting and is ignored; did you mean log.retention.hours?"),
+            .ends_with("is an unknown setting and is ignored; did you mean log.retention.hours?"),
         "{:?}",
         report.notices
     );
     assert_eq!(
         report.notices[1],
-        "whatever (KAFKA_WHATEVER) is no setting and is ignored"
+        "whatever (KAFKA_WHATEVER) is an unknown setting and is ignored"
     );
     assert_eq!(
         report.notices[2],
-        "1 of 5 settings change nothing here: num.io.threads"
+        "1 of 5 settings have no effect: num.io.threads"
     );
 }
 

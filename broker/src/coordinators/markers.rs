@@ -38,7 +38,7 @@ pub(super) async fn write(coordinators: Rc<Coordinators>, seat: SeatId, markers:
         let mut unknown = Vec::new();
         for (partition, error) in written {
             if error == ErrorCode::InvalidProducerEpoch {
-                tracing::warn!(%id, %partition, "a transaction's marker comes too late to be needed");
+                tracing::warn!(%id, %partition, "skipping an obsolete transaction marker");
             } else if error == ErrorCode::UnknownTopicOrPartition {
                 unknown.push(partition);
             } else if error != ErrorCode::None {

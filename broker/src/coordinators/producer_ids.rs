@@ -17,7 +17,7 @@ impl Coordinators {
                 Ok(Told::ProducerIds(block)) => *ids = block.first..block.first + block.length,
                 Ok(_) => return Err(ErrorCode::UnknownServerError),
                 Err(error) => {
-                    tracing::warn!(%error, "no producer ids can be taken");
+                    tracing::warn!(%error, "cannot allocate producer ids from the controller");
                     return Err(error.code());
                 }
             }

@@ -342,7 +342,7 @@ impl Coordinators {
                 ),
                 Err(error) => {
                     let topic = K::TOPIC;
-                    tracing::error!(topic, partition, %error, "a coordinator's record cannot be stored");
+                    tracing::error!(topic, partition, %error, "cannot encode a coordinator record");
                     None
                 }
             };
@@ -387,14 +387,14 @@ async fn load<K: Kind>(coordinators: Rc<Coordinators>, id: SeatId) {
         return coordinators.give_up_loading::<K>(id);
     }
     if let Err(error) = scanned {
-        tracing::error!(topic, partition, %error, "a coordinator cannot read its log");
+        tracing::error!(topic, partition, %error, "the coordinator cannot load its partition");
         if let Some(seat) = seats.seats.borrow_mut().get_mut(&partition) {
             seat.is_unreadable = true;
         }
         return seats.loaded.notify_waiters();
     }
     if let Some(error) = damaged {
-        tracing::warn!(topic, partition, %error, "a record of a coordinator was skipped");
+        tracing::warn!(topic, partition, %error, "skipped a corrupt coordinator record");
     }
     let (machine, effects) = K::begin(&coordinators, loader, id.epoch).await;
     if !coordinators.is_seated::<K>(id) {

@@ -80,7 +80,7 @@ impl Kind for ShareStateShard {
             return;
         };
         if let Err(error) = coordinators.partitions.delete_records(log, Some(up_to)) {
-            tracing::warn!(partition = seat.partition, %error, "old states of share groups stay in the log");
+            tracing::warn!(partition = seat.partition, %error, "failed to prune old share group state");
         }
     }
 }

@@ -70,7 +70,7 @@ fn next(file: &mut impl Read) -> std::io::Result<Option<Found>> {
     }
     let header = BatchHeader::decode(&bytes).filter(|header| header.batch_bytes <= BATCH_BYTES_MAX);
     let Some(header) = header else {
-        return Ok(Some(Found::End("this is no batch".to_owned())));
+        return Ok(Some(Found::End("not a record batch".to_owned())));
     };
     let rest = header.batch_bytes - HEAD_BYTES;
     file.take(u64::try_from(rest).unwrap_or(0))

@@ -47,15 +47,15 @@ pub(super) enum End {
     Closed,
     #[error(transparent)]
     Frame(#[from] FrameError),
-    #[error("a request cannot be read: {0}")]
+    #[error("malformed request: {0}")]
     Malformed(#[from] DecodeError),
-    #[error("request {0} is not served at this port")]
+    #[error("request {0} is not supported on this listener")]
     Unknown(u16),
-    #[error("version {1} of request {0} is not served")]
+    #[error("version {1} of request {0} is not supported")]
     Version(u16, i16),
-    #[error("a request came too slowly")]
+    #[error("timed out receiving a request")]
     SlowRequest,
-    #[error("the client takes its answers too slowly")]
+    #[error("timed out sending a response: the client reads too slowly")]
     SlowReader,
     #[error("a request failed: {0}")]
     Failed(JoinError),

@@ -63,7 +63,7 @@ pub(super) fn check(code: i16) -> Result<(), ErrorCode> {
 pub(super) fn unanswered(error: &AskError) -> ErrorCode {
     match error {
         AskError::Storage(_) => {
-            tracing::error!(%error, "a Fluvio client cannot be served");
+            tracing::error!(%error, "a Fluvio request failed");
             ErrorCode::StorageError
         }
         AskError::Closed(_) | AskError::Lost(_) => ErrorCode::other(error),

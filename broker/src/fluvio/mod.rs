@@ -95,8 +95,7 @@ pub(crate) fn open(fluvio: &Rc<FluvioApi>, wanted: &FluvioListeners) -> anyhow::
 fn listener(Address { host, port }: &Address) -> anyhow::Result<TcpListener> {
     let why = || {
         format!(
-            "Fluvio's clients cannot come in at {host}:{port}: thalweg.fluvio.admin.listener and \
-             thalweg.fluvio.data.listener name other addresses"
+            "the Fluvio listener cannot listen on {host}:{port}; change thalweg.fluvio.admin.listener or thalweg.fluvio.data.listener"
         )
     };
     let mut addresses = (host.as_str(), *port).to_socket_addrs().with_context(why)?;

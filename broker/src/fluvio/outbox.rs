@@ -20,7 +20,7 @@ impl Outbox {
     pub(super) fn put<F: Field>(&self, answer: &F, (version, correlation_id): (i16, i32)) {
         match response_frame(answer, version, correlation_id) {
             Ok(frame) => self.put_frame(frame),
-            Err(error) => tracing::error!(%error, "an answer does not fit Fluvio's protocol"),
+            Err(error) => tracing::error!(%error, "cannot encode a Fluvio response"),
         }
     }
 

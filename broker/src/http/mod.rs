@@ -38,12 +38,14 @@ pub(crate) fn start(
         Ok(socket) => socket,
         Err(error) if wanted.required => {
             return Err(error).with_context(|| {
-                format!("metrics cannot be offered on {host}:{port} (thalweg.metrics.listener)")
+                format!(
+                    "the metrics listener cannot listen on {host}:{port} (thalweg.metrics.listener)"
+                )
             });
         }
         Err(error) => {
             tracing::warn!(
-                "metrics are not offered: {host}:{port} cannot be opened ({error}); thalweg.metrics.listener names another address"
+                "metrics are disabled: cannot listen on {host}:{port} ({error}); set thalweg.metrics.listener to another address"
             );
             return Ok(None);
         }

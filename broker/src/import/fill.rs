@@ -69,11 +69,12 @@ pub(super) fn fill(
             Ok(()) => {}
             Err(error) if error.is_of_data() && partial => topic.obstacles.push(error.to_string()),
             Err(error) if error.is_of_data() => {
-                return Err(
-                    failure(format!("topic {} cannot be taken, so none was", topic.name))
-                        .because(error.to_string())
-                        .fix("leave it out with --partial, or let Kafka mend it from another replica"),
-                );
+                return Err(failure(format!(
+                    "topic {} cannot be imported, so nothing was imported",
+                    topic.name
+                ))
+                .because(error.to_string())
+                .fix("skip it with --partial, or let Kafka restore it from another replica"));
             }
             Err(error) => {
                 return Err(failure(format!("topic {} cannot be copied", topic.name))
@@ -153,7 +154,7 @@ impl Content {
         let note = torn.map(|(bytes, what)| {
             let (index, end) = (partition.index, log.next_offset);
             format!(
-                "partition {index} ends at offset {end}: {bytes} bytes behind it were torn ({what})"
+                "partition {index} ends at offset {end}: {bytes} bytes after it were torn ({what})"
             )
         });
         self.partitions.push(AdoptedPartition { spec, log });

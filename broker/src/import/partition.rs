@@ -39,7 +39,7 @@ pub(super) enum PartitionError {
     Io(#[from] io::Error),
     #[error("{file}: {cause}")]
     Segment { file: String, cause: AdoptError },
-    #[error("Kafka stopped while it replaced {0}: start it once more and stop it in good order")]
+    #[error("Kafka stopped while replacing {0}: start it again and shut it down cleanly")]
     Replacing(String),
 }
 

@@ -66,7 +66,7 @@ impl Plan {
         let mut notices = Vec::new();
         if !source.is_clean() {
             notices.push(
-                "Kafka did not end in good order: of what it wrote last, whole batches are taken"
+                "Kafka was not shut down cleanly: only complete batches at the end of each log are imported"
                     .to_owned(),
             );
         }
@@ -102,7 +102,7 @@ impl Plan {
             return Ok(());
         }
         let what = format!(
-            "{} of {} topics cannot be taken, so none was",
+            "{} of {} topics cannot be imported, so nothing was imported",
             reasons.len(),
             self.topics.len()
         );
@@ -112,7 +112,7 @@ impl Plan {
         }
         Err(failure(what)
             .because(reasons.join("\n       "))
-            .fix("mend that, or leave these topics out with --partial"))
+            .fix("fix the cause, or skip these topics with --partial"))
     }
 }
 
@@ -161,7 +161,10 @@ fn plan_topic(
         .values()
         .map(|placed| placed.replicas.len());
     if let Some(most) = replicas.max().filter(|&most| most > 1) {
-        let note = format!("of {most} replicas that of node {} is taken", source.node);
+        let note = format!(
+            "of {most} replicas, the one on node {} is imported",
+            source.node
+        );
         planned.notes.push(note);
     }
     Ok(planned)
@@ -185,7 +188,9 @@ fn plan_partition(
         .lines()
         .find_map(|line| line.strip_prefix("topic_id:"));
     if owner.is_some_and(|owner| owner.trim() != id.to_string()) {
-        return Ok(Err("is of an earlier topic of the same name".to_owned()));
+        return Ok(Err(
+            "belongs to an earlier topic of the same name".to_owned()
+        ));
     }
     let files = match Files::list(folder) {
         Ok(files) => files,

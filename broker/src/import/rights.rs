@@ -98,8 +98,8 @@ impl Rights {
         };
         let (mut protected, mut omitted) = (BTreeSet::new(), Vec::new());
         let acls = self.acls.values().map(|acl| {
-            let what = format!("access rule of {} for {}", acl.principal, acl.resource_name);
-            let known = acl_of(acl).ok_or_else(|| "a later version of Kafka made it".to_owned());
+            let what = format!("ACL of {} for {}", acl.principal, acl.resource_name);
+            let known = acl_of(acl).ok_or_else(|| "a later version of Kafka created it".to_owned());
             let records = known.and_then(|known| {
                 let made = controller.create_acls(&[known], || acl.id);
                 good(made.reply).map(|()| made.records)
@@ -154,11 +154,11 @@ impl Rights {
         let quotas = taken.add(quotas);
         if acls + passwords + quotas > 0 {
             taken.notices.push(format!(
-                "access rules: {acls}, passwords of users (SCRAM): {passwords}, quotas: {quotas}"
+                "ACLs: {acls}, SCRAM credentials: {passwords}, quotas: {quotas}"
             ));
         }
         if acls > 0 {
-            let why = "access rules count with Kafka's settings authorizer.class.name and super.users; without them everybody may do everything";
+            let why = "ACLs are enforced only with authorizer.class.name and super.users; without them every request is allowed";
             taken.notices.push(why.to_owned());
         }
         taken
@@ -178,7 +178,7 @@ impl Taken {
                     self.records.extend(records);
                     count += 1;
                 }
-                Err(why) => self.notices.push(format!("{what} is not taken: {why}")),
+                Err(why) => self.notices.push(format!("{what} is not imported: {why}")),
             }
         }
         count

@@ -31,7 +31,7 @@ pub(super) fn take(
         // One by one, so that each has its own reason.
         if let Err(error) = check(&taken) {
             taken.remove(key.as_str());
-            left.push(format!("setting {key} is not taken: {error}"));
+            left.push(format!("setting {key} is not imported: {error}"));
         }
     }
     let records = taken.into_iter().map(|(key, value)| {
@@ -61,7 +61,7 @@ mod tests {
         let (records, left) = take(&topic, &given.into(), BrokerId(1));
         assert_eq!(records.len(), 2);
         assert_eq!(left.len(), 2);
-        assert!(left[0].starts_with("setting cleanup.policy is not taken: Invalid value shred"));
-        assert!(left[1].starts_with("setting from.tomorrow is not taken: "));
+        assert!(left[0].starts_with("setting cleanup.policy is not imported: Invalid value shred"));
+        assert!(left[1].starts_with("setting from.tomorrow is not imported: "));
     }
 }

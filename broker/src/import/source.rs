@@ -161,10 +161,10 @@ fn lock(path: &Path) -> Result<Option<File>, ImportFailure> {
     // Java locks by `fcntl`, which knows nothing of the locks that `File::try_lock` takes.
     match fcntl_lock(&file, FlockOperation::NonBlockingLockShared) {
         Err(Errno::AGAIN | Errno::ACCESS) => Err(failure(format!(
-            "{} is in use: a Kafka runs on it",
+            "{} is in use by a running Kafka broker",
             path.display()
         ))
-        .fix("stop it first, so that all is in the files")),
+        .fix("stop it first, so that its logs are flushed")),
         // Some file systems have no such locks.
         Ok(()) | Err(_) => Ok(Some(file)),
     }
@@ -180,7 +180,7 @@ fn read_meta(path: &Path) -> Result<(BrokerId, String), ImportFailure> {
     };
     if path.join("manifest").exists() {
         return Err(failure(format!(
-            "{} is a directory of this program, not of Apache Kafka",
+            "{} is a Thalweg data directory, not one of Apache Kafka",
             path.display()
         ))
         .fix(format!(
@@ -190,7 +190,7 @@ fn read_meta(path: &Path) -> Result<(BrokerId, String), ImportFailure> {
     }
     if get("version").as_deref() == Some("0") {
         return Err(failure(format!(
-            "{} is of a Kafka with ZooKeeper, which keeps the names and settings of topics",
+            "{} belongs to a Kafka cluster with ZooKeeper, where the topic metadata is stored",
             path.display()
         ))
         .fix("move the cluster to KRaft first, or copy the topics with MirrorMaker 2"));
@@ -198,7 +198,7 @@ fn read_meta(path: &Path) -> Result<(BrokerId, String), ImportFailure> {
     let node = get("node.id").and_then(|id| id.parse().ok().map(BrokerId));
     let (Some(node), Some(cluster)) = (node, get("cluster.id")) else {
         return Err(failure(format!(
-            "{} names no node.id and cluster.id",
+            "{} has no node.id and cluster.id",
             file.display()
         )));
     };
@@ -212,7 +212,7 @@ fn no_log_dir(path: &Path, error: &std::io::Error) -> ImportFailure {
             .fix("run this as the user that Kafka runs as, or as root");
     }
     let failure = failure(format!(
-        "{} is no log directory of Apache Kafka",
+        "{} is not a log directory of Apache Kafka",
         path.display()
     ))
     .because(format!("{META}: {error}"));
@@ -222,7 +222,7 @@ fn no_log_dir(path: &Path, error: &std::io::Error) -> ImportFailure {
         .find(|path| path.join(META).exists());
     match below {
         Some(below) => failure.fix(format!("--log-dir {}", below.display())),
-        None => failure.fix("log.dirs in Kafka's server.properties names it"),
+        None => failure.fix("see log.dirs in Kafka's server.properties"),
     }
 }
 

@@ -77,7 +77,7 @@ impl Answer {
         kafka.metrics.requests.note_errors(response);
         match response_frame(response, version, correlation) {
             Ok(frame) => Self::bytes(frame.freeze()),
-            Err(error) => Self::Close(format!("the answer does not fit the protocol: {error}")),
+            Err(error) => Self::Close(format!("cannot encode the response: {error}")),
         }
     }
 
@@ -119,9 +119,8 @@ impl Call {
             ..
         } = self;
         let version = header.version;
-        let request = R::from_bytes(&body.freeze(), version).map_err(|error| {
-            Answer::Close(format!("a {} request cannot be read: {error}", R::NAME))
-        })?;
+        let request = R::from_bytes(&body.freeze(), version)
+            .map_err(|error| Answer::Close(format!("malformed {} request: {error}", R::NAME)))?;
         let client_id = header.client_id.clone();
         Ok((
             request,

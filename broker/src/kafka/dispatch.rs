@@ -42,10 +42,8 @@ pub(crate) fn receive(
 fn read_header(frame: &mut BytesMut) -> Result<RequestHeader, Answer> {
     RequestHeader::split_from(frame).map_err(|error| match error {
         // As Kafka does: without the API's schema the request's end cannot be known.
-        HeaderError::UnknownApi(key) => Answer::Close(format!("no API has the key {key}")),
-        HeaderError::Decode(error) => {
-            Answer::Close(format!("a request header cannot be read: {error}"))
-        }
+        HeaderError::UnknownApi(key) => Answer::Close(format!("unknown API key {key}")),
+        HeaderError::Decode(error) => Answer::Close(format!("malformed request header: {error}")),
     })
 }
 
@@ -75,7 +73,7 @@ pub(crate) fn perform(call: Call) -> Reply {
 fn handle(call: Call) -> Reply {
     if !call.peer.login.is_over() && !is_for_strangers(call.header.key) {
         return Reply::Now(Answer::Close(format!(
-            "a client asked for {} before it logged in",
+            "{} request received before SASL authentication",
             call.header.key.spec().name
         )));
     }
@@ -83,7 +81,7 @@ fn handle(call: Call) -> Reply {
     if call.header.key != ApiKey::SaslHandshake
         && call.peer.login.is_session_over(|| call.kafka.clock.tick())
     {
-        let why = "its session is over, and it did not log in again";
+        let why = "the SASL session expired without re-authentication";
         return Reply::Now(Answer::SendAway(why));
     }
     let api = api::find(call.header.key).filter(|api| api.accepts(call.header.version));
@@ -112,7 +110,7 @@ pub(super) fn handle_here(call: Call) -> Reply {
             api::cluster::api_versions::unsupported(&call.kafka, header)
         }
         Some(_) | None => Reply::Now(Answer::Close(format!(
-            "version {} of {} is not served",
+            "version {} of {} is not supported",
             header.version,
             header.key.spec().name
         ))),

@@ -53,7 +53,7 @@ pub(super) fn forward(call: Call) -> Reply {
     Reply::later(async move {
         match kafka.cluster.ask_controller(ask).await {
             Ok(Told::Frame(frame)) if !frame.is_empty() => Answer::bytes(frame),
-            Ok(_) => Answer::Close("the controller ended the connection".to_owned()),
+            Ok(_) => Answer::Close("the controller closed the connection".to_owned()),
             // No answer says that nobody knows what happened: a connection that ends does.
             Err(error) => Answer::Close(error.to_string()),
         }

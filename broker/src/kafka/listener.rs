@@ -81,7 +81,7 @@ async fn enter(
             Ended::Refused
         }
         Err(_elapsed) => {
-            tracing::warn!(peer = %address, %listener, "connection closed: the client stands still inside of its first words");
+            tracing::warn!(peer = %address, %listener, "connection closed: TLS handshake timed out");
             Ended::Stalled
         }
     };

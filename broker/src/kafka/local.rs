@@ -40,7 +40,7 @@ pub(crate) enum AskError {
     Closed(String),
     #[error("stored records cannot be read: {0}")]
     Storage(#[from] io::Error),
-    #[error("node {0} gave no answer")]
+    #[error("node {0} did not respond")]
     Lost(BrokerId),
 }
 
@@ -177,7 +177,7 @@ impl<R: Request> Taken<R> {
         };
         match answer {
             Answer::Frame(pieces) => read::<R>(&joined(pieces).await?, self.version),
-            Answer::Silent => Err(AskError::Closed("no answer".to_owned())),
+            Answer::Silent => Err(AskError::Closed("no response".to_owned())),
             Answer::Close(why) => Err(AskError::Closed(why)),
             Answer::SendAway(why) => Err(AskError::Closed(why.to_owned())),
         }

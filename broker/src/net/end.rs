@@ -21,15 +21,17 @@ pub(crate) enum End {
     Refused(String),
     #[error("{0}")]
     SentAway(&'static str),
-    #[error("the client speaks TLS, and this listener does not")]
+    #[error(
+        "the client started a TLS handshake on a plaintext listener; check its security.protocol"
+    )]
     SpeaksTls,
     #[error("this node is stopping")]
     Departure,
-    #[error("nothing was heard for {} s", .0.as_secs())]
+    #[error("idle for {} s (connections.max.idle.ms)", .0.as_secs())]
     Idle(Duration),
-    #[error("a request came too slowly: {0} bytes of it are here")]
+    #[error("timed out receiving a request after {0} bytes")]
     SlowRequest(usize),
-    #[error("the client takes its answer too slowly: {0} bytes are left in memory")]
+    #[error("timed out sending a response: the client reads too slowly, {0} bytes are unsent")]
     SlowReader(usize),
     #[error("stored records cannot be sent: {0}")]
     Storage(io::Error),

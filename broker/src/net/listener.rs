@@ -34,7 +34,9 @@ impl Network {
         listener: &TcpListener,
     ) -> (TcpStream, SocketAddr, OwnedSemaphorePermit) {
         if self.permits.available_permits() == 0 {
-            tracing::warn!("as many connections as descriptors allow; others wait until one ends");
+            tracing::warn!(
+                "connection limit reached, new connections wait; raise the limit of open files (ulimit -n)"
+            );
         }
         let permit = Arc::clone(&self.permits)
             .acquire_owned()

@@ -25,15 +25,15 @@ pub(crate) struct TlsStream {
 /// Why a client did not get in.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HandshakeError {
-    #[error("the client left before it was known")]
+    #[error("the client disconnected during the TLS handshake")]
     Left,
-    #[error("the client does not speak TLS, and this listener speaks nothing else")]
+    #[error("the client sent plaintext to a TLS listener; check its security.protocol")]
     NoTls,
-    #[error("no TLS with this client: {0}")]
+    #[error("TLS handshake failed: {0}")]
     Refused(rustls::Error),
     #[error("ssl.principal.mapping.rules has no rule for the client's certificate")]
     Nameless,
-    #[error("too many clients come at once")]
+    #[error("too many concurrent TLS handshakes")]
     Busy,
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -231,7 +231,7 @@ fn start() -> SyncSender<Work> {
                 }
             });
         if let Err(error) = started {
-            tracing::error!(%error, "no thread can be started for TLS");
+            tracing::error!(%error, "cannot start a thread for TLS handshakes");
         }
     }
     queue

@@ -204,7 +204,7 @@ fn remove_all(paths: &[PathBuf]) {
     for path in paths {
         match std::fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(path = %path.display(), %error, "an old file was not removed");
+                tracing::warn!(path = %path.display(), %error, "failed to delete an obsolete file");
             }
             Ok(()) | Err(_) => {}
         }

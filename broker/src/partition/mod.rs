@@ -178,7 +178,10 @@ impl Partitions {
     }
 
     fn on_storage_failed(&self, why: &str) {
-        tracing::error!(why, "stable storage failed; nothing more is acknowledged");
+        tracing::error!(
+            why,
+            "stable storage failed; no further writes are acknowledged"
+        );
         self.lifecycle.fail(why);
     }
 }

@@ -27,7 +27,7 @@ pub(crate) enum ScanError {
     Damaged(#[from] Damage),
     #[error("the records of a batch cannot be read")]
     Unreadable,
-    #[error("the partition is not here")]
+    #[error("this node has no replica of the partition")]
     Refused(ErrorCode),
 }
 

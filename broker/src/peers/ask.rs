@@ -22,10 +22,10 @@ pub(crate) enum AskError {
     #[error("{0}")]
     Refused(String),
     /// The node does not know what is asked, or is asked too much. Nothing happened.
-    #[error("the node does not answer that: its release may be older")]
+    #[error("the node does not support the request: its release may be older")]
     NotAnswered,
     /// The question left, and no answer came: what was asked for may have happened.
-    #[error("no answer came; what was asked for may have happened")]
+    #[error("no response; the request may have been applied")]
     Lost,
 }
 
@@ -33,7 +33,9 @@ pub(crate) enum AskError {
 pub(super) fn read_answer(frame: Frame) -> io::Result<(u64, Option<Bytes>)> {
     match frame.read().map_err(damaged)? {
         Said::Answer(id, answer) => Ok((id, answer)),
-        Said::Replica(..) | Said::Tell(..) | Said::Ask(..) => Err(damaged("it is no answer")),
+        Said::Replica(..) | Said::Tell(..) | Said::Ask(..) => {
+            Err(damaged("expected a response frame"))
+        }
     }
 }
 

@@ -15,7 +15,7 @@ pub(super) enum HelloError {
     #[error(transparent)]
     Io(#[from] std::io::Error),
     /// The other side says nothing.
-    #[error("no hello within {} s", .0.as_secs())]
+    #[error("peer handshake timed out after {} s", .0.as_secs())]
     Silent(Duration),
     /// It does not want to talk, or cannot.
     #[error(transparent)]

@@ -189,7 +189,7 @@ impl Link {
         peers: &Weak<Peers>,
         lane: Lane,
     ) -> Result<(Box<dyn ByteStream>, Uuid), HelloError> {
-        let mut last = HelloError::refused("no address of it is known");
+        let mut last = HelloError::refused("its address is unknown");
         let announced = peers
             .upgrade()
             .and_then(|peers| peers.announced_by(self.node));
@@ -280,7 +280,7 @@ impl Link {
         self.way(lane).process.set(None);
         let trouble = end.to_string();
         if self.is_up.replace(false) {
-            tracing::warn!("node {} is not connected any more: {trouble}", self.node);
+            tracing::warn!("node {} disconnected: {trouble}", self.node);
             // Whoever asked something learns that no answer comes.
             self.waiting.borrow_mut().clear();
             self.cut.notify_waiters();

@@ -24,7 +24,8 @@ pub(crate) fn protected(certificates: &Rc<Certificates>) -> Transport {
                 }
                 Side::Dials => {
                     let going = certificates.going();
-                    let going = going.ok_or_else(|| io::Error::other("no certificate to show"))?;
+                    let going =
+                        going.ok_or_else(|| io::Error::other("no certificate is configured"))?;
                     let host = address.rsplit_once(':').map_or(&*address, |(host, _)| host);
                     let host = host.trim_matches(['[', ']']).to_owned();
                     let name = ServerName::try_from(host).map_err(io::Error::other)?;

@@ -31,10 +31,10 @@ pub(super) async fn accept(peers: Rc<Peers>, listener: TcpListener) {
                 spawn_local(serve(Rc::clone(&peers), stream, address));
             }
             Ok((_, address)) => {
-                tracing::warn!(%address, "too many connections that do not say who they are");
+                tracing::warn!(%address, "too many peer connections without a completed handshake");
             }
             Err(error) => {
-                tracing::warn!(%error, "a connection of a node could not be accepted");
+                tracing::warn!(%error, "cannot accept a peer connection");
                 sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -67,9 +67,9 @@ async fn serve(peers: Rc<Peers>, stream: TcpStream, address: SocketAddr) {
     };
     let error = talk(&peers, stream, (&caller, purpose), &visit.0).await;
     if error.kind() == io::ErrorKind::InvalidData {
-        tracing::warn!(%address, "a connection of node {node} ends: {error}");
+        tracing::warn!(%address, "the connection from node {node} closed: {error}");
     } else {
-        tracing::debug!(%address, "a connection of node {node} ends: {error}");
+        tracing::debug!(%address, "the connection from node {node} closed: {error}");
     }
 }
 
@@ -163,7 +163,7 @@ fn take(peers: &Rc<Peers>, frame: Frame, caller: &Caller, answers: &Rc<Answers>)
     let said = frame.read().map_err(damaged)?;
     match said {
         Said::Replica(..) | Said::Tell(..) if !caller.is_member => {
-            Err(damaged("one that has not joined can only ask"))
+            Err(damaged("a node that has not joined may only send requests"))
         }
         Said::Replica(partition, message) => {
             peers.metadata_log.hear(partition, bytes);
@@ -177,7 +177,7 @@ fn take(peers: &Rc<Peers>, frame: Frame, caller: &Caller, answers: &Rc<Answers>)
             let take = peers.on_tell.borrow().get(&subject).cloned();
             match take {
                 Some(take) => take(caller, payload),
-                None => tracing::debug!(?subject, "nobody here knows what a node tells"),
+                None => tracing::debug!(?subject, "ignoring a peer message of an unknown type"),
             }
             Ok(())
         }
@@ -199,6 +199,6 @@ fn take(peers: &Rc<Peers>, frame: Frame, caller: &Caller, answers: &Rc<Answers>)
             });
             Ok(())
         }
-        Said::Answer(..) => Err(damaged("nothing was asked on this connection")),
+        Said::Answer(..) => Err(damaged("unexpected response on an inbound connection")),
     }
 }

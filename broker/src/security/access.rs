@@ -32,8 +32,7 @@ impl Access {
             return Ok(None);
         }
         if !KNOWN.contains(&class) {
-            let why =
-                format!("{class} is not served, and its protection must not be silently absent");
+            let why = format!("the authorizer {class} is not supported");
             let remedy = format!("use {}, or remove it", KNOWN[0]);
             return Err(settings.problem(AUTHORIZER, &why, &remedy));
         }
@@ -42,8 +41,8 @@ impl Access {
         let named = settings.given(key).unwrap_or_default().split(';');
         for user in named.map(str::trim).filter(|user| !user.is_empty()) {
             if !user.contains(':') {
-                let why = format!("{user} is no principal");
-                let remedy = format!("write User:{user}, with ; between several");
+                let why = format!("{user} is not a principal");
+                let remedy = format!("write User:{user}, and separate principals with ;");
                 return Err(settings.problem(key, &why, &remedy));
             }
             super_users.insert(user.to_owned());
@@ -53,7 +52,7 @@ impl Access {
             "" => false,
             text => text.to_ascii_lowercase().parse().map_err(|_error| {
                 let why = format!("{text} is neither true nor false");
-                settings.problem(key, &why, "use one of them")
+                settings.problem(key, &why, "use one of these values")
             })?,
         };
         Ok(Some(Self {

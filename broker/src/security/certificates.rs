@@ -74,10 +74,11 @@ impl Certificates {
     fn made(own: &Own<'_>, recipe: Recipe, goes: bool) -> Result<Self, Problem> {
         let names = "ssl.principal.mapping.rules";
         let names = Mapping::read(own.get(names).unwrap_or_default())
-            .map_err(|error| own.problem(names, &error.to_string(), "mend it"))?;
+            .map_err(|error| own.problem(names, &error.to_string(), "correct the value"))?;
         let written = recipe.written();
-        let wrong =
-            |(key, why): Failure| own.problem(key, &why, "see docs/security.md for what it takes");
+        let wrong = |(key, why): Failure| {
+            own.problem(key, &why, "see docs/security.md for the supported formats")
+        };
         let made = recipe.make().map_err(wrong)?;
         let going = goes.then(|| recipe.make_going());
         let going = going.transpose().map_err(wrong)?;
@@ -166,8 +167,8 @@ impl Recipe {
                 Some("requested") => ClientCertificates::Requested,
                 None | Some("none") => ClientCertificates::None,
                 Some(other) => {
-                    let why = format!("{other} is none of required, requested and none");
-                    return Err(own.problem("ssl.client.auth", &why, "use one of them"));
+                    let why = format!("{other} is not required, requested or none");
+                    return Err(own.problem("ssl.client.auth", &why, "use one of these values"));
                 }
             },
             by_name: own.get("ssl.endpoint.identification.algorithm").is_some(),
@@ -261,7 +262,7 @@ fn is_key_material(text: &str) -> bool {
 
 fn told(store: &Store, error: &keystore::KeystoreError) -> String {
     match store {
-        Store::Text(_) => format!("the text is of no use: {error}"),
-        Store::File(path) => format!("{} is of no use: {error}", path.display()),
+        Store::Text(_) => format!("the value is invalid: {error}"),
+        Store::File(path) => format!("cannot load {}: {error}", path.display()),
     }
 }

@@ -16,10 +16,10 @@ pub(crate) fn keep<'a>(guards: impl Iterator<Item = (&'a str, &'a Guard)>) {
     for (listener, tokens) in listeners {
         match tokens.source.as_ref().map(|source| &source.place) {
             None => {
-                tracing::warn!(%listener, "tokens are taken without a signature: everybody can come in under any name");
+                tracing::warn!(%listener, "OAUTHBEARER accepts unsigned tokens, so any client can authenticate as any principal; set sasl.oauthbearer.jwks.endpoint.url");
             }
             Some(Place::Provider(server)) if !server.has_tls() => {
-                tracing::warn!(%listener, "the keys of tokens come without TLS: whoever is on their way can let himself in");
+                tracing::warn!(%listener, "the JWKS endpoint does not use TLS, so an attacker on the network can supply signing keys");
             }
             Some(Place::Provider(_) | Place::File(_)) => {}
         }
@@ -38,14 +38,14 @@ async fn keep_one(listener: String, tokens: Rc<Tokens>) {
             Ok(keys) => {
                 (backoff, told) = (None, None);
                 if tokens.learn(Some(keys)) {
-                    tracing::info!(%listener, "the keys of tokens are there");
+                    tracing::info!(%listener, "JWKS loaded");
                 }
                 source.refresh
             }
             Err(why) => {
                 // A provider may be away for long.
                 if told.as_ref() != Some(&why) {
-                    tracing::warn!(%listener, %why, "the keys of tokens cannot be fetched, and those that were there stay");
+                    tracing::warn!(%listener, %why, "JWKS refresh failed; using cached keys");
                 }
                 told = Some(why);
                 tokens.learn(None);

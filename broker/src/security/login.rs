@@ -58,8 +58,8 @@ impl Rules {
         for name in own.list(key) {
             let mechanism = Mechanism::of(&name).ok_or_else(|| {
                 let all = Mechanism::ALL.map(Mechanism::name).join(", ");
-                let why = format!("{name} is not served");
-                own.problem(key, &why, &format!("use some of {all}"))
+                let why = format!("SASL mechanism {name} is not supported");
+                own.problem(key, &why, &format!("use one or more of {all}"))
             })?;
             mechanisms.push((mechanism, session_max(own, mechanism)?));
         }
@@ -72,7 +72,11 @@ impl Rules {
                     "set {} to `{PLAIN_MODULE} required user_NAME=\"PASSWORD\";`",
                     own.named(key)
                 );
-                return Err(own.problem(key, "nobody could log in: PLAIN has no users", &remedy));
+                return Err(own.problem(
+                    key,
+                    "no client could authenticate: SASL/PLAIN has no users",
+                    &remedy,
+                ));
             };
             let users = module.options.into_iter().filter_map(|(key, password)| {
                 Some((key.strip_prefix("user_")?.to_owned(), password))
@@ -110,19 +114,20 @@ fn module(
         (None, Some(text)) => section(own, text),
         (None, None) => Ok(Vec::new()),
     };
-    let modules = modules.map_err(|error| own.problem(&key, &error.to_string(), "mend it"))?;
+    let modules =
+        modules.map_err(|error| own.problem(&key, &error.to_string(), "correct the value"))?;
     Ok(modules.into_iter().find(|module| module.name() == name))
 }
 
 fn session_max(own: &Own<'_>, mechanism: Mechanism) -> Result<Option<Duration>, Problem> {
     let text = own.of(mechanism, SESSION_MAX).unwrap_or("0");
     let ms: i64 = text.parse().map_err(|_error| {
-        let why = format!("{text} is no number of milliseconds");
+        let why = format!("{text} is not a number of milliseconds");
         own.problem_of(
             mechanism,
             SESSION_MAX,
             &why,
-            "use a whole number, or 0 for no end",
+            "use a whole number, or 0 for no limit",
         )
     })?;
     let ms = u64::try_from(ms).unwrap_or(0);
@@ -423,7 +428,7 @@ impl Login {
                 let bearer = match tokens.check(&shown.token, users.now().wall.0) {
                     Ok(bearer) => bearer,
                     Err(why) => {
-                        tracing::warn!(%why, "a token is refused");
+                        tracing::warn!(%why, "OAUTHBEARER token rejected");
                         return Ok((State::Told, REFUSED.into()));
                     }
                 };

@@ -85,7 +85,7 @@ pub(crate) async fn watch_certificates<'a>(
 ) {
     let clients = guards.filter_map(|(name, guard)| Some((name, guard.certificates.as_ref()?)));
     let all: Vec<_> = clients
-        .chain(between_nodes.map(|of| ("of other nodes", of)))
+        .chain(between_nodes.map(|of| ("controller", of)))
         .collect();
     if all.is_empty() {
         return;
@@ -95,10 +95,10 @@ pub(crate) async fn watch_certificates<'a>(
         for (listener, certificates) in &all {
             match certificates.look() {
                 Ok(true) => {
-                    tracing::info!(%listener, "new connections get the new certificate");
+                    tracing::info!(%listener, "TLS certificate reloaded for new connections");
                 }
                 Err(why) => {
-                    tracing::warn!(%listener, %why, "the certificate stays as it was");
+                    tracing::warn!(%listener, %why, "TLS certificate reload failed; keeping the previous certificate");
                 }
                 Ok(false) => {}
             }

@@ -324,7 +324,7 @@ impl Shares {
         let stored = self.write_share_state(key, epochs, &changes).await;
         if let Err(error) = stored {
             tracing::warn!(group = %key.group, topic = %key.topic, partition = key.partition, %error,
-                "what a share group has read could not be stored");
+                "failed to write share group state");
             let mut slot = place.loaded.lock().await;
             slot.take_if(|loaded| loaded.life == life);
         }

@@ -49,9 +49,7 @@ pub(crate) enum DataDirError {
         owner: Owner,
     },
     #[error(
-        "{path} holds data that {product} wrote ({found}), which cannot be served as it is, and nothing was changed in \
-         it: {product} can go on with it. Choose an empty directory for this node with --data DIR or log.dirs \
-         (in a container, an empty volume); to take the topics along, {way}"
+        "{path} holds data that {product} wrote ({found}), which Thalweg cannot serve in place; nothing was changed, so {product} can still use it. Choose an empty directory with --data DIR or log.dirs (in a container, an empty volume); to migrate the topics, {way}"
     )]
     Foreign {
         path: String,
@@ -60,8 +58,7 @@ pub(crate) enum DataDirError {
         way: String,
     },
     #[error(
-        "the import into {0} did not come to its end: begin it again with the same command, or choose another \
-         directory with --data DIR"
+        "the import into {0} did not finish: run the same command again, or choose another directory with --data DIR"
     )]
     Unfinished(String),
     #[error(
@@ -83,18 +80,15 @@ pub(crate) enum DataDirError {
         own: BrokerId,
     },
     #[error(
-        "{0} holds the data of a node, and log.dirs names it behind another directory: name it first, as before"
+        "{0} is a node's primary data directory, but is not the first in log.dirs: list it first"
     )]
     NotFirst(String),
     #[error(
-        "partitions lie in {0} whose node has another directory for its data: name that one first in log.dirs, or \
-         choose another directory instead of this one"
+        "{0} holds partitions of a node with another primary data directory: list that one first in log.dirs, or use another directory"
     )]
     OfAnother(String),
     #[error(
-        "{count} partitions of {path} lie in other directories and are not there, {} among them: is the volume mounted, and does \
-         log.dirs name where? If they are lost, remove the links that lead to them, such as {link}: other nodes that have them \
-         bring them back, and without such nodes their topics have to be deleted", lay.display()
+        "{count} partitions of {path} are missing from their other log directories, {} among them: check that the volume is mounted and listed in log.dirs. If it is lost, remove the symbolic links to it, such as {link}: the partitions are then restored from other replicas, and topics without one must be deleted", lay.display()
     )]
     Lost {
         path: String,
@@ -158,7 +152,7 @@ impl DataDir {
             Err(error) if error.kind() == io::ErrorKind::NotFound && holds_data(path) => {
                 let (path, what) = (
                     meta.display().to_string(),
-                    "it is missing, and there is data",
+                    "it is missing, but the directory has data",
                 );
                 return Err(DataDirError::Damaged { path, what });
             }
@@ -167,7 +161,7 @@ impl DataDir {
                 (fresh_id, cluster_id.map(str::to_owned), None)
             }
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                let (path, what) = (meta.display().to_string(), "it is no text");
+                let (path, what) = (meta.display().to_string(), "it is not a text file");
                 return Err(DataDirError::Damaged { path, what });
             }
             Err(error) => return Err(failed(error)),
@@ -296,7 +290,7 @@ fn read_identity(
         });
     }
     let id = get("directory.id").and_then(|id| id.parse().ok());
-    let what = "it names no directory.id";
+    let what = "it has no directory.id";
     let id = id.ok_or_else(|| DataDirError::Damaged { path: path(), what })?;
     let founding = get("founding.id").and_then(|id| id.parse().ok());
     Ok((id, get("cluster.id"), founding))

@@ -63,7 +63,7 @@ pub(crate) fn open(
     let unnamed = unnamed.filter(|(place, _)| !places.contains(place));
     let notices = unnamed.map(|(place, has)| {
         let place = place.display();
-        format!("log.dirs does not name {place}, where partitions of this node lie ({has}): they stay there, and no others come")
+        format!("log.dirs does not list {place}, which holds partitions of this node ({has}): they stay there, and no new ones are placed there")
     });
     let notices = notices.collect();
     let disk = if places.is_empty() {

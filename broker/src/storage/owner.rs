@@ -23,7 +23,7 @@ pub(crate) fn become_ordinary(data: &Path) -> io::Result<()> {
         return Ok(());
     }
     let (user, group) = numbers(&wanted).ok_or_else(|| {
-        let what = format!("{USER}={wanted} is no user: write two numbers, as in 1000:0");
+        let what = format!("{USER}={wanted} is invalid: write UID:GID, as in 1000:0");
         io::Error::new(io::ErrorKind::InvalidInput, what)
     })?;
     if user == 0 {

@@ -360,7 +360,7 @@ impl Tiered {
                 let range = position..position + u64::from(bytes);
                 let bytes = self.tier_bytes(bucket, &name, range).await?;
                 let index = Index::decode(bytes);
-                let index = index.ok_or_else(|| damaged(&name, "its index makes no sense"))?;
+                let index = index.ok_or_else(|| damaged(&name, "its index is malformed"))?;
                 Kept::Index(Rc::new(index))
             }
             Load::Piece {
@@ -421,7 +421,7 @@ fn list_of(name: &str, bytes: Bytes, expected: u32) -> Result<List, TierError> {
     if checksum(&bytes) != expected {
         return Err(damaged(name, "its checksum is wrong"));
     }
-    List::decode(bytes).ok_or_else(|| damaged(name, "it makes no sense"))
+    List::decode(bytes).ok_or_else(|| damaged(name, "it is malformed"))
 }
 
 /// Batches that were fetched, if they are all there and whole.
@@ -478,6 +478,6 @@ impl Tiered {
         failed.push((group, error.code()));
         self.counts.failed_reads.count();
         self.read_trouble
-            .say("records cannot be fetched from the bucket", error);
+            .say("tiered storage download failed", error);
     }
 }

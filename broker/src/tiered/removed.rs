@@ -146,7 +146,7 @@ impl Tiered {
     fn remember_leftover(&self, file: &str, leftover: &Leftover) {
         if let Err(error) = remember(&self.removals(), file, leftover) {
             let folder = &leftover.folder;
-            tracing::warn!(%error, "{folder} in the bucket has to be removed by hand");
+            tracing::warn!(%error, "cannot schedule the deletion of {folder} in the bucket; delete it manually");
         }
         self.removals.notify_one();
     }

@@ -143,7 +143,7 @@ impl Tiered {
             .collect();
         self.agree_on(group, epoch, (list, start)).await?;
         tracing::info!(topic = %status.topic_name, partition = %status.partition.partition,
-            "{count} segments go from the bucket; the log begins with offset {start}");
+            "retention deletes {count} segments from tiered storage; the log start offset is {start}");
         self.note_obsolete(group, gone);
         Ok(())
     }

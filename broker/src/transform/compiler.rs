@@ -100,7 +100,9 @@ pub(super) fn compile(
     match compiled {
         Ok(None) => Ok(()),
         Ok(Some(why)) => Err(ModuleError::Compile(why)),
-        Err(error) => Err(ModuleError::Compile(format!("no process for it: {error}"))),
+        Err(error) => Err(ModuleError::Compile(format!(
+            "cannot start the compiler process: {error}"
+        ))),
     }
 }
 
@@ -139,7 +141,7 @@ fn watch(mut child: Child, time_max: Duration, memory_max: u64) -> io::Result<Op
     Ok(Some(if !said.is_empty() {
         said
     } else if status.code().is_none() {
-        format!("it took longer than {PROCESSOR_SECONDS_MAX} s of a processor, or was ended")
+        format!("it took longer than {PROCESSOR_SECONDS_MAX} s of CPU time, or was killed")
     } else {
         status.to_string()
     }))
@@ -177,6 +179,6 @@ mod tests {
         let large = watched("exec sleep 60", 60_000, 1).unwrap();
         assert!(large.contains("of memory"), "{large}");
         let ended = watched("kill -KILL $$", 60_000, u64::MAX).unwrap();
-        assert!(ended.contains("of a processor"), "{ended}");
+        assert!(ended.contains("of CPU time"), "{ended}");
     }
 }

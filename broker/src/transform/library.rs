@@ -51,7 +51,7 @@ pub(crate) enum LibraryError {
     Gone,
     #[error("its bytes cannot be stored: {0}")]
     Write(String),
-    #[error("WebAssembly cannot be run here: {0}")]
+    #[error("cannot start the WebAssembly runtime: {0}")]
     Engine(String),
 }
 
@@ -170,7 +170,7 @@ impl Transforms {
         });
         let made = made
             .await
-            .unwrap_or_else(|| Err("no thread can be started".to_owned()));
+            .unwrap_or_else(|| Err("cannot start a thread".to_owned()));
         let engine = made.map_err(LibraryError::Engine)?;
         Ok(library.engine.get_or_init(|| engine).clone())
     }

@@ -63,7 +63,7 @@ impl Threads {
         if !self.started.replace(true)
             && let Err(error) = start(&self.queue)
         {
-            tracing::error!(%error, "no thread can be started for SmartModules");
+            tracing::error!(%error, "cannot start a thread for SmartModules");
             self.started.set(false);
             return None;
         }
@@ -85,7 +85,7 @@ fn start(queue: &Arc<Queue>) -> std::io::Result<()> {
         let builder = thread::Builder::new().name("transform".to_owned());
         builder.spawn(move || {
             if let Err(error) = rustix::process::nice(NICENESS) {
-                tracing::debug!(%error, "SmartModules run at the usual priority");
+                tracing::debug!(%error, "cannot lower the priority of the SmartModule threads");
             }
             loop {
                 let work = queue.take();

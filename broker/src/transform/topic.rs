@@ -69,7 +69,7 @@ pub(crate) struct TopicTransforms {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ChainError {
     #[error(
-        "its modules failed {FAULTS_MAX} times within a minute, the last time so: {0}; it waits for other transforms"
+        "its modules failed {FAULTS_MAX} times within a minute, last with: {0}; change the topic's transforms to restart it"
     )]
     Stopped(String),
     #[error("SmartModule {name}: {cause}")]

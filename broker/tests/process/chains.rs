@@ -221,7 +221,7 @@ fn a_bad_module_costs_its_own_topic_and_stops() {
         "{}",
         said[2]
     );
-    let stopped = "produce.transforms of orders: its modules failed 5 times within a minute, the last time so: record 1: SmartModule eu panicked";
+    let stopped = "produce.transforms of orders: its modules failed 5 times within a minute, last with: record 1: SmartModule eu panicked";
     assert!(said[5].starts_with(stopped), "{}", said[5]);
     let other = "eu | filter-key(exists: false)";
     assert_eq!(
@@ -265,7 +265,7 @@ fn repeated_records_are_dropped_before_and_after_a_restart() {
     assert_eq!(sent(&mut client, &[good("a"), good("b"), good("a")]), 0);
     // What was refused was not there: the good record of that batch passes when it is sent again.
     assert_eq!(
-        sent(&mut client, &[good("c"), "no JSON".to_owned()]),
+        sent(&mut client, &[good("c"), "not JSON".to_owned()]),
         INVALID_RECORD
     );
     assert_eq!(sent(&mut client, &[good("c")]), 0);

@@ -210,7 +210,9 @@ fn connections_leave_descriptors_to_the_files() {
     produce(&mut client, &mut acked, 50);
     assert_eq!(acked.len(), 50, "{}", broker.said());
     client.create("another").unwrap();
-    assert!(becomes(|| broker.said().contains("as many connections as")));
+    assert!(becomes(|| broker
+        .said()
+        .contains("connection limit reached")));
     drop(crowd);
     // Those that waited are served when others have left.
     let mut late = broker.connect();

@@ -145,15 +145,12 @@ fn folders_that_changed_are_found_or_named() {
     filled(&first, &second).kill();
     // The other way round.
     let said = start(&[&second, &first]).err().unwrap();
-    assert!(said.contains("name that one first in log.dirs"), "{said}");
+    assert!(said.contains("list that one first in log.dirs"), "{said}");
     let said = start(&[&third, &first]).err().unwrap();
-    assert!(said.contains("name it first, as before"), "{said}");
+    assert!(said.contains("log.dirs: list it first"), "{said}");
     // Another node's.
     let said = start(&[&third, &second]).err().unwrap();
-    assert!(
-        said.contains("choose another directory instead of this one"),
-        "{said}"
-    );
+    assert!(said.contains("or use another directory"), "{said}");
     fs::remove_dir_all(&third).unwrap();
 
     // Not named any more: what lies there stays in use.
@@ -163,7 +160,7 @@ fn folders_that_changed_are_found_or_named() {
     assert_eq!(names(&second).len(), 3);
     assert!(broker.terminate().success());
     assert!(
-        broker.said().contains("log.dirs does not name"),
+        broker.said().contains("log.dirs does not list"),
         "{}",
         broker.said()
     );
@@ -171,7 +168,7 @@ fn folders_that_changed_are_found_or_named() {
     // Under another path.
     fs::rename(&second, &third).unwrap();
     let said = start(&[&first]).err().unwrap();
-    assert!(said.contains("is the volume mounted"), "{said}");
+    assert!(said.contains("the volume is mounted"), "{said}");
     assert!(said.contains(&second.display().to_string()), "{said}");
     let broker = start(&[&first, &third]).unwrap();
     all_are_there(&mut broker.connect());

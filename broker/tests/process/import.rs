@@ -143,7 +143,7 @@ fn the_topics_of_a_stopped_kafka_go_on_here_and_its_directory_is_untouched() {
     let (said, done) = import(&old, &new, &[]);
     assert!(done, "{said}");
     assert!(
-        said.contains("setting from.tomorrow is not taken"),
+        said.contains("setting from.tomorrow is not imported"),
         "{said}"
     );
     assert!(said.contains("--override node.id=4"), "{said}");
@@ -201,10 +201,10 @@ fn what_users_may_do_comes_along_and_what_is_not_known_here_is_named() {
     kafka.record(&quota("ip", Some("10.0.0.1"), "connection_creation_rate"));
     kafka.close();
     let expected = [
-        "access rules: 1, passwords of users (SCRAM): 0, quotas: 1",
-        "access rule of User:bob for orders is not taken: a later version of Kafka made it",
-        "password of user carol is not taken: Unknown SCRAM mechanism",
-        "quota of ip 10.0.0.1 is not taken: quotas of addresses are not kept by Thalweg",
+        "ACLs: 1, SCRAM credentials: 0, quotas: 1",
+        "ACL of User:bob for orders is not imported: a later version of Kafka created it",
+        "password of user carol is not imported: Unknown SCRAM mechanism",
+        "quota of ip 10.0.0.1 is not imported: IP quotas are not supported",
     ];
     for more in [&["--dry-run"][..], &[]] {
         let (said, done) = import(&old, &new, more);
@@ -285,7 +285,7 @@ fn what_cannot_be_taken_is_named_by_topic() {
     ];
     let (said, done) = import(&old, &new, &[]);
     assert!(!done && !new.exists(), "{said}");
-    assert!(said.contains("4 of 6 topics cannot be taken"), "{said}");
+    assert!(said.contains("4 of 6 topics cannot be imported"), "{said}");
     for obstacle in obstacles {
         assert!(said.contains(obstacle), "{obstacle}: {said}");
     }
@@ -293,7 +293,7 @@ fn what_cannot_be_taken_is_named_by_topic() {
     assert!(done, "{said}");
     assert!(said.contains("its checksum is wrong"), "{said}");
     assert!(
-        said.contains("of 2 replicas that of node 4 is taken"),
+        said.contains("of 2 replicas, the one on node 4 is imported"),
         "{said}"
     );
     let broker = Broker::start_with(&new, &["node.id=4"]);
@@ -315,7 +315,7 @@ fn a_kafka_that_runs_and_other_directories_are_refused() {
     };
     let lock = fs::File::create(old.join(".lock")).unwrap();
     fcntl_lock(&lock, FlockOperation::NonBlockingLockExclusive).unwrap();
-    refused(&old, &new, "a Kafka runs on it");
+    refused(&old, &new, "in use by a running Kafka");
     drop(lock);
     refused(&old, &old.join("new"), "is within Kafka's own directory");
     let below = format!("try: --log-dir {}", old.display());

@@ -263,7 +263,7 @@ fn a_door_that_was_asked_for_must_open_and_the_default_gives_way() {
     let default = Broker::await_ready(command, dir.path(), port).unwrap();
     assert_eq!(default.metrics, None);
     assert!(default.connect().create("t").is_ok());
-    let told = &format!("metrics are not offered: {address}");
+    let told = &format!("metrics are disabled: cannot listen on {address}");
     assert!(
         becomes(|| default.said().contains(told)),
         "{}",

@@ -84,7 +84,7 @@ fn drills_do_not_disturb_a_cluster_under_load() {
     let nodes = || original.running.iter().flatten();
     let disconnects = || {
         nodes()
-            .map(|node| node.said().matches("is not connected any more").count())
+            .map(|node| node.said().matches(" disconnected: ").count())
             .sum::<usize>()
     };
     let before = disconnects();

@@ -119,15 +119,15 @@ fn a_new_certificate_is_taken_without_a_restart() {
     done(&broker, &list, b"");
     // One that does not fit changes nothing.
     std::fs::write(&keystore, "half of a file").unwrap();
-    assert!(becomes(|| broker
-        .said()
-        .contains("the certificate stays as it was")));
+    assert!(becomes(|| broker.said().contains(
+        "TLS certificate reload failed; keeping the previous certificate"
+    )));
     done(&broker, &list, b"");
     std::fs::copy(store("key.jks"), &keystore).unwrap();
     assert!(becomes(|| {
         broker
             .said()
-            .contains("new connections get the new certificate")
+            .contains("TLS certificate reloaded for new connections")
     }));
     let said = refused(&broker, &list);
     assert!(said.contains("certificate"), "{said}");

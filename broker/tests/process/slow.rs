@@ -124,7 +124,7 @@ fn a_request_that_never_ends_ends_its_connection() {
     assert!(ended);
     assert!(start.elapsed() > Duration::from_secs(1), "not at once");
     assert!(becomes(|| is_ended(&mut silent)));
-    let named = becomes(|| broker.said().contains("a request came too slowly"));
+    let named = becomes(|| broker.said().contains("timed out receiving a request"));
     assert!(named, "{}", broker.said());
     broker.connect().create("after").unwrap();
 }
@@ -160,11 +160,7 @@ fn answers_that_are_not_read_cost_little_and_end_the_connection() {
     let received = u64::try_from(requests.len() >> 10).unwrap();
     let allowed = 100 * (2 * received + 64);
     assert!(grown < allowed, "{grown} KiB of {allowed} allowed");
-    let named = becomes(|| {
-        broker
-            .said()
-            .contains("the client takes its answer too slowly")
-    });
+    let named = becomes(|| broker.said().contains("the client reads too slowly"));
     assert!(named, "{}", broker.said());
     assert!(becomes(|| deaf.iter_mut().all(is_ended)));
 }

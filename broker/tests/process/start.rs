@@ -76,7 +76,7 @@ fn the_data_of_apache_kafka_is_left_alone() {
     for part in [
         &*kafka.display().to_string(),
         "that Apache Kafka wrote (2 partitions, orders-0 among them)",
-        "nothing was changed in it",
+        "nothing was changed",
         "an empty directory",
     ] {
         assert!(said.contains(part), "{part}: {said}");

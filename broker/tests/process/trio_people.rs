@@ -116,6 +116,6 @@ fn a_node_with_the_id_of_one_that_runs_is_refused_and_says_so() {
     let error = Broker::start_on(&data.with_extension("other"), port, &settings);
     let error = error.err().unwrap();
     assert!(error.contains("node.id 3"), "{error}");
-    assert!(error.contains("give this one another id"), "{error}");
+    assert!(error.contains("choose another id"), "{error}");
     assert_eq!(brokers(there.port), 3, "the one that was there goes on");
 }

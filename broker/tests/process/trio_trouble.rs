@@ -59,7 +59,7 @@ fn without_a_majority_the_last_node_says_for_whom_partitions_wait() {
     }
     trio.start_missing();
     let last = trio.running[0].as_ref().unwrap();
-    says(last, &["no partition waits for other nodes any more"]);
+    says(last, &["all partitions have a quorum again"]);
     assert!(becomes(|| !info(last.port).contains("no leader")));
 }
 
@@ -153,7 +153,7 @@ fn a_restart_names_the_voters_that_it_cannot_reach() {
     let alone = Broker::begin(data, *port, &settings);
     says(
         &alone,
-        &["not reached: ", "node 1 (", "node 3 (", "refused"],
+        &["unreachable: ", "node 1 (", "node 3 (", "refused"],
     );
 }
 

@@ -76,7 +76,7 @@ fn a_batch_that_the_partition_refuses_closes_the_connection() {
     client.send(&of(7), 9).unwrap();
     let end = client.receive().unwrap_err();
     assert_eq!(end.kind(), ErrorKind::UnexpectedEof, "{end}");
-    let is_said = becomes(|| broker.said().contains("unacknowledged produce was refused"));
+    let is_said = becomes(|| broker.said().contains("Produce request with acks=0 failed"));
     assert!(is_said, "{}", broker.said());
     // What was taken before is read when it is committed, of which nobody is told.
     let mut reader = broker.connect();

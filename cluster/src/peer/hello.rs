@@ -48,11 +48,11 @@ pub enum Purpose {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HelloError {
     /// It speaks another protocol.
-    #[error("this is no thalweg node")]
+    #[error("the peer is not a Thalweg node")]
     NoNode,
     /// It speaks no common version.
     #[error(
-        "node {node} speaks versions {first} to {last} of the peer protocol, and this one {} to {}: upgrade the older one",
+        "node {node} supports versions {first} to {last} of the peer protocol, and this one {} to {}: upgrade the older one",
         VERSIONS.0,
         VERSIONS.1
     )]

@@ -31,8 +31,7 @@ pub struct Identity {
 pub enum Mismatch {
     /// They are of different clusters.
     #[error(
-        "node {here} belongs to cluster {ours} and node {there} to cluster {theirs}: look at the addresses that \
-         the latter was given, or at its data directory"
+        "node {here} belongs to cluster {ours} and node {there} to cluster {theirs}: check the latter's quorum addresses and data directory"
     )]
     Cluster {
         /// This node.

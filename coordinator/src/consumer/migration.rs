@@ -42,7 +42,7 @@ pub(crate) enum Unfit {
     Malformed,
     /// Its leader tells members more than their partitions.
     #[error(
-        "because its assignor gives data of its own to members: switch to one of Kafka's first"
+        "because its custom assignor attaches user data: switch to one of Kafka's assignors first"
     )]
     OwnAssignor,
 }

@@ -288,7 +288,7 @@ impl Turn<'_> {
         let present = present.and_then(|instance| changing.group.of_instance(instance));
         if let Some(old) = present.filter(|old| **old != id).cloned() {
             if request.epoch != 0 {
-                let why = "another member has this group.instance.id by now";
+                let why = "the member was fenced by another one with the same group.instance.id";
                 return refused(ErrorCode::FencedInstanceId, why);
             }
             let member = &changing.group.members[&old];

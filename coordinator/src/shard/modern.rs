@@ -134,7 +134,7 @@ impl Turn<'_> {
             return Ok(());
         };
         if self.pending.changes_modern(id) {
-            let why = "what the group was told before is not stored yet";
+            let why = "an earlier change of the group is not committed yet";
             return refused(ErrorCode::CoordinatorNotAvailable, why);
         }
         if working.is_torn && !working.is_void {

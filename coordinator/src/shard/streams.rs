@@ -155,7 +155,7 @@ impl Turn<'_> {
         let ModernGroup::Streams(group) = &mut working.group else {
             return refused(
                 ErrorCode::UnknownServerError,
-                "the group has changed its kind",
+                "the group's type has changed",
             );
         };
         let mut changing = Changing { id, group, records };

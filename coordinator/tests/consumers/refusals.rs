@@ -235,7 +235,7 @@ fn a_classic_group_changes_its_protocol_if_it_can() {
             "consumer",
             &reads,
             &has_more,
-            Some("data of its own"),
+            Some("attaches user data"),
         ),
     ] {
         let mut world = World::new();

@@ -216,10 +216,7 @@ impl<D: Disk> Adoption<D> {
     /// The log goes on at `base`, whatever is missing before it.
     fn follow(&mut self, base: Offset) -> Result<(), AdoptError> {
         if base < self.next_offset {
-            return Err(damaged(
-                0,
-                "the segment before it goes beyond its beginning",
-            ));
+            return Err(damaged(0, "it overlaps the previous segment"));
         }
         if let Some(last) = self.segments.last_mut() {
             if base - last.base > SEGMENT_OFFSETS_MAX {
@@ -237,7 +234,7 @@ impl<D: Disk> Adoption<D> {
         if first < self.next_offset || last - base > SEGMENT_OFFSETS_MAX {
             let expected = self.next_offset;
             return Err(format!(
-                "a batch of offset {first} stands where {expected} is due"
+                "found a batch at offset {first}, expected {expected}"
             ));
         }
         Ok(())

@@ -73,14 +73,14 @@ fn check_compacted<F: DiskFile>(
         let stretch = stretch.map_err(|error| format!("stretch {at}: {error}"))?;
         let place = (u64::from(stretch.position), stretch.base_offset);
         if place != (position, offset) || stretch.end() > segment.bytes {
-            return Err(format!("stretch {at} is not behind the one before"));
+            return Err(format!("byte range {at} does not follow the previous one"));
         }
         let length = usize::try_from(stretch.length).expect("a 32-bit length fits");
         let mut bytes = vec![0; length];
         log.read_exact_at(&mut bytes, position)
             .map_err(|error| format!("stretch {at}: {error}"))?;
         if crc32c(&bytes) != stretch.checksum {
-            return Err(format!("stretch {at} has another checksum"));
+            return Err(format!("byte range {at} has a wrong checksum"));
         }
         digest.update(&bytes);
         let mut rest = Bytes::from(bytes);
@@ -88,7 +88,7 @@ fn check_compacted<F: DiskFile>(
             let batch = StoredBatch::split_first(&mut rest).map_err(|error| error.to_string())?;
             let (first, next) = (batch.header().first_offset(), batch.header().next_offset());
             if first < offset || next > stretch.next_offset() {
-                return Err(format!("a batch of stretch {at} is of offset {first}"));
+                return Err(format!("a batch in byte range {at} has offset {first}"));
             }
             offset = next;
         }
@@ -98,7 +98,7 @@ fn check_compacted<F: DiskFile>(
         return Err(format!("it ends at {position} with offset {offset}"));
     }
     if digest.finalize() != compacted.digest {
-        return Err("its digest is another one".to_owned());
+        return Err("its digest is wrong".to_owned());
     }
     Ok(())
 }
@@ -106,17 +106,17 @@ fn check_compacted<F: DiskFile>(
 impl Expected {
     fn take<F: DiskFile>(&mut self, record: &EntryRecord, log: &F) -> Result<(), String> {
         if record.index != self.index || record.term < self.term {
-            return Err(format!("its place is that of entry {}", self.index));
+            return Err(format!("its position belongs to entry {}", self.index));
         }
         if record.offsets > 0 {
             if (u64::from(record.position), record.base_offset) != (self.position, self.offset) {
                 return Err(format!(
-                    "its place is {} with {}",
+                    "its position is {} with {}",
                     self.position, self.offset
                 ));
             }
             if record.end() > self.bytes {
-                return Err(format!("it ends behind the segment, at {}", record.end()));
+                return Err(format!("it ends after the segment, at {}", record.end()));
             }
             self.read(record, log)?;
             self.position = record.end();
@@ -135,7 +135,7 @@ impl Expected {
         log.read_exact_at(&mut bytes, self.position)
             .map_err(|error| error.to_string())?;
         if crc32c(&bytes) != record.checksum {
-            return Err("its checksum is another one".to_owned());
+            return Err("its checksum is wrong".to_owned());
         }
         let mut rest = Bytes::from(bytes);
         while !rest.is_empty() {

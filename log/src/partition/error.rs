@@ -50,7 +50,7 @@ pub enum ReadError {
         end: Offset,
     },
     /// The offset's record is only elsewhere.
-    #[error("offset {offset} is kept elsewhere; here the log begins with {local_start}")]
+    #[error("offset {offset} is in tiered storage; the local log starts at {local_start}")]
     Elsewhere {
         /// Asked for.
         offset: Offset,
@@ -123,7 +123,7 @@ pub enum RecoverError {
     #[error(transparent)]
     Append(#[from] AppendError),
     /// What lies behind an earlier entry could not be cut off.
-    #[error("the log could not be cut: {0}")]
+    #[error("the log could not be truncated: {0}")]
     Cut(#[from] OpenError),
     /// The disk failed.
     #[error("the disk failed: {0}")]

@@ -99,7 +99,7 @@ impl Unverified {
             file.read_exact_at(&mut bytes, position)
                 .map_err(|error| (position, error.to_string()))?;
             if position != end || crc32c(&bytes) != stretch.checksum {
-                return Err((position, "its checksum is another one".to_owned()));
+                return Err((position, "its checksum is wrong".to_owned()));
             }
             end = stretch.end();
         }
@@ -143,11 +143,11 @@ impl Unverified {
     fn check(&self, header: &BatchHeader, expected: Offset) -> Result<(), String> {
         if header.first_offset() != expected {
             let found = header.first_offset();
-            return Err(format!("it says offset {found}, its place is {expected}"));
+            return Err(format!("it has offset {found}, expected {expected}"));
         }
         match self.epochs.at(expected) {
             Some(epoch) if epoch.value() != header.leader_epoch => Err(format!(
-                "it says leader epoch {}, it was written in {epoch}",
+                "it has leader epoch {}, expected {epoch}",
                 header.leader_epoch
             )),
             Some(_) | None => Ok(()),

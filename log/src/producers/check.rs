@@ -85,7 +85,7 @@ pub enum ProducerError {
         producer: ProducerId,
     },
     /// What should end a transaction is no marker, or names no producer.
-    #[error("the batch is no marker that ends a producer's transaction")]
+    #[error("the batch is not a transaction marker")]
     NotAMarker,
     /// A marker of a coordinator that was replaced.
     #[error("producer {producer}: coordinator epoch {epoch} is below {current}")]

@@ -125,6 +125,6 @@ impl<F: DiskFile> HeaderScan<F> {
 
 fn damaged(base: Offset, position: u64) -> io::Error {
     let file = FileKind::Log.name(base);
-    let what = format!("{file} is damaged at {position}: the batch that belongs there is not");
+    let what = format!("{file} is damaged at {position}: the expected batch is missing");
     io::Error::new(io::ErrorKind::InvalidData, what)
 }

@@ -107,7 +107,7 @@ fn check_fixed(own: &ConfigMap, layers: &ConfigLayers<'_>) -> Result<(), ConfigE
         let wanted = own.get(name).map(|value| value.trim());
         if wanted.is_some_and(|wanted| layers.broker_value(name).map(str::trim) != Some(wanted)) {
             return Err(ConfigError::Rule(format!(
-                "{name} cannot be changed while the broker runs: change it where the broker is started"
+                "{name} cannot be changed while the broker runs: change the static configuration and restart"
             )));
         }
     }

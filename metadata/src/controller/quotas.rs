@@ -65,7 +65,7 @@ fn entity(asked: &[(String, Option<String>)]) -> Result<QuotaEntity, Refusal> {
     let mut entity = QuotaEntity::new();
     for (kind, name) in asked {
         if kind == ADDRESS {
-            return invalid("quotas of addresses are not kept by Thalweg".to_owned());
+            return invalid("IP quotas are not supported".to_owned());
         }
         if ![USER, CLIENT].contains(&kind.as_str()) {
             return invalid(format!("Unhandled client quota entity type: {kind}"));
@@ -85,7 +85,7 @@ fn entity(asked: &[(String, Option<String>)]) -> Result<QuotaEntity, Refusal> {
 fn check(key: &str, value: Option<f64>) -> Result<(), Refusal> {
     if NOT_KEPT.contains(&key) && value.is_some() {
         return invalid(format!(
-            "{key} is not kept by Thalweg: {PRODUCER_RATE} and {CONSUMER_RATE} are"
+            "{key} is not supported; the supported quotas are {PRODUCER_RATE} and {CONSUMER_RATE}"
         ));
     }
     if ![PRODUCER_RATE, CONSUMER_RATE].contains(&key) && !NOT_KEPT.contains(&key) {

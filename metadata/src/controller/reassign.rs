@@ -95,7 +95,7 @@ impl Controller<'_> {
             topic.ok_or_else(|| unknown(format!("Unable to find a topic named {}.", of.topic)))?;
         if topic.view_of.is_some() {
             return Err(Refusal::request(format!(
-                "{} is a view: its partitions move with those of the topic that it shows.",
+                "{} is a view: reassign its source topic instead.",
                 topic.name
             )));
         }

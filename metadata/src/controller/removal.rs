@@ -30,7 +30,7 @@ impl Controller<'_> {
         }
         if node == self.layers.broker() {
             return Err(Refusal::request(format!(
-                "Node {node} is the controller: stop it first, and another node takes its place."
+                "Node {node} is the controller: stop it first, so that another node is elected."
             )));
         }
         let topics = self.image.topics().filter(|topic| topic.view_of.is_none());
@@ -39,8 +39,7 @@ impl Controller<'_> {
         let held = held.count();
         if held > 0 {
             return Err(Refusal::request(format!(
-                "Node {node} still has replicas of {held} partitions: move them to other nodes first, with `thalweg cluster drain \
-                 {node}`."
+                "Node {node} still has replicas of {held} partitions: reassign them first, with `thalweg cluster drain {node}`."
             )));
         }
         let mut records = vec![MetadataRecord::BrokerUnregistered(BrokerUnregistered {

@@ -29,20 +29,18 @@ impl Controller<'_> {
         );
         if !is_name || name.len() > 249 {
             return Err(Refusal::request(format!(
-                "'{name}' is no name of a SmartModule: it has 1 to 249 letters, digits, '-', '_', '.', '/' and '@'"
+                "'{name}' is not a valid SmartModule name: use 1 to 249 letters, digits, '-', '_', '.', '/' and '@'"
             )));
         }
         if self.native.facts(name, &Default::default()).is_some() {
             return Err(Refusal::request(format!(
-                "'{name}' is a step that the broker has itself: choose another name"
+                "'{name}' is a built-in step: choose another name"
             )));
         }
         if !replace && self.image.smart_module(name).is_some() {
             return Err(Refusal::new(
                 ErrorCode::DuplicateResource,
-                format!(
-                    "SmartModule '{name}' exists already: --replace stores the new one in its place"
-                ),
+                format!("SmartModule '{name}' exists already: use --replace to overwrite it"),
             ));
         }
         Ok(())

@@ -49,11 +49,11 @@ impl Controller<'_> {
         };
         if source.view_of.is_some() {
             return refuse(format!(
-                "{SOURCE}: '{name}' is a view itself; name its source, and write both transforms with | between"
+                "{SOURCE}: '{name}' is a view itself; use its source, and join both transforms with |"
             ));
         }
         if source.is_internal() {
-            return refuse(format!("{SOURCE}: '{name}' is the brokers' own topic"));
+            return refuse(format!("{SOURCE}: '{name}' is an internal topic"));
         }
         Ok(Some(source))
     }
@@ -70,7 +70,7 @@ impl Controller<'_> {
             source: source.id,
         })];
         if configs.contains_key(PRODUCE) {
-            return refuse(format!("{PRODUCE}: nobody writes to a view"));
+            return refuse(format!("{PRODUCE}: a view is read-only"));
         }
         records.extend(self.module_records((view, VIEW), &[], configs)?);
         Ok(records)
@@ -107,9 +107,9 @@ impl Controller<'_> {
                 continue;
             }
             let why = if facts.multiplies {
-                "makes several records of one, and a view has its source's offsets"
+                "turns one record into several, but a view keeps its source's offsets"
             } else if facts.remembers {
-                "remembers records, and readers of a view begin anywhere"
+                "is stateful, but consumers of a view can start at any offset"
             } else {
                 continue;
             };
@@ -157,26 +157,23 @@ impl Controller<'_> {
     ) -> Result<Option<MetadataRecord>, Refusal> {
         if before.get(SOURCE) != after.get(SOURCE) {
             return refuse(format!(
-                "{SOURCE} cannot change: offsets that groups committed would mean other records. Make a new view."
+                "{SOURCE} cannot change: committed offsets would refer to other records. Create a new view."
             ));
         }
         if topic.view_of.is_some() {
             if after.contains_key(PRODUCE) {
-                return refuse(format!("{PRODUCE}: nobody writes to a view"));
+                return refuse(format!("{PRODUCE}: a view is read-only"));
             }
             return self.module_records((topic.id, VIEW), &topic.modules, after);
         }
         if after.contains_key(VIEW) {
             return refuse(format!(
-                "{VIEW}: '{}' is no view; make one with {SOURCE}",
+                "{VIEW}: '{}' is not a view; create one with {SOURCE}",
                 topic.name
             ));
         }
         if topic.is_internal() && after.contains_key(PRODUCE) {
-            return refuse(format!(
-                "{PRODUCE}: '{}' is the brokers' own topic",
-                topic.name
-            ));
+            return refuse(format!("{PRODUCE}: '{}' is an internal topic", topic.name));
         }
         self.check_dead_letters(&topic.name, before.get(DEAD_LETTERS), after)?;
         self.module_records((topic.id, PRODUCE), &topic.modules, after)
@@ -195,9 +192,9 @@ impl Controller<'_> {
         };
         let why = match self.image.topic(name) {
             None => format!("there is no topic '{name}'; create it first"),
-            Some(_) if **name == *topic => "a topic cannot take what it refuses".to_owned(),
+            Some(_) if **name == *topic => "a topic cannot be its own dead-letter topic".to_owned(),
             Some(known) if known.view_of.is_some() || known.is_internal() => {
-                format!("nobody writes to '{name}'")
+                format!("'{name}' is a view or an internal topic and cannot be written to")
             }
             Some(_) => return Ok(()),
         };

@@ -45,15 +45,13 @@ pub enum RecordError {
     #[error("metadata record is damaged: {0} bytes after its end")]
     Trailing(usize),
     /// An epoch below zero.
-    #[error("metadata record is damaged: {0} is no leader epoch")]
+    #[error("metadata record is damaged: {0} is not a leader epoch")]
     Epoch(i32),
     /// A setting of something that has none.
     #[error("metadata record is damaged: {0}")]
     Resource(#[from] ResourceError),
     /// An access rule says what this release does not know, and must not pass over.
-    #[error(
-        "an access rule in the metadata log has the number {0}, which means nothing to this release"
-    )]
+    #[error("an ACL in the metadata log has the code {0}, which this release does not know")]
     Rule(i8),
     /// More bytes than any record may have.
     #[error("metadata record of {0} bytes, at most {RECORD_BYTES_MAX} are allowed")]

@@ -46,9 +46,8 @@ fn identity(settings: &Settings, problems: &mut Vec<Problem>) {
 fn roles(settings: &Settings, problems: &mut Vec<Problem>) {
     let roles = settings.list("process.roles");
     if !roles.is_empty() && !roles.iter().any(|role| role == "broker") {
-        let why =
-            "a node that is only a controller is not served: the controller runs inside the broker"
-                .to_owned();
+        let why = "controller-only nodes are not supported: the controller runs inside the broker"
+            .to_owned();
         let remedy = "set process.roles=broker,controller";
         complain(settings, problems, "process.roles", (why, remedy));
     }

@@ -166,7 +166,7 @@ fn endpoints(settings: &Settings, key: &str, problems: &mut Vec<Problem>) -> Vec
             Some(endpoint) => endpoints.push(endpoint),
             None => problems.push(settings.problem(
                 key,
-                format!("{text} is no listener"),
+                format!("{text} is not a valid listener"),
                 commented.map_or(
                     "write NAME://host:port, with [ ] around an IPv6 address",
                     comments,

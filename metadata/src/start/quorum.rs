@@ -66,7 +66,7 @@ pub fn quorum_settings(settings: &Settings) -> Result<QuorumSettings, Vec<Proble
             }
             None => problems.push(settings.problem(
                 "controller.quorum.voters",
-                format!("{text} is no voter"),
+                format!("{text} is not a valid voter"),
                 "write ID@HOST:PORT for each node, with commas between them",
             )),
         }
@@ -83,7 +83,7 @@ pub fn quorum_settings(settings: &Settings) -> Result<QuorumSettings, Vec<Proble
         } else {
             problems.push(settings.problem(
                 "controller.quorum.bootstrap.servers",
-                format!("{text} is no address"),
+                format!("{text} is not a valid address"),
                 "write HOST:PORT for each node, with commas between them",
             ));
         }
@@ -101,8 +101,8 @@ pub fn quorum_settings(settings: &Settings) -> Result<QuorumSettings, Vec<Proble
         }
         problems.push(settings.problem(
             "listener.security.protocol.map",
-            "SASL is asked for between nodes, which know each other by certificates",
-            "use SSL for the listener of controllers, or PLAINTEXT in a trusted network",
+            "SASL between nodes is not supported; nodes authenticate with mTLS",
+            "use SSL for the controller listener, or PLAINTEXT in a trusted network",
         ));
     }
     if found.listener.is_none() && has_others {
@@ -113,7 +113,7 @@ pub fn quorum_settings(settings: &Settings) -> Result<QuorumSettings, Vec<Proble
         };
         problems.push(settings.problem(
             key,
-            "other nodes are named, and this one has no listener for them",
+            "the quorum has other nodes, but this node has no controller listener",
             "set controller.listener.names=CONTROLLER and add CONTROLLER://HOST:9093 to listeners",
         ));
     }
@@ -195,11 +195,11 @@ mod tests {
             ("controller.quorum.bootstrap.servers=a", "HOST:PORT"),
             (
                 "node.id=1\ncontroller.quorum.voters=1@a:1,2@b:1",
-                "no listener for them",
+                "no controller listener",
             ),
             (
                 "controller.quorum.bootstrap.servers=elsewhere:1",
-                "no listener for them",
+                "no controller listener",
             ),
         ] {
             let error = found(text).expect_err(text);

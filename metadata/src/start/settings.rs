@@ -147,7 +147,7 @@ impl Settings {
         if !self.unquoted.is_empty() {
             let names = self.unquoted.join(", ");
             doubts.push(format!(
-                "{names}: taken without the quotation marks around the value"
+                "{names}: ignoring the quotation marks around the value"
             ));
         }
         let is_known =

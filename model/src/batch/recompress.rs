@@ -14,13 +14,13 @@ use crate::compression::{Compression, Level};
 #[derive(Debug, thiserror::Error)]
 pub enum RecompressError {
     /// The new batch is larger than it may be.
-    #[error("the batch has more than {limit} bytes in its new form")]
+    #[error("the batch has more than {limit} bytes after recompression")]
     TooLarge {
         /// The limit.
         limit: usize,
     },
     /// Either codec failed.
-    #[error("the records cannot be compressed anew: {0}")]
+    #[error("cannot recompress the records: {0}")]
     Codec(#[source] io::Error),
 }
 

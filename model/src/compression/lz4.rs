@@ -62,16 +62,16 @@ impl<'a> Reader<'a> {
     pub(super) fn new(data: &'a [u8]) -> io::Result<Self> {
         let mut rest = data;
         if take(&mut rest, 4)? != MAGIC {
-            return Err(invalid("the frame has another magic number"));
+            return Err(invalid("the frame has a wrong magic number"));
         }
         let descriptor = rest;
         let flags = take(&mut rest, 2)?;
         let (flags, sizes) = (flags[0], flags[1]);
         if flags >> 6 != 1 || flags & 0x02 != 0 || sizes & 0x8f != 0 {
-            return Err(invalid("the frame is of another version"));
+            return Err(invalid("the frame has an unsupported version"));
         }
         if flags & 0x01 != 0 {
-            return Err(invalid("the frame wants a dictionary"));
+            return Err(invalid("the frame requires a dictionary"));
         }
         let block_bytes_max = match sizes >> 4 {
             4 => 64 << 10,
@@ -84,7 +84,7 @@ impl<'a> Reader<'a> {
         take(&mut rest, content_size_bytes)?;
         let computed = checksum(&descriptor[..2 + content_size_bytes]).to_le_bytes()[1];
         if take(&mut rest, 1)? != [computed] {
-            return Err(invalid("the frame's header has another checksum"));
+            return Err(invalid("the frame's header checksum is wrong"));
         }
         Ok(Self {
             rest,
@@ -117,7 +117,7 @@ impl<'a> Reader<'a> {
         }
         let data = take(&mut self.rest, length)?;
         if self.block_checksums && take_u32(&mut self.rest)? != checksum(data) {
-            return Err(invalid("a block has another checksum"));
+            return Err(invalid("a block's checksum is wrong"));
         }
         self.consumed = 0;
         if size & UNCOMPRESSED == 0 {

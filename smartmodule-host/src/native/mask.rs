@@ -12,7 +12,7 @@ pub(super) struct Mask {
     keep_last: usize,
 }
 
-const NO_JSON: &str = "the value is no JSON, so that nothing in it can be masked";
+const NO_JSON: &str = "the value is not JSON, so it cannot be masked";
 
 impl Mask {
     pub(super) fn read(given: &mut Given<'_>) -> Result<Self, ParameterError> {

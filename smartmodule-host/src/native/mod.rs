@@ -35,14 +35,14 @@ use crate::pass::Pass;
 pub const NATIVE_STEPS: [(&str, &str); 5] = [
     (
         "filter-json",
-        "lets records pass by a field of their JSON value",
+        "filters records by a field of their JSON value",
     ),
-    ("filter-key", "lets records pass by their key"),
-    ("filter-header", "lets records pass by a header"),
-    ("mask-json", "hides a field of the JSON value"),
+    ("filter-key", "filters records by their key"),
+    ("filter-header", "filters records by a header"),
+    ("mask-json", "masks a field of the JSON value"),
     (
         "dedup",
-        "drops records whose key, or value without one, was there before",
+        "drops duplicates by key, or by value if there is no key",
     ),
 ];
 

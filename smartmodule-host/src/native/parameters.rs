@@ -57,7 +57,7 @@ impl<'p> Given<'p> {
         };
         match text.trim().parse() {
             Ok(number) => Ok(Some(number)),
-            Err(_) => Err(self.wrong(format!("{name}: {text} is no number"))),
+            Err(_) => Err(self.wrong(format!("{name}: {text} is not a number"))),
         }
     }
 
@@ -69,7 +69,7 @@ impl<'p> Given<'p> {
         let time = parse_short_time(&text);
         time.map(Some).ok_or_else(|| {
             self.wrong(format!(
-                "{name}: {text} is no time; 500ms, 5s, 10m, 2h and 1d are"
+                "{name}: {text} is not a duration such as 500ms, 5s, 10m, 2h or 1d"
             ))
         })
     }
@@ -81,7 +81,7 @@ impl<'p> Given<'p> {
         };
         let known = self.known.join(", ");
         Err(self.wrong(format!(
-            "there is no parameter {unknown}; there are {known}"
+            "unknown parameter {unknown}; the parameters are {known}"
         )))
     }
 }

@@ -48,7 +48,7 @@ impl Test {
                     .ok()
                     .filter(|number: &f64| !number.is_nan());
                 let number =
-                    number.ok_or_else(|| given.wrong(format!("{name}: {text} is no number")))?;
+                    number.ok_or_else(|| given.wrong(format!("{name}: {text} is not a number")))?;
                 found.push(make(number));
             }
         }

@@ -136,7 +136,7 @@ fn what_is_no_smartmodule_is_told_why() {
     let text = inspect(b"#!/bin/sh").unwrap_err().to_string();
     assert_eq!(
         text,
-        "this is no WebAssembly module: it begins with \"#!/bin/s\""
+        "this is not a WebAssembly module: it begins with \"#!/bin/s\""
     );
 }
 

@@ -86,7 +86,7 @@ fn a_masked_field_leaves_everything_else_as_it_was() {
         .run(items(&["4111 1111"]), OnRefusal::LeaveOut)
         .unwrap();
     assert_eq!(done.items, [], "what cannot be masked is not shown");
-    assert!(done.refused[0].text.contains("no JSON"));
+    assert!(done.refused[0].text.contains("not JSON"));
 }
 
 #[test]
@@ -149,10 +149,10 @@ fn parameters_that_mean_nothing_are_told() {
     assert!(text.contains("only one test"), "{text}");
     let text = wrong("filter-key", &[("equals", "a"), ("nott", "true")]);
     assert!(
-        text.contains("there is no parameter nott; there are equals"),
+        text.contains("unknown parameter nott; the parameters are equals"),
         "{text}"
     );
-    assert!(wrong("dedup", &[("age", "soon")]).contains("soon is no time"));
+    assert!(wrong("dedup", &[("age", "soon")]).contains("soon is not a duration"));
     assert!(wrong("dedup", &[("count", "0")]).contains("between 1 and"));
     assert!(Native::new("unknown", &given(&[])).unwrap().is_none());
 }

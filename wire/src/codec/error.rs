@@ -56,7 +56,7 @@ pub enum Malformed {
     #[error("a tagged field does not have the size it announces")]
     TagSize,
     /// The number of a kind that the protocol does not have.
-    #[error("there is no such kind of value")]
+    #[error("unknown enum value")]
     Tag,
 }
 
@@ -64,7 +64,7 @@ pub enum Malformed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Limit {
     /// See [`crate::limits::decode_budget`].
-    #[error("arrays take more memory than the frame may cause")]
+    #[error("the decoded arrays exceed the memory limit for a frame of this size")]
     Memory,
     /// See [`crate::limits::TAGGED_FIELDS_MAX`].
     #[error("too many tagged fields in one struct")]

@@ -103,6 +103,6 @@ fn status(name: Str, error: ErrorCode, message: Option<Str>) -> Status {
 
 /// Data servers, their groups and mirrors are Fluvio's own way to run a cluster.
 fn not_here(name: Str, label: &str) -> Status {
-    let text = format!("Thalweg keeps no objects of the kind {label}");
+    let text = format!("Fluvio objects of kind {label} are not supported");
     status(name, ErrorCode::other(text), None)
 }

@@ -51,7 +51,7 @@ pub(super) async fn create(
 pub(super) async fn delete(session: &Rc<Session>, delete: Delete) -> Status {
     let name = delete.name;
     if objects::system_topics(&session.fluvio, session.kafka.rights().as_ref()).contains(&name) {
-        let text = format!("{name} belongs to the system and stays");
+        let text = format!("cannot delete {name}: it is an internal topic");
         return status(name, ErrorCode::other(text), None);
     }
     let request = DeleteTopicsRequest {

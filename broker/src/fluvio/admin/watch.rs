@@ -25,7 +25,7 @@ pub(super) async fn serve(session: &Rc<Session>, kind: Kind, (version, id): (i16
                     session.outbox.put_frame(head);
                     session.outbox.put_frame(news.body);
                 }
-                Err(error) => tracing::error!(%error, "a list does not fit Fluvio's protocol"),
+                Err(error) => tracing::error!(%error, "cannot encode a Fluvio watch response"),
             }
         }
         changed.await;

@@ -82,7 +82,7 @@ impl Chained {
         session: &Session,
         work: impl FnOnce(&mut Running) -> T + Send + 'static,
     ) -> Result<T, ErrorCode> {
-        let lost = || ErrorCode::other("the SmartModules ended badly");
+        let lost = || ErrorCode::other("the SmartModule chain failed");
         let mut running = self.running.take().ok_or_else(lost)?;
         let marks = running.bad_marks();
         let threads = session.fluvio.transforms.threads();

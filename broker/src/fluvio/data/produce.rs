@@ -120,7 +120,7 @@ pub(super) async fn answer(
                 let index = produced.topics[topic].partitions[at].index;
                 produced.topics[topic].partitions[at] = ProducedPartition { index, ..partition };
             }
-            Err(error) => tracing::error!(%error, "records of a Fluvio client were given up"),
+            Err(error) => tracing::error!(%error, "a Fluvio produce request failed"),
         }
     }
     produced

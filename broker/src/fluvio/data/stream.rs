@@ -155,7 +155,7 @@ async fn next(
         let shown = show(session, &data, offset, chain).await?;
         let shown = shown.map_err(|error| {
             let PartitionKey { topic, partition } = &stream.partition;
-            tracing::error!(%topic, partition, offset, %error, "stored records cannot be shown");
+            tracing::error!(%topic, partition, offset, %error, "cannot convert stored records for a Fluvio client");
             ErrorCode::StorageError
         })?;
         if shown.next > offset || shown.error.is_error() {

@@ -24,7 +24,7 @@ const PLAIN_BYTES_MAX: usize = 64 << 20;
 pub(super) enum SentRecordsError {
     #[error(transparent)]
     Batch(#[from] SentError),
-    #[error("there is no codec {0}")]
+    #[error("unknown compression codec {0}")]
     Codec(i16),
     #[error(transparent)]
     Compression(#[from] CompressionError),

@@ -22,7 +22,7 @@ pub(crate) enum ReadError {
     Fault(#[from] Fault),
     #[error(transparent)]
     Tier(#[from] TierError),
-    #[error("its records cannot be looked at")]
+    #[error("the thread that reads the records failed")]
     Thread,
 }
 

@@ -280,7 +280,7 @@ impl Source {
         }
         drop(results);
         for refused in &looked.refused {
-            tracing::warn!(view = %self.topic, offset = refused.offset, "a record is left out: {refused}");
+            tracing::warn!(view = %self.topic, offset = refused.offset, "the view skipped a record: {refused}");
             if refused.is_fault {
                 self.note_fault(reader, &refused.to_string());
             }

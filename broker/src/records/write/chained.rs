@@ -212,7 +212,7 @@ fn build(batch: &CheckedBatch, items: &[Item<'_>], form: &Form) -> Result<Checke
     let exceeded = limits.into_iter().find(|(_, max, _)| built.len() > *max);
     if let Some((setting, bytes_max, error)) = exceeded {
         let why = format!(
-            "The record batch has {} bytes behind the topic's produce.transforms: {setting} is {bytes_max}.",
+            "The record batch has {} bytes after the topic's produce.transforms: {setting} is {bytes_max}.",
             built.len()
         );
         return Err(Rejection::text(error, why));

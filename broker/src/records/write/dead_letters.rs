@@ -24,7 +24,7 @@ pub(super) async fn store(
     letters: Vec<DeadLetter>,
 ) -> Result<(), Rejection> {
     let failed = |why: String| {
-        let text = format!("refused records cannot be stored in {to}: {why}");
+        let text = format!("cannot write to the dead-letter topic {to}: {why}");
         Rejection::text(ErrorCode::KafkaStorageError, text)
     };
     let Some(route) = writer.cluster.route(to) else {

@@ -75,7 +75,7 @@ pub(super) async fn examine(writer: &Writer, long: Vec<Long>) -> Examined {
         let found = spawn_blocking(look).await;
         drop(turn);
         let found = found.unwrap_or_else(|error| {
-            tracing::error!(%error, "a batch was not looked at");
+            tracing::error!(%error, "the validation of a batch failed unexpectedly");
             Err(Rejection::code(ErrorCode::InvalidRecord))
         });
         examined.insert(place, found);

@@ -200,7 +200,7 @@ fn place<'r>(
         format!("Cannot append to internal topic {}", route.name)
     } else if route.is_view() {
         format!(
-            "Cannot append to {}: it is a view and shows another topic",
+            "Cannot append to {}: it is a view; produce to its source topic",
             route.name
         )
     } else {
@@ -242,7 +242,7 @@ fn in_turn(
         Some(first) => Err(Rejection::text(
             ErrorCode::OutOfOrderSequenceNumber,
             format!(
-                "producer {}: the batch with sequence {first} was refused a moment ago and comes before that with {}",
+                "producer {}: the rejected batch with sequence {first} must be retried before sequence {}",
                 producer.id, producer.base_sequence
             ),
         )),

@@ -131,7 +131,7 @@ impl Sender {
         let is_busy = error == ErrorCode::ConcurrentTransactions;
         let passes = is_busy || COORDINATOR_AWAY.contains(&error);
         if error == ErrorCode::ProducerFenced {
-            let text = "another producer with this transactional id has begun since, or the transaction took too long";
+            let text = "the producer was fenced by a newer one with the same transactional id, or the transaction timed out";
             Rejection::text(ErrorCode::InvalidProducerEpoch, text.to_owned())
         } else if error == ErrorCode::TransactionAbortable {
             let text = "the partition was not added to the transaction".to_owned();
@@ -142,7 +142,7 @@ impl Sender {
             };
             Rejection::text(told, text)
         } else if passes && !(is_busy && self.version() == ClientVersion::Second) {
-            let text = format!("the transaction's coordinator says {}", error.name());
+            let text = format!("the transaction coordinator returned {}", error.name());
             Rejection::text(ErrorCode::NotEnoughReplicas, text)
         } else {
             Rejection::code(error)
@@ -226,7 +226,7 @@ impl Joining {
                     (Err(elsewhere), _) | (_, Err(elsewhere)) => Rejection::code(elsewhere),
                     (Ok(before), Ok(since)) if before == since => continue,
                     (Ok(_), Ok(_)) => {
-                        let text = "the transaction ended before the records came".to_owned();
+                        let text = "the transaction ended before the records arrived".to_owned();
                         Rejection::text(ErrorCode::InvalidTxnState, text)
                     }
                 };
@@ -262,7 +262,7 @@ impl Plan {
     /// Refuses what the coordinator would have to be asked about: nobody would hear the answer.
     pub(super) fn refuse_unheard(&mut self, joining: &Joining) {
         let refused = joining.batches.iter().map(|(number, _)| {
-            let text = "a transaction's records need acknowledgements".to_owned();
+            let text = "transactional records cannot be produced with acks=0".to_owned();
             (*number, Rejection::text(ErrorCode::InvalidTxnState, text))
         });
         self.refuse(refused.collect());

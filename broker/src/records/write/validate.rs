@@ -45,11 +45,14 @@ pub(crate) fn batch(
         return Err(Rejection::code(error));
     }
     if batch.header().base_offset != 0 {
-        let text = format!("a batch begins with offset {}", batch.header().base_offset);
+        let text = format!(
+            "the base offset of a produced batch must be 0, not {}",
+            batch.header().base_offset
+        );
         return Err(Rejection::text(ErrorCode::InvalidRecord, text));
     }
     if rules.log_append_time && attributes.timestamp_type() == TimestampType::LogAppendTime {
-        let text = "the time of the append is the broker's to say".to_owned();
+        let text = "a producer must not set the timestamp type LogAppendTime".to_owned();
         return Err(Rejection {
             records: vec![(0, Some(text.clone()))],
             ..Rejection::text(ErrorCode::InvalidTimestamp, text)

@@ -149,7 +149,7 @@ fn a_start_without_the_bucket_settings_deletes_nothing() {
     let broker = Broker::start_with(dir.path(), &["remote.log.manager.task.interval.ms=50"]);
     assert!(becomes(|| broker
         .said()
-        .contains("this node has no bucket")));
+        .contains("tiered storage has no bucket")));
     broker.kill();
     let broker = start(&dir, &bucket);
     upload(&mut broker.connect(), 80, 112);
@@ -192,9 +192,9 @@ fn a_fresh_copy_only_reads_the_bucket_until_it_is_made_the_owner() {
     let drill = start(&copy, &bucket);
     fill(&mut drill.connect(), 80, 160);
     assert_all_there(&mut drill.connect(), 0, 160);
-    assert_refuses(&drill, "of all topics by now");
+    assert_refuses(&drill, "pending for all topics");
     done(&drill, &["topic", "delete", TOPIC], b"");
-    assert_refuses(&drill, "stay in the bucket for now");
+    assert_refuses(&drill, "failed to delete objects");
     assert_all_there(&mut broker.connect(), 0, 80);
     broker.kill();
 

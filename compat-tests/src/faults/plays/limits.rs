@@ -48,7 +48,7 @@ fn descriptors(stage: &mut Stage) -> Result<()> {
         .collect::<Result<_, _>>()?;
     stage.settle("beside the crowd")?;
     stage.nobody_noticed()?;
-    stage.quote("as many connections as descriptors allow")?;
+    stage.quote("connection limit reached")?;
     drop(crowd);
     stage.settle("the crowd is gone")
 }

@@ -83,7 +83,7 @@ impl<'a, F: DiskFile> Source<'a, F> {
                 self.position + length <= self.segment.bytes
             };
             if self.read_to >= self.segment.bytes || !wanted.is_none_or(ends) {
-                return Err(self.damaged("the batch that belongs there is not whole"));
+                return Err(self.damaged("the batch is incomplete"));
             }
             self.fill(wanted.unwrap_or(0), pace)?;
         }
@@ -97,7 +97,7 @@ impl<'a, F: DiskFile> Source<'a, F> {
         };
         let epoch = self.epochs.at(first);
         if !is_in_place || epoch.is_some_and(|epoch| epoch.value() != header.leader_epoch) {
-            return Err(self.damaged(&format!("a batch says offset {first} there")));
+            return Err(self.damaged(&format!("unexpected batch offset {first}")));
         }
         self.expected = header.next_offset();
         self.position += u64::try_from(header.batch_bytes).expect("a length fits 64 bits");
@@ -116,12 +116,12 @@ impl<'a, F: DiskFile> Source<'a, F> {
                     record.end() <= self.segment.bytes,
                 ) != (self.read_to, true)
                 {
-                    return Err(self.damaged("its sidecar has no checksum for what is there"));
+                    return Err(self.damaged("its sidecar has no checksum for this range"));
                 }
                 let length = usize::try_from(record.length).expect("a 32-bit length fits");
                 let bytes = self.read(length)?;
                 if crc32c(&bytes[self.window.len()..]) != record.checksum {
-                    return Err(self.damaged("its checksum is another one"));
+                    return Err(self.damaged("its checksum is wrong"));
                 }
                 bytes
             }
@@ -158,7 +158,7 @@ impl<'a, F: DiskFile> Source<'a, F> {
         };
         match self.windows.fill(&self.window, length, read) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                Err(self.damaged("the file ends before"))
+                Err(self.damaged("unexpected end of file"))
             }
             window => window,
         }

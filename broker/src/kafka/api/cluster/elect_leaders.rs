@@ -130,9 +130,9 @@ fn elect(
         UNCLEAN if leader.is_some() => ended(ErrorCode::ElectionNotNeeded, NOT_NEEDED),
         UNCLEAN => ended(
             ErrorCode::EligibleLeadersNotAvailable,
-            "Most replicas of the partition cannot be reached, and what the others lack is not known.",
+            "A majority of the partition's replicas is unreachable, and unclean election is not supported.",
         ),
-        _ => ended(ErrorCode::InvalidRequest, "no such kind of election"),
+        _ => ended(ErrorCode::InvalidRequest, "unknown election type"),
     }
 }
 

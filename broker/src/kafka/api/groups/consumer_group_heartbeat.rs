@@ -121,11 +121,12 @@ fn heartbeat(
     if let Some(pattern) = &request.subscribed_topic_regex
         && let Err(error) = re2::compile(pattern)
     {
-        let why = format!("SubscribedTopicRegex {pattern} is no pattern: {error}");
+        let why =
+            format!("SubscribedTopicRegex {pattern} is not a valid regular expression: {error}");
         return Err((ErrorCode::InvalidRegularExpression, Some(why)));
     }
     let entropy = random_bytes().map_err(|error| {
-        tracing::error!(%error, "no randomness for a member id");
+        tracing::error!(%error, "cannot generate a random member id");
         (ErrorCode::CoordinatorNotAvailable, None)
     })?;
     let owned = request.topic_partitions.as_ref().map(|topics| {

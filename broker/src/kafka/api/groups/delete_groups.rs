@@ -80,7 +80,7 @@ async fn forget_shares(kafka: &Rc<KafkaApi>, group: &GroupId) {
     if let Ok((_, Ok(read))) = read.await
         && let Err(error) = kafka.shares.forget_shares(group, &read).await
     {
-        tracing::warn!(%group, %error, "what a share group has read is not forgotten");
+        tracing::warn!(%group, %error, "failed to delete the state of a share group");
     }
 }
 

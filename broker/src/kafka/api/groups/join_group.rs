@@ -69,7 +69,7 @@ fn joining(request: &JoinGroupRequest, caller: &Caller) -> Result<JoinRequest, E
         tracing::debug!(group = %request.group_id, member = %request.member_id, %reason, "a join");
     }
     let entropy = random_bytes().map_err(|error| {
-        tracing::error!(%error, "no randomness for a member id");
+        tracing::error!(%error, "cannot generate a random member id");
         ErrorCode::CoordinatorNotAvailable
     })?;
     let rebalance_timeout_ms = match caller.version {

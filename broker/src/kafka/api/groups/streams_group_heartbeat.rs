@@ -138,7 +138,7 @@ async fn create(missing: &[NewTopic], caller: &Caller) -> Result<(), String> {
     // Whoever waits longer misses its next heartbeat. What is made all the same, that one finds.
     let asked = timeout(TOPICS_AWAITED, ask_for(caller, &request, CREATE_VERSION)).await;
     let Ok(Some(response)) = asked else {
-        return Err("Creation failed: the controller does not answer.".to_owned());
+        return Err("Creation failed: the controller did not respond.".to_owned());
     };
     // Another member may have been faster.
     let is_there = |code: i16| code == 0 || code == ErrorCode::TopicAlreadyExists.code();
@@ -152,7 +152,7 @@ async fn create(missing: &[NewTopic], caller: &Caller) -> Result<(), String> {
             tracing::warn!(
                 topic = &*topic.name,
                 why,
-                "a topic of an application cannot be created"
+                "cannot create an internal topic of a Streams application"
             );
             format!("{} ({why})", topic.name)
         })

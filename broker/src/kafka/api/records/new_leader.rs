@@ -11,7 +11,7 @@ use crate::kafka::KafkaApi;
 use crate::kafka::answer::{Answer, Client};
 
 /// Why a client is sent away whose partitions may have leaders that this node cannot hear of: it would go on asking here.
-const CUT_OFF: &str = "this node is cut off from most others, and cannot say who leads: clients have to ask another one";
+const CUT_OFF: &str = "this node cannot reach the metadata quorum and does not know the leaders; the client must use another broker";
 
 /// The leaders that one answer names.
 pub(super) struct NewLeaders<'a> {

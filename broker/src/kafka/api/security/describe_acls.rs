@@ -22,7 +22,7 @@ pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::DescribeAcls, 1, 3, 
 pub(super) const NO_AUTHORIZER: &str = "No authorizer is configured on the broker";
 
 /// What is said of a filter that cannot be read.
-pub(super) const NO_FILTER: &str = "the filter has a number that means nothing";
+pub(super) const NO_FILTER: &str = "the ACL filter contains an unknown code";
 
 fn handle(call: Call) -> Reply {
     call.answer(|request, caller| answer(&request, caller))

@@ -89,27 +89,27 @@ fn check(components: &[ComponentData]) -> Result<(), (ErrorCode, String)> {
     for component in components {
         let kind = &*component.entity_type;
         match kind {
-            "" => return invalid("an entity needs a type".to_owned()),
+            "" => return invalid("the entity type is empty".to_owned()),
             "user" | "client-id" | "ip" => {}
             other => {
-                let words = format!("no entity has the type {other}");
+                let words = format!("unknown entity type {other}");
                 return Err((ErrorCode::UnsupportedVersion, words));
             }
         }
         if !kinds.insert(kind) {
-            return invalid(format!("the type {kind} is named twice"));
+            return invalid(format!("duplicate entity type {kind}"));
         }
         match (component.match_type, &component.r#match) {
             (EXACTLY, Some(_)) | (DEFAULT | ANY, None) => {}
-            (EXACTLY, None) => return invalid(format!("which {kind} is not said")),
+            (EXACTLY, None) => return invalid(format!("an exact match of {kind} needs a name")),
             (DEFAULT | ANY, Some(_)) => {
-                return invalid(format!("a {kind} is named where none can be"));
+                return invalid(format!("this match type takes no name for {kind}"));
             }
-            (unknown, _) => return invalid(format!("there is no match of type {unknown}")),
+            (unknown, _) => return invalid(format!("unknown match type {unknown}")),
         }
     }
     if kinds.contains("ip") && kinds.len() > 1 {
-        return invalid("an address has no users and no clients".to_owned());
+        return invalid("an IP entity cannot be combined with a user or client id".to_owned());
     }
     Ok(())
 }

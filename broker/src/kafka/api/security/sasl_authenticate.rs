@@ -37,7 +37,7 @@ fn handle(call: Call) -> Reply {
             })
         } else {
             Reply::Now(Answer::Close(
-                "a client logs in without saying how".to_owned(),
+                "SaslAuthenticate request received before SaslHandshake".to_owned(),
             ))
         };
     }
@@ -103,12 +103,12 @@ fn take(kafka: &Rc<KafkaApi>, peer: &Client, message: &[u8]) -> Result<Bytes, Sa
     match &taken {
         Ok(_) if peer.login.is_over() => {
             let principal = peer.login.principal();
-            tracing::debug!(peer = %peer.address, %principal, "logged in");
+            tracing::debug!(peer = %peer.address, %principal, "SASL authentication succeeded");
         }
         Ok(_) => {}
         Err(error) => {
             let listener = &peer.listener;
-            tracing::warn!(peer = %peer.address, %listener, %error, "nobody is logged in");
+            tracing::warn!(peer = %peer.address, %listener, %error, "SASL authentication failed");
         }
     }
     taken.map(Bytes::from)

@@ -158,7 +158,7 @@ impl LaneWait {
             Ok(answered) => answered,
             Err(_over) if self.client.has_place.get() => self.answer.await,
             Err(_over) => {
-                let text = "the topic's produce.transforms did not come to the batch in time";
+                let text = "the batch timed out in the queue of the topic's produce.transforms";
                 return Err(Rejection::text(ErrorCode::RequestTimedOut, text.to_owned()));
             }
         };
@@ -430,7 +430,7 @@ impl Lane {
     async fn settle(&self, writer: &Rc<Writer>, mut entry: Entry, chained: Option<Chained>) {
         let turn = self.look(writer, &mut self.sequences.borrow_mut(), &entry.header);
         let sent_back = || {
-            let text = "an earlier batch of the producer may still come; this one is taken when it is sent again";
+            let text = "an earlier batch of the producer may still be in flight; retry";
             Rejection::text(ErrorCode::NotEnoughReplicas, text.to_owned())
         };
         let chained = match (turn, chained) {
@@ -470,7 +470,7 @@ impl Lane {
             return;
         }
         if entry.last_marker != marker_before(writer, self.group, &entry.header) {
-            let text = "the transaction ended before the records came".to_owned();
+            let text = "the transaction ended before the records arrived".to_owned();
             entry.answer(Err(Rejection::text(ErrorCode::InvalidTxnState, text)));
             return;
         }
@@ -490,7 +490,7 @@ impl Lane {
                 topic,
                 partition,
                 records,
-                "refused records are left out; {step}: {why}"
+                "produce.transforms skipped rejected records; {step}: {why}"
             );
         }
         if chained.faults == 0 {
@@ -574,7 +574,7 @@ impl Lane {
 fn no_thread() -> Rejection {
     Rejection::text(
         ErrorCode::KafkaStorageError,
-        "no thread looked at the records".to_owned(),
+        "the transform thread failed".to_owned(),
     )
 }
 

@@ -123,7 +123,7 @@ impl Lane {
         for mut entry in job.into_iter().filter(|entry| !entry.is_given_up()) {
             if entry.header.attributes.is_transactional() {
                 let text = format!(
-                    "produce.transforms of {} remember records, which no transaction can take back when it is aborted",
+                    "produce.transforms of {} are stateful and cannot be used in a transaction, because an abort cannot undo their state",
                     entry.route.name
                 );
                 entry.answer(Err(Rejection::text(ErrorCode::InvalidRecord, text)));

@@ -69,9 +69,7 @@ fn handle(call: Call) -> Reply {
     let mut request = match FetchRequest::from_bytes(&body.freeze(), header.version) {
         Ok(request) => request,
         Err(error) => {
-            return Reply::Now(Answer::Close(format!(
-                "a Fetch request cannot be read: {error}"
-            )));
+            return Reply::Now(Answer::Close(format!("malformed Fetch request: {error}")));
         }
     };
     let now = kafka.clock.tick();
@@ -137,7 +135,7 @@ fn refuse(error: ErrorCode, header: &RequestHeader) -> Answer {
 fn encode(response: Fetched<FileExtent>, header: &RequestHeader) -> Answer {
     match response.encode(header.version, header.correlation_id) {
         Ok(frame) => Answer::Frame(frame.pieces),
-        Err(error) => Answer::Close(format!("the answer does not fit the protocol: {error}")),
+        Err(error) => Answer::Close(format!("cannot encode the response: {error}")),
     }
 }
 

@@ -114,10 +114,10 @@ impl Found {
         match verified.await {
             Ok(Ok(())) => return,
             Ok(Err(damage)) if damage.is_news => {
-                tracing::error!(%damage, "stored records are not served");
+                tracing::error!(%damage, "corrupt records are not served");
             }
             Ok(Err(_told_before)) => {}
-            Err(error) => tracing::error!(%error, "stored records were not looked at"),
+            Err(error) => tracing::error!(%error, "failed to verify stored records"),
         }
         let (index, code) = (self.partition.index, ErrorCode::KafkaStorageError.code());
         self.partition = FetchedPartition::failed(index, code);

@@ -54,9 +54,7 @@ fn handle(call: Call) -> Reply {
     let mut request = match Produce::decode(body, header.version) {
         Ok(request) => request,
         Err(error) => {
-            return Reply::Now(Answer::Close(format!(
-                "a Produce request cannot be read: {error}"
-            )));
+            return Reply::Now(Answer::Close(format!("malformed Produce request: {error}")));
         }
     };
     let forbidden = match permission::ask(&kafka, &peer, &mut request, header.version) {
@@ -103,7 +101,7 @@ fn handle(call: Call) -> Reply {
 fn unacknowledged(result: Result<(), String>) -> Answer {
     match result {
         Ok(()) => Answer::Silent,
-        Err(why) => Answer::Close(format!("an unacknowledged produce was refused: {why}")),
+        Err(why) => Answer::Close(format!("a Produce request with acks=0 failed: {why}")),
     }
 }
 
