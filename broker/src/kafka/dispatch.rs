@@ -51,7 +51,9 @@ fn read_header(frame: &mut BytesMut) -> Result<RequestHeader, Answer> {
 /// the usual level of the log the span costs one comparison.
 pub(crate) fn perform(call: Call) -> Reply {
     let header = &call.header;
-    let span = tracing::debug_span!(
+    // The documented filter `thalweg::net=debug` selects connections, requests and ACL denials.
+let span = tracing::debug_span!(
+        target: "thalweg::net::dispatch",
         "request",
         api = header.key.spec().name,
         version = header.version,

@@ -67,21 +67,21 @@ async fn enter(
         Ok(Ok(stream)) => match name(kafka, peer, &stream) {
             Ok(()) => return Some(Stream::Tls(Box::new(stream))),
             Err(error) => {
-                tracing::warn!(peer = %address, %listener, %error, "connection closed");
+                tracing::warn!(target: "thalweg::net::listener", peer = %address, %listener, %error, "connection closed");
                 Ended::Refused
             }
         },
         // Whoever only looks whether somebody listens goes like that.
         Ok(Err(error @ (HandshakeError::Left | HandshakeError::Io(_)))) => {
-            tracing::debug!(peer = %address, %listener, %error, "connection ended");
+            tracing::debug!(target: "thalweg::net::listener", peer = %address, %listener, %error, "connection ended");
             Ended::Client
         }
         Ok(Err(error)) => {
-            tracing::warn!(peer = %address, %listener, %error, "connection closed");
+            tracing::warn!(target: "thalweg::net::listener", peer = %address, %listener, %error, "connection closed");
             Ended::Refused
         }
         Err(_elapsed) => {
-            tracing::warn!(peer = %address, %listener, "connection closed: TLS handshake timed out");
+            tracing::warn!(target: "thalweg::net::listener", peer = %address, %listener, "connection closed: TLS handshake timed out");
             Ended::Stalled
         }
     };

@@ -48,7 +48,7 @@ impl Rights {
         let is_allowed = self.kafka.config.access().is_none_or(allows);
         if !is_allowed {
             let (kind, name) = resource;
-            tracing::debug!(principal = %self.principal, address = %self.address, ?operation, ?kind, name, "denied by ACLs");
+            tracing::debug!(target: "thalweg::net::rights", principal = %self.principal, address = %self.address, ?operation, ?kind, name, "denied by ACLs");
         }
         is_allowed
     }
