@@ -62,7 +62,7 @@ struct Arguments {
     /// Leave the groups out.
     #[arg(long)]
     no_groups: bool,
-    /// Write docs/compatibility.md; needs every client.
+    /// Write compat-tests/results/clients.md; needs every client.
     #[arg(long)]
     report: bool,
     /// Faults under clients that go on, instead of the matrix; --broker is the path of a binary.
@@ -184,9 +184,9 @@ fn main() -> Result<()> {
     let outcomes = matrix::run(&plan, manifests, &mut progress)?;
     if arguments.report {
         let text = report::render(&broker.title, plan.count, &outcomes);
-        let path = package::folder().with_file_name("docs");
+        let path = package::folder().join("results");
         std::fs::create_dir_all(&path)?;
-        std::fs::write(path.join("compatibility.md"), text)?;
+        std::fs::write(path.join("clients.md"), text)?;
     }
     broker.close()?;
     let failures: usize = outcomes
@@ -228,8 +228,8 @@ fn play_faults(
     let clients = faults::prepare(manifests, &toolchain::cache_folder()?)?;
     let outcomes = faults::run(&broker, &clients, &arguments.only, work, progress)?;
     if arguments.report {
-        let page = package::folder().with_file_name("docs");
-        let page = page.join("compatibility-faults.md");
+        let page = package::folder().join("results");
+        let page = page.join("faults.md");
         let earlier = match arguments.only.is_empty() {
             true => String::new(),
             false => std::fs::read_to_string(&page)?,

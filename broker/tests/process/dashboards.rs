@@ -143,7 +143,7 @@ const GRAFANA_7589: &[Fact] = &[
     ("kafka_consumergroup_lag", &["consumergroup", "topic"]),
 ];
 
-/// What these ask for and a node cannot have, with the reason that docs/observability.md gives.
+/// What these ask for and a node cannot have, with the reason that docs/metrics.md gives.
 const NOT_OURS: &[(&str, &[&str])] = &[
     (
         "There is no JVM",
@@ -239,7 +239,7 @@ fn published_dashboards_find_what_they_ask_for() {
         for fact in [STRIMZI_KAFKA, STRIMZI_KRAFT, STRIMZI_EXPORTER, GRAFANA_7589].concat() {
             assert!(is_found(&page, fact), "{fact:?}");
         }
-        let told = read("docs/observability.md");
+        let told = read("docs/metrics.md");
         for (why, names) in NOT_OURS {
             assert!(told.contains(why), "{why}");
             for name in *names {

@@ -1,4 +1,4 @@
-//! `docs/compatibility-faults.md`, from the outcomes of a run.
+//! `results/faults.md`, from the outcomes of a run.
 
 use std::fmt::Write;
 

@@ -1,6 +1,6 @@
 //! What transactions and groups of other systems were seen to do wrong, each as a play that would show it here.
 //!
-//! Numbers are those of `docs/simulation.md`: 9 is A9.
+//! Numbers are those of `docs/internals/testing.md`: 9 is A9.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

@@ -11,30 +11,27 @@ use super::settings::{Setting, own_settings, table, topic_settings_in_use, words
 const EFFECTS: &str = "broker/src/config/effects.rs";
 
 const INTRODUCTION: &str = "\
-Settings have the names, types, defaults and checks of Apache Kafka 4.4.0. A later source wins: a properties file (`-f`),
-variables (`KAFKA_LISTENERS` for `listeners`; `_` stands for `.`, `__` for `_`, `___` for `-`), `--override KEY=VALUE`, and for what may
-change at run time the settings that clients store. Where a table says *no*, the value is checked, kept and shown by
-DescribeConfigs, and changes nothing else. Settings that ask for protection that is not there (an authorizer that is not Kafka's own, Kerberos) stop the start.
+Settings have the names, types, defaults and validation of Apache Kafka 4.4.0. In order of increasing precedence, they come from a properties file (`-f`),
+environment variables (`KAFKA_LISTENERS` for `listeners`; `_` stands for `.`, `__` for `_`, `___` for `-`), `--override KEY=VALUE`, and dynamic configs.
+A setting without effect is still validated, stored and returned by DescribeConfigs. An invalid value or an unsupported security setting stops the start.
 
-A properties file may be in UTF-8, UTF-16 or Latin-1, with or without a byte-order mark. As in Java a comment has a line of its own, and
-quotation marks belong to the value; around the value of a variable they are taken off. A value that cannot be stops the start with
-what it should be, as `2000000` for `message.max.bytes=2MB`.
+A properties file may be UTF-8, UTF-16 or Latin-1, with or without a byte order mark. As in Java, a comment needs its own line, and quotation marks
+are part of the value. Quotation marks around an environment variable's value are removed.
 
 ## Listeners
 
-| said | clients are told |
+| setting | advertised address |
 |---|---|
-| `advertised.listeners=NAME://host:port` | that |
-| `advertised.listeners=auto` | each the address that its own connection came to |
-| `advertised.listeners=NAME://auto:port` | the same; in a container, clients on the machine around it are told `localhost` and this port, which is the published one |
-| nothing, `listeners=NAME://:port` | the machine's name, if it leads here, else `localhost`; in a container as with `auto` |
-| nothing, `listeners=NAME://host:port` | that |
+| `advertised.listeners=NAME://host:port` | that address |
+| `advertised.listeners=auto` | the address that each client connected to |
+| `advertised.listeners=NAME://auto:port` | the same; in a container, clients on the host get `localhost` and this published port |
+| only `listeners=NAME://:port` | the host name if it resolves to this machine, else `localhost`; in a container, as with `auto` |
+| only `listeners=NAME://host:port` | that address |
 
-Clients that come through a published port from a third machine need an explicit `advertised.listeners`: from within a container the name of
-the machine around it cannot be known.
+Clients that reach a container's published port from another machine need an explicit `advertised.listeners`.
 
-Where only the variable `KAFKA_ADVERTISED_LISTENERS` is set, the node listens on the ports that it names, as in Kafka's container images. In a file,
-`advertised.listeners` alone leaves `listeners` at its default.
+If only the variable `KAFKA_ADVERTISED_LISTENERS` is set, the node listens on its ports, as Kafka's images do. In a file,
+`advertised.listeners` does not change `listeners`.
 
 ## Variables of container images
 
@@ -49,17 +46,12 @@ Where only the variable `KAFKA_ADVERTISED_LISTENERS` is set, the node listens on
 ";
 
 const VALIDATION: &str = "
-`record.validation`, which Kafka does not have, says how much of a compressed batch is looked at before it is accepted. `full`, as
-Kafka: every record is, and the batch is decompressed for it. `header`: only what its header and its checksum tell, which saves about
-half of the broker's processor time where all batches are compressed. A producer that is broken or means harm can then store a batch that nobody can read, or
-that holds other records than it announces: no acknowledgement tells, and every consumer that reaches it stops there until it is told to go
-on behind it. Records are looked at all the same where the batch is not compressed, the topic is compacted, `compression.type` asks for
-another codec, or the header claims more records than the batch has bytes or a newest timestamp before its first. ListOffsets answers
-for a batch that cannot be read with its first offset and its header's newest timestamp. Topics of the broker's own take no batches from clients.
+`record.validation` is specific to Thalweg. With `full`, compressed batches are decompressed and every record is validated, as in Kafka. `header` validates only
+the header and CRC, which saves about half of the CPU time. A faulty or malicious producer can then store an unreadable batch, which stops consumers until they
+seek past it; ListOffsets uses that batch's base offset and maximum timestamp. Validation is always full for uncompressed batches, compacted topics,
+recompression and implausible headers.
 
-`view.source` and `view.transforms`, which Kafka does not have either, make a new topic a view of another one. `produce.transforms` changes or
-leaves out records before a topic takes them; those that it refuses fail, or are left out (`produce.errors.tolerance=all`), or go to
-the topic that `produce.errors.deadletterqueue.topic.name` names: [transforms.md](transforms.md).
+`view.*` and `produce.*` are specific to Thalweg too: see [transforms and views](transforms.md).
 ";
 
 pub(super) fn page() -> Result<String> {
@@ -68,7 +60,7 @@ pub(super) fn page() -> Result<String> {
     let groups = table("metadata/configs/group.txt")?;
     let in_use = topic_settings_in_use()?;
     let effective = words_of_const(EFFECTS, "EFFECTIVE")?;
-    let mut text = format!("# Settings\n\n{BANNER}\n{INTRODUCTION}");
+    let mut text = format!("# Configuration\n\n{BANNER}\n{INTRODUCTION}");
     topic_section(&mut text, &topics, &in_use)?;
     broker_section(&mut text, &brokers, &effective)?;
     let topic_defaults = |topic: &Setting| in_use.contains(&topic.name);
@@ -77,7 +69,7 @@ pub(super) fn page() -> Result<String> {
         &mut text,
         topics.iter().filter(|topic| topic_defaults(topic)),
     )?;
-    text.push_str("\n## Groups\n\n`consumer.session.timeout.ms` and `consumer.heartbeat.interval.ms` hold for a group of the consumer protocol from its members' next heartbeats on, those of `share.` for a share group, but for its assignment, and those of `streams.` without `assignor` or `warmup` in their names for one of Kafka Streams. The others are kept and shown.\n\n");
+    text.push_str("\n## Groups\n\nThese group configs have an effect: the two `consumer.` timeouts (from the next heartbeat), `share.*` except for assignment, and `streams.*` except for assignors and warm-up. The others are only stored.\n\n");
     for group in groups {
         writeln!(
             text,
@@ -114,7 +106,7 @@ fn topic_section(text: &mut String, topics: &[Setting], in_use: &BTreeSet<String
     }
     text.push_str(
         "\n`flush.messages` and `flush.ms` change nothing because every batch is synced before it is acknowledged.\n\
-         `cleanup.policy=compact` asks records for keys.\n",
+         `cleanup.policy=compact` requires record keys.\n",
     );
     text.push_str(VALIDATION);
     Ok(())
@@ -142,19 +134,17 @@ fn broker_section(
         )?;
     }
     text.push_str(
-        "\nThe update mode is Kafka's: what DescribeConfigs shows and what decides whether a change is stored.\n\
-         Where Kafka wants to be told, one node knows by itself: `node.id` is 1, `process.roles` is `broker,controller`,\n\
-         `log.dirs` is `./thalweg-data`. `--data DIR` wins over `log.dirs`.\n\n\
-         The first folder of `log.dirs` has the journal and all state; name it first at every start. A new partition lies in the\n\
-         folder with the fewest, and the first one has a link to it. All writes pass the journal, so further folders bring room rather\n\
-         than speed. To move a partition, stop the node, move the partition's folder, and put a link to it where it was in the\n\
-         first folder. `cordoned.log.dirs` keeps new partitions from the node, whichever of its folders it names.\n",
+        "\nThe update mode is Kafka's, and decides whether a dynamic change is accepted. Unlike Kafka, Thalweg has defaults for `node.id` (1),\n\
+         `process.roles` (`broker,controller`) and `log.dirs` (`./thalweg-data`). `--data DIR` overrides `log.dirs`.\n\n\
+         The first of `log.dirs` holds the journal and all state, and must stay first. A new partition goes to the directory with the fewest,\n\
+         with a symbolic link from the first. To move a partition, stop the node, move its folder and put a link to it in the first directory.\n\
+         `cordoned.log.dirs` cordons the whole node, whichever directory it names.\n",
     );
     Ok(())
 }
 
 fn own_section(text: &mut String) -> Result<()> {
-    text.push_str("\n## Own settings\n\nWhat Kafka does not have.\n\n| setting | default | meaning |\n|---|---|---|\n");
+    text.push_str("\n## Own settings\n\nSettings that are specific to Thalweg.\n\n| setting | default | meaning |\n|---|---|---|\n");
     for own in own_settings()? {
         let default = match own.default.as_str() {
             "" => "none".to_owned(),
@@ -166,7 +156,7 @@ fn own_section(text: &mut String) -> Result<()> {
 }
 
 fn default_section<'a>(text: &mut String, topics: impl Iterator<Item = &'a Setting>) -> Result<()> {
-    text.push_str("\n## Defaults of topics\n\nWhat a topic does not set itself it takes from the first of these that the broker has.\n\n| topic | broker |\n|---|---|\n");
+    text.push_str("\n## Defaults of topics\n\nA topic config defaults to the first of these broker settings that is set.\n\n| topic | broker |\n|---|---|\n");
     for topic in topics {
         let names: Vec<String> = synonyms(topic)
             .map(|(name, factor)| match factor {

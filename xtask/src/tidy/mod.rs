@@ -3,10 +3,11 @@
 //! Each rule is a function from the tracked files to findings; `cargo test` runs all of them.
 
 mod api_headers;
-mod architecture;
 mod direction;
 mod edges;
+mod invariants;
 mod lexer;
+mod links;
 mod names;
 mod purity;
 mod text;
@@ -61,9 +62,10 @@ fn findings() -> Result<Vec<Finding>> {
     findings.extend(direction::check(&files));
     findings.extend(purity::check(&files));
     findings.extend(names::check(&files));
-    findings.extend(architecture::check(&files));
+    findings.extend(invariants::check(&files));
     findings.extend(api_headers::check(&files));
     findings.extend(text::check(&files));
+    findings.extend(links::check(&files));
     findings.sort();
     Ok(findings)
 }

@@ -1,5 +1,5 @@
 //! The list of everything that `/metrics` shows: name, kind, labels, meaning. The page
-//! `docs/observability.md` repeats it, held by a test.
+//! `docs/metrics.md` repeats it, held by a test.
 
 /// What kind of number a family holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

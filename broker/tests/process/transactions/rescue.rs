@@ -16,7 +16,7 @@ fn rescue(data: &Path, target: &Broker) -> String {
     let manual = include_str!("../../../../docs/operating-a-cluster.md");
     let pipe = manual.split("```").find_map(|block| {
         block
-            .strip_prefix("sh\n")
+            .strip_prefix("sh no-run\n")
             .filter(|code| code.contains("thalweg export"))
     });
     let pipe = pipe

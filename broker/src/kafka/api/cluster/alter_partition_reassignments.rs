@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments: moves partitions to other brokers, or stops that.
+//! AlterPartitionReassignments: starts or cancels reassignments.
 //!
 //! Versions: 0-1
 //! Behaviour: each partition moves or is refused by itself. The answer leaves when the wish is recorded; ListPartitionReassignments tells when a

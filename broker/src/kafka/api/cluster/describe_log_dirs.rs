@@ -1,4 +1,4 @@
-//! DescribeLogDirs: how much room partitions take on this node's disk.
+//! DescribeLogDirs: reports the disk usage of replicas.
 //!
 //! Versions: 1-5
 //! Behaviour: each directory, with every partition asked for that lies there, or all. Sizes are those of the batches.

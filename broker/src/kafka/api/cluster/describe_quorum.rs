@@ -1,4 +1,4 @@
-//! DescribeQuorum: who keeps the metadata log, and how far each of them is.
+//! DescribeQuorum: reports the voters of the metadata quorum and their lag.
 //!
 //! Versions: 0-2
 //! Behaviour: the one partition of `__cluster_metadata`, as its leader sees it; other nodes pass the question on. If anything

@@ -5,7 +5,7 @@
 //! that need no election are left out, but not their topics.
 //! - 1: the kind of election.
 //!
-//! Not done: unclean elections. A partition without a leader has lost most of its replicas, and nobody can say what the others lack.
+//! Not done: unclean elections.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! ListPartitionReassignments: which partitions are on their way to other brokers.
+//! ListPartitionReassignments: lists ongoing reassignments.
 //!
 //! Versions: 0
 //! Behaviour: a partition is listed until it has the replicas that it was to have and no others. One that only gets another preferred leader,

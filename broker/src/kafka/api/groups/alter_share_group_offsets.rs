@@ -1,4 +1,4 @@
-//! AlterShareGroupOffsets: lets a share group without members go on elsewhere (KIP-932).
+//! AlterShareGroupOffsets: resets the offsets of an empty share group (KIP-932).
 //!
 //! Versions: 0
 //! Behaviour: a group that is not there is made. Answered when the offsets are stored.

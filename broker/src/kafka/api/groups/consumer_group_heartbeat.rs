@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat: members of the consumer protocol join, live and leave, and hear what they are to read (KIP-848).
+//! ConsumerGroupHeartbeat: membership and assignment in consumer groups (KIP-848).
 //!
 //! Versions: 0-1
 //! Behaviour: the coordinator assigns, `uniform` or `range`. A member gives partitions up before others get them, and nobody

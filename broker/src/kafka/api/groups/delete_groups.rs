@@ -1,4 +1,4 @@
-//! DeleteGroups: forgets groups that have no members, with their offsets.
+//! DeleteGroups: deletes empty groups and their committed offsets.
 //!
 //! Versions: 0-3
 //! Behaviour: answers when the deletion is stored; a group named twice is deleted once. Answers come in

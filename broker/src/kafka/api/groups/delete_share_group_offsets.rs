@@ -1,4 +1,4 @@
-//! DeleteShareGroupOffsets: lets a share group without members forget what it has read of some topics (KIP-932).
+//! DeleteShareGroupOffsets: deletes offsets of an empty share group (KIP-932).
 //!
 //! Versions: 0
 //! Behaviour: members that come then begin as in a topic that the group never read.

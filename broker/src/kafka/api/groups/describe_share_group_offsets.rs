@@ -1,4 +1,4 @@
-//! DescribeShareGroupOffsets: where share groups begin in their partitions, and how much is left for them (KIP-932).
+//! DescribeShareGroupOffsets: reports start offsets and lag of share groups (KIP-932).
 //!
 //! Versions: 0-1
 //! Behaviour: without topics, all that the group has read and that are still there.

@@ -1,4 +1,4 @@
-//! Heartbeat: a member of a classic group says that it is alive.
+//! Heartbeat: keeps the session of a classic group's member alive.
 //!
 //! Versions: 0-4
 //! Behaviour: answers at once; a member that shall rejoin learns it here.

@@ -1,4 +1,4 @@
-//! JoinGroup: a client becomes a member of the group's next generation, and is answered with it.
+//! JoinGroup: joins the next generation of a classic group.
 //!
 //! Versions: 0-9
 //! Behaviour: waits for the group's rebalance.

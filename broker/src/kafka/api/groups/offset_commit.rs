@@ -1,4 +1,4 @@
-//! OffsetCommit: stores a group's positions.
+//! OffsetCommit: commits a group's offsets.
 //!
 //! Versions: 2-10
 //! Behaviour: answers when the positions are committed in the group's log. Partitions that do not

@@ -1,4 +1,4 @@
-//! OffsetDelete: forgets positions of a group in topics that nobody in it reads.
+//! OffsetDelete: deletes committed offsets of topics that the group does not subscribe to.
 //!
 //! Versions: 0
 //! Behaviour: answers when the deletion is stored. Partitions that do not exist fail alone.

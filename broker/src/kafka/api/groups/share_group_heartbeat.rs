@@ -1,4 +1,4 @@
-//! ShareGroupHeartbeat: members of share groups join, live and leave, and hear what they are to read (KIP-932).
+//! ShareGroupHeartbeat: membership and assignment in share groups (KIP-932).
 //!
 //! Versions: 1
 //! Behaviour: the coordinator assigns: each partition has a reader, and each member something to read. A group stays without

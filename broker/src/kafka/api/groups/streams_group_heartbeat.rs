@@ -1,4 +1,4 @@
-//! StreamsGroupHeartbeat: members of Kafka Streams join, live and leave, and hear which tasks they are to run (KIP-1071).
+//! StreamsGroupHeartbeat: membership and task assignment in streams groups (KIP-1071).
 //!
 //! Versions: 0-1
 //! Behaviour: the first member brings the topology. Its own topics that are missing are made in the member's name, with its rights;

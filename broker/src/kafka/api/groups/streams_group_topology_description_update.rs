@@ -1,4 +1,4 @@
-//! StreamsGroupTopologyDescriptionUpdate: a member describes its topology for those who look at it (KIP-1331).
+//! StreamsGroupTopologyDescriptionUpdate: uploads a topology description (KIP-1331).
 //!
 //! Versions: 0
 //! Behaviour: refused, as by a Kafka without the plugin that keeps descriptions. No heartbeat asks a member for one.

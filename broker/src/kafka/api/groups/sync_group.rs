@@ -1,4 +1,4 @@
-//! SyncGroup: a member fetches its assignment; the leader brings everyone's.
+//! SyncGroup: distributes the group leader's assignment.
 //!
 //! Versions: 0-5
 //! Behaviour: waits for the leader's assignment to be stored.

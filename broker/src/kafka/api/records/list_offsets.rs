@@ -1,4 +1,4 @@
-//! ListOffsets: offsets by position or by time.
+//! ListOffsets: looks up the earliest, latest or a timestamp's offset.
 //!
 //! Versions: 1-11
 //! Behaviour: -1 is the end as far as the isolation level lets one see, -2 the start, -3 the record

@@ -3,7 +3,7 @@
 //! Versions: 2-4
 //! Behaviour: the end offset of the epoch asked for, or of the last one before it that has records;
 //! epoch -1 and offset -1 if there is none, or the epoch lies in the future.
-//! Not done: replicas asking for their own truncation: no other broker exists yet.
+//! Not done: nothing; replicas use Raft instead of this request.
 
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_wire::ApiKey;

@@ -1,4 +1,4 @@
-//! ShareAcknowledge: what a member of a share group says of records that it has (KIP-932).
+//! ShareAcknowledge: acknowledges acquired records (KIP-932).
 //!
 //! Versions: 1-2
 //! Behaviour: answered when it is stored; a record that the member has no longer refuses all that is said of its partition.

@@ -1,4 +1,4 @@
-//! ShareFetch: records for a member of a share group, and what it says of those that it has (KIP-932).
+//! ShareFetch: acquires and acknowledges records for a share group (KIP-932).
 //!
 //! Versions: 1-2
 //! Behaviour: each record goes to one member, for `share.record.lock.duration.ms`. What members say of records is stored before
@@ -6,7 +6,7 @@
 //! their connection, and what a member had is for others then.
 //! - 2: members may renew their time for a record, and ask for not one record more than they want.
 //!
-//! Not done: `min_bytes` is not waited for: the first records are the answer.
+//! Not done: `min_bytes` is ignored.
 
 use std::pin::pin;
 use std::rc::Rc;

@@ -1,9 +1,9 @@
-//! AlterClientQuotas: how much users and clients may write and read.
+//! AlterClientQuotas: sets and removes quotas.
 //!
 //! Versions: 0-1
 //! Behaviour: bytes written and read each second, of a user, a client, or a user's client; who had more waits. What of it is
 //! refused changes nothing.
-//! Not done: quotas of processor time, of changes to topics and of connections, which are refused; quotas of addresses.
+//! Not done: request time, controller mutation, connection rate and IP quotas, which are rejected.
 
 use thalweg_metadata::controller::AlterQuotas;
 use thalweg_model::ErrorCode;

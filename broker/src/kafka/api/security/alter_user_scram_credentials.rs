@@ -1,4 +1,4 @@
-//! AlterUserScramCredentials: who can log in with SCRAM.
+//! AlterUserScramCredentials: sets and deletes SCRAM credentials.
 //!
 //! Versions: 0
 //! Behaviour: what is kept is made of the hashed password that the client sends; a later login needs the password. Of a user that is

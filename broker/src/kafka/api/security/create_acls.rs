@@ -1,4 +1,4 @@
-//! CreateAcls: lets principals do things, or forbids them.
+//! CreateAcls: creates ACLs.
 //!
 //! Versions: 1-3
 //! Behaviour: each rule is made or refused by itself; one that is there already stays. Where access is not controlled,

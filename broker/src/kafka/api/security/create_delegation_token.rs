@@ -1,4 +1,4 @@
-//! CreateDelegationToken: with which a program logs in that must not have its user's password.
+//! CreateDelegationToken: creates a delegation token.
 //!
 //! Versions: 1-3
 //! Behaviour: for oneself, or for others with leave; never for who is not known, or logged in with such a token.

@@ -1,4 +1,4 @@
-//! DeleteAcls: takes back what CreateAcls gave.
+//! DeleteAcls: deletes ACLs.
 //!
 //! Versions: 1-3
 //! Behaviour: all rules that a filter takes are gone, and are named in the answer. Where access is not controlled,

@@ -1,4 +1,4 @@
-//! DescribeAcls: who may do what.
+//! DescribeAcls: lists ACLs.
 //!
 //! Versions: 1-3
 //! Behaviour: the rules that a filter takes, in the order of what they are about. Where access is not controlled,

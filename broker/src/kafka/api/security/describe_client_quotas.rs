@@ -1,4 +1,4 @@
-//! DescribeClientQuotas: how much users, clients and addresses may ask for.
+//! DescribeClientQuotas: lists quotas.
 //!
 //! Versions: 0-1
 //! Behaviour: the quotas of all entities that are as asked; with `strict` those that are nothing else, too.

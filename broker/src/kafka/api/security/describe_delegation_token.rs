@@ -1,4 +1,4 @@
-//! DescribeDelegationToken: which tokens there are, with what their owners show.
+//! DescribeDelegationToken: lists delegation tokens.
 //!
 //! Versions: 1-3
 //! Behaviour: one's own and those that one may renew, and others with leave. Those that are over are left out.

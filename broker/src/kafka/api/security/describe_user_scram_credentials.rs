@@ -1,4 +1,4 @@
-//! DescribeUserScramCredentials: who can log in with SCRAM.
+//! DescribeUserScramCredentials: lists SCRAM users.
 //!
 //! Versions: 0
 //! Behaviour: mechanisms and iterations, never keys. Without names all users.

@@ -1,4 +1,4 @@
-//! RenewDelegationToken: lets a token be good for longer.
+//! RenewDelegationToken: extends a token's expiry time.
 //!
 //! Versions: 1-2
 //! Behaviour: for its owner, and for those that were named when it was made.

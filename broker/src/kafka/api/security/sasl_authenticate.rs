@@ -1,4 +1,4 @@
-//! SaslAuthenticate: a message of a login.
+//! SaslAuthenticate: carries one step of SASL authentication.
 //!
 //! Versions: 0-2
 //! Behaviour: PLAIN, SCRAM and OAUTHBEARER. A refusal comes after a moment, takes as long for names that nobody has as for wrong

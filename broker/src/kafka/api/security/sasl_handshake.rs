@@ -1,4 +1,4 @@
-//! SaslHandshake: how a client is going to log in.
+//! SaslHandshake: selects the SASL mechanism.
 //!
 //! Versions: 0-1
 //! Behaviour: after version 0 the messages of the login come as they are, after version 1 inside of SaslAuthenticate. A mechanism that the

@@ -1,4 +1,4 @@
-//! DeleteSmartModules: names that mean nothing any more.
+//! DeleteSmartModules: deletes modules that no topic uses.
 //!
 //! Versions: 0
 //! Behaviour: each name for itself. A module that a topic uses stays, and the answer names the topic.

@@ -1,4 +1,4 @@
-//! AddOffsetsToTxn: a group's positions join a transaction.
+//! AddOffsetsToTxn: adds a group's offsets to a transaction.
 //!
 //! Versions: 0-4
 //! Behaviour: the partition that keeps the group's positions joins as any other does with

@@ -1,4 +1,4 @@
-//! DescribeTransactions: where the transactions of producers stand.
+//! DescribeTransactions: reports the state of transactions.
 //!
 //! Versions: 0
 //! Behaviour: each transactional id for itself; one that is not known has `TRANSACTIONAL_ID_NOT_FOUND`.

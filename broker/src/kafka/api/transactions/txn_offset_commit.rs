@@ -1,4 +1,4 @@
-//! TxnOffsetCommit: positions of a group that count when a transaction is committed.
+//! TxnOffsetCommit: commits offsets as part of a transaction.
 //!
 //! Versions: 0-6
 //! Behaviour: checked as those of OffsetCommit are, and kept beside the committed ones until the

@@ -1,4 +1,4 @@
-//! WriteTxnMarkers: partitions are told how a transaction ended.
+//! WriteTxnMarkers: writes commit and abort markers.
 //!
 //! Versions: 1-2
 //! Behaviour: for whoever has to end a transaction that its coordinator forgot, as

@@ -1,4 +1,4 @@
-//! OffsetFetch: reads the positions of one group, or (version 8) of several.
+//! OffsetFetch: returns the committed offsets of one or more groups.
 //!
 //! Versions: 1-10
 //! Behaviour: what was never committed has offset -1 and no error; so has a group that does not exist.

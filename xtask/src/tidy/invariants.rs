@@ -1,9 +1,9 @@
-//! `docs/ARCHITECTURE.md`: short, and every invariant names the test that holds it.
+//! `docs/internals/invariants.md`: short, and every invariant names the test that holds it.
 
 use super::Finding;
 use super::tracked::Tracked;
 
-const PATH: &str = "docs/ARCHITECTURE.md";
+const PATH: &str = "docs/internals/invariants.md";
 const LINES_MAX: usize = 300;
 
 pub(super) fn check(files: &Tracked) -> Vec<Finding> {
@@ -22,7 +22,7 @@ pub(super) fn check(files: &Tracked) -> Vec<Finding> {
     if items.is_empty() {
         findings.push(Finding::new(
             PATH,
-            "no numbered list under \"## Invariants\"",
+            "no numbered list under \"# Invariants\"",
         ));
     }
     for (line, item) in items {
@@ -46,8 +46,8 @@ fn invariants(text: &str) -> Vec<(usize, String)> {
     let mut items: Vec<(usize, String)> = Vec::new();
     let mut inside = false;
     for (line, text) in text.lines().enumerate() {
-        if text.starts_with("## ") {
-            inside = text.trim() == "## Invariants";
+        if text.starts_with("# ") {
+            inside = text.trim() == "# Invariants";
         } else if inside && is_numbered(text) {
             items.push((line, text.to_owned()));
         } else if inside
@@ -102,7 +102,7 @@ mod tests {
     const SOURCE: (&str, &str) = ("replica/src/append.rs", "fn acked_is_durable() {}\n");
 
     fn messages(list: &str) -> Vec<String> {
-        let text = format!("# A\n\n## Invariants\n\n{list}\n## Next\n\n1. Not one.\n");
+        let text = format!("# A\n\n# Invariants\n\n{list}\n# Next\n\n1. Not one.\n");
         let findings = check(&Tracked::of(&[(PATH, &text), SOURCE]));
         findings
             .into_iter()
