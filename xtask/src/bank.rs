@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use crate::paths;
 use crate::stopwatch::Stopwatch;
 
-const TABLE: &str = "docs/bug-bank.md";
+const TABLE: &str = "docs/internals/bug-bank.md";
 const HEAD: &str = "| defect | what is wrong | where | seed | runs | found after | what spoke |";
 const RULE: &str = "|---|---|---|---|---|---|---|";
 
@@ -48,6 +48,16 @@ pub(crate) fn run(words: &[String]) -> Result<()> {
     }
     ensure!(status.success(), "a defect was not found");
     Ok(())
+}
+
+/// CI's sample: the known seeds of every fourth defect in the table.
+pub(crate) fn run_sample() -> Result<()> {
+    let table = fs::read_to_string(paths::workspace_root().join(TABLE))?;
+    let names = table
+        .lines()
+        .filter_map(|line| line.strip_prefix("| `")?.split('`').next());
+    let words = std::iter::once("--known").chain(names.step_by(4));
+    run(&words.map(str::to_owned).collect::<Vec<_>>())
 }
 
 fn build() -> Result<()> {

@@ -1,4 +1,4 @@
-//! `cargo xtask check`: everything CI runs, each step timed.
+//! `cargo xtask check`: everything CI runs, each step timed. `--full` adds the slow steps, of which CI runs a sample.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
@@ -31,11 +31,40 @@ const STEPS: &[Step] = &[
     ("codegen", |_| schema::run_codegen(&["--check".to_owned()])),
     ("documents", |_| docs::run(&["--check".to_owned()])),
     ("tests", tests),
-    ("bank", |_| bank::run(&["--known".to_owned()])),
+    ("bank", |_| bank::run_sample()),
     ("answers", |_| answers()),
     ("import", |_| import::check(&thalweg()?)),
     ("clients", |_| clients()),
     ("flow", flow),
+];
+
+/// Steps that run only with `--full`, or by name.
+const FULL_STEPS: &[Step] = &[
+    ("bank-all", |_| bank::run(&["--known".to_owned()])),
+    ("campaigns", |_| campaigns()),
+    ("s3", |_| script("scripts/test-s3.sh", &[], &[])),
+    // Last, because it replaces the broker's binary.
+    ("edge", |_| {
+        cargo(&[
+            "test",
+            "--workspace",
+            "--no-default-features",
+            "--test",
+            "process",
+            "edge::",
+        ])
+    }),
+];
+
+/// Sizes of the randomized process tests with `--full`. Their defaults are CI's sample.
+const CAMPAIGNS: &[(&str, &str)] = &[
+    ("THALWEG_CHAIN_SEEDS", "5"),
+    ("THALWEG_COMPACTION_ROUNDS", "10"),
+    ("THALWEG_DRILLS", "5"),
+    ("THALWEG_FLIPS", "40"),
+    ("THALWEG_KILL_ROUNDS", "20"),
+    ("THALWEG_MONEY_ROUNDS", "12"),
+    ("FLOW_KILLS", "100"),
 ];
 
 /// First of the ports that the comparison of answers takes on loopback.
@@ -49,18 +78,28 @@ struct Totals {
 }
 
 /// Entry point of the command. Every step runs, or every one that is named, whatever the ones before it found.
-pub(crate) fn run(only: &[String]) -> Result<()> {
+pub(crate) fn run(args: &[String]) -> Result<()> {
+    let only: Vec<&str> = args
+        .iter()
+        .map(String::as_str)
+        .filter(|arg| *arg != "--full")
+        .collect();
+    let steps = if args.is_empty() {
+        STEPS.to_vec()
+    } else {
+        [STEPS, FULL_STEPS].concat()
+    };
     let unknown = only
         .iter()
-        .find(|wanted| !STEPS.iter().any(|(name, _)| name == wanted));
+        .find(|wanted| !steps.iter().any(|(name, _)| name == *wanted));
     if let Some(unknown) = unknown {
-        let names: Vec<&str> = STEPS.iter().map(|(name, _)| *name).collect();
+        let names: Vec<&str> = steps.iter().map(|(name, _)| *name).collect();
         bail!("no step {unknown}: there are {}", names.join(", "));
     }
     let mut totals = Totals::default();
     let mut outcomes = Vec::new();
-    let wanted = |name: &str| only.is_empty() || only.iter().any(|only| only == name);
-    for (name, step) in STEPS.iter().filter(|(name, _)| wanted(name)) {
+    let wanted = |name: &str| only.is_empty() || only.contains(&name);
+    for (name, step) in steps.iter().filter(|(name, _)| wanted(name)) {
         println!("==> {name}");
         let started = Stopwatch::start();
         let outcome = step(&mut totals);
@@ -100,10 +139,19 @@ fn command(args: &[&str]) -> Command {
 }
 
 fn cargo(args: &[&str]) -> Result<()> {
-    let status = command(args).status().context("cannot run cargo")?;
+    succeed(command(&[]), args)
+}
+
+fn succeed(mut program: Command, args: &[&str]) -> Result<()> {
+    let name = program.get_program().display().to_string();
+    let status = program
+        .args(args)
+        .current_dir(paths::workspace_root())
+        .status()
+        .with_context(|| format!("cannot run {name}"))?;
     ensure!(
         status.success(),
-        "cargo {} ended with {status}",
+        "{name} {} ended with {status}",
         args.join(" ")
     );
     Ok(())
@@ -159,17 +207,45 @@ fn count_tests(mut tests: Command, totals: &mut Totals) -> Result<()> {
     Ok(())
 }
 
-/// The binary that the tests were built with.
+/// The randomized tests with more seeds and kills.
+fn campaigns() -> Result<()> {
+    let mut tests = command(&["test", "--workspace", "--test", "process"]);
+    tests.envs(CAMPAIGNS.iter().copied());
+    count_tests(tests, &mut Totals::default())?;
+    script(
+        "scripts/flow.sh",
+        &["test", "--test", "process", "recovery::"],
+        CAMPAIGNS,
+    )
+}
+
+fn script(path: &str, args: &[&str], variables: &[(&str, &str)]) -> Result<()> {
+    let mut script = Command::new(paths::workspace_root().join(path));
+    script
+        .env("THALWEG_BIN", thalweg()?)
+        .env("CARGO_TARGET_DIR", paths::target_dir())
+        .envs(variables.iter().copied());
+    succeed(script, args)
+}
+
+/// A binary of the workspace. It is built together with the tests, because other features would recompile the dependencies.
+fn binary(name: &str) -> Result<PathBuf> {
+    cargo(&["build", "--quiet", "--workspace", "--bins", "--tests"])?;
+    Ok(paths::target_dir().join("debug").join(name))
+}
+
+/// A program of `compat-tests`, which finds its files as under `cargo run`.
+fn compat_tests(name: &str) -> Result<Command> {
+    let mut program = Command::new(binary(name)?);
+    program.env(
+        "CARGO_MANIFEST_DIR",
+        paths::workspace_root().join("compat-tests"),
+    );
+    Ok(program)
+}
+
 fn thalweg() -> Result<PathBuf> {
-    cargo(&[
-        "build",
-        "--quiet",
-        "--package",
-        "thalweg-broker",
-        "--bin",
-        "thalweg",
-    ])?;
-    Ok(paths::target_dir().join("debug/thalweg"))
+    binary("thalweg")
 }
 
 /// The same requests to Apache Kafka and to Thalweg, both fresh.
@@ -190,20 +266,11 @@ fn compare_answers(settings: &[(String, String)], options: &[&str]) -> Result<()
     let kafka = System::Kafka.start(&place("kafka", ANSWERS_PORT, None))?;
     let thalweg = System::Thalweg.start(&place("thalweg", ANSWERS_PORT + 2, Some(thalweg()?)))?;
     let (left, right) = (kafka.address.to_string(), thalweg.address.to_string());
-    let program = [
-        "run",
-        "--quiet",
-        "--package",
-        "thalweg-compat-tests",
-        "--bin",
-        "differential",
-        "--",
-        "--kafka",
-        &left,
-        "--thalweg",
-        &right,
-    ];
-    let compared = cargo(&[&program[..], options].concat());
+    let addresses = ["--kafka", &left, "--thalweg", &right];
+    let compared = succeed(
+        compat_tests("differential")?,
+        &[&addresses[..], options].concat(),
+    );
     kafka.stop()?;
     thalweg.stop()?;
     std::fs::remove_dir_all(&data)?;
@@ -213,8 +280,10 @@ fn compare_answers(settings: &[(String, String)], options: &[&str]) -> Result<()
 /// Real clients, a short run.
 fn clients() -> Result<()> {
     let broker = thalweg()?.display().to_string();
-    let package = ["run", "--quiet", "--package", "thalweg-compat-tests", "--"];
-    cargo(&[&package[..], &["--quick", "--broker", &broker]].concat())?;
+    succeed(
+        compat_tests("thalweg-compat-tests")?,
+        &["--quick", "--broker", &broker],
+    )?;
     let views = [
         "--transforms",
         "--only",
@@ -224,7 +293,7 @@ fn clients() -> Result<()> {
         "--broker",
         &broker,
     ];
-    cargo(&[&package[..], &views].concat())
+    succeed(compat_tests("thalweg-compat-tests")?, &views)
 }
 
 impl Totals {
