@@ -3,9 +3,11 @@
 mod ast;
 mod parse;
 mod planner;
+mod session;
 
 use flow_model::{Changelog, DataType, Options, Zone};
 use flow_plan::{Plan, Position, Table};
+pub use session::{Outcome, Session};
 
 /// What is wrong or unsupported in a script, and where.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -49,17 +51,22 @@ pub trait Connectors {
     fn metadata(&self, options: &Options, key: &str, write: bool) -> Result<DataType, String>;
 }
 
-/// Plans all statements as one job, or returns the first error of each statement. `zone` is the default session zone.
+/// Plans all statements as one job, with `zone` as the default session zone. For each statement that fails, returns its first error
+/// and all its unsupported clauses and functions.
 pub fn plan(script: &str, zone: Zone, connectors: &dyn Connectors) -> Result<Plan, Vec<SqlError>> {
     let (mut planner, mut errors) = (planner::Planner::new(zone, connectors), Vec::new());
     for mut parser in parse::statements(script).map_err(|error| vec![error])? {
         let position = parser.position();
-        errors.extend(
-            parser
-                .statement()
-                .and_then(|statement| planner.execute(statement, position))
-                .err(),
-        );
+        if let Err(first) = parser
+            .statement()
+            .and_then(|statement| planner.execute(statement, position))
+        {
+            let mut found = vec![first];
+            found.extend(parser.unsupported());
+            found.sort_by_key(|error| error.position);
+            found.dedup_by_key(|error| error.position);
+            errors.extend(found);
+        }
     }
     errors.dedup();
     if errors.is_empty() {
@@ -71,6 +78,29 @@ pub fn plan(script: &str, zone: Zone, connectors: &dyn Connectors) -> Result<Pla
 
 /// The text of each statement. `EXECUTE STATEMENT SET BEGIN … END` is one.
 pub fn split(script: &str) -> Result<Vec<String>> {
+    Ok(split_with_positions(script)?
+        .into_iter()
+        .map(|(_, text)| text)
+        .collect())
+}
+
+/// Whether text that follows would start a new statement.
+pub fn is_complete(script: &str) -> bool {
+    split(&format!("{script}\nnext"))
+        .is_ok_and(|texts| texts.last().is_some_and(|last| last == "next"))
+}
+
+/// Parses the name of a type, such as `ARRAY<INT>`.
+pub fn data_type(text: &str) -> Result<DataType> {
+    Ok(parse::statements(text)?
+        .pop()
+        .unwrap_or_default()
+        .data_type()?
+        .data_type)
+}
+
+/// As [`split`], with the position at which each statement starts.
+pub fn split_with_positions(script: &str) -> Result<Vec<(Position, String)>> {
     let script = script.trim_start_matches('\u{feff}');
     let lines: Vec<_> = std::iter::once(0)
         .chain(script.match_indices('\n').map(|(at, _)| at + 1))
@@ -88,10 +118,8 @@ pub fn split(script: &str) -> Result<Vec<String>> {
         if parser.is("EXECUTE STATEMENT SET") {
             set_start = Some(parser.position());
         } else if set_start.is_none() || parser.is("END") {
-            texts.push(
-                script[offset(set_start.take().unwrap_or(parser.position()))..offset(parser.end)]
-                    .to_owned(),
-            );
+            let start = set_start.take().unwrap_or(parser.position());
+            texts.push((start, script[offset(start)..offset(parser.end)].to_owned()));
         }
     }
     set_start.map_or(Ok(texts), |start| {

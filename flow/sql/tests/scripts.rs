@@ -43,6 +43,40 @@ fn each_bad_statement_is_reported_with_line_and_column() {
 }
 
 #[test]
+fn all_unsupported_clauses_and_functions_of_a_statement_are_reported() {
+    let script = "SELECT mask(k), UPPER(geo(v)), RANK() OVER (ORDER BY ts)
+FROM t MATCH_RECOGNIZE (DEFINE a AS v > LAST(v))
+GROUP BY ROLLUP (k) EXCEPT SELECT CAST(v AS MAP<INT, DECIMAL(3)>) FROM t";
+    assert_eq!(
+        plan(script).unwrap_err(),
+        [
+            "2:8: function MASK is not supported",
+            "2:23: function GEO is not supported",
+            "2:32: function RANK is not supported",
+            "3:8: MATCH_RECOGNIZE is not supported",
+            "4:10: ROLLUP is not supported",
+            "4:21: EXCEPT is not supported",
+        ]
+    );
+}
+
+#[test]
+fn nothing_supported_is_reported_beside_a_syntax_error() {
+    let paths = std::fs::read_dir("../flink/cases")
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    for case in paths.filter(|path| path.extension().unwrap() == "sql") {
+        for statement in flow_sql::split(&std::fs::read_to_string(case).unwrap()).unwrap() {
+            let errors = plan(&format!("oops {statement}")).unwrap_err();
+            assert!(
+                errors.iter().all(|error| !error.contains("not supported")),
+                "{errors:?}"
+            );
+        }
+    }
+}
+
+#[test]
 fn case_comments_and_line_ends_do_not_change_a_plan() {
     let explain = |script| plan(script).unwrap().explain();
     assert_eq!(

@@ -136,7 +136,7 @@ impl Parser {
         found
     }
 
-    pub(super) fn eat_any(&mut self, choices: &[&'static str]) -> Option<&'static str> {
+    pub(crate) fn eat_any(&mut self, choices: &[&'static str]) -> Option<&'static str> {
         choices.iter().copied().find(|words| self.eat(words))
     }
 

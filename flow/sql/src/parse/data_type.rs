@@ -8,7 +8,7 @@ use crate::ast::Declared;
 use crate::{Result, fail};
 
 impl Parser {
-    pub(super) fn data_type(&mut self) -> Result<Declared> {
+    pub(crate) fn data_type(&mut self) -> Result<Declared> {
         self.nested(Self::declared)
     }
 

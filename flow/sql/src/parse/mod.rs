@@ -7,5 +7,6 @@ mod expression;
 mod literal;
 mod query;
 mod statement;
+mod survey;
 
 pub(crate) use cursor::{Parser, statements};

@@ -1,11 +1,11 @@
 //! `CREATE TABLE` and `CREATE VIEW`.
 
-use flow_model::Options;
+use flow_model::{Field, Options};
 use flow_plan::{Column, Table};
 
 use super::Planner;
 use crate::ast::{ColumnDefinition, Declared, Like, Name, Object, TableDefinition};
-use crate::{At, Result, fail};
+use crate::{At, Outcome, Result, fail};
 
 #[derive(Clone)]
 pub(super) enum Entry {
@@ -22,6 +22,39 @@ fn feature(column: &ColumnDefinition) -> Option<&'static str> {
 }
 
 impl Planner<'_> {
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.catalog.keys().cloned().collect()
+    }
+
+    pub(crate) fn describe(mut self, name: &Name) -> Result<Outcome> {
+        self.with.clear();
+        let key = self.definition(name).unwrap_or_default().primary_key;
+        let fields: Vec<_> = match self.scan(name, &Options::default(), false) {
+            Ok(node) => self
+                .node(node)
+                .columns
+                .iter()
+                .map(|column| Field::new(&column.name, column.data_type.clone()))
+                .collect(),
+            // A table that can only be written.
+            Err(error) => {
+                let (table, types) = self.stored(name, &Options::default(), true)?;
+                self.connectors.sink(&table).or(Err(error))?;
+                table
+                    .columns
+                    .into_iter()
+                    .zip(types)
+                    .map(|(column, declared)| Field::new(column.name, declared))
+                    .collect()
+            }
+        };
+        let key = key
+            .iter()
+            .filter_map(|name| fields.iter().position(|field| field.name == name.text))
+            .collect();
+        Ok(Outcome::Columns(fields, key))
+    }
+
     pub(super) fn lookup(&self, name: &Name) -> Result<Entry> {
         let local = self
             .with

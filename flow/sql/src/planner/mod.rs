@@ -22,6 +22,7 @@ use flow_plan::{Keyed, Operator, Plan, Position};
 use crate::ast::Statement;
 use crate::{At, Connectors, Result, fail};
 
+#[derive(Clone)]
 pub(crate) struct Planner<'a> {
     connectors: &'a dyn Connectors,
     default_zone: Zone,
