@@ -3,6 +3,7 @@
 #   flow.sh install [OPTION…]   installs it beside cargo's other programs
 #   flow.sh test [ARGUMENT…]    builds the broker and runs the tests of flow/
 #   flow.sh record [NAME]       records the results of Flink that the tests compare with
+#   flow.sh bench [ARGUMENT…]   measures it, alone and beside Flink
 #   flow.sh cargo ARGUMENT…     runs cargo in flow/
 #   flow.sh COMMAND…            builds it and runs it in the current directory, as in `flow.sh run job.sql`
 set -euo pipefail
@@ -31,7 +32,22 @@ case "${1:-}" in
             THALWEG_BIN=$(cd "${CARGO_TARGET_DIR:-target}" && pwd)/debug/thalweg
             export THALWEG_BIN
         fi
+        scripts/setup.sh flow-test >&2
+        venv=$(mkdir -p "${CARGO_TARGET_DIR:-target}" && cd "${CARGO_TARGET_DIR:-target}" && pwd)/flow-python
+        requirements=flow/worker/tests/process/requirements.txt
+        if ! cmp -s "$requirements" "$venv/requirements.txt"; then
+            python3 -m venv "$venv"
+            "$venv/bin/pip" install --quiet --requirement "$requirements"
+            cp "$requirements" "$venv"
+        fi
+        export FLOW_PYTHON=$venv/bin/python
         exec cargo test --manifest-path flow/Cargo.toml --locked --profile worker --workspace "${@:2}"
+        ;;
+    bench)
+        [ -n "${THALWEG_BIN:-}" ] || cargo build --manifest-path "$root/Cargo.toml" --locked --release --bin thalweg
+        export THALWEG_BIN=${THALWEG_BIN:-${CARGO_TARGET_DIR:-$root/target}/release/thalweg}
+        cargo build --manifest-path "$root/flow/Cargo.toml" --locked --release -p flow-worker -p flow-bench --no-default-features
+        exec "${CARGO_TARGET_DIR:-$root/flow/target}/release/flow-bench" "${@:2}"
         ;;
     record) exec "$root/flow/flink/record.sh" "${@:2}" ;;
     cargo)

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Installs what is missing: `setup.sh build` what the broker needs, `setup.sh image` what its container images need,
-# `setup.sh test` what tests need, `setup.sh flow` what thalweg-flow needs.
+# `setup.sh test` what tests need, `setup.sh s3` what test-s3.sh needs, `setup.sh flow` what thalweg-flow needs,
+# `setup.sh flow-test` the clients that its tests use.
 set -euo pipefail
 
 # command -> Debian package
@@ -13,9 +14,14 @@ case "${1:-test}" in
     build) ;;
     image) needs+=("${image_needs[@]}") ;;
     test) needs+=("${test_needs[@]}") ;;
+    s3) needs+=(curl:curl openssl:openssl python3:python3) ;;
     flow) needs+=(pkg-config:pkg-config) ;;
+    flow-test)
+        needs+=(psql:postgresql-client openssl:openssl)
+        python3 -c 'import ensurepip' 2>/dev/null || needs+=(python3-venv:python3-venv)
+        ;;
     *)
-        echo "usage: $0 [build|image|test|flow]" >&2
+        echo "usage: $0 [build|image|test|s3|flow|flow-test]" >&2
         exit 2
         ;;
 esac

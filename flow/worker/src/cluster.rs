@@ -68,6 +68,11 @@ impl ClusterConfig {
 }
 
 impl Cluster {
+    /// Whether `config` leads to this cluster. Connects to it unless they share a server.
+    pub(crate) async fn is_named_by(&self, config: &ClusterConfig) -> Result<bool> {
+        Ok(self.config.overlaps(config) || self.is_same(&config.connect().await?))
+    }
+
     /// Whether both are the same cluster, however their bootstrap servers are spelled.
     pub fn is_same(&self, other: &Self) -> bool {
         let ((id, brokers), (other_id, other_brokers)) = (&self.identity, &other.identity);

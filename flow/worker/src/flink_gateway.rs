@@ -17,6 +17,9 @@ pub(crate) struct Session {
 
 impl Session {
     pub(crate) fn open(gateway: &str, properties: &Value) -> Result<Self, String> {
+        // Fails only if a provider is installed already.
+        #[expect(deprecated, reason = "the project uses ring throughout")]
+        let _ = rustls::crypto::ring::default_provider().install_default();
         // Scripts hold credentials, so they go to the given address only.
         let agent: Agent = Agent::config_builder()
             .timeout_global(Some(REQUEST_TIMEOUT))

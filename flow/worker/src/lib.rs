@@ -11,6 +11,8 @@ mod flink_gateway;
 pub mod job;
 mod log;
 mod metrics;
+#[cfg(feature = "query")]
+mod query;
 mod size;
 pub mod state;
 

@@ -12,6 +12,8 @@ use thalweg_client::parse_bootstrap;
 use crate::cluster::ClusterConfig;
 use crate::fleet::registry::Registry;
 use crate::job::{Environment, Job, MemoryBudget, Script, check_name};
+#[cfg(feature = "query")]
+use crate::query::{listeners::Listeners, shell::ShellOptions};
 use crate::{Error, Result};
 
 const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
@@ -32,11 +34,11 @@ pub(super) enum Command {
     Run {
         #[command(flatten)]
         script: ScriptFile,
-        #[command(flatten)]
-        resources: Resources,
         /// Discard the job's state and start over. Earlier output stays.
         #[arg(long)]
         reset: bool,
+        #[command(flatten)]
+        resources: Resources,
     },
     /// Report everything in a script that is wrong or unsupported. Needs no broker.
     Check {
@@ -50,15 +52,21 @@ pub(super) enum Command {
     },
     /// Run deployed jobs, sharing them with the cluster's other workers.
     Worker {
-        #[command(flatten)]
-        resources: Resources,
         /// The name that `list` shows [default: HOSTNAME-PID].
         #[arg(long)]
         id: Option<String>,
         /// How long this worker may be silent before others take over its jobs.
         #[arg(long, value_name = "DURATION", default_value = "6s", value_parser = duration)]
         session_timeout: Duration,
+        #[command(flatten)]
+        resources: Resources,
     },
+    /// Query topics, the tables of jobs, and tables declared in Flink SQL.
+    #[cfg(feature = "query")]
+    Sql(ShellOptions),
+    /// Serve queries over the PostgreSQL protocol and as Arrow, without running jobs.
+    #[cfg(feature = "query")]
+    Serve(Listeners),
     /// Hand a script to the workers, or upgrade the job of its name.
     Deploy {
         #[command(flatten)]
@@ -167,6 +175,9 @@ pub(super) struct Resources {
     /// Serve Prometheus metrics at this address, without authentication.
     #[arg(long, value_name = "IP:PORT")]
     pub(super) metrics: Option<SocketAddr>,
+    #[cfg(feature = "query")]
+    #[command(flatten)]
+    pub(super) listeners: Listeners,
 }
 
 impl Resources {

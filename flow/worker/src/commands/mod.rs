@@ -65,6 +65,19 @@ fn execute(
                 )
                 .await
             }
+            #[cfg(feature = "query")]
+            Command::Sql(options) => {
+                crate::query::shell::run(
+                    options,
+                    connection.config_or_default()?,
+                    connection.config()?,
+                )
+                .await
+            }
+            #[cfg(feature = "query")]
+            Command::Serve(listeners) => {
+                run::serve(&connection.config_or_default()?, &listeners).await
+            }
             Command::Deploy {
                 script,
                 dry_run,

@@ -1,4 +1,4 @@
-//! `run` and `worker`: the commands that process records until they are stopped.
+//! `run`, `worker` and `serve`: the commands that run until they are stopped.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -15,6 +15,7 @@ use crate::log::log;
 use crate::state::changelog;
 use crate::{Result, clock, metrics};
 
+const LAST_COMMIT: &str = "stopping after a last commit";
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(
@@ -25,6 +26,8 @@ pub(super) async fn run(
 ) -> Result<()> {
     let metrics = metrics::serve(resources.metrics)?;
     let (name, home) = (job.name.clone(), job.home(&cluster));
+    #[cfg(feature = "query")]
+    let _queries = resources.listeners.start(home.as_ref())?;
     if reset && let Some(home) = &home {
         changelog::delete(&home.connect().await?.client, &name).await?;
     }
@@ -38,7 +41,7 @@ pub(super) async fn run(
     } else {
         ProgressBar::new_spinner()
     };
-    let shutdown = shutdown_signal()?;
+    let shutdown = shutdown_signal(LAST_COMMIT)?;
     let started = clock::now();
     let running = RunningJob::start(job, resources.environment(cluster))?;
     let stop = async {
@@ -81,6 +84,8 @@ pub(super) async fn worker(
     id: Option<String>,
     session_timeout: Duration,
 ) -> Result<()> {
+    #[cfg(feature = "query")]
+    let _queries = resources.listeners.start(Some(&cluster))?;
     let id = id.unwrap_or_else(|| {
         let host = std::env::var("HOSTNAME").or_else(|_| std::fs::read_to_string("/etc/hostname"));
         format!(
@@ -95,11 +100,25 @@ pub(super) async fn worker(
         environment: resources.environment(cluster),
         metrics: metrics::serve(resources.metrics)?,
     };
-    worker::run(config, shutdown_signal()?).await
+    worker::run(config, shutdown_signal(LAST_COMMIT)?).await
+}
+
+#[cfg(feature = "query")]
+pub(super) async fn serve(
+    cluster: &ClusterConfig,
+    listeners: &crate::query::listeners::Listeners,
+) -> Result<()> {
+    let shutdown = shutdown_signal("stopping")?;
+    let _queries = listeners
+        .start(Some(cluster))?
+        .ok_or_else(|| "all listeners are off".to_owned())?;
+    cluster.connect().await?;
+    shutdown.await;
+    Ok(())
 }
 
 /// Completes at the first SIGINT or SIGTERM. The second ends the process, which is as safe as any crash.
-fn shutdown_signal() -> Result<impl Future<Output = ()>> {
+fn shutdown_signal(notice: &'static str) -> Result<impl Future<Output = ()>> {
     let listen = |kind| signal(kind).map_err(|cause| format!("cannot handle signals: {cause}"));
     let (mut interrupt, mut terminate) = (
         listen(SignalKind::interrupt())?,
@@ -116,7 +135,7 @@ fn shutdown_signal() -> Result<impl Future<Output = ()>> {
             if sender.take().is_none() {
                 std::process::exit(1);
             }
-            log("stopping after a last commit; a second signal exits at once");
+            log(format_args!("{notice}; a second signal exits at once"));
         }
     });
     Ok(async { receiver.await.unwrap_or_default() })

@@ -52,6 +52,13 @@ impl Sink for Print {
     }
 }
 
+/// Hands the rows of a query to the shell, which prints them.
+impl Sink for tokio::sync::mpsc::Sender<Vec<Row>> {
+    fn write(&mut self, rows: Vec<Row>) -> Result<()> {
+        self.blocking_send(rows).map_err(|_| Error::Stopped)
+    }
+}
+
 pub(super) struct Blackhole;
 
 impl Sink for Blackhole {

@@ -7,8 +7,9 @@ use flow_engine::Engine;
 
 use super::committer::Committer;
 use super::inputs::{Inputs, Next};
+use super::load::Load;
 use super::runner::Control;
-use super::{Job, JobStatus, MemoryBudget, OperatorStatus, Phase};
+use super::{Job, JobStatus, MemoryBudget, Phase};
 use crate::connectors::{self, Context, Sink};
 use crate::epoch::Epoch;
 use crate::state::{Checkpoints, LocalStore};
@@ -27,12 +28,14 @@ struct Outputs {
 }
 
 impl Outputs {
-    fn drain(&mut self, engine: &mut Engine) -> Result<()> {
+    fn drain(&mut self, engine: &mut Engine, load: &mut Load) -> Result<()> {
         for (index, (table, sink)) in self.sinks.iter_mut().enumerate() {
             let rows = engine.take_output(index);
             if !rows.is_empty() {
                 self.rows += rows.len() as u64;
+                let started = clock::now();
                 sink.write(rows).map_err(|error| error.in_table(table))?;
+                load.sinks[index] += started.elapsed();
             }
         }
         Ok(())
@@ -43,6 +46,7 @@ pub(super) struct Pipeline {
     engine: Engine,
     inputs: Inputs,
     outputs: Outputs,
+    load: Load,
     committer: Committer,
     store: Arc<LocalStore>,
     memory: MemoryBudget,
@@ -65,6 +69,10 @@ impl Pipeline {
         let mut sinks = Vec::new();
         for (planned, id) in job.plan.sinks.iter().zip(connectors::sink_ids(&job.plan)) {
             let name = &planned.table.name;
+            if let Some(results) = &job.results {
+                sinks.push((name.clone(), Box::new(results.clone()) as Box<dyn Sink>));
+                continue;
+            }
             let checkpoints = Checkpoints::new(Arc::clone(&store), &format!("sink {id}"));
             sinks.push((
                 name.clone(),
@@ -85,6 +93,7 @@ impl Pipeline {
             )?,
             inputs: Inputs::open(&job.plan, context, &store)?,
             outputs: Outputs { sinks, rows: 0 },
+            load: Load::new(&job.plan),
             committer,
             store,
             memory,
@@ -97,6 +106,8 @@ impl Pipeline {
     }
 
     pub(super) fn run(mut self, control: &Control) -> Result<Phase> {
+        self.engine.measure_with(clock::now);
+        self.engine.preload(self.memory.state_cache() / 2)?;
         self.report(control);
         let (mut epoch_length, mut has_input) = (TICK, false);
         let phase = loop {
@@ -109,11 +120,15 @@ impl Pipeline {
                         // Time spent idle does not count as being behind.
                         self.epoch_started = self.epoch_started.max(clock::now() - EPOCH_MIN);
                     }
-                    self.inputs
-                        .read((source, partition), &mut self.engine, |engine, rows| {
+                    let busy = self.inputs.read(
+                        (source, partition),
+                        &mut self.engine,
+                        |engine, rows| {
                             self.rows_in += rows as u64;
-                            self.outputs.drain(engine)
-                        })?;
+                            self.outputs.drain(engine, &mut self.load)
+                        },
+                    )?;
+                    self.load.sources[source] += busy;
                 }
                 Next::Behind => {}
                 Next::CaughtUp => epoch_length = TICK,
@@ -168,7 +183,7 @@ impl Pipeline {
 
     fn end_epoch(&mut self, is_last: bool) -> Result<()> {
         let changes = self.engine.finish_epoch(clock::now_ms())?;
-        self.outputs.drain(&mut self.engine)?;
+        self.outputs.drain(&mut self.engine, &mut self.load)?;
         let mut epoch = Epoch {
             changes: Some(changes),
             is_last,
@@ -187,9 +202,11 @@ impl Pipeline {
     }
 
     fn submit(&mut self, mut epoch: Epoch) -> Result<()> {
-        for (table, sink) in &mut self.outputs.sinks {
+        for ((table, sink), busy) in self.outputs.sinks.iter_mut().zip(&mut self.load.sinks) {
+            let started = clock::now();
             sink.flush(&mut epoch)
                 .map_err(|error| error.in_table(table))?;
+            *busy += started.elapsed();
         }
         if !epoch.is_empty() {
             self.committer
@@ -202,20 +219,10 @@ impl Pipeline {
         let interval = std::mem::replace(&mut self.reported, clock::now())
             .elapsed()
             .max(EPOCH_MIN);
+        let back_pressure = std::mem::take(&mut self.committer.waited).div_duration_f64(interval);
         let operators = self
-            .engine
-            .operators()
-            .into_iter()
-            .map(|operator| OperatorStatus {
-                name: operator.name.to_string(),
-                rows_in: operator.rows_in,
-                rows_out: operator.rows_out,
-                late_rows: operator.late_rows,
-                watermark: operator
-                    .watermark
-                    .filter(|watermark| ![i64::MIN, i64::MAX].contains(watermark)),
-                cache_bytes: operator.cache_bytes as u64,
-            });
+            .load
+            .report(self.engine.operators(), interval, back_pressure);
         control.status.send_modify(|status| {
             *status = JobStatus {
                 phase: Phase::Running,
@@ -228,11 +235,10 @@ impl Pipeline {
                     / interval.as_secs_f64(),
                 commits: self.committer.commits,
                 commit_seconds: self.committer.last_duration.as_secs_f64(),
-                back_pressure: std::mem::take(&mut self.committer.waited)
-                    .div_duration_f64(interval),
+                back_pressure,
                 state_bytes: self.store.bytes(),
                 sources: self.inputs.status(),
-                operators: operators.collect(),
+                operators,
             };
         });
     }

@@ -20,6 +20,7 @@ use crate::log::log;
 use crate::state::LocalStore;
 use crate::state::changelog::{self, Changelog};
 use crate::state::manifest::Manifest;
+use crate::state::tables;
 use crate::{Error, Result};
 
 /// Also gives a successor, which has just fenced this runner, the time to record its claim.
@@ -221,7 +222,8 @@ impl Runner {
         let manifest = Manifest::of(&self.job.plan);
         manifest.continue_from(changelog::read_manifest(client, name).await?.as_ref(), name)?;
 
-        let (mut changelog, stored) = Changelog::claim(client, name, self.token).await?;
+        let tables = tables::of(&self.job.plan, home, &self.environment.cluster).await?;
+        let (mut changelog, stored) = Changelog::claim(client, name, self.token, &tables).await?;
         self.has_claimed = true;
         let manifest = manifest.continue_from(stored.as_ref(), name)?;
         let action = if stored.is_some() {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flow_model::{Zone, parse_duration_ms};
+use flow_model::{Row, Zone, parse_duration_ms};
 use flow_plan::Plan;
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +41,8 @@ pub struct Job {
     pub plan: Arc<Plan>,
     pub(crate) memory: Option<MemoryBudget>,
     pub(crate) epoch_max: Duration,
+    /// Receives the rows in place of the sinks.
+    pub(crate) results: Option<tokio::sync::mpsc::Sender<Vec<Row>>>,
 }
 
 impl Script {
@@ -75,6 +77,11 @@ impl Script {
             )
             .into());
         }
+        Ok(Self::new(&file, text.into_owned()))
+    }
+
+    /// With the time zone of this machine.
+    pub(crate) fn new(file: &str, text: String) -> Self {
         let zones = [
             std::env::var("TZ").ok(),
             iana_time_zone::get_timezone().ok(),
@@ -83,28 +90,37 @@ impl Script {
             .into_iter()
             .flatten()
             .find(|name| Zone::parse(name).is_some());
-        Ok(Self {
-            file,
-            text: text.into_owned(),
+        Self {
+            file: file.to_owned(),
+            text,
             zone: zone.unwrap_or_else(|| "UTC".to_owned()),
-        })
+        }
+    }
+
+    pub(crate) fn default_zone(&self) -> Result<Zone, String> {
+        Zone::parse(&self.zone).ok_or_else(|| format!("unknown time zone '{}'", self.zone))
     }
 
     /// Plans the script. The job is called `name`, else as `pipeline.name` says, else after the file.
     pub fn plan(&self, name: Option<&str>) -> Result<Job> {
         let file = &self.file;
-        let zone =
-            Zone::parse(&self.zone).ok_or_else(|| format!("unknown time zone '{}'", self.zone))?;
-        let plan = flow_sql::plan(&self.text, zone, &BuiltIn).map_err(|errors| {
-            errors
-                .iter()
-                .map(|error| format!("{file}:{error}"))
-                .collect::<Vec<_>>()
-                .join("\n")
-        })?;
+        let plan =
+            flow_sql::plan(&self.text, self.default_zone()?, &BuiltIn).map_err(|errors| {
+                errors
+                    .iter()
+                    .map(|error| format!("{file}:{error}"))
+                    .collect::<Vec<_>>()
+                    .join("\n")
+            })?;
         if plan.sinks.is_empty() {
             return Err(format!("{file}: the script has no INSERT or SELECT statement").into());
         }
+        self.job(plan, name)
+    }
+
+    /// Applies the settings of a plan that was made from this script.
+    pub(crate) fn job(&self, plan: Plan, name: Option<&str>) -> Result<Job> {
+        let file = &self.file;
         let (mut memory, mut epoch_max) = (None, EPOCH_MAX);
         for (key, value) in &plan.settings.all {
             let invalid = |cause: String| format!("{file}: SET '{key}': {cause}");
@@ -137,6 +153,7 @@ impl Script {
             plan: Arc::new(plan),
             memory,
             epoch_max,
+            results: None,
         })
     }
 }

@@ -1,6 +1,6 @@
 //! A job's changelog topic, and the transactional producer that owns it.
 //!
-//! Partition 0 holds the state. Partition 1 holds the manifest and the owner, which are read without a restore.
+//! Partition 0 holds the state. Partition 1 holds the manifest, the owner and the sink tables, which are read without a restore.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use thalweg_model::ErrorCode;
 use super::compacted::{self, CompactedMap};
 use super::manifest::Manifest;
 use super::store::Position;
+use super::tables::PublishedTables;
 use super::{LocalStore, to_json};
 use crate::epoch::{Epoch, Route};
 use crate::job::MemoryBudget;
@@ -22,6 +23,7 @@ use crate::{Error, Result, clock};
 const STATE_PARTITION: i32 = 0;
 const CONTROL_PARTITION: i32 = 1;
 const MANIFEST_KEY: &str = "manifest";
+const TABLES_KEY: &str = "tables";
 const OWNER_KEY: &str = "owner";
 /// Written to the state partition by each new owner. Everything before it is committed or aborted.
 const CLAIM_KEY: &[u8] = b"\xffo";
@@ -33,6 +35,11 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// The changelog topic of a job.
 pub fn topic_name(job: &str) -> String {
     format!("_flow-{job}-changelog")
+}
+
+/// The job whose changelog a topic is.
+pub fn job_name(topic: &str) -> Option<&str> {
+    topic.strip_prefix("_flow-")?.strip_suffix("-changelog")
 }
 
 /// A job's transactional id, and its consumer group where a table names none.
@@ -51,6 +58,12 @@ async fn read_control(client: &Arc<Client>, job: &str) -> Result<CompactedMap> {
 /// What the stored state of a job belongs to, if it has any.
 pub async fn read_manifest(client: &Arc<Client>, job: &str) -> Result<Option<Manifest>> {
     read_control(client, job).await?.get(MANIFEST_KEY)
+}
+
+/// The tables that the job published at its last start.
+pub async fn read_tables(client: &Arc<Client>, job: &str) -> Result<PublishedTables> {
+    let tables = read_control(client, job).await?.get(TABLES_KEY)?;
+    Ok(tables.unwrap_or_default())
 }
 
 /// The token of the runner that claimed the job last.
@@ -94,11 +107,12 @@ pub(crate) struct Changelog {
 }
 
 impl Changelog {
-    /// Fences the previous runner and records `owner`. Also returns the manifest that the previous runner left.
+    /// Fences the previous runner and records `owner` and `tables`. Also returns the manifest that the previous runner left.
     pub(crate) async fn claim(
         client: &Arc<Client>,
         job: &str,
         owner: u64,
+        tables: &PublishedTables,
     ) -> Result<(Self, Option<Manifest>)> {
         let name = topic_name(job);
         let topic = compacted::ensure_topic(client, &name, 2, SEGMENT_BYTES).await?;
@@ -113,7 +127,10 @@ impl Changelog {
         let mut batches = compacted::batches(&state, [(CLAIM_KEY, Some(&owner[..]))]);
         batches.extend(compacted::batches(
             &control,
-            [(OWNER_KEY.as_bytes(), Some(&owner[..]))],
+            [
+                (OWNER_KEY.as_bytes(), Some(&owner[..])),
+                (TABLES_KEY.as_bytes(), Some(&to_json(tables)[..])),
+            ],
         ));
         let ends = producer.send(batches).await?;
         producer.commit().await?;

@@ -4,6 +4,7 @@ pub mod changelog;
 pub(crate) mod compacted;
 pub mod manifest;
 mod store;
+pub mod tables;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -43,6 +43,11 @@ pub(crate) fn thalweg() -> Command {
 
 impl Broker {
     pub(crate) fn start() -> Self {
+        Self::start_with("")
+    }
+
+    /// With further lines of `server.properties`, which override the others.
+    pub(crate) fn start_with(overrides: &str) -> Self {
         let directory = TempDir::new().unwrap();
         let [address, sasl_address, controller] =
             [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
@@ -63,7 +68,8 @@ impl Broker {
             transaction.state.log.num.partitions=2
             group.initial.rebalance.delay.ms=0
             group.min.session.timeout.ms=1000
-            thalweg.metrics.listener=\n"
+            thalweg.metrics.listener=
+            {overrides}\n"
         );
         std::fs::write(directory.path().join("server.properties"), properties).unwrap();
         if let Some(mut format) = kafka("kafka.tools.StorageTool") {

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::broker::thalweg;
-use crate::harness::{Process, free_port};
+use crate::harness::{FREE_QUERY_PORTS, Process, free_port};
 
 #[test]
 fn the_revenue_example_prints_each_update_once() {
@@ -11,6 +11,7 @@ fn the_revenue_example_prints_each_update_once() {
     script
         .env("THALWEG_BIN", thalweg().get_program())
         .env("THALWEG_FLOW_BIN", env!("CARGO_BIN_EXE_thalweg-flow"))
+        .envs(FREE_QUERY_PORTS)
         .env("PORT", free_port().to_string());
     assert_eq!(
         Process::spawn(&mut script)

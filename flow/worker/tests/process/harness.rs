@@ -11,6 +11,11 @@ use tempfile::{NamedTempFile, TempDir};
 /// Reached only by a test that fails.
 const TIME_LIMIT: Duration = Duration::from_secs(120);
 
+pub(crate) const FREE_QUERY_PORTS: [(&str, &str); 2] = [
+    ("THALWEG_FLOW_POSTGRES", "127.0.0.1:0"),
+    ("THALWEG_FLOW_ARROW", "127.0.0.1:0"),
+];
+
 #[track_caller]
 pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let started = Instant::now();
@@ -136,16 +141,33 @@ impl Workspace {
     }
 
     /// Arguments are separated by spaces.
-    pub(crate) fn flow(&self, arguments: &str) -> Process {
+    pub(crate) fn command(&self, arguments: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_thalweg-flow"));
+        command
+            .args(arguments.split_whitespace())
+            .current_dir(&self.0)
+            .env_clear()
+            .envs(FREE_QUERY_PORTS)
+            .env("TZ", "UTC")
+            .env("TMPDIR", self.0.path());
+        command
+    }
+
+    pub(crate) fn flow(&self, arguments: &str) -> Process {
+        Process::spawn(&mut self.command(arguments))
+    }
+
+    /// Writes a self-signed `cert.pem` for 127.0.0.1 and its `key.pem`. Returns the certificate's path.
+    pub(crate) fn certificate(&self) -> String {
+        let arguments = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem -subj /CN=localhost
+            -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE";
         Process::spawn(
-            command
+            Command::new("openssl")
                 .args(arguments.split_whitespace())
-                .current_dir(&self.0)
-                .env_clear()
-                .env("TZ", "UTC")
-                .env("TMPDIR", self.0.path()),
+                .current_dir(&self.0),
         )
+        .succeeds();
+        self.path("cert.pem").display().to_string()
     }
 
     pub(crate) fn run(&self) -> Process {

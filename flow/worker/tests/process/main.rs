@@ -11,11 +11,17 @@
 mod broker;
 mod client;
 mod commands;
+mod event_time;
 mod example;
 mod files;
 mod flink;
 mod harness;
 mod kafka;
 mod recovery;
+mod secured;
+#[cfg(feature = "query")]
+mod serving;
+#[cfg(feature = "query")]
+mod shell;
 mod totals;
 mod workers;

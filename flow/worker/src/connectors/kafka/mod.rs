@@ -3,6 +3,7 @@
 mod decoder;
 mod layout;
 mod reader;
+mod rows;
 mod scan;
 mod sink;
 mod source;
@@ -16,6 +17,7 @@ use thalweg_client::{Client, parse_bootstrap};
 use thalweg_model::check_topic_name;
 
 pub(super) use layout::Metadata;
+pub use rows::TableFormat;
 pub(super) use sink::KafkaSink;
 pub(super) use source::KafkaSource;
 

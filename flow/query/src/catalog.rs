@@ -1,0 +1,131 @@
+//! What queries read, and how names find it.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use flow_model::{Field, Value};
+use futures::stream::BoxStream;
+
+use crate::error::code;
+use crate::system::SystemTable;
+use crate::{Error, Result};
+
+pub(crate) const DATABASE: &str = "thalweg";
+/// A name in this schema is looked up in all schemas.
+pub(crate) const DEFAULT_SCHEMA: &str = "public";
+
+/// Rows with one value for each field of their table.
+pub type Rows = Vec<Vec<Value>>;
+
+/// An entry of a catalog.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TableName {
+    /// Topics yield to other tables of the same name.
+    pub is_topic: bool,
+    /// Its schema.
+    pub schema: String,
+    /// Its name in the schema.
+    pub name: String,
+}
+
+/// A changing set of tables.
+#[async_trait]
+pub trait Catalog: Send + Sync {
+    /// All tables, in order. With `may_be_stale`, a recent list will do.
+    async fn list(&self, may_be_stale: bool) -> Result<Vec<TableName>>;
+    /// Opens a listed table.
+    async fn open(&self, name: &TableName) -> Result<Arc<dyn Table>>;
+}
+
+/// A table with a fixed schema and changing rows.
+pub trait Table: Send + Sync {
+    /// Its columns.
+    fn fields(&self) -> &[Field];
+    /// Indexes of the columns of its primary key.
+    fn primary_key(&self) -> &[usize] {
+        &[]
+    }
+    /// Its current rows, read no faster than they are consumed.
+    fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, Result<Rows>>;
+}
+
+/// What a query needs of a table. The table may return more.
+#[derive(Clone, Debug)]
+pub struct Scan {
+    /// The columns in use. Others may be left NULL.
+    pub columns: Vec<usize>,
+    /// Columns, each with a condition that all needed rows meet.
+    pub conditions: Vec<(usize, Condition)>,
+}
+
+/// A condition on the values of a column.
+#[derive(Clone, Debug)]
+pub enum Condition {
+    /// Equal to one of these.
+    OneOf(Vec<Value>),
+    /// This or greater.
+    AtLeast(Value),
+    /// This or less.
+    AtMost(Value),
+}
+
+impl Scan {
+    /// The conditions on one column.
+    pub fn conditions_on(&self, column: usize) -> impl Iterator<Item = &Condition> {
+        self.conditions
+            .iter()
+            .filter(move |(on, _)| *on == column)
+            .map(|(_, condition)| condition)
+    }
+
+    /// The only values of a column that are needed, if the query lists them.
+    pub fn values(&self, column: usize) -> Option<&[Value]> {
+        self.conditions_on(column)
+            .find_map(|condition| match condition {
+                Condition::OneOf(values) => Some(values.as_slice()),
+                _ => None,
+            })
+    }
+
+    /// Whether rows with this value in a column may be needed.
+    pub fn allows(&self, column: usize, value: &Value) -> bool {
+        self.values(column)
+            .is_none_or(|values| values.contains(value))
+    }
+}
+
+pub(crate) async fn resolve(
+    catalog: &Arc<dyn Catalog>,
+    schema: &str,
+    name: &str,
+) -> Result<Arc<dyn Table>> {
+    if let Some(table) = SystemTable::find(catalog, schema, name) {
+        return Ok(Arc::new(table));
+    }
+    for may_be_stale in [true, false] {
+        let mut tables = catalog.list(may_be_stale).await?;
+        tables.retain(|table| {
+            table.name == name && (schema == DEFAULT_SCHEMA || table.schema == schema)
+        });
+        match tables.as_slice() {
+            [] => {}
+            [first, second, ..] if !second.is_topic => {
+                let message = format!(
+                    r#"several jobs write a table "{name}"; name one, as in "{}"."{name}" or "{}"."{name}""#,
+                    first.schema, second.schema
+                );
+                return Err(Error::new(code::INVALID, message));
+            }
+            [table, ..] => return catalog.open(table).await,
+        }
+    }
+    let prefix = if schema == DEFAULT_SCHEMA {
+        String::new()
+    } else {
+        format!(r#""{schema}"."#)
+    };
+    let message = format!(
+        r#"table {prefix}"{name}" does not exist; see SHOW TABLES, and put names with '.' or '-' in double quotes"#
+    );
+    Err(Error::new(code::UNDEFINED_TABLE, message))
+}

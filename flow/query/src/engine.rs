@@ -1,0 +1,169 @@
+//! Plans and runs read-only statements.
+
+use std::sync::{Arc, OnceLock};
+
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
+use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::prelude::{DataFrame, SQLOptions, SessionConfig, SessionContext};
+use datafusion::sql::parser::Statement as Extended;
+use datafusion::sql::sqlparser::ast::Statement;
+use flow_model::Value;
+use futures::{StreamExt, TryStreamExt, stream};
+
+use crate::catalog::{DATABASE, DEFAULT_SCHEMA, resolve};
+use crate::error::code;
+use crate::provider::Namespace;
+use crate::rewrite::rewrite;
+use crate::{Catalog, Error, Result, Rows, columns, description, syntax, system, text_batch};
+
+/// The stack of every thread that plans or runs queries.
+pub const STACK_BYTES: usize = 128 << 20;
+const RETRIES_MAX: usize = 8;
+
+/// Runs the queries of a process, which share its memory limit.
+pub struct Engine {
+    catalog: Arc<dyn Catalog>,
+    memory_bytes: usize,
+    /// Built by the first query, so that it costs a job nothing until then.
+    context: OnceLock<SessionContext>,
+}
+
+impl Engine {
+    /// The columns of `SHOW TABLES`.
+    pub const TABLES_HEADER: [&str; 2] = ["schema", "name"];
+
+    /// `memory_bytes` limits what sorts, joins and aggregates hold.
+    pub fn new(catalog: Arc<dyn Catalog>, memory_bytes: usize) -> Self {
+        Self {
+            catalog,
+            memory_bytes,
+            context: OnceLock::new(),
+        }
+    }
+
+    /// Runs one statement up to its first rows. Dropping the stream cancels it.
+    pub async fn query(&self, sql: &str) -> Result<SendableRecordBatchStream> {
+        self.execute(syntax::parse_one(sql)?).await
+    }
+
+    /// Starts over if a table's types change before the first rows.
+    pub(crate) async fn execute(&self, statement: Statement) -> Result<SendableRecordBatchStream> {
+        let mut retries = 0;
+        loop {
+            let mut batches = self.run(self.plan(statement.clone()).await?).await?;
+            let schema = batches.schema();
+            let all = match batches.try_next().await.map_err(Error::from) {
+                Ok(Some(first)) => stream::iter([Ok(first)]).chain(batches).boxed(),
+                Ok(None) => stream::empty().boxed(),
+                Err(error) if error.code == code::RETRY && retries < RETRIES_MAX => {
+                    retries += 1;
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+            return Ok(Box::pin(RecordBatchStreamAdapter::new(schema, all)));
+        }
+    }
+
+    /// The rows of `SHOW TABLES`.
+    pub async fn tables(&self) -> Result<Rows> {
+        let tables = self.catalog.list(false).await?.into_iter();
+        Ok(tables
+            .map(|table| vec![Value::string(table.schema), Value::string(table.name)])
+            .collect())
+    }
+
+    fn context(&self) -> &SessionContext {
+        self.context.get_or_init(|| {
+            // One partition keeps records in order, reads nothing ahead of a LIMIT, and leaves the other cores to jobs.
+            let mut config = SessionConfig::new()
+                .with_default_catalog_and_schema(DATABASE, DEFAULT_SCHEMA)
+                .with_target_partitions(1);
+            let options = config.options_mut();
+            // Names are case-sensitive in Flink, in JSON and in Kafka.
+            options.sql_parser.enable_ident_normalization = false;
+            options.sql_parser.map_string_types_to_utf8view = false;
+            options.execution.time_zone = Some(columns::ZONE.parse().expect("the zone exists"));
+            let runtime = RuntimeEnvBuilder::new()
+                .with_memory_limit(self.memory_bytes, 1.0)
+                .with_disk_manager_builder(
+                    DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled),
+                )
+                .build_arc()
+                .expect("no directory is involved");
+            let context = SessionContext::new_with_config_rt(config, runtime);
+            context.register_catalog(
+                DATABASE,
+                Arc::new(Namespace {
+                    catalog: Arc::clone(&self.catalog),
+                    schema: DEFAULT_SCHEMA.to_owned(),
+                }),
+            );
+            context.register_udf(system::format_type());
+            context
+        })
+    }
+
+    pub(crate) async fn plan(&self, mut statement: Statement) -> Result<LogicalPlan> {
+        match &statement {
+            Statement::Query(_) => {}
+            Statement::Explain { statement, .. } if matches!(**statement, Statement::Query(_)) => {}
+            Statement::ShowTables { .. } if statement.to_string() == "SHOW TABLES" => {
+                return self.constant(text_batch(&Self::TABLES_HEADER, &self.tables().await?)?);
+            }
+            Statement::ShowTables { .. } => {
+                return Err(Error::new(
+                    code::UNSUPPORTED,
+                    "SHOW TABLES takes no options; filter information_schema.tables instead",
+                ));
+            }
+            Statement::ExplainTable { table_name, .. } => {
+                let mut parts = syntax::parts(table_name);
+                let name = parts.pop().unwrap_or_default();
+                let table =
+                    resolve(&self.catalog, parts.pop().unwrap_or(DEFAULT_SCHEMA), name).await?;
+                return self.constant(description(table.fields(), table.primary_key())?);
+            }
+            _ => return Err(Error::read_only()),
+        }
+        rewrite(&mut statement)?;
+        let plan = self
+            .context()
+            .state()
+            .statement_to_plan(Extended::Statement(Box::new(statement)))
+            .await?;
+        // A query can still write, as in SELECT INTO.
+        let read_only = SQLOptions::new()
+            .with_allow_ddl(false)
+            .with_allow_dml(false)
+            .with_allow_statements(false);
+        read_only
+            .verify_plan(&plan)
+            .map_err(|_| Error::read_only())?;
+        Ok(plan)
+    }
+
+    pub(crate) fn constant(&self, batch: RecordBatch) -> Result<LogicalPlan> {
+        Ok(self.context().read_batch(batch)?.into_unoptimized_plan())
+    }
+
+    /// The columns of a plan's result, which are known only after type coercion.
+    pub(crate) fn schema(&self, plan: LogicalPlan) -> Result<SchemaRef> {
+        let state = self.context().state();
+        let plan = state
+            .analyzer()
+            .execute_and_check(plan, state.config_options(), |_, _| ())?;
+        Ok(Arc::clone(plan.schema().inner()))
+    }
+
+    pub(crate) async fn run(&self, plan: LogicalPlan) -> Result<SendableRecordBatchStream> {
+        Ok(DataFrame::new(self.context().state(), plan)
+            .execute_stream()
+            .await?)
+    }
+}

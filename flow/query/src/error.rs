@@ -1,0 +1,104 @@
+//! Why a query fails.
+
+use datafusion::arrow::error::ArrowError;
+use datafusion::error::DataFusionError;
+use datafusion::sql::sqlparser::parser::ParserError;
+
+/// The result of everything in this crate.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// PostgreSQL's SQLSTATE codes.
+pub(crate) mod code {
+    pub(crate) const PROTOCOL: &str = "08P01";
+    pub(crate) const UNSUPPORTED: &str = "0A000";
+    pub(crate) const DATA: &str = "22000";
+    pub(crate) const READ_ONLY: &str = "25006";
+    pub(crate) const FAILED_TRANSACTION: &str = "25P02";
+    pub(crate) const AUTHORIZATION: &str = "28000";
+    pub(crate) const RETRY: &str = "40001";
+    pub(crate) const INVALID: &str = "42000";
+    pub(crate) const SYNTAX: &str = "42601";
+    pub(crate) const UNDEFINED_COLUMN: &str = "42703";
+    pub(crate) const UNDEFINED_TABLE: &str = "42P01";
+    pub(crate) const MEMORY: &str = "53200";
+    pub(crate) const LIMIT: &str = "54000";
+    pub(crate) const CANCELED: &str = "57014";
+    pub(crate) const SYSTEM: &str = "58000";
+}
+
+/// A message for the user, with its SQLSTATE.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct Error {
+    pub(crate) code: &'static str,
+    message: String,
+}
+
+impl Error {
+    pub(crate) fn new(code: &'static str, message: impl ToString) -> Self {
+        Self {
+            code,
+            message: message.to_string(),
+        }
+    }
+
+    /// A table cannot be read.
+    pub fn unreadable(cause: impl ToString) -> Self {
+        Self::new(code::SYSTEM, cause)
+    }
+
+    /// A table will have other types when it is opened again.
+    pub fn outdated(cause: impl ToString) -> Self {
+        Self::new(code::RETRY, cause)
+    }
+
+    pub(crate) fn read_only() -> Self {
+        Self::new(
+            code::READ_ONLY,
+            "queries are read-only: use SELECT, EXPLAIN, SHOW TABLES or DESCRIBE",
+        )
+    }
+}
+
+impl From<DataFusionError> for Error {
+    fn from(error: DataFusionError) -> Self {
+        let root = error.find_root();
+        let code = match root {
+            DataFusionError::External(cause) => {
+                return cause
+                    .downcast_ref()
+                    .cloned()
+                    .unwrap_or_else(|| Self::unreadable(cause));
+            }
+            DataFusionError::ResourcesExhausted(_) => {
+                return Self::new(
+                    code::MEMORY,
+                    "the query needs more memory than --query-memory allows; add a filter or a LIMIT, or raise the limit",
+                );
+            }
+            DataFusionError::SchemaError(..) => code::UNDEFINED_COLUMN,
+            DataFusionError::NotImplemented(_) => code::UNSUPPORTED,
+            DataFusionError::Plan(_) | DataFusionError::SQL(..) => code::INVALID,
+            _ => code::DATA,
+        };
+        Self::new(code, root.message())
+    }
+}
+
+impl From<Error> for DataFusionError {
+    fn from(error: Error) -> Self {
+        Self::External(Box::new(error))
+    }
+}
+
+impl From<ArrowError> for Error {
+    fn from(error: ArrowError) -> Self {
+        Self::new(code::DATA, error)
+    }
+}
+
+impl From<ParserError> for Error {
+    fn from(error: ParserError) -> Self {
+        Self::new(code::SYNTAX, error)
+    }
+}

@@ -1,0 +1,234 @@
+//! Executes statements of the simple and the extended protocol.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::sql::sqlparser::ast::Statement;
+use flow_model::Value;
+use futures::{Sink, SinkExt};
+use pgwire::api::portal::{Format, Portal, PortalExecutionState};
+use pgwire::api::query::{
+    ExtendedQueryHandler, SimpleQueryHandler, send_execution_response, send_partial_query_response,
+    send_query_response, send_ready_for_query,
+};
+use pgwire::api::results::{Response, Tag};
+use pgwire::api::store::{Entry, PortalStore};
+use pgwire::api::{ClientInfo, ClientPortalStore, DEFAULT_NAME};
+use pgwire::error::{PgWireError, PgWireResult};
+use pgwire::messages::PgWireBackendMessage;
+use pgwire::messages::extendedquery::Execute;
+use pgwire::messages::response::{EmptyQueryResponse, TransactionStatus};
+use pgwire::messages::simplequery::Query;
+
+use super::encode;
+use super::prepared::Prepared;
+use super::settings::{Settings, check_isolation};
+use crate::error::code;
+use crate::{Engine, Error, Result, syntax, text_batch};
+
+#[derive(Clone)]
+pub(super) struct Session {
+    pub(super) engine: Arc<Engine>,
+    pub(super) settings: Arc<Settings>,
+}
+
+pub(super) fn returns_rows(statement: &Statement) -> bool {
+    matches!(
+        statement,
+        Statement::Query(_)
+            | Statement::Explain { .. }
+            | Statement::ExplainTable { .. }
+            | Statement::ShowTables { .. }
+            | Statement::ShowVariable { .. }
+    )
+}
+
+fn check_transaction(status: TransactionStatus, statement: &Statement) -> Result<()> {
+    if status == TransactionStatus::Error
+        && !matches!(
+            statement,
+            Statement::Commit { .. } | Statement::Rollback { .. }
+        )
+    {
+        return Err(Error::new(
+            code::FAILED_TRANSACTION,
+            "the transaction has failed; end it with ROLLBACK",
+        ));
+    }
+    Ok(())
+}
+
+impl Session {
+    pub(super) fn new(engine: Arc<Engine>) -> Self {
+        Self {
+            engine,
+            settings: Arc::default(),
+        }
+    }
+
+    pub(super) async fn plan(&self, statement: Statement) -> Result<LogicalPlan> {
+        let Statement::ShowVariable { variable } = statement else {
+            return self.engine.plan(statement).await;
+        };
+        let words: Vec<_> = variable.into_iter().map(|word| word.value).collect();
+        let (name, value) = self.settings.show(&words.join(" "))?;
+        self.engine
+            .constant(text_batch(&[name], &[vec![Value::string(value)]])?)
+    }
+
+    /// Executes a statement without rows. Transactions hold nothing, since each statement reads what is committed.
+    fn command<C>(&self, client: &mut C, statement: &Statement) -> Result<Tag>
+    where
+        C: ClientInfo + ClientPortalStore<PortalStore: PortalStore>,
+    {
+        use TransactionStatus::{Idle, Transaction};
+        let status = client.transaction_status();
+        let (tag, status) = match statement {
+            Statement::StartTransaction { modes, .. } => {
+                check_isolation(modes).map(|()| ("BEGIN", Transaction))?
+            }
+            Statement::Commit { chain, .. } => ("COMMIT", if *chain { Transaction } else { Idle }),
+            Statement::Rollback {
+                chain: false,
+                savepoint: None,
+            } => ("ROLLBACK", Idle),
+            Statement::Rollback { .. } => ("ROLLBACK", Transaction),
+            Statement::Savepoint { .. } => ("SAVEPOINT", status),
+            Statement::ReleaseSavepoint { .. } => ("RELEASE", status),
+            Statement::Set(set) => self.settings.apply(set).map(|()| ("SET", status))?,
+            Statement::Reset(_) => {
+                self.settings
+                    .reset(statement.to_string().trim_start_matches("RESET "));
+                ("RESET", status)
+            }
+            Statement::Discard { object_type } => {
+                self.settings.reset(&object_type.to_string());
+                ("DISCARD", status)
+            }
+            Statement::Deallocate { name, .. } => {
+                client.portal_store().rm_statement(&name.value);
+                ("DEALLOCATE", status)
+            }
+            _ => return Err(Error::read_only()),
+        };
+        client.set_transaction_status(status);
+        Ok(Tag::new(tag))
+    }
+}
+
+#[async_trait]
+impl SimpleQueryHandler for Session {
+    /// Unlike the default, takes the transaction status from the client, where [`Session::command`] keeps it.
+    async fn on_query<C>(&self, client: &mut C, query: Query) -> PgWireResult<()>
+    where
+        C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
+        C::PortalStore: PortalStore,
+        C::Error: Debug,
+        PgWireError: From<C::Error>,
+    {
+        SimpleQueryHandler::do_query(self, client, &query.query).await?;
+        let status = client.transaction_status();
+        send_ready_for_query(client, status).await
+    }
+
+    /// Sends each response before it starts the next statement, and so returns none.
+    async fn do_query<C>(&self, client: &mut C, sql: &str) -> PgWireResult<Vec<Response>>
+    where
+        C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
+        C::PortalStore: PortalStore,
+        C::Error: Debug,
+        PgWireError: From<C::Error>,
+    {
+        let statements = syntax::parse(sql)?;
+        if statements.is_empty() {
+            client
+                .feed(PgWireBackendMessage::EmptyQueryResponse(
+                    EmptyQueryResponse::new(),
+                ))
+                .await?;
+        }
+        for statement in statements {
+            check_transaction(client.transaction_status(), &statement)?;
+            if returns_rows(&statement) {
+                let batches = match statement {
+                    Statement::ShowVariable { .. } => {
+                        self.engine.run(self.plan(statement).await?).await?
+                    }
+                    _ => self.engine.execute(statement).await?,
+                };
+                let fields = encode::fields(&batches.schema(), &Format::UnifiedText)?;
+                send_query_response(client, encode::response(fields, batches), true).await?;
+            } else {
+                let tag = self.command(client, &statement)?;
+                send_execution_response(client, tag).await?;
+            }
+        }
+        Ok(Vec::new())
+    }
+}
+
+#[async_trait]
+impl ExtendedQueryHandler for Session {
+    type Statement = Arc<Prepared>;
+    type QueryParser = Self;
+
+    fn query_parser(&self) -> Arc<Self> {
+        Arc::new(self.clone())
+    }
+
+    /// Streams the rows. The default collects them all first.
+    async fn on_execute<C>(&self, client: &mut C, message: Execute) -> PgWireResult<()>
+    where
+        C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
+        C::PortalStore: PortalStore<Statement = Self::Statement>,
+        C::Error: Debug,
+        PgWireError: From<C::Error>,
+    {
+        let Some(Entry::Value(portal)) = client
+            .portal_store()
+            .get_portal(message.name.as_deref().unwrap_or(DEFAULT_NAME))
+        else {
+            return self._on_execute(client, message).await;
+        };
+        let rows_max = usize::try_from(message.max_rows).unwrap_or(0);
+        let mut state = portal.state.lock().await;
+        let mut rows = match std::mem::replace(&mut *state, PortalExecutionState::Finished) {
+            PortalExecutionState::Initial => {
+                match ExtendedQueryHandler::do_query(self, client, &portal, rows_max).await? {
+                    Response::Query(rows) => rows,
+                    Response::Execution(tag) => return send_execution_response(client, tag).await,
+                    _ => unreachable!("a statement returns rows or a tag"),
+                }
+            }
+            PortalExecutionState::Suspended(rows) => rows,
+            PortalExecutionState::Finished => {
+                return send_execution_response(client, Tag::new("SELECT").with_rows(0)).await;
+            }
+        };
+        if send_partial_query_response(client, &mut rows, rows_max).await? {
+            *state = PortalExecutionState::Suspended(rows);
+        }
+        Ok(())
+    }
+
+    async fn do_query<C>(
+        &self,
+        client: &mut C,
+        portal: &Portal<Self::Statement>,
+        _rows_max: usize,
+    ) -> PgWireResult<Response>
+    where
+        C: ClientInfo + ClientPortalStore + Unpin + Send + Sync,
+        C::PortalStore: PortalStore,
+    {
+        let statement = &portal.statement.statement.statement;
+        check_transaction(client.transaction_status(), statement)?;
+        Ok(if returns_rows(statement) {
+            Response::Query(self.run_portal(portal).await?)
+        } else {
+            Response::Execution(self.command(client, statement)?)
+        })
+    }
+}

@@ -1,0 +1,177 @@
+//! Translates what PostgreSQL's clients write into what DataFusion plans.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use datafusion::sql::sqlparser::ast::{
+    BinaryOperator, DataType, Expr, Function, Ident, JoinOperator, ObjectName, Query, SelectItem,
+    SetExpr, Statement, TableFactor, VisitMut, VisitorMut,
+};
+
+use crate::catalog::{DATABASE, DEFAULT_SCHEMA};
+use crate::postgres::SERVER_VERSION;
+use crate::syntax::{expression, parse_one, parts};
+use crate::system::PG_CATALOG;
+use crate::{Error, Result};
+
+/// Catalogs of objects that do not exist here. psql's queries of them use much that DataFusion lacks, and have no rows.
+const EMPTY_CATALOGS: [&str; 12] = [
+    "pg_attrdef",
+    "pg_collation",
+    "pg_constraint",
+    "pg_description",
+    "pg_extension",
+    "pg_index",
+    "pg_inherits",
+    "pg_policy",
+    "pg_proc",
+    "pg_publication",
+    "pg_statistic_ext",
+    "pg_trigger",
+];
+const NULL_TEXT: &str = "CAST(NULL AS TEXT)";
+
+pub(crate) fn rewrite(statement: &mut Statement) -> Result<()> {
+    statement
+        .visit(&mut Rewriter)
+        .break_value()
+        .map_or(Ok(()), Err)
+}
+
+struct Rewriter;
+
+impl VisitorMut for Rewriter {
+    type Break = Error;
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
+        rewrite_query(query).map_or_else(ControlFlow::Break, ControlFlow::Continue)
+    }
+
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
+        rewrite_expr(expr).map_or_else(ControlFlow::Break, ControlFlow::Continue)
+    }
+}
+
+fn rewrite_query(query: &mut Query) -> Result<()> {
+    if let Some(items) = columns_if_empty(&query.body) {
+        let nulls = items.iter().enumerate().map(|(index, item)| match item {
+            SelectItem::ExprWithAlias { alias, .. } => format!("{NULL_TEXT} AS {alias}"),
+            _ => format!("{NULL_TEXT} AS column{}", index + 1),
+        });
+        if let Statement::Query(empty) = parse_one(&format!(
+            "SELECT {} WHERE false",
+            nulls.collect::<Vec<_>>().join(", ")
+        ))? {
+            *query = *empty;
+        }
+    } else if let SetExpr::Select(select) = &mut *query.body {
+        name_columns(&mut select.projection);
+    }
+    Ok(())
+}
+
+/// DataFusion needs distinct column names, and would name a computed column after its internal form.
+fn name_columns(items: &mut [SelectItem]) {
+    let mut names = BTreeSet::new();
+    for (index, item) in items.iter_mut().enumerate() {
+        let SelectItem::UnnamedExpr(expr) = item else {
+            continue;
+        };
+        let mut name = expr.to_string();
+        if !names.insert(name.clone()) {
+            name = format!("{name}:{}", index + 1);
+        } else if matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_)) {
+            continue;
+        }
+        *item = SelectItem::ExprWithAlias {
+            expr: expr.clone(),
+            alias: Ident::with_quote('"', name),
+        };
+    }
+}
+
+fn columns_if_empty(body: &SetExpr) -> Option<&[SelectItem]> {
+    let is_empty = |relation: &TableFactor| {
+        let TableFactor::Table { name, .. } = relation else {
+            return false;
+        };
+        match parts(name)[..] {
+            // Drivers know the built-in types, and look here for those of extensions when they connect.
+            ["pg_type"] | [PG_CATALOG, "pg_type"] => true,
+            [PG_CATALOG, table] => EMPTY_CATALOGS.contains(&table),
+            _ => false,
+        }
+    };
+    match body {
+        SetExpr::SetOperation { left, right, .. } => {
+            columns_if_empty(right).and(columns_if_empty(left))
+        }
+        SetExpr::Select(select) => {
+            let joins = select.from.iter().flat_map(|from| &from.joins);
+            let inner = joins.filter(|join| {
+                matches!(
+                    join.join_operator,
+                    JoinOperator::Join(_) | JoinOperator::Inner(_)
+                )
+            });
+            let mut required = select
+                .from
+                .iter()
+                .map(|from| &from.relation)
+                .chain(inner.map(|join| &join.relation));
+            required.any(is_empty).then_some(&select.projection[..])
+        }
+        _ => None,
+    }
+}
+
+fn rewrite_expr(expr: &mut Expr) -> Result<()> {
+    match expr {
+        Expr::Collate {
+            expr: inner,
+            collation,
+        } if matches!(parts(collation)[..], [.., "default" | "C"]) => *expr = (**inner).clone(),
+        Expr::BinaryOp { op, .. } => {
+            if matches!(op, BinaryOperator::PGCustomBinaryOperator(name) if *name == [PG_CATALOG, "~"])
+            {
+                *op = BinaryOperator::PGRegexMatch;
+            }
+        }
+        Expr::Cast { data_type, .. } => {
+            if let DataType::Custom(name, _) = data_type {
+                match parts(name)[..] {
+                    [.., "text" | "name" | "regtype"] => *data_type = DataType::Text,
+                    [.., "oid"] => *data_type = DataType::BigInt(None),
+                    _ => {}
+                }
+            }
+        }
+        Expr::Function(function) => {
+            if let [PG_CATALOG, name] = parts(&function.name)[..] {
+                function.name = ObjectName::from(vec![Ident::new(name)]);
+            }
+            if let Some(sql) = definition(function) {
+                *expr = expression(&sql)?;
+            }
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// PostgreSQL's information functions, in SQL.
+fn definition(function: &Function) -> Option<String> {
+    Some(match function.name.to_string().to_lowercase().as_str() {
+        "version" => format!("'PostgreSQL {SERVER_VERSION}'"),
+        "current_database" | "current_catalog" | "pg_get_userbyid" => format!("'{DATABASE}'"),
+        "current_schema" => format!("'{DEFAULT_SCHEMA}'"),
+        "pg_table_is_visible" => format!(
+            "{} IN (SELECT oid FROM pg_catalog.pg_class WHERE relisvisible)",
+            function.args
+        ),
+        "obj_description" | "col_description" | "pg_table_size" | "pg_size_pretty" => {
+            NULL_TEXT.to_owned()
+        }
+        _ => return None,
+    })
+}

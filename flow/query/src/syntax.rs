@@ -1,0 +1,95 @@
+//! Parsing, within limits that keep the recursion of later steps on the stack.
+
+use std::ops::ControlFlow;
+
+use datafusion::sql::sqlparser::ast::{Expr, ObjectName, Statement, VisitMut, VisitorMut};
+use datafusion::sql::sqlparser::dialect::{Dialect, GenericDialect, PostgreSqlDialect};
+use datafusion::sql::sqlparser::parser::{Parser, ParserError};
+use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
+
+use crate::error::code;
+use crate::{Error, Result};
+
+/// The largest request of either protocol.
+pub(crate) const REQUEST_BYTES_MAX: usize = 1 << 20;
+/// Without literals and commas, so that long lists pass.
+const TOKENS_MAX: usize = 10_000;
+const DEPTH_MAX: usize = 200;
+
+/// The generic dialect has Flink's backticks, and PostgreSQL's has the rest of what its clients send.
+pub(crate) fn parse(sql: &str) -> Result<Vec<Statement>> {
+    parse_as(&GenericDialect, sql)
+        .or_else(|error| parse_as(&PostgreSqlDialect {}, sql).map_err(|_| error))
+}
+
+pub(crate) fn parse_one(sql: &str) -> Result<Statement> {
+    let [statement] = parse(sql)?
+        .try_into()
+        .map_err(|_| Error::new(code::SYNTAX, "expected exactly one statement"))?;
+    Ok(statement)
+}
+
+pub(crate) fn expression(sql: &str) -> Result<Expr> {
+    Ok(Parser::new(&PostgreSqlDialect {})
+        .try_with_sql(sql)?
+        .parse_expr()?)
+}
+
+pub(crate) fn parts(name: &ObjectName) -> Vec<&str> {
+    name.0
+        .iter()
+        .filter_map(|part| Some(part.as_ident()?.value.as_str()))
+        .collect()
+}
+
+fn parse_as(dialect: &dyn Dialect, sql: &str) -> Result<Vec<Statement>> {
+    let tokens = Tokenizer::new(dialect, sql)
+        .tokenize_with_location()
+        .map_err(ParserError::from)?;
+    let counted = tokens.iter().filter(|token| {
+        !matches!(
+            token.token,
+            Token::Whitespace(_)
+                | Token::Comma
+                | Token::Number(..)
+                | Token::SingleQuotedString(_)
+                | Token::Placeholder(_)
+        )
+    });
+    if counted.count() > TOKENS_MAX {
+        return Err(Error::new(
+            code::LIMIT,
+            format!("the query has more than {TOKENS_MAX} words and operators"),
+        ));
+    }
+    let mut statements = Parser::new(dialect)
+        .with_tokens_with_locations(tokens)
+        .parse_statements()?;
+    if statements.visit(&mut Depth(0)).is_break() {
+        return Err(Error::new(
+            code::LIMIT,
+            format!("an expression is nested more than {DEPTH_MAX} levels deep"),
+        ));
+    }
+    Ok(statements)
+}
+
+struct Depth(usize);
+
+impl VisitorMut for Depth {
+    type Break = ();
+
+    fn pre_visit_expr(&mut self, _expr: &mut Expr) -> ControlFlow<()> {
+        self.0 += 1;
+        if self.0 > DEPTH_MAX {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
+    }
+
+    fn post_visit_expr(&mut self, _expr: &mut Expr) -> ControlFlow<()> {
+        self.0 -= 1;
+        ControlFlow::Continue(())
+    }
+}

@@ -1,0 +1,296 @@
+//! The parts of `information_schema` and `pg_catalog` that list tables and columns.
+
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use datafusion::arrow::array::{AsArray, StringArray};
+use datafusion::arrow::datatypes::{DataType as Arrow, Int64Type};
+use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Volatility, create_udf};
+use flow_model::{DataType, Field, Value};
+use futures::StreamExt;
+use futures::stream::{self, BoxStream};
+use postgres_types::Type;
+
+use crate::catalog::{DATABASE, DEFAULT_SCHEMA};
+use crate::postgres::data_type::{postgres_type, sql_name};
+use crate::{Catalog, Result, Rows, Scan, Table, TableName, columns};
+
+pub(crate) const PG_CATALOG: &str = "pg_catalog";
+const INFORMATION_SCHEMA: &str = "information_schema";
+/// PostgreSQL adds the size of a length word to type modifiers.
+const MODIFIER_BASE: i64 = 4;
+
+/// What a system table has one row for.
+#[derive(Clone, Copy, PartialEq)]
+enum Subject {
+    Nothing,
+    Schema,
+    Table,
+    Column,
+}
+
+/// What a column of a system table holds.
+#[derive(Clone, Copy)]
+enum Fact {
+    Text(&'static str),
+    Zero,
+    False,
+    SchemaId,
+    SchemaName,
+    TableId,
+    Name,
+    IsVisible,
+    ColumnName,
+    Position,
+    TypeId,
+    TypeName,
+    Modifier,
+    NotNull,
+    IsNullable,
+}
+
+type Columns = &'static [(&'static str, Fact)];
+
+/// Names with the same fact are separated by spaces.
+fn definition(schema: &str, name: &str) -> Option<(Subject, Columns)> {
+    use Fact::*;
+    Some(match (schema, name) {
+        (INFORMATION_SCHEMA, "schemata") => (
+            Subject::Schema,
+            &[
+                ("catalog_name", Text(DATABASE)),
+                ("schema_name", SchemaName),
+            ],
+        ),
+        (INFORMATION_SCHEMA, "tables") => (
+            Subject::Table,
+            &[
+                ("table_catalog", Text(DATABASE)),
+                ("table_schema", SchemaName),
+                ("table_name", Name),
+                ("table_type", Text("BASE TABLE")),
+            ],
+        ),
+        (INFORMATION_SCHEMA, "columns") => (
+            Subject::Column,
+            &[
+                ("table_catalog", Text(DATABASE)),
+                ("table_schema", SchemaName),
+                ("table_name", Name),
+                ("column_name", ColumnName),
+                ("ordinal_position", Position),
+                ("is_nullable", IsNullable),
+                ("data_type", TypeName),
+            ],
+        ),
+        (PG_CATALOG | DEFAULT_SCHEMA, "pg_am") => {
+            (Subject::Nothing, &[("oid", Zero), ("amname", Text(""))])
+        }
+        (PG_CATALOG | DEFAULT_SCHEMA, "pg_namespace") => (
+            Subject::Schema,
+            &[
+                ("oid", SchemaId),
+                ("nspname", SchemaName),
+                ("nspowner", Zero),
+            ],
+        ),
+        (PG_CATALOG | DEFAULT_SCHEMA, "pg_tables") => (
+            Subject::Table,
+            &[
+                ("schemaname", SchemaName),
+                ("tablename", Name),
+                ("tableowner", Text(DATABASE)),
+            ],
+        ),
+        (PG_CATALOG | DEFAULT_SCHEMA, "pg_class") => (
+            Subject::Table,
+            &[
+                ("oid", TableId),
+                ("relname", Name),
+                ("relnamespace", SchemaId),
+                ("relisvisible", IsVisible),
+                ("relkind", Text("r")),
+                ("relpersistence", Text("p")),
+                ("relreplident", Text("d")),
+                (
+                    "relowner relam relchecks reltablespace reloftype reltoastrelid",
+                    Zero,
+                ),
+                (
+                    "relhasindex relhasrules relhastriggers relispartition",
+                    False,
+                ),
+                ("relrowsecurity relforcerowsecurity", False),
+            ],
+        ),
+        (PG_CATALOG | DEFAULT_SCHEMA, "pg_attribute") => (
+            Subject::Column,
+            &[
+                ("attrelid", TableId),
+                ("attname", ColumnName),
+                ("attnum", Position),
+                ("atttypid", TypeId),
+                ("atttypmod", Modifier),
+                ("attnotnull", NotNull),
+                ("attisdropped atthasdef", False),
+                ("attidentity attgenerated", Text("")),
+            ],
+        ),
+        _ => return None,
+    })
+}
+
+impl Fact {
+    fn data_type(self) -> DataType {
+        match self {
+            Self::Zero
+            | Self::SchemaId
+            | Self::TableId
+            | Self::Position
+            | Self::TypeId
+            | Self::Modifier => DataType::BigInt,
+            Self::False | Self::IsVisible | Self::NotNull => DataType::Boolean,
+            _ => DataType::String,
+        }
+    }
+
+    fn of_table(self, table: &TableName, is_visible: bool) -> Option<Value> {
+        Some(match self {
+            Self::Text(text) => text.into(),
+            Self::Zero => Value::Int(0),
+            Self::False => Value::Bool(false),
+            Self::SchemaId => object_id(&table.schema),
+            Self::SchemaName => Value::string(&table.schema),
+            Self::TableId => object_id(table),
+            Self::Name => Value::string(&table.name),
+            Self::IsVisible => Value::Bool(is_visible),
+            _ => return None,
+        })
+    }
+
+    fn of_column(self, index: usize, field: &Field, postgres: &Type) -> Option<Value> {
+        Some(match self {
+            Self::ColumnName => Value::string(&field.name),
+            Self::Position => Value::Int(index as i64 + 1),
+            Self::TypeId => Value::Int(postgres.oid().into()),
+            Self::TypeName => Value::string(sql_name(postgres)),
+            Self::Modifier => Value::Int(match field.data_type {
+                DataType::Decimal(precision, scale) => {
+                    (i64::from(precision) << 16) + i64::from(scale) + MODIFIER_BASE
+                }
+                _ => -1,
+            }),
+            Self::NotNull => Value::Bool(!field.nullable),
+            Self::IsNullable => if field.nullable { "YES" } else { "NO" }.into(),
+            _ => return None,
+        })
+    }
+}
+
+/// Stays the same while other tables come and go.
+fn object_id(name: &impl Hash) -> Value {
+    let mut hasher = DefaultHasher::new();
+    name.hash(&mut hasher);
+    Value::Int((hasher.finish() as u32).into())
+}
+
+pub(crate) struct SystemTable {
+    catalog: Arc<dyn Catalog>,
+    subject: Subject,
+    fields: Vec<Field>,
+    facts: Vec<Fact>,
+}
+
+impl SystemTable {
+    pub(crate) fn find(catalog: &Arc<dyn Catalog>, schema: &str, name: &str) -> Option<Self> {
+        let (subject, columns) = definition(schema, name)?;
+        let columns = columns.iter().flat_map(|(names, fact)| {
+            names
+                .split(' ')
+                .map(|name| (Field::new(name, fact.data_type()), *fact))
+        });
+        let (fields, facts) = columns.unzip();
+        Some(Self {
+            catalog: Arc::clone(catalog),
+            subject,
+            fields,
+            facts,
+        })
+    }
+
+    async fn rows(self: Arc<Self>, scan: Scan) -> Result<Rows> {
+        let (mut rows, mut schemas, mut names) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        if self.subject == Subject::Nothing {
+            return Ok(rows);
+        }
+        for table in &self.catalog.list(false).await? {
+            let is_visible = names.insert(table.name.clone()) || !table.is_topic;
+            let row: Vec<_> = self
+                .facts
+                .iter()
+                .map(|fact| fact.of_table(table, is_visible).unwrap_or_default())
+                .collect();
+            // Opening a table reads from its topic, so only those that the query names are opened.
+            if !row
+                .iter()
+                .enumerate()
+                .all(|(column, value)| value.is_null() || scan.allows(column, value))
+            {
+                continue;
+            }
+            if self.subject == Subject::Column {
+                for (index, field) in self.catalog.open(table).await?.fields().iter().enumerate() {
+                    let postgres =
+                        postgres_type(columns::array(&field.data_type, &[])?.data_type());
+                    let facts = self.facts.iter().zip(row.clone());
+                    rows.push(
+                        facts
+                            .map(|(fact, value)| {
+                                fact.of_column(index, field, &postgres).unwrap_or(value)
+                            })
+                            .collect(),
+                    );
+                }
+            } else if self.subject == Subject::Table || schemas.insert(table.schema.clone()) {
+                rows.push(row);
+            }
+        }
+        Ok(rows)
+    }
+}
+
+impl Table for SystemTable {
+    fn fields(&self) -> &[Field] {
+        &self.fields
+    }
+
+    fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, Result<Rows>> {
+        stream::once(self.rows(scan)).boxed()
+    }
+}
+
+/// PostgreSQL's `format_type(oid, modifier)`.
+pub(crate) fn format_type() -> ScalarUDF {
+    let format = |arguments: &[ColumnarValue]| {
+        let arrays = ColumnarValue::values_to_arrays(arguments)?;
+        let [ids, modifiers] = [0, 1].map(|index| arrays[index].as_primitive::<Int64Type>());
+        let names = ids.iter().zip(modifiers).map(|(id, modifier)| {
+            let name = sql_name(&Type::from_oid(id?.try_into().ok()?)?);
+            Some(match modifier.unwrap_or(0).saturating_sub(MODIFIER_BASE) {
+                shape @ 1.. => format!("{name}({},{})", shape >> 16, shape & 0xffff),
+                _ => name,
+            })
+        });
+        Ok(ColumnarValue::Array(Arc::new(
+            names.collect::<StringArray>(),
+        )))
+    };
+    create_udf(
+        "format_type",
+        vec![Arrow::Int64; 2],
+        Arrow::Utf8,
+        Volatility::Immutable,
+        Arc::new(format),
+    )
+}

@@ -1,0 +1,79 @@
+//! Single values as text and as JSON. Unlike Arrow's JSON writer, this takes maps with any keys and keeps NaN.
+
+use datafusion::arrow::array::{Array, AsArray};
+use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
+
+use crate::Result;
+
+const OPTIONS: FormatOptions<'static> = FormatOptions::new()
+    .with_timestamp_format(Some("%Y-%m-%d %H:%M:%S%.f"))
+    .with_timestamp_tz_format(Some("%Y-%m-%d %H:%M:%S%.f%:z"));
+
+pub(crate) fn is_null(array: &dyn Array, row: usize) -> bool {
+    array.is_null(row) || array.data_type().is_null()
+}
+
+/// `None` for NULL. Nested values are JSON.
+pub(crate) fn text(array: &dyn Array, row: usize) -> Result<Option<String>> {
+    let plain = || {
+        ArrayFormatter::try_new(array, &OPTIONS)?
+            .value(row)
+            .try_to_string()
+    };
+    Ok(Some(match array.data_type() {
+        _ if is_null(array, row) => return Ok(None),
+        DataType::List(_) | DataType::Struct(_) | DataType::Map(..) => json(array, row)?,
+        DataType::Binary | DataType::LargeBinary | DataType::BinaryView => {
+            format!("\\x{}", plain()?)
+        }
+        DataType::Float32 | DataType::Float64 => plain()?.replace("inf", "Infinity"),
+        _ => plain()?,
+    }))
+}
+
+pub(crate) fn json(array: &dyn Array, row: usize) -> Result<String> {
+    Ok(match array.data_type() {
+        _ if is_null(array, row) => "null".to_owned(),
+        DataType::List(_) => {
+            let list = array.as_list::<i32>().value(row);
+            let items = (0..list.len()).map(|index| json(&list, index));
+            format!("[{}]", items.collect::<Result<Vec<_>>>()?.join(","))
+        }
+        DataType::Struct(fields) => {
+            let members = fields.iter().zip(array.as_struct().columns());
+            object(members.map(|(field, column)| Ok((field.name().clone(), json(column, row)?))))?
+        }
+        DataType::Map(..) => {
+            let entries = array.as_map().value(row);
+            let (keys, values) = (entries.column(0), entries.column(1));
+            object(
+                (0..entries.len()).map(|index| {
+                    Ok((text(keys, index)?.unwrap_or_default(), json(values, index)?))
+                }),
+            )?
+        }
+        other => {
+            let text = text(array, row)?.unwrap_or_default();
+            let is_finite = other.is_numeric() && text.ends_with(|c: char| c.is_ascii_digit());
+            if is_finite || *other == DataType::Boolean {
+                text
+            } else {
+                quote(text)
+            }
+        }
+    })
+}
+
+fn object(members: impl Iterator<Item = Result<(String, String)>>) -> Result<String> {
+    let members =
+        members.map(|member| member.map(|(name, value)| format!("{}:{value}", quote(name))));
+    Ok(format!(
+        "{{{}}}",
+        members.collect::<Result<Vec<_>>>()?.join(",")
+    ))
+}
+
+fn quote(text: String) -> String {
+    serde_json::Value::String(text).to_string()
+}

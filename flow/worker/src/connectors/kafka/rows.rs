@@ -1,0 +1,61 @@
+//! Decodes a table's records outside a job.
+
+use flow_model::{Changelog, Need, Row};
+use flow_plan::Table;
+use thalweg_client::Fetched;
+
+use super::decoder::RecordDecoder;
+use super::layout::Layout;
+use crate::Result;
+use crate::connectors::Connector;
+
+/// The key and value formats of a `kafka` or `upsert-kafka` table.
+pub struct TableFormat(Layout);
+
+impl TableFormat {
+    /// Reads the table's options.
+    pub fn parse(table: &Table) -> Result<Self, String> {
+        Layout::parse(
+            table,
+            Connector::of(&table.options)? == Connector::UpsertKafka,
+        )
+        .map(Self)
+    }
+
+    /// The kinds of change that its records carry.
+    pub fn changelog(&self) -> Changelog {
+        if self.0.is_upsert {
+            Changelog::Upsert
+        } else {
+            self.0.value.format.changelog()
+        }
+    }
+
+    /// The rows between the two positions of `fetched`.
+    pub fn decode(&self, fetched: &Fetched, needs: &[Need]) -> Result<Vec<Row>> {
+        let partition = &fetched.partition;
+        let (mut decoder, mut rows) = (RecordDecoder::new(&self.0, needs), Vec::new());
+        for batch in &fetched.batches {
+            let corrupt = |cause| {
+                format!(
+                    "{partition} is corrupt at offset {}: {cause}",
+                    batch.header().base_offset
+                )
+            };
+            let unpacked = batch.unpack().map_err(corrupt)?;
+            let entries = unpacked
+                .records()
+                .map(|record| record.map(|record| (record, batch.header())));
+            let mut entries = entries.collect::<Result<Vec<_>, _>>().map_err(corrupt)?;
+            entries.retain(|(record, _)| {
+                (fetched.offset..fetched.next_offset).contains(&record.offset.value())
+            });
+            let decoded = decoder.decode(partition, &entries);
+            if let Some((offset, cause)) = decoded.rejected.first() {
+                return Err(format!("{partition}, offset {offset}: {cause}").into());
+            }
+            rows.extend(decoded.rows);
+        }
+        Ok(rows)
+    }
+}

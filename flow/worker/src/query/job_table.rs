@@ -1,0 +1,221 @@
+//! The committed rows of a job's sink table.
+
+use std::sync::Arc;
+
+use flow_model::{Changelog, Field, Need, Value};
+use flow_query::{Rows, Scan, Table};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryFutureExt, TryStreamExt};
+use thalweg_client::OffsetAt;
+use tokio::sync::{Mutex, mpsc};
+
+use super::records::{Extent, Records};
+use super::row_store::{RowSet, RowStore};
+use crate::connectors::kafka::TableFormat;
+use crate::{Error, Result, clock};
+
+/// Kafka's default `delete.retention.ms`, for a topic whose configuration may not be read.
+const TOMBSTONE_RETENTION_MS: i64 = 86_400_000;
+const LOOKUPS_MAX: usize = 100_000;
+
+/// The local copy of an updating table.
+struct LocalCopy {
+    rows: Arc<RowSet>,
+    /// The records that it reflects.
+    applied: Extent,
+    synced_at_ms: i64,
+    tombstone_retention_ms: i64,
+}
+
+impl LocalCopy {
+    /// Whether reading on gives the same rows as reading the topic anew.
+    fn can_continue(&self, extent: &Extent) -> bool {
+        self.applied.topic_id == extent.topic_id
+            && clock::now_ms() - self.synced_at_ms < self.tombstone_retention_ms / 2
+            && self.applied.ranges.iter().all(|(index, applied)| {
+                extent
+                    .ranges
+                    .get(index)
+                    .is_some_and(|now| now.start == applied.start && now.end >= applied.end)
+            })
+    }
+}
+
+pub(super) struct JobTable {
+    records: Arc<Records>,
+    store: Arc<RowStore>,
+    pub(super) topic: String,
+    format: TableFormat,
+    fields: Vec<Field>,
+    primary_key: Vec<usize>,
+    /// The columns by which a change finds its row.
+    identity: Vec<usize>,
+    copy: Arc<Mutex<Option<LocalCopy>>>,
+}
+
+impl JobTable {
+    pub(super) fn new(
+        table: flow_plan::Table,
+        records: Arc<Records>,
+        store: Arc<RowStore>,
+    ) -> Result<Self> {
+        let format = TableFormat::parse(&table)?;
+        let mut identity = table.primary_key.clone();
+        if format.changelog() == Changelog::Retract {
+            identity.extend(
+                (0..table.columns.len()).filter(|index| table.columns[*index].metadata.is_none()),
+            );
+        }
+        let fields = table.columns.into_iter().map(|column| Field {
+            name: column.name,
+            data_type: column.data_type,
+            nullable: column.nullable,
+        });
+        Ok(Self {
+            records,
+            store,
+            topic: table.options.required("topic")?.trim().to_owned(),
+            format,
+            fields: fields.collect(),
+            primary_key: table.primary_key,
+            identity,
+            copy: Arc::default(),
+        })
+    }
+
+    async fn read(self: Arc<Self>, scan: Scan) -> Result<BoxStream<'static, Result<Rows>>> {
+        if self.format.changelog() == Changelog::Append {
+            let mut needs = vec![Need::Nothing; self.fields.len()];
+            scan.columns
+                .iter()
+                .for_each(|column| needs[*column] = Need::All);
+            let chunks = self
+                .records
+                .read(self.records.extent(&self.topic, OffsetAt::Earliest).await?);
+            return Ok(chunks
+                .map(move |chunk| {
+                    Ok(self
+                        .format
+                        .decode(&chunk?, &needs)?
+                        .into_iter()
+                        .map(|row| row.values)
+                        .collect())
+                })
+                .boxed());
+        }
+        // In a task, since a join may stop polling this scan while its other side waits for the same lock.
+        let (sender, mut receiver) = mpsc::channel(1);
+        let task = tokio::runtime::Handle::current().spawn(self.send_rows(scan, sender));
+        let outcome =
+            stream::once(task).map(|joined| joined.map_err(panicked)?.map(|()| Rows::new()));
+        Ok(stream::poll_fn(move |context| receiver.poll_recv(context))
+            .map(Ok)
+            .chain(outcome)
+            .boxed())
+    }
+
+    async fn send_rows(self: Arc<Self>, scan: Scan, sender: mpsc::Sender<Rows>) -> Result<()> {
+        let mut copy = Arc::clone(&self.copy).lock_owned().await;
+        let rows = tokio::select! {
+            rows = self.catch_up(&mut copy) => rows?,
+            () = sender.closed() => return Ok(()),
+        };
+        let prefixes = self.key_prefixes(&scan);
+        tokio::task::spawn_blocking(move || {
+            rows.scan(copy, &prefixes, |rows| sender.blocking_send(rows).is_ok())
+        })
+        .await
+        .map_err(panicked)?
+    }
+
+    /// Applies what was committed since the last query. Cancel safe.
+    async fn catch_up(&self, copy: &mut Option<LocalCopy>) -> Result<Arc<RowSet>> {
+        let started_at_ms = clock::now_ms();
+        let mut extent = self.records.extent(&self.topic, OffsetAt::Earliest).await?;
+        let current = match copy.take().filter(|copy| copy.can_continue(&extent)) {
+            Some(copy) => copy,
+            None => {
+                let configs = self
+                    .records
+                    .client
+                    .topic_configs(&self.topic)
+                    .await
+                    .unwrap_or_default();
+                LocalCopy {
+                    rows: Arc::new(self.store.new_set()),
+                    applied: Extent {
+                        ranges: Default::default(),
+                        ..extent.clone()
+                    },
+                    synced_at_ms: started_at_ms,
+                    tombstone_retention_ms: configs
+                        .get("delete.retention.ms")
+                        .and_then(|value| value.parse().ok())
+                        .unwrap_or(TOMBSTONE_RETENTION_MS),
+                }
+            }
+        };
+        let copy = copy.insert(current);
+        for (index, range) in &mut extent.ranges {
+            range.start = copy
+                .applied
+                .ranges
+                .entry(*index)
+                .or_insert(range.start..range.start)
+                .end;
+        }
+        let needs = vec![Need::All; self.fields.len()];
+        // These records are read once, so they would only push others out of the cache.
+        let mut chunks = Records::new(Arc::clone(&self.records.client), 0).read(extent);
+        while let Some(chunk) = chunks.try_next().await? {
+            copy.rows.apply(
+                self.format.decode(&chunk, &needs)?,
+                &self.identity,
+                self.format.changelog() == Changelog::Upsert,
+            )?;
+            copy.applied
+                .ranges
+                .entry(chunk.partition.partition)
+                .and_modify(|range| range.end = chunk.next_offset);
+        }
+        copy.synced_at_ms = started_at_ms;
+        Ok(Arc::clone(&copy.rows))
+    }
+
+    /// The combinations of the values that a query lists for the leading columns of the primary key.
+    fn key_prefixes(&self, scan: &Scan) -> Vec<Vec<Value>> {
+        let mut prefixes = vec![Vec::new()];
+        for values in self
+            .primary_key
+            .iter()
+            .map_while(|column| scan.values(*column))
+        {
+            if prefixes.len() * values.len() > LOOKUPS_MAX {
+                break;
+            }
+            prefixes = prefixes
+                .iter()
+                .flat_map(|prefix| values.chunks(1).map(move |value| [prefix, value].concat()))
+                .collect();
+        }
+        prefixes
+    }
+}
+
+fn panicked(cause: tokio::task::JoinError) -> Error {
+    format!("internal error: {cause}").into()
+}
+
+impl Table for JobTable {
+    fn fields(&self) -> &[Field] {
+        &self.fields
+    }
+
+    fn primary_key(&self) -> &[usize] {
+        &self.primary_key
+    }
+
+    fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, flow_query::Result<Rows>> {
+        self.read(scan).try_flatten_stream().err_into().boxed()
+    }
+}

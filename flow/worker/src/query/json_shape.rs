@@ -1,0 +1,122 @@
+//! Column types inferred from JSON values.
+
+use flow_model::{DataType, Field, Value};
+use serde_json::Value as Json;
+
+/// Over all levels, since objects that are used as maps never stop having new fields.
+const FIELDS_MAX: usize = 1000;
+/// Deeper values are JSON text.
+const DEPTH_MAX: usize = 8;
+
+/// The narrowest type that holds all values seen so far.
+#[derive(Default)]
+enum Shape {
+    #[default]
+    Unknown,
+    Scalar(DataType),
+    Array(Box<Shape>),
+    Object(Vec<(String, Shape)>),
+}
+
+/// The fields of the JSON objects in a topic.
+#[derive(Default)]
+pub(super) struct JsonShape {
+    root: Shape,
+    field_count: usize,
+}
+
+impl JsonShape {
+    pub(super) fn learn(&mut self, value: &Json) {
+        if value.is_object() {
+            self.root.learn(value, 0, &mut self.field_count);
+        }
+    }
+
+    pub(super) fn fields(&self) -> Vec<Field> {
+        match self.root.data_type() {
+            DataType::Row(fields) => fields.to_vec(),
+            _ => Vec::new(),
+        }
+    }
+}
+
+impl Shape {
+    fn learn(&mut self, value: &Json, depth: usize, field_count: &mut usize) {
+        use DataType::{BigInt, Boolean, Double};
+        if matches!(self, Self::Unknown) && depth < DEPTH_MAX {
+            match value {
+                Json::Array(_) => *self = Self::Array(Box::default()),
+                Json::Object(_) => *self = Self::Object(Vec::new()),
+                _ => {}
+            }
+        }
+        match (&mut *self, value) {
+            (_, Json::Null) | (Self::Scalar(Double), Json::Number(_)) => {}
+            (Self::Array(element), Json::Array(items)) => items
+                .iter()
+                .for_each(|item| element.learn(item, depth + 1, field_count)),
+            (Self::Object(fields), Json::Object(members)) => {
+                for (name, member) in members {
+                    let index = fields
+                        .iter()
+                        .position(|(known, _)| known == name)
+                        .unwrap_or(fields.len());
+                    if index == fields.len() && *field_count < FIELDS_MAX {
+                        *field_count += 1;
+                        fields.push((name.clone(), Self::Unknown));
+                    }
+                    if let Some((_, shape)) = fields.get_mut(index) {
+                        shape.learn(member, depth + 1, field_count);
+                    }
+                }
+            }
+            (Self::Unknown | Self::Scalar(Boolean), Json::Bool(_)) => *self = Self::Scalar(Boolean),
+            (Self::Unknown | Self::Scalar(BigInt), _) if value.is_i64() => {
+                *self = Self::Scalar(BigInt)
+            }
+            (Self::Unknown | Self::Scalar(BigInt), _) if value.is_f64() => {
+                *self = Self::Scalar(Double)
+            }
+            _ => *self = Self::Scalar(DataType::String),
+        }
+    }
+
+    fn data_type(&self) -> DataType {
+        match self {
+            Self::Scalar(data_type) => data_type.clone(),
+            Self::Array(element) => DataType::array(element.data_type()),
+            Self::Object(fields) if !fields.is_empty() => DataType::Row(
+                fields
+                    .iter()
+                    .map(|(name, shape)| Field::new(name, shape.data_type()))
+                    .collect(),
+            ),
+            Self::Unknown | Self::Object(_) => DataType::String,
+        }
+    }
+}
+
+/// `None` if an inferred type does not hold the value. STRING holds all, as JSON text.
+pub(super) fn convert(value: &Json, data_type: &DataType) -> Option<Value> {
+    Some(match (data_type, value) {
+        (_, Json::Null) => Value::Null,
+        (DataType::String, Json::String(text)) => Value::string(text),
+        (DataType::String, _) => Value::string(value.to_string()),
+        (DataType::Boolean, _) => Value::Bool(value.as_bool()?),
+        (DataType::BigInt, _) => Value::Int(value.as_i64()?),
+        (DataType::Double, _) => Value::Double(value.as_f64()?),
+        (DataType::Array(element), Json::Array(items)) => Value::List(
+            items
+                .iter()
+                .map(|item| convert(item, element))
+                .collect::<Option<_>>()?,
+        ),
+        (DataType::Row(fields), Json::Object(_)) => Value::List(
+            fields
+                .iter()
+                .map(|field| convert(&value[&field.name], &field.data_type))
+                .collect::<Option<_>>()?,
+        ),
+        _ => return None,
+    })
+}

@@ -1,0 +1,213 @@
+//! The query listeners of `run`, `worker` and `serve`.
+
+use std::collections::BTreeMap;
+use std::net::{SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::sync::Arc;
+
+use clap::Args;
+use flow_query::{Access, Protocol};
+
+use super::{QueryMemory, QueryThreads};
+use crate::cluster::ClusterConfig;
+use crate::log::log;
+use crate::{Error, Result};
+
+const POSTGRES_DEFAULT: &str = "127.0.0.1:9650-9669";
+const ARROW_DEFAULT: &str = "127.0.0.1:9670-9689";
+
+/// The addresses to try in order. None if the listener is off.
+#[derive(Clone)]
+struct Addresses(Vec<SocketAddr>);
+
+impl FromStr for Addresses {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parse = || {
+            let (first, last) = text
+                .split_once('-')
+                .map_or((text, None), |(first, last)| (first, Some(last)));
+            let first: SocketAddr = first.replace("localhost:", "127.0.0.1:").parse().ok()?;
+            let ports = first.port()..=last.map_or(Ok(first.port()), str::parse).ok()?;
+            (!ports.is_empty()).then(|| {
+                ports
+                    .map(|port| SocketAddr::new(first.ip(), port))
+                    .collect()
+            })
+        };
+        let addresses = if text == "off" {
+            Some(Vec::new())
+        } else {
+            parse()
+        };
+        addresses
+            .map(Self)
+            .ok_or_else(|| "expected IP:PORT, IP:FIRST-LAST or off".to_owned())
+    }
+}
+
+#[derive(Args)]
+#[command(next_help_heading = "Queries")]
+pub(crate) struct Listeners {
+    #[arg(long, value_name = "IP:PORT", env = "THALWEG_FLOW_POSTGRES",
+        help = format!("Serve the PostgreSQL protocol on the first free port of a range, or `off` [default: {POSTGRES_DEFAULT}]"))]
+    postgres: Option<Addresses>,
+    #[arg(long, value_name = "IP:PORT", env = "THALWEG_FLOW_ARROW",
+        help = format!("The same for Arrow over HTTP [default: {ARROW_DEFAULT}]"))]
+    arrow: Option<Addresses>,
+    /// Require TLS, with this PEM certificate chain.
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "THALWEG_FLOW_QUERY_CERT",
+        requires = "query_key"
+    )]
+    query_cert: Option<PathBuf>,
+    /// The certificate's PEM private key.
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "THALWEG_FLOW_QUERY_KEY",
+        requires = "query_cert"
+    )]
+    query_key: Option<PathBuf>,
+    /// Require authentication as one of the NAME=PASSWORD lines of this file.
+    #[arg(long, value_name = "FILE", env = "THALWEG_FLOW_QUERY_USERS")]
+    query_users: Option<PathBuf>,
+    #[command(flatten)]
+    memory: QueryMemory,
+}
+
+impl Listeners {
+    /// Serves the tables of `cluster`, unless no listener opens. A default listener that cannot open is no error.
+    pub(crate) fn start(&self, cluster: Option<&ClusterConfig>) -> Result<Option<QueryThreads>> {
+        let access = self.access()?;
+        let Some(cluster) = cluster else {
+            if self.named().next().is_some() {
+                log("queries are not served: the job keeps no state in a cluster");
+            }
+            return Ok(None);
+        };
+        // Other users of this machine must not get the cluster's data by default, when the cluster itself asks for credentials.
+        let protocol = cluster
+            .properties
+            .iter()
+            .rfind(|(key, _)| key == "security.protocol");
+        let lacks_users = self.query_users.is_none()
+            && protocol.is_some_and(|(_, name)| !name.trim().eq_ignore_ascii_case("PLAINTEXT"));
+        let http = if self.query_cert.is_some() {
+            "https"
+        } else {
+            "http"
+        };
+        let mut bound = Vec::new();
+        for (option, named, default, protocol, scheme) in [
+            (
+                "--postgres",
+                &self.postgres,
+                POSTGRES_DEFAULT,
+                Protocol::Postgres,
+                "postgresql",
+            ),
+            ("--arrow", &self.arrow, ARROW_DEFAULT, Protocol::Arrow, http),
+        ] {
+            let addresses = match named {
+                Some(addresses) if addresses.0.is_empty() => continue,
+                Some(addresses) => addresses.clone(),
+                None if lacks_users => {
+                    log(format_args!(
+                        "{option} is off: on a secured cluster, its default address requires --query-users"
+                    ));
+                    continue;
+                }
+                None => default.parse()?,
+            };
+            match TcpListener::bind(&addresses.0[..]) {
+                Ok(listener) => bound.push((listener, protocol, scheme)),
+                Err(cause) if named.is_none() => log(format_args!(
+                    "{option} is off: cannot listen on {default}: {cause}"
+                )),
+                Err(cause) => {
+                    return Err(
+                        format!("{option}: cannot listen on {}: {cause}", addresses.0[0]).into(),
+                    );
+                }
+            }
+        }
+        if bound.is_empty() {
+            return Ok(None);
+        }
+        let (threads, engine) = (QueryThreads::start()?, self.memory.engine(cluster.clone()));
+        for (listener, protocol, scheme) in bound {
+            let _entered = threads.handle.enter();
+            let failed = |cause| format!("cannot listen for queries: {cause}");
+            listener.set_nonblocking(true).map_err(failed)?;
+            log(format_args!(
+                "serving queries at {scheme}://{}",
+                listener.local_addr().map_err(failed)?
+            ));
+            threads.handle.spawn(flow_query::serve(
+                listener.try_into().map_err(failed)?,
+                protocol,
+                Arc::clone(&engine),
+                access.clone(),
+            ));
+        }
+        Ok(Some(threads))
+    }
+
+    fn named(&self) -> impl Iterator<Item = &SocketAddr> {
+        self.postgres
+            .iter()
+            .chain(&self.arrow)
+            .flat_map(|addresses| &addresses.0)
+    }
+
+    fn access(&self) -> Result<Access> {
+        if let Some(address) = self.named().find(|address| !address.ip().is_loopback())
+            && (self.query_cert.is_none() || self.query_users.is_none())
+        {
+            return Err(format!("{address} is not a loopback address: serving queries there requires --query-cert, --query-key and --query-users").into());
+        }
+        let mut access = Access::default();
+        if let (Some(certificate), Some(key)) = (&self.query_cert, &self.query_key) {
+            access.require_tls(certificate, key)?;
+        }
+        if let Some(path) = &self.query_users {
+            access.require_users(read_users(path)?);
+        }
+        Ok(access)
+    }
+}
+
+fn read_users(path: &Path) -> Result<BTreeMap<String, String>> {
+    let text = crate::job::Script::read(path)?.text;
+    let mut users = BTreeMap::new();
+    for (line, number) in text
+        .lines()
+        .map(str::trim)
+        .zip(1..)
+        .filter(|(line, _)| !line.is_empty() && !line.starts_with('#'))
+    {
+        let (name, password) = line.split_once('=').unwrap_or_default();
+        if name.is_empty()
+            || name.contains(':')
+            || password.is_empty()
+            || users
+                .insert(name.trim().to_owned(), password.trim().to_owned())
+                .is_some()
+        {
+            return Err(format!(
+                "{}:{number}: expected NAME=PASSWORD, with a new name that has no ':'",
+                path.display()
+            )
+            .into());
+        }
+    }
+    if users.is_empty() {
+        return Err(Error::Failed(format!("{} names no user", path.display())));
+    }
+    Ok(users)
+}

@@ -1,0 +1,97 @@
+//! Topics and the tables of jobs as a catalog for `flow_query`, with the shell and the listeners on it.
+
+mod catalog;
+mod job_table;
+mod json_shape;
+pub(crate) mod listeners;
+mod records;
+mod row_store;
+pub(crate) mod shell;
+mod streaming;
+mod topic_table;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use clap::Args;
+use flow_query::Engine;
+use tokio::runtime::{Builder, Handle, Runtime};
+
+use crate::cluster::ClusterConfig;
+use crate::size::parse_bytes;
+use crate::{Error, Result};
+use catalog::ClusterCatalog;
+
+const MEMORY_MIN: usize = 16 << 20;
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Args, Clone, Copy)]
+pub(crate) struct QueryMemory {
+    /// The memory limit that all queries of this process share.
+    #[arg(long = "query-memory", value_name = "SIZE", env = "THALWEG_FLOW_QUERY_MEMORY", default_value = "256MB", value_parser = memory_limit)]
+    bytes: usize,
+}
+
+fn memory_limit(text: &str) -> Result<usize, String> {
+    Some(parse_bytes(text)?)
+        .filter(|bytes| *bytes >= MEMORY_MIN)
+        .ok_or_else(|| format!("the least is {} MB", MEMORY_MIN >> 20))
+}
+
+impl QueryMemory {
+    /// Operators get half of the memory, fetched records a quarter, and RocksDB an eighth.
+    fn engine(self, cluster: ClusterConfig) -> Arc<Engine> {
+        let catalog = ClusterCatalog::new(cluster, self.bytes / 4, self.bytes / 8);
+        Arc::new(Engine::new(Arc::new(catalog), self.bytes / 2))
+    }
+}
+
+/// Queries have their own threads and connections, so that none delays the commit of a job. Dropping this ends them.
+pub(crate) struct QueryThreads {
+    runtime: Option<Runtime>,
+    handle: Handle,
+}
+
+impl QueryThreads {
+    fn start() -> Result<Self> {
+        // With two, one is left for the request that cancels a busy query.
+        let threads =
+            std::thread::available_parallelism().map_or(2, |cores| cores.get().clamp(2, 8));
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(threads)
+            .thread_name("query")
+            .thread_stack_size(flow_query::STACK_BYTES)
+            .enable_all()
+            .build()
+            .map_err(|cause| format!("cannot start the query threads: {cause}"))?;
+        Ok(Self {
+            handle: runtime.handle().clone(),
+            runtime: Some(runtime),
+        })
+    }
+}
+
+impl Drop for QueryThreads {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            tokio::task::block_in_place(|| runtime.shutdown_timeout(SHUTDOWN_TIMEOUT));
+        }
+    }
+}
+
+impl From<Error> for flow_query::Error {
+    fn from(error: Error) -> Self {
+        Self::unreadable(error)
+    }
+}
+
+impl From<flow_query::Error> for Error {
+    fn from(error: flow_query::Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+/// These locks guard caches, which a panicking query leaves valid.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,101 @@
+//! A query of declared tables, run as a job whose rows come to the shell.
+
+use flow_model::{DataType, Field, Row, Value};
+use flow_plan::{Keyed, Node, Operator, Plan, Rank};
+use flow_query::RecordBatch;
+use tokio::sync::mpsc;
+
+use crate::job::{Environment, Job, RunningJob};
+use crate::{Error, Result};
+
+pub(super) struct StreamingQuery {
+    job: RunningJob,
+    results: mpsc::Receiver<Vec<Row>>,
+    /// With `op` first if the query updates its results.
+    pub(super) fields: Vec<Field>,
+    updates: bool,
+    /// The rows that a LIMIT still allows.
+    remaining: usize,
+}
+
+impl StreamingQuery {
+    pub(super) fn start(mut job: Job, environment: Environment) -> Result<Self> {
+        let plan = &job.plan;
+        let sink = plan
+            .nodes
+            .iter()
+            .find(|node| matches!(node.operator, Operator::Sink(_)))
+            .expect("a query has a sink");
+        let (updates, remaining) = (sink.updates, limit(plan, sink).unwrap_or(usize::MAX));
+        let mut fields = Vec::from_iter(updates.then(|| Field::new("op", DataType::String)));
+        fields.extend(
+            plan.sinks[0]
+                .table
+                .columns
+                .iter()
+                .map(|column| Field::new(&column.name, column.data_type.clone())),
+        );
+        let (sender, results) = mpsc::channel(1);
+        job.results = Some(sender);
+        Ok(Self {
+            job: RunningJob::start(job, environment)?,
+            results,
+            fields,
+            updates,
+            remaining,
+        })
+    }
+
+    /// Cancel safe.
+    pub(super) async fn next(&mut self) -> Result<Option<RecordBatch>> {
+        if self.remaining == 0 {
+            return Ok(None);
+        }
+        let Some(rows) = self.results.recv().await else {
+            return Ok(None);
+        };
+        self.remaining = self.remaining.saturating_sub(rows.len());
+        let rows = rows.into_iter().map(|row| {
+            self.updates
+                .then(|| Value::from(row.kind.symbol()))
+                .into_iter()
+                .chain(row.values)
+                .collect()
+        });
+        Ok(Some(flow_query::batch(
+            &self.fields,
+            &rows.collect::<Vec<_>>(),
+        )?))
+    }
+
+    /// Ends the job, and returns its error unless the result was complete before.
+    pub(super) async fn stop(mut self) -> Result<()> {
+        self.results.close();
+        self.job.stop();
+        self.job.ended().await;
+        self.job
+            .status()
+            .error
+            .filter(|_| self.remaining > 0)
+            .map_or(Ok(()), |error| Err(Error::Failed(error)))
+    }
+}
+
+/// The number of rows after which a node emits no more.
+fn limit(plan: &Plan, node: &Node) -> Option<usize> {
+    match &node.operator {
+        _ if node.updates => None,
+        Operator::Sink(_) | Operator::Project(_) => limit(plan, &plan.nodes[node.inputs[0]]),
+        Operator::Keyed {
+            keys,
+            logic:
+                Keyed::Rank(Rank {
+                    limit,
+                    window: None,
+                    ..
+                }),
+            ttl_ms: None,
+        } if keys[0].is_empty() => *limit,
+        _ => None,
+    }
+}

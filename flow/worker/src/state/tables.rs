@@ -1,0 +1,134 @@
+//! The sink tables that a job publishes in its changelog, so that queries read them without its script.
+
+use std::collections::BTreeMap;
+
+use flow_model::DataType;
+use flow_plan::{Column, Plan, Position, Table};
+use serde::{Deserialize, Serialize};
+
+use crate::Result;
+use crate::cluster::{Cluster, ClusterConfig};
+use crate::connectors::kafka;
+
+/// A table on one topic of the cluster that holds the job's state. It has no addresses and no credentials.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PublishedTable {
+    columns: Vec<PublishedColumn>,
+    primary_key: Vec<String>,
+    options: BTreeMap<String, String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct PublishedColumn {
+    name: String,
+    /// In SQL.
+    #[serde(rename = "type")]
+    data_type: String,
+    nullable: bool,
+    metadata: Option<String>,
+}
+
+/// By name.
+pub type PublishedTables = BTreeMap<String, PublishedTable>;
+
+/// The sinks of a plan that queries of `home` can read.
+pub(crate) async fn of(
+    plan: &Plan,
+    home: &Cluster,
+    defaults: &ClusterConfig,
+) -> Result<PublishedTables> {
+    let mut tables = BTreeMap::new();
+    for table in plan.sinks.iter().map(|sink| &sink.table) {
+        if let Ok(cluster) = kafka::cluster_config(&table.options)
+            && table
+                .options
+                .get("topic")
+                .is_some_and(|topic| !topic.contains(';'))
+            && home
+                .is_named_by(&cluster.with_defaults(defaults))
+                .await
+                .map_err(|error| error.in_table(&table.name))?
+        {
+            tables.insert(table.name.clone(), PublishedTable::of(table));
+        }
+    }
+    Ok(tables)
+}
+
+impl PublishedTable {
+    fn of(table: &Table) -> Self {
+        let columns = table.columns.iter().map(|column| PublishedColumn {
+            name: column.name.clone(),
+            data_type: sql(&column.data_type),
+            nullable: column.nullable,
+            metadata: column.metadata.clone(),
+        });
+        let options = table.options.iter().filter(|(key, _)| {
+            !["properties.", "scan.", "sink."]
+                .iter()
+                .any(|prefix| key.starts_with(prefix))
+        });
+        Self {
+            columns: columns.collect(),
+            primary_key: table
+                .primary_key
+                .iter()
+                .map(|index| table.columns[*index].name.clone())
+                .collect(),
+            options: options
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .collect(),
+        }
+    }
+
+    /// The table as the job declared it.
+    pub fn to_table(&self, name: &str) -> Result<Table, String> {
+        let columns = self.columns.iter().map(|column| {
+            Ok(Column {
+                name: column.name.clone(),
+                data_type: flow_sql::data_type(&column.data_type).map_err(|error| error.message)?,
+                nullable: column.nullable,
+                metadata: column.metadata.clone(),
+            })
+        });
+        let index = |key: &String| {
+            self.columns
+                .iter()
+                .position(|column| column.name == *key)
+                .ok_or_else(|| format!("there is no key column `{key}`"))
+        };
+        Ok(Table {
+            name: name.to_owned(),
+            columns: columns.collect::<Result<_, String>>()?,
+            primary_key: self
+                .primary_key
+                .iter()
+                .map(index)
+                .collect::<Result<_, _>>()?,
+            partition_keys: Vec::new(),
+            options: self.options.iter().collect(),
+            position: Position::default(),
+        })
+    }
+}
+
+/// Unlike `Display`, keeps the nullability of fields, on which Avro's encoding depends.
+fn sql(data_type: &DataType) -> String {
+    match data_type {
+        DataType::Array(element) => format!("ARRAY<{}>", sql(element)),
+        DataType::Multiset(element) => format!("MULTISET<{}>", sql(element)),
+        DataType::Map(key, value) => format!("MAP<{}, {}>", sql(key), sql(value)),
+        DataType::Row(fields) => {
+            let fields = fields.iter().map(|field| {
+                let constraint = if field.nullable { "" } else { " NOT NULL" };
+                format!(
+                    "`{}` {}{constraint}",
+                    field.name.replace('`', "``"),
+                    sql(&field.data_type)
+                )
+            });
+            format!("ROW<{}>", fields.collect::<Vec<_>>().join(", "))
+        }
+        scalar => scalar.to_string(),
+    }
+}

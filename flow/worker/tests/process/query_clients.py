@@ -1,0 +1,143 @@
+"""The Python half of serving.rs: `query_clients.py FUNCTION ARGUMENT...`."""
+
+import base64
+import ssl
+import sys
+from concurrent.futures import ThreadPoolExecutor, wait
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from http.client import IncompleteRead
+from pathlib import Path
+from unittest import TestCase
+from urllib.error import HTTPError
+from urllib.parse import quote
+from urllib.request import Request, urlopen
+
+import pexpect
+import polars
+import psycopg
+
+equal = TestCase().assertEqual
+raises = TestCase().assertRaisesRegex
+
+ENDLESS = "SELECT MAX(value % 7) FROM range(1000000000000000)"
+SCALARS: dict[str, object] = {
+    "k": "é",
+    "b": True,
+    "i": 7,
+    "f": 0.5,
+    "d": Decimal("-123456789012345678901234567890000000.05"),
+    "y": b"\0\xff",
+    "dt": date(1999, 12, 31),
+    "t": time(1, 2, 3),
+    "ts": datetime.fromisoformat("2024-02-29 10:00:00.123"),
+    "tz": datetime.fromtimestamp(1, UTC),
+}
+ROW = (*SCALARS.values(), ['a, "b"', None], {"n": 1})
+
+
+def postgres(url: str) -> None:
+    with psycopg.connect(url) as connection:
+        for mark, binary in [("%t", False), ("%b", True)]:
+            run = connection.cursor(binary=binary).execute
+            equal(run("SELECT * FROM things").fetchall(), [(*ROW, {"x": 2})])
+            for column, value in SCALARS.items():
+                sql = f"SELECT i FROM things WHERE {column} = {mark}"
+                equal(run(sql, [value], prepare=True).fetchall(), [(7,)], sql)
+            decimals = map(Decimal, ["0", "0.00001", "1E+8", "-10000.50"])
+            for value in [None, "'", [1, None], timedelta(-1, 5, 60), *decimals]:
+                equal(run(f"SELECT {mark}", [value]).fetchall(), [(value,)])
+            sql = f"SELECT i + {mark} FROM things WHERE k = ANY({mark}) LIMIT {mark}"
+            equal(run(sql, [0.5, ["é", 'a,"'], 1]).fetchall(), [(7.5,)])
+        equal(polars.read_database("SELECT i FROM things", connection).item(), 7)
+        equal(psycopg.types.TypeInfo.fetch(connection, "hstore"), None)
+
+        with raises(psycopg.errors.UndefinedTable, "nope"):
+            connection.execute("SELECT * FROM nope")
+        with raises(psycopg.errors.InFailedSqlTransaction, "ROLLBACK"):
+            connection.execute("SELECT 1")
+        connection.rollback()
+
+        with ThreadPoolExecutor() as pool:
+            query = pool.submit(connection.execute, ENDLESS, binary=True)
+            while wait([query], 0.2).not_done:
+                connection.cancel()
+            with raises(psycopg.errors.QueryCanceled, "cancel"):
+                query.result()
+        connection.rollback()
+        connection.execute("SET statement_timeout = 200")
+        with raises(psycopg.errors.QueryCanceled, "timed out"):
+            connection.execute(ENDLESS)
+        connection.close()
+
+
+def arrow(url: str) -> None:
+    url += "/query"
+    frame = polars.read_ipc_stream(f"{url}?sql={quote('SELECT * FROM things')}")
+    equal(frame.drop("m").rows(), [ROW])
+    for count in [0, 20000]:
+        body = urlopen(url, b"SELECT * FROM range(%d)" % count).read()
+        equal(polars.read_ipc_stream(body).shape, (count, 1))
+    with raises((IncompleteRead, ConnectionError), "Incomplete|onnection"):
+        urlopen(url, b"SELECT 1 / (value - 19999) FROM range(20000)").read()
+    with raises(HTTPError, "400"):
+        urlopen(url, b"DROP TABLE things")
+    for headers in [
+        {"Host": "rebound.example"},
+        {"Origin": "null"},
+        {"Sec-Fetch-Site": "cross-site"},
+    ]:
+        with raises(HTTPError, "403"):
+            urlopen(Request(url, b"SELECT 1", headers))
+
+
+def secured(postgres_url: str, arrow_url: str, certificate: str) -> None:
+    def over_postgres(user: str, password: str, mode: str = "verify-full") -> object:
+        url = f"{postgres_url}?sslmode={mode}&sslrootcert={certificate}"
+        with psycopg.connect(url, user=user, password=password) as connection:
+            return connection.execute("SELECT 1").fetchall()
+
+    def over_http(user: str, password: str) -> object:
+        token = base64.b64encode(f"{user}:{password}".encode()).decode()
+        headers = {"Authorization": f"Basic {token}"} if user else {}
+        request = Request(f"{arrow_url}/query", b"SELECT 1", headers)
+        context = ssl.create_default_context(cafile=certificate)
+        return polars.read_ipc_stream(urlopen(request, context=context).read()).rows()
+
+    equal(over_postgres("ann", "s3:c=r"), [(1,)])
+    equal(over_http("ann", "s3:c=r"), [(1,)])
+    with raises(psycopg.OperationalError, "requires TLS"):
+        over_postgres("ann", "s3:c=r", "disable")
+    for user, password in [("ann", "wrong"), ("bob", "s3:c=r"), ("", "none")]:
+        with raises(psycopg.OperationalError, "authentication failed"):
+            over_postgres(user, password)
+        with raises(HTTPError, "401"):
+            over_http(user, password)
+
+
+def terminal(program: str, broker: str, home: str) -> None:
+    def session(*steps: tuple[str, str]) -> None:
+        variables = {"HOME": home, "TMPDIR": home, "TERM": "xterm"}
+        shell = pexpect.spawn(program, ["sql", "-b", broker], 100, env=variables)
+        shell.expect("sql> ")
+        for keys, expected in steps:
+            shell.send(keys)
+            shell.expect(expected)
+        shell.sendeof()
+        shell.expect(pexpect.EOF)
+        equal(shell.wait(), 0)
+
+    table = "CREATE TABLE g (secret INT) WITH ('connector' = 'datagen');\r"
+    session(
+        (table, "\n.*sql> "),
+        ("SELECT 1000 + 1 FROM g;\r", "1001"),
+        ("\x03", "canceled.*sql> "),
+        ("SELECT ';' AS s,\r", "-> "),
+        ("600 * 8\x7f7; -- done\r", "4200.*sql> "),
+    )
+    session(("\x1b[A\r", "4200.*sql> "))
+    equal(Path(home, ".thalweg_flow_history").read_text().count("secret"), 0)
+
+
+if __name__ == "__main__":
+    globals()[sys.argv[1]](*sys.argv[2:])

@@ -1,0 +1,203 @@
+//! The query listeners, with psql, psycopg and Polars.
+
+use std::net::TcpListener;
+use std::process::Command;
+
+use crate::broker::{Broker, batches, record};
+use crate::harness::{Process, Workspace, free_port, wait_until};
+use crate::totals::{Totals, script};
+
+fn url(server: &Process, scheme: &str) -> String {
+    let find = || {
+        server
+            .stderr()
+            .split_whitespace()
+            .find(|word| word.starts_with(&format!("{scheme}://")))
+            .map(str::to_owned)
+    };
+    wait_until("the listener is open", || find().is_some());
+    find().unwrap()
+}
+
+fn psql(url: &str, sql: &str) -> Process {
+    Process::spawn(
+        Command::new("psql")
+            .args(["-XAtw", url, "-c", sql])
+            .env("LC_ALL", "C.UTF-8"),
+    )
+}
+
+/// Runs one function of `query_clients.py`.
+fn python(arguments: &[&str]) {
+    let python = std::env::var_os("FLOW_PYTHON").unwrap_or("python3".into());
+    Process::spawn(
+        Command::new(python)
+            .arg("tests/process/query_clients.py")
+            .args(arguments)
+            .env("no_proxy", "*"),
+    )
+    .succeeds();
+}
+
+#[test]
+fn psql_follows_a_running_job_and_cannot_write() {
+    let broker = Broker::start();
+    let (workspace, mut totals) = (Workspace::new(&script(&broker)), Totals::new(&broker, 20));
+    let job = workspace.run();
+    let url = url(&job, "postgresql");
+    for expected in ["2|26\n", "4|132\n"] {
+        totals.feed(&broker, 40);
+        totals.verify(&broker);
+        assert_eq!(
+            psql(&url, "SELECT n, total FROM totals WHERE k = '3'").succeeds(),
+            expected
+        );
+    }
+    for (sql, expected) in [
+        (
+            r"\dt",
+            "job|totals|table|thalweg\ntopics|events|table|thalweg\n",
+        ),
+        (r"\dn", "job|thalweg\ntopics|thalweg\n"),
+        (
+            r"\d totals",
+            "k|text||not null|\nn|bigint|||\ntotal|bigint|||\n",
+        ),
+        (
+            "SELECT column_name FROM information_schema.columns WHERE table_schema = 'job'",
+            "k\nn\ntotal\n",
+        ),
+        (
+            "BEGIN; SET application_name = 'x'; SHOW application_name; COMMIT",
+            "BEGIN\nSET\nx\nCOMMIT\n",
+        ),
+    ] {
+        assert_eq!(psql(&url, sql).succeeds(), expected, "{sql}");
+    }
+    for (sql, message) in [
+        ("COPY totals TO 'out.csv'", "read-only"),
+        (
+            "EXPLAIN ANALYZE INSERT INTO totals SELECT * FROM totals",
+            "read-only",
+        ),
+        ("SELECT * INTO other FROM totals", "read-only"),
+        (
+            "CREATE EXTERNAL TABLE f (a TEXT) STORED AS TEXTFILE LOCATION 'job.sql'",
+            "read-only",
+        ),
+        (&broker.table("t", "v INT", ""), "read-only"),
+        ("SELECT * FROM 'job.sql'", "does not exist"),
+        ("SET datafusion.runtime.memory_limit = '9G'", "no setting"),
+        (&format!("SELECT 1{}", "+1".repeat(9000)), "nested"),
+        ("SET statement_timeout = 'soon'", "soon"),
+    ] {
+        psql(&url, sql).fails_with(message);
+    }
+    job.signal("TERM");
+    job.succeeds();
+    assert_eq!(
+        std::fs::read_dir(workspace.path("")).unwrap().count(),
+        2,
+        "only the script and the state remain"
+    );
+}
+
+#[test]
+fn psycopg_and_polars_read_every_type_from_a_worker() {
+    let broker = Broker::start();
+    let columns = "k STRING, b BOOLEAN, i INT, f DOUBLE, d DECIMAL(38, 2), y BYTES, dt DATE, t TIME, ts TIMESTAMP(3), tz TIMESTAMP_LTZ(3), a ARRAY<STRING>, r ROW<n INT>, m MAP<STRING, INT>";
+    let insert = r#"INSERT INTO things SELECT 'é', TRUE, 7, 0.5e0, -123456789012345678901234567890000000.05, x'00ff', DATE '1999-12-31', TIME '01:02:03',
+        TIMESTAMP '2024-02-29 10:00:00.123', TO_TIMESTAMP_LTZ(1000, 3), ARRAY['a, "b"', NULL], ROW(1), MAP['x', 2];"#;
+    let workspace = Workspace::new(&(broker.upsert_table("things", columns, "") + insert));
+    let flow = |arguments: &str| workspace.flow(&format!("{arguments} -b {}", broker.address));
+    flow("deploy job.sql").succeeds();
+    let worker = flow("worker");
+    wait_until("the job has committed", || {
+        !broker.values("things").is_empty()
+    });
+    python(&["postgres", &url(&worker, "postgresql")]);
+    python(&["arrow", &url(&worker, "http")]);
+}
+
+#[test]
+fn a_limit_ends_before_a_record_that_widens_its_column() {
+    let (broker, workspace) = (Broker::start(), Workspace::new(""));
+    broker.create("t", 1);
+    broker.send(batches(
+        "t",
+        0,
+        (0..9000).map(|offset| {
+            record(if offset == 6000 {
+                r#"{"v":0.5}"#
+            } else {
+                r#"{"v":1}"#
+            })
+        }),
+    ));
+    let server = workspace.flow(&format!("serve -b {}", broker.address));
+    let url = url(&server, "postgresql");
+    assert_eq!(
+        psql(&url, "SELECT v FROM t WHERE v > 0 LIMIT 1").succeeds(),
+        "1\n"
+    );
+    psql(&url, "SELECT v FROM t").fails_with("offset 6000: field `v`");
+    assert_eq!(
+        psql(&url, "SELECT v FROM t").succeeds().lines().nth(6000),
+        Some("0.5")
+    );
+    // Without rows so far, a query starts over by itself.
+    workspace.write("job.sql", "SELECT SUM(v) AS s FROM t");
+    assert_eq!(
+        workspace
+            .flow(&format!("sql -f job.sql -o csv -b {}", broker.address))
+            .succeeds(),
+        "s\n8999.5\n"
+    );
+    broker
+        .runtime
+        .block_on(broker.client.delete_topic("t"))
+        .unwrap();
+    wait_until("the topic is gone", || {
+        psql(&url, "SHOW TABLES").succeeds().is_empty()
+    });
+    broker.produce("t", &[r#"{"v":2}"#]);
+    assert_eq!(psql(&url, "SELECT SUM(v) FROM t").succeeds(), "2\n");
+}
+
+#[test]
+fn listeners_skip_taken_ports_and_enforce_tls_and_passwords() {
+    let (broker, workspace) = (Broker::start(), Workspace::new(""));
+    let serve = |options: &str| workspace.flow(&format!("serve -b {} {options}", broker.address));
+    let certificate = workspace.certificate();
+    let (tls, users) = (
+        "--query-cert cert.pem --query-key key.pem",
+        "--query-users users",
+    );
+    workspace.write("users", "\u{feff}# Analysts\r\nann = s3:c=r\r\n");
+    serve(&format!("--postgres 0.0.0.0:0 {tls}")).fails_with("not a loopback address");
+    serve(&format!("--arrow 0.0.0.0:0 {users}")).fails_with("not a loopback address");
+    let taken = TcpListener::bind(("127.0.0.1", free_port())).unwrap();
+    let address = taken.local_addr().unwrap();
+    serve(&format!("--postgres {address}")).fails_with("cannot listen");
+    let server = serve(&format!(
+        "--postgres {address}-{} {tls} {users}",
+        address.port() + 50
+    ));
+    python(&[
+        "secured",
+        &url(&server, "postgresql"),
+        &url(&server, "https"),
+        &certificate,
+    ]);
+}
+
+#[test]
+fn the_shell_edits_remembers_and_cancels_on_a_terminal() {
+    let (broker, workspace) = (Broker::start(), Workspace::new(""));
+    python(&[
+        "terminal",
+        env!("CARGO_BIN_EXE_thalweg-flow"),
+        &broker.address,
+        workspace.path("").to_str().unwrap(),
+    ]);
+}
