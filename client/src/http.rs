@@ -1,29 +1,26 @@
-//! One question over HTTP/1.1: to those who make tokens, and who say by which keys these are known.
+//! HTTP requests to OAuth token and JWKS endpoints.
 //!
-//! A connection for each question. Nobody is sent elsewhere: only the address that a setting names is asked.
+//! Redirects are not followed. `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY` apply.
 
+use std::error::Error;
 use std::io;
 use std::sync::Arc;
 
+use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
+use reqwest::redirect::Policy;
+use reqwest::{Client, ClientBuilder, Method, RequestBuilder, Url};
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
+use thalweg_credentials::tls::trusting_nothing;
 
 use crate::limits::CONNECT_TIMEOUT;
 
-/// Longest answer: providers with many keys send some 20 KiB.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// Largest response: providers with many keys send about 20 KiB.
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
-/// Longest part of it before the content.
-const HEAD_BYTES_MAX: usize = 64 << 10;
+/// Bytes of an error response that are shown.
+const EXCERPT_BYTES: usize = 200;
 
-/// Behind the head, and behind the last piece of a content that comes in pieces.
-const END: &[u8] = b"\r\n\r\n";
-
-/// Whom to ask, and by what it is known if that is through TLS.
+/// An endpoint and, for HTTPS, its TLS configuration.
 #[derive(Clone)]
 pub struct Server {
     url: Url,
@@ -32,273 +29,197 @@ pub struct Server {
 
 impl std::fmt::Debug for Server {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.url.fmt(f)
+        f.write_str(self.url.as_str())
     }
 }
 
-/// An address that begins with `http://` or `https://`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Url {
-    has_tls: bool,
-    host: String,
-    port: u16,
-    /// With what follows a question mark.
-    path: String,
-}
-
-/// Why a text is no such address.
+/// Why a URL cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UrlError {
-    /// Another way to get there.
-    #[error("it begins with neither https:// nor http://")]
+    /// The scheme is missing or unsupported.
+    #[error("the URL must start with https:// or http://")]
     Scheme,
-    /// What follows is no host, or no port.
-    #[error("it names no host, or a port that cannot be")]
+    /// The rest is invalid.
+    #[error("the URL needs a valid host and port, without whitespace or credentials")]
     Host,
-    /// Nothing says whom to trust there.
+    /// The TLS configuration cannot be loaded.
     #[error("{0}")]
     Trust(String),
 }
 
-/// Why there is no answer.
+/// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
-    /// Nobody was reached.
-    #[error("it cannot be reached: {0}")]
+    /// The connection failed.
+    #[error("the connection failed: {0}")]
     Io(#[from] io::Error),
-    /// Nothing came for too long.
-    #[error("it did not answer in time")]
+    /// The response was not complete in time.
+    #[error("the request timed out")]
     Timeout,
-    /// It knows another place.
-    #[error("it sends to another address (status {0}), which is not followed: set that one")]
+    /// The response is a redirect.
+    #[error("the redirect (status {0}) is not followed; configure the final URL")]
     Elsewhere(u16),
-    /// It has something else to say.
-    #[error("it answered with status {0}{1}")]
+    /// An error status, and the start of the body.
+    #[error("the server responded with status {0}{1}")]
     Status(u16, String),
-    /// It speaks something else.
-    #[error("its answer is no HTTP, or longer than 1 MiB")]
+    /// The response is invalid or too large.
+    #[error("the response is incomplete, is not HTTP, or exceeds 1 MiB")]
     Malformed,
 }
 
-impl Url {
-    fn read(text: &str) -> Result<Self, UrlError> {
-        let text = text.trim();
-        let (scheme, rest) = text.split_once("://").ok_or(UrlError::Scheme)?;
-        let has_tls = match scheme.to_ascii_lowercase().as_str() {
-            "https" => true,
-            "http" => false,
-            _ => return Err(UrlError::Scheme),
-        };
-        let rest = rest.split('#').next().unwrap_or_default();
-        let end = rest.find(['/', '?']).unwrap_or(rest.len());
-        let (place, path) = rest.split_at(end);
-        let port = if has_tls { 443 } else { 80 };
-        let (host, port) = match place.rsplit_once(':') {
-            Some((host, port)) if !port.contains(']') => {
-                (host, port.parse().map_err(|_error| UrlError::Host)?)
-            }
-            Some(_) | None => (place, port),
-        };
-        let is_odd = |letter: char| letter.is_whitespace() || letter.is_control() || letter == '@';
-        if host.is_empty() || text.contains(is_odd) {
-            return Err(UrlError::Host);
-        }
-        let slash = if path.starts_with('/') { "" } else { "/" };
-        Ok(Self {
-            has_tls,
-            host: host.to_owned(),
-            port,
-            path: format!("{slash}{path}"),
-        })
-    }
+/// A client that follows no redirects and verifies servers with `trust`. Without `trust`, only plain HTTP works.
+pub fn client_builder(trust: Option<&ClientConfig>) -> ClientBuilder {
+    Client::builder()
+        .tls_backend_preconfigured(trust.cloned().unwrap_or_else(trusting_nothing))
+        .redirect(Policy::none())
+        .user_agent("thalweg")
+}
 
-    /// The host as the system finds it: an address of version 6 has brackets only among other text.
-    fn found(&self) -> &str {
-        self.host.trim_matches(['[', ']'])
+/// The innermost cause of an error. The outer ones of HTTP libraries say little, and can hold URLs with secrets.
+#[must_use]
+pub fn root_cause(error: &(dyn Error + 'static)) -> String {
+    error.source().map_or_else(|| error.to_string(), root_cause)
+}
+
+fn parse_url(text: &str) -> Result<Url, UrlError> {
+    let text = text.trim();
+    let (scheme, rest) = text.split_once("://").ok_or(UrlError::Scheme)?;
+    if !matches!(&*scheme.to_ascii_lowercase(), "http" | "https") {
+        return Err(UrlError::Scheme);
     }
+    // The parser would repair these as browsers do, possibly to another host.
+    let is_odd = |letter: char| letter.is_whitespace() || letter.is_control() || letter == '@';
+    if rest.starts_with('/') || rest.contains(is_odd) {
+        return Err(UrlError::Host);
+    }
+    Url::parse(text).map_err(|_invalid| UrlError::Host)
 }
 
 impl Server {
-    /// The one at an address; `trust` is asked for if that is to be reached through TLS.
+    /// The endpoint at a URL. `trust` is called only for HTTPS.
     ///
     /// # Errors
-    /// It is no address, or nobody there could be trusted.
+    /// The URL is invalid, or `trust` fails.
     pub fn at(
         address: &str,
         trust: impl FnOnce() -> Result<Arc<ClientConfig>, String>,
     ) -> Result<Self, UrlError> {
-        let url = Url::read(address)?;
-        let trust = url.has_tls.then(trust).transpose();
+        let url = parse_url(address)?;
+        let trust = (url.scheme() == "https").then(trust).transpose();
         let trust = trust.map_err(UrlError::Trust)?;
         Ok(Self { url, trust })
     }
 
-    /// Whether nobody on the way can change what it says.
+    /// Whether the endpoint uses HTTPS.
     #[must_use]
     pub fn has_tls(&self) -> bool {
         self.trust.is_some()
     }
 
-    /// Fetches what is there.
+    /// Fetches a JSON document.
     ///
     /// # Errors
-    /// Why there is nothing.
+    /// The request fails, or the status is not 2xx.
     pub async fn get(&self) -> Result<Vec<u8>, HttpError> {
-        self.ask("GET", "").await
+        // Kubernetes serves its JWKS only as the second type.
+        let types = "application/json, application/jwk-set+json";
+        send(self.request(Method::GET)?.header(ACCEPT, types)).await
     }
 
-    /// Sends a form; the answer. `authorization` says who asks.
+    /// Posts a URL-encoded form with an `Authorization` header, and returns the response body.
     ///
     /// # Errors
-    /// Why there is none.
+    /// The request fails, or the status is not 2xx.
     pub async fn post_form(&self, authorization: &str, form: &str) -> Result<Vec<u8>, HttpError> {
-        let rest = format!(
-            "Authorization: {authorization}\r\nContent-Type: application/x-www-form-urlencoded\r\n\
-             Content-Length: {}\r\n\r\n{form}",
-            form.len()
-        );
-        self.ask("POST", &rest).await
+        let request = self
+            .request(Method::POST)?
+            .header(ACCEPT, "application/json")
+            .header(AUTHORIZATION, authorization)
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        send(request.body(form.to_owned())).await
     }
 
-    async fn ask(&self, method: &str, rest: &str) -> Result<Vec<u8>, HttpError> {
-        let Url {
-            host, port, path, ..
-        } = &self.url;
-        let rest = if rest.is_empty() { "\r\n" } else { rest };
-        let question = format!(
-            "{method} {path} HTTP/1.1\r\nHost: {host}:{port}\r\nAccept: application/json\r\n\
-             Connection: close\r\n{rest}"
-        );
-        let answered = async {
-            let stream = TcpStream::connect((self.url.found(), *port)).await?;
-            if let Some(trust) = &self.trust {
-                let name = ServerName::try_from(self.url.found().to_owned());
-                let name = name.map_err(io::Error::other)?;
-                let connector = TlsConnector::from(Arc::clone(trust));
-                exchange(connector.connect(name, stream).await?, &question).await
-            } else {
-                exchange(stream, &question).await
+    /// Requests are rare, so each has its own client and connection.
+    fn request(&self, method: Method) -> Result<RequestBuilder, HttpError> {
+        let client = client_builder(self.trust.as_deref())
+            .http1_title_case_headers()
+            .timeout(CONNECT_TIMEOUT)
+            .build()?;
+        Ok(client.request(method, self.url.clone()))
+    }
+}
+
+impl From<reqwest::Error> for HttpError {
+    fn from(error: reqwest::Error) -> Self {
+        if error.is_timeout() {
+            return Self::Timeout;
+        }
+        match io_kind(&error) {
+            None if !error.is_connect() && !error.is_builder() => Self::Malformed,
+            kind => io::Error::new(kind.unwrap_or(io::ErrorKind::Other), root_cause(&error)).into(),
+        }
+    }
+}
+
+fn io_kind(error: &(dyn Error + 'static)) -> Option<io::ErrorKind> {
+    let own = error.downcast_ref().map(io::Error::kind);
+    own.or_else(|| io_kind(error.source()?))
+}
+
+async fn send(request: RequestBuilder) -> Result<Vec<u8>, HttpError> {
+    let mut response = request.send().await?;
+    let ends_at_close = response.content_length().is_none()
+        && !response.headers().contains_key("transfer-encoding");
+    let mut body = Vec::new();
+    loop {
+        match response.chunk().await {
+            Ok(Some(chunk)) if body.len() + chunk.len() <= RESPONSE_BYTES_MAX => {
+                body.extend_from_slice(&chunk);
             }
-        };
-        let answered = timeout(CONNECT_TIMEOUT, answered).await;
-        answered.unwrap_or(Err(HttpError::Timeout))
+            Ok(Some(_)) => return Err(HttpError::Malformed),
+            Ok(None) => break,
+            Err(error) if io_kind(&error) != Some(io::ErrorKind::UnexpectedEof) => {
+                return Err(error.into());
+            }
+            // Many servers close TLS without close_notify; truncated JSON fails to parse.
+            Err(_) if ends_at_close => break,
+            Err(_) => return Err(HttpError::Malformed),
+        }
+    }
+    match response.status().as_u16() {
+        200..300 => Ok(body),
+        status @ 300..400 => Err(HttpError::Elsewhere(status)),
+        status => Err(HttpError::Status(status, excerpt(&body))),
     }
 }
 
-async fn exchange(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    question: &str,
-) -> Result<Vec<u8>, HttpError> {
-    stream.write_all(question.as_bytes()).await?;
-    stream.flush().await?;
-    let mut answer = Vec::new();
-    loop {
-        let read = match stream.read_buf(&mut answer).await {
-            Ok(read) => read,
-            // Many servers end a connection with TLS without saying so; what came says whether it is whole.
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
-            Err(error) => return Err(error.into()),
-        };
-        if let Some((status, body)) = split(&answer, read == 0).ok_or(HttpError::Malformed)? {
-            return match status {
-                200..300 => Ok(body),
-                300..400 => Err(HttpError::Elsewhere(status)),
-                _ => Err(HttpError::Status(status, excerpt(&body))),
-            };
-        }
-        if read == 0 || answer.len() > ANSWER_BYTES_MAX {
-            return Err(HttpError::Malformed);
-        }
-    }
-}
-
-/// The beginning of what a refusal says, for a person.
+/// The start of an error response, on one line.
 fn excerpt(body: &[u8]) -> String {
-    let text = String::from_utf8_lossy(&body[..body.len().min(200)]).into_owned();
-    let text = text.replace(|letter: char| letter.is_control(), " ");
-    if text.trim().is_empty() {
-        text
-    } else {
-        format!(": {}", text.trim())
-    }
-}
-
-/// Status and content of an answer; twice nothing if it is none, once if more is to come.
-#[expect(clippy::option_option, reason = "documented")]
-fn split(answer: &[u8], is_end: bool) -> Option<Option<(u16, Vec<u8>)>> {
-    let mut places = answer.windows(END.len()).take(HEAD_BYTES_MAX);
-    let Some(end) = places.position(|place| place == END) else {
-        return (answer.len() < HEAD_BYTES_MAX).then_some(None);
-    };
-    let head = std::str::from_utf8(&answer[..end]).ok()?;
-    let body = &answer[end + END.len()..];
-    let mut lines = head.split("\r\n");
-    let status = lines.next()?.strip_prefix("HTTP/1.")?.split(' ').nth(1)?;
-    let status = status.parse().ok()?;
-    let (mut length, mut is_chunked) = (None, false);
-    for (name, value) in lines.filter_map(|line| line.split_once(':')) {
-        match name.to_ascii_lowercase().as_str() {
-            "content-length" => length = Some(value.trim().parse::<usize>().ok()?),
-            "transfer-encoding" => is_chunked = value.trim().eq_ignore_ascii_case("chunked"),
-            _ => {}
-        }
-    }
-    let body = match length {
-        _ if is_chunked && answer.ends_with(END) => joined(body)?,
-        _ if is_chunked => None,
-        Some(length) => body.get(..length).map(<[u8]>::to_vec),
-        None => is_end.then(|| body.to_vec()),
-    };
-    Some(body.map(|body| (status, body)))
-}
-
-/// The pieces of a content in one; twice nothing if they are none, once if more is to come.
-#[expect(clippy::option_option, reason = "documented")]
-fn joined(mut rest: &[u8]) -> Option<Option<Vec<u8>>> {
-    let mut all = Vec::new();
-    loop {
-        let Some(end) = rest.windows(2).position(|two| two == b"\r\n") else {
-            return Some(None);
-        };
-        let length = std::str::from_utf8(&rest[..end]).ok()?.split(';').next()?;
-        let length = usize::from_str_radix(length.trim(), 16).ok()?;
-        if length == 0 {
-            return Some(Some(all));
-        }
-        let from = end + 2;
-        let to = from.checked_add(length)?;
-        let Some(piece) = rest.get(from..to).filter(|_| rest.len() >= to + 2) else {
-            return Some(None);
-        };
-        all.extend_from_slice(piece);
-        rest = &rest[to + 2..];
+    let text = String::from_utf8_lossy(&body[..body.len().min(EXCERPT_BYTES)]);
+    match text.replace(char::is_control, " ").trim() {
+        "" => String::new(),
+        text => format!(": {text}"),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
     use super::*;
 
     #[test]
-    fn addresses_are_read_as_providers_give_them() {
-        for (text, has_tls, host, port, path) in [
-            (
-                "https://id.example.org/keys",
-                true,
-                "id.example.org",
-                443,
-                "/keys",
-            ),
-            ("http://127.0.0.1:8080", false, "127.0.0.1", 8080, "/"),
-            ("HTTPS://[::1]:1?a=b#c", true, "[::1]", 1, "/?a=b"),
-            ("http://[::1]/x", false, "[::1]", 80, "/x"),
+    fn urls_are_validated() {
+        for (text, expected) in [
+            ("https://id.example.org/keys", "https://id.example.org/keys"),
+            ("http://127.0.0.1:8080", "http://127.0.0.1:8080/"),
+            ("HTTPS://[::1]:1?a=b", "https://[::1]:1/?a=b"),
         ] {
-            let url = Url::read(text).unwrap();
-            let read = (url.has_tls, &*url.host, url.port, &*url.path);
-            assert_eq!(read, (has_tls, host, port, path), "{text}");
+            assert_eq!(parse_url(text).unwrap().as_str(), expected);
         }
         for text in ["", "file:///etc/keys", "ftp://a/b", "id.example.org/keys"] {
-            assert_eq!(Url::read(text), Err(UrlError::Scheme), "{text}");
+            assert_eq!(parse_url(text), Err(UrlError::Scheme), "{text}");
         }
         for text in [
             "https://",
@@ -307,32 +228,49 @@ mod tests {
             "http://u@h/",
             "http://a/b c",
         ] {
-            assert_eq!(Url::read(text), Err(UrlError::Host), "{text}");
+            assert_eq!(parse_url(text), Err(UrlError::Host), "{text}");
         }
     }
 
-    #[test]
-    fn an_answer_is_whole_when_it_says_so_or_ends() {
-        let whole = |text: &str, is_end| split(text.as_bytes(), is_end);
-        let found = |status, body: &str| Some(Some((status, body.as_bytes().to_vec())));
-        let sized = "HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nabc";
-        assert_eq!(whole(sized, false), found(200, "abc"));
-        assert_eq!(whole(&sized[..sized.len() - 1], false), Some(None));
-        assert_eq!(whole("HTTP/1.1 200", false), Some(None));
-        let open = "HTTP/1.0 404 Not Found\r\nServer: x\r\n\r\nabc";
-        assert_eq!(whole(open, false), Some(None));
-        assert_eq!(whole(open, true), found(404, "abc"));
-        let pieces = "HTTP/1.1 200 OK\r\nTransfer-Encoding: Chunked\r\n\r\n2;x=y\r\nab\r\n1\r\nc\r\n0\r\n\r\n";
-        assert_eq!(whole(pieces, false), found(200, "abc"));
-        let cut = &pieces[..pieces.len() - 8];
-        assert_eq!(whole(cut, false), Some(None));
-        for text in [
-            "SSH-2.0\r\n\r\n",
-            "HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n",
-            "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nno number\r\n\r\n",
-            &"x".repeat(HEAD_BYTES_MAX),
+    /// The request that a server receives, and the result of its `response`.
+    async fn get(response: &str) -> (String, Result<Vec<u8>, HttpError>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let server = Server::at(&url, || Err(String::new())).unwrap();
+        let serve = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut request = String::new();
+            while !request.ends_with("\r\n\r\n") {
+                request.push(stream.read_u8().await.unwrap().into());
+            }
+            let _closed = stream.write_all(response.as_bytes()).await;
+            request
+        };
+        tokio::join!(serve, server.get())
+    }
+
+    #[tokio::test]
+    async fn a_key_set_is_accepted_under_its_own_media_type() {
+        let (request, body) = get("HTTP/1.0 200 OK\r\n\r\nabc").await;
+        assert!(request.contains("Accept: application/json, application/jwk-set+json\r\n"));
+        assert_eq!(body.unwrap(), b"abc");
+    }
+
+    #[tokio::test]
+    async fn bad_responses_are_errors() {
+        let large = format!("HTTP/1.0 200 OK\r\n\r\nx{}", "x".repeat(RESPONSE_BYTES_MAX));
+        for (response, expected) in [
+            (&*large, "exceeds 1 MiB"),
+            ("SSH-2.0\r\n\r\n", "not HTTP"),
+            (
+                "HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\na",
+                "incomplete",
+            ),
+            ("HTTP/1.0 302 Found\r\nLocation: /x\r\n\r\n", "not followed"),
+            ("HTTP/1.0 404 Not Found\r\n\r\na\nb", "status 404: a b"),
         ] {
-            assert_eq!(whole(text, true), None, "{text}");
+            let error = get(response).await.1.unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Where the token comes from that a login shows: a file, or somebody who makes one for a name and its password.
+//! The source of an OAUTHBEARER token: a file, or an endpoint for the client credentials grant.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -49,7 +49,7 @@ impl TokenSource {
         };
         let address = get(ENDPOINT).ok_or_else(|| {
             format!(
-                "OAUTHBEARER needs a token: set {ENDPOINT} to whoever makes it, or to file:PATH"
+                "OAUTHBEARER needs a token: set {ENDPOINT} to the provider's token endpoint, or to file:PATH"
             )
         })?;
         if let Some(path) = address.strip_prefix("file:") {
@@ -61,8 +61,9 @@ impl TokenSource {
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect();
         let maker = Server::at(address, || trust(&own));
-        let maker = maker.map_err(|error| format!("{ENDPOINT} is {address}: {error}"))?;
-        let missing = |name: &str| format!("a token is made for somebody: set {name}");
+        let maker = maker.map_err(|error| format!("cannot use {ENDPOINT}: {error}"))?;
+        let missing =
+            |name: &str| format!("the token request needs client credentials: set {name}");
         let id = find(&ID).ok_or_else(|| missing(ID[0]))?;
         let secret = find(&SECRET).ok_or_else(|| missing(SECRET[0]))?;
         let scope = find(&SCOPE).map(|scope| format!("&scope={}", encoded(&scope)));
@@ -82,7 +83,7 @@ impl TokenSource {
             Self::File(path) => {
                 let text = std::fs::read_to_string(path);
                 let text = text.map_err(|error| {
-                    format!("the token {} cannot be read: {error}", path.display())
+                    format!("cannot read token file {}: {error}", path.display())
                 })?;
                 Ok(text.trim().to_owned())
             }
@@ -92,12 +93,13 @@ impl TokenSource {
                 form,
             } => {
                 let made = maker.post_form(authorization, form).await;
-                let made = made.map_err(|error| format!("{ENDPOINT}: {error}"))?;
+                let made = made
+                    .map_err(|error| format!("the token request to {ENDPOINT} failed: {error}"))?;
                 let made: serde_json::Value = serde_json::from_slice(&made).unwrap_or_default();
                 let token = made.get("access_token").and_then(|token| token.as_str());
                 token
                     .map(str::to_owned)
-                    .ok_or_else(|| format!("{ENDPOINT} answers without an access_token"))
+                    .ok_or_else(|| format!("the response from {ENDPOINT} has no access_token"))
             }
         }
     }

@@ -32,10 +32,14 @@ impl Login {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JaasError {
     /// `;` or `}` is missing, or a value.
-    #[error("it ends inside of a login module: write Module required key=\"value\";")]
+    #[error(
+        "the JAAS configuration ends inside a login module: write Module required key=\"value\";"
+    )]
     Unfinished,
     /// Something else stands where one word is due.
-    #[error("word {0} of it is not in its place: write Module required key=\"value\";")]
+    #[error(
+        "syntax error at token {0} of the JAAS configuration: write Module required key=\"value\";"
+    )]
     Misplaced(usize),
     /// `required` or one of its kind is missing.
     #[error(

@@ -9,10 +9,10 @@ use regex::{Captures, Regex};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MappingError {
     /// It is no rule.
-    #[error("{0} is no rule: write RULE:PATTERN/REPLACEMENT/ or DEFAULT")]
+    #[error("invalid principal mapping rule {0}: write RULE:PATTERN/REPLACEMENT/ or DEFAULT")]
     Rule(String),
     /// Its pattern is none.
-    #[error("the pattern {0} cannot be used")]
+    #[error("invalid or unsupported regular expression {0}")]
     Pattern(String),
 }
 

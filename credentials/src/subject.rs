@@ -1,8 +1,12 @@
-//! Who a certificate is for: its subject as Java writes it (RFC 2253), which is what Kafka's access rules name.
+//! A certificate's subject as Java formats it (RFC 2253): the principal name in Kafka's ACLs.
 
 use std::fmt::Write;
 
-/// Types of names that have a word; all others are said by their numbers.
+use x509_parser::asn1_rs::{Any, FromDer, Tag};
+use x509_parser::certificate::X509CertificateParser;
+use x509_parser::nom::Parser;
+
+/// Attribute types that have a keyword; all others appear as OIDs.
 const WORDS: [(&[u8], &str); 9] = [
     (&[0x55, 4, 3], "CN"),
     (&[0x55, 4, 6], "C"),
@@ -21,104 +25,57 @@ const WORDS: [(&[u8], &str); 9] = [
     ),
 ];
 
-/// Tags of DER.
-const INTEGER: u8 = 0x02;
-const OBJECT: u8 = 0x06;
-const SEQUENCE: u8 = 0x30;
-const SET: u8 = 0x31;
-const VERSION: u8 = 0xA0;
-
-/// Tags of text: UTF-8, printable, T.61, IA5, general, universal, BMP.
+/// Identifier octets of strings: UTF-8, printable, T.61, IA5, general, universal, BMP.
 const TEXTS: [u8; 7] = [12, 19, 20, 22, 27, 28, 30];
 
-/// An element, and what follows it.
-struct Element<'a> {
-    tag: u8,
-    content: &'a [u8],
-    whole: &'a [u8],
-    rest: &'a [u8],
-}
-
-impl<'a> Element<'a> {
-    fn first(of: &'a [u8]) -> Option<Self> {
-        let (&tag, behind) = of.split_first()?;
-        let (&first, behind) = behind.split_first()?;
-        let (length, behind) = if first < 0x80 {
-            (usize::from(first), behind)
-        } else {
-            let (length, behind) = behind.split_at_checked(usize::from(first & 0x7F))?;
-            if length.len() > 4 {
-                return None;
-            }
-            let length = length
-                .iter()
-                .fold(0, |length, &byte| length << 8 | usize::from(byte));
-            (length, behind)
-        };
-        let (content, rest) = behind.split_at_checked(length)?;
-        Some(Self {
-            tag,
-            content,
-            whole: &of[..of.len() - rest.len()],
-            rest,
-        })
-    }
-
-    fn expect(of: &'a [u8], tag: u8) -> Option<Self> {
-        Self::first(of).filter(|found| found.tag == tag)
-    }
-
-    fn all(of: &'a [u8], tag: u8) -> Option<Vec<Self>> {
-        let (mut all, mut left) = (Vec::new(), of);
-        while !left.is_empty() {
-            let element = Self::expect(left, tag)?;
-            left = element.rest;
-            all.push(element);
-        }
-        Some(all)
-    }
-}
-
-/// The subject of a certificate in DER; nothing if it is none.
+/// The subject of a certificate in DER; `None` if the certificate is malformed.
 #[must_use]
 pub fn subject(certificate: &[u8]) -> Option<String> {
-    let certificate = Element::expect(certificate, SEQUENCE)?;
-    let fields = Element::expect(certificate.content, SEQUENCE)?.content;
-    let version = Element::expect(fields, VERSION);
-    let number = Element::expect(version.map_or(fields, |version| version.rest), INTEGER)?;
-    let algorithm = Element::expect(number.rest, SEQUENCE)?;
-    let issuer = Element::expect(algorithm.rest, SEQUENCE)?;
-    let validity = Element::expect(issuer.rest, SEQUENCE)?;
-    let subject = Element::expect(validity.rest, SEQUENCE)?;
+    let mut parser = X509CertificateParser::new().with_deep_parse_extensions(false);
+    let (_, certificate) = parser.parse(certificate).ok()?;
+    // The parsed name omits malformed attributes, which could give two subjects one principal.
+    let (_, subject) = Any::from_der(certificate.subject().as_raw()).ok()?;
     let mut names = Vec::new();
-    for set in Element::all(subject.content, SET)? {
-        let parts = Element::all(set.content, SEQUENCE)?;
-        let parts: Option<Vec<String>> = parts.iter().map(|part| name(part.content)).collect();
-        names.push(parts?.join("+"));
+    for set in contents(subject.data, Tag::Set)? {
+        let attributes = contents(set, Tag::Sequence)?.into_iter().map(attribute);
+        names.push(attributes.collect::<Option<Vec<_>>>()?.join("+"));
     }
     names.reverse();
     Some(names.join(","))
 }
 
-fn name(part: &[u8]) -> Option<String> {
-    let kind = Element::expect(part, OBJECT)?;
-    let value = Element::first(kind.rest)?;
-    let word = WORDS.iter().find(|(known, _)| *known == kind.content);
+/// The contents of consecutive elements, all of which must have `tag`.
+fn contents(mut der: &[u8], tag: Tag) -> Option<Vec<&[u8]>> {
+    let mut all = Vec::new();
+    while !der.is_empty() {
+        let (rest, element) = Any::from_der(der).ok()?;
+        all.push((element.tag() == tag).then_some(element.data)?);
+        der = rest;
+    }
+    Some(all)
+}
+
+fn attribute(der: &[u8]) -> Option<String> {
+    let (der, kind) = Any::from_der(der).ok()?;
+    let kind = (kind.tag() == Tag::Oid).then_some(kind.data)?;
+    let (rest, value) = Any::from_der(der).ok()?;
+    let encoded = der.strip_suffix(rest)?;
+    let word = WORDS.iter().find(|(known, _)| *known == kind);
     if let Some((_, word)) = word
-        && TEXTS.contains(&value.tag)
+        && TEXTS.contains(encoded.first()?)
     {
-        let text = escaped(&String::from_utf8_lossy(value.content));
+        let text = escaped(&String::from_utf8_lossy(value.data));
         return Some(format!("{word}={text}"));
     }
-    let mut text = word.map_or_else(|| numbers(kind.content), |(_, word)| (*word).to_owned());
+    let mut text = word.map_or_else(|| numbers(kind), |(_, word)| (*word).to_owned());
     text.push_str("=#");
-    for byte in value.whole {
+    for byte in encoded {
         write!(text, "{byte:02x}").ok()?;
     }
     Some(text)
 }
 
-/// An object's numbers, with dots between them.
+/// An OID in dotted form. The library's form is wrong from 2.40 on.
 fn numbers(content: &[u8]) -> String {
     let mut all: Vec<u64> = Vec::new();
     let mut number = 0_u64;

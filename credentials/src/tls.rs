@@ -45,16 +45,16 @@ pub struct Demands {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TlsError {
     /// A key that the library does not take.
-    #[error("{0}: RSA keys have 2048 to 4096 bits, others lie on P-256, P-384 or are Ed25519")]
+    #[error("{0}: supported keys are RSA with 2048 to 4096 bits, P-256, P-384 and Ed25519")]
     Key(String),
     /// Nothing that was asked for is there.
-    #[error("none of {0} is served; there are: {1}")]
+    #[error("none of {0} is supported; choose from {1}")]
     Nothing(String, String),
     /// Certificates are asked for that nobody could vouch for.
-    #[error("clients are to show a certificate, and there is no truststore to know it by")]
+    #[error("client authentication (mTLS) needs a truststore; set ssl.truststore.location")]
     NoTruststore,
     /// A certificate of the truststore.
-    #[error("a certificate of the truststore cannot be used: {0}")]
+    #[error("invalid certificate in the truststore: {0}")]
     Trusted(String),
 }
 
@@ -243,6 +243,19 @@ pub fn client(
         None => builder.with_no_client_auth(),
     };
     Ok(Arc::new(config))
+}
+
+/// A client configuration that rejects every server, for libraries that require one even for plaintext.
+///
+/// # Panics
+/// Never: the provider supports TLS 1.3.
+#[must_use]
+pub fn trusting_nothing() -> ClientConfig {
+    ClientConfig::builder_with_provider(provider())
+        .with_protocol_versions(&[&TLS13])
+        .expect("ring supports TLS 1.3")
+        .with_root_certificates(RootCertStore::empty())
+        .with_no_client_auth()
 }
 
 /// Takes a server that is in the truststore itself, as Java does, and any name if nobody cares.

@@ -81,12 +81,10 @@ impl std::fmt::Debug for KeySet {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeySetError {
     /// Another document.
-    #[error("it is no set of keys (JWKS): {0}")]
+    #[error("invalid JWKS: {0}")]
     Foreign(String),
     /// It has none that could be used.
-    #[error(
-        "it has no key for signatures with RSA, P-256, P-384 or Ed25519: {0} keys are of other kinds"
-    )]
+    #[error("the JWKS has no RSA, P-256, P-384 or Ed25519 signing key ({0} unsupported keys)")]
     Nothing(usize),
 }
 
@@ -107,7 +105,8 @@ impl KeySet {
         let value: Value = serde_json::from_slice(json)
             .map_err(|error| KeySetError::Foreign(error.to_string()))?;
         let keys = value.get("keys").and_then(Value::as_array);
-        let keys = keys.ok_or_else(|| KeySetError::Foreign("it has no `keys`".to_owned()))?;
+        let keys =
+            keys.ok_or_else(|| KeySetError::Foreign("the `keys` array is missing".to_owned()))?;
         let usable = keys.iter().filter_map(|key| Key::read(key.as_object()?));
         let usable: Vec<Key> = usable.collect();
         if usable.is_empty() {
@@ -153,7 +152,7 @@ impl KeySet {
             .filter(|key| key.algorithm.is_none_or(|only| only == algorithm))
             .peekable();
         if fitting.peek().is_none() {
-            return Err(TokenError::Key(said(id.unwrap_or("without a name"))));
+            return Err(TokenError::Key(said(id.unwrap_or("(no kid)"))));
         }
         let signature = decode(parts.signature).ok_or(TokenError::Malformed)?;
         let signed = parts.signed.as_bytes();
@@ -326,30 +325,30 @@ pub struct Bearer {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// No token of three parts.
-    #[error("it is no signed token")]
+    #[error("the token is not a well-formed JWT")]
     Malformed,
     /// It has a signature, and nobody could tell whose.
-    #[error("it is signed, and only tokens without a signature are taken here")]
+    #[error("the token is signed, but this listener accepts only unsecured tokens")]
     Signed,
     /// None of the list.
     #[error(
-        "it is signed with {0}, and RS, PS and ES with 256 and 384, RS512, PS512 and EdDSA are taken"
+        "unsupported token algorithm {0}; use RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 or EdDSA"
     )]
     Algorithm(String),
     /// Whoever made it is not known.
-    #[error("the key {0} is not among those of sasl.oauthbearer.jwks.endpoint.url")]
+    #[error("the signing key {0} is not in the JWKS at sasl.oauthbearer.jwks.endpoint.url")]
     Key(String),
     /// Somebody else made it, or changed it.
-    #[error("its signature is wrong")]
+    #[error("the token's signature is invalid")]
     Signature,
     /// It is over, or has not begun.
-    #[error("it is not valid at this time: {0}")]
+    #[error("the token {0}")]
     Time(&'static str),
     /// It is for others, or by others.
-    #[error("its {0} is {1}, which {2} does not have")]
+    #[error("the token's {0} is {1}, which does not match {2}")]
     Other(&'static str, String, &'static str),
     /// A claim that is missing or is something else.
-    #[error("its {0} says nothing that could be used")]
+    #[error("the token's {0} claim is missing or invalid")]
     Claim(String),
 }
 
@@ -373,13 +372,13 @@ impl Expected {
             return Err(missing("iat"));
         }
         if now_ms.saturating_sub(self.skew_ms) >= ends {
-            return Err(TokenError::Time("it has ended"));
+            return Err(TokenError::Time("has expired"));
         }
         if begins.is_some_and(|begins| now_ms.saturating_add(self.skew_ms) < begins) {
-            return Err(TokenError::Time("it has not begun"));
+            return Err(TokenError::Time("is not valid yet"));
         }
         if made.max(begins).is_some_and(|begins| ends < begins) {
-            return Err(TokenError::Time("it ends before it begins"));
+            return Err(TokenError::Time("expires before it becomes valid"));
         }
         let issuer = text(claims, "iss").unwrap_or("missing");
         if (self.issuer.as_ref()).is_some_and(|expected| expected != issuer) {

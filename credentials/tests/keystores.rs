@@ -110,7 +110,7 @@ fn a_listener_that_cannot_be_is_refused() {
     });
     assert_eq!(
         found.to_string(),
-        "none of TLSv1.1 is served; there are: TLSv1.3, TLSv1.2"
+        "none of TLSv1.1 is supported; choose from TLSv1.3, TLSv1.2"
     );
     let ciphers = vec!["TLS_RSA_WITH_AES_128_CBC_SHA".to_owned()];
     let found = made(Demands {

@@ -115,7 +115,7 @@ impl Tokens {
         }
         for (key, known) in [(HANDLER, HANDLERS), (VALIDATOR, VALIDATORS)] {
             if let Some(class) = get(key).filter(|class| !known.contains(class)) {
-                let why = format!("{class} is not served, and it would decide who comes in");
+                let why = format!("the authentication class {class} is not supported");
                 let remedy = format!("use {}, or remove it", known[0]);
                 return Err(own.problem_of(MECHANISM, key, &why, &remedy));
             }
@@ -124,8 +124,8 @@ impl Tokens {
         let needed = |key: &str, free: &str| {
             let found = get(key);
             if found.is_none() && get(free) != Some("true") {
-                let why = "a token that was made for others would let its owner in";
-                let remedy = format!("set it, or {free}=true if everybody with a token may come");
+                let why = "without it, tokens issued for other services would be accepted";
+                let remedy = format!("set it, or {free}=true to skip this check");
                 return Err(own.problem_of(MECHANISM, key, why, &remedy));
             }
             Ok(found.unwrap_or_default())
@@ -210,8 +210,8 @@ impl Tokens {
 fn number(own: &Own<'_>, key: &str) -> Result<u32, Problem> {
     let text = own.of(MECHANISM, key).unwrap_or_default();
     let number = text.parse::<u64>().map_err(|_error| {
-        let why = format!("{text} is no number of this kind");
-        own.problem_of(MECHANISM, key, &why, "use a whole number from 0 on")
+        let why = format!("{text} is not a valid number");
+        own.problem_of(MECHANISM, key, &why, "use a non-negative integer")
     })?;
     Ok(u32::try_from(number).unwrap_or(u32::MAX))
 }
@@ -219,28 +219,32 @@ fn number(own: &Own<'_>, key: &str) -> Result<u32, Problem> {
 /// Where the keys are, and those that are there at the start.
 fn place(own: &Own<'_>, options: &Options) -> Result<(Place, KeySet), Problem> {
     let Some(url) = own.of(MECHANISM, KEYS) else {
-        let why =
-            "tokens are known by the keys of whoever makes them, and nothing says where these are";
+        let why = "OAUTHBEARER needs a JWKS to verify token signatures";
         let remedy = format!(
-            "set it to the provider's key set (jwks_uri), or to file:PATH; for tests, {HANDLER}={CREDULOUS} lets everybody in who says a name"
+            "set it to the provider's key set (jwks_uri), or to file:PATH; for tests, {HANDLER}={CREDULOUS} accepts unsigned tokens for any principal"
         );
         return Err(own.problem_of(MECHANISM, KEYS, why, &remedy));
     };
     if let Some(path) = url.strip_prefix("file:") {
         let path = PathBuf::from(path.strip_prefix("//").unwrap_or(path));
         let keys = read(&path).map_err(|why| {
-            own.problem_of(MECHANISM, KEYS, &why, "put the provider's key set there")
+            own.problem_of(
+                MECHANISM,
+                KEYS,
+                &why,
+                "save the provider's JWKS in that file",
+            )
         })?;
         return Ok((Place::File(path), keys));
     }
     let server = Server::at(url, || trust(options)).map_err(|error| match error {
         UrlError::Trust(why) => {
-            let remedy = "set it to `OAuthBearerLoginModule required ssl.truststore.location=\"FILE\";`, with whom to trust";
+            let remedy = "set it to `OAuthBearerLoginModule required ssl.truststore.location=\"FILE\";`, naming the provider's CA certificate";
             own.problem(&own.named(JAAS), &why, remedy)
         }
         UrlError::Scheme | UrlError::Host => {
-            let why = format!("it is no address of a key set: {error}");
-            let remedy = "use the provider's own (jwks_uri), or file:PATH";
+            let why = format!("invalid JWKS URL: {error}");
+            let remedy = "use the provider's jwks_uri, or file:PATH";
             own.problem_of(MECHANISM, KEYS, &why, remedy)
         }
     })?;
@@ -265,7 +269,7 @@ fn unsigned(own: &Own<'_>, options: &Options) -> Result<Tokens, Problem> {
     let skew = option("AllowableClockSkewMs").unwrap_or("0");
     let skew = skew.parse::<u32>().map_err(|_error| {
         let why = format!("{UNSIGNED}ValidatorAllowableClockSkewMs is {skew}");
-        own.problem(JAAS, &why, "use a whole number from 0 on")
+        own.problem(JAAS, &why, "use a non-negative integer")
     })?;
     let scopes = option("RequiredScope").unwrap_or_default();
     let expected = Expected {

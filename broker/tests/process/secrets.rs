@@ -128,7 +128,7 @@ fn no_message_repeats_a_secret() {
         (
             "PLAINTEXT",
             inline(pem("PRIVATE KEY", "\n")),
-            "line 3 is no setting",
+            "line 3 is an unknown setting",
         ),
         (
             "PLAINTEXT",
@@ -148,7 +148,7 @@ fn no_message_repeats_a_secret() {
         (
             "SASL_PLAINTEXT",
             format!("{oauth}=htps://user:{SECRET}@127.0.0.1/"),
-            "no address of a key set",
+            "invalid JWKS URL",
         ),
     ] {
         let dir = tempfile::tempdir().unwrap();

@@ -214,13 +214,13 @@ fn a_token_of_the_provider_lets_its_owner_in_and_new_keys_are_fetched() {
     let settings = [&RULES[..], &[&*url]].concat();
     let (broker, door) = start(&dir.path().join("data"), &settings);
     let says = |what: &str| becomes(|| broker.said().contains(what));
-    assert!(says("it answered with status 503"));
+    assert!(says("responded with status 503"));
     provider.say("302 Found", &json!({}));
-    assert!(says("which is not followed"));
+    assert!(says("(status 302) is not followed"));
     provider.say("200 OK", &old.keys());
 
     let person = Person::new(&broker, door, dir.path());
-    assert!(says("the keys of tokens are there"));
+    assert!(says("JWKS loaded"));
     let (is_in, said) = person.create_with(&old.token("alice", 600), "one");
     assert!(is_in, "{said}");
     for (token, why) in [
@@ -281,7 +281,7 @@ fn keys_may_be_in_a_file_and_tokens_without_a_signature_have_to_be_asked_for() {
     let listeners = format!("listeners=SASL_PLAINTEXT://127.0.0.1:{door}");
     let refused = Broker::start_on(&data, door, &[&RULES[..], &[&*listeners]].concat());
     let said = refused.err().unwrap();
-    assert!(said.contains("nothing says where these are"), "{said}");
+    assert!(said.contains("OAUTHBEARER needs a JWKS"), "{said}");
 
     let asked = "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=OAuthBearerLoginModule required unsecuredLoginStringClaim_sub=\"node\";";
     let (broker, door) = start(&data, &[&RULES[..], &[asked]].concat());
@@ -291,7 +291,7 @@ fn keys_may_be_in_a_file_and_tokens_without_a_signature_have_to_be_asked_for() {
     assert!(
         broker
             .said()
-            .contains("tokens are taken without a signature")
+            .contains("OAUTHBEARER accepts unsigned tokens")
     );
 }
 

@@ -60,7 +60,7 @@ pub(super) fn open(
             2 => contents.others.push(reader.certificate(version)?),
             _ => {
                 return Err(KeystoreError::Damaged(format!(
-                    "an entry of the unknown kind {tag}"
+                    "unknown JKS entry type {tag}"
                 )));
             }
         }
@@ -69,7 +69,7 @@ pub(super) fn open(
 }
 
 fn short() -> KeystoreError {
-    KeystoreError::Damaged("it ends too early".to_owned())
+    KeystoreError::Damaged("unexpected end of file".to_owned())
 }
 
 struct Reader<'a>(&'a [u8]);

@@ -1,19 +1,10 @@
-//! The certificates that a system trusts, where its distribution keeps them.
+//! The system's CA certificates.
 
 use rustls::pki_types::CertificateDer;
 
-use super::trusted;
-
-/// The certificates that this machine's system trusts; none if it has no list of them.
+/// The system's CA certificates, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`; `None` if there are none.
 #[must_use]
 pub fn of_this_machine() -> Option<Vec<CertificateDer<'static>>> {
-    const FILES: [&str; 3] = [
-        "/etc/ssl/certs/ca-certificates.crt",
-        "/etc/pki/tls/certs/ca-bundle.crt",
-        "/etc/ssl/cert.pem",
-    ];
-    let mut found = FILES
-        .iter()
-        .filter_map(|file| trusted(&std::fs::read(file).ok()?, None).ok());
-    found.next()
+    // One unreadable file must not hide the others.
+    Some(rustls_native_certs::load_native_certs().certs).filter(|found| !found.is_empty())
 }

@@ -41,25 +41,25 @@ impl std::fmt::Debug for Passwords<'_> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeystoreError {
     /// Its first bytes are those of no store.
-    #[error("it is no keystore: neither PEM nor PKCS12 nor JKS")]
+    #[error("unknown keystore format; expected PEM, PKCS12 or JKS")]
     Unknown,
     /// The password opens nothing.
-    #[error("its password is wrong, or it is damaged")]
+    #[error("the store's password is wrong, or the store is corrupt")]
     Password,
     /// A key is encrypted, and nobody said with what.
-    #[error("its key needs a password (ssl.key.password)")]
+    #[error("the private key is encrypted; set ssl.key.password")]
     NoPassword,
     /// The key's own password opens nothing.
-    #[error("the password of its key is wrong (ssl.key.password)")]
+    #[error("cannot decrypt the private key; check ssl.key.password")]
     KeyPassword,
     /// It ends too early, or says what cannot be.
-    #[error("it is damaged: {0}")]
+    #[error("the store is corrupt: {0}")]
     Damaged(String),
     /// Nothing to prove who one is.
-    #[error("there is no private key in it")]
+    #[error("the keystore contains no private key")]
     NoKey,
     /// Nothing to know others by.
-    #[error("there is no certificate in it")]
+    #[error("the store contains no certificate")]
     NoCertificate,
 }
 

@@ -60,7 +60,7 @@ fn encrypted(bytes: &[u8]) -> Result<Option<Vec<u8>>, KeystoreError> {
     let damaged = |why: &str| KeystoreError::Damaged(why.to_owned());
     let rest = &text[begin + ENCRYPTED.len()..];
     let end = rest.find(ENCRYPTED_END);
-    let body = &rest[..end.ok_or_else(|| damaged("a key has no end"))?];
+    let body = &rest[..end.ok_or_else(|| damaged("the private key has no END line"))?];
     // The name of a plain key has the other reader take the same base64.
     let plain = format!("-----BEGIN PRIVATE KEY-----{body}-----END PRIVATE KEY-----\n");
     let key = PrivatePkcs8KeyDer::from_pem_slice(plain.as_bytes());
