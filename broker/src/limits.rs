@@ -311,33 +311,8 @@ pub(crate) const TIER_AHEAD: usize = 3;
 /// Bytes read at a time while a segment is looked at.
 pub(crate) const TIER_COPY_BYTES: usize = 1 << 20;
 
-/// The bucket's server takes a connection in this time, or counts as gone.
-pub(crate) const TIER_CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
-
-/// The bucket's server says or takes something in this time, or counts as gone.
-pub(crate) const TIER_SILENCE_MAX: Duration = Duration::from_secs(30);
-
-/// What is sent and what comes back goes at least so fast, 64 KB/s, or the server counts as gone: one that gives a byte from time to time holds
-/// up nobody for ever.
-pub(crate) const TIER_BYTES_PER_MS: u64 = 64;
-
-/// Bytes of an answer's headers, and of one line of them: eight times what servers give.
-pub(crate) const TIER_HEAD_BYTES_MAX: u64 = 64 << 10;
-
-/// Bytes that are read of a segment and sent at a time.
-pub(crate) const TIER_SEND_BYTES: usize = 64 << 10;
-
-/// A connection that nobody used for so long is given up: servers close theirs after 5 s and more.
-pub(crate) const TIER_IDLE_MAX: Duration = Duration::from_secs(4);
-
 /// Bytes of the object that names all others of a partition: 1.2 million segments.
 pub(crate) const TIER_NAMES_BYTES_MAX: u64 = 64 << 20;
-
-/// Bytes of what the bucket's server says of a refusal.
-pub(crate) const TIER_TROUBLE_BYTES_MAX: u64 = 16 << 10;
-
-/// Bytes of one page of a list: 1,000 names of up to 1 KiB, with what stands around them.
-pub(crate) const TIER_LIST_BYTES_MAX: u64 = 4 << 20;
 
 /// A failed copy is tried again after this time first.
 pub(crate) const TIER_RETRY_MIN: Duration = Duration::from_millis(500);

@@ -52,7 +52,7 @@ pub(crate) fn start(options: &StartOptions) -> ExitCode {
 }
 
 /// Where the system puts all memory into huge pages, a 64 KiB buffer is resident as 2 MiB, but memory has to
-/// follow what clients send (docs/NON_OBVIOUS.md). Where it gives them to those who ask, the buffers of
+/// follow what clients send (docs/internals/pitfalls.md). Where it gives them to those who ask, the buffers of
 /// direct writes do.
 fn keep_small_pages() {
     let policy = std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled");
@@ -60,7 +60,7 @@ fn keep_small_pages() {
         return;
     }
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::debug!(%error, "huge pages stay on");
+        tracing::debug!(%error, "cannot disable transparent huge pages");
     }
 }
 
@@ -74,6 +74,7 @@ fn variables() -> impl Iterator<Item = (String, String)> {
 
 fn run(options: &StartOptions, clock: Clock) -> anyhow::Result<()> {
     let config = BrokerConfig::load(options, variables())?;
+    crate::tiered::check_settings_supported(config.static_configs())?;
     for folder in config.unused_data().iter().chain(config.further_data()) {
         refuse_foreign(folder)?;
     }
@@ -81,7 +82,7 @@ fn run(options: &StartOptions, clock: Clock) -> anyhow::Result<()> {
     let is_upgraded = predates_class_check(config.data());
     config.unsupported_classes().check(is_upgraded)?;
     if let Err(error) = become_ordinary(config.data()) {
-        tracing::warn!("this node goes on as a superuser: {error}");
+        tracing::warn!("cannot drop privileges, continuing as root: {error}");
     }
     for notice in &config.report().notices {
         tracing::warn!("{notice}");
@@ -127,6 +128,7 @@ fn run(options: &StartOptions, clock: Clock) -> anyhow::Result<()> {
         )
     })?;
     thalweg_cluster::snapshot::check_start(&mut shard)?;
+    crate::tiered::check_data_supported(&mut shard, config.node_id())?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .max_blocking_threads(COLD_READERS_MAX)
@@ -193,7 +195,7 @@ async fn serve(
     let failure = match failure {
         Some(why) => Some(why),
         None => {
-            tracing::info!("stopping: the log is brought to its files");
+            tracing::info!("stopping: transferring leadership and writing a checkpoint");
             // Without a disk that would never end.
             tokio::select! {
                 () = services.shut_down() => None,
@@ -202,7 +204,7 @@ async fn serve(
         }
     };
     if let Some(why) = failure {
-        anyhow::bail!("{why}; nothing was acknowledged that is not on disk");
+        anyhow::bail!("{why}; all acknowledged records are on disk");
     }
     tracing::info!("stopped");
     Ok(())

@@ -10,10 +10,10 @@ use thalweg_replica::{TierChange, TierStatus};
 use tokio::time::sleep;
 
 use super::cache::{Kept, Key};
+use super::digest::sha256;
 use super::list::{List, Object};
 use super::pack::{Packed, pack};
 use super::read::checksum;
-use super::sign::sha256;
 use super::{TierError, Tiered, names};
 use crate::limits::TIER_AGREEMENT_LOOK;
 
@@ -42,7 +42,7 @@ impl Tiered {
         self.counts.failed_copies.count();
         let waiting = self.partitions.bytes_to_tier();
         let what = format!(
-            "older records of {} stay on this node's disk until they can be copied, {} MB of all topics by now",
+            "tiered storage upload of {} failed, so its segments stay on the local disk ({} MB pending for all topics)",
             status.topic_name,
             waiting / 1_000_000
         );

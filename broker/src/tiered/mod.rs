@@ -6,7 +6,7 @@
 mod bucket;
 mod cache;
 mod copy;
-mod http;
+mod digest;
 mod index;
 mod list;
 mod names;
@@ -16,7 +16,6 @@ mod read;
 mod removed;
 mod restored;
 mod schedule;
-mod sign;
 mod threads;
 mod times;
 mod trouble;
@@ -34,6 +33,7 @@ use thalweg_replica::AccessError;
 use tokio::task::{JoinHandle, spawn_local};
 
 use self::bucket::{Bucket, BucketError};
+pub(crate) use self::bucket::{check_data_supported, check_settings_supported};
 use self::cache::{Cache, Key};
 use self::copy::Led;
 use self::ownership::Ownership;
@@ -52,13 +52,13 @@ use crate::partition::Partitions;
 /// Why older records cannot be read or copied now.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum TierError {
-    #[error("this node has no bucket: see thalweg.tiered.s3.bucket")]
+    #[error("tiered storage has no bucket: set thalweg.tiered.s3.bucket")]
     NoBucket,
     #[error("{0}")]
     Bucket(Arc<BucketError>),
     #[error("{name} in the bucket is damaged: {why}")]
     Damaged { name: String, why: String },
-    #[error("records here cannot be read: {0}")]
+    #[error("cannot read the local log: {0}")]
     Local(String),
     #[error(
         "{0} in the bucket is newer than this data directory: restore the objects from the same backup, under their own thalweg.tiered.s3.prefix (docs/tiered-storage.md)"
@@ -71,9 +71,9 @@ pub(crate) enum TierError {
     #[error("this node only reads the bucket until it can read or create {0}")]
     Marker(String),
     /// Another replica leads by now, or the partition is gone.
-    #[error("the partition is no longer led here")]
+    #[error("this node is no longer the partition's leader")]
     NotLed,
-    #[error("no thread can be started")]
+    #[error("cannot start a thread")]
     NoThread,
 }
 
@@ -208,9 +208,9 @@ impl Tiered {
             next_number: Cell::new(0),
             loading: RefCell::default(),
             failed: RefCell::default(),
-            copy_trouble: Trouble::new("older records are copied to the bucket again"),
-            read_trouble: Trouble::new("records are fetched from the bucket again"),
-            removal_trouble: Trouble::new("objects are deleted from the bucket again"),
+            copy_trouble: Trouble::new("tiered storage uploads succeed again"),
+            read_trouble: Trouble::new("tiered storage downloads succeed again"),
+            removal_trouble: Trouble::new("tiered storage deletions succeed again"),
             removals: tokio::sync::Notify::new(),
             counts: Counts::default(),
         })
@@ -237,7 +237,7 @@ impl Tiered {
 
     fn note_not_removed(&self, error: &TierError) {
         self.counts.failed_removals.count();
-        let what = "records that were deleted stay in the bucket for now";
+        let what = "failed to delete objects from tiered storage; retrying";
         self.removal_trouble.say(what, error);
     }
 

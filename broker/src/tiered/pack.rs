@@ -10,8 +10,8 @@ use thalweg_model::batch::{BatchHeader, HEADER_BYTES, StoredBatch};
 use thalweg_model::{Offset, Timestamp};
 
 use super::TierError;
+use super::digest::hex;
 use super::index::{Index, Piece};
-use super::sign::hex;
 use crate::limits::{TIER_COPY_BYTES, TIER_PIECE_BYTES};
 
 /// An object that is ready to be sent.

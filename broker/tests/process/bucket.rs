@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::Duration;
 
+use base64ct::{Base64, Encoding};
 use ring::digest::{SHA256, digest};
 
 /// What the server does with requests.
@@ -34,6 +35,9 @@ pub(crate) enum Mood {
 #[derive(Debug, Default)]
 struct State {
     objects: BTreeMap<String, Vec<u8>>,
+    /// The parts of open multipart uploads, by key.
+    uploads: BTreeMap<String, BTreeMap<String, Vec<u8>>>,
+    access_key: String,
     mood: Mood,
     /// Objects that were asked for.
     reads: usize,
@@ -47,11 +51,11 @@ pub(crate) struct Bucket {
     port: u16,
 }
 
-struct Request {
-    method: String,
-    path: String,
-    query: String,
-    headers: BTreeMap<String, String>,
+pub(crate) struct Request {
+    pub(crate) method: String,
+    pub(crate) path: String,
+    pub(crate) query: String,
+    pub(crate) headers: BTreeMap<String, String>,
     body: Vec<u8>,
 }
 
@@ -59,7 +63,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn receive(stream: &mut BufReader<TcpStream>) -> Option<Request> {
+pub(crate) fn receive(stream: &mut BufReader<TcpStream>) -> Option<Request> {
     let mut line = String::new();
     stream.read_line(&mut line).ok()?;
     let mut words = line.split(' ');
@@ -78,6 +82,11 @@ fn receive(stream: &mut BufReader<TcpStream>) -> Option<Request> {
     let mut body = vec![0; length];
     stream.read_exact(&mut body).ok()?;
     let (path, query) = target.split_once('?').unwrap_or((&target, ""));
+    // A request to a proxy has an absolute URL.
+    let path = match path.strip_prefix("http://") {
+        Some(rest) => &rest[rest.find('/')?..],
+        None => path,
+    };
     Some(Request {
         method,
         path: path.to_owned(),
@@ -95,6 +104,7 @@ impl Bucket {
             state: Arc::default(),
             port,
         };
+        bucket.accept_only("someone");
         let serving = bucket.clone();
         thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
@@ -109,7 +119,7 @@ impl Bucket {
     pub(crate) fn settings(&self) -> Vec<String> {
         vec![
             "remote.log.storage.system.enable=true".to_owned(),
-            format!("thalweg.tiered.s3.endpoint=http://127.0.0.1:{}", self.port),
+            format!("thalweg.tiered.s3.endpoint={}", self.url()),
             "thalweg.tiered.s3.bucket=older".to_owned(),
             "thalweg.tiered.s3.prefix=kafka/".to_owned(),
             "thalweg.tiered.s3.access.key=someone".to_owned(),
@@ -117,6 +127,23 @@ impl Bucket {
             "remote.log.manager.task.interval.ms=50".to_owned(),
             "log.retention.check.interval.ms=50".to_owned(),
         ]
+    }
+
+    pub(crate) fn url(&self) -> String {
+        format!("http://127.0.0.1:{}", self.port)
+    }
+
+    /// Replaces the valid access key; an empty one stands for unsigned requests.
+    pub(crate) fn accept_only(&self, access_key: &str) {
+        self.state().access_key = access_key.to_owned();
+    }
+
+    pub(crate) fn access_key(&self) -> String {
+        self.state().access_key.clone()
+    }
+
+    pub(crate) fn open_uploads(&self) -> usize {
+        self.state().uploads.len()
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -191,9 +218,10 @@ impl Bucket {
                 | Mood::Silent
                 | Mood::Nonsense => {}
             }
-            let (status, body) = self.answer(&request, mood);
+            let mut headers = "etag: \"0\"\r\n".to_owned();
+            let (status, body) = self.answer(&request, mood, &mut headers);
             let head = format!(
-                "HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n",
+                "HTTP/1.1 {status}\r\n{headers}content-length: {}\r\n\r\n",
                 body.len()
             );
             if out.write_all(head.as_bytes()).is_err() || out.write_all(&body).is_err() {
@@ -202,18 +230,30 @@ impl Bucket {
         }
     }
 
-    fn answer(&self, request: &Request, mood: Mood) -> (&'static str, Vec<u8>) {
+    fn answer(
+        &self,
+        request: &Request,
+        mood: Mood,
+        headers: &mut String,
+    ) -> (&'static str, Vec<u8>) {
         if mood == Mood::Nonsense {
             return ("200 OK", b"<html>Who are you?</html>".to_vec());
         }
         let refusal = |code: &str| format!("<Error><Code>{code}</Code></Error>").into_bytes();
         let shown = request.headers.get("authorization");
-        if !shown.is_some_and(|shown| shown.contains("Credential=someone/")) {
+        let key = self.access_key();
+        let credential = format!("Credential={key}/");
+        if !shown.map_or(key.is_empty(), |shown| {
+            !key.is_empty() && shown.contains(&credential)
+        }) {
             return ("403 Forbidden", refusal("AccessDenied"));
         }
         let is_full = mood == Mood::Full && request.method == "PUT";
         if is_full || mood == Mood::Refuses {
             return ("503 Service Unavailable", refusal("SlowDown"));
+        }
+        if request.path == "/older" {
+            return ("200 OK", listed(&self.state(), &request.query));
         }
         let Some(name) = request.path.strip_prefix("/older/") else {
             return ("404 Not Found", refusal("NoSuchBucket"));
@@ -221,19 +261,39 @@ impl Bucket {
         let mut state = self.state();
         match &*request.method {
             "PUT" => {
-                let sum = hex(digest(&SHA256, &request.body).as_ref());
-                if request.headers["x-amz-content-sha256"] != sum {
+                let sum = digest(&SHA256, &request.body);
+                if shown.is_some() && request.headers["x-amz-content-sha256"] != hex(sum.as_ref()) {
                     return ("400 Bad Request", refusal("XAmzContentSHA256Mismatch"));
                 }
-                state.objects.insert(name.to_owned(), request.body.clone());
+                // A bucket with Object Lock requires a checksum.
+                let checksum = request.headers.get("x-amz-checksum-sha256");
+                if checksum != Some(&Base64::encode_string(sum.as_ref())) {
+                    return ("400 Bad Request", refusal("InvalidRequest"));
+                }
+                match state.uploads.get_mut(name) {
+                    Some(parts) => parts.insert(request.query.clone(), request.body.clone()),
+                    None => state.objects.insert(name.to_owned(), request.body.clone()),
+                };
                 ("200 OK", Vec::new())
+            }
+            "POST" if request.query.starts_with("uploads") => {
+                state.uploads.insert(name.to_owned(), BTreeMap::new());
+                ("200 OK", b"<R><UploadId>1</UploadId></R>".to_vec())
+            }
+            "POST" => {
+                let parts: Vec<_> = state.uploads.remove(name).unwrap().into_values().collect();
+                state.objects.insert(name.to_owned(), parts.concat());
+                ("200 OK", b"<R><ETag>0</ETag></R>".to_vec())
+            }
+            "DELETE" if request.query.starts_with("uploadId") => {
+                state.uploads.remove(name);
+                ("204 No Content", Vec::new())
             }
             "DELETE" if mood == Mood::DeniesDelete => ("403 Forbidden", refusal("AccessDenied")),
             "DELETE" => {
                 state.objects.remove(name);
                 ("204 No Content", Vec::new())
             }
-            "GET" if name.is_empty() => ("200 OK", listed(&state, &request.query)),
             "GET" => {
                 state.reads += 1;
                 let Some(object) = state.objects.get(name) else {
@@ -243,6 +303,12 @@ impl Bucket {
                 let (from, last) = range.split_once('-').unwrap();
                 let (from, last): (usize, usize) = (from.parse().unwrap(), last.parse().unwrap());
                 let part = &object[from..object.len().min(last + 1)];
+                let (last, size) = (from + part.len() - 1, object.len());
+                // Some servers do so when the range covers the whole object.
+                if part.len() == size {
+                    return ("200 OK", part.to_vec());
+                }
+                headers.push_str(&format!("content-range: bytes {from}-{last}/{size}\r\n"));
                 ("206 Partial Content", part.to_vec())
             }
             other => panic!("{other} is not what a bucket is asked"),
@@ -264,14 +330,19 @@ fn listed(state: &State, query: &str) -> Vec<u8> {
     let page: Vec<&String> = names.by_ref().take(2).collect();
     let mut text = "<ListBucketResult>".to_owned();
     for name in &page {
-        text.push_str(&format!("<Contents><Key>{name}</Key></Contents>"));
-    }
-    if names.next().is_some() {
-        let last = page.last().unwrap();
+        let size = state.objects[*name].len();
         text.push_str(&format!(
-            "<NextContinuationToken>{last}</NextContinuationToken>"
+            "<Contents><Key>{name}</Key><Size>{size}</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
         ));
     }
+    // The last page has an empty token, as some servers send it.
+    let token = page
+        .last()
+        .filter(|_| names.next().is_some())
+        .map_or("", |last| last);
+    text.push_str(&format!(
+        "<NextContinuationToken>{token}</NextContinuationToken>"
+    ));
     text.push_str("</ListBucketResult>");
     text.into_bytes()
 }

@@ -7,6 +7,7 @@
 )]
 
 mod authorization;
+#[cfg(feature = "tiered-storage")]
 mod bucket;
 mod chain_state;
 mod chains;
@@ -17,6 +18,8 @@ mod dashboards;
 mod debug;
 mod device;
 mod directories;
+#[cfg(not(feature = "tiered-storage"))]
+mod edge;
 mod faults;
 mod fenced;
 mod fluvio;
@@ -26,6 +29,7 @@ mod hostile;
 mod import;
 mod internal_retention;
 mod kill_nine;
+mod manual;
 mod member;
 mod memory;
 mod metrics;
@@ -43,6 +47,7 @@ mod slow;
 mod soak;
 mod start;
 mod streams;
+#[cfg(feature = "tiered-storage")]
 mod tiered;
 mod time_limit;
 mod tokens;

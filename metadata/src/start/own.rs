@@ -42,22 +42,22 @@ const OWN: &[OwnSetting] = &[
     OwnSetting {
         name: CREATE_TOPICS,
         default: "",
-        meaning: "Topics that a start makes if they are not there, with commas between them: `NAME:PARTITIONS:REPLICAS`, and `:compact` or `:delete` behind it for the cleanup policy. `KAFKA_CREATE_TOPICS` is another name for it.",
+        meaning: "Topics to create at the start, separated by commas: `NAME:PARTITIONS:REPLICAS`, optionally followed by `:compact` or `:delete`. `KAFKA_CREATE_TOPICS` is an alias.",
     },
     OwnSetting {
         name: FLUVIO_ADMIN,
         default: "",
-        meaning: "Address at which Fluvio's clients begin, as `HOST:PORT`; it is what their profile names. Empty: none, unless the data listener is set. `thalweg start --fluvio` means `127.0.0.1:9003`.",
+        meaning: "`HOST:PORT` of the Fluvio admin listener (SC), which client profiles name. Empty: none, unless the data listener is set. `thalweg start --fluvio` means `127.0.0.1:9003`.",
     },
     OwnSetting {
         name: FLUVIO_ADVERTISED,
         default: "",
-        meaning: "Where Fluvio's clients reach the data listener, as `HOST:PORT`. Empty: under the address at which they began, at the data listener's port.",
+        meaning: "Advertised `HOST:PORT` of the Fluvio data listener. Empty: the address that the client connected to, with the data listener's port.",
     },
     OwnSetting {
         name: FLUVIO_DATA,
         default: "",
-        meaning: "Address at which Fluvio's clients read and write, as `HOST:PORT`. Empty: port 9010 beside the admin listener, if there is one. `thalweg start --fluvio` means `127.0.0.1:9010`.",
+        meaning: "`HOST:PORT` of the Fluvio data listener (SPU). Empty: port 9010 beside the admin listener, if there is one. `thalweg start --fluvio` means `127.0.0.1:9010`.",
     },
     OwnSetting {
         name: IGNORE_SECURITY_CLASSES,
@@ -67,42 +67,57 @@ const OWN: &[OwnSetting] = &[
     OwnSetting {
         name: METRICS_LISTENER,
         default: "127.0.0.1:9644",
-        meaning: "Address of the HTTP door of `/metrics`, `/livez` and `/readyz`, as `HOST:PORT`; in the images `0.0.0.0:9644`. Empty or `0`: there is none. A door that was asked for and cannot be opened stops the start; the default gives way with a notice, so that two nodes fit on one machine.",
+        meaning: "Address of the HTTP listener for `/metrics`, `/livez` and `/readyz`, as `HOST:PORT`; in the images `0.0.0.0:9644`. Empty or `0`: disabled. If the address is taken, an explicit setting stops the start, and the default only logs a warning.",
     },
     OwnSetting {
         name: tiered::CACHE_BYTES,
         default: "67108864",
-        meaning: "Memory for records that were fetched from the bucket of tiered storage, 8388608 or more.",
+        meaning: "Size of the cache for records fetched from tiered storage, at least 8388608.",
     },
     OwnSetting {
         name: tiered::ACCESS_KEY,
         default: "",
-        meaning: "Access key for the bucket. Empty: that of the variables `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`.",
+        meaning: "S3 access key. Empty: use another [source of credentials](tiered-storage.md#credentials).",
     },
     OwnSetting {
         name: tiered::BUCKET,
         default: "",
-        meaning: "Bucket for older records of topics with `remote.storage.enable=true`, if `remote.log.storage.system.enable` is on; see [tiered-storage.md](tiered-storage.md).",
+        meaning: "S3 bucket for topics with `remote.storage.enable=true`. Needs `remote.log.storage.system.enable=true`; see [tiered-storage.md](tiered-storage.md).",
     },
     OwnSetting {
         name: tiered::CA_FILE,
         default: "",
-        meaning: "File with the certificates (PEM) of those whom the node believes to be the bucket's server. Empty: the system's, or those in the file that the variable `SSL_CERT_FILE` names.",
+        meaning: "PEM file with the CA certificates of the S3 endpoint. Empty: those in `SSL_CERT_FILE`, or the system's.",
+    },
+    OwnSetting {
+        name: tiered::CHECKSUM,
+        default: "true",
+        meaning: "Whether uploads carry `x-amz-checksum-sha256`. Object Lock buckets need it; set `false` for a server that rejects it.",
+    },
+    OwnSetting {
+        name: tiered::CREDENTIALS_FILE,
+        default: "",
+        meaning: "AWS shared credentials file, read for every request. The profile is `AWS_PROFILE`, or `default`.",
     },
     OwnSetting {
         name: tiered::ENDPOINT,
         default: "",
-        meaning: "The S3 server, as `http://HOST:PORT` or `https://HOST`. A bucket needs one; there is no default.",
+        meaning: "S3 endpoint, as `http://HOST:PORT` or `https://HOST`. Required with a bucket.",
+    },
+    OwnSetting {
+        name: tiered::INSTANCE_METADATA,
+        default: "",
+        meaning: "URL of the instance metadata service (IMDSv2) that provides the instance role's credentials. Empty: it is never contacted.",
     },
     OwnSetting {
         name: tiered::PATH_STYLE,
         default: "true",
-        meaning: "Whether the bucket's name stands in the path of an address; `false` puts it before the host.",
+        meaning: "`true` for path-style requests, `false` for virtual-hosted-style requests.",
     },
     OwnSetting {
         name: tiered::PREFIX,
         default: "",
-        meaning: "What the names of all objects begin with, as in `kafka/`.",
+        meaning: "Prefix of all object keys, such as `kafka/`.",
     },
     OwnSetting {
         name: tiered::REGION,
@@ -112,7 +127,7 @@ const OWN: &[OwnSetting] = &[
     OwnSetting {
         name: tiered::SECRET_KEY,
         default: "",
-        meaning: "Secret key for the bucket; never shown.",
+        meaning: "S3 secret key; never shown.",
     },
 ];
 

@@ -21,6 +21,12 @@ pub(super) const SECRET_KEY: &str = "thalweg.tiered.s3.secret.key";
 pub(super) const PATH_STYLE: &str = "thalweg.tiered.s3.path.style";
 /// Whom the node believes.
 pub(super) const CA_FILE: &str = "thalweg.tiered.s3.ca.file";
+/// An AWS shared credentials file.
+pub(super) const CREDENTIALS_FILE: &str = "thalweg.tiered.s3.credentials.file";
+/// The instance metadata service, which is used only if this names it.
+pub(super) const INSTANCE_METADATA: &str = "thalweg.tiered.s3.instance.metadata.endpoint";
+/// Whether uploads carry a checksum header.
+pub(super) const CHECKSUM: &str = "thalweg.tiered.s3.checksum";
 /// Memory for what was fetched.
 pub(super) const CACHE_BYTES: &str = "thalweg.tiered.cache.bytes";
 
@@ -56,6 +62,12 @@ pub struct TieredSettings {
     pub path_style: bool,
     /// A file with certificates of those whom the node believes; none for the system's.
     pub ca_file: Option<String>,
+    /// An AWS shared credentials file.
+    pub credentials_file: Option<String>,
+    /// The URL of the instance metadata service; none if it must not be used.
+    pub instance_metadata_endpoint: Option<String>,
+    /// Whether uploads carry `x-amz-checksum-sha256`.
+    pub checksum: bool,
     /// Most bytes in memory of what was fetched.
     pub cache_bytes: usize,
 }
@@ -86,9 +98,9 @@ pub fn tiered_settings(settings: &Settings) -> Result<Option<TieredSettings>, Ve
         .find_map(|scheme| endpoint.strip_prefix(scheme));
     if host.is_none_or(|host| host.is_empty() || host.contains(['/', '?', '@', ' '])) {
         let why = if endpoint.is_empty() {
-            "there is a bucket, and nothing says where its server is"
+            "a bucket is configured without an endpoint"
         } else {
-            "it is no address of a server"
+            "invalid S3 endpoint URL"
         };
         problem(
             ENDPOINT,
@@ -103,27 +115,29 @@ pub fn tiered_settings(settings: &Settings) -> Result<Option<TieredSettings>, Ve
     if !plain(bucket) || bucket.contains('/') {
         problem(
             BUCKET,
-            "it is no name of a bucket",
+            "invalid bucket name",
             "write letters, digits, dots and dashes",
         );
     }
     let prefix = settings.get(PREFIX).unwrap_or_default();
-    if !plain(prefix) || prefix.starts_with('/') || prefix.contains("..") {
+    // URLs drop a `.` segment, so objects would be stored under other keys than are listed.
+    let has_dots = prefix.contains("..") || format!("/{prefix}").contains("/./");
+    if !plain(prefix) || prefix.starts_with('/') || has_dots {
         problem(
             PREFIX,
-            "names of objects cannot begin with it",
-            "write letters, digits and slashes, as in kafka/",
+            "invalid object key prefix",
+            "write letters, digits and slashes, without . or .. segments, as in kafka/",
         );
     }
     let keys = match (given(settings, ACCESS_KEY), given(settings, SECRET_KEY)) {
         (Some(access), Some(secret)) => Some((access.to_owned(), Secret(secret.to_owned()))),
         (None, None) => None,
         (Some(_), None) => {
-            problem(ACCESS_KEY, "there is no secret key to it", "set both");
+            problem(ACCESS_KEY, "the secret key is missing", "set both");
             None
         }
         (None, Some(_)) => {
-            problem(SECRET_KEY, "there is no access key to it", "set both");
+            problem(SECRET_KEY, "the access key is missing", "set both");
             None
         }
     };
@@ -132,18 +146,17 @@ pub fn tiered_settings(settings: &Settings) -> Result<Option<TieredSettings>, Ve
     if cache_bytes.is_none() {
         problem(
             CACHE_BYTES,
-            "it is no number of bytes, or fewer than 8388608",
+            "expected a number of bytes, at least 8388608",
             "leave it out for 64 MiB",
         );
     }
-    let path_style = settings.get(PATH_STYLE).unwrap_or_default().trim();
-    if !is_true(path_style) && !path_style.eq_ignore_ascii_case("false") {
-        problem(
-            PATH_STYLE,
-            "it is neither true nor false",
-            "write one of them",
-        );
-    }
+    let [path_style, checksum] = [PATH_STYLE, CHECKSUM].map(|key| {
+        let text = settings.get(key).unwrap_or_default().trim();
+        if !is_true(text) && !text.eq_ignore_ascii_case("false") {
+            problem(key, "invalid boolean", "write true or false");
+        }
+        is_true(text)
+    });
     if !problems.is_empty() {
         return Err(problems);
     }
@@ -153,7 +166,10 @@ pub fn tiered_settings(settings: &Settings) -> Result<Option<TieredSettings>, Ve
         region,
         prefix: prefix.to_owned(),
         keys,
-        path_style: is_true(path_style),
+        path_style,
+        checksum,
+        credentials_file: given(settings, CREDENTIALS_FILE).map(str::to_owned),
+        instance_metadata_endpoint: given(settings, INSTANCE_METADATA).map(str::to_owned),
         ca_file: given(settings, CA_FILE).map(str::to_owned),
         cache_bytes: cache_bytes.unwrap_or(CACHE_BYTES_MIN),
     }))
@@ -232,6 +248,8 @@ mod tests {
             (SECRET_KEY, "x"),
             (CACHE_BYTES, "1"),
             (PATH_STYLE, "maybe"),
+            (CHECKSUM, "sha1"),
+            (PREFIX, "./x"),
         ] {
             let server = (ENDPOINT, "http://s3:9000");
             let all = settings(&[(SYSTEM, "true"), (BUCKET, "b"), server, (key, value)]);

@@ -61,13 +61,15 @@ pub(super) struct OwnSetting {
 
 /// The settings of `metadata/src/start/own.rs`.
 pub(super) fn own_settings() -> Result<Vec<OwnSetting>> {
-    let source = super::read("metadata/src/start/own.rs")?;
+    let source =
+        super::read("metadata/src/start/own.rs")? + &super::read("metadata/src/start/tiered.rs")?;
     let name = Regex::new(r#"const ([A-Z_]+): &str = "([^"]+)";"#)?;
     let names: BTreeMap<String, String> = name
         .captures_iter(&source)
         .map(|found| (found[1].to_owned(), found[2].to_owned()))
         .collect();
-    let entry = Regex::new(r#"name: ([A-Z_]+),\s+default: "([^"]*)",\s+meaning: "([^"]+)""#)?;
+    let entry =
+        Regex::new(r#"name: (?:\w+::)?([A-Z_]+),\s+default: "([^"]*)",\s+meaning: "([^"]+)""#)?;
     let found = entry.captures_iter(&source).map(|found| {
         Some(OwnSetting {
             name: names.get(&found[1])?.clone(),
@@ -110,8 +112,17 @@ pub(super) fn topic_settings_in_use() -> Result<BTreeSet<String>> {
         }
     }
     used.retain(|setting| !WITHOUT_EFFECT.contains(&setting.as_str()));
-    // Read by its name, with the topic's partitions.
-    used.insert("leader.replication.throttled.replicas".to_owned());
+    // These have no field of their own.
+    used.extend(
+        [
+            "leader.replication.throttled.replicas",
+            "local.retention.bytes",
+            "local.retention.ms",
+            "remote.log.copy.disable",
+            "remote.log.delete.on.disable",
+        ]
+        .map(str::to_owned),
+    );
     Ok(used)
 }
 
@@ -145,6 +156,7 @@ mod tests {
     #[test]
     fn own_settings_are_read() {
         let own = own_settings().unwrap();
+        assert!(own.iter().any(|own| own.name == "thalweg.tiered.s3.bucket"));
         let door = own
             .iter()
             .find(|own| own.name == "thalweg.metrics.listener");

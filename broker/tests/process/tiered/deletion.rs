@@ -192,7 +192,7 @@ fn a_fresh_copy_only_reads_the_bucket_until_it_is_made_the_owner() {
     let drill = start(&copy, &bucket);
     fill(&mut drill.connect(), 80, 160);
     assert_all_there(&mut drill.connect(), 0, 160);
-    assert_refuses(&drill, "pending for all topics");
+    assert_refuses(&drill, "pending for all topics)");
     done(&drill, &["topic", "delete", TOPIC], b"");
     assert_refuses(&drill, "failed to delete objects");
     assert_all_there(&mut broker.connect(), 0, 80);
@@ -213,7 +213,7 @@ fn a_fresh_copy_only_reads_the_bucket_until_it_is_made_the_owner() {
     let snapshot = start(&backup, &bucket);
     assert!(becomes(|| snapshot
         .said()
-        .contains("by now: this data directory is a copy")));
+        .contains("all topics): this data directory is a copy")));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Older records in a bucket: readers notice nothing, and nothing is lost whatever the bucket does.
 
 mod deletion;
+mod s3;
 
 use std::time::Duration;
 
@@ -174,9 +175,9 @@ fn a_bucket_that_does_not_do_what_it_should_costs_nothing_but_room() {
         assert_all_there(&mut client, 0, end + 60);
     }
     let said = broker.said();
-    let told = "older records of events stay on this node's disk until they can be copied";
+    let told = "tiered storage upload of events failed, so its segments stay on the local disk";
     assert!(
-        said.contains(told) && said.contains("503 SlowDown"),
+        said.contains(told) && said.contains("503 Service Unavailable: SlowDown"),
         "{said}"
     );
 }
@@ -190,7 +191,9 @@ fn uploads_go_on_while_deletes_are_denied() {
     assert_eq!(create(&mut client, SMALL), 0);
     fill(&mut client, 0, 120);
     assert!(becomes(|| offset_at(&mut client, EARLIEST_LOCAL) > 80));
-    assert!(becomes(|| broker.said().contains("403 AccessDenied")));
+    assert!(becomes(|| broker
+        .said()
+        .contains("403 Forbidden: AccessDenied")));
     bucket.set(Mood::Well);
     assert!(becomes(|| bucket.is_tidy()), "{:?}", bucket.all());
     assert_all_there(&mut client, 0, 120);
@@ -265,7 +268,7 @@ fn who_reads_records_that_cannot_be_fetched_is_told_so_and_gets_them_later() {
     };
     let refused = ErrorCode::KafkaStorageError.code();
     assert!(becomes(|| code(&mut client) == refused));
-    let told = "records cannot be fetched from the bucket";
+    let told = "tiered storage download failed";
     assert!(becomes(|| broker.said().contains(told)));
     bucket.set(Mood::Well);
     let first = |client: &mut Client| client.read_some(TOPIC, 0, 0).unwrap_or_default();
