@@ -1,6 +1,14 @@
 #!/usr/bin/env bash
-# Builds the binary and puts it where cargo keeps programs, which is in the path of whoever has Rust.
+# Builds thalweg and installs it in cargo's bin directory.
+#   scripts/install.sh [--edge] [OPTIONS OF CARGO INSTALL]    --edge leaves out tiered storage
 set -euo pipefail
 cd "$(dirname "$0")/.."
 scripts/setup.sh build
-cargo install --locked --path broker "$@"
+options=(--locked --path broker)
+for option in "$@"; do
+    if [ "$option" = --edge ]; then
+        option=--no-default-features
+    fi
+    options+=("$option")
+done
+cargo install "${options[@]}"

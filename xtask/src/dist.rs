@@ -1,4 +1,4 @@
-//! `cargo xtask dist`: the binary that is shipped, static and small.
+//! `cargo xtask dist [--edge]`: the static binary, its release archive and the archive's checksum.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,17 +8,23 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::paths;
 
-/// The promise of the README; the budget with everything that is planned is 37 MB.
-const BYTES_MAX: usize = 37_000_000;
+/// The size limit of the edge build.
+const EDGE_BYTES_MAX: usize = 37_000_000;
 
 /// Entry point of the command. Prints the binary's path last, so that scripts can take it.
-pub(crate) fn run() -> Result<()> {
+pub(crate) fn run(args: &[String]) -> Result<()> {
+    let is_edge = match args {
+        [] => false,
+        [flag] if flag == "--edge" => true,
+        _ => bail!("usage: cargo xtask dist [--edge]"),
+    };
     let target = format!("{}-unknown-linux-musl", std::env::consts::ARCH);
     rustup(&target)?;
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let status = Command::new(cargo)
         .args(["build", "--profile", "dist", "--target", &target])
         .args(["--package", "thalweg-broker", "--bin", "thalweg"])
+        .args(is_edge.then_some("--no-default-features"))
         .current_dir(paths::workspace_root())
         .status()
         .context("cannot run cargo")?;
@@ -27,9 +33,14 @@ pub(crate) fn run() -> Result<()> {
         "the build ended with {status}; if it found no compiler for C, musl-gcc is in Debian's package musl-tools"
     );
     let built = paths::target_dir().join(&target).join("dist/thalweg");
-    let binary = check(&built).with_context(|| built.display().to_string())?;
-    println!("{} bytes of at most {BYTES_MAX}, static", binary.len());
-    println!("{}", place(&built)?.display());
+    let binary = fs::read(&built).with_context(|| built.display().to_string())?;
+    check(&binary, is_edge).with_context(|| built.display().to_string())?;
+    println!("{} bytes, static", binary.len());
+    let suffix = if is_edge { "-edge" } else { "" };
+    let name = format!("thalweg{suffix}-{}-{target}", env!("CARGO_PKG_VERSION"));
+    let folder = paths::target_dir().join("archives");
+    println!("{}", archive(&built, &folder, &name)?.display());
+    println!("{}", place(&built, suffix)?.display());
     Ok(())
 }
 
@@ -51,23 +62,53 @@ fn rustup(target: &str) -> Result<()> {
     }
 }
 
-fn check(path: &Path) -> Result<Vec<u8>> {
-    let binary = fs::read(path)?;
+fn check(binary: &[u8], is_edge: bool) -> Result<()> {
     ensure!(
-        binary.len() < BYTES_MAX,
-        "{} bytes, less than {BYTES_MAX} were promised",
+        !is_edge || binary.len() <= EDGE_BYTES_MAX,
+        "the edge build has {} bytes; the limit is {EDGE_BYTES_MAX}",
         binary.len()
     );
     ensure!(
-        !asks_for_loader(&binary)?,
-        "it asks for a dynamic loader: in an empty image it would not start"
+        !asks_for_loader(binary)?,
+        "the binary needs a dynamic loader and would not start in an empty image"
     );
-    Ok(binary)
+    Ok(())
+}
+
+/// Writes `NAME.tar.gz`, which unpacks to `NAME/`, and `NAME.tar.gz.sha256`. Returns the archive's path.
+fn archive(binary: &Path, folder: &Path, name: &str) -> Result<PathBuf> {
+    let staged = folder.join(name);
+    if staged.exists() {
+        fs::remove_dir_all(&staged)?;
+    }
+    fs::create_dir_all(&staged)?;
+    fs::copy(binary, staged.join("thalweg"))?;
+    for file in ["LICENSE", "README.md"] {
+        fs::copy(paths::workspace_root().join(file), staged.join(file))?;
+    }
+    let file = format!("{name}.tar.gz");
+    let args = ["--sort=name", "--owner=0", "--group=0", "-czf", &file, name];
+    output(folder, "tar", &args)?;
+    fs::remove_dir_all(staged)?;
+    let checksum = output(folder, "sha256sum", &[&file])?;
+    fs::write(folder.join(format!("{file}.sha256")), checksum)?;
+    Ok(folder.join(file))
+}
+
+fn output(folder: &Path, program: &str, args: &[&str]) -> Result<String> {
+    let output = Command::new(program)
+        .args(args)
+        .current_dir(folder)
+        .output();
+    let output = output.with_context(|| format!("cannot run {program}"))?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{program} failed: {errors}");
+    Ok(String::from_utf8(output.stdout)?)
 }
 
 /// Copies the binary to a folder of its own, which can be sent to an image builder as it is.
-fn place(built: &Path) -> Result<PathBuf> {
-    let folder = paths::target_dir().join("image");
+fn place(built: &Path, suffix: &str) -> Result<PathBuf> {
+    let folder = paths::target_dir().join(format!("image{suffix}"));
     fs::create_dir_all(folder.join("data"))?;
     let placed = folder.join("thalweg");
     fs::copy(built, &placed)?;
@@ -115,6 +156,26 @@ mod tests {
             binary[at..at + 4].copy_from_slice(&kind.to_le_bytes());
         }
         binary
+    }
+
+    #[test]
+    fn only_the_edge_build_has_a_size_limit() {
+        let mut binary = elf([1, 1]);
+        assert!(check(&binary, true).is_ok());
+        binary.extend(vec![0; EDGE_BYTES_MAX]);
+        assert!(check(&binary, true).is_err());
+        assert!(check(&binary, false).is_ok());
+    }
+
+    #[test]
+    fn the_archive_has_a_runnable_binary_and_matches_its_checksum() {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        archive(Path::new("/bin/echo"), folder, "t").unwrap();
+        output(folder, "sha256sum", &["--check", "t.tar.gz.sha256"]).unwrap();
+        let files = output(folder, "tar", &["-xvf", "t.tar.gz"]).unwrap();
+        assert_eq!(files, "t/\nt/LICENSE\nt/README.md\nt/thalweg\n");
+        output(folder, "test", &["-x", "t/thalweg"]).unwrap();
     }
 
     #[test]

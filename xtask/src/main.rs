@@ -37,9 +37,9 @@ const USAGE: &str = "usage: cargo xtask <command>
   bench-cluster  lose nodes of three beside Apache Kafka, print how long clients wait
   bench-replicated  three nodes of Apache Kafka and of Thalweg under load
   bench-scale  many partitions on three nodes: at rest, when one is killed or stopped, and when it starts again
-  check       run everything CI runs, or the steps that are named
+  check       run everything CI runs, or the named steps; --full adds the slow ones
   codegen     rewrite the generated sources of wire; --check fails when they are stale
-  dist        build the static binary that is shipped
+  dist        build the static binary and its release archive; --edge leaves out tiered storage
   docs        rewrite the pages about requests and settings; --check fails when they are stale
   fuzz        feed hostile bytes to every decoder, and requests to a broker beside a model: --seconds N --seed N [target]...
   history     check histories of clients, files with one operation a line in JSON
@@ -70,7 +70,7 @@ fn run() -> Result<()> {
         "bench-replicated" => bench::run_replicated(args),
         "bench-scale" => bench::run_scale(args),
         "check" => check::run(&args),
-        "dist" => dist::run(),
+        "dist" => dist::run(&args),
         "docs" => docs::run(&args),
         "fuzz" => fuzz::run(&args),
         "history" => history::run(&args),
