@@ -220,7 +220,10 @@ fn nobody_comes_in_without_a_signature_or_with_a_public_key_as_a_secret() {
     }
     let all = provider.keys().to_string();
     for (text, error) in [
-        ("[]", KeySetError::Foreign("it has no `keys`".to_owned())),
+        (
+            "[]",
+            KeySetError::Foreign("the `keys` array is missing".to_owned()),
+        ),
         (
             "{\"keys\": [{\"kty\": \"oct\"}, 5]}",
             KeySetError::Nothing(2),

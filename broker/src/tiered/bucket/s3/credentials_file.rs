@@ -55,7 +55,10 @@ fn parse(text: &str, profile: &str) -> Result<AwsCredential, String> {
         {
             let comment = [" #", " ;", "\t#", "\t;"].map(|start| value.find(start));
             let end = comment.into_iter().flatten().min().unwrap_or(value.len());
-            values.insert(key.trim().to_ascii_lowercase(), value[..end].trim());
+            values.insert(
+                key.trim().to_ascii_lowercase(),
+                value[..end].trim().trim_matches(['"', '\'']),
+            );
         }
     }
     let get = |key: &str| match values.get(key) {
@@ -73,7 +76,7 @@ fn parse(text: &str, profile: &str) -> Result<AwsCredential, String> {
 mod tests {
     use super::*;
 
-    const FILE: &str = "[other]\r\naws_session_token = x\r\n[ default ] ; note\r\nAWS_ACCESS_KEY_ID = id # note\r\n\
+    const FILE: &str = "[other]\r\naws_session_token = x\r\n[ default ] ; note\r\nAWS_ACCESS_KEY_ID = 'id' # note\r\n\
         #aws_access_key_id=old\r\naws_secret_access_key=a#b==";
 
     #[test]
