@@ -194,7 +194,7 @@ fn a_fresh_copy_only_reads_the_bucket_until_it_is_made_the_owner() {
     assert_all_there(&mut drill.connect(), 0, 160);
     assert_refuses(&drill, "pending for all topics)");
     done(&drill, &["topic", "delete", TOPIC], b"");
-    assert_refuses(&drill, "failed to delete objects");
+    assert_refuses(&drill, "from tiered storage; retrying");
     assert_all_there(&mut broker.connect(), 0, 80);
     broker.kill();
 
