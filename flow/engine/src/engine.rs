@@ -141,6 +141,28 @@ impl Engine {
         })
     }
 
+    /// Caches stored states, the smallest first, in about `bytes_max` of memory. An operator whose state is all cached
+    /// need not look new keys up in the store.
+    ///
+    /// # Panics
+    /// After the first push or epoch.
+    pub fn preload(&mut self, mut bytes_max: usize) -> Result<(), EngineError> {
+        assert!(self.now_ms.is_none(), "state is preloaded at the start");
+        let mut operators: Vec<_> = self
+            .stages
+            .iter_mut()
+            .flat_map(|stage| &mut stage.keyed)
+            .collect();
+        operators.sort_by_key(|keyed| keyed.state_bytes);
+        for keyed in operators {
+            if (keyed.state_bytes as usize) < bytes_max {
+                keyed.preload(bytes_max).map_err(StoreError)?;
+                bytes_max = bytes_max.saturating_sub(keyed.cache_bytes());
+            }
+        }
+        Ok(())
+    }
+
     /// Measures the time spent in each operator. No result depends on this clock.
     pub fn measure_with(&mut self, clock: fn() -> Instant) {
         self.clock = Some(clock);

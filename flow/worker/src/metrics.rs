@@ -79,6 +79,9 @@ fn record(name: &str, status: &JobStatus) {
         counter!("thalweg_flow_operator_late_rows_total", &labels).absolute(operator.late_rows);
         gauge!("thalweg_flow_operator_cached_state_bytes", &labels)
             .set(operator.cache_bytes as f64);
+        gauge!("thalweg_flow_operator_state_bytes", &labels).set(operator.state_bytes as f64);
+        gauge!("thalweg_flow_operator_busy_ratio", &labels).set(operator.busy);
+        gauge!("thalweg_flow_operator_back_pressure_ratio", &labels).set(operator.back_pressure);
         if let Some(watermark) = operator.watermark {
             gauge!("thalweg_flow_operator_watermark_seconds", &labels)
                 .set(watermark as f64 / 1000.0);

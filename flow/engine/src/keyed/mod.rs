@@ -146,6 +146,27 @@ impl KeyedOperator {
         })
     }
 
+    pub(crate) fn preload(&mut self, mut bytes_max: usize) -> Result<(), String> {
+        for Shard {
+            index,
+            scope,
+            written,
+            ..
+        } in &mut self.shards
+        {
+            let owns = |key: &[u8]| self.shared.owner(key) == *index;
+            for cells in [&mut scope.cells, written] {
+                cells.preload(bytes_max, owns)?;
+                bytes_max = bytes_max.saturating_sub(cells.bytes);
+            }
+            scope
+                .sorted
+                .preload(bytes_max, self.shared.keys[0].len(), owns)?;
+            bytes_max = bytes_max.saturating_sub(scope.sorted.bytes);
+        }
+        Ok(())
+    }
+
     pub(crate) fn process(
         &mut self,
         events: Vec<Event>,

@@ -51,6 +51,29 @@ impl Cells {
         }
     }
 
+    /// Fills an empty cache with the keys that it `owns`, up to `bytes_max`.
+    pub(crate) fn preload(
+        &mut self,
+        bytes_max: usize,
+        owns: impl Fn(&[u8]) -> bool,
+    ) -> Result<(), String> {
+        self.backing.scan(&[], &[], |key, value| {
+            if owns(key) {
+                let cell = Cell {
+                    value: Bytes::from_slice(value),
+                    exists: true,
+                    dirty: false,
+                    stored: true,
+                };
+                self.bytes += ENTRY_BYTES + key.len() + value.len();
+                self.cache.insert(Bytes::from_slice(key), cell);
+            }
+            self.bytes <= bytes_max
+        })?;
+        self.backing.all_cached = self.bytes <= bytes_max;
+        Ok(())
+    }
+
     fn load(&mut self, key: &[u8]) -> Result<(), String> {
         if !self.backing.all_cached && !self.cache.contains_key(key) {
             let cell = self

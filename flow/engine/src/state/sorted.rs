@@ -1,5 +1,6 @@
 //! An ordered map for each key. The entries of one key are loaded together, so they must fit in memory.
 
+use flow_model::codec;
 use hashbrown::HashMap;
 
 use super::entries::{Entries, Entry};
@@ -10,7 +11,7 @@ const MEMBER_BYTES: usize = 112;
 
 struct Group {
     entries: Entries,
-    /// Whether the store has no further entries of the key.
+    /// Whether all stored entries of the key have been read.
     loaded: bool,
     dirty: bool,
 }
@@ -48,7 +49,7 @@ impl Sorted {
             self.bytes += ENTRY_BYTES + key.len();
             let group = Group {
                 entries: Entries::Few(Vec::new()),
-                loaded: self.backing.all_cached,
+                loaded: false,
                 dirty: false,
             };
             (Bytes::from_slice(key), group)
@@ -67,6 +68,26 @@ impl Sorted {
             entries.put(name, value, true);
             self.bytes += MEMBER_BYTES + name.len() + value.len();
         }
+    }
+
+    /// Fills an empty cache with the keys that it `owns`, up to `bytes_max`.
+    pub(crate) fn preload(
+        &mut self,
+        bytes_max: usize,
+        key_columns: usize,
+        owns: impl Fn(&[u8]) -> bool,
+    ) -> Result<(), String> {
+        self.backing.clone().scan(&[], &[], |full, value| {
+            let mut name = full;
+            (0..key_columns).for_each(|_| drop(codec::take(&mut name)));
+            let key = &full[..full.len() - name.len()];
+            if owns(key) {
+                self.adopt(key, name, value);
+            }
+            self.bytes <= bytes_max
+        })?;
+        self.backing.all_cached = self.bytes <= bytes_max;
+        Ok(())
     }
 
     fn load_all(&mut self, key: &[u8]) -> Result<(), String> {

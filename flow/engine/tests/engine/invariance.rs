@@ -64,7 +64,10 @@ fn output_does_not_depend_on_how_a_job_is_run() {
                 for rows in rows.chunks(rng.usize(1..8)) {
                     disturbed.push(table, rows);
                     match rng.u8(..12) {
-                        0 => disturbed.restart(rng.usize(1..5)),
+                        0 => {
+                            disturbed.restart(rng.usize(1..5));
+                            disturbed.engine.preload(1 << rng.u8(..22)).unwrap();
+                        }
                         1 => {
                             disturbed.flush();
                             disturbed.engine.evict(0);

@@ -172,30 +172,35 @@ impl Inputs {
     }
 
     /// Pushes a partition's next rows into the engine, and calls `pushed` with the size of each chunk.
+    /// Returns the time spent in the connector.
     pub(super) fn read(
         &mut self,
         (index, partition): (usize, usize),
         engine: &mut Engine,
         mut pushed: impl FnMut(&mut Engine, usize) -> Result<()>,
-    ) -> Result<()> {
+    ) -> Result<Duration> {
         let input = &mut self.0[index];
         let Some(source) = &mut input.source else {
-            return Ok(());
+            return Ok(Duration::ZERO);
         };
         let name = source.partition_name(partition).to_owned();
         let state = &mut input.partitions[partition];
+        let (started, mut downstream) = (clock::now(), Duration::ZERO);
         source.read(partition, &mut |rows| {
             let count = rows.len();
             if count == 0 {
                 return Ok(());
             }
             state.activity = Activity::Active;
+            let decoded = clock::now();
             engine.push(index, &name, rows, clock::now_ms())?;
-            pushed(engine, count)
+            pushed(engine, count)?;
+            downstream += decoded.elapsed();
+            Ok(())
         })?;
         state.watermark = engine.partition_watermark(index, &name);
         state.last_read = clock::now();
-        Ok(())
+        Ok((state.last_read - started).saturating_sub(downstream))
     }
 
     pub(super) fn buffered_bytes(&self) -> usize {

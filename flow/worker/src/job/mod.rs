@@ -2,6 +2,7 @@
 
 mod committer;
 mod inputs;
+mod load;
 mod memory;
 mod pipeline;
 mod runner;

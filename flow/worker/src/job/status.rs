@@ -96,4 +96,10 @@ pub struct OperatorStatus {
     pub watermark: Option<i64>,
     /// Its state in memory.
     pub cache_bytes: u64,
+    /// The keys and values of all its state, without timers and before compression.
+    pub state_bytes: u64,
+    /// The recent share of time spent in it, from 0 to 1.
+    pub busy: f64,
+    /// The recent share of time spent downstream of it or waiting for commits, from 0 to 1.
+    pub back_pressure: f64,
 }

@@ -34,6 +34,15 @@ fn a_job_is_deployed_paused_resumed_reset_and_deleted() {
             .read_to_string()
             .unwrap();
         text.contains("thalweg_flow_job_rows_in_total{job_name=\"job\"} 200")
+            && text.contains("thalweg_flow_operator_back_pressure_ratio{")
+            && text.lines().any(|line| {
+                line.starts_with("thalweg_flow_operator_state_bytes{")
+                    && line.contains("Aggregate")
+                    && !line.ends_with(" 0")
+            })
+    });
+    wait_until("describe shows the operators", || {
+        flow("describe job").succeeds().contains("BACK-PRESSURE")
     });
     assert!(
         flow("explain job")
