@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use flow_expr::Context;
 use flow_model::Row;
-use flow_plan::{Operator, Plan};
+use flow_plan::{Node, Operator, Plan};
 
 use crate::event::{Body, Event, Failure};
 use crate::keyed::KeyedOperator;
@@ -346,9 +346,8 @@ impl Engine {
             .filter(|(_, node)| !node.inputs.is_empty())
         {
             let started = self.clock.map(|clock| (clock, clock()));
-            let events = merge_inputs(&mut self.stages, index, &node.inputs);
+            let (events, is_filtered) = merge_inputs(&mut self.stages, index, node)?;
             let stage = &mut self.stages[index];
-            stage.rows_in += count_rows(&events);
             if let Operator::Sink(index) = node.operator {
                 let (output, before) = (&mut self.outputs[index], stage.rows_out);
                 let queued = output.len();
@@ -356,6 +355,7 @@ impl Engine {
                 stage.rows_out = before + (output.len() - queued) as u64;
             } else {
                 stage.output = match &mut stage.keyed {
+                    None if is_filtered => events,
                     Some(keyed) => keyed.process(events, stage.context.now_ms)?,
                     None => stateless::process(
                         node,
@@ -373,15 +373,25 @@ impl Engine {
 }
 
 /// The events of all inputs in order of origin, with each watermark replaced by the lowest of the inputs that are not idle.
-fn merge_inputs(stages: &mut [Stage], index: usize, inputs: &[usize]) -> Vec<Event> {
+/// A filter on a shared input is applied here, so that only the rows that pass are copied. The flag says so.
+fn merge_inputs(
+    stages: &mut [Stage],
+    index: usize,
+    node: &Node,
+) -> Result<(Vec<Event>, bool), Failure> {
+    let (inputs, mut is_filtered) = (&node.inputs, false);
     let (earlier, [stage, ..]) = stages.split_at_mut(index) else {
         unreachable!("each node has a stage")
     };
     let mut events = Vec::new();
     for (side, input) in inputs.iter().enumerate() {
         let input = &mut earlier[*input];
+        stage.rows_in += count_rows(&input.output);
         let mut part = if input.last_consumer == (index, side) {
             std::mem::take(&mut input.output)
+        } else if let Operator::Filter(condition) = &node.operator {
+            is_filtered = true;
+            stateless::select(condition, &input.output, &mut stage.context)?
         } else {
             input.output.clone()
         };
@@ -420,5 +430,5 @@ fn merge_inputs(stages: &mut [Stage], index: usize, inputs: &[usize]) -> Vec<Eve
         }
     }
     stage.idle &= stage.watermark < i64::MAX;
-    events
+    Ok((events, is_filtered))
 }

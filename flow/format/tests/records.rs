@@ -112,3 +112,24 @@ fn an_empty_csv_record_is_a_row_of_a_table_with_one_column() {
         [Row::insert(vec!["".into()])]
     );
 }
+
+/// White space after the colon keeps the reader from taking its shortcuts.
+#[test]
+fn compact_json_is_read_like_spaced_json() {
+    let values = r#"0 7 007 -7 1.9 1e2 2147483648 999999999999999999 9223372036854775807 9223372036854775808 "" "12" "é\n" "a null"#;
+    for data_type in [DataType::Int, DataType::BigInt, DataType::String] {
+        for name in ["n", "thirteen_long", "fourteen_bytes"] {
+            let fields = [format!("{name}x"), name.to_owned()]
+                .map(|name| Field::new(name, data_type.clone()));
+            let format = Format::new("json", "", &Default::default(), fields.into()).unwrap();
+            let read = |record: String| decode(&format, record.as_bytes()).ok();
+            for value in values.split(' ') {
+                assert_eq!(
+                    read(format!(r#"{{"{name}":{value},"unknown":true}}"#)),
+                    read(format!(r#"{{"{name}" : {value} ,"unknown":true}}"#)),
+                    "{value} as {data_type}"
+                );
+            }
+        }
+    }
+}

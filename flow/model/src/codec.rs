@@ -101,7 +101,11 @@ pub fn put(out: &mut Vec<u8>, value: &Value) {
 /// Appends several values.
 pub fn put_all(out: &mut Vec<u8>, values: &[Value]) {
     for value in values {
-        put(out, value);
+        match value {
+            Value::Null => out.push(NULL),
+            Value::Int(value) => put_int(out, *value),
+            _ => put(out, value),
+        }
     }
 }
 
@@ -129,6 +133,14 @@ pub fn take_int(input: &mut &[u8]) -> Option<i64> {
             .iter()
             .fold(fill, |value, byte| value << 8 | i64::from(*byte)),
     )
+}
+
+#[inline]
+fn take_timestamp(input: &mut &[u8]) -> Option<Timestamp> {
+    Some(Timestamp {
+        millis: take_int(input)?,
+        nanos: take_int(input)?.try_into().ok()?,
+    })
 }
 
 fn take_word(input: &mut &[u8]) -> Option<u64> {
@@ -179,10 +191,7 @@ pub fn take(input: &mut &[u8]) -> Option<Value> {
         DECIMAL => {
             Value::Decimal(i128::from(take_int(input)?) << 64 | i128::from(take_word(input)?))
         }
-        TIMESTAMP => Value::Timestamp(Timestamp {
-            millis: take_int(input)?,
-            nanos: take_int(input)?.try_into().ok()?,
-        }),
+        TIMESTAMP => Value::Timestamp(take_timestamp(input)?),
         STRING => Value::string(std::str::from_utf8(&take_bytes(input)?).ok()?),
         BYTES => Value::Bytes(take_bytes(input)?.into()),
         LIST => Value::List(take_until_end(input, take)?),
@@ -194,12 +203,28 @@ pub fn take(input: &mut &[u8]) -> Option<Value> {
 }
 
 /// Decodes all of `input`.
-pub fn from_bytes(mut input: &[u8]) -> Option<Vec<Value>> {
-    let mut values = Vec::with_capacity(input.len().min(16));
-    while !input.is_empty() {
-        values.push(take(&mut input)?);
+pub fn from_bytes(input: &[u8]) -> Option<Vec<Value>> {
+    let mut values = Vec::with_capacity(input.len().min(8));
+    take_all(input, &mut values).map(|()| values)
+}
+
+/// Decodes all of `input` to the end of `values`.
+pub fn take_all(mut input: &[u8], values: &mut Vec<Value>) -> Option<()> {
+    while let Some((tag, rest)) = input.split_first() {
+        match *tag {
+            NULL => {
+                input = rest;
+                Value::Null.push_to(values);
+            }
+            TIMESTAMP => {
+                input = rest;
+                Value::Timestamp(take_timestamp(&mut input)?).push_to(values);
+            }
+            tag if tag <= MAP => values.push(take(&mut input)?),
+            _ => Value::Int(take_int(&mut input)?).push_to(values),
+        }
     }
-    Some(values)
+    Some(())
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use flow_expr::ExprKind;
 use flow_model::Value;
 
-use crate::{Aggregate, Keyed, Node, Operator, Plan, SortKey, lineage};
+use crate::{Aggregate, Keyed, Node, Operator, Plan, SortKey, WindowShape, Windows, lineage};
 
 /// The state of one operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,6 +22,25 @@ fn list(items: impl Iterator<Item = String>) -> String {
     items.collect::<Vec<_>>().join(", ")
 }
 
+fn describe_windows(windows: &Windows) -> String {
+    let how = if windows.cumulative {
+        "in steps of"
+    } else {
+        "every"
+    };
+    format!(
+        "{} ms {how} {} ms from {}",
+        windows.size, windows.step, windows.offset
+    )
+}
+
+fn describe_shape(shape: WindowShape) -> String {
+    match shape {
+        WindowShape::Panes(windows) => format!("panes of {}", describe_windows(&windows)),
+        WindowShape::Sessions(gap) => format!("sessions with gap {gap} ms"),
+    }
+}
+
 impl Operator {
     /// The kind of operator.
     pub fn name(&self) -> &'static str {
@@ -36,7 +55,7 @@ impl Operator {
             Self::Sink(_) => "Sink",
             Self::Keyed { logic, .. } => match logic {
                 Keyed::Aggregate(_, None) => "Aggregate",
-                Keyed::Aggregate(..) => "WindowAggregate",
+                Keyed::Aggregate(..) | Keyed::MergedWindows(_) => "WindowAggregate",
                 Keyed::Sessions(..) => "Sessions",
                 Keyed::Rank(_) => "Rank",
                 Keyed::Over(..) => "Over",
@@ -108,22 +127,15 @@ impl Plan {
             Operator::Start | Operator::Union => String::new(),
             Operator::Filter(expr) | Operator::Unnest(expr, _) => expr.to_string(),
             Operator::Project(exprs) => list(exprs.iter().map(ToString::to_string)),
-            Operator::Windows(_, windows) => {
-                format!(
-                    "{} ms {} {} ms from {}",
-                    windows.size,
-                    if windows.cumulative {
-                        "in steps of"
-                    } else {
-                        "every"
-                    },
-                    windows.step,
-                    windows.offset
-                )
-            }
+            Operator::Windows(_, windows) => describe_windows(windows),
             Operator::Keyed { keys, logic, .. } => {
                 let details = match logic {
                     Keyed::Aggregate(calls, _) => list(calls.iter().map(call)),
+                    Keyed::MergedWindows(merged) => format!(
+                        "{} in {}",
+                        list(merged.calls.iter().map(call)),
+                        describe_shape(merged.shape)
+                    ),
                     Keyed::Over(_, frame, calls) => {
                         format!("{} over {frame:?}", list(calls.iter().map(call)))
                     }
@@ -179,6 +191,10 @@ impl Plan {
             .filter(|(_, feeds)| *feeds)
             .filter_map(|(node, _)| match &node.operator {
                 Operator::Windows(..) => Some(format!(" in {}", self.details(node))),
+                Operator::Keyed {
+                    logic: Keyed::MergedWindows(merged),
+                    ..
+                } => Some(format!(" in {}", describe_shape(merged.shape))),
                 Operator::Filter(expr) if node.updates => Some(format!(
                     " where {}",
                     lineage::of_expr(expr, &lineage[node.inputs[0]])

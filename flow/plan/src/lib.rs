@@ -3,6 +3,7 @@
 mod aggregate;
 mod describe;
 mod lineage;
+mod merge_windows;
 mod node;
 mod prune;
 mod table;
@@ -13,8 +14,8 @@ pub use aggregate::{AGGREGATES, Aggregate, Reducer};
 pub use describe::StateDescription;
 use flow_model::Zone;
 pub use node::{
-    Attribute, Clock, Frame, Join, JoinKind, Keyed, Node, Operator, Rank, Role, SortKey, Time,
-    Windows,
+    Attribute, Clock, Frame, Join, JoinKind, Keyed, MergedWindows, Node, Operator, Rank, Role,
+    SortKey, Time, WindowShape, Windows,
 };
 pub use table::{Column, Position, Sink, Source, Table};
 

@@ -114,6 +114,8 @@ pub struct Windows {
 pub enum Keyed {
     /// Emits key and aggregates: at each change, or once at the end of the window.
     Aggregate(Vec<Aggregate>, Option<Time>),
+    /// Assigns windows and emits key and aggregates at the end of each.
+    MergedWindows(MergedWindows),
     /// Appends start, end and time of the session with this gap.
     Sessions(Time, i64),
     /// Top-N and deduplication. Appends the row number.
@@ -132,6 +134,28 @@ pub enum Keyed {
     Materialize,
     /// Emits net rows in order: as the watermark passes their time, or at the end of input.
     Sort(Option<Time>, Vec<SortKey>),
+}
+
+/// A window aggregate that merges partial results. The window is not part of its key.
+#[derive(Debug, Clone, PartialEq)]
+pub struct MergedWindows {
+    /// The time of a row.
+    pub time: Time,
+    /// Its windows.
+    pub shape: WindowShape,
+    /// The output columns before the aggregates: the window's start (0), end (1) or time (2), or else the next key column.
+    pub bounds: Vec<Option<usize>>,
+    /// The aggregates.
+    pub calls: Vec<Aggregate>,
+}
+
+/// Windows whose partial results can be merged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WindowShape {
+    /// Hopping or cumulating windows whose size is a multiple of their step.
+    Panes(Windows),
+    /// Sessions with this gap.
+    Sessions(i64),
 }
 
 /// One item of `ORDER BY`.

@@ -27,8 +27,13 @@ fn inputs_of(calls: &[Aggregate]) -> impl Iterator<Item = usize> {
 }
 
 impl Plan {
+    /// Merges windows where possible.
     /// Drops unreachable nodes, unused columns, and old rows that only an upsert sink would see.
     pub fn prune(&mut self) {
+        self.drop_unreachable();
+        for index in 0..self.nodes.len() {
+            self.merge_windows(index);
+        }
         self.drop_unreachable();
         let mut needs: Vec<_> = self
             .nodes
@@ -101,6 +106,10 @@ impl Plan {
                     Keyed::Aggregate(calls, _) => {
                         used.fill(Need::Nothing);
                         whole.extend(inputs_of(calls));
+                    }
+                    Keyed::MergedWindows(merged) => {
+                        used.fill(Need::Nothing);
+                        whole.extend(inputs_of(&merged.calls).chain([merged.time.column]));
                     }
                     Keyed::Sessions(time, _) => whole.push(time.column),
                     Keyed::Rank(rank) => {

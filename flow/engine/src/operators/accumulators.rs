@@ -67,10 +67,42 @@ impl Accumulators {
             .try_for_each(|call| call.apply(scope, &mut state[call.slot..], row, weight))
     }
 
+    /// Adds the rows that `other` has accumulated.
+    pub(super) fn merge(&self, state: &mut [Value], other: &[Value]) {
+        add(&mut state[0], other[0].as_int());
+        for call in self.calls.iter().filter(|call| !other[call.slot].is_null()) {
+            let (slots, other) = (&mut state[call.slot..], &other[call.slot..]);
+            match call.aggregate.reducer {
+                Reducer::Count => add(&mut slots[0], other[0].as_int()),
+                Reducer::Sum | Reducer::Avg => {
+                    slots[1] = match (&slots[1], &other[1]) {
+                        (_, sum) if slots[0].is_null() => sum.clone(),
+                        (Value::Int(a), Value::Int(b)) => a.wrapping_add(*b).into(),
+                        (Value::Decimal(a), Value::Decimal(b)) => {
+                            decimal::add((*a, 0), (*b, 0), (38, 0)).into()
+                        }
+                        // A decimal has overflowed.
+                        _ => Value::Null,
+                    };
+                    add(&mut slots[0], other[0].as_int());
+                }
+                reducer @ (Reducer::Min | Reducer::Max) => {
+                    if slots[0].is_null() || (other[0] < slots[0]) == (reducer == Reducer::Min) {
+                        slots[0] = other[0].clone();
+                    }
+                }
+                _ => unreachable!("the plan merges no other function"),
+            }
+        }
+    }
+
     /// Appends the results to `values`, which starts with the state.
     pub(super) fn push_results(&self, scope: &mut Scope, values: &mut Vec<Value>) -> Result {
         for call in &self.calls {
-            values.push(call.result(scope, &values[call.slot..])?);
+            match call.integer_result(&values[call.slot..]) {
+                Some(result) => Value::Int(result).push_to(values),
+                None => values.push(call.result(scope, &values[call.slot..])?),
+            }
         }
         Ok(())
     }
@@ -91,7 +123,10 @@ impl Accumulators {
 }
 
 fn add(counter: &mut Value, weight: i64) {
-    *counter = Value::Int(counter.as_int().wrapping_add(weight));
+    match counter {
+        Value::Int(count) => *count = count.wrapping_add(weight),
+        _ => *counter = Value::Int(weight),
+    }
 }
 
 fn named(prefix: &[u8], values: &[Value]) -> Vec<u8> {
@@ -196,6 +231,21 @@ impl Call {
             }
         }
         Ok(())
+    }
+
+    /// A shortcut for the usual results.
+    #[inline]
+    fn integer_result(&self, slots: &[Value]) -> Option<i64> {
+        match (self.aggregate.reducer, slots) {
+            (Reducer::Count, [count, ..]) => Some(count.as_int()),
+            (Reducer::Min | Reducer::Max, [Value::Int(value), ..]) if !self.retracts => {
+                Some(*value)
+            }
+            (Reducer::Sum, [Value::Int(1..), Value::Int(sum), ..]) => {
+                Some(self.aggregate.data_type.wrap(*sum))
+            }
+            _ => None,
+        }
     }
 
     fn result(&self, scope: &mut Scope, slots: &[Value]) -> Result<Value> {

@@ -72,10 +72,13 @@ impl Logic for IntervalJoin {
 
     fn on_timer(&self, scope: &mut Scope, time: i64) -> Result {
         for side in 0..2 {
-            for (_, mut values) in scope.take(
-                &ints(&[side as i64]),
-                &ints(&[side as i64, time.saturating_sub(self.lifetime(side))]),
-            )? {
+            let last = time.saturating_sub(self.lifetime(side));
+            let (first, last) = (ints(&[side as i64]), ints(&[side as i64, last]));
+            if !self.join.kind.keeps(side) {
+                scope.discard(&first, &last)?;
+                continue;
+            }
+            for (_, mut values) in scope.take(&first, &last)? {
                 if !values.pop().unwrap_or_default().is_true() {
                     unmatched(&self.join, scope, side, true, &values);
                 }

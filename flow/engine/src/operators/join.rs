@@ -17,12 +17,14 @@ pub(super) fn joined(
     own: &[Value],
     other: &[Value],
 ) -> Result<Option<Vec<Value>>> {
-    let values = if side == 0 {
+    let mut values = Vec::with_capacity(own.len() + other.len());
+    for part in if side == 0 {
         [own, other]
     } else {
         [other, own]
+    } {
+        part.iter().for_each(|value| value.push_to(&mut values));
     }
-    .concat();
     let holds = join
         .condition
         .as_ref()

@@ -4,6 +4,7 @@ mod accumulators;
 mod aggregate;
 mod interval_join;
 mod join;
+mod merged_windows;
 mod over;
 mod rank;
 mod scope;
@@ -48,6 +49,7 @@ pub(crate) fn create(logic: &Keyed, retracts: bool, ttl_ms: Option<i64>) -> Box<
             window,
             repeats: ttl_ms.is_some(),
         }),
+        Keyed::MergedWindows(plan) => merged_windows::create(plan),
         Keyed::Sessions(time, gap) => Box::new(windows::Sessions { time, gap }),
         Keyed::Rank(rank) => Box::new(rank::TopN {
             limit: rank

@@ -80,6 +80,11 @@ impl Scope {
         Ok(entries)
     }
 
+    /// Removes a range.
+    pub(super) fn discard(&mut self, first: &[u8], last: &[u8]) -> Result {
+        self.sorted.take(&self.key, first, last, |_, _| ())
+    }
+
     /// Adds to the end of the list of entries that are named `list` and a number.
     pub(super) fn append(&mut self, mut list: Vec<u8>, values: &[Value]) -> Result {
         let number = self
@@ -112,7 +117,7 @@ impl Scope {
 
     /// Deletes the cell and all entries.
     pub(crate) fn clear(&mut self) -> Result {
-        self.sorted.take(&self.key, &[], &[], |_, _| ())?;
+        self.discard(&[], &[])?;
         self.cells.set(&self.key, None)
     }
 

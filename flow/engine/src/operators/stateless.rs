@@ -25,6 +25,31 @@ pub(crate) fn process(
     Ok(events)
 }
 
+/// Filters events that another operator reads too.
+pub(crate) fn select(
+    condition: &Expr,
+    events: &[Event],
+    context: &mut Context,
+) -> std::result::Result<Vec<Event>, Failure> {
+    let mut output = Vec::with_capacity(events.len());
+    for event in events {
+        match &event.body {
+            Body::Watermark(time) => context.watermark = context.watermark.max(*time),
+            Body::Row(row) => {
+                if !condition
+                    .eval(&row.values, context)
+                    .map_err(|cause| (event.origin, cause))?
+                    .is_true()
+                {
+                    continue;
+                }
+            }
+        }
+        output.push(event.clone());
+    }
+    Ok(output)
+}
+
 /// Keeps watermarks, and the rows for which `keep` is true.
 fn retain(
     events: &mut Vec<Event>,
@@ -113,6 +138,22 @@ fn project(
         .enumerate()
         .filter(|(index, expr)| expr.kind != ExprKind::Column(*index))
         .collect();
+    if changed
+        .iter()
+        .all(|(_, expr)| expr.kind == ExprKind::Literal(Value::Null))
+    {
+        return retain(events, context, |values, _| {
+            if values.len() != exprs.len() {
+                values.resize(exprs.len(), Value::Null);
+            }
+            for (index, _) in &changed {
+                if !values[*index].is_null() {
+                    values[*index] = Value::Null;
+                }
+            }
+            Ok(true)
+        });
+    }
     let mut results = Vec::with_capacity(exprs.len());
     let replaces_most = changed.len() * 2 > exprs.len();
     retain(events, context, |values, context| {

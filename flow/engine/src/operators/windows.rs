@@ -8,7 +8,12 @@ use super::scope::{entry, time_of};
 use super::{Logic, Result, Scope};
 use crate::state::ints;
 
-fn local_time(time: Time, values: &[Value], context: &Context, zone: Zone) -> Result<i64> {
+pub(super) fn local_time(
+    time: Time,
+    values: &[Value],
+    context: &Context,
+    zone: Zone,
+) -> Result<i64> {
     let millis = time_of(time, values, context)?;
     if millis.unsigned_abs() > 1 << 61 {
         return Err(format!(
@@ -22,7 +27,7 @@ fn local_time(time: Time, values: &[Value], context: &Context, zone: Zone) -> Re
     })
 }
 
-fn closing_time(clock: Clock, end: i64, zone: Zone) -> i64 {
+pub(super) fn closing_time(clock: Clock, end: i64, zone: Zone) -> i64 {
     if clock == Clock::Event {
         end - 1
     } else {

@@ -37,12 +37,8 @@ pub(crate) fn decode(bytes: &[u8]) -> Vec<Value> {
 }
 
 /// As [`decode`], at the end of `values`.
-pub(crate) fn decode_into(values: &mut Vec<Value>, mut bytes: &[u8]) {
-    while !bytes.is_empty() {
-        values.push(
-            codec::take(&mut bytes).expect("state is checksummed and in this release's encoding"),
-        );
-    }
+pub(crate) fn decode_into(values: &mut Vec<Value>, bytes: &[u8]) {
+    codec::take_all(bytes, values).expect("state is checksummed and in this release's encoding");
 }
 
 /// The integer at the start of `bytes`.

@@ -23,6 +23,8 @@ const UNBOUNDED_STATE: &[&str] = &[
 /// These leave no state behind.
 const BOUNDED_STATE: &[&str] = &[
     "SELECT k, window_end, COUNT(DISTINCT v) FROM HOP(TABLE a, DESCRIPTOR(ts), INTERVAL '1' SECOND, INTERVAL '3' SECOND) GROUP BY k, window_start, window_end",
+    "SELECT k, SUM(v) FROM a GROUP BY k, HOP(ts, INTERVAL '1' SECOND, INTERVAL '3' SECOND)",
+    "SELECT k, COUNT(DISTINCT v) FROM a GROUP BY k, SESSION(ts, INTERVAL '1' SECOND)",
     "SELECT k, SUM(v) FROM (SELECT * FROM a UNION ALL SELECT * FROM b) GROUP BY k, SESSION(ts, INTERVAL '1' SECOND)",
     "SELECT k, v FROM TUMBLE(TABLE a, DESCRIPTOR(ts), INTERVAL '2' SECOND) QUALIFY ROW_NUMBER() OVER (PARTITION BY window_start, window_end ORDER BY v) <= 2",
     "SELECT k, MIN(v) OVER (PARTITION BY k ORDER BY ts RANGE INTERVAL '2' SECOND PRECEDING) FROM a",
@@ -108,6 +110,34 @@ fn large_batches_on_threads_and_pages_of_stored_timers_keep_the_order() {
     );
 }
 
+/// A `DISTINCT` aggregate keeps windows from being merged.
+#[test]
+fn merged_windows_give_the_results_of_separate_ones() {
+    for windows in [
+        "HOP(TABLE a, DESCRIPTOR(ts), INTERVAL '0.2' SECOND, INTERVAL '0.6' SECOND)",
+        "HOP(TABLE a, DESCRIPTOR(ts), INTERVAL '1' SECOND, INTERVAL '4' SECOND, INTERVAL '0.3' SECOND)",
+        "CUMULATE(TABLE a, DESCRIPTOR(ts), INTERVAL '0.5' SECOND, INTERVAL '3' SECOND, INTERVAL '0.2' SECOND)",
+        "SESSION(TABLE a PARTITION BY k, DESCRIPTOR(ts), INTERVAL '0.7' SECOND)",
+    ] {
+        for seed in 0..5 {
+            let [merged, separate] = ["", "HAVING COUNT(DISTINCT v) > 0"].map(|having| {
+let mut job = Job::new(&format!("SELECT k, window_start, window_end, window_time, COUNT(*), MAX(v), AVG(v * 1.5),
+                    SUM(v) FILTER (WHERE v > 6), MIN(NULLIF(v, 3)) FROM {windows}
+                    GROUP BY window_end, k, window_time, window_start {having}"));
+let plan = job.plan.explain();
+assert_eq!(plan.contains("in panes") || plan.contains("in sessions"), having.is_empty(), "{plan}");
+let step = |(_, mut rows): (&str, Vec<Row>)| {
+                    rows.retain(|row| row.kind.adds()); job.push("a", &rows); job.take() };
+let mut steps: Vec<_> = input(&mut fastrand::Rng::with_seed(seed)).into_iter().map(step).collect();
+steps.push(job.finish());
+steps.iter_mut().for_each(|rows| rows.sort());
+steps
+});
+            assert_eq!(merged, separate, "seed {seed}: {windows}");
+        }
+    }
+}
+
 /// Keys with hundreds of entries, and epochs in which most entries come and go.
 #[test]
 fn long_epochs_and_large_keys_are_stored_completely() {
@@ -120,7 +150,7 @@ fn long_epochs_and_large_keys_are_stored_completely() {
         "SELECT v, MIN(k) FROM u GROUP BY v",
         "SELECT MIN(v) OVER (ORDER BY ts RANGE INTERVAL '2' SECOND PRECEDING) FROM a",
         "SELECT v, COUNT(*) FROM a GROUP BY v, SESSION(ts, INTERVAL '1' SECOND)",
-        "SELECT k % 2, SUM(v) FROM a GROUP BY k % 2, SESSION(ts, INTERVAL '0.15' SECOND)",
+        "SELECT k % 2, SUM(DISTINCT v) FROM a GROUP BY k % 2, SESSION(ts, INTERVAL '0.15' SECOND)",
     ] {
         let (mut calm, mut disturbed) = (Job::new(query), Job::new(query));
         for rows in rows.chunks(1_500) {

@@ -63,7 +63,7 @@ impl Store for Memory {
 pub(crate) struct Job {
     pub(crate) engine: Engine,
     pub(crate) now_ms: i64,
-    plan: Arc<Plan>,
+    pub(crate) plan: Arc<Plan>,
     store: Arc<Memory>,
     unapplied: Vec<Changes>,
     output: Vec<Row>,

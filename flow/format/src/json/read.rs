@@ -1,12 +1,16 @@
 //! JSON text to rows.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
-use flow_model::{DataType, Field, Need, Row, Value, number};
+use flow_model::{DataType, Field, Need, Row, Value, number, time};
 
-use super::scan::Scanner;
+use super::scan::{Label, Scanner};
 use super::{Settings, write_string};
 use crate::{Decode, RecordError, scalar, text_of};
+
+/// How many members are tried in order before a name is looked up. Records may omit some.
+const LOOKAHEAD: usize = 4;
 
 /// A type, reduced to what the job uses.
 #[derive(Debug)]
@@ -27,16 +31,20 @@ struct Members {
 #[derive(Debug)]
 struct Member {
     name: String,
-    /// `"name":`. Records mostly have the table's order, so one comparison finds the next member.
-    label: Vec<u8>,
+    /// Records mostly have the table's order, so one comparison finds the next member.
+    label: Label,
     shape: Shape,
 }
 
 impl Members {
+    fn nulls<T: FromIterator<Value>>(&self) -> T {
+        self.list.iter().map(|_| Value::Null).collect()
+    }
+
     fn new(fields: &[Field], need: &Need) -> Self {
         let member = |(index, field): (usize, &Field)| Member {
             name: field.name.clone(),
-            label: super::write::label(&field.name),
+            label: Label::new(super::write::label(&field.name)),
             shape: Shape::new(&field.data_type, need.field(index)),
         };
         Self {
@@ -92,8 +100,9 @@ impl Decode for Reader {
                 pass.error = Some(RecordError::new("the record is not a JSON object"));
                 return None;
             }
-            pass.row(scanner, &self.members)
-                .map(|values| rows.push(Row::insert(values)))
+            let mut values: Vec<_> = self.members.nulls();
+            pass.row(scanner, &self.members, &mut values)
+                .map(|()| rows.push(Row::insert(values)))
         };
         let done = match scanner.peek() {
             None => return Ok(()),
@@ -124,8 +133,12 @@ impl Pass<'_> {
         None
     }
 
-    fn row(&mut self, scanner: &mut Scanner<'_>, members: &Members) -> Option<Vec<Value>> {
-        let mut values: Vec<_> = members.list.iter().map(|_| Value::Null).collect();
+    fn row(
+        &mut self,
+        scanner: &mut Scanner<'_>,
+        members: &Members,
+        values: &mut [Value],
+    ) -> Option<()> {
         let mut missing = self
             .settings
             .fail_on_missing
@@ -133,23 +146,23 @@ impl Pass<'_> {
         let mut next = 0;
         scanner.members(b'}', |scanner| {
             scanner.peek();
-            if members
-                .list
-                .get(next)
-                .and_then(|member| scanner.literal(&member.label))
-                .is_none()
-            {
+            let mut ahead = members.list[next..].iter().take(LOOKAHEAD);
+            if let Some(omitted) = ahead.position(|member| scanner.label(&member.label).is_some()) {
+                next += omitted;
+            } else {
                 match members.by_name.get(&*scanner.name()?) {
                     Some(index) => next = *index,
                     None => return scanner.skip(0),
                 }
             }
             let member = &members.list[next];
-            let Some(value) = self.value(scanner, &member.shape) else {
+            if self
+                .member(scanner, &member.shape, &mut values[next])
+                .is_none()
+            {
                 self.error = self.error.take().map(|error| error.within(&member.name));
                 return None;
-            };
-            values[next] = value;
+            }
             if let Some(missing) = &mut missing {
                 missing[next] = false;
             }
@@ -163,10 +176,44 @@ impl Pass<'_> {
                     .within(&members.list[index].name),
             )?;
         }
-        Some(values)
+        Some(())
     }
 
+    /// As [`Self::value`], with shortcuts for plain integers, strings and timestamps.
     #[inline]
+    fn member(&mut self, scanner: &mut Scanner<'_>, shape: &Shape, slot: &mut Value) -> Option<()> {
+        let start = scanner.at;
+        match shape {
+            Shape::Unused => return scanner.skip_member(0),
+            Shape::Scalar(data_type @ (DataType::BigInt | DataType::Int)) => {
+                if let Some(value) = scanner
+                    .natural()
+                    .filter(|value| data_type.wrap(*value) == *value)
+                {
+                    *slot = Value::Int(value);
+                    return Some(());
+                }
+            }
+            Shape::Scalar(DataType::String) => {
+                if let Some(text) = scanner.plain_string() {
+                    *slot = Value::string(text);
+                    return Some(());
+                }
+            }
+            Shape::Scalar(DataType::Timestamp(..=3)) => {
+                let parse =
+                    |text: &str| time::parse_timestamp(text.as_bytes(), self.settings.separator());
+                if let Some(time) = scanner.plain_string().and_then(parse) {
+                    *slot = Value::millis(time.millis);
+                    return Some(());
+                }
+            }
+            _ => {}
+        }
+        scanner.at = start;
+        self.value(scanner, shape).map(|value| *slot = value)
+    }
+
     fn value(&mut self, scanner: &mut Scanner<'_>, shape: &Shape) -> Option<Value> {
         match (shape, scanner.peek()?) {
             (Shape::Unused, _) | (_, b'n') => scanner.skip(0).map(|()| Value::Null),
@@ -200,7 +247,15 @@ impl Pass<'_> {
 
     fn nested(&mut self, scanner: &mut Scanner<'_>, shape: &Shape) -> Option<Value> {
         match (shape, scanner.peek()?) {
-            (Shape::Row(members), b'{') => Some(Value::List(self.row(scanner, members)?.into())),
+            (Shape::Row(members), b'{') => {
+                let mut values: Arc<[Value]> = members.nulls();
+                self.row(
+                    scanner,
+                    members,
+                    Arc::get_mut(&mut values).expect("it is not shared yet"),
+                )?;
+                Some(Value::List(values))
+            }
             (Shape::Array(element), b'[') => {
                 let mut values = Vec::new();
                 scanner.members(b']', |scanner| {

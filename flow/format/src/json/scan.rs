@@ -10,6 +10,27 @@ pub(super) struct Scanner<'a> {
     pub(super) at: usize,
 }
 
+/// `"name":`, prepared so that a short one is recognized with one comparison.
+#[derive(Debug)]
+pub(super) struct Label {
+    text: Vec<u8>,
+    head: u128,
+    mask: u128,
+}
+
+impl Label {
+    pub(super) fn new(text: Vec<u8>) -> Self {
+        let word = |map: fn(&u8) -> u8| {
+            u128::from_le_bytes(std::array::from_fn(|index| text.get(index).map_or(0, map)))
+        };
+        Self {
+            head: word(|byte| *byte),
+            mask: word(|_| 0xff),
+            text,
+        }
+    }
+}
+
 /// How many bytes precede the first quote, backslash or control character. It tests eight at a time.
 #[inline]
 pub(super) fn plain_length(bytes: &[u8]) -> usize {
@@ -18,9 +39,8 @@ pub(super) fn plain_length(bytes: &[u8]) -> usize {
     let (words, tail) = bytes.as_chunks::<8>();
     for (index, word) in words.iter().enumerate() {
         let word = u64::from_le_bytes(*word);
-        let found =
-            (below(word, 0x20) | below(word ^ (ONES * 0x22), 1) | below(word ^ (ONES * 0x5c), 1))
-                & (ONES << 7);
+        // Flipping bit 1 moves the quote next to the control characters.
+        let found = (below(word ^ (ONES * 2), 0x21) | below(word ^ (ONES * 0x5c), 1)) & (ONES << 7);
         if found != 0 {
             return index * 8 + found.trailing_zeros() as usize / 8;
         }
@@ -142,6 +162,41 @@ impl<'a> Scanner<'a> {
         (count > 0).then(|| self.at += count)
     }
 
+    /// A plain integer of up to 18 digits without a sign. At anything else the cursor stays.
+    #[inline]
+    pub(super) fn natural(&mut self) -> Option<i64> {
+        let (rest, mut value) = (self.rest(), 0);
+        for (length, byte) in rest.iter().enumerate() {
+            match byte {
+                b'0'..=b'9' if length < 18 => value = value * 10 + i64::from(byte - b'0'),
+                b',' | b'}' if length == 1 || (length > 1 && rest[0] != b'0') => {
+                    self.at += length;
+                    return Some(value);
+                }
+                _ => break,
+            }
+        }
+        None
+    }
+
+    /// A string without escapes. At anything else the cursor stays.
+    #[inline]
+    pub(super) fn plain_string(&mut self) -> Option<&'a str> {
+        let start = self.at + 1;
+        self.skip_plain_string()
+            .then(|| &self.text[start..self.at - 1])
+    }
+
+    #[inline]
+    pub(super) fn label(&mut self, label: &Label) -> Option<()> {
+        match self.rest().first_chunk() {
+            Some(head) if label.text.len() <= 16 => (u128::from_le_bytes(*head) & label.mask
+                == label.head)
+                .then(|| self.at += label.text.len()),
+            _ => self.literal(&label.text),
+        }
+    }
+
     /// A number, `true`, `false` or `null`.
     #[inline]
     pub(super) fn bare(&mut self) -> Option<&'a str> {
@@ -165,13 +220,42 @@ impl<'a> Scanner<'a> {
         Some(&self.text[start..self.at])
     }
 
+    #[inline(always)]
+    fn skip_plain_string(&mut self) -> bool {
+        let [b'"', rest @ ..] = self.rest() else {
+            return false;
+        };
+        let length = plain_length(rest);
+        let is_plain = rest.get(length) == Some(&b'"');
+        if is_plain {
+            self.at += length + 2;
+        }
+        is_plain
+    }
+
+    /// As [`Self::skip`], with shortcuts for plain strings and integers.
+    #[inline(always)]
+    pub(super) fn skip_member(&mut self, depth: usize) -> Option<()> {
+        if self.skip_plain_string() || self.natural().is_some() {
+            Some(())
+        } else {
+            self.skip(depth)
+        }
+    }
+
     /// Validates one value and moves past it.
     pub(super) fn skip(&mut self, depth: usize) -> Option<()> {
         match self.peek()? {
             b'"' => self.string().map(drop),
-            b'[' if depth < DEPTH_MAX => self.members(b']', |scanner| scanner.skip(depth + 1)),
+            b'[' if depth < DEPTH_MAX => {
+                self.members(b']', |scanner| scanner.skip_member(depth + 1))
+            }
             b'{' if depth < DEPTH_MAX => self.members(b'}', |scanner| {
-                scanner.name().and_then(|_| scanner.skip(depth + 1))
+                if !scanner.skip_plain_string() {
+                    scanner.string()?;
+                }
+                scanner.eat(b':')?;
+                scanner.skip_member(depth + 1)
             }),
             _ => self.bare().map(drop),
         }

@@ -1,7 +1,7 @@
 //! Rows to JSON text.
 
 use flow_model::decimal::{self, Notation};
-use flow_model::{DataType, Field, Kind, Value};
+use flow_model::{DataType, Field, Kind, Value, number};
 
 use super::scan::plain_length;
 use super::{NullKeys, Settings};
@@ -68,8 +68,12 @@ fn object(
             Some(label) => out.extend_from_slice(label),
             None => write_label(out, &field.name),
         }
-        write_value(out, value, &field.data_type, settings)
-            .map_err(|error| error.within(&field.name))?;
+        if let (Value::Int(value), DataType::BigInt | DataType::Int) = (value, &field.data_type) {
+            number::write_int(out, *value);
+        } else {
+            write_value(out, value, &field.data_type, settings)
+                .map_err(|error| error.within(&field.name))?;
+        }
         out.push(b',');
     }
     close(out, b'}');

@@ -124,6 +124,7 @@ fn expires(logic: &Keyed, keys: &[usize]) -> bool {
         Keyed::Over(_, frame, _) => !matches!(frame, flow_plan::Frame::Range(Some(_))),
         Keyed::Join(_) | Keyed::Normalize | Keyed::Materialize => true,
         Keyed::Sessions(..)
+        | Keyed::MergedWindows(_)
         | Keyed::IntervalJoin(..)
         | Keyed::TemporalJoin(..)
         | Keyed::Sort(..) => false,

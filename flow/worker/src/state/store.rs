@@ -4,12 +4,12 @@
 
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use flow_engine::{Store, StoreError};
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBCompressionType, ErrorKind, Options,
-    ReadOptions, WriteBatch,
+    BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBCompressionType, ErrorKind,
+    IngestExternalFileOptions, Options, ReadOptions, SstFileWriter, WriteBatch,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,9 @@ use crate::{Error, Result};
 const POSITION_KEY: &[u8] = b"\xffp";
 const CHECKPOINT_PREFIX: &[u8] = b"\xffc";
 
+/// So many changes become a table file of their own, which costs a fraction of their way through the memtable.
+const INGESTED_CHANGES_MIN: usize = 20_000;
+
 /// How much of the changelog a local store holds.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Position {
@@ -35,6 +38,8 @@ pub(crate) struct Position {
 /// An open RocksDB database.
 pub struct LocalStore {
     db: DB,
+    /// Locked while a table file is written.
+    options: Mutex<Options>,
     _lock: Option<File>,
     _temporary: Option<TempDir>,
 }
@@ -53,6 +58,7 @@ impl LocalStore {
                 Ok(db) if position(&db).is_some_and(|position| is_usable(&position)) => {
                     return Ok(Self {
                         db,
+                        options: options.into(),
                         _lock: Some(lock),
                         _temporary: None,
                     });
@@ -68,6 +74,7 @@ impl LocalStore {
         }
         Ok(Self {
             db: DB::open(&options, &path)?,
+            options: options.into(),
             _lock: Some(lock),
             _temporary: None,
         })
@@ -77,8 +84,10 @@ impl LocalStore {
     pub fn temporary(budget: MemoryBudget) -> Result<Self> {
         let directory = TempDir::with_prefix("thalweg-flow-")
             .map_err(Error::file("create a directory in", &std::env::temp_dir()))?;
+        let options = options(budget)?;
         Ok(Self {
-            db: DB::open(&options(budget)?, directory.path())?,
+            db: DB::open(&options, directory.path())?,
+            options: options.into(),
             _lock: None,
             _temporary: Some(directory),
         })
@@ -94,20 +103,53 @@ impl LocalStore {
         changes: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
         position: Option<&Position>,
     ) -> Result<()> {
-        // The memtable is a skip list, which takes ascending keys much faster than random ones.
-        let mut changes: Vec<_> = changes.collect();
-        changes.sort_by_key(|(key, _)| *key);
+        let position = position.map(to_json);
+        // A table file needs ascending keys, and the memtable takes them much faster than random ones.
+        let mut changes: Vec<(&[u8], _)> = changes.collect();
+        changes.extend(position.as_deref().map(|json| (POSITION_KEY, Some(json))));
+        let mut order: Vec<_> = changes
+            .iter()
+            .map(|(key, _)| head(key))
+            .zip(0_usize..)
+            .collect();
+        let rest = |index: usize| (changes[index].0, index);
+        order.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| rest(a.1).cmp(&rest(b.1))));
+        let latest = order
+            .chunk_by(|a, b| a.0 == b.0 && changes[a.1].0 == changes[b.1].0)
+            .map(|versions| changes[versions[versions.len() - 1].1]);
+        if changes.len() >= INGESTED_CHANGES_MIN {
+            return self.ingest(latest);
+        }
         let mut batch = WriteBatch::default();
-        for versions in changes.chunk_by(|a, b| a.0 == b.0) {
-            match versions[versions.len() - 1] {
+        for change in latest {
+            match change {
                 (key, Some(value)) => batch.put(key, value),
                 (key, None) => batch.delete(key),
             }
         }
-        if let Some(position) = position {
-            batch.put(POSITION_KEY, to_json(position));
-        }
         Ok(self.db.write_without_wal(batch)?)
+    }
+
+    /// The file overlaps the memtable in the position, so RocksDB flushes earlier epochs first and a crash leaves no gap.
+    fn ingest<'a>(&self, sorted: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>) -> Result<()> {
+        let options = self.options.lock().unwrap_or_else(PoisonError::into_inner);
+        let path = self.db.path().join("incoming");
+        // After a crash this may be a second link to a live file, which must not be overwritten.
+        if path.exists() {
+            fs::remove_file(&path).map_err(Error::file("remove", &path))?;
+        }
+        let mut writer = SstFileWriter::create(&options);
+        writer.open(&path)?;
+        for change in sorted {
+            match change {
+                (key, Some(value)) => writer.put(key, value)?,
+                (key, None) => writer.delete(key)?,
+            }
+        }
+        writer.finish()?;
+        let mut ingestion = IngestExternalFileOptions::default();
+        ingestion.set_move_files(true);
+        Ok(self.db.ingest_external_file_opts(&ingestion, vec![path])?)
     }
 
     /// Up to `limit` keys that start with `prefix`, from `from` on.
@@ -204,6 +246,14 @@ impl Checkpoints {
     }
 }
 
+/// The first bytes of a key as numbers, which decide most comparisons.
+fn head(key: &[u8]) -> (u64, u64) {
+    let (mut bytes, length) = ([0; 16], key.len().min(16));
+    bytes[..length].copy_from_slice(&key[..length]);
+    let head = u128::from_be_bytes(bytes);
+    ((head >> 64) as u64, head as u64)
+}
+
 fn position(db: &DB) -> Option<Position> {
     serde_json::from_slice(&db.get(POSITION_KEY).ok()??).ok()
 }
@@ -243,8 +293,58 @@ fn options(budget: MemoryBudget) -> Result<Options> {
     options.set_memtable_whole_key_filtering(true);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_level_compaction_dynamic_level_bytes(true);
+    // Ingested files are smaller than flushed ones.
+    options.set_level_zero_file_num_compaction_trigger(8);
     options.set_max_open_files(256);
     options.set_max_log_file_size(4 << 20);
     options.set_keep_log_file_num(2);
     Ok(options)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_crash_after_a_large_write_keeps_the_small_one_before_it() {
+        let budget = "16MB".parse().unwrap();
+        let (store, crashed) = (
+            LocalStore::temporary(budget).unwrap(),
+            TempDir::new().unwrap(),
+        );
+        let at = |next_offset| Position {
+            topic_id: String::new(),
+            next_offset,
+            synced_at_ms: 0,
+        };
+        let change = |key: &'static str, value: Option<&'static str>| {
+            (key.as_bytes(), value.map(str::as_bytes))
+        };
+        store
+            .write([change("a", Some("kept"))].into_iter(), Some(&at(1)))
+            .unwrap();
+        let large =
+            [change("b", Some("old")), change("c", Some("old"))].repeat(INGESTED_CHANGES_MIN);
+        store
+            .write(
+                large
+                    .into_iter()
+                    .chain([change("b", None), change("c", Some("new"))]),
+                Some(&at(2)),
+            )
+            .unwrap();
+
+        // The files of an open store are what a crash leaves.
+        let copy = crashed.path().join("0.db");
+        fs::create_dir(&copy).unwrap();
+        for file in fs::read_dir(store.db.path()).unwrap().flatten() {
+            fs::copy(file.path(), copy.join(file.file_name())).unwrap();
+        }
+        let store =
+            LocalStore::open(crashed.path(), budget, |position| position.next_offset == 2).unwrap();
+        assert_eq!(
+            [b"a", b"b", b"c"].map(|key| store.get(key).unwrap()),
+            [Some("kept".into()), None, Some("new".into())]
+        );
+    }
 }

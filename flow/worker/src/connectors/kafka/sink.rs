@@ -42,9 +42,9 @@ impl PartEncoder {
             Some(columns) => {
                 self.selected.kind = row.kind;
                 self.selected.values.clear();
-                self.selected
-                    .values
-                    .extend(columns.iter().map(|column| row.values[*column].clone()));
+                for column in columns {
+                    row.values[*column].push_to(&mut self.selected.values);
+                }
                 &self.selected
             }
             None => row,

@@ -213,6 +213,11 @@ impl KafkaSource {
     }
 }
 
+/// Reads each cache line in turn. Going from record to record would wait for one cache miss after the other.
+fn prefetch(bytes: &[u8]) {
+    std::hint::black_box(bytes.iter().step_by(64).fold(0, |all, byte| all | byte));
+}
+
 impl Source for KafkaSource {
     fn refresh(&mut self) -> Result<usize> {
         loop {
@@ -271,6 +276,7 @@ impl Source for KafkaSource {
         let mut records = batches
             .iter()
             .zip(&unpacked)
+            .inspect(|(batch, _)| prefetch(batch.bytes()))
             .flat_map(|(batch, unpacked)| unpacked.records().map(move |record| (record, batch)))
             .peekable();
         let mut entries = Vec::new();
