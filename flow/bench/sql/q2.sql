@@ -1,0 +1,4 @@
+-- The bids on a few auctions.
+CREATE TABLE results (auction BIGINT, price BIGINT) WITH ({append});
+INSERT INTO results
+  SELECT auction, price FROM bids WHERE MOD(auction, 123) = 0;

@@ -1,0 +1,213 @@
+//! A single-node broker on loopback, and reading and writing its topics.
+
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use tempfile::TempDir;
+use thalweg_client::{
+    BatchWriter, Client, Fetcher, FetcherConfig, NewTopic, OffsetAt, Producer, Security,
+    TopicPartition, parse_bootstrap,
+};
+use thalweg_model::Timestamp;
+use thalweg_model::batch::{NewRecord, Record};
+use thalweg_model::compression::Compression;
+use tokio::runtime::Runtime;
+
+use crate::Result;
+use crate::process::Process;
+
+const PARTITIONS: [i32; 4] = [0, 1, 2, 3];
+const TIMEOUT: Duration = Duration::from_secs(60);
+const BATCH_BYTES: usize = 128 << 10;
+const RECORDS_PER_SEND: usize = 50_000;
+
+/// A number that chooses the partition, and the value.
+pub(crate) type Message = (u64, String);
+
+pub(crate) struct Broker {
+    process: Process,
+    pub(crate) directory: TempDir,
+    pub(crate) address: String,
+    client: Arc<Client>,
+    runtime: Runtime,
+}
+
+impl Broker {
+    pub(crate) fn start(program: &Path) -> Result<Self> {
+        let directory = TempDir::with_prefix("flow-bench-")?;
+        let bind = || TcpListener::bind("127.0.0.1:0");
+        let (address, controller) = (bind()?.local_addr()?.to_string(), bind()?.local_addr()?);
+        let properties = format!(
+            "process.roles=broker,controller
+            node.id=1
+            controller.quorum.voters=1@{controller}
+            controller.listener.names=CONTROLLER
+            listeners=PLAINTEXT://{address},CONTROLLER://{controller}
+            log.dirs=data
+            log.record.validation=header
+            log.cleaner.enable=false
+            offsets.topic.replication.factor=1
+            offsets.topic.num.partitions=2
+            transaction.state.log.replication.factor=1
+            transaction.state.log.min.isr=1
+            transaction.state.log.num.partitions=2
+            thalweg.metrics.listener=\n"
+        );
+        std::fs::write(directory.path().join("server.properties"), properties)?;
+        let mut command = Command::new(std::path::absolute(program)?);
+        command.args(["start", "-f", "server.properties"]);
+        let mut broker = Self {
+            process: Process::spawn(command.current_dir(&directory).stdout(Stdio::null()))?,
+            client: Arc::new(Client::new(
+                parse_bootstrap(&address)?,
+                TIMEOUT,
+                Security::default(),
+            )),
+            runtime: Runtime::new()?,
+            directory,
+            address,
+        };
+        let started = Instant::now();
+        while !broker.is_ready() {
+            if broker.process.child.try_wait()?.is_some() || started.elapsed() > TIMEOUT {
+                return broker.process.fail("the broker did not start");
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        Ok(broker)
+    }
+
+    fn is_ready(&self) -> bool {
+        let metadata = self
+            .runtime
+            .block_on(self.client.metadata(Some(&[]), false));
+        metadata.is_ok_and(|metadata| !metadata.brokers.is_empty())
+    }
+
+    pub(crate) fn create(&self, name: &str) -> Result {
+        self.runtime.block_on(self.client.ensure_topic(&NewTopic {
+            name,
+            partitions: Some(PARTITIONS.len() as i32),
+            replication_factor: None,
+            configs: &[],
+        }))?;
+        Ok(())
+    }
+
+    pub(crate) fn delete(&self, topic: &str) -> Result {
+        self.runtime.block_on(self.client.delete_topic(topic))?;
+        Ok(())
+    }
+
+    /// Creates the topic if it does not exist.
+    pub(crate) fn writer<'a>(&'a self, topic: &'a str) -> Result<Writer<'a>> {
+        self.create(topic)?;
+        let producer = Producer::idempotent(Arc::clone(&self.client));
+        Ok(Writer {
+            producer: self.runtime.block_on(producer)?,
+            runtime: &self.runtime,
+            topic,
+        })
+    }
+
+    /// Reads committed records from the start.
+    pub(crate) fn reader(&self, topic: &str) -> Reader<'_> {
+        let mut fetcher = Fetcher::new(Arc::clone(&self.client), FetcherConfig::default());
+        for partition in PARTITIONS {
+            fetcher.seek(TopicPartition::new(topic, partition), 0);
+        }
+        Reader {
+            runtime: &self.runtime,
+            fetcher,
+            offsets: 0,
+        }
+    }
+
+    /// Visits all committed records of a topic that is no longer written.
+    pub(crate) fn read_all(&self, topic: &str, mut visit: impl FnMut(Record<'_>)) -> Result {
+        let ends = self.runtime.block_on(self.client.list_offsets(
+            topic,
+            &PARTITIONS,
+            OffsetAt::Latest,
+        ))?;
+        let mut offsets = 0;
+        for (_, end) in ends {
+            offsets += end.ok_or("a partition has no end offset")?;
+        }
+        let mut reader = self.reader(topic);
+        while reader.offsets < offsets {
+            reader.poll(&mut visit)?;
+        }
+        Ok(())
+    }
+}
+
+pub(crate) struct Writer<'a> {
+    runtime: &'a Runtime,
+    producer: Producer,
+    topic: &'a str,
+}
+
+impl Writer<'_> {
+    pub(crate) fn write(&mut self, messages: impl Iterator<Item = Message>) -> Result {
+        let timestamp = Timestamp(UNIX_EPOCH.elapsed()?.as_millis() as i64);
+        let mut messages = messages.peekable();
+        while messages.peek().is_some() {
+            let mut writers = PARTITIONS.map(|_| BatchWriter::new(BATCH_BYTES));
+            for (choice, value) in messages.by_ref().take(RECORDS_PER_SEND) {
+                writers[choice as usize % PARTITIONS.len()].push(&NewRecord {
+                    timestamp,
+                    key: None,
+                    value: Some(value.as_bytes()),
+                    headers: &[],
+                });
+            }
+            let mut batches = Vec::new();
+            for (partition, mut writer) in PARTITIONS.into_iter().zip(writers) {
+                for batch in writer.finish(Compression::None)? {
+                    batches.push((TopicPartition::new(self.topic, partition), batch));
+                }
+            }
+            self.runtime.block_on(self.producer.send(batches))?;
+        }
+        Ok(())
+    }
+}
+
+pub(crate) struct Reader<'a> {
+    runtime: &'a Runtime,
+    fetcher: Fetcher,
+    /// The sum of the partitions' positions.
+    offsets: i64,
+}
+
+impl Reader<'_> {
+    /// Visits the records of the next response.
+    fn poll(&mut self, mut visit: impl FnMut(Record<'_>)) -> Result {
+        let polled = self
+            .runtime
+            .block_on(async { tokio::time::timeout(TIMEOUT, self.fetcher.poll()).await });
+        for fetched in polled.map_err(|_| format!("no result within {TIMEOUT:?}"))?? {
+            self.offsets += fetched.next_offset - fetched.offset;
+            fetched.for_each(|record| -> Result {
+                visit(record);
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Visits values as they arrive, until there have been at least `count`.
+    pub(crate) fn take(&mut self, mut count: u64, mut visit: impl FnMut(&[u8])) -> Result {
+        while count > 0 {
+            self.poll(|record| {
+                count = count.saturating_sub(1);
+                visit(record.value.unwrap_or_default());
+            })?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,128 @@
+//! Flink in one JVM that stays warm across queries.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use crate::broker::Broker;
+use crate::job::{Input, Job};
+use crate::process::{Process, Usage, cpu_seconds};
+use crate::{Result, events};
+
+/// The serial collector spends no CPU time on coordination, grows the heap only on demand and shrinks it between
+/// queries. Compiler threads must not exit, or their time could not be subtracted.
+pub(crate) const JVM_OPTIONS: [&str; 5] = [
+    "-Xms512m",
+    "-Xmx2g",
+    "-XX:+UseSerialGC",
+    "-XX:-ShrinkHeapInSteps",
+    "-XX:-UseDynamicNumberOfCompilerThreads",
+];
+const WARM_UP_TOPIC: &str = "warm-up";
+const WARM_UP_EVENTS: u64 = 400_000;
+/// How often the first query is run in addition, for the code that all queries share.
+const FIRST_WARM_UPS: usize = 4;
+const START_UP_TOPIC: &str = "start-up";
+const START_UP_EVENTS: u64 = 1_000;
+
+pub(crate) struct Flink<'a> {
+    broker: &'a Broker,
+    jvm: Process,
+    extra_warm_ups: usize,
+}
+
+fn classpath(sources: &Path, scratch: &Path) -> Result<String> {
+    if let Ok(classpath) = std::env::var("FLINK_CLASSPATH") {
+        return Ok(classpath);
+    }
+    let file = scratch.join("classpath");
+    let mut maven = Command::new("mvn");
+    maven
+        .args(["-B", "-q", "dependency:build-classpath"])
+        .arg(format!("-Dmdep.outputFile={}", file.display()));
+    Process::spawn(maven.current_dir(sources).stdout(std::io::stderr()))?.finish()?;
+    Ok(fs::read_to_string(file)?)
+}
+
+impl<'a> Flink<'a> {
+    pub(crate) fn start(broker: &'a Broker) -> Result<Self> {
+        broker
+            .writer(WARM_UP_TOPIC)?
+            .write(events::backlog(WARM_UP_EVENTS))?;
+        broker
+            .writer(START_UP_TOPIC)?
+            .write(events::backlog(START_UP_EVENTS))?;
+        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("flink");
+        let scratch = broker.directory.path();
+        let jvm = Process::spawn(
+            Command::new("java")
+                .args(JVM_OPTIONS)
+                .arg(format!("-Djava.io.tmpdir={}", scratch.display()))
+                .args(["-cp", &classpath(&sources, scratch)?])
+                .arg(sources.join("ScriptRunner.java"))
+                .current_dir(scratch)
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped()),
+        )?;
+        Ok(Self {
+            broker,
+            jvm,
+            extra_warm_ups: FIRST_WARM_UPS,
+        })
+    }
+
+    /// Runs a job after warming up on its template. The CPU time is without start-up and JIT compilation.
+    pub(crate) fn measure(&mut self, template: &str, job: &Job<'_>) -> Result<Usage> {
+        for _ in 0..=std::mem::take(&mut self.extra_warm_ups) {
+            self.rehearse(template, WARM_UP_TOPIC)?;
+        }
+        self.request("")?;
+        let start_up = self.rehearse(template, START_UP_TOPIC)?;
+        // Resets the peak resident set size.
+        fs::write(self.jvm.directory().join("clear_refs"), "5")?;
+        Ok(Usage {
+            cpu_seconds: self.run(job)? - start_up,
+            peak_mib: self.jvm.peak_mib().ok_or("Flink has exited")?,
+        })
+    }
+
+    fn rehearse(&mut self, template: &str, topic: &str) -> Result<f64> {
+        let job = Job::new(self.broker, template, Input::Bounded(topic))?;
+        let seconds = self.run(&job)?;
+        self.broker.delete(&job.name)?;
+        Ok(seconds)
+    }
+
+    fn run(&mut self, job: &Job<'_>) -> Result<f64> {
+        let before = self.seconds_without_compiler()?;
+        self.request(&job.script.to_string_lossy())?;
+        Ok(self.seconds_without_compiler()? - before)
+    }
+
+    fn request(&mut self, line: &str) -> Result {
+        let child = &mut self.jvm.child;
+        writeln!(child.stdin.as_mut().expect("it is piped"), "{line}")?;
+        let responses = BufReader::new(child.stdout.as_mut().expect("it is piped")).lines();
+        if responses
+            .map_while(std::io::Result::ok)
+            .any(|line| line == "done")
+        {
+            Ok(())
+        } else {
+            self.jvm.fail("Flink failed")
+        }
+    }
+
+    fn seconds_without_compiler(&self) -> Result<f64> {
+        let mut seconds = cpu_seconds(&self.jvm.directory())?;
+        for thread in fs::read_dir(self.jvm.directory().join("task"))? {
+            let thread = thread?.path();
+            if fs::read_to_string(thread.join("comm")).is_ok_and(|name| name.contains(" Compiler"))
+            {
+                seconds -= cpu_seconds(&thread)?;
+            }
+        }
+        Ok(seconds)
+    }
+}

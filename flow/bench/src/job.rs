@@ -1,0 +1,101 @@
+//! A script with an output topic of its own.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use crate::Result;
+use crate::broker::Broker;
+use crate::digest::{Digest, Table};
+use crate::process::Process;
+
+const KAFKA: &str = "'properties.bootstrap.servers' = '{servers}', 'value.format' = 'json'";
+const SOURCE: &str = "'connector' = 'kafka', 'topic' = '{input}', {kafka}, 'scan.bounded.mode' = '{end}',
+    'scan.startup.mode' = 'earliest-offset', 'properties.group.id' = '{name}', 'properties.isolation.level' = 'read_committed'";
+/// Large batches save Flink CPU time. Its default transaction timeout exceeds the brokers' limit.
+const SINK: &str = "'topic' = '{name}', {kafka}, 'sink.delivery-guarantee' = 'exactly-once',
+    'sink.transactional-id-prefix' = '{name}', 'properties.transaction.timeout.ms' = '900000',
+    'properties.batch.size' = '262144', 'properties.linger.ms' = '100'";
+
+/// The topic that a job reads.
+#[derive(Clone, Copy)]
+pub(crate) enum Input<'a> {
+    Bounded(&'a str),
+    Unbounded(&'a str),
+    Generated,
+}
+
+/// The files of these names in `sql/`, with their tables' options.
+pub(crate) fn template(names: &[&str]) -> Result<String> {
+    let mut text = String::new();
+    for name in names {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("sql/{name}.sql"));
+        text += &std::fs::read_to_string(&path)
+            .map_err(|cause| format!("cannot read {}: {cause}", path.display()))?;
+    }
+    Ok(text
+        .replace("{append}", "'connector' = 'kafka', {sink}")
+        .replace(
+            "{upsert}",
+            "'connector' = 'upsert-kafka', 'key.format' = 'json', {sink}",
+        )
+        .replace("{source}", SOURCE)
+        .replace("{sink}", SINK)
+        .replace("{kafka}", KAFKA))
+}
+
+pub(crate) struct Job<'a> {
+    broker: &'a Broker,
+    /// Also the name of its output topic.
+    pub(crate) name: String,
+    pub(crate) script: PathBuf,
+}
+
+impl<'a> Job<'a> {
+    pub(crate) fn new(broker: &'a Broker, template: &str, input: Input<'_>) -> Result<Self> {
+        let name = format!("job-{:016x}", fastrand::u64(..));
+        let (topic, end) = match input {
+            Input::Bounded(topic) => (topic, "latest-offset"),
+            Input::Unbounded(topic) => (topic, "unbounded"),
+            Input::Generated => ("", ""),
+        };
+        let text = template
+            .replace("{servers}", &broker.address)
+            .replace("{input}", topic)
+            .replace("{end}", end)
+            .replace("{name}", &name);
+        let script = broker.directory.path().join(format!("{name}.sql"));
+        std::fs::write(&script, text)?;
+        broker.create(&name)?;
+        Ok(Self {
+            broker,
+            name,
+            script,
+        })
+    }
+
+    /// Starts `thalweg-flow run` or `thalweg-flow deploy`.
+    pub(crate) fn start(&self, command: &str) -> Result<Process> {
+        flow(self.broker, &[command, &self.script.to_string_lossy()])
+    }
+
+    /// Reads and deletes the output.
+    pub(crate) fn into_digest(self) -> Result<Digest> {
+        let mut table = Table::default();
+        self.broker
+            .read_all(&self.name, |record| table.apply(record.key, record.value))?;
+        self.broker.delete(&self.name)?;
+        Ok(table.digest())
+    }
+}
+
+/// Starts `thalweg-flow` with its default settings.
+pub(crate) fn flow(broker: &Broker, arguments: &[&str]) -> Result<Process> {
+    Process::spawn(
+        Command::new(std::env::current_exe()?.with_file_name("thalweg-flow"))
+            .args(arguments)
+            .args(["-b", &broker.address])
+            .env_clear()
+            .current_dir(&broker.directory)
+            .stdout(Stdio::null()),
+    )
+}

@@ -1,0 +1,87 @@
+//! Measures `thalweg-flow`, alone and beside Apache Flink. `docs/flow/performance.md` has the method. It needs Linux.
+
+#![expect(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
+
+mod broker;
+mod digest;
+mod events;
+mod flink;
+mod job;
+mod latency;
+mod nexmark;
+mod operation;
+mod process;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::builder::PossibleValuesParser;
+use clap::{Parser, ValueEnum};
+
+use broker::Broker;
+
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Measurement {
+    /// CPU time and memory beside Flink.
+    Nexmark,
+    /// From the start of the process to its first committed result.
+    Start,
+    /// From a record to its committed result, at a tenth of full load.
+    Latency,
+    /// Memory with more state than fits in it.
+    Keys,
+    /// From the crash of a worker to the first result of its successor.
+    Takeover,
+}
+
+/// Measures the thalweg-flow beside this program. Exits with 1 if a job fails or gives a wrong result.
+#[derive(Parser)]
+struct Arguments {
+    /// What to measure [default: everything].
+    measurements: Vec<Measurement>,
+    /// The Nexmark queries to run.
+    #[arg(long, value_delimiter = ',', default_values = nexmark::QUERIES, value_parser = PossibleValuesParser::new(nexmark::QUERIES))]
+    queries: Vec<String>,
+    /// The number of Nexmark events.
+    #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(200_000..))]
+    events: u64,
+    /// The number of keys of the measurement `keys`.
+    #[arg(long, default_value_t = 20_000_000, value_parser = clap::value_parser!(u64).range(1_000..=1_000_000_000))]
+    keys: u64,
+    /// Keeps Flink's figures, so that it runs once for each query and input.
+    #[arg(long, value_name = "DIR")]
+    flink_cache: Option<PathBuf>,
+    /// The broker's program.
+    #[arg(long, value_name = "FILE", env = "THALWEG_BIN")]
+    broker: PathBuf,
+}
+
+fn run(arguments: &Arguments) -> Result {
+    let measurements = match &arguments.measurements[..] {
+        [] => Measurement::value_variants(),
+        chosen => chosen,
+    };
+    for measurement in measurements {
+        let broker = Broker::start(&arguments.broker)?;
+        match measurement {
+            Measurement::Nexmark => nexmark::compare(&broker, arguments)?,
+            Measurement::Start => operation::first_result(&broker)?,
+            Measurement::Latency => latency::measure(&broker, arguments.events)?,
+            Measurement::Keys => operation::many_keys(&broker, arguments.keys)?,
+            Measurement::Takeover => operation::takeover(&broker)?,
+        }
+    }
+    Ok(())
+}
+
+fn main() -> ExitCode {
+    match run(&Arguments::parse()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("error: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}

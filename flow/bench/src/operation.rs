@@ -1,0 +1,93 @@
+//! Starting a job, large state, and takeover.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use crate::Result;
+use crate::broker::{Broker, Message, Reader};
+use crate::job::{Input, Job, flow, template};
+
+const TOPIC: &str = "visits";
+const STARTS: usize = 5;
+const TAKEOVER_KEYS: u64 = 1_000_000;
+/// The time for a second worker to join the group.
+const JOIN_PAUSE: Duration = Duration::from_secs(3);
+
+fn visits(keys: Range<u64>) -> impl Iterator<Item = Message> {
+    keys.map(|key| (key, format!(r#"{{"k":{key}}}"#)))
+}
+
+/// Waits for the next result, which must be this count of key 0.
+fn expect_count(reader: &mut Reader<'_>, count: u64) -> Result {
+    let mut found = String::new();
+    reader.take(1, |value| found += &String::from_utf8_lossy(value))?;
+    if found != format!(r#"{{"k":0,"n":{count}}}"#) {
+        return Err(format!("expected the count {count} for key 0, found {found}").into());
+    }
+    Ok(())
+}
+
+pub(crate) fn first_result(broker: &Broker) -> Result {
+    broker.writer(TOPIC)?.write(visits(0..1))?;
+    let mut times = Vec::new();
+    for _ in 0..STARTS {
+        let job = Job::new(broker, &template(&["counts"])?, Input::Unbounded(TOPIC))?;
+        let started = Instant::now();
+        let process = job.start("run")?;
+        expect_count(&mut broker.reader(&job.name), 1).or_else(|cause| process.fail(cause))?;
+        times.push(started.elapsed().as_millis());
+    }
+    println!("First result of {STARTS} new jobs: {times:?} ms");
+    Ok(())
+}
+
+pub(crate) fn many_keys(broker: &Broker, keys: u64) -> Result {
+    let repeated = keys / 40;
+    let template = template(&["keys"])?
+        .replace("{keys}", &keys.to_string())
+        .replace("{rows}", &(keys + repeated).to_string());
+    let job = Job::new(broker, &template, Input::Generated)?;
+    let usage = job.start("run")?.finish()?;
+    let rows = job.into_digest()?.rows as u64;
+    if rows != repeated {
+        return Err(format!("{rows} keys were counted twice instead of {repeated}").into());
+    }
+    println!(
+        "{keys} keys: peak RSS {:.0} MiB, {:.0} CPU seconds",
+        usage.peak_mib, usage.cpu_seconds
+    );
+    Ok(())
+}
+
+pub(crate) fn takeover(broker: &Broker) -> Result {
+    let mut writer = broker.writer(TOPIC)?;
+    writer.write(visits(0..TAKEOVER_KEYS))?;
+    let job = Job::new(broker, &template(&["counts"])?, Input::Unbounded(TOPIC))?;
+    job.start("deploy")?.finish()?;
+    let worker = |id| flow(broker, &["worker", "--id", id, "--state-dir", id]);
+    let (first, mut reader) = (worker("first")?, broker.reader(&job.name));
+    reader
+        .take(TAKEOVER_KEYS, |_| ())
+        .or_else(|cause| first.fail(cause))?;
+    let second = worker("second")?;
+    std::thread::sleep(JOIN_PAUSE);
+    if broker
+        .directory
+        .path()
+        .join("second")
+        .join(&job.name)
+        .exists()
+    {
+        return second.fail("the job moved before its worker was killed");
+    }
+
+    let killed = Instant::now();
+    drop(first);
+    writer.write(visits(0..1))?;
+    expect_count(&mut reader, 2).or_else(|cause| second.fail(cause))?;
+    println!(
+        "Takeover with {TAKEOVER_KEYS} keys: {:.1?}",
+        killed.elapsed()
+    );
+    Ok(())
+}

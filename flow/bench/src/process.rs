@@ -1,0 +1,88 @@
+//! Child processes, and their CPU time and memory according to `/proc`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tempfile::NamedTempFile;
+
+use crate::Result;
+
+/// Linux's `USER_HZ`.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Usage {
+    /// User and system time of all threads.
+    pub(crate) cpu_seconds: f64,
+    /// The peak resident set size.
+    pub(crate) peak_mib: f64,
+}
+
+/// Killed with SIGKILL when dropped.
+pub(crate) struct Process {
+    pub(crate) child: Child,
+    stderr: NamedTempFile,
+}
+
+/// The CPU time of the process or thread with this directory under `/proc`.
+pub(crate) fn cpu_seconds(directory: &Path) -> Result<f64> {
+    let stat = fs::read_to_string(directory.join("stat"))?;
+    let (_, fields) = stat.rsplit_once(") ").ok_or("unknown format of /proc")?;
+    let ticks = fields.split(' ').skip(11).take(2);
+    ticks
+        .map(|ticks| Ok(ticks.parse::<f64>()? / TICKS_PER_SECOND))
+        .sum()
+}
+
+impl Process {
+    pub(crate) fn spawn(command: &mut Command) -> Result<Self> {
+        let stderr = NamedTempFile::new()?;
+        let child = command.stderr(stderr.reopen()?).spawn();
+        let child = child
+            .map_err(|cause| format!("cannot run {}: {cause}", command.get_program().display()))?;
+        Ok(Self { child, stderr })
+    }
+
+    pub(crate) fn directory(&self) -> PathBuf {
+        format!("/proc/{}", self.child.id()).into()
+    }
+
+    /// None once the process has exited.
+    pub(crate) fn peak_mib(&self) -> Option<f64> {
+        let status = fs::read_to_string(self.directory().join("status")).ok()?;
+        let kib = status.split_once("VmHWM:")?.1.split_whitespace().next()?;
+        Some(kib.parse::<f64>().ok()? / 1024.0)
+    }
+
+    /// An error with what the process has logged.
+    pub(crate) fn fail<T>(&self, cause: impl std::fmt::Display) -> Result<T> {
+        Err(format!("{cause}\n{}", fs::read_to_string(&self.stderr)?).into())
+    }
+
+    /// Waits for a successful exit.
+    pub(crate) fn finish(mut self) -> Result<Usage> {
+        let mut peak_mib = 0.0;
+        while let Some(peak) = self.peak_mib() {
+            peak_mib = peak.max(peak_mib);
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        let cpu_seconds = cpu_seconds(&self.directory())?;
+        match self.child.wait()? {
+            status if status.success() => Ok(Usage {
+                cpu_seconds,
+                peak_mib,
+            }),
+            status => self.fail(status),
+        }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // It may have exited already.
+        let _ = self.child.kill().and_then(|()| self.child.wait());
+    }
+}
