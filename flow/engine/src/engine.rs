@@ -230,14 +230,17 @@ impl Engine {
     }
 
     /// Empties the largest caches. Call it only between epochs, when the store has all changes.
-    pub fn evict(&mut self, target_bytes: usize) {
+    /// Dropping the result frees their memory.
+    pub fn evict(&mut self, target_bytes: usize) -> impl Send + use<> {
+        let mut garbage = Vec::new();
         while self.cache_bytes() > target_bytes {
             let caches = self.stages.iter_mut().flat_map(|stage| &mut stage.keyed);
             caches
                 .max_by_key(|keyed| keyed.cache_bytes())
                 .expect("some cache holds the bytes")
-                .evict();
+                .evict(&mut garbage);
         }
+        garbage
     }
 
     /// The event time that a partition has reached.

@@ -10,7 +10,7 @@ use flow_plan::{Operator, Plan, StateDescription};
 
 use crate::event::{Body, Event, Failure};
 use crate::operators::{self, Logic, Scope};
-use crate::state::{Backing, Bytes, Cells, Sorted, Timers, decode_int, ints};
+use crate::state::{Backing, Bytes, Cells, Garbage, Sorted, Timers, decode_int, ints};
 use crate::{Changes, Store, StoreError};
 
 /// Smaller batches are not worth a thread.
@@ -289,7 +289,7 @@ impl KeyedOperator {
         }
     }
 
-    pub(crate) fn evict(&mut self) {
+    pub(crate) fn evict(&mut self, garbage: &mut Vec<Garbage>) {
         for Shard {
             scope,
             written,
@@ -297,13 +297,10 @@ impl KeyedOperator {
             ..
         } in &mut self.shards
         {
-            [&mut scope.cells, written]
-                .into_iter()
-                .for_each(Cells::evict);
+            garbage.extend([scope.cells.evict(), written.evict(), scope.sorted.evict()]);
             [&mut scope.event_timers, &mut scope.clock_timers, expiries]
                 .into_iter()
                 .for_each(Timers::evict);
-            scope.sorted.evict();
         }
     }
 

@@ -68,7 +68,7 @@ fn emit(scope: &mut Scope, kind: Kind, results: &[Value]) {
     // Few keys have more than three columns.
     let mut values = Vec::with_capacity(3 + results.len());
     decode_into(&mut values, &scope.key);
-    values.extend_from_slice(results);
+    results.iter().for_each(|value| value.push_to(&mut values));
     scope.emit(kind, values);
 }
 

@@ -17,6 +17,7 @@ pub(super) struct TopN {
 
 impl TopN {
     fn numbered(&self, mut values: Vec<Value>, index: usize) -> Vec<Value> {
+        values.reserve_exact(1);
         values.push(self.rank.numbered.then_some(index as i64 + 1).into());
         values
     }
@@ -36,6 +37,33 @@ impl TopN {
                 old.map(|old| self.numbered(old, 0)),
                 Some(self.numbered(values, 0)),
             );
+        }
+        Ok(())
+    }
+
+    /// Emits the new row `name` and those that it moves down, without the rows that they replace.
+    fn announce_upserts(
+        &self,
+        scope: &mut Scope,
+        name: &[u8],
+        values: Vec<Value>,
+        size: usize,
+    ) -> Result {
+        let top = scope
+            .sorted
+            .range(&scope.key, &[], &[])?
+            .take(self.limit)
+            .enumerate();
+        let mut new = Some(values);
+        for (index, (_, stored)) in top.skip_while(|(_, (other, _))| *other < name) {
+            scope.output.push(Row {
+                kind: if index + 1 < size {
+                    Kind::UpdateAfter
+                } else {
+                    Kind::Insert
+                },
+                values: self.numbered(new.take().unwrap_or_else(|| decode(stored)), index),
+            });
         }
         Ok(())
     }
@@ -69,6 +97,9 @@ impl TopN {
             }
             return Ok(());
         }
+        if adds && !scope.update_before {
+            return self.announce_upserts(scope, name, row.values, size);
+        }
         let top = scope.range(&[], &[])?.take(self.limit + 1).enumerate();
         let moved: Vec<_> = top
             .skip_while(|(_, (other, _))| *other < name)
@@ -76,10 +107,6 @@ impl TopN {
             .collect();
         let mut moved = moved.into_iter().peekable();
         while let Some((index, with)) = moved.next_if(|(index, _)| *index < self.limit) {
-            if adds && !scope.update_before && moved.peek().is_some() {
-                scope.emit(Kind::UpdateAfter, self.numbered(with, index));
-                continue;
-            }
             let (with, without) = (
                 Some(self.numbered(with, index)),
                 moved

@@ -3,7 +3,7 @@
 use flow_model::{Value, codec};
 use hashbrown::HashMap;
 
-use super::{Backing, Bytes, Changes, ENTRY_BYTES, has_outgrown};
+use super::{Backing, Bytes, Changes, ENTRY_BYTES, Garbage, has_outgrown};
 
 #[derive(Default)]
 struct Cell {
@@ -75,7 +75,7 @@ impl Cells {
     }
 
     fn load(&mut self, key: &[u8]) -> Result<(), String> {
-        if !self.backing.all_cached && !self.cache.contains_key(key) {
+        if !self.backing.is_cached(key) && !self.cache.contains_key(key) {
             let cell = self
                 .backing
                 .get(key)?
@@ -134,7 +134,7 @@ impl Cells {
 
     /// Drops a deleted cell, unless it hides what the store may still have.
     fn forget(&mut self, key: &[u8]) {
-        if self.backing.all_cached {
+        if self.backing.is_cached(key) {
             self.cache.remove(key);
             self.bytes -= ENTRY_BYTES + key.len();
         }
@@ -155,9 +155,10 @@ impl Cells {
         }
     }
 
-    pub(crate) fn evict(&mut self) {
+    pub(crate) fn evict(&mut self) -> Garbage {
         assert!(self.dirty.is_empty(), "caches are evicted between epochs");
-        self.backing.all_cached &= self.cache.is_empty();
-        (self.cache, self.bytes) = (HashMap::new(), 0);
+        self.backing.evict(self.cache.keys());
+        self.bytes = 0;
+        Box::new(std::mem::take(&mut self.cache))
     }
 }

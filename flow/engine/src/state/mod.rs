@@ -18,6 +18,9 @@ pub(crate) use timers::Timers;
 
 pub(crate) type Bytes = smallvec::SmallVec<[u8; 24]>;
 
+/// The contents of an evicted cache, which take a while to free.
+pub(crate) type Garbage = Box<dyn Send>;
+
 /// Memory of a cache entry beyond its bytes, with the slack of its container.
 const ENTRY_BYTES: usize = 160;
 

@@ -4,7 +4,7 @@ use flow_model::codec;
 use hashbrown::HashMap;
 
 use super::entries::{Entries, Entry};
-use super::{Backing, Bytes, Changes, ENTRY_BYTES, concat, has_outgrown};
+use super::{Backing, Bytes, Changes, ENTRY_BYTES, Garbage, concat, has_outgrown};
 
 /// Memory of an entry of a key beyond its bytes, with the slack of its container.
 const MEMBER_BYTES: usize = 112;
@@ -91,7 +91,7 @@ impl Sorted {
     }
 
     fn load_all(&mut self, key: &[u8]) -> Result<(), String> {
-        if self.backing.all_cached || std::mem::replace(&mut self.group(key).loaded, true) {
+        if self.backing.is_cached(key) || std::mem::replace(&mut self.group(key).loaded, true) {
             return Ok(());
         }
         self.backing.clone().scan(key, key, |full, value| {
@@ -102,7 +102,7 @@ impl Sorted {
 
     fn load(&mut self, key: &[u8], name: &[u8]) -> Result<(), String> {
         let is_known = |group: &Group| group.loaded || group.entries.get(name).is_some();
-        if self.backing.all_cached || self.cache.get(key).is_some_and(is_known) {
+        if self.backing.is_cached(key) || self.cache.get(key).is_some_and(is_known) {
             return Ok(());
         }
         let full = concat(&[key, name]);
@@ -199,7 +199,7 @@ impl Sorted {
                 .extend(entry.stored.then(|| concat(&[key, name])));
         });
         if group.entries.is_empty() {
-            if self.backing.all_cached {
+            if self.backing.is_cached(key) {
                 self.cache.remove(key);
                 self.bytes -= ENTRY_BYTES + key.len();
             } else {
@@ -224,13 +224,14 @@ impl Sorted {
         }
     }
 
-    pub(crate) fn evict(&mut self) {
+    pub(crate) fn evict(&mut self) -> Garbage {
         assert!(
             self.dirty.is_empty() && self.deleted.is_empty(),
             "caches are evicted between epochs"
         );
-        self.backing.all_cached &= self.cache.is_empty();
-        (self.cache, self.absent, self.bytes) = (HashMap::new(), None, 0);
+        self.backing.evict(self.cache.keys());
+        (self.absent, self.bytes) = (None, 0);
+        Box::new(std::mem::take(&mut self.cache))
     }
 }
 

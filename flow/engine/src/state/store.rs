@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::concat;
+use super::{Bytes, concat};
 
 /// Why the store cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -77,6 +77,8 @@ pub(crate) struct Backing {
     pub(super) prefix: [u8; 5],
     /// The cache has everything, so the store is not read.
     pub(super) all_cached: bool,
+    /// If known, a bound above all evicted keys. New ids and times usually exceed it, and then cost no lookup.
+    ceiling: Option<Bytes>,
 }
 
 impl Backing {
@@ -94,11 +96,27 @@ impl Backing {
             store: store.clone(),
             prefix,
             all_cached,
+            ceiling: None,
         })
     }
 
+    /// Records that the cache drops these keys, with all that extend them.
+    pub(super) fn evict<'a>(&mut self, keys: impl Iterator<Item = &'a Bytes>) {
+        if (self.all_cached || self.ceiling.is_some())
+            && let Some(highest) = keys.max()
+        {
+            self.ceiling = self.ceiling.take().max(Some(concat(&[highest, &[0xff]])));
+            self.all_cached = false;
+        }
+    }
+
+    /// Whether the cache has everything that starts with `key`.
+    pub(super) fn is_cached(&self, key: &[u8]) -> bool {
+        self.all_cached || self.ceiling.as_deref().is_some_and(|ceiling| key > ceiling)
+    }
+
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, String> {
-        if self.all_cached {
+        if self.is_cached(key) {
             Ok(None)
         } else {
             self.store

@@ -17,6 +17,7 @@ const UNBOUNDED_STATE: &[&str] = &[
     "SELECT x.k, y.k FROM u x LEFT JOIN u y ON x.v = y.k",
     "SELECT a.v, u.v FROM a LEFT JOIN u FOR SYSTEM_TIME AS OF a.ts ON a.k = u.k",
     "INSERT INTO upserts SELECT v, k FROM u",
+    "INSERT INTO upserts SELECT ROW_NUMBER() OVER (ORDER BY v) AS n, k FROM u QUALIFY n <= 3",
     "SELECT k FROM a UNION ALL VALUES (-1), (-2)",
 ];
 
@@ -163,6 +164,24 @@ fn long_epochs_and_large_keys_are_stored_completely() {
         assert_eq!(disturbed.finish(), calm.finish(), "{query}");
         assert_eq!(disturbed.flush(), calm.flush(), "{query}");
     }
+}
+
+#[test]
+fn keys_below_at_and_above_the_highest_evicted_one_keep_their_state() {
+    let query = "SELECT k, COUNT(*), COUNT(DISTINCT v) FROM a GROUP BY k";
+    let (mut rng, mut calm, mut disturbed) = (
+        fastrand::Rng::with_seed(1),
+        Job::new(query),
+        Job::new(query),
+    );
+    for step in 0..300 {
+        let rows = [(); 2].map(|()| row(step / 4 + rng.i64(0..4), rng.i64(0..3), 0));
+        calm.push("a", &rows);
+        disturbed.push("a", &rows);
+        disturbed.flush();
+        disturbed.engine.evict(0);
+    }
+    assert_eq!(disturbed.finish(), calm.finish());
 }
 
 #[test]

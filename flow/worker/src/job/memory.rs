@@ -6,7 +6,7 @@ use crate::size::parse_bytes;
 
 const LIMIT_MIN: usize = 16 << 20;
 
-/// A memory limit. The shares below add up to two thirds; the rest is for the epoch being committed and for the allocator.
+/// A memory limit. The shares below add up to about two thirds; the rest is for the epoch being committed and for the allocator.
 #[derive(Clone, Copy, Debug)]
 pub struct MemoryBudget(usize);
 
@@ -23,7 +23,7 @@ impl MemoryBudget {
 
     /// Each of RocksDB's two memtables.
     pub(crate) fn memtable(self) -> usize {
-        (self.0 / 16).min(128 << 20)
+        (self.0 / 32).min(128 << 20)
     }
 
     /// Fetched records that wait to be decoded.

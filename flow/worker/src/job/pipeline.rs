@@ -194,7 +194,9 @@ impl Pipeline {
         if self.engine.cache_bytes() > self.memory.state_cache() {
             // The engine may forget only what the store has.
             self.committer.wait()?;
-            self.engine.evict(self.memory.state_cache() / 2);
+            let garbage = self.engine.evict(self.memory.state_cache() / 2);
+            // Freeing it would delay results by a tenth of a second. If no thread can start, it is freed here.
+            let _ = std::thread::Builder::new().spawn(|| drop(garbage));
         }
         self.cache_bytes_at_start = self.engine.cache_bytes();
         self.epoch_started = clock::now();

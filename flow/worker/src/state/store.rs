@@ -293,8 +293,9 @@ fn options(budget: MemoryBudget) -> Result<Options> {
     options.set_memtable_whole_key_filtering(true);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_level_compaction_dynamic_level_bytes(true);
-    // Ingested files are smaller than flushed ones.
-    options.set_level_zero_file_num_compaction_trigger(8);
+    // The defaults are for files of 64 MB in level 0, and would rewrite the next level too often.
+    options.set_level_zero_file_num_compaction_trigger(6);
+    options.set_max_bytes_for_level_base(64 << 20);
     options.set_max_open_files(256);
     options.set_max_log_file_size(4 << 20);
     options.set_keep_log_file_num(2);
