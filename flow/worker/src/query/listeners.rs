@@ -169,7 +169,10 @@ impl Listeners {
         if let Some(address) = self.named().find(|address| !address.ip().is_loopback())
             && (self.query_cert.is_none() || self.query_users.is_none())
         {
-            return Err(format!("{address} is not a loopback address: serving queries there requires --query-cert, --query-key and --query-users").into());
+            let options = "--query-cert, --query-key and --query-users";
+            return Err(
+                format!("{address} is not a loopback address, so it requires {options}").into(),
+            );
         }
         let mut access = Access::default();
         if let (Some(certificate), Some(key)) = (&self.query_cert, &self.query_key) {

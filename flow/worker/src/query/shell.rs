@@ -21,7 +21,9 @@ use crate::connectors::BuiltIn;
 use crate::job::{Environment, Script};
 use crate::{Error, Result};
 
-const HELP: &str = "End each statement with ';'. Start with SHOW TABLES, DESCRIBE name, SELECT or CREATE TABLE.\nCtrl-C cancels a query, and Ctrl-D or QUIT leaves.";
+const HELP: &str =
+    "End each statement with ';'. Start with SHOW TABLES, DESCRIBE name, SELECT or CREATE TABLE.
+Ctrl-C cancels a query, and Ctrl-D or QUIT leaves.";
 const HISTORY_FILE: &str = ".thalweg_flow_history";
 const HISTORY_ENTRIES: usize = 1000;
 /// Statements with one of these are not saved.

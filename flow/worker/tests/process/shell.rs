@@ -136,6 +136,9 @@ fn the_tables_of_a_job_hold_its_current_committed_rows() {
            INSERT INTO copies SELECT ROW(k) FROM events;";
     let workspace = Workspace::new(&script);
     workspace.run().succeeds();
+    // This also waits for the markers of the last transaction.
+    let records = ["singles", "counts", "copies"].map(|topic| broker.values(topic).len());
+    assert_eq!(records, [4, 5, 4]);
     assert!(
         !broker
             .values("_flow-job-changelog")
