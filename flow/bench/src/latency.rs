@@ -8,7 +8,7 @@ use flow_model::time::parse_timestamp;
 
 use crate::broker::{Broker, Writer};
 use crate::job::{Input, Job, template};
-use crate::{Result, events};
+use crate::{Arguments, Result, events};
 
 /// Without and with state. Both write one record for each bid, which ends with the bid's time.
 const QUERIES: [&str; 2] = ["q0", "q18"];
@@ -17,15 +17,21 @@ const LINGER: Duration = Duration::from_millis(5);
 /// Their results show that the job is running.
 const FIRST_EVENTS: u64 = 50;
 
-pub(crate) fn measure(broker: &Broker, backlog: u64) -> Result {
-    broker.writer("backlog")?.write(events::backlog(backlog))?;
+pub(crate) fn measure(broker: Broker, arguments: &Arguments) -> Result {
+    broker
+        .writer("backlog")?
+        .write(events::backlog(arguments.events))?;
+    let mut runs = Vec::new();
     for query in QUERIES {
         let template = template(&["prelude", query])?;
-        let job = Job::new(broker, &template, Input::Bounded("backlog"))?;
-        let full_load = backlog as f64 / job.start("run")?.finish()?.cpu_seconds;
-        broker.delete(&job.name)?;
-        let rate = (full_load / 10.0) as u64;
-
+        let job = Job::new(&broker, &template, Input::Bounded("backlog"))?;
+        let full_load = arguments.events as f64 / job.start("run")?.finish()?.cpu_seconds;
+        runs.push((query, template, (full_load / 10.0) as u64));
+    }
+    // Writing back or deleting those topics would stall the broker's disk during the measurement.
+    drop(broker);
+    for (query, template, rate) in runs {
+        let broker = &Broker::start(&arguments.broker)?;
         let writer = broker.writer(query)?;
         let job = Job::new(broker, &template, Input::Unbounded(query))?;
         let process = job.start("run")?;

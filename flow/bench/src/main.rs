@@ -68,7 +68,7 @@ fn run(arguments: &Arguments) -> Result {
         match measurement {
             Measurement::Nexmark => nexmark::compare(&broker, arguments)?,
             Measurement::Start => operation::first_result(&broker)?,
-            Measurement::Latency => latency::measure(&broker, arguments.events)?,
+            Measurement::Latency => latency::measure(broker, arguments)?,
             Measurement::Keys => operation::many_keys(&broker, arguments.keys)?,
             Measurement::Takeover => operation::takeover(&broker)?,
         }
