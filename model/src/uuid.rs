@@ -3,11 +3,11 @@
 use std::fmt;
 use std::str::FromStr;
 
+use base64ct::{Base64UrlUnpadded, Encoding};
+
 /// Id of a topic, cluster or directory. Text form: URL-safe base64 without padding, 22 characters.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Uuid([u8; 16]);
-
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 impl Uuid {
     /// The absent id.
@@ -42,18 +42,7 @@ impl Uuid {
 
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let bits = u128::from_be_bytes(self.0);
-        for position in 0..22_u32 {
-            // 22 digits of 6 bits hold 132 bits; the last digit carries 4 bits of padding.
-            let digit = if position == 21 {
-                (bits << 4) & 0x3f
-            } else {
-                (bits >> (122 - 6 * position)) & 0x3f
-            };
-            let index = usize::try_from(digit).expect("six bits fit");
-            write!(f, "{}", char::from(ALPHABET[index]))?;
-        }
-        Ok(())
+        f.write_str(&Base64UrlUnpadded::encode_string(&self.0))
     }
 }
 
@@ -75,20 +64,10 @@ impl FromStr for Uuid {
         if text.len() != 22 {
             return Err(UuidParseError);
         }
-        let mut bits = 0_u128;
-        for (position, byte) in text.bytes().enumerate() {
-            let digit = ALPHABET
-                .iter()
-                .position(|&c| c == byte)
-                .ok_or(UuidParseError)?;
-            let digit = u128::try_from(digit).expect("an index of the alphabet fits");
-            bits = if position == 21 {
-                (bits << 2) | (digit >> 4)
-            } else {
-                (bits << 6) | digit
-            };
-        }
-        Ok(Self(bits.to_be_bytes()))
+        // Kafka ignores the four spare bits of the last digit, and popular cluster ids set them. Two more digits make them data.
+        let bytes = Base64UrlUnpadded::decode_vec(&format!("{text}AA")).ok();
+        let id = bytes.and_then(|bytes| bytes.first_chunk().copied());
+        id.map(Self).ok_or(UuidParseError)
     }
 }
 
@@ -104,6 +83,7 @@ mod tests {
         let id = Uuid::from_bytes(*b"0123456789abcdef");
         assert_eq!(id.to_string(), "MDEyMzQ1Njc4OWFiY2RlZg");
         assert_eq!("MDEyMzQ1Njc4OWFiY2RlZg".parse(), Ok(id));
+        assert_eq!("MDEyMzQ1Njc4OWFiY2RlZk".parse(), Ok(id));
     }
 
     #[test]

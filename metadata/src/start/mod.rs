@@ -4,13 +4,11 @@
 //! settings mean to sockets and directories is the broker's affair.
 
 mod checks;
-pub mod encoding;
 mod environment;
 mod listeners;
 mod old_names;
 mod own;
 mod problem;
-pub mod properties;
 mod quorum;
 mod remedy;
 mod settings;
@@ -26,5 +24,6 @@ pub use own::{
 pub use problem::Problem;
 pub use quorum::{QuorumSettings, Seed, quorum_settings};
 pub use settings::{DATA_DEFAULT, Origin, Setting, Settings};
+pub use thalweg_model::{encoding, properties};
 pub(crate) use tiered::SYSTEM as TIERED_SYSTEM;
 pub use tiered::{BUCKET as TIERED_BUCKET, Secret, TieredSettings, tiered_doubts, tiered_settings};

@@ -2,7 +2,7 @@
 
 /// The bytes are no text in any encoding that settings come in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it is no text: byte {at} is zero; name a file in the form of Kafka's server.properties")]
+#[error("it is not a text file: byte {at} is zero; expected a Java properties file")]
 pub struct NoText {
     /// Where the first zero is, counted from 1, once the text is read.
     pub at: usize,
