@@ -13,7 +13,7 @@ use crate::record::{JsonRecord, Place};
 /// What to export.
 #[derive(clap::Args, Clone, Debug)]
 pub struct ExportOptions {
-    /// Name of the topic.
+    /// Topic name
     pub topic: String,
     /// Data directory of a stopped node.
     #[arg(long, value_name = "DIR")]

@@ -6,13 +6,15 @@ use std::io;
 use thalweg_model::ErrorCode;
 
 use crate::client::{Address, ClientError, DEFAULT_PORT};
+use crate::output::escape_controls;
 use crate::source::Misread;
 
 /// A command that ends without having done what was asked.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     what: String,
-    why: Option<String>,
+    /// One line for each reason.
+    why: Vec<String>,
     fix: Option<String>,
     /// What was done nevertheless.
     done: Option<String>,
@@ -25,16 +27,16 @@ impl Failure {
     pub(crate) fn new(what: impl Into<String>) -> Self {
         Self {
             what: what.into(),
-            why: None,
+            why: Vec::new(),
             fix: None,
             done: None,
             output_closed: false,
         }
     }
 
-    /// Adds the reason.
+    /// Adds a reason.
     pub(crate) fn why(mut self, why: impl Into<String>) -> Self {
-        self.why = Some(why.into());
+        self.why.push(why.into());
         self
     }
 
@@ -58,15 +60,14 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "error: {}", self.what)?;
-        if let Some(why) = &self.why {
-            writeln!(f, "  why: {why}")?;
+        writeln!(f, "error: {}", escape_controls(&self.what))?;
+        for why in &self.why {
+            writeln!(f, "  why: {}", escape_controls(why))?;
         }
-        if let Some(done) = &self.done {
-            writeln!(f, "  done: {done}")?;
-        }
-        if let Some(fix) = &self.fix {
-            writeln!(f, "  try: {fix}")?;
+        for (label, text) in [("done", &self.done), ("try", &self.fix)] {
+            if let Some(text) = text {
+                writeln!(f, "  {label}: {}", escape_controls(text))?;
+            }
         }
         Ok(())
     }
@@ -98,26 +99,26 @@ impl From<ClientError> for Failure {
         match error {
             ClientError::Connect { address, cause, .. } => unreachable_broker(&address, &cause),
             ClientError::Disconnected { .. } => Self::new(what)
-                .why("the broker stopped, or the port speaks TLS or another protocol than Kafka's")
-                .fix("check with `thalweg cluster info` that the broker is there"),
+                .why("the broker stopped, or the listener requires TLS or SASL, or it is not a Kafka listener")
+                .fix("check security.protocol, and run `thalweg cluster health`"),
             ClientError::Refused { .. } => Self::new(what)
-                .fix("look at the certificates and names in the settings of the connection"),
+                .fix("check security.protocol and the ssl.* and sasl.* client properties"),
             ClientError::Token(_) => {
-                Self::new(what).fix("look at the settings that begin with sasl.oauthbearer")
+                Self::new(what).fix("check the sasl.oauthbearer.* client properties")
             }
             ClientError::Timeout { .. } => Self::new(what)
-                .why("the broker is overloaded, or the port does not speak the Kafka protocol")
-                .fix("wait longer with --timeout SECONDS"),
+                .why("the broker is overloaded, or the port is not a Kafka listener")
+                .fix("increase --timeout"),
             ClientError::Unsupported { .. } => Self::new(what)
                 .why("the broker is older or newer than this command, or lacks the feature")
-                .fix("use the command line of the broker's own version"),
+                .fix("use a version of thalweg that matches the broker"),
             ClientError::Decode { .. } => {
-                Self::new(what).why("the port may not speak the Kafka protocol")
+                Self::new(what).why("the port may not be a Kafka listener")
             }
             ClientError::Encode(_) => Self::new(what),
             ClientError::NoLeader { .. } => Self::new(what)
-                .why("the brokers that hold it are down, or an election is under way")
-                .fix("look at the brokers with `thalweg cluster brokers`"),
+                .why("its replicas are offline, or a leader election is in progress")
+                .fix("check the cluster with `thalweg cluster health`"),
             ClientError::Kafka { code, subject, .. } => advised(Self::new(what), code, &subject),
         }
     }
@@ -126,16 +127,14 @@ impl From<ClientError> for Failure {
 fn unreachable_broker(address: &Address, cause: &io::Error) -> Failure {
     let failure = Failure::new(format!("cannot reach a broker at {address}"));
     if cause.kind() == io::ErrorKind::ConnectionRefused {
-        failure
-            .why("connection refused: nothing listens there")
-            .fix(format!(
-                "start a broker with `{}`, or name another with -b HOST:PORT or THALWEG_BOOTSTRAP",
-                start_at(address)
-            ))
+        failure.why("connection refused").fix(format!(
+            "start a broker with `{}`, or name another with -b HOST:PORT or THALWEG_BOOTSTRAP",
+            start_at(address)
+        ))
     } else {
         failure
             .why(cause.to_string())
-            .fix("check host and port given with -b HOST:PORT or THALWEG_BOOTSTRAP")
+            .fix("check the address in -b HOST:PORT, THALWEG_BOOTSTRAP or the profile, and the broker's advertised.listeners")
     }
 }
 
@@ -153,38 +152,38 @@ fn start_at(address: &Address) -> String {
 const ADVICE: &[(ErrorCode, &str, &str)] = &[
     (
         ErrorCode::TopicAlreadyExists,
-        "a topic of this name is there already",
+        "the topic already exists",
         "choose another name, or pass --if-not-exists",
     ),
     (
         ErrorCode::UnknownTopicOrPartition,
-        "the broker knows no such topic or partition",
+        "the topic or partition does not exist",
         "list the topics with `thalweg topic list`, or create it with `thalweg topic create NAME`",
     ),
     (
         ErrorCode::BrokerNotAvailable,
-        "no broker of this id is there",
-        "see which there are with `thalweg cluster brokers`",
+        "no live broker has this ID",
+        "list the brokers with `thalweg cluster brokers`",
     ),
     (
         ErrorCode::InvalidTopicException,
-        "a topic's name has 1 to 249 characters out of letters, digits, '.', '_' and '-'; views and the brokers' own topics take no records",
+        "a topic name has 1 to 249 letters, digits, '.', '_' or '-'; views and internal topics are read-only",
         "choose another topic",
     ),
     (
         ErrorCode::InvalidReplicationFactor,
-        "there are fewer brokers than replicas asked for",
-        "ask for fewer with --replicas, or leave it to the broker",
+        "the replication factor exceeds the number of available brokers",
+        "lower --replicas, or omit it",
     ),
     (
         ErrorCode::InvalidPartitions,
-        "the number of partitions can only grow",
-        "ask for more partitions than the topic has",
+        "the number of partitions can only be increased",
+        "request more partitions than the topic has",
     ),
     (
         ErrorCode::InvalidConfig,
-        "the broker refused a setting",
-        "look at the value, or at all settings with `thalweg cluster configs --all`",
+        "the broker rejected a config",
+        "check the value; `thalweg cluster configs --all` lists the broker's configs",
     ),
     (
         ErrorCode::MessageTooLarge,
@@ -193,8 +192,8 @@ const ADVICE: &[(ErrorCode, &str, &str)] = &[
     ),
     (
         ErrorCode::NotEnoughReplicas,
-        "fewer replicas are in sync than min.insync.replicas asks for",
-        "look at the brokers with `thalweg cluster brokers`, or pass --acks 1",
+        "the partition has fewer in-sync replicas than min.insync.replicas",
+        "check the cluster with `thalweg cluster health`, or pass --acks 1",
     ),
     (
         ErrorCode::NonEmptyGroup,
@@ -203,48 +202,53 @@ const ADVICE: &[(ErrorCode, &str, &str)] = &[
     ),
     (
         ErrorCode::UnknownMemberId,
-        "the group has members, and its offsets are theirs to commit",
+        "only members can commit offsets while the group is active",
         "stop its consumers first; `thalweg group list` shows which groups are in use",
     ),
     (
         ErrorCode::GroupIdNotFound,
-        "no group has this name",
+        "the group does not exist",
         "list the groups with `thalweg group list`",
     ),
     (
         ErrorCode::InvalidGroupId,
-        "the broker refuses the group's name",
+        "the group ID is invalid",
         "choose another name",
     ),
     (
         ErrorCode::CoordinatorNotAvailable,
-        "the broker is starting, or cannot create __consumer_offsets",
-        "try again in a moment; the broker's log says more",
+        "the broker is starting, or cannot create __consumer_offsets or __transaction_state",
+        "retry shortly, or check the broker's log",
     ),
     (
         ErrorCode::OffsetOutOfRange,
-        "no record of that offset is kept",
-        "see first and last offsets with `thalweg topic describe NAME`",
+        "the offset is outside the partition's log",
+        "show the start and end offsets with `thalweg topic describe NAME`",
     ),
     (
         ErrorCode::TopicAuthorizationFailed,
-        "this user may not do that with the topic",
-        "ask whoever administers the cluster for access",
+        "the principal is not authorized for this operation on the topic",
+        "ask an administrator for an ACL that allows it",
     ),
     (
         ErrorCode::GroupAuthorizationFailed,
-        "this user may not do that with the group",
-        "ask whoever administers the cluster for access",
+        "the principal is not authorized for this operation on the group",
+        "ask an administrator for an ACL that allows it",
     ),
     (
         ErrorCode::ClusterAuthorizationFailed,
-        "this user may not do that with the cluster",
-        "ask whoever administers the cluster for access",
+        "the principal is not authorized for this operation on the cluster",
+        "ask an administrator for an ACL that allows it",
+    ),
+    (
+        ErrorCode::TransactionalIdNotFound,
+        "the transactional ID does not exist or has expired",
+        "list the IDs with `thalweg transaction list`",
     ),
     (
         ErrorCode::PolicyViolation,
-        "the broker's policy forbids it",
-        "ask whoever administers the cluster",
+        "the request violates a broker policy",
+        "contact the cluster's administrator",
     ),
 ];
 
@@ -279,7 +283,7 @@ mod tests {
         assert_eq!(
             text,
             "error: cannot reach a broker at localhost:9092\n  \
-             why: connection refused: nothing listens there\n  \
+             why: connection refused\n  \
              try: start a broker with `thalweg start`, or name another with -b HOST:PORT or THALWEG_BOOTSTRAP\n"
         );
     }

@@ -2,12 +2,12 @@
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
-use std::process::{Command, ExitCode};
+use std::process::Command;
 
 use clap::Args;
 
-use crate::args::ConnectArgs;
-use crate::output::Output;
+use crate::connect::ConnectArgs;
+use crate::failure::Failure;
 
 const PROGRAM: &str = "thalweg-flow";
 
@@ -21,19 +21,18 @@ pub(crate) struct FlowArgs {
 }
 
 /// Replaces this process with the program beside it, or else the one on the PATH.
-pub(crate) fn run(args: &FlowArgs, connect: &ConnectArgs) -> ExitCode {
+pub(crate) fn run(args: &FlowArgs, connect: &ConnectArgs) -> Result<(), Failure> {
     let beside = std::env::current_exe().map(|own| own.with_file_name(PROGRAM));
     let program = beside
         .ok()
         .filter(|path| path.is_file())
         .unwrap_or_else(|| PROGRAM.into());
     let error = Command::new(&program)
-        .args(connect.to_arguments())
+        .args(connect.to_arguments()?)
         .args(&args.arguments)
         .exec();
-    Output::stdio().notice(format!(
-        "error: cannot run {}: {error}\nInstall it with `scripts/flow.sh install`, beside thalweg or on the PATH.",
-        program.display()
-    ));
-    ExitCode::from(crate::EXIT_FAILED)
+    Err(
+        Failure::new(format!("cannot run {}: {error}", program.display()))
+            .fix("install it with `scripts/flow.sh install`, next to thalweg or on the PATH"),
+    )
 }

@@ -19,16 +19,16 @@ const LONG_FROM_BYTES: u64 = 1 << 30;
 /// Which data of Apache Kafka is to be taken, and where to.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct ImportOptions {
-    /// Log directory of the stopped Kafka node; repeat it for each folder of its log.dirs.
+    /// Log directory of the stopped Kafka node; repeat it for each entry of log.dirs.
     #[arg(long = "log-dir", value_name = "DIR", required = true)]
     pub log_dirs: Vec<PathBuf>,
-    /// Folder of the new data: empty, or not there yet [default: ./thalweg-data].
+    /// New data directory; must be empty or absent [default: ./thalweg-data].
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// Leave out topics that cannot be taken, instead of taking none.
+    /// Skip topics that cannot be imported instead of failing.
     #[arg(long)]
     pub partial: bool,
-    /// Only look, and say what would be taken.
+    /// Only list what would be imported.
     #[arg(long)]
     pub dry_run: bool,
 }
@@ -108,8 +108,8 @@ pub(crate) fn run(args: &ImportArgs, import: Import) -> ExitCode {
 impl From<ImportFailure> for Failure {
     fn from(failure: ImportFailure) -> Self {
         let mut told = Self::new(failure.what);
-        if let Some(why) = failure.why {
-            told = told.why(why);
+        for why in failure.why.iter().flat_map(|reasons| reasons.split("\n ")) {
+            told = told.why(why.trim_start());
         }
         if let Some(fix) = failure.fix {
             told = told.fix(fix);

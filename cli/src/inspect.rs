@@ -16,14 +16,14 @@ const ROWS_MAX: usize = 10_000;
 /// What to look at. Nothing is changed, and a node may be running on the directory.
 #[derive(Subcommand, Clone, Debug, PartialEq, Eq)]
 pub enum Inspect {
-    /// Show the batches of a segment file, or of all segments of a partition's folder.
+    /// Show the record batches of a segment file or a partition directory.
     Log {
-        /// A `.log` file, or the folder of a partition.
+        /// A `.log` file or a partition directory.
         path: PathBuf,
         /// Show each record.
         #[arg(long)]
         records: bool,
-        /// Leave out what ends before this offset.
+        /// Skip batches that end before this offset.
         #[arg(long, value_name = "OFFSET", default_value_t = 0)]
         from: i64,
     },
@@ -35,15 +35,15 @@ pub enum Inspect {
         #[arg(long)]
         entries: bool,
     },
-    /// Show the groups of consumers and their positions, from `__consumer_offsets`.
+    /// Show consumer groups and their committed offsets, from `__consumer_offsets`.
     Groups {
         /// The data directory.
         data: PathBuf,
-        /// Show the members instead of the positions.
+        /// Show the members instead of the committed offsets.
         #[arg(long)]
         members: bool,
     },
-    /// Show what the manifest says of each partition.
+    /// Show the manifest entry of each partition.
     Manifest {
         /// The data directory.
         data: PathBuf,
@@ -55,7 +55,7 @@ pub enum Inspect {
 pub(crate) struct DebugArgs {
     #[command(flatten)]
     format: FormatArgs,
-    /// Show at most so many rows.
+    /// Maximum number of rows.
     #[arg(long, value_name = "ROWS", global = true, default_value_t = ROWS_MAX)]
     max: usize,
     #[command(subcommand)]
@@ -94,7 +94,7 @@ pub(crate) fn run(
     let mut listing = match look(&args.inspect) {
         Ok(listing) => listing,
         Err(why) => {
-            out.failure(&Failure::new("this cannot be shown").why(why));
+            out.failure(&Failure::new("cannot inspect the data").why(why));
             return ExitCode::FAILURE;
         }
     };

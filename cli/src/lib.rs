@@ -6,6 +6,8 @@
 mod args;
 mod clock;
 mod commands;
+mod completion;
+mod connect;
 mod export;
 mod failure;
 mod flow;
@@ -17,6 +19,8 @@ mod limits;
 mod output;
 #[cfg(test)]
 mod page;
+mod profile;
+mod properties;
 mod record;
 mod repair;
 mod session;
@@ -31,7 +35,8 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::error::{ContextKind, ContextValue};
+use clap::{CommandFactory, Parser};
 use thalweg_client as client;
 
 pub use client::{http, trust};
@@ -107,7 +112,7 @@ where
     }
     let cli = match Cli::try_parse_from(args).and_then(Cli::checked) {
         Ok(cli) => cli,
-        Err(error) => return explain(&error),
+        Err(error) => return explain(error),
     };
     match cli.command {
         None => {
@@ -120,13 +125,29 @@ where
         Some(Command::Import(args)) => import::run(&args, import),
         Some(Command::Export(options)) => export::run(&options, export),
         Some(Command::Repair(options)) => repair::show(repair(&options)),
-        Some(Command::Flow(args)) => flow::run(&args, &cli.connect),
+        Some(Command::Flow(args)) => session::local(|_| flow::run(&args, &cli.connect)),
+        Some(Command::Profile(args)) => {
+            session::local(|out| profile::execute(out, args, &cli.connect))
+        }
+        Some(Command::Completion(args)) => {
+            session::local(|out| completion::execute(out, &args, Cli::command()))
+        }
         Some(Command::Remote(command)) => session::run(&cli.connect, command, try_module),
     }
 }
 
 /// Prints help or version where asked for, else what is wrong with the command line.
-fn explain(error: &clap::Error) -> ExitCode {
+fn explain(mut error: clap::Error) -> ExitCode {
+    for kind in [
+        ContextKind::InvalidArg,
+        ContextKind::InvalidValue,
+        ContextKind::InvalidSubcommand,
+    ] {
+        if let Some(ContextValue::String(text)) = error.get(kind) {
+            let escaped = escape_controls(text).into_owned();
+            error.insert(kind, ContextValue::String(escaped));
+        }
+    }
     let text = error.render();
     let written = if error.use_stderr() {
         write!(std::io::stderr().lock(), "{text}")

@@ -17,13 +17,6 @@ pub(crate) const LINES_AHEAD_MAX: usize = 4096;
 /// Longest line taken as a record: far above any default `max.message.bytes`, far below memory.
 pub(crate) const LINE_BYTES_MAX: usize = 64 << 20;
 
-/// Bytes asked for in one fetch, over all partitions of a broker.
-pub(crate) const FETCH_BYTES: i32 = 16 << 20;
-/// Bytes asked for of one partition in one fetch; a larger batch still arrives whole (KIP-74).
-pub(crate) const FETCH_PARTITION_BYTES: i32 = 1 << 20;
-/// How long a broker may wait for records to arrive.
-pub(crate) const FETCH_WAIT_MS: i32 = 500;
-
 /// A member that is silent for so long is taken out of its group; above Kafka's minimum of 6 s.
 pub(crate) const SESSION_TIMEOUT_MS: i32 = 10_000;
 /// How long members have to join again when a group rebalances.

@@ -12,50 +12,85 @@ const UPDATE_VARIABLE: &str = "THALWEG_UPDATE_DOCS";
 
 const OPENING: &str = r#"# Command line
 
-One program is both: `thalweg` alone (or `thalweg start`) runs a broker, every other command is a Kafka client and works against any
-broker that speaks the protocol. `thalweg COMMAND --help` has everything that is here.
+`thalweg` alone, or `thalweg start`, runs a broker. The client commands use the Kafka protocol and also work with Apache Kafka, except for
+stored SmartModules and views. `thalweg COMMAND --help` shows the options of a command.
 
 ```sh
 echo hello | thalweg produce greetings
 thalweg consume greetings --from-beginning
 thalweg group lag
+thalweg cluster health
 ```
 
 ## For all commands
 
-- **Which broker**: `-b HOST:PORT`, else the variable `THALWEG_BOOTSTRAP`, else `127.0.0.1:9092`.
-- **Output**: results go to standard output, everything else to standard error. `-o table` is the default on a terminal; `-o plain`, the
-  default elsewhere, has one row a line, columns separated by tabs and no headings; `-o json` is one document.
-- **Exit codes**: 0 done, 1 failed, 2 the command line was not understood. A reader that goes away (`thalweg consume t | head`) is no
-  failure; an export that a signal ends before its end is one.
-- **What cannot be undone** is asked about on a terminal. Scripts are not asked, and `--yes` answers.
-- **Times** are `2026-11-22T10:30:00Z` (UTC without a zone), seconds or milliseconds since 1970, or `7d`, `1h30m` ago. Settings take `7d` and
-  `10GiB` as well: `thalweg config set topic orders retention.ms=7d`.
+- **Output**: results go to standard output, everything else to standard error. `-o table` is the default on a terminal. `-o plain`, the
+  default elsewhere, prints tab-separated rows without headings. `-o json` prints one document.
+- **Exit codes**: 0 success, 1 failure, 2 invalid arguments. A closed pipe (`thalweg consume t | head`) is not a failure; an export
+  interrupted by a signal is.
+- **Confirmation**: destructive commands ask on a terminal, unless `--yes` is given. They do not ask in scripts.
+- **Times** are `2026-11-22T10:30:00Z` (UTC if there is no zone), seconds or milliseconds since 1970, or an age such as `7d` or `1h30m`.
+  Configs accept `7d` and `10GiB` too: `thalweg config set topic orders retention.ms=7d`.
+- **Shell completion**: add `source <(thalweg completion bash)` to `~/.bashrc`. Zsh, fish, Elvish and PowerShell are supported too.
+
+## Connection profiles
+
+`thalweg profile create prod -b kafka.example.com:9093 --command-config client.properties` saves bootstrap servers and TLS and SASL
+properties as the current profile. A command uses the first row that applies:
+
+| given | bootstrap servers | client properties |
+|---|---|---|
+| `--profile NAME` | `-b`, else the profile's | the profile's, overridden by `--command-config` |
+| `-b` or `THALWEG_BOOTSTRAP` | `-b`, else the variable | `--command-config`, else the file in `THALWEG_CONFIG` |
+| `THALWEG_PROFILE`, else a current profile | the profile's | the profile's, overridden by `--command-config` |
+| none of these, or an empty `THALWEG_PROFILE` | `127.0.0.1:9092` | `--command-config`, else the file in `THALWEG_CONFIG` |
+
+`-X KEY=VALUE` overrides any client property. The emulated Kafka tools ignore profiles, and the stream processor uses one only as
+`thalweg --profile NAME flow`.
+
+A profile is a Java properties file with mode 0600 in `~/.config/thalweg/profiles`, or below `XDG_CONFIG_HOME`. Secrets in it are not
+encrypted; `profile show` hides them. Pass them with `--command-config` to keep them out of the shell history.
+
+## Health checks and transactions
+
+`cluster health` exits with 1 if there is no active controller, a node is down, or a partition is leaderless, under-replicated or below
+`min.insync.replicas`. During a rolling restart, run `thalweg cluster health --wait --timeout 10m` after each node. It covers the topics that
+the principal may describe. Without DESCRIBE on the cluster and DESCRIBE_CONFIGS on the topics, it reports the quorum and the minimum ISR
+as not checked.
+
+An open transaction blocks `read_committed` consumers. `transaction list --state Ongoing` shows those that a coordinator tracks, and
+`transaction abort ID` aborts one and fences its producer. `transaction find-hanging` shows those that no coordinator tracks; abort them by
+topic, partition and start offset. Both steps need DESCRIBE on all transactional IDs, because a hidden transaction appears to hang.
 
 ## Files into a topic
 
-| what you have | command |
+| input | command |
 |---|---|
-| lines, each a value | `thalweg produce T < lines.txt` |
+| one value per line | `thalweg produce T < lines.txt` |
 | lines such as `key:value` | `thalweg produce T --key-separator :` |
 | JSON objects, with the key in a field | `thalweg produce T --key-field id < events.jsonl` |
 | JSON objects without a key | `thalweg produce T --json` |
-| a table with a row of names | `thalweg produce T --csv --key-field id --file customers.csv` |
-| what `consume` wrote | `thalweg produce T --json`, or `--csv` |
+| CSV with a header row | `thalweg produce T --csv --key-field id --file customers.csv` |
+| the output of `consume` | `thalweg produce T --json`, or `--csv` |
 
-- Lines and JSON objects are stored byte for byte; of a JSON file over several lines, the line ends and indentation go. A row of a table becomes a
-  JSON object of texts. `--value-field` takes one field or column alone, `--timestamp-field` the time.
-- An object or row with a `value` is a record with `key`, `value`, `headers` and `timestamp`. If it has other fields too, it could be either, and
-  is refused: `--whole` takes all of it as the value.
-- UTF-8 and marked UTF-16 are recognised, other encodings are named (`--encoding windows-1252`). Without a name, lines that are not UTF-8 are
-  stored as they are, with a word about it. Separators `,` `;` tab and `|` are recognised.
-- A line that cannot be read for certain stops the command with its number and what to do; what stands before it is stored. `--dry-run`
-  shows the records and stores none.
+- Lines and JSON objects are stored byte for byte, except that multi-line JSON loses its line breaks and indentation. A CSV row becomes a
+  JSON object of strings. `--value-field` selects one field or column as the value, and `--timestamp-field` the timestamp.
+- An object or row with a `value` field is read as a record with `key`, `value`, `headers` and `timestamp`. With other fields too it is
+  ambiguous and is rejected; `--whole` uses all of it as the value.
+- UTF-8, and UTF-16 with a byte order mark, are detected. Other encodings need an option such as `--encoding windows-1252`; without it, lines
+  that are not UTF-8 are stored unchanged, with a warning. The CSV delimiters `,` `;` tab and `|` are detected.
+- An invalid line stops the command with its line number; the records before it are stored. `--dry-run` only prints the records.
 
 ## A topic into files
 
-`-o json` holds any record: `topic`, `partition`, `offset`, `timestamp` (milliseconds since 1970), `key`, `value`, `headers` (a list of `name` and
-`value`); bytes that are not UTF-8 stand in `key_base64` and `value_base64`. `-o csv` has the same columns for text. `-f` takes a pattern.
+`-o json` can represent any record: `topic`, `partition`, `offset`, `timestamp` (milliseconds since 1970), `key`, `value` and `headers` (a list
+of `name` and `value`). Bytes that are not UTF-8 appear in `key_base64` and `value_base64`. `-o csv` has the same columns, for text only. `-f`
+takes a pattern. With several topics, each line of the default format starts with the topic and a tab.
+
+`consume --smartmodule NAME -e KEY=VALUE` runs a [SmartModule or built-in step](transforms.md) in the command's own process and changes nothing
+in the cluster. It fetches every record, so use a view to filter in the broker. Downloading a stored module needs DESCRIBE on the cluster.
+State, such as an aggregate, is per partition and starts empty, without look-back. A rejected record is reported and skipped, and the command
+then exits with 1 when it finishes.
 
 ## Commands
 "#;

@@ -28,19 +28,19 @@ pub struct StartOptions {
 /// The options of `thalweg start`, also understood without the word `start`.
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StartArgs {
-    /// Folder of the data [default: ./thalweg-data].
+    /// Data directory [default: ./thalweg-data].
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Settings in the form of Kafka's server.properties.
+    /// Broker configuration in the format of Kafka's server.properties.
     #[arg(short = 'f', long = "properties", value_name = "FILE")]
     properties: Option<PathBuf>,
-    /// Join the cluster of the node at this address, or begin one if it is this node's own; the port is 9093 if none is named.
+    /// Join the cluster of the node at this address, or create one if the address is this node's; the default port is 9093.
     #[arg(long, value_name = "HOST[:PORT]", value_delimiter = ',')]
     join: Vec<String>,
-    /// One of Kafka's settings; wins over file and environment. May be repeated.
+    /// A broker config; overrides the file and the environment. May be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = key_value)]
     overrides: Vec<(String, String)>,
-    /// Let Fluvio's clients of this machine in, at ports 9003 and 9010.
+    /// Enable the Fluvio listeners on localhost, ports 9003 and 9010.
     #[arg(long)]
     fluvio: bool,
 }

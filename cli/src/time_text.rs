@@ -1,6 +1,7 @@
 //! Times as people write them, and as they are shown.
 
 use thalweg_model::Timestamp;
+use time::{Date, Duration, Month, OffsetDateTime};
 
 use crate::source::{Misread, shortened};
 
@@ -8,6 +9,9 @@ const SECOND_MS: i64 = 1000;
 const MINUTE_MS: i64 = 60 * SECOND_MS;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
 const DAY_MS: i64 = 24 * HOUR_MS;
+const EPOCH: Date = OffsetDateTime::UNIX_EPOCH.date();
+/// The period of the Gregorian calendar.
+const DAYS_IN_400_YEARS: i64 = 146_097;
 
 /// A time on the command line: absolute, or so long before now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +37,7 @@ pub(crate) fn parse_time(text: &str) -> Result<TimeSpec, String> {
     let text = text.trim();
     let expected = || {
         format!(
-            "'{text}' is no time: write 2026-11-22T10:30:00Z, milliseconds since 1970, or 90m for 90 minutes ago"
+            "invalid time '{text}': use 2026-11-22T10:30:00Z, milliseconds since 1970, or 90m for 90 minutes ago"
         )
     };
     if let Some(millis) = parse_epoch(text) {
@@ -62,10 +66,7 @@ pub(crate) fn record_time(text: &str, exact: bool) -> Result<Option<i64>, Misrea
     if let Some(millis) = time.or_else(|| parse_date_time(text)) {
         return Ok(Some(millis));
     }
-    let why = format!(
-        "'{}' is no time that can be read for certain",
-        shortened(text)
-    );
+    let why = format!("invalid or ambiguous timestamp '{}'", shortened(text));
     Err(Misread::new(why).fix("write 2026-11-22T10:30:00Z, or seconds or milliseconds since 1970"))
 }
 
@@ -198,10 +199,9 @@ fn parse_date(text: &str) -> Option<i64> {
     if ![year, month, day].into_iter().all(is_number) {
         return None;
     }
-    let (year, month, day) = (year.parse().ok()?, month.parse().ok()?, day.parse().ok()?);
-    let days = days_from_civil(year, month, day);
-    // A date that does not exist comes back as another one.
-    (civil_from_days(days) == (year, month, day)).then_some(days)
+    let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
+    let date = Date::from_calendar_date(year.parse().ok()?, month, day.parse().ok()?).ok()?;
+    Some((date - EPOCH).whole_days())
 }
 
 /// Takes `Z`, ` UTC` or `+02:00` off the end; without one it is UTC.
@@ -265,7 +265,11 @@ pub fn show_time(time: Timestamp) -> String {
     if time.0 < 0 {
         return "-".to_owned();
     }
-    let (year, month, day) = civil_from_days(time.0.div_euclid(DAY_MS));
+    // `Date` ends with the year 9999, and a timestamp in microseconds lies beyond it.
+    let days = time.0 / DAY_MS;
+    let date = EPOCH + Duration::days(days % DAYS_IN_400_YEARS);
+    let year = i64::from(date.year()) + days / DAYS_IN_400_YEARS * 400;
+    let (month, day) = (u8::from(date.month()), date.day());
     let of_day = time.0.rem_euclid(DAY_MS);
     format!(
         "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}.{:03}Z",
@@ -274,35 +278,6 @@ pub fn show_time(time: Timestamp) -> String {
         of_day % MINUTE_MS / SECOND_MS,
         of_day % SECOND_MS
     )
-}
-
-/// Days since 1970 of a date of the Gregorian calendar, counted in eras of 400 years that begin in March.
-fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let era = year.div_euclid(400);
-    let year_of_era = year.rem_euclid(400);
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    era * 146_097 + day_of_era - 719_468
-}
-
-/// The reverse of [`days_from_civil`].
-fn civil_from_days(days: i64) -> (i64, i64, i64) {
-    let days = days + 719_468;
-    let era = days.div_euclid(146_097);
-    let day_of_era = days.rem_euclid(146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted + 2) / 5 + 1;
-    let month = if shifted < 10 {
-        shifted + 3
-    } else {
-        shifted - 9
-    };
-    let year = year_of_era + era * 400 + i64::from(month <= 2);
-    (year, month, day)
 }
 
 #[cfg(test)]
@@ -456,5 +431,9 @@ mod tests {
             assert_eq!(at(&show_time(Timestamp(millis))), millis);
         }
         assert_eq!(show_time(Timestamp::NONE), "-");
+        assert_eq!(
+            show_time(Timestamp(i64::MAX)),
+            "292278994-08-17T07:12:55.807Z"
+        );
     }
 }

@@ -26,13 +26,13 @@ const LOOK: Duration = Duration::from_millis(50);
 /// Arguments of `thalweg up`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct UpArgs {
-    /// How many nodes
+    /// Number of nodes
     #[arg(default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
-    /// Folder of their data, settings and logs
+    /// Directory for their data, configuration and logs
     #[arg(long, value_name = "DIR", default_value = "thalweg-nodes")]
     data: PathBuf,
-    /// Port of the first one for clients; the others have the next ones
+    /// Client port of the first node; the other nodes use the following ports
     #[arg(long, default_value_t = 9092, value_parser = clap::value_parser!(u16).range(1..=65_000))]
     port: u16,
 }
@@ -67,7 +67,7 @@ async fn up(args: &UpArgs, out: &mut Output) -> Result<(), Failure> {
         ran = serve(args, out, &mut nodes) => ran,
         () = interrupt.wait() => Ok(()),
     };
-    out.notice("Stopping all.");
+    out.notice("Stopping all nodes.");
     stop(&mut nodes).await;
     ran
 }
@@ -94,7 +94,7 @@ async fn serve(args: &UpArgs, out: &mut Output, nodes: &mut Vec<Node>) -> Result
     }
     let folder = folder.display();
     out.notice(format!(
-        "Data, settings and logs are in {folder}. Ctrl-C stops all. Clients ask first at:"
+        "Data, configuration and logs are in {folder}. Ctrl-C stops all nodes. Bootstrap servers:"
     ));
     let addresses = (0..args.nodes).map(|at| format!("127.0.0.1:{}", args.port + at));
     let addresses = addresses.collect::<Vec<_>>().join(",");
@@ -103,13 +103,13 @@ async fn serve(args: &UpArgs, out: &mut Output, nodes: &mut Vec<Node>) -> Result
     loop {
         for node in nodes.iter_mut() {
             if let Some(ended) = node.end() {
-                out.notice(ended);
+                out.failure(&ended);
                 let again = node.settings.display();
                 out.notice(format!("Start it again with: thalweg start -f {again}"));
             }
         }
         if nodes.iter().all(|node| node.has_ended) {
-            return Err(Failure::new("all nodes have ended"));
+            return Err(Failure::new("all nodes have exited"));
         }
         sleep(LOOK).await;
     }
@@ -201,7 +201,7 @@ impl Node {
         self.has_ended = true;
         let said = self.said();
         let last = said.lines().rfind(|line| !line.trim().is_empty());
-        let what = Failure::new(format!("node {} has ended ({status})", self.id));
+        let what = Failure::new(format!("node {} exited ({status})", self.id));
         // One that was killed had no time to say why.
         Some(
             match last.filter(|_| status.code().is_some_and(|code| code != 0)) {

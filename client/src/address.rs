@@ -58,7 +58,7 @@ fn parse_one(text: &str) -> Result<Address, String> {
     let port = match port {
         Some(port) => port
             .parse()
-            .map_err(|wrong| format!("'{port}' is no port: {wrong}"))?,
+            .map_err(|wrong| format!("invalid port '{port}': {wrong}"))?,
         None => DEFAULT_PORT,
     };
     Ok(Address {

@@ -1,4 +1,4 @@
-//! Creating, describing and deleting topics; deleting groups.
+//! Creating, describing and deleting topics; deleting groups; describing transactions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,8 +7,10 @@ use thalweg_model::ErrorCode;
 use thalweg_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use thalweg_wire::messages::delete_topics_request::DeleteTopicState;
 use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
+use thalweg_wire::messages::describe_transactions_response::TransactionState;
 use thalweg_wire::messages::{
     CreateTopicsRequest, DeleteGroupsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
+    DescribeTransactionsRequest,
 };
 
 use crate::error::first_error;
@@ -118,6 +120,26 @@ impl Client {
                 .extend(entries.filter_map(|entry| Some((entry.name.into(), entry.value?.into()))));
         }
         Ok(configs)
+    }
+
+    /// The state of a transactional id, from its coordinator.
+    pub async fn describe_transaction(&self, id: &str) -> Result<TransactionState, ClientError> {
+        let request = DescribeTransactionsRequest {
+            transactional_ids: vec![id.into()],
+        };
+        let key = CoordinatorKey::Transaction(id.to_owned());
+        let described = self.ask_coordinator(&key, &request, i16::MAX, |response| {
+            first_error(
+                response
+                    .transaction_states
+                    .iter()
+                    .map(|state| state.error_code),
+            )
+        });
+        let (mut response, _) = described.await?;
+        // Otherwise every id that was described would keep a connection open.
+        self.forget_coordinator(&key);
+        Ok(response.transaction_states.pop().unwrap_or_default())
     }
 
     /// Deletes a group and its committed offsets, if it exists.

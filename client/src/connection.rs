@@ -316,7 +316,7 @@ impl Connection {
                 return self.log_in_with(&token).await;
             }
         };
-        let subject = format!("cannot log in as {name}");
+        let subject = format!("SASL authentication failed for user {name}");
         self.choose(*mechanism, &subject).await?;
         if *mechanism == Mechanism::Plain {
             let said = format!("\0{name}\0{password}");
@@ -337,14 +337,14 @@ impl Connection {
             .prove(&said)
             .map_err(|error| self.unknown(&error.to_string()))?;
         if self.say(last, &subject).await? != expected {
-            return Err(self.unknown("it knows the user's name and not the password"));
+            return Err(self.unknown("the broker's SCRAM signature is invalid"));
         }
         Ok(())
     }
 
     /// Shows a token. Who made it says who asks.
     async fn log_in_with(&self, token: &str) -> Result<(), ClientError> {
-        let subject = "cannot log in with this token";
+        let subject = "SASL OAUTHBEARER authentication failed";
         self.choose(Mechanism::OauthBearer, subject).await?;
         if !self.say(show(token), subject).await?.is_empty() {
             // The reason comes behind this.
@@ -382,7 +382,7 @@ impl Connection {
 
     fn disconnected(&self, api: &'static str) -> ClientError {
         let ended = self.shared.ended.get().cloned();
-        let cause = ended.unwrap_or_else(|| "the connection ended".to_owned());
+        let cause = ended.unwrap_or_else(|| "the connection was closed".to_owned());
         let address = self.address.clone();
         if self.shared.is_refused.load(Ordering::Relaxed) {
             ClientError::Refused { address, cause }
@@ -417,9 +417,12 @@ async fn connect(address: &Address, security: &Security) -> io::Result<(Input, O
     };
     let name = ServerName::try_from(address.host.clone()).map_err(io::Error::other)?;
     let agreed = TlsConnector::from(Arc::clone(tls)).connect(name, stream);
-    let stream = timeout(CONNECT_TIMEOUT, agreed)
-        .await
-        .unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "it speaks no TLS")))?;
+    let stream = timeout(CONNECT_TIMEOUT, agreed).await.unwrap_or_else(|_| {
+        Err(io::Error::new(
+            io::ErrorKind::TimedOut,
+            "the listener does not use TLS",
+        ))
+    })?;
     let (input, output) = split(stream);
     Ok((Box::new(input), Box::new(output)))
 }
@@ -462,7 +465,7 @@ async fn read_answers(mut input: Input, shared: Arc<Shared>) {
                 // Whoever asked may have given up meanwhile; the answer is then of no use to anybody.
                 drop(waiting.answer.send(answer));
             }
-            _ => return shared.end("it answered something that was not asked".to_owned()),
+            _ => return shared.end("the response has an unexpected correlation ID".to_owned()),
         }
     }
 }

@@ -23,7 +23,7 @@ pub enum ClientError {
         known: bool,
     },
     /// The connection ended before the answer.
-    #[error("{address} closed the connection while {api} was waiting for its answer: {cause}")]
+    #[error("{address} closed the connection before responding to {api}: {cause}")]
     Disconnected {
         /// Who was asked.
         address: Address,
@@ -33,7 +33,7 @@ pub enum ClientError {
         cause: String,
     },
     /// One of both sides does not trust the other.
-    #[error("{address} and this client do not agree: {cause}")]
+    #[error("TLS or SASL handshake with {address} failed: {cause}")]
     Refused {
         /// Who was asked.
         address: Address,
@@ -41,10 +41,10 @@ pub enum ClientError {
         cause: String,
     },
     /// There is no token to log in with.
-    #[error("there is no token to log in with: {0}")]
+    #[error("cannot obtain an OAUTHBEARER token: {0}")]
     Token(String),
     /// No answer in time.
-    #[error("{address} did not answer {api} within {within:?}")]
+    #[error("{api} request to {address} timed out after {within:?}")]
     Timeout {
         /// Who was asked.
         address: Address,
@@ -54,7 +54,7 @@ pub enum ClientError {
         within: Duration,
     },
     /// The broker does not have the API, or no version in common.
-    #[error("{address} does not offer {api} in a version that is understood here")]
+    #[error("{address} does not support a compatible version of {api}")]
     Unsupported {
         /// Who was asked.
         address: Address,
@@ -62,7 +62,7 @@ pub enum ClientError {
         api: &'static str,
     },
     /// The answer is not what the protocol says.
-    #[error("the answer of {address} to {api} is not understood: {cause}")]
+    #[error("cannot decode the {api} response from {address}: {cause}")]
     Decode {
         /// Who answered.
         address: Address,
@@ -72,7 +72,7 @@ pub enum ClientError {
         cause: DecodeError,
     },
     /// The request is larger than the protocol's lengths.
-    #[error("the request cannot be sent: {0}")]
+    #[error("cannot encode the request: {0}")]
     Encode(#[from] EncodeError),
     /// A partition has no leader at the moment.
     #[error("partition {partition} of '{topic}' has no leader")]

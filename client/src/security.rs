@@ -61,7 +61,7 @@ impl Security {
             let key = match other {
                 Some((name, "")) => {
                     return Err(format!(
-                        "{name}: a certificate is always looked at; name it as ssl.ca.location"
+                        "{name} is not supported: certificates are always verified; set ssl.ca.location to trust the broker's CA"
                     ));
                 }
                 Some((_, java)) => (*java).to_owned(),
@@ -119,12 +119,12 @@ fn encrypted<'a>(
     };
     let key = "ssl.truststore.location";
     let trusted = match (get("ssl.truststore.certificates"), get(key)) {
-        (Some(text), _) => keystore::trusted(text.as_bytes(), None)
-            .map_err(|error| format!("ssl.truststore.certificates is of no use: {error}"))?,
+        (Some(text), _) => keystore::trusted(pem_lines(text).as_bytes(), None)
+            .map_err(|error| format!("cannot load ssl.truststore.certificates: {error}"))?,
         (None, Some(path)) => {
             let password = get("ssl.truststore.password");
             keystore::trusted(&read(key, path)?, password)
-                .map_err(|error| format!("{key}: {path} is of no use: {error}"))?
+                .map_err(|error| format!("{key}: cannot load {path}: {error}"))?
         }
         (None, None) => of_this_machine()?,
     };
@@ -133,9 +133,26 @@ fn encrypted<'a>(
         store: get("ssl.keystore.password"),
         key: get("ssl.key.password"),
     };
-    let identity = match get(key) {
-        None => None,
-        Some(path) => {
+    let inline = (
+        get("ssl.keystore.key"),
+        get("ssl.keystore.certificate.chain"),
+    );
+    let identity = match (inline, get(key)) {
+        ((Some(private_key), Some(chain)), None) => {
+            let identity = keystore::identity(
+                (pem_lines(private_key) + &pem_lines(chain)).as_bytes(),
+                passwords,
+            );
+            Some(identity.map_err(|error| format!("cannot load ssl.keystore.key: {error}"))?)
+        }
+        ((Some(_), _) | (_, Some(_)), None) => {
+            return Err(
+                "ssl.keystore.key and ssl.keystore.certificate.chain must be set together"
+                    .to_owned(),
+            );
+        }
+        ((None, None), None) => None,
+        (_, Some(path)) => {
             let mut bytes = read(key, path)?;
             // librdkafka has the key in a file of its own.
             if let Some(path) = get("ssl.key.location") {
@@ -143,17 +160,30 @@ fn encrypted<'a>(
                 bytes.extend(read("ssl.key.location", path)?);
             }
             let identity = keystore::identity(&bytes, passwords);
-            Some(identity.map_err(|error| format!("{key}: {path} is of no use: {error}"))?)
+            Some(identity.map_err(|error| format!("{key}: cannot load {path}: {error}"))?)
         }
     };
     tls::client(ServerProof { trusted, by_name }, identity).map_err(|error| error.to_string())
 }
 
+/// Restores the line breaks of PEM text, which continuation lines in a properties file remove.
+fn pem_lines(text: &str) -> String {
+    let line = |part: &str| {
+        if part.starts_with("BEGIN ") || part.starts_with("END ") {
+            format!("-----{part}-----\n")
+        } else {
+            part.split_whitespace()
+                .flat_map(|line| [line, "\n"])
+                .collect()
+        }
+    };
+    text.split("-----").map(line).collect()
+}
+
 /// The certificates that the system trusts.
 fn of_this_machine() -> Result<Vec<CertificateDer<'static>>, String> {
-    keystore::of_this_machine().ok_or_else(|| {
-        "this machine has no list of trusted certificates: name the broker's with ssl.truststore.location".to_owned()
-    })
+    keystore::of_this_machine()
+        .ok_or_else(|| "no system CA certificates found: set ssl.truststore.location".to_owned())
 }
 
 fn login<'a>(get: &dyn Fn(&str) -> Option<&'a str>) -> Result<Login, String> {
@@ -179,8 +209,10 @@ fn login<'a>(get: &dyn Fn(&str) -> Option<&'a str>) -> Result<Login, String> {
     Ok(Login::Password {
         mechanism,
         is_token,
-        name: name.ok_or("who logs in? set sasl.username, or username in sasl.jaas.config")?,
-        password: password.ok_or("a login needs sasl.password, or password in sasl.jaas.config")?,
+        name: name
+            .ok_or("SASL authentication requires sasl.username, or username in sasl.jaas.config")?,
+        password: password
+            .ok_or("SASL authentication requires sasl.password, or password in sasl.jaas.config")?,
     })
 }
 
@@ -236,7 +268,7 @@ mod tests {
             ),
             (
                 "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN",
-                "who logs in",
+                "requires sasl.username",
             ),
             (
                 "security.protocol=SSL\nssl.ca.location=/nowhere/ca.pem",
@@ -244,7 +276,7 @@ mod tests {
             ),
             (
                 "enable.ssl.certificate.verification=false",
-                "always looked at",
+                "always verified",
             ),
         ] {
             let error = of(text).expect_err(text);

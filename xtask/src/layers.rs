@@ -19,7 +19,10 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
     ),
     ("dataflow", &["model", "smartmodule-host"]),
     ("client", &["model", "wire", "credentials"]),
-    ("cli", &["model", "wire", "credentials", "client"]),
+    (
+        "cli",
+        &["model", "wire", "credentials", "client", "smartmodule-host"],
+    ),
     (
         "broker",
         &[

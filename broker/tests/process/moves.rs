@@ -247,7 +247,7 @@ fn a_node_is_emptied_and_removed_and_comes_back_as_a_new_one() {
         "{refused}"
     );
     let drained = command(&trio, &["drain", &goes_text, "--fewer-replicas"]);
-    assert!(drained.contains("1 partition moved"), "{drained}");
+    assert!(drained.contains("1 partition reassigned"), "{drained}");
     assert!(!partition(&trio).unwrap().replica_nodes.contains(&goes));
     let removed = command(&trio, &["remove", &goes_text]);
     assert!(removed.contains("removed"), "{removed}");
@@ -265,7 +265,7 @@ fn a_node_is_emptied_and_removed_and_comes_back_as_a_new_one() {
     fs::remove_dir_all(&data).unwrap();
     trio.start_missing();
     let spread = command(&trio, &["rebalance", "--replicas", "3"]);
-    assert!(spread.contains("1 partition moved"), "{spread}");
+    assert!(spread.contains("1 partition reassigned"), "{spread}");
     assert!(partition(&trio).unwrap().replica_nodes.contains(&goes));
     written.write(&trio, 5);
     assert_eq!(trio.records(), written.values);

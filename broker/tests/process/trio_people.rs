@@ -21,7 +21,7 @@ fn brokers(port: u16) -> usize {
 }
 
 /// The first of three ports in a row that are free, for clients and for nodes, and that no other test takes: their own are above.
-fn three_ports() -> u16 {
+pub(crate) fn three_ports() -> u16 {
     static TURN: AtomicU16 = AtomicU16::new(0);
     let of_process = 20_000 + u16::try_from(std::process::id() % 10).unwrap() * 10;
     loop {
@@ -72,7 +72,7 @@ fn a_port_that_is_taken_stops_all_and_is_named() {
     let mut said = String::new();
     up.stderr.take().unwrap().read_to_string(&mut said).unwrap();
     assert_eq!(up.wait().unwrap().code(), Some(1), "{said}");
-    assert!(said.contains("node 2 has ended"), "{said}");
+    assert!(said.contains("node 2 exited"), "{said}");
     assert!(said.contains(&format!("127.0.0.1:{}", port + 1)), "{said}");
 }
 

@@ -34,11 +34,11 @@ pub(crate) async fn similar_topic(client: &Client, name: &str) -> Result<Option<
 
 /// Says that a topic does not exist, and which one may have been meant.
 pub(crate) async fn unknown_topic(client: &Client, name: &str) -> Failure {
-    let failure = Failure::new(format!("there is no topic '{name}'"));
+    let failure = Failure::new(format!("topic '{name}' does not exist"));
     let known = client.all_topics().await.unwrap_or_default();
     let can_exist = thalweg_model::check_topic_name(name).is_ok();
     match nearest(name, known.iter().map(|topic| topic.name.as_str())) {
-        Some(similar) => failure.fix(format!("'{similar}' exists; was it meant?")),
+        Some(similar) => failure.fix(format!("did you mean '{similar}'?")),
         None if can_exist => failure.fix(format!(
             "list the topics with `thalweg topic list`, or create it with `thalweg topic create {name}`"
         )),
@@ -60,7 +60,10 @@ pub(crate) fn chosen_partitions(topic: &Topic, asked: &[i32]) -> Result<Vec<i32>
             "topic '{}' has no partition {index}",
             topic.name
         ))
-        .why(format!("it has {}, counted from 0", topic.partitions.len()))),
+        .why(format!(
+            "the partition count is {}, and partitions are numbered from 0",
+            topic.partitions.len()
+        ))),
         None => Ok(asked.to_vec()),
     }
 }

@@ -20,35 +20,35 @@ pub(crate) struct ConfigArgs {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Show settings: all, or the ones named
+    /// Show all configs, or the named ones
     Get {
-        /// What the settings belong to
+        /// Resource type
         kind: Kind,
-        /// Name of the topic, or id of the broker
+        /// Topic name or broker ID
         name: String,
-        /// Names of settings
+        /// Config names
         keys: Vec<String>,
-        /// Only those that differ from the default because somebody set them
+        /// Only configs that were set explicitly
         #[arg(long)]
         own: bool,
     },
-    /// Set values
+    /// Set configs
     Set {
-        /// What the settings belong to
+        /// Resource type
         kind: Kind,
-        /// Name of the topic, or id of the broker ("" for the default of all brokers)
+        /// Topic name or broker ID ("" for the cluster-wide default)
         name: String,
-        /// Settings and their values
+        /// Configs and their values
         #[arg(required = true, value_name = "KEY=VALUE", value_parser = key_value)]
         values: Vec<(String, String)>,
     },
-    /// Go back to the defaults
+    /// Reset configs to their defaults
     Delete {
-        /// What the settings belong to
+        /// Resource type
         kind: Kind,
-        /// Name of the topic, or id of the broker ("" for the default of all brokers)
+        /// Topic name or broker ID ("" for the cluster-wide default)
         name: String,
-        /// Names of settings
+        /// Config names
         #[arg(required = true)]
         keys: Vec<String>,
     },
@@ -74,7 +74,7 @@ pub(crate) async fn execute(session: &mut Session, args: ConfigArgs) -> Result<(
             let values = values.into_iter().map(|(key, value)| (key, Some(value)));
             let values: Vec<_> = values.collect();
             settings::change(session, kind, &name, &values).await?;
-            session.out.notice(format!("{} set", values.len()));
+            session.out.notice(format!("configs set: {}", values.len()));
             Ok(())
         }
         Action::Delete { kind, name, keys } => {
@@ -82,7 +82,7 @@ pub(crate) async fn execute(session: &mut Session, args: ConfigArgs) -> Result<(
             settings::change(session, kind, &name, &values).await?;
             session
                 .out
-                .notice(format!("{} back to default", values.len()));
+                .notice(format!("configs reset to their defaults: {}", values.len()));
             Ok(())
         }
     }
@@ -101,8 +101,8 @@ async fn get(
         let all = settings::read(&session.client, kind, name, &[]).await?;
         let similar = settings::unknown(missing, all.iter().map(|setting| setting.name()));
         return Err(similar.unwrap_or_else(|| {
-            Failure::new(format!("there is no setting '{missing}'"))
-                .fix("see all by leaving its name away")
+            Failure::new(format!("unknown config '{missing}'"))
+                .fix("omit the name to list all configs")
         }));
     }
     if own {
@@ -110,6 +110,6 @@ async fn get(
     }
     session
         .out
-        .rows_or(&found, "Every setting has its default.")?;
+        .rows_or(&found, "All configs have their default values.")?;
     Ok(())
 }

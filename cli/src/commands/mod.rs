@@ -1,7 +1,7 @@
 //! The commands that talk to brokers.
 
 mod acl;
-mod answers;
+pub(crate) mod answers;
 mod cluster;
 mod config;
 pub(crate) mod consume;
@@ -9,9 +9,11 @@ pub(crate) mod group;
 pub(crate) mod interrupt;
 pub(crate) mod produce;
 mod quantity;
+mod quota;
 mod settings;
 mod smartmodule;
 mod topic;
+mod transaction;
 mod user;
 
 use clap::Subcommand;
@@ -24,21 +26,26 @@ use crate::session::Session;
 pub(crate) enum Remote {
     /// Create, list, describe, alter and delete topics
     Topic(topic::TopicArgs),
-    /// Write records: one value, or lines, JSON and tables from standard input or a file
+    /// Produce records from an argument, or from lines, JSON or CSV in a file or standard input
     Produce(Box<produce::ProduceArgs>),
-    /// Read records, to look at them or into a file
-    Consume(consume::ConsumeArgs),
-    /// Look at consumer groups and how far behind they are, and move their offsets
+    /// Consume records from one or more topics
+    Consume(Box<consume::ConsumeArgs>),
+    /// Manage consumer groups: list, describe, show consumer lag, reset offsets, delete
     Group(group::GroupArgs),
-    /// Look at the brokers, move partitions between them, and take brokers out
+    /// Check cluster health, reassign partitions and decommission brokers
     Cluster(cluster::ClusterArgs),
-    /// Read and change settings of topics and brokers
+    /// Describe and alter topic and broker configs
     Config(config::ConfigArgs),
-    /// Say who can log in, and with what password
+    /// Manage SASL/SCRAM users
     User(user::UserArgs),
-    /// Say who may do what, where access is controlled
+    /// Manage ACLs
     Acl(acl::AclArgs),
-    /// Store, test and delete SmartModules, which change records in the broker
+    /// Manage client quotas
+    Quota(quota::QuotaArgs),
+    /// Inspect and abort transactions
+    #[command(visible_alias = "txn")]
+    Transaction(transaction::TransactionArgs),
+    /// Manage and test SmartModules, the WebAssembly record transforms
     #[command(name = "smartmodule", visible_alias = "sm")]
     SmartModule(smartmodule::SmartModuleArgs),
 }
@@ -48,11 +55,13 @@ pub(crate) async fn execute(session: &mut Session, command: Remote) -> Result<()
     match command {
         Remote::Topic(args) => Box::pin(topic::execute(session, args)).await,
         Remote::Produce(args) => Box::pin(produce::execute(session, *args)).await,
-        Remote::Consume(args) => Box::pin(consume::execute(session, args)).await,
+        Remote::Consume(args) => Box::pin(consume::execute(session, *args)).await,
         Remote::Group(args) => Box::pin(group::execute(session, args)).await,
         Remote::Cluster(args) => Box::pin(cluster::execute(session, args)).await,
         Remote::Config(args) => Box::pin(config::execute(session, args)).await,
         Remote::User(args) => Box::pin(user::execute(session, args)).await,
+        Remote::Quota(args) => Box::pin(quota::execute(session, args)).await,
+        Remote::Transaction(args) => Box::pin(transaction::execute(session, args)).await,
         Remote::Acl(args) => Box::pin(acl::execute(session, args)).await,
         Remote::SmartModule(args) => Box::pin(smartmodule::execute(session, args)).await,
     }

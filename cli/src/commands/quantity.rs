@@ -36,7 +36,8 @@ pub(super) fn in_unit_of(name: &str, value: &str) -> Option<String> {
     (millis % per_unit == 0).then(|| (millis / per_unit).to_string())
 }
 
-fn size(text: &str) -> Option<i64> {
+/// The bytes of a size with a unit.
+pub(super) fn size(text: &str) -> Option<i64> {
     let text = text.trim().to_ascii_lowercase();
     let (unit, bytes) = SIZES.iter().find(|(unit, _)| text.ends_with(unit))?;
     let number: i64 = text.strip_suffix(unit)?.trim().parse().ok()?;

@@ -1,5 +1,7 @@
 //! Settings of topics and brokers: reading them and changing them.
 
+use std::collections::BTreeMap;
+
 use clap::ValueEnum;
 use serde::Serialize;
 use thalweg_wire::Str;
@@ -149,6 +151,48 @@ pub(crate) async fn read(
     Ok(settings)
 }
 
+/// One config of many topics. Omits topics where it is empty or cannot be described.
+pub(crate) async fn of_topics(
+    client: &Client,
+    topics: impl IntoIterator<Item = &str>,
+    key: &str,
+) -> Result<BTreeMap<String, String>, ClientError> {
+    const TOPICS_PER_REQUEST: usize = 1_000;
+    let mut values = BTreeMap::new();
+    for names in Vec::from_iter(topics).chunks(TOPICS_PER_REQUEST) {
+        let resources = names.iter().map(|name| DescribeConfigsResource {
+            resource_type: Kind::Topic.wire(),
+            resource_name: Str::from(*name),
+            configuration_keys: Some(vec![Str::from(key)]),
+        });
+        let request = DescribeConfigsRequest {
+            resources: resources.collect(),
+            ..DescribeConfigsRequest::default()
+        };
+        for result in client.ask(&request).await?.results {
+            let config = result
+                .configs
+                .into_iter()
+                .find(|config| config.name.as_str() == key);
+            if let Some(value) = config
+                .and_then(|config| config.value)
+                .filter(|value| !value.is_empty())
+            {
+                values.insert(result.resource_name.into(), value.into());
+            }
+        }
+    }
+    Ok(values)
+}
+
+/// The source topic of each of these topics that is a view.
+pub(crate) async fn view_sources(
+    client: &Client,
+    topics: impl IntoIterator<Item = &str>,
+) -> Result<BTreeMap<String, String>, ClientError> {
+    of_topics(client, topics, "view.source").await
+}
+
 /// Settings of topics in Kafka's names, to recognise a slip of the hand where no topic is there yet to ask about.
 const OF_TOPICS: &[&str] = &[
     "cleanup.policy",
@@ -188,8 +232,8 @@ const OF_TOPICS: &[&str] = &[
 /// Says that a setting does not exist, and which one may have been meant.
 pub(crate) fn unknown<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> Option<Failure> {
     let similar = nearest(key, known)?;
-    let failure = Failure::new(format!("there is no setting '{key}'"));
-    Some(failure.fix(format!("'{similar}' exists; was it meant?")))
+    let failure = Failure::new(format!("unknown config '{key}'"));
+    Some(failure.fix(format!("did you mean '{similar}'?")))
 }
 
 /// Names and values for a new topic, in the units that the broker reads.
@@ -274,5 +318,5 @@ pub(crate) async fn change(
 pub(crate) async fn first_broker(client: &Client) -> Result<i32, Failure> {
     let metadata = client.metadata(Some(&[]), false).await?;
     let first = metadata.brokers.iter().map(|broker| broker.node_id).min();
-    first.ok_or_else(|| Failure::new("the cluster names no broker"))
+    first.ok_or_else(|| Failure::new("the cluster metadata lists no brokers"))
 }

@@ -61,8 +61,8 @@ pub(super) async fn run(work: &mut Work) -> Result<u8, Thrown> {
         }
         other => {
             let what = other.unwrap_or("nothing");
-            out.notice(format!(
-                "asked for {what}; this tool knows cluster-id and list-endpoints"
+            out.notice_lines(format!(
+                "unsupported command ({what}); use cluster-id or list-endpoints"
             ));
             Ok(1)
         }

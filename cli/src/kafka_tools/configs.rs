@@ -118,7 +118,7 @@ pub(super) async fn run(work: &mut Work) -> Result<u8, Thrown> {
         return Ok(0);
     };
     let args = work.call.words.join(" ");
-    work.session.out.notice(format!(
+    work.session.out.notice_lines(format!(
         "Error while executing config command with args '{args}'\njava.util.concurrent.ExecutionException: {thrown}\n\
          Caused by: {thrown}"
     ));
@@ -147,7 +147,7 @@ fn asked(options: &Options) -> Result<(i8, Option<String>), Thrown> {
         Some("client-metrics") => CLIENT_METRICS,
         Some(other) => {
             return Err(Thrown::argument(format!(
-                "settings of {other} cannot be changed with this tool; Kafka's own can be used"
+                "entity type {other} is not supported; use thalweg quota, thalweg user or Apache Kafka's kafka-configs"
             )));
         }
         None => {

@@ -38,7 +38,7 @@ pub(super) async fn run(work: &mut Work) -> Result<u8, Thrown> {
     let plan = match plan(work) {
         Ok(plan) => plan,
         Err(wrong) => {
-            work.session.out.notice(wrong);
+            work.session.out.notice_lines(wrong);
             return Ok(1);
         }
     };
@@ -48,10 +48,10 @@ pub(super) async fn run(work: &mut Work) -> Result<u8, Thrown> {
     if end == ConsoleEnd::Silence {
         let class = "org.apache.kafka.tools.consumer.ConsoleConsumer";
         let text = "Error processing message, terminating consumer process: ";
-        out.notice(logged("ERROR", text, class));
-        out.notice("org.apache.kafka.common.errors.TimeoutException");
+        out.notice_lines(logged("ERROR", text, class));
+        out.notice_lines("org.apache.kafka.common.errors.TimeoutException");
     }
-    out.notice(format!("Processed a total of {count} messages"));
+    out.notice_lines(format!("Processed a total of {count} messages"));
     Ok(0)
 }
 
@@ -59,15 +59,14 @@ fn plan(work: &Work) -> Result<ConsolePlan, String> {
     let options = &work.options;
     let Some(topic) = options.get("topic") else {
         return Err(
-            "Exactly one of --include/--topic is required. (--include is not understood here)"
-                .to_owned(),
+            "Exactly one of --include/--topic is required. (--include is not supported)".to_owned(),
         );
     };
     if let Some(formatter) = options.get("formatter")
         && !formatter.ends_with("DefaultMessageFormatter")
     {
         return Err(format!(
-            "{formatter} is a class of Java's; there is the default formatter"
+            "cannot load Java class {formatter}; only the default formatter is supported"
         ));
     }
     let mut consumer = Vec::new();

@@ -136,7 +136,7 @@ pub(super) async fn run(work: &mut Work) -> Result<u8, Thrown> {
     let options = &work.options;
     let Some(topic) = options.get("topic") else {
         let text = "Missing required argument \"[topic]\"";
-        work.session.out.notice(text);
+        work.session.out.notice_lines(text);
         return Ok(1);
     };
     let mut producer = Vec::new();
@@ -165,7 +165,9 @@ pub(super) async fn run(work: &mut Work) -> Result<u8, Thrown> {
             None | Some("all" | "-1") => -1,
             Some("1") => 1,
             Some("0") => 0,
-            Some(other) => return Err(Thrown::argument(format!("{other} is no value of acks"))),
+            Some(other) => {
+                return Err(Thrown::argument(format!("invalid value for acks: {other}")));
+            }
         },
         partition: None,
     };
@@ -186,7 +188,7 @@ pub(super) async fn run(work: &mut Work) -> Result<u8, Thrown> {
                 Err(wrong) => {
                     let class = "org.apache.kafka.tools.ConsoleProducer";
                     let text = format!("org.apache.kafka.common.KafkaException: {wrong}");
-                    work.session.out.notice(logged("ERROR", &text, class));
+                    work.session.out.notice_lines(logged("ERROR", &text, class));
                     code = 1;
                 }
             }

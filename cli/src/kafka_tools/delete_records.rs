@@ -29,7 +29,7 @@ struct Deletion {
 pub(super) async fn run(work: &mut Work) -> Result<u8, Thrown> {
     let Some(path) = work.options.get("offset-json-file") else {
         let text = "Missing required argument \"[offset-json-file]\"";
-        work.session.out.notice(text);
+        work.session.out.notice_lines(text);
         return Ok(1);
     };
     let text = std::fs::read(path)?;
@@ -80,7 +80,7 @@ pub(super) async fn run(work: &mut Work) -> Result<u8, Thrown> {
                             .code
                             .map_or("UNKNOWN_SERVER_ERROR", |code| code.name());
                         out.flush()?;
-                        out.notice(logged(
+                        out.notice_lines(logged(
                             "ERROR",
                             &format!(
                                 "[AdminClient clientId=adminclient-1] DeleteRecords request for topic partition {name} \

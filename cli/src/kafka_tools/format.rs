@@ -46,7 +46,7 @@ impl Bytes {
             }
             Some("DoubleDeserializer" | "FloatDeserializer") => Ok(Self::Float),
             Some(other) => Err(format!(
-                "{other} is a class of Java's; there are the ones for strings, bytes and numbers"
+                "cannot load Java class {other}; only the string, byte and number deserializers are supported"
             )),
         }
     }

@@ -28,7 +28,7 @@ pub(super) async fn run(work: &mut Work) -> Result<u8, Thrown> {
         }
         Err(thrown) => {
             let text = format!("Error occurred: {}", thrown.message);
-            work.session.out.notice(text);
+            work.session.out.notice_lines(text);
             Ok(1)
         }
     }

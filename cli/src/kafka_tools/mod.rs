@@ -12,7 +12,6 @@ mod format;
 mod get_offsets;
 mod log_dirs;
 mod options;
-pub(crate) mod properties;
 mod quorum;
 mod ready;
 mod redpanda;
@@ -30,6 +29,7 @@ use std::process::ExitCode;
 pub(crate) use format::KafkaFormat;
 
 use crate::output::Output;
+use crate::properties;
 use crate::start::StartOptions;
 use tool::{Call, Kind, Outcome, TOOLS};
 

@@ -22,8 +22,8 @@ pub(super) async fn run(work: &mut Work) -> Result<u8, Thrown> {
     let is_description = options.words.first().is_some_and(|word| word == "describe");
     let (status, replication) = (options.has("status"), options.has("replication"));
     if !is_description || status == replication {
-        let text = "this tool knows describe --status and describe --replication";
-        work.session.out.notice(text);
+        let text = "only describe --status and describe --replication are supported";
+        work.session.out.notice_lines(text);
         return Ok(1);
     }
     let client = &work.session.client;

@@ -16,7 +16,7 @@ pub(super) fn run(out: &mut Output, words: &[String]) -> u8 {
     match wait(words) {
         Ok(()) => 0,
         Err(why) => {
-            out.notice(why);
+            out.notice_lines(why);
             1
         }
     }
@@ -29,7 +29,7 @@ fn wait(words: &[String]) -> Result<(), String> {
         Some("zk-ready") => return Ok(()),
         other => {
             let what = other.unwrap_or("nothing");
-            return Err(format!("asked for {what}; this tool knows kafka-ready"));
+            return Err(format!("unsupported command ({what}); use kafka-ready"));
         }
     }
     let known = [
@@ -44,15 +44,15 @@ fn wait(words: &[String]) -> Result<(), String> {
     let servers = options
         .first_of(&["b", "bootstrap-servers"])
         .and_then(|name| options.get(name));
-    let servers = parse_bootstrap(servers.unwrap_or(crate::args::DEFAULT_BOOTSTRAP))?;
+    let servers = parse_bootstrap(servers.unwrap_or(crate::connect::DEFAULT_BOOTSTRAP))?;
     let number = |at: usize| {
         let word = options.words.get(at);
         let number = word.and_then(|word| word.parse::<u32>().ok());
-        number.ok_or_else(|| "write kafka-ready -b HOST:PORT BROKERS SECONDS".to_owned())
+        number.ok_or_else(|| "usage: kafka-ready -b HOST:PORT BROKERS SECONDS".to_owned())
     };
     let (wanted, seconds) = (number(0)?, number(1)?);
     let limit = Duration::from_secs(seconds.into());
-    let mut found = Err("nobody was asked".to_owned());
+    let mut found = Err("no broker was contacted".to_owned());
     let done = block_on(async {
         let begun = Instant::now();
         loop {
@@ -60,7 +60,7 @@ fn wait(words: &[String]) -> Result<(), String> {
             found = match client.metadata(Some(&[]), false).await {
                 Ok(answer) if answer.brokers.len() >= wanted as usize => Ok(()),
                 Ok(answer) => Err(format!(
-                    "{} of {wanted} brokers are there",
+                    "{} of {wanted} brokers are available",
                     answer.brokers.len()
                 )),
                 Err(error) => Err(error.to_string()),

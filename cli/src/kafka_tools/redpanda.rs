@@ -71,19 +71,19 @@ pub(super) fn start(out: &mut Output, words: &[String]) -> Outcome {
         .collect();
     let parsed = match words.split_first() {
         Some((word, flags)) if word == "start" => translate(flags),
-        _ => Err("only redpanda start is understood".to_owned()),
+        _ => Err("only redpanda start is supported".to_owned()),
     };
     match parsed {
         Ok((mut options, ignored)) => {
             if !ignored.is_empty() {
                 let ignored = ignored.join(", --");
-                let said = format!("flags that change nothing here: --{ignored}");
+                let said = format!("ignored flags: --{ignored}");
                 options.notices.push(said);
             }
             Outcome::Start(options)
         }
         Err(wrong) => {
-            out.notice(wrong);
+            out.notice_lines(wrong);
             Outcome::Done(1)
         }
     }
@@ -180,7 +180,7 @@ pub(super) fn rpk(out: &mut Output, words: &[String]) -> Outcome {
     let options = match Options::parse(RPK, words) {
         Ok(options) => options,
         Err(wrong) => {
-            out.notice(wrong);
+            out.notice_lines(wrong);
             return Outcome::Done(1);
         }
     };
@@ -201,7 +201,7 @@ pub(super) fn rpk(out: &mut Output, words: &[String]) -> Outcome {
         }
         Ok(_) => 1,
         Err(wrong) => {
-            out.notice(wrong);
+            out.notice_lines(wrong);
             1
         }
     })
@@ -213,10 +213,10 @@ async fn ask(options: &Options) -> Result<String, String> {
     let servers = options
         .get("brokers")
         .or_else(|| named.map(|(_, value)| value.as_str()));
-    let variable = std::env::var(crate::args::BOOTSTRAP_VARIABLE).ok();
+    let variable = std::env::var(crate::connect::BOOTSTRAP_VARIABLE).ok();
     let servers = servers
         .or(variable.as_deref())
-        .unwrap_or(crate::args::DEFAULT_BOOTSTRAP);
+        .unwrap_or(crate::connect::DEFAULT_BOOTSTRAP);
     let client = Client::new(
         parse_bootstrap(servers)?,
         std::time::Duration::from_secs(10),
@@ -277,7 +277,7 @@ async fn ask(options: &Options) -> Result<String, String> {
             create(&client, options, names).await
         }
         _ => Err(format!(
-            "rpk {} is not understood here; there are cluster health, cluster info, topic create and topic list",
+            "rpk {} is not supported; use cluster health, cluster info, topic create or topic list",
             words.join(" ")
         )),
     }

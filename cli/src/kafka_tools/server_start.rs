@@ -12,7 +12,7 @@ pub(super) fn run(out: &mut Output, words: &[String]) -> Outcome {
     match parse(words) {
         Ok(options) => Outcome::Start(options),
         Err(wrong) => {
-            out.notice(format!(
+            out.notice_lines(format!(
                 "{wrong}\nUSAGE: kafka-server-start server.properties [--override property=value]*"
             ));
             Outcome::Done(1)
@@ -27,7 +27,7 @@ fn parse(words: &[String]) -> Result<StartOptions, String> {
         let pair = match word {
             "-daemon" | "-name" => {
                 return Err(format!(
-                    "{word} is not understood: a shell's & starts a node in the background"
+                    "{word} is not supported: use the shell's & to start a node in the background"
                 ));
             }
             "--override" => words.next().ok_or("--override takes property=value")?,
@@ -37,14 +37,14 @@ fn parse(words: &[String]) -> Result<StartOptions, String> {
                     options.properties = Some(PathBuf::from(word));
                     continue;
                 }
-                None => return Err(format!("{word} is not understood")),
+                None => return Err(format!("unknown argument {word}")),
             },
         };
         options.overrides.push(key_value(pair)?);
     }
     match options.properties {
         Some(_) => Ok(options),
-        None => Err("the file of settings is missing".to_owned()),
+        None => Err("the properties file is missing".to_owned()),
     }
 }
 

@@ -17,13 +17,13 @@ pub(super) fn run(out: &mut Output, words: &[String]) -> u8 {
         Some((word, _)) if word == "random-uuid" => random().map(|id| format!("{id}\n")),
         Some((word, rest)) if word == "format" => format_all(rest),
         Some((word, rest)) if word == "info" => info(rest),
-        _ => Err("this tool knows format, info and random-uuid".to_owned()),
+        _ => Err("only format, info and random-uuid are supported".to_owned()),
     };
     match done {
         Ok(text) if out.bytes(text.as_bytes()).is_ok() => 0,
         Ok(_) => 1,
         Err(why) => {
-            out.notice(why);
+            out.notice_lines(why);
             1
         }
     }
@@ -31,7 +31,8 @@ pub(super) fn run(out: &mut Output, words: &[String]) -> u8 {
 
 fn random() -> Result<Uuid, String> {
     let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).map_err(|error| format!("no random bytes: {error}"))?;
+    getrandom::fill(&mut bytes)
+        .map_err(|error| format!("cannot generate random bytes: {error}"))?;
     Ok(Uuid::from_random(bytes))
 }
 
@@ -74,12 +75,12 @@ fn format_all(words: &[String]) -> Result<String, String> {
     ];
     let options = Options::parse(&known, words)?;
     if options.first_of(&["add-scram", "S"]).is_some() {
-        return Err("--add-scram asks for users with passwords, which are not served".to_owned());
+        return Err("--add-scram is not supported; create SCRAM users with thalweg user set after the broker has started".to_owned());
     }
     let cluster = options
         .first_of(&["cluster-id", "t"])
         .and_then(|name| options.get(name));
-    let cluster = cluster.ok_or("--cluster-id is missing; random-uuid makes one")?;
+    let cluster = cluster.ok_or("--cluster-id is missing; generate one with random-uuid")?;
     let (dirs, node) = settings(&options)?;
     let ignores = options.first_of(&["ignore-formatted", "g"]).is_some();
     let mut text = String::new();

@@ -170,7 +170,7 @@ fn run_class(out: &mut Output, call: Call) -> Outcome {
             },
         ),
         None => {
-            out.notice(format!("Error: Could not find or load main class {class}"));
+            out.notice_lines(format!("Error: Could not find or load main class {class}"));
             Outcome::Done(1)
         }
     }
@@ -194,12 +194,12 @@ fn ask(call: Call, known: &[Known], work: impl AsyncFnOnce(&mut Work) -> Result<
     if options.has("help") {
         return usage(
             &mut out,
-            &format!("{}, as Kafka's tool of that name.", call.name),
+            &format!("{}, like the Kafka tool of the same name.", call.name),
             &all,
         );
     }
     if options.has("version") {
-        out.notice(concat!("thalweg ", env!("CARGO_PKG_VERSION")));
+        out.notice_lines(concat!("thalweg ", env!("CARGO_PKG_VERSION")));
         return 0;
     }
     let found = bootstrap(&mut out, &options).and_then(|found| Ok((found, security(&options)?)));
@@ -211,12 +211,12 @@ fn ask(call: Call, known: &[Known], work: impl AsyncFnOnce(&mut Work) -> Result<
     let done = block_on(async {
         let client = Client::new(bootstrap, ANSWER, security);
         if let Err(thrown) = arrive(&client, &mut out).await {
-            out.notice(format!("{}: {thrown}", call.name));
+            out.notice_lines(format!("{}: {thrown}", call.name));
             return Ok(());
         }
         let mut at_work = Work {
             session: Session {
-                client,
+                client: client.into(),
                 out,
                 try_module: crate::trial::no_modules,
             },
@@ -231,14 +231,14 @@ fn ask(call: Call, known: &[Known], work: impl AsyncFnOnce(&mut Work) -> Result<
             (Ok(code), Err(error)) if error.kind() == std::io::ErrorKind::BrokenPipe => code,
             (Ok(_), Err(_)) => 1,
             (Err(thrown), _) => {
-                at_work.session.out.notice(thrown);
+                at_work.session.out.notice_lines(thrown);
                 1
             }
         };
         Ok(())
     });
     if let Err(failure) = done {
-        Output::stdio().notice(failure);
+        Output::stdio().notice_lines(failure);
     }
     code
 }
@@ -247,7 +247,7 @@ fn ask(call: Call, known: &[Known], work: impl AsyncFnOnce(&mut Work) -> Result<
 pub(super) fn usage(out: &mut Output, wrong: &str, known: &[Known]) -> u8 {
     let mut names: Vec<String> = known.iter().map(|(name, _)| format!("--{name}")).collect();
     names.sort();
-    out.notice(format!("{wrong}\nOptions: {}", names.join(" ")));
+    out.notice_lines(format!("{wrong}\nOptions: {}", names.join(" ")));
     1
 }
 
@@ -262,10 +262,10 @@ fn bootstrap(out: &mut Output, options: &Options) -> Result<Vec<crate::client::A
     if !options.has("zookeeper") {
         return Err("Missing required argument \"[bootstrap-server]\"".to_owned());
     }
-    let variable = std::env::var(crate::args::BOOTSTRAP_VARIABLE);
-    let own = variable.unwrap_or_else(|_| crate::args::DEFAULT_BOOTSTRAP.to_owned());
-    out.notice(format!(
-        "--zookeeper means nothing without ZooKeeper; asking {own} (--bootstrap-server HOST:PORT names another broker)"
+    let variable = std::env::var(crate::connect::BOOTSTRAP_VARIABLE);
+    let own = variable.unwrap_or_else(|_| crate::connect::DEFAULT_BOOTSTRAP.to_owned());
+    out.notice_lines(format!(
+        "--zookeeper is ignored; connecting to {own} (use --bootstrap-server HOST:PORT for another broker)"
     ));
     parse_bootstrap(&own)
 }
@@ -299,7 +299,7 @@ async fn arrive(client: &Client, out: &mut Output) -> Result<(), Thrown> {
         }
         if said.elapsed() > SAY_EVERY {
             said = Instant::now();
-            out.notice(format!("waiting for a broker: {error}"));
+            out.notice_lines(format!("waiting for a broker: {error}"));
         }
         sleep(PAUSE).await;
     }

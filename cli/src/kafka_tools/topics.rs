@@ -67,7 +67,7 @@ pub(super) async fn run(work: &mut Work) -> Result<u8, Thrown> {
     out.bytes(text.as_bytes())?;
     out.flush()?;
     let class = "org.apache.kafka.tools.TopicCommand";
-    out.notice(logged("ERROR", &format!("{thrown}\n"), class));
+    out.notice_lines(logged("ERROR", &format!("{thrown}\n"), class));
     Ok(1)
 }
 
@@ -93,7 +93,7 @@ async fn chosen(work: &Work) -> Result<Vec<Topic>, Thrown> {
     if let Some(id) = options.get("topic-id") {
         let id: Uuid = id
             .parse()
-            .map_err(|_wrong| Thrown::argument(format!("{id} is no id of a topic")))?;
+            .map_err(|_wrong| Thrown::argument(format!("invalid topic ID {id}")))?;
         topics.retain(|topic| topic.id == id);
     } else if let Some(text) = options.get("topic") {
         let include = Include::new(text)?;
@@ -195,7 +195,7 @@ fn assignments(text: &str) -> Result<Vec<Vec<i32>>, Thrown> {
     let brokers = |partition: &str| {
         let ids = partition.split(':').map(|id| id.trim().parse::<i32>());
         ids.collect::<Result<Vec<i32>, _>>()
-            .map_err(|_wrong| Thrown::argument(format!("{text} is no list of brokers")))
+            .map_err(|_wrong| Thrown::argument(format!("invalid broker list {text}")))
     };
     text.split(',').map(brokers).collect()
 }

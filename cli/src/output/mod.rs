@@ -22,7 +22,7 @@ pub(crate) use rows::{Row, list};
 pub(crate) enum Format {
     /// Aligned columns under headings.
     Table,
-    /// One JSON document; field names stay as they are.
+    /// One JSON document with stable field names.
     Json,
     /// One line for each row, columns separated by tabs, no headings.
     Plain,
@@ -31,7 +31,7 @@ pub(crate) enum Format {
 /// The option of commands whose result is rows.
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct FormatArgs {
-    /// Form of the result [default: table on a terminal, else plain].
+    /// Output format [default: table on a terminal, else plain].
     #[arg(
         short = 'o',
         long = "output",
@@ -49,8 +49,10 @@ pub(crate) struct Output {
     is_terminal: bool,
     notices_on_terminal: bool,
     format: Format,
-    /// The brokers that were named on the command line: commands that are recommended name them too.
-    brokers: Option<String>,
+    /// The options that chose the cluster; suggested commands repeat them.
+    cluster_options: Option<String>,
+    /// The profile in effect; errors and confirmations name it.
+    profile: Option<String>,
 }
 
 impl Output {
@@ -65,13 +67,15 @@ impl Output {
             is_terminal,
             notices_on_terminal,
             format: default_format(is_terminal),
-            brokers: None,
+            cluster_options: None,
+            profile: None,
         }
     }
 
-    /// Remembers which brokers were named on the command line.
-    pub(crate) fn names_brokers(mut self, brokers: Option<&str>) -> Self {
-        self.brokers = brokers.map(str::to_owned);
+    /// Records how the cluster was chosen.
+    pub(crate) fn for_cluster(mut self, options: Option<String>, profile: Option<String>) -> Self {
+        self.cluster_options = options;
+        self.profile = profile;
         self
     }
 
@@ -132,7 +136,7 @@ impl Output {
     pub(crate) fn facts(&mut self, facts: &[(&str, String)]) -> io::Result<()> {
         let width = facts.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
         for (name, value) in facts {
-            let value = escape_controls(value);
+            let (name, value) = (escape_controls(name), escape_controls(value));
             if self.format == Format::Table {
                 writeln!(self.results, "{name:width$}  {value}")?;
             } else {
@@ -164,8 +168,13 @@ impl Output {
         self.results.write_all(bytes)
     }
 
-    /// Says something that is no result, behind the results so far; a closed standard error is nobody's loss.
+    /// Writes one line to standard error, with control characters escaped.
     pub(crate) fn notice(&mut self, text: impl std::fmt::Display) {
+        self.notice_lines(escape_controls(&text.to_string()));
+    }
+
+    /// As [`Self::notice`], for text that is laid out with newlines and tabs.
+    pub(crate) fn notice_lines(&mut self, text: impl std::fmt::Display) {
         // If this fails, so does the end of the command.
         drop(self.results.flush());
         let text = escape_message(&text.to_string());
@@ -174,11 +183,14 @@ impl Output {
 
     /// Says what went wrong.
     pub(crate) fn failure(&mut self, failure: &Failure) {
-        let text = match &self.brokers {
-            Some(brokers) => at_these(&failure.to_string(), brokers),
+        let text = match &self.cluster_options {
+            Some(options) => with_options(&failure.to_string(), options),
             None => failure.to_string(),
         };
-        self.notice(text.trim_end());
+        self.notice_lines(text.trim_end());
+        if let Some(profile) = &self.profile {
+            self.notice(format!("  profile: {profile}"));
+        }
     }
 
     /// Asks a person before something that cannot be undone. Where nobody can answer, a script is taken at its word.
@@ -188,7 +200,12 @@ impl Output {
         }
         self.flush()?;
         let question = escape_controls(question);
-        drop(write!(self.notices, "{question} [y/N] "));
+        let profile = self
+            .profile
+            .as_ref()
+            .map(|name| format!("(profile {name}) "))
+            .unwrap_or_default();
+        drop(write!(self.notices, "{profile}{question} [y/N] "));
         let mut answer = String::new();
         io::stdin().read_line(&mut answer)?;
         if is_yes(&answer) {
@@ -219,8 +236,8 @@ fn is_yes(answer: &str) -> bool {
 const RECOMMENDED: &str = "\u{60}thalweg ";
 
 /// Lets recommended commands go to the same brokers; a start has none.
-fn at_these(text: &str, brokers: &str) -> String {
-    let named = format!("{RECOMMENDED}-b {brokers} ");
+fn with_options(text: &str, options: &str) -> String {
+    let named = format!("{RECOMMENDED}{options} ");
     text.replace(RECOMMENDED, &named)
         .replace(&format!("{named}start"), &format!("{RECOMMENDED}start"))
 }
@@ -253,6 +270,6 @@ mod tests {
     fn recommended_commands_go_to_the_same_brokers() {
         let text = "try `thalweg topic list`, or `thalweg start`";
         let expected = "try `thalweg -b h:1 topic list`, or `thalweg start`";
-        assert_eq!(at_these(text, "h:1"), expected);
+        assert_eq!(with_options(text, "-b h:1"), expected);
     }
 }

@@ -1,10 +1,11 @@
 //! Records as rows of a table: what `consume -o csv` writes, `produce --csv` reads, beside tables of any other columns.
 
+use base64ct::{Base64, Encoding};
 use thalweg_model::batch::Record;
 
 use super::fields::{self, Layout, Wanted};
 use super::json::{headers_of, headers_text};
-use super::{Draft, Place, base64};
+use super::{Draft, Place};
 use crate::source::{Cell, Delimiter, Misread, Row, shortened};
 use crate::time_text::{field_time, record_time, show_time};
 
@@ -47,8 +48,9 @@ impl CsvWriter {
             .any(|text| std::str::from_utf8(text).is_err())
         {
             let (partition, offset) = (place.partition, record.offset);
-            let why = format!("the record at offset {offset} of partition {partition} is no text");
-            return Err(Misread::new(why).fix("write JSON with -o json, which holds any bytes"));
+            let why =
+                format!("the record at offset {offset} of partition {partition} is not UTF-8 text");
+            return Err(Misread::new(why).fix("use -o json, which supports binary data"));
         }
         self.cell(Some(place.topic.as_bytes()), out);
         self.cell(Some(place.partition.to_string().as_bytes()), out);
@@ -115,23 +117,25 @@ impl RowReader {
         let title = || {
             let next = line + 1;
             format!(
-                "pass --skip-lines {line} if the names stand in line {next}, or a higher number if later"
+                "pass --skip-lines {line} if the header row is line {next}, or a higher number if it comes later"
             )
         };
         if let Some(at) = names.iter().position(String::is_empty) {
-            let why = format!("line {line} gives column {} no name", at + 1);
+            let why = format!("line {line} has no name for column {}", at + 1);
             return Err(Misread::new(why).fix(title()));
         }
         if let Some(number) = names.iter().find(|name| is_data(name)) {
-            let why = format!("line {line} should name the columns, and '{number}' is no name");
+            let why = format!(
+                "line {line} should be the header row, but '{number}' is not a column name"
+            );
             return Err(Misread::new(why).fix("pass --no-header if the first line is data"));
         }
         let mut twice = names.iter().enumerate();
         let before =
             |at: usize, name: &str| names[..at].iter().any(|other| fields::same(other, name));
         if let Some((_, name)) = twice.find(|(at, name)| before(*at, name)) {
-            let why = format!("line {line} names two columns '{name}'");
-            return Err(Misread::new(why).fix("give one of them another name"));
+            let why = format!("line {line} has two columns named '{name}'");
+            return Err(Misread::new(why).fix("rename one of them"));
         }
         let all: Vec<&str> = names.iter().map(String::as_str).collect();
         let layout = Layout::of(&wanted, &all).map_err(|misread| in_line(line, misread))?;
@@ -141,7 +145,7 @@ impl RowReader {
                 let misread = in_line(line, fields::missing(name, &all));
                 let fix = misread.fix.clone().unwrap_or_default();
                 let separator = if let [_] = names[..] {
-                    "; or say what separates the columns with --delimiter"
+                    "; or pass --delimiter"
                 } else {
                     ""
                 };
@@ -239,7 +243,7 @@ impl RowReader {
                 "pass --skip-lines {head} if line {head} is a title, or put text with separators in quotes"
             )
         } else {
-            "complete or remove the line, or say what separates columns with --delimiter".to_owned()
+            "complete or remove the line, or pass --delimiter".to_owned()
         })
     }
 }
@@ -272,10 +276,10 @@ impl Cells<'_> {
         let bytes = |name: &str, coded: &str, blank_is_none: bool| {
             let code = self.text(coded);
             if !code.is_empty() {
-                let bytes = base64::decode(code);
+                let bytes = Base64::decode_vec(code).ok();
                 return bytes
                     .map(Some)
-                    .ok_or_else(|| Misread::new(format!("its '{coded}' is not base64")));
+                    .ok_or_else(|| Misread::new(format!("field '{coded}' is not valid base64")));
             }
             let found = self.get(name);
             let found = found
@@ -330,7 +334,7 @@ fn text_of(cell: &Cell, line: u64) -> Result<&str, Misread> {
 pub(crate) fn not_utf8(line: u64, text: &[u8]) -> Misread {
     let text = String::from_utf8_lossy(text).into_owned();
     Misread::new(format!("line {line} is not UTF-8: {}", shortened(&text)))
-        .fix("name its encoding, as in --encoding windows-1252")
+        .fix("specify the encoding, as in --encoding windows-1252")
 }
 
 /// Whether a name of a column looks like a value: a number that is no year, or a date.

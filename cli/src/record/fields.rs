@@ -90,28 +90,28 @@ pub(crate) fn check(names: &[&str]) -> Result<(), Misread> {
     match (value, foreign, telling) {
         (Some(_), None, _) => Ok(()),
         (Some(_), Some(foreign), Some(own)) | (None, Some(foreign), Some(own)) => {
-            let why =
-                format!("it has '{own}', as a record has it, and '{foreign}', which no record has");
+            let why = format!("ambiguous input: '{own}' is a record field, but '{foreign}' is not");
             let misspelt = value
                 .is_none()
                 .then(|| nearest(foreign, VALUES.iter().copied()));
             Err(Misread::new(why).fix(match misspelt.flatten() {
                 Some(meant) => format!(
-                    "call it '{meant}', or pass --value-field {foreign} --key-field {own}"
+                    "rename it to '{meant}', or pass --value-field {foreign} --key-field {own}"
                 ),
                 None => format!(
-                    "pass --whole if all of it is the value, or --value-field {} for that field alone",
+                    "pass --whole to use all fields as the value, or --value-field {} to use only that field",
                     value.unwrap_or(foreign)
                 ),
             }))
         }
         (None, _, _) => {
-            let why = "it has no 'value'";
-            Err(Misread::new(why)
-                .fix("pass --whole if all of it is the value; a tombstone says \"value\":null"))
+            let why = "missing field 'value'";
+            Err(Misread::new(why).fix(
+                "pass --whole to use all fields as the value; for a tombstone, use \"value\":null",
+            ))
         }
         (Some(_), Some(foreign), None) => {
-            Err(Misread::new(format!("'{foreign}' is no field of a record")))
+            Err(Misread::new(format!("'{foreign}' is not a record field")))
         }
     }
 }
@@ -140,9 +140,9 @@ pub(super) fn position(name: &str, names: &[impl AsRef<str>]) -> Option<usize> {
 
 /// Says that a field is missing, and which one may have been meant.
 pub(crate) fn missing(name: &str, names: &[&str]) -> Misread {
-    let misread = Misread::new(format!("it has no '{name}'"));
+    let misread = Misread::new(format!("missing field '{name}'"));
     match nearest(name, names.iter().copied()) {
-        Some(similar) => misread.fix(format!("'{similar}' is there; was it meant?")),
+        Some(similar) => misread.fix(format!("did you mean '{similar}'?")),
         None if names.is_empty() => misread,
         None => misread.fix(format!("choose one of {}", names.join(", "))),
     }

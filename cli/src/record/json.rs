@@ -2,12 +2,13 @@
 
 use std::fmt;
 
+use base64ct::{Base64, Encoding};
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use thalweg_model::batch::{Header, Record};
 
 use super::fields::{self, Layout, Wanted};
-use super::{Draft, Place, base64};
+use super::{Draft, Place};
 use crate::source::{Misread, shortened};
 use crate::time_text::{field_time, record_time};
 
@@ -107,7 +108,7 @@ fn text_or_base64(bytes: Option<&[u8]>) -> (Option<&str>, Option<String>) {
     match bytes.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
         None => (None, None),
         Some((_, Ok(text))) => (Some(text), None),
-        Some((bytes, Err(_))) => (None, Some(base64::encode(bytes))),
+        Some((bytes, Err(_))) => (None, Some(Base64::encode_string(bytes))),
     }
 }
 
@@ -147,7 +148,7 @@ impl<'a> Object<'a> {
         let first = found.next().map(|(_, value)| *value);
         match found.next() {
             None => Ok(first),
-            Some(_) => Err(Misread::new(format!("it has '{name}' twice"))),
+            Some(_) => Err(Misread::new(format!("duplicate field '{name}'"))),
         }
     }
 
@@ -157,7 +158,7 @@ impl<'a> Object<'a> {
         if let Some(at) = fields::position(name, &names) {
             // Readers of JSON differ in which one counts.
             if names[at + 1..].contains(&names[at]) {
-                return Err(Misread::new(format!("it has '{}' twice", names[at])));
+                return Err(Misread::new(format!("duplicate field '{}'", names[at])));
             }
             return Ok(self.0[at].1);
         }
@@ -259,8 +260,11 @@ fn no_json(text: &str, wrong: &serde_json::Error) -> Misread {
     // The library counts the lines of this text alone.
     let said = wrong.to_string();
     let said = said.split(" at line ").next().unwrap_or_default();
-    Misread::new(format!("'{}' is no JSON object: {said}", shortened(text)))
-        .fix("leave --json and --key-field away to store lines as they are")
+    Misread::new(format!(
+        "'{}' is not a JSON object: {said}",
+        shortened(text)
+    ))
+    .fix("omit --json and --key-field to produce the lines unchanged")
 }
 
 fn own_fields(object: &Object<'_>, exact: bool) -> Result<Draft, Misread> {
@@ -296,10 +300,12 @@ fn bytes_of(object: &Object<'_>, text: &str, coded: &str) -> Result<Option<Vec<u
     let Some(code) = object.get(coded)?.map(plain_bytes).transpose()?.flatten() else {
         return Ok(value);
     };
-    let bytes = std::str::from_utf8(&code).ok().and_then(base64::decode);
+    let bytes = std::str::from_utf8(&code)
+        .ok()
+        .and_then(|code| Base64::decode_vec(code).ok());
     bytes
         .map(Some)
-        .ok_or_else(|| Misread::new(format!("its '{coded}' is not base64")))
+        .ok_or_else(|| Misread::new(format!("field '{coded}' is not valid base64")))
 }
 
 /// The text of a string; anything else as it stands.
@@ -311,8 +317,12 @@ fn plain_bytes(value: &RawValue) -> Result<Option<Vec<u8>>, Misread> {
     if !text.starts_with('"') {
         return Ok(Some(in_one_line(text).into_bytes()));
     }
-    let string: String = serde_json::from_str(text)
-        .map_err(|wrong| Misread::new(format!("{} is no text: {wrong}", shortened(text))))?;
+    let string: String = serde_json::from_str(text).map_err(|wrong| {
+        Misread::new(format!(
+            "{} is not a valid string: {wrong}",
+            shortened(text)
+        ))
+    })?;
     Ok(Some(string.into_bytes()))
 }
 
@@ -323,11 +333,7 @@ type Headers = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 pub(super) fn headers_of(text: &str) -> Result<Headers, Misread> {
     let wrong = || {
         let fix = r#"write them as [{"name":"a","value":"1"}]"#;
-        Misread::new(format!(
-            "its headers are not understood: {}",
-            shortened(text)
-        ))
-        .fix(fix)
+        Misread::new(format!("invalid headers: {}", shortened(text))).fix(fix)
     };
     if text == "null" {
         return Ok(Vec::new());
@@ -440,7 +446,7 @@ mod tests {
             ..Wanted::default()
         };
         let twice = JsonReader::new(by_id).read(r#"{"id":1,"id":2}"#);
-        assert_eq!(twice.unwrap_err().why, "it has 'id' twice");
+        assert_eq!(twice.unwrap_err().why, "duplicate field 'id'");
     }
 
     #[test]
@@ -489,6 +495,6 @@ mod tests {
         assert!(explained(r#"{"value_base64": "!"}"#).contains("value_base64"));
         assert!(explained(r#"{"value":1,"timestamp": "now"}"#).contains("'now'"));
         assert!(explained(r#"{"value":1,"headers": [1]}"#).contains("headers"));
-        assert!(explained(r#"{"value":1,"value":2}"#).contains("twice"));
+        assert!(explained(r#"{"value":1,"value":2}"#).contains("duplicate field"));
     }
 }

@@ -1,6 +1,5 @@
 //! Records as people and programs write and read them.
 
-mod base64;
 mod csv;
 mod fields;
 mod json;

@@ -48,14 +48,16 @@ fn parse(text: &str) -> Result<Vec<Part>, String> {
     while let Some(letter) = letters.next() {
         match letter {
             '%' => {
-                let name = letters.next().ok_or("a '%' ends the pattern; write %%")?;
+                let name = letters
+                    .next()
+                    .ok_or("the pattern ends with '%'; use %% for a percent sign")?;
                 if name == '%' {
                     literal.push(b'%');
                     continue;
                 }
                 let field = FIELDS.iter().find(|(known, _)| *known == name);
                 let (_, field) = field.ok_or_else(|| {
-                    format!("%{name} is unknown; there are %t %p %o %k %v %h %d %T %K %V %H %%")
+                    format!("unknown placeholder %{name}; use %t %p %o %k %v %h %d %T %K %V %H %%")
                 })?;
                 if !literal.is_empty() {
                     parts.push(Part::Literal(std::mem::take(&mut literal)));
@@ -83,10 +85,12 @@ fn escape(letters: &mut std::str::Chars<'_>) -> Result<u8, String> {
             let digits: String = letters.take(2).collect();
             let byte = u8::from_str_radix(&digits, 16).ok();
             byte.filter(|_| digits.len() == 2 && !digits.starts_with('+'))
-                .ok_or_else(|| format!("\\x{digits} is no byte"))
+                .ok_or_else(|| {
+                    format!("invalid escape \\x{digits}: expected two hexadecimal digits")
+                })
         }
         other => Err(format!(
-            "\\{} is unknown; there are \\n \\t \\r \\0 \\\\ \\xHH",
+            "unknown escape \\{}; use \\n \\t \\r \\0 \\\\ \\xHH",
             other.map_or_else(String::new, String::from)
         )),
     }
@@ -162,10 +166,10 @@ impl std::str::FromStr for LinePattern {
         for part in &parts {
             if let Part::Field(field) = part {
                 if !matches!(field, Field::Key | Field::Value | Field::Timestamp) {
-                    return Err("lines are taken apart by %k, %v and %d only".to_owned());
+                    return Err("an input pattern supports only %k, %v and %d".to_owned());
                 }
                 if seen.contains(field) {
-                    return Err("a field stands in it twice".to_owned());
+                    return Err("a placeholder appears twice".to_owned());
                 }
                 seen.push(*field);
             }
@@ -173,10 +177,10 @@ impl std::str::FromStr for LinePattern {
         let touching = parts.windows(2);
         let mut touching = touching.filter(|two| two.iter().all(|p| matches!(p, Part::Field(_))));
         if touching.next().is_some() {
-            return Err("fields need something between them".to_owned());
+            return Err("placeholders need a separator between them".to_owned());
         }
         if seen.is_empty() {
-            return Err("it has no field; write %v for the value".to_owned());
+            return Err("the pattern has no placeholder; use %v for the value".to_owned());
         }
         Ok(Self(parts))
     }

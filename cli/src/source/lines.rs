@@ -42,7 +42,7 @@ impl<R: BufRead> Lines<R> {
         if trim_end(line, b'\n') {
             trim_end(line, b'\r');
         } else if line.len() >= LINE_BYTES_MAX {
-            let why = format!("it is longer than {LINE_BYTES_MAX} bytes");
+            let why = format!("the line is longer than {LINE_BYTES_MAX} bytes");
             return Err(Misread::new(why).into());
         } else if self.number == 1 && line.contains(&b'\r') {
             // Not one line feed in the whole text.

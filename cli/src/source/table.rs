@@ -134,8 +134,8 @@ pub(crate) fn open(
                 [] if head.len() == first => Some(Delimiter::COMMA),
                 [one] => Some(*one),
                 _ => {
-                    let why = format!("line {line} does not tell what separates its columns");
-                    return Err(Misread::new(why).fix("say it, as in --delimiter ';'"));
+                    let why = format!("cannot detect the CSV delimiter from line {line}");
+                    return Err(Misread::new(why).fix("specify it, as in --delimiter ';'"));
                 }
             };
         }
@@ -229,7 +229,7 @@ impl<R: BufRead> Table<R> {
                 (State::Closed, _) => {
                     let text = String::from_utf8_lossy(&cell.text).into_owned();
                     let why = format!(
-                        "line {}: something follows the quote that closes \"{}\"",
+                        "line {}: unexpected text after the closing quote of \"{}\"",
                         self.line,
                         shortened(&text)
                     );
@@ -250,7 +250,7 @@ impl<R: BufRead> Table<R> {
 }
 
 fn unclosed(line: u64) -> Misread {
-    Misread::new(format!("line {line} opens a quote that nothing closes"))
+    Misread::new(format!("line {line} has an unclosed quote"))
         .fix("close it, or write a quote that belongs to the text as \"\" inside quotes")
 }
 

@@ -49,7 +49,7 @@ impl FromStr for Encoding {
             .map(Self::Named)
             .ok_or_else(|| {
                 format!(
-                    "'{text}' is not known; there are utf-8, utf-16le, windows-1252, iso-8859-2, shift_jis, gbk, \
+                    "unknown encoding '{text}'; use utf-8, utf-16le, windows-1252, iso-8859-2, shift_jis, gbk, \
                      big5, euc-kr and the others of the web, and bytes for no encoding"
                 )
             })
@@ -171,7 +171,7 @@ impl<R: Read> Text<R> {
             .find(|(mark, _)| text.raw.left().starts_with(mark));
         let found = match (marked, encoding) {
             (Some((_, Mark::Other(what, fix))), _) => {
-                let why = format!("the input is no text: it is {what}");
+                let why = format!("the input is not text: it is {what}");
                 return Err(Misread::new(why).fix(*fix).into());
             }
             (Some((mark, Mark::Encoding(marked))), _) => {
@@ -181,7 +181,7 @@ impl<R: Read> Text<R> {
             (None, Encoding::Named(named)) => Some(named),
             (None, Encoding::Marked | Encoding::Bytes) => {
                 if let Some(name) = unmarked_utf16(text.raw.left()) {
-                    let why = format!("the input looks like {name} without a mark that says so");
+                    let why = format!("the input looks like {name} without a byte order mark");
                     let fix = format!("pass --encoding {name}, or --encoding bytes to keep it");
                     return Err(Misread::new(why).fix(fix).into());
                 }
@@ -229,8 +229,8 @@ impl<R: Read> Text<R> {
                     .iter()
                     .map(|byte| format!("0x{byte:02x}"))
                     .collect();
-                let why = format!("{} is no letter in {name}", bytes.join(" "));
-                let fix = "name the encoding that the file has with --encoding";
+                let why = format!("{} is not a valid character in {name}", bytes.join(" "));
+                let fix = "specify the file's encoding with --encoding";
                 let failed = Misread::new(why).fix(fix);
                 self.failed = Some(failed.clone());
                 if written == 0 {

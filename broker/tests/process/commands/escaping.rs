@@ -39,11 +39,18 @@ fn names_are_escaped_in_listings_errors_and_logs() {
             assert!(listed.contains(ESCAPED), "{listed:?}");
         }
     }
-    let said = refused(&broker, &["topic", "create", NAME]);
-    assert!(
-        said.contains(r"\u{1b}") && !said.contains('\u{1b}'),
-        "{said:?}"
-    );
+    for words in [
+        &["topic", "create", NAME][..],
+        &["user", "remove", NAME],
+        &["topic", NAME],
+    ] {
+        let said = run(&broker, words, b"").err;
+        assert!(
+            said.contains(ESCAPED) && !said.contains(['\u{1b}', '\t']),
+            "{said:?}"
+        );
+    }
+    assert!(refused(&broker, &["topic", "create", NAME]).contains(ESCAPED));
     assert!(broker.terminate().success());
     let stored = done(
         &broker,

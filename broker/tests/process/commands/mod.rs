@@ -1,7 +1,10 @@
 //! The command line as its users meet it: files that they have, and what they are told.
 
+mod administration;
+mod consuming;
 mod escaping;
 mod files;
+mod profiles;
 mod prompt;
 
 use std::io::Write;
@@ -50,4 +53,26 @@ pub(crate) fn done(broker: &Broker, words: &[&str], input: &[u8]) -> String {
     let ended = run(broker, words, input);
     assert_eq!(ended.code, Some(0), "{words:?}: {}", ended.err);
     ended.out
+}
+
+/// The output of a command line that must succeed. Its words are separated by spaces.
+fn prints(broker: &Broker, line: &str) -> String {
+    done(broker, &line.split(' ').collect::<Vec<_>>(), b"")
+}
+
+/// Asserts that a command line fails with this text in its error.
+fn fails(broker: &Broker, line: &str, expected: &str) {
+    let error = refused(broker, &line.split(' ').collect::<Vec<_>>());
+    assert!(error.contains(expected), "{line}: {error}");
+}
+
+/// A broker whose coordinators start quickly, and its data directory.
+fn single_node() -> (Broker, tempfile::TempDir) {
+    let data = tempfile::tempdir().unwrap();
+    let settings = [
+        "group.initial.rebalance.delay.ms=0",
+        "offsets.topic.num.partitions=1",
+        "transaction.state.log.num.partitions=1",
+    ];
+    (Broker::start_with(data.path(), &settings), data)
 }

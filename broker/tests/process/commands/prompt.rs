@@ -57,7 +57,7 @@ fn records_go_by_offset_or_time_and_the_rest_stays() {
     assert_eq!(delete(&["--before-offset", "50"]).code, Some(0));
     let left = all(&["--offset", "5"]);
     assert_eq!(left.out.lines().next(), Some("50"));
-    assert!(left.err.contains("first record is at 50"), "{}", left.err);
+    assert!(left.err.contains("starting at 50"), "{}", left.err);
     assert_eq!(delete(&["--all"]).code, Some(0));
     assert_eq!(all(&["--from-beginning"]).out, "");
 }
@@ -117,7 +117,7 @@ fn a_group_that_committed_nothing_has_a_lag_and_an_unknown_one_hides_no_other() 
     let described = failed(&broker, &["group", "describe", "biling", "billing"]);
     assert!(described.out.contains("lag\t107"), "{}", described.out);
     assert!(
-        described.err.contains("'billing' exists"),
+        described.err.contains("did you mean 'billing'"),
         "{}",
         described.err
     );
@@ -173,7 +173,7 @@ fn a_new_group_is_not_made_without_a_word() {
     assert_eq!(reset("billing"), "");
     let misspelt = reset("biling");
     assert!(
-        misspelt.contains("'biling' is new; 'billing' exists"),
+        misspelt.contains("'biling' is new; did you mean 'billing'"),
         "{misspelt}"
     );
 }
@@ -187,13 +187,13 @@ fn a_topic_that_is_made_by_a_slip_of_the_hand_is_named() {
         assert_eq!(ended.code, Some(0), "{}", ended.err);
         ended.err
     };
-    assert!(!said("orders").contains("is new"));
+    assert!(!said("orders").contains("Created topic"));
     let misspelt = said("ordesr");
     assert!(
-        misspelt.contains("'ordesr' is new; 'orders' exists"),
+        misspelt.contains("Created topic 'ordesr'; did you mean 'orders'"),
         "{misspelt}"
     );
-    assert!(!said("ordesr").contains("is new"));
+    assert!(!said("ordesr").contains("Created topic"));
 }
 
 #[test]
@@ -233,7 +233,7 @@ fn a_slip_of_the_hand_is_recognised_and_durations_are_understood() {
     ] {
         let said = failed(&broker, words).err;
         assert!(
-            said.contains(&format!("'{meant}' exists")),
+            said.contains(&format!("did you mean '{meant}'")),
             "{words:?}: {said}"
         );
     }

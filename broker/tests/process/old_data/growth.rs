@@ -125,7 +125,7 @@ fn the_node_of_an_earlier_build_becomes_three_under_load() {
         });
         assert!(is_raised, "positions are on fewer nodes: {positions:?}");
         let spread = command(&trio, &["rebalance"]);
-        assert!(spread.contains("partitions moved"), "{spread}");
+        assert!(spread.contains("partitions reassigned"), "{spread}");
         goes_on("with all replicas");
         trio.kill(0);
         goes_on("without the first node");

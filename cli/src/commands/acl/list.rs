@@ -19,7 +19,7 @@ pub(super) const ANY: i8 = 1;
 /// Arguments of `thalweg acl list`.
 #[derive(Args, Debug)]
 pub(crate) struct ListArgs {
-    /// Only rules for this user
+    /// Only ACLs of this principal
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     #[command(flatten)]
@@ -38,7 +38,14 @@ struct Rule {
 }
 
 impl Row for Rule {
-    const HEADS: &'static [&'static str] = &["WHO", "FROM", "", "OPERATION", "ON", "NAME"];
+    const HEADS: &'static [&'static str] = &[
+        "PRINCIPAL",
+        "HOST",
+        "PERMISSION",
+        "OPERATION",
+        "RESOURCE",
+        "NAME",
+    ];
 
     fn cells(&self) -> Vec<String> {
         let name = if self.pattern == PatternType::Prefixed.name() {
@@ -70,7 +77,7 @@ pub(crate) async fn execute(session: &mut Session, args: ListArgs) -> Result<(),
         permission_type: ANY,
     };
     let answer = session.client.ask(&request).await?;
-    let subject = "cannot list the rules";
+    let subject = "cannot list ACLs";
     check_text(answer.error_code, answer.error_message.as_ref(), subject)?;
     let mut rules = Vec::new();
     for resource in answer.resources {
@@ -92,7 +99,7 @@ pub(crate) async fn execute(session: &mut Session, args: ListArgs) -> Result<(),
     }
     session.out.rows(&rules)?;
     if rules.is_empty() {
-        session.out.notice("there is no such rule");
+        session.out.notice("no matching ACLs");
     }
     Ok(())
 }

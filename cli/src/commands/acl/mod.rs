@@ -23,14 +23,14 @@ pub(crate) struct AclArgs {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Let somebody do something
+    /// Add ALLOW ACLs for a principal
     Allow(set::SetArgs),
-    /// Forbid somebody something, whatever else is allowed
+    /// Add DENY ACLs for a principal; they take precedence over ALLOW
     Deny(set::SetArgs),
-    /// List who may do what
+    /// List ACLs
     #[command(visible_alias = "ls")]
     List(list::ListArgs),
-    /// Take rules back
+    /// Delete the ACLs that match a filter
     #[command(visible_alias = "rm")]
     Remove(remove::RemoveArgs),
 }

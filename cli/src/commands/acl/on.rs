@@ -19,7 +19,7 @@ pub(super) struct One {
     /// A transactional id; * for all
     #[arg(long, value_name = "ID")]
     transactional_id: Option<String>,
-    /// The cluster itself
+    /// The cluster resource
     #[arg(long)]
     cluster: bool,
 }
@@ -29,7 +29,7 @@ pub(super) struct One {
 pub(super) struct On {
     #[command(flatten)]
     one: One,
-    /// The name is what names begin with
+    /// Treat the resource name as a prefix
     #[arg(long)]
     prefix: bool,
 }

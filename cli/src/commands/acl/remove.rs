@@ -17,15 +17,15 @@ use crate::session::Session;
 /// Arguments of `thalweg acl remove`.
 #[derive(Args, Debug)]
 pub(crate) struct RemoveArgs {
-    /// Rules for this user
+    /// Only ACLs of this principal
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// Rules about this operation
+    /// Only ACLs for this operation
     #[arg(long, value_name = "NAME", value_parser = super::set::operation)]
     operation: Option<Operation>,
     #[command(flatten)]
     on: On,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }
@@ -34,10 +34,10 @@ pub(crate) struct RemoveArgs {
 pub(crate) async fn execute(session: &mut Session, args: RemoveArgs) -> Result<(), Failure> {
     let on = args.on.resource();
     if on.is_none() && args.user.is_none() {
-        return Err(Failure::new("all rules would be gone")
-            .fix("say which: --user, --topic, --group, --transactional-id or --cluster"));
+        return Err(Failure::new("cannot delete ACLs without a filter")
+            .fix("pass --user, --topic, --group, --transactional-id or --cluster"));
     }
-    let question = "take these rules back?";
+    let question = "Delete all matching ACLs?";
     session.out.confirm(args.yes, question)?;
     let filter = DeleteAclsFilter {
         resource_type_filter: on.as_ref().map_or(ANY, |(kind, _)| kind.number()),
@@ -53,13 +53,13 @@ pub(crate) async fn execute(session: &mut Session, args: RemoveArgs) -> Result<(
     };
     let mut removed = 0_usize;
     for result in session.client.ask(&request).await?.filter_results {
-        let subject = "cannot remove the rules";
+        let subject = "cannot delete ACLs";
         check_text(result.error_code, result.error_message.as_ref(), subject)?;
         removed += result.matching_acls.len();
     }
     let removed = i128::try_from(removed).unwrap_or(i128::MAX);
     session
         .out
-        .notice(format!("{} removed", counted(removed, "rule")));
+        .notice(format!("{} removed", counted(removed, "ACL")));
     Ok(())
 }

@@ -15,15 +15,15 @@ use crate::session::Session;
 /// Arguments of both.
 #[derive(Args, Debug)]
 pub(crate) struct SetArgs {
-    /// Who: a user's name, or * for everybody
+    /// Principal: a user name, or * for all users
     user: String,
-    /// What, with commas between: read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action,
+    /// Operations, separated by commas: read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action,
     /// idempotent-write or all
     #[arg(required = true, value_delimiter = ',', value_parser = operation)]
     operations: Vec<Operation>,
     #[command(flatten)]
     on: On,
-    /// From where alone: an address, or a range such as 10.0.0.0/8
+    /// Only for clients at this IP address, or in a range such as 10.0.0.0/8
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -37,7 +37,7 @@ pub(super) fn operation(text: &str) -> Result<Operation, String> {
     let wanted = text.to_ascii_uppercase().replace('-', "_");
     let mut all = Operation::ALL.iter().copied();
     let found = all.find(|operation| operation.name() == wanted);
-    found.ok_or_else(|| "there is no such operation".to_owned())
+    found.ok_or_else(|| "unknown ACL operation".to_owned())
 }
 
 /// Runs the command.
@@ -47,7 +47,7 @@ pub(crate) async fn execute(
     permission: Permission,
 ) -> Result<(), Failure> {
     let Some((resource, name)) = args.on.resource() else {
-        return Err(Failure::new("the rule is about nothing")
+        return Err(Failure::new("cannot create an ACL without a resource")
             .fix("add --topic, --group, --transactional-id or --cluster"));
     };
     let rule = |operation: &Operation| AclCreation {
@@ -63,12 +63,12 @@ pub(crate) async fn execute(
         creations: args.operations.iter().map(rule).collect(),
     };
     for result in session.client.ask(&request).await?.results {
-        let subject = format!("cannot make a rule for '{}'", args.user);
+        let subject = format!("cannot create an ACL for '{}'", args.user);
         check_text(result.error_code, result.error_message.as_ref(), &subject)?;
     }
     let done = match permission {
-        Permission::Allow => "may",
-        Permission::Deny => "may not",
+        Permission::Allow => "ALLOW",
+        Permission::Deny => "DENY",
     };
     let operations: Vec<String> = args
         .operations
@@ -76,8 +76,9 @@ pub(crate) async fn execute(
         .map(|of| of.name().to_ascii_lowercase())
         .collect();
     let operations = operations.join(", ");
-    session
-        .out
-        .notice(format!("'{}' {done}: {operations}", args.user));
+    session.out.notice(format!(
+        "{done} ACLs added for '{}': {operations}",
+        args.user
+    ));
     Ok(())
 }

@@ -1,5 +1,7 @@
 //! `thalweg cluster`.
 
+mod health;
+mod health_report;
 mod moves;
 mod plan;
 mod waiting;
@@ -29,24 +31,26 @@ pub(crate) struct ClusterArgs {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Show the cluster's id, brokers and sizes
+    /// Show the cluster ID, the brokers, and topic and partition counts
     Info,
+    /// Check nodes, partitions and the metadata quorum; exits with 1 if the cluster is unhealthy
+    Health(health::HealthArgs),
     /// List the brokers
     Brokers,
-    /// Show the settings of a broker
+    /// Show the configs of a broker
     Configs {
-        /// Id of the broker [default: the first]
+        /// Broker ID [default: the lowest]
         #[arg(long, value_name = "ID")]
         broker: Option<i32>,
-        /// Defaults too, not only what was set
+        /// Include default values
         #[arg(long)]
         all: bool,
     },
-    /// Give partitions more replicas where they have one, and spread all evenly
+    /// Reassign partitions to balance replicas and leaders, and raise low replication factors
     Rebalance(RebalanceArgs),
-    /// Move everything that a node has to others
+    /// Cordon a node and reassign all its replicas to other nodes
     Drain(DrainArgs),
-    /// Take a node out of the cluster that has no partitions
+    /// Unregister a drained node from the cluster
     Remove(RemoveArgs),
 }
 
@@ -109,6 +113,7 @@ pub(crate) async fn execute(session: &mut Session, args: ClusterArgs) -> Result<
             let info = info(&session.client.metadata(None, false).await?);
             show(session, &info)
         }
+        Action::Health(args) => health::execute(session, &args).await,
         Action::Brokers => {
             let info = info(&session.client.metadata(None, false).await?);
             Ok(session.out.rows(&info.brokers)?)
@@ -179,7 +184,7 @@ fn show(session: &mut Session, info: &Info) -> Result<(), Failure> {
     let or_dash = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
     let topics = match info.internal_topics {
         0 => info.topics.to_string(),
-        own => format!("{} ({own} of the brokers' own)", info.topics),
+        own => format!("{} ({own} internal)", info.topics),
     };
     let mut facts = vec![
         ("cluster id", or_dash(info.cluster_id.clone())),
@@ -205,7 +210,7 @@ fn show(session: &mut Session, info: &Info) -> Result<(), Failure> {
         out.notice(waiting);
     }
     if info.controller.is_none() {
-        out.notice("no controller: topics, settings and nodes cannot change until most nodes that keep the metadata are back");
+        out.notice("no controller: topics, configs and nodes cannot be changed until a majority of the metadata quorum is available");
     }
     Ok(())
 }

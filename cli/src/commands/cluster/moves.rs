@@ -9,15 +9,13 @@ use thalweg_wire::Str;
 use thalweg_wire::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
-use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
 use thalweg_wire::messages::elect_leaders_request::TopicPartitions;
 use thalweg_wire::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use thalweg_wire::messages::{
-    AlterPartitionReassignmentsRequest, DescribeConfigsRequest, ElectLeadersRequest,
-    IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest, MetadataResponse,
-    UnregisterBrokerRequest,
+    AlterPartitionReassignmentsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
+    ListPartitionReassignmentsRequest, MetadataResponse, UnregisterBrokerRequest,
 };
 use tokio::time::{Instant, sleep};
 
@@ -39,13 +37,13 @@ const LOOK: Duration = Duration::from_millis(200);
 /// Arguments of `thalweg cluster rebalance`.
 #[derive(Args, Debug)]
 pub(super) struct RebalanceArgs {
-    /// Replicas that every partition has at least [default: 3 where there are so many nodes]
+    /// Minimum replication factor [default: 3 with three or more nodes, else 1]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..))]
     replicas: Option<u8>,
-    /// Only show what would move
+    /// Only show the reassignment plan
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }
@@ -53,19 +51,19 @@ pub(super) struct RebalanceArgs {
 /// Arguments of `thalweg cluster drain`.
 #[derive(Args, Debug)]
 pub(super) struct DrainArgs {
-    /// Id of the node
+    /// Node ID
     #[arg(value_name = "NODE")]
     node: i32,
-    /// Let partitions have fewer replicas where too few nodes are left
+    /// Reduce the replication factor if too few nodes remain
     #[arg(long)]
     fewer_replicas: bool,
-    /// Let the node have partitions again
+    /// Uncordon the node, so that it accepts replicas again
     #[arg(long, conflicts_with_all = ["fewer_replicas", "dry_run"])]
     undo: bool,
-    /// Only show what would move
+    /// Only show the reassignment plan
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }
@@ -73,10 +71,10 @@ pub(super) struct DrainArgs {
 /// Arguments of `thalweg cluster remove`.
 #[derive(Args, Debug)]
 pub(super) struct RemoveArgs {
-    /// Id of the node
+    /// Node ID
     #[arg(value_name = "NODE")]
     node: i32,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }
@@ -109,8 +107,10 @@ pub(super) async fn rebalance(session: &mut Session, args: &RebalanceArgs) -> Re
     let wanted = match args.replicas.map(usize::from) {
         Some(wanted) if wanted > nodes.len() => {
             return Err(
-                Failure::new(format!("partitions cannot have {wanted} replicas"))
-                    .why(format!("{} can take some", counted_nodes(nodes.len()))),
+                Failure::new(format!("partitions cannot have {wanted} replicas")).why(format!(
+                    "only {} can accept replicas",
+                    counted_nodes(nodes.len())
+                )),
             );
         }
         Some(wanted) => wanted,
@@ -142,7 +142,7 @@ pub(super) async fn drain(session: &mut Session, args: &DrainArgs) -> Result<(),
     if args.undo {
         cordon(session, node, None).await?;
         session.out.notice(format!(
-            "node {node} gets new partitions again; `thalweg cluster rebalance` gives it its share of the old ones"
+            "node {node} is uncordoned; `thalweg cluster rebalance` assigns existing partitions to it"
         ));
         return Ok(());
     }
@@ -159,7 +159,7 @@ pub(super) async fn drain(session: &mut Session, args: &DrainArgs) -> Result<(),
     let is_known = metadata.brokers.iter().any(|of| of.node_id == node)
         || partitions.iter().any(|of| of.replicas.contains(&node));
     if !is_known {
-        return Err(Failure::new(format!("there is no node {node}"))
+        return Err(Failure::new(format!("node {node} does not exist"))
             .fix("list the nodes with `thalweg cluster brokers`"));
     }
     let planned = plan(&nodes, &BTreeSet::from([node]), partitions.clone());
@@ -168,7 +168,7 @@ pub(super) async fn drain(session: &mut Session, args: &DrainArgs) -> Result<(),
         .find(|of| of.replicas.len() < of.wanted.max(1))
     {
         let replicas = counted(i64::try_from(short.wanted).unwrap_or(i64::MAX), "replica");
-        return Err(Failure::new(format!("node {node} cannot be emptied"))
+        return Err(Failure::new(format!("cannot drain node {node}"))
             .why(format!(
                 "topic '{}' has {replicas}, and {} left",
                 short.topic,
@@ -195,7 +195,7 @@ pub(super) async fn drain(session: &mut Session, args: &DrainArgs) -> Result<(),
     cordon(session, node, Some("*")).await?;
     carry_out(session, &rows).await?;
     session.out.notice(format!(
-        "node {node} has no partitions and gets none; `thalweg cluster remove {node}` takes it out of the cluster"
+        "node {node} is drained and cordoned; unregister it with `thalweg cluster remove {node}`"
     ));
     Ok(())
 }
@@ -204,12 +204,12 @@ pub(super) async fn drain(session: &mut Session, args: &DrainArgs) -> Result<(),
 pub(super) async fn remove(session: &mut Session, args: &RemoveArgs) -> Result<(), Failure> {
     let node = args.node;
     let question = format!(
-        "Remove node {node} from the cluster? It can come back with an empty data directory only."
+        "Remove node {node} from the cluster? It can only rejoin with an empty data directory."
     );
     session.out.confirm(args.yes, &question)?;
     let request = UnregisterBrokerRequest { broker_id: node };
     let answer = session.client.ask(&request).await?;
-    let subject = format!("node {node} is not removed");
+    let subject = format!("cannot remove node {node}");
     check_text(answer.error_code, answer.error_message.as_ref(), &subject)?;
     session.out.notice(format!("node {node} removed"));
     Ok(())
@@ -223,47 +223,15 @@ fn counted_nodes(many: usize) -> String {
 async fn settled_metadata(session: &mut Session) -> Result<MetadataResponse, Failure> {
     arrive(session, 0).await?;
     let mut metadata = session.client.metadata(None, false).await?;
-    let views = views(session, &metadata).await?;
+    let names = metadata
+        .topics
+        .iter()
+        .filter_map(|topic| topic.name.as_deref());
+    let views = settings::view_sources(&session.client, names).await?;
     metadata
         .topics
-        .retain(|topic| !views.contains(topic.name.as_deref().unwrap_or_default()));
+        .retain(|topic| !views.contains_key(topic.name.as_deref().unwrap_or_default()));
     Ok(metadata)
-}
-
-/// Names of the topics that are views.
-async fn views(
-    session: &Session,
-    metadata: &MetadataResponse,
-) -> Result<BTreeSet<String>, Failure> {
-    const TOPIC: i8 = 2;
-    const SOURCE: &str = "view.source";
-    const TOPICS_PER_REQUEST: usize = 1_000;
-    let mut views = BTreeSet::new();
-    for topics in metadata.topics.chunks(TOPICS_PER_REQUEST) {
-        let names = topics.iter().filter_map(|topic| topic.name.clone());
-        let resources = names.map(|resource_name| DescribeConfigsResource {
-            resource_type: TOPIC,
-            resource_name,
-            configuration_keys: Some(vec![Str::from(SOURCE)]),
-        });
-        let request = DescribeConfigsRequest {
-            resources: resources.collect(),
-            ..DescribeConfigsRequest::default()
-        };
-        for result in session.client.ask(&request).await?.results {
-            let source = result
-                .configs
-                .iter()
-                .find(|config| config.name.as_str() == SOURCE);
-            if source
-                .and_then(|config| config.value.as_ref())
-                .is_some_and(|name| !name.is_empty())
-            {
-                views.insert(result.resource_name.to_string());
-            }
-        }
-    }
-    Ok(views)
 }
 
 /// The nodes that take new replicas.
@@ -324,7 +292,7 @@ fn agreed(
     yes: bool,
 ) -> Result<bool, Failure> {
     if rows.is_empty() {
-        session.out.notice("nothing has to move");
+        session.out.notice("no reassignment is needed");
         return Ok(false);
     }
     session.out.rows(rows)?;
@@ -332,7 +300,7 @@ fn agreed(
         return Ok(false);
     }
     let many = i64::try_from(rows.len()).unwrap_or(i64::MAX);
-    let question = format!("Move {}?", counted(many, "partition"));
+    let question = format!("Reassign {}?", counted(many, "partition"));
     session.out.confirm(yes, &question)?;
     Ok(true)
 }
@@ -367,12 +335,12 @@ async fn carry_out(session: &mut Session, rows: &[MoveRow]) -> Result<(), Failur
         check_text(
             answer.error_code,
             answer.error_message.as_ref(),
-            "partitions are not moved",
+            "cannot reassign partitions",
         )?;
         for topic in &answer.responses {
             for of in &topic.partitions {
                 let subject = format!(
-                    "{}-{} is not moved",
+                    "cannot reassign {}-{}",
                     topic.name.as_str(),
                     of.partition_index
                 );
@@ -390,7 +358,7 @@ async fn carry_out(session: &mut Session, rows: &[MoveRow]) -> Result<(), Failur
     let many = i64::try_from(rows.len()).unwrap_or(i64::MAX);
     session
         .out
-        .notice(format!("{} moved", counted(many, "partition")));
+        .notice(format!("{} reassigned", counted(many, "partition")));
     Ok(())
 }
 
@@ -428,7 +396,7 @@ async fn arrive(session: &mut Session, left_max: usize) -> Result<(), Failure> {
         check_text(
             answer.error_code,
             answer.error_message.as_ref(),
-            "nobody knows what moves",
+            "cannot list partition reassignments",
         )?;
         let left: usize = answer
             .topics
@@ -441,7 +409,9 @@ async fn arrive(session: &mut Session, left_max: usize) -> Result<(), Failure> {
         if said.elapsed() > MOVES_SILENCE {
             said = Instant::now();
             let left = counted(i64::try_from(left).unwrap_or(i64::MAX), "partition");
-            session.out.notice(format!("{left} on the way"));
+            session
+                .out
+                .notice(format!("reassignment of {left} in progress"));
         }
         sleep(LOOK).await;
     }
@@ -466,7 +436,7 @@ async fn cordon(session: &Session, node: i32, directories: Option<&str>) -> Resu
     };
     let answer = session.client.ask(&request).await?;
     for result in &answer.responses {
-        let subject = format!("{CORDONED} of node {node} is not changed");
+        let subject = format!("cannot alter {CORDONED} of node {node}");
         check_text(result.error_code, result.error_message.as_ref(), &subject)?;
     }
     Ok(())

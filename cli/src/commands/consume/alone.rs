@@ -2,23 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use super::fetcher::Fetcher;
 use super::positions::{Position, Positions};
 use super::printer::Printer;
+use super::reader::Reader;
 use super::start_at::StartAt;
-use crate::client::{Client, ClientError, OffsetAt};
+use crate::client::{Client, ClientError, OffsetAt, TopicPartition};
 use crate::clock;
 use crate::commands::answers::{chosen_partitions, existing_topic};
 use crate::commands::interrupt::Interrupt;
 use crate::failure::Failure;
-use crate::output::{Progress, counted};
+use crate::output::{Output, Progress, counted};
 use crate::session::Session;
 use crate::time_text::TimeSpec;
 
 /// What is read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Plan<'a> {
-    pub(super) topic: &'a str,
+    pub(super) topics: &'a [String],
     pub(super) partitions: &'a [i32],
     pub(super) start: StartAt,
     /// Where reading ends, if not at the end.
@@ -35,44 +35,31 @@ pub(super) async fn run(
     printer: &mut Printer,
 ) -> Result<(), Failure> {
     let Session { client, out, .. } = session;
-    let topic = existing_topic(client, plan.topic).await?;
-    let partitions = chosen_partitions(&topic, plan.partitions)?;
-    let bounds = client.bounds(plan.topic, &partitions).await?;
-    for (&partition, &bounds) in &bounds {
-        if let Some(said) = plan.start.elsewhere(partition, bounds) {
-            out.notice(said);
-        }
+    let mut positions = Vec::new();
+    for topic in plan.topics {
+        positions.extend(ranges(client, out, plan, topic).await?);
     }
-    let starts = plan.start.resolve(client, plan.topic, &bounds).await?;
-    let stops = stops(client, plan, &partitions).await?;
-    let position = |(&partition, &next): (&i32, &i64)| {
-        let end = bounds.get(&partition).map(|bounds| bounds.end);
-        let until = stops.get(&partition).copied().flatten();
-        let stop = until.or(end).filter(|_| !plan.follow);
-        (partition, Position { next, stop })
-    };
-    let positions = Positions::new(starts.iter().map(position));
     if plan.follow && out.notices_on_terminal() {
-        out.notice("Waiting for records; Ctrl-C ends. --from-beginning shows what is there.");
+        out.notice("Waiting for new records; press Ctrl-C to stop. Use --from-beginning to read existing records.");
     }
     printer.begin(out)?;
-    let mut fetcher = Fetcher::new(client, plan.topic, plan.committed, positions);
+    let mut reader = Reader::new(client, plan.committed, Positions::new(positions));
     // Records on the terminal are progress enough.
     let progress = Progress::start(out, "consumed", out.is_terminal());
     let mut interrupt = Interrupt::listen()?;
     let mut interrupted = false;
-    while !interrupted && !printer.is_full() && !fetcher.is_finished() {
+    while !interrupted && !printer.is_full() && !reader.is_finished() {
         tokio::select! {
-            arrived = fetcher.next(client, out) => {
+            arrived = reader.next(out) => {
                 let arrived = match arrived {
                     Ok(arrived) => arrived,
                     Err(failure) if printer.printed() > 0 => {
-                        return Err(failure.but(left_off(printer, fetcher.positions())));
+                        return Err(failure.but(left_off(printer, reader.positions())));
                     }
                     Err(failure) => return Err(failure),
                 };
                 let before = printer.printed();
-                fetcher.print(arrived, out, printer)?;
+                reader.print(&arrived, out, printer)?;
                 progress.add(printer.printed() - before);
             }
             () = interrupt.wait() => interrupted = true,
@@ -80,24 +67,54 @@ pub(super) async fn run(
     }
     drop(progress);
     if printer.printed() == 0 && !plan.follow && out.notices_on_terminal() {
-        out.notice("No record stands there.");
+        out.notice("No records found.");
     }
     if interrupted && (!plan.follow || printer.lacks_some()) {
-        let failure = Failure::new("ended by a signal before the end");
-        return Err(failure.but(left_off(printer, fetcher.positions())));
+        let failure = Failure::new("interrupted by a signal before all records were consumed");
+        return Err(failure.but(left_off(printer, reader.positions())));
     }
-    fetcher.whole()
+    reader.finish()
+}
+
+/// The start and stop offsets in one topic.
+async fn ranges(
+    client: &Client,
+    out: &mut Output,
+    plan: Plan<'_>,
+    name: &str,
+) -> Result<Vec<(TopicPartition, Position)>, Failure> {
+    let topic = existing_topic(client, name).await?;
+    let partitions = chosen_partitions(&topic, plan.partitions)?;
+    let bounds = client.bounds(name, &partitions).await?;
+    for (&partition, &bounds) in &bounds {
+        if let Some(notice) = plan.start.elsewhere(partition, bounds) {
+            out.notice(format!("topic '{name}' {notice}"));
+        }
+    }
+    let starts = plan.start.resolve(client, name, &bounds).await?;
+    let stops = stops(client, plan, name, &partitions).await?;
+    let position = |(partition, next)| {
+        let end = bounds.get(&partition).map(|bounds| bounds.end);
+        let until = stops.get(&partition).copied().flatten();
+        let stop = until.or(end).filter(|_| !plan.follow);
+        (
+            TopicPartition::new(name, partition),
+            Position { next, stop },
+        )
+    };
+    Ok(starts.into_iter().map(position).collect())
 }
 
 /// Where reading ends before the end: at a time, or where a transaction is open.
 async fn stops(
     client: &Client,
     plan: Plan<'_>,
+    topic: &str,
     partitions: &[i32],
 ) -> Result<BTreeMap<i32, Option<i64>>, ClientError> {
     let stable = if plan.committed {
         let stable = OffsetAt::LastStable;
-        client.list_offsets(plan.topic, partitions, stable).await?
+        client.list_offsets(topic, partitions, stable).await?
     } else {
         BTreeMap::new()
     };
@@ -105,7 +122,7 @@ async fn stops(
         return Ok(stable);
     };
     let time = OffsetAt::Time(time.resolve(clock::now()));
-    let mut stops = client.list_offsets(plan.topic, partitions, time).await?;
+    let mut stops = client.list_offsets(topic, partitions, time).await?;
     for (partition, stop) in &mut stops {
         let stable = stable.get(partition).copied().flatten();
         *stop = (*stop).into_iter().chain(stable).min();
@@ -119,8 +136,8 @@ fn left_off(printer: &Printer, positions: &Positions) -> String {
     let written = format!("{} written", counted(written, "record"));
     let mut left = positions.offsets().into_iter();
     match (left.next(), left.next()) {
-        (Some((partition, next)), None) => {
-            format!("{written}; go on with --partition {partition} --offset {next}")
+        (Some((TopicPartition { partition, .. }, next)), None) => {
+            format!("{written}; resume with --partition {partition} --offset {next}")
         }
         _ => written,
     }

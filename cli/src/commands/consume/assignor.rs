@@ -58,9 +58,9 @@ pub(super) fn assign(
 }
 
 /// What a member tells about itself when it joins.
-pub(super) fn subscription(topic: &str) -> Bytes {
+pub(super) fn subscription(topics: &[String]) -> Bytes {
     let subscription = ConsumerProtocolSubscription {
-        topics: vec![topic.into()],
+        topics: topics.iter().map(Str::from).collect(),
         ..ConsumerProtocolSubscription::default()
     };
     versioned(&subscription, 1)
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn members_and_leader_understand_each_other() {
-        let topics = subscribed_topics(&subscription("t")).unwrap();
+        let topics = subscribed_topics(&subscription(&["t".to_owned()])).unwrap();
         assert_eq!(topics, ["t"]);
         let share = Share::from([("t".to_owned(), vec![0, 2])]);
         assert_eq!(assigned_share(&assignment(&share)), Some(share));

@@ -1,17 +1,18 @@
 //! Reading as Kafka's console consumer does: on and on, with or without a group, until there is enough, nothing came for long
 //! enough, or somebody says stop.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, interval, sleep_until};
 
-use super::fetcher::Fetcher;
+use super::assignor::Share;
 use super::member::{Member, Pulse};
-use super::positions::{Position, Positions};
+use super::positions::Positions;
 use super::printer::Printer;
+use super::reader::Reader;
 use super::start_at::StartAt;
-use crate::client::Client;
+use crate::client::{Client, Offsets};
 use crate::commands::interrupt::Interrupt;
 use crate::failure::Failure;
 use crate::kafka_tools::KafkaFormat;
@@ -69,12 +70,12 @@ pub(crate) async fn console(
     };
     let end = match &plan.group {
         Some(group) => {
-            let mut member = Member::new(client, group, &plan.topic);
+            let mut member = Member::new(client, group, std::slice::from_ref(&plan.topic));
             let end = reading.with_group(&mut member).await?;
             if let Err(error) = member.leave().await {
-                reading
-                    .out
-                    .notice(format!("left without saying so: {error}"));
+                reading.out.notice(format!(
+                    "LeaveGroup failed; the member is removed when its session times out: {error}"
+                ));
             }
             end
         }
@@ -83,10 +84,10 @@ pub(crate) async fn console(
                 Some(one) => all.into_iter().filter(|index| *index == one).collect(),
                 None => all,
             };
-            let positions = reading.positions(&partitions, &BTreeMap::new()).await?;
-            let mut fetcher = Fetcher::new(client, &plan.topic, plan.committed_only, positions);
+            let assignment = Share::from([(plan.topic.clone(), partitions)]);
+            let mut reader = reading.reader(&assignment, &Offsets::new()).await?;
             loop {
-                if let Some(end) = reading.next(&mut fetcher).await? {
+                if let Some(end) = reading.next(&mut reader).await? {
                     break end;
                 }
             }
@@ -96,7 +97,7 @@ pub(crate) async fn console(
 }
 
 struct Reading<'a> {
-    client: &'a Client,
+    client: &'a Arc<Client>,
     out: &'a mut Output,
     printer: Printer,
     interrupt: Interrupt,
@@ -106,32 +107,22 @@ struct Reading<'a> {
 }
 
 impl Reading<'_> {
-    async fn positions(
-        &self,
-        partitions: &[i32],
-        committed: &BTreeMap<i32, i64>,
-    ) -> Result<Positions, Failure> {
-        if partitions.is_empty() {
-            return Ok(Positions::default());
-        }
-        let bounds = self.client.bounds(&self.plan.topic, partitions).await?;
+    async fn reader(&self, assignment: &Share, committed: &Offsets) -> Result<Reader, Failure> {
         let start = match self.plan.offset {
             Some(offset) => StartAt::At(offset),
             None if self.plan.from_beginning => StartAt::Start,
             None => StartAt::End,
         };
-        let starts = start
-            .resolve(self.client, &self.plan.topic, &bounds)
-            .await?;
-        let position = |(&partition, &start): (&i32, &i64)| {
-            let next = committed.get(&partition).copied().unwrap_or(start);
-            (partition, Position { next, stop: None })
-        };
-        Ok(Positions::new(starts.iter().map(position)))
+        let positions = Positions::resume(self.client, assignment, committed, start).await?;
+        Ok(Reader::new(
+            self.client,
+            self.plan.committed_only,
+            positions,
+        ))
     }
 
     /// Prints what comes next, or says why nothing does.
-    async fn next(&mut self, fetcher: &mut Fetcher) -> Result<Option<ConsoleEnd>, Failure> {
+    async fn next(&mut self, reader: &mut Reader) -> Result<Option<ConsoleEnd>, Failure> {
         if self.printer.is_full() {
             return Ok(Some(ConsoleEnd::Done));
         }
@@ -143,9 +134,9 @@ impl Reading<'_> {
             }
         };
         tokio::select! {
-            arrived = fetcher.next(self.client, self.out) => {
+            arrived = reader.next( self.out) => {
                 let before = self.printer.printed();
-                fetcher.print(arrived?, self.out, &mut self.printer)?;
+                reader.print(&arrived?, self.out, &mut self.printer)?;
                 if self.printer.printed() > before {
                     self.last = Instant::now();
                 }
@@ -162,24 +153,15 @@ impl Reading<'_> {
                 joined = member.join() => joined?,
                 () = self.interrupt.wait() => return Ok(ConsoleEnd::Done),
             };
-            let committed = match partitions[..] {
-                [] => BTreeMap::new(),
-                _ => member.committed(&partitions).await?,
-            };
-            let positions = self.positions(&partitions, &committed).await?;
-            let mut fetcher = Fetcher::new(
-                self.client,
-                &self.plan.topic,
-                self.plan.committed_only,
-                positions,
-            );
+            let committed = member.committed(&partitions).await?;
+            let mut reader = self.reader(&partitions, &committed).await?;
             let (mut heartbeats, mut commits) = (interval(HEARTBEAT_EVERY), interval(COMMIT_EVERY));
             let end = loop {
                 let pulse = tokio::select! {
                     biased;
                     _ = heartbeats.tick() => member.heartbeat().await?,
-                    _ = commits.tick() => member.commit(&fetcher.positions().offsets()).await?,
-                    ended = self.next(&mut fetcher) => match ended? {
+                    _ = commits.tick() => member.commit(&reader.positions().offsets()).await?,
+                    ended = self.next(&mut reader) => match ended? {
                         Some(end) => break Some(end),
                         None => Pulse::Member,
                     },
@@ -189,12 +171,12 @@ impl Reading<'_> {
                 }
             };
             // Whoever gets these partitions next goes on where this member was.
-            let read = fetcher.positions().offsets();
+            let read = reader.positions().offsets();
             let pulse = member.commit(&read).await?;
             if let Some(end) = end {
                 if pulse != Pulse::Member {
                     self.out
-                        .notice("not committed: the group rebalanced meanwhile");
+                        .notice("offset commit failed: the group is rebalancing");
                 }
                 return Ok(end);
             }

@@ -1,15 +1,13 @@
 //! Reading as a member of a group.
 
-use std::collections::BTreeMap;
-
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-use super::fetcher::Fetcher;
 use super::member::{Member, Pulse};
-use super::positions::{Position, Positions};
+use super::positions::Positions;
 use super::printer::Printer;
+use super::reader::Reader;
 use super::start_at::StartAt;
-use crate::client::Client;
+use crate::client::Offsets;
 use crate::commands::answers::existing_topic;
 use crate::commands::group::similar_group;
 use crate::commands::interrupt::Interrupt;
@@ -21,7 +19,7 @@ use crate::session::Session;
 /// What is read, and with whom.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Plan<'a> {
-    pub(super) topic: &'a str,
+    pub(super) topics: &'a [String],
     pub(super) group: &'a str,
     /// Where the group has committed nothing.
     pub(super) from_beginning: bool,
@@ -44,9 +42,16 @@ pub(super) async fn run(
     printer: &mut Printer,
 ) -> Result<(), Failure> {
     let Session { client, out, .. } = session;
-    existing_topic(client, plan.topic).await?;
+    for topic in plan.topics {
+        existing_topic(client, topic).await?;
+    }
+    let start = if plan.from_beginning {
+        StartAt::Start
+    } else {
+        StartAt::End
+    };
     printer.begin(out)?;
-    let mut member = Member::new(client, plan.group, plan.topic);
+    let mut member = Member::new(client, plan.group, plan.topics);
     let mut interrupt = Interrupt::listen()?;
     loop {
         let partitions = tokio::select! {
@@ -54,29 +59,30 @@ pub(super) async fn run(
             () = interrupt.wait() => break,
         };
         if out.notices_on_terminal() {
-            let shown = crate::output::list(&partitions);
+            let names = partitions.iter().flat_map(|(topic, indexes)| {
+                indexes.iter().map(move |index| format!("{topic}-{index}"))
+            });
+            let shown = crate::output::list(&names.collect::<Vec<_>>());
             out.notice(format!(
-                "Member of '{}' with partitions {shown}; Ctrl-C ends.",
+                "Joined group '{}' with partitions {shown}; press Ctrl-C to stop.",
                 plan.group
             ));
         }
-        let (positions, fresh) = positions(client, plan, &mut member, &partitions).await?;
+        let committed = member.committed(&partitions).await?;
+        let positions = Positions::resume(client, &partitions, &committed, start).await?;
+        let fresh = committed.is_empty() && !partitions.is_empty();
         if fresh && !plan.from_beginning && out.notices_on_terminal() {
             out.notice(
-                "The group has committed nothing yet and begins with what arrives now; --from-beginning shows what is \
-                 there.",
+                "The group has no committed offsets and starts at the latest offset. Use --from-beginning to read existing records.",
             );
             if let Some(similar) = similar_group(client, plan.group).await {
-                out.notice(format!(
-                    "There is a group '{similar}' as well; was it meant?"
-                ));
+                out.notice(format!("Did you mean the existing group '{similar}'?"));
             }
         }
         let mut generation = Generation {
-            client,
             out,
-            fetcher: Fetcher::new(client, plan.topic, plan.committed, positions),
-            committed: BTreeMap::new(),
+            reader: Reader::new(client, plan.committed, positions),
+            committed: Offsets::new(),
         };
         match generation.run(&mut member, printer, &mut interrupt).await? {
             Ended::Rebalance => {}
@@ -85,49 +91,25 @@ pub(super) async fn run(
     }
     if let Err(error) = member.leave().await {
         // The group finds out by itself when the session times out.
-        out.notice(format!("left without saying so: {error}"));
+        out.notice(format!(
+            "LeaveGroup failed; the member is removed when its session times out: {error}"
+        ));
     }
     if printer.lacks_some() {
         let count = printer.printed();
-        let what =
-            format!("ended by a signal before the number asked for: {count} records were written");
+        let what = format!(
+            "interrupted by a signal before reaching --count: {count} records were written"
+        );
         return Err(Failure::new(what));
     }
     Ok(())
 }
 
-/// Where the group was, or where it begins, and whether it has committed nothing.
-async fn positions(
-    client: &Client,
-    plan: Plan<'_>,
-    member: &mut Member<'_>,
-    partitions: &[i32],
-) -> Result<(Positions, bool), Failure> {
-    if partitions.is_empty() {
-        return Ok((Positions::default(), false));
-    }
-    let committed = member.committed(partitions).await?;
-    let bounds = client.bounds(plan.topic, partitions).await?;
-    let start = if plan.from_beginning {
-        StartAt::Start
-    } else {
-        StartAt::End
-    };
-    let starts = start.resolve(client, plan.topic, &bounds).await?;
-    let position = |(&partition, &start): (&i32, &i64)| {
-        let next = committed.get(&partition).copied().unwrap_or(start);
-        (partition, Position { next, stop: None })
-    };
-    let positions = Positions::new(starts.iter().map(position));
-    Ok((positions, committed.is_empty()))
-}
-
 /// What is read between two rebalances.
 struct Generation<'a> {
-    client: &'a Client,
     out: &'a mut Output,
-    fetcher: Fetcher,
-    committed: BTreeMap<i32, i64>,
+    reader: Reader,
+    committed: Offsets,
 }
 
 impl Generation<'_> {
@@ -141,8 +123,8 @@ impl Generation<'_> {
         let mut commits = every(COMMIT_EVERY);
         while !printer.is_full() {
             let pulse = tokio::select! {
-                arrived = self.fetcher.next(self.client, self.out) => {
-                    self.fetcher.print(arrived?, self.out, printer)?;
+                arrived = self.reader.next( self.out) => {
+                    self.reader.print(&arrived?, self.out, printer)?;
                     Pulse::Member
                 }
                 _ = heartbeats.tick() => member.heartbeat().await?,
@@ -160,14 +142,14 @@ impl Generation<'_> {
             }
         }
         if self.commit(member).await? != Pulse::Member {
-            let why = "the group rebalanced meanwhile; the last records will be read again";
-            self.out.notice(format!("not committed: {why}"));
+            let why = "the group is rebalancing; the last records will be consumed again";
+            self.out.notice(format!("offset commit failed: {why}"));
         }
         Ok(Ended::Enough)
     }
 
     async fn commit(&mut self, member: &mut Member<'_>) -> Result<Pulse, Failure> {
-        let mut read = self.fetcher.positions().offsets();
+        let mut read = self.reader.positions().offsets();
         if read == self.committed {
             return Ok(Pulse::Member);
         }

@@ -14,7 +14,7 @@ use thalweg_wire::messages::{
 };
 
 use super::assignor::{self, RANGE, Share, Subscriber};
-use crate::client::{Client, ClientError, Connection, Retry, check};
+use crate::client::{Client, ClientError, Connection, Offsets, Retry, TopicPartition, check};
 use crate::commands::group::offsets;
 use crate::limits::{REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS};
 
@@ -35,7 +35,7 @@ pub(super) enum Pulse {
 pub(super) struct Member<'a> {
     client: &'a Client,
     group: &'a str,
-    topic: &'a str,
+    topics: &'a [String],
     connection: Option<Connection>,
     member_id: String,
     generation: i32,
@@ -43,11 +43,11 @@ pub(super) struct Member<'a> {
 
 impl<'a> Member<'a> {
     /// Somebody who has not joined yet.
-    pub(super) fn new(client: &'a Client, group: &'a str, topic: &'a str) -> Self {
+    pub(super) fn new(client: &'a Client, group: &'a str, topics: &'a [String]) -> Self {
         Self {
             client,
             group,
-            topic,
+            topics,
             connection: None,
             member_id: String::new(),
             generation: -1,
@@ -55,11 +55,16 @@ impl<'a> Member<'a> {
     }
 
     /// Joins, or joins again, and learns its partitions.
-    pub(super) async fn join(&mut self) -> Result<Vec<i32>, ClientError> {
+    pub(super) async fn join(&mut self) -> Result<Share, ClientError> {
         let mut retry = Retry::within(self.client.timeout());
         loop {
             match self.join_once().await {
-                Ok(mut share) => return Ok(share.remove(self.topic).unwrap_or_default()),
+                Ok(mut share) => {
+                    share.retain(|topic, partitions| {
+                        self.topics.contains(topic) && !partitions.is_empty()
+                    });
+                    return Ok(share);
+                }
                 Err(error) => match error.code() {
                     // The group began another round meanwhile.
                     Some(ErrorCode::RebalanceInProgress | ErrorCode::MemberIdRequired) => {}
@@ -85,7 +90,7 @@ impl<'a> Member<'a> {
             protocol_type: PROTOCOL_TYPE.into(),
             protocols: vec![JoinGroupRequestProtocol {
                 name: RANGE.into(),
-                metadata: assignor::subscription(self.topic),
+                metadata: assignor::subscription(self.topics),
             }],
             ..JoinGroupRequest::default()
         };
@@ -163,7 +168,7 @@ impl<'a> Member<'a> {
     }
 
     /// Commits how far it has read.
-    pub(super) async fn commit(&mut self, read: &BTreeMap<i32, i64>) -> Result<Pulse, ClientError> {
+    pub(super) async fn commit(&mut self, read: &Offsets) -> Result<Pulse, ClientError> {
         if read.is_empty() {
             return Ok(Pulse::Member);
         }
@@ -171,10 +176,16 @@ impl<'a> Member<'a> {
         self.pulse(committed)
     }
 
-    async fn commit_once(&mut self, read: &BTreeMap<i32, i64>) -> Result<(), ClientError> {
+    async fn commit_once(&mut self, read: &Offsets) -> Result<(), ClientError> {
         let (group, generation) = (self.group, self.generation);
         let member_id = self.member_id.clone();
-        let commits = BTreeMap::from([(self.topic.to_owned(), read.clone())]);
+        let mut commits = offsets::Offsets::new();
+        for (TopicPartition { topic, partition }, offset) in read {
+            commits
+                .entry(topic.to_string())
+                .or_default()
+                .insert(*partition, *offset);
+        }
         let whose = offsets::Committer {
             group,
             generation,
@@ -204,14 +215,20 @@ impl<'a> Member<'a> {
     }
 
     /// How far the group has read these partitions.
-    pub(super) async fn committed(
-        &mut self,
-        partitions: &[i32],
-    ) -> Result<BTreeMap<i32, i64>, ClientError> {
-        let asked = BTreeMap::from([(self.topic.to_owned(), partitions.to_vec())]);
-        let (client, group) = (self.client, self.group);
-        let mut found = offsets::fetch(client, group, Some(&asked)).await?;
-        Ok(found.remove(self.topic).unwrap_or_default())
+    pub(super) async fn committed(&self, assignment: &Share) -> Result<Offsets, ClientError> {
+        let mut committed = Offsets::new();
+        if !assignment.is_empty() {
+            for (topic, offsets) in
+                offsets::fetch(self.client, self.group, Some(assignment)).await?
+            {
+                committed.extend(
+                    offsets.into_iter().map(|(index, offset)| {
+                        (TopicPartition::new(topic.as_str(), index), offset)
+                    }),
+                );
+            }
+        }
+        Ok(committed)
     }
 
     /// Tells the group that this member goes, so that nobody waits for it.
@@ -267,7 +284,7 @@ fn subscriber(member: &JoinGroupResponseMember) -> Subscriber {
 
 fn share_of(assignment: &Bytes) -> Result<Share, ClientError> {
     assignor::assigned_share(assignment).ok_or_else(|| ClientError::Kafka {
-        subject: "the group's leader sent an assignment that is not understood".to_owned(),
+        subject: "cannot decode the assignment from the group leader".to_owned(),
         code: ErrorCode::InconsistentGroupProtocol,
         message: None,
     })

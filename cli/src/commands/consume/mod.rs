@@ -3,13 +3,14 @@
 mod alone;
 mod assignor;
 mod console;
-mod fetcher;
 mod formula;
 mod grouped;
 mod member;
 mod positions;
 mod printer;
+mod reader;
 mod start_at;
+mod transform;
 
 use clap::{Args, ValueEnum};
 
@@ -24,14 +25,15 @@ pub(crate) use console::{ConsoleEnd, ConsolePlan, console};
 
 use printer::Printer;
 use start_at::StartAt;
+use transform::{Transform, TransformArgs};
 
 /// Arguments of `thalweg consume`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Without a start, records that arrive from now on are shown until Ctrl-C.
-With --from-beginning, --offset, --since or --until, the command ends at what is the end when it begins; --follow goes on.
-With a group, it goes on where the group was, until Ctrl-C or -n; --from-beginning matters only where the group has
-committed nothing.
+By default, new records are printed until Ctrl-C.
+With --from-beginning, --offset, --since or --until, the command stops at the current end offsets unless --follow is given.
+With --group, it resumes at the committed offsets and runs until Ctrl-C or -n; --from-beginning applies only to partitions
+without a committed offset.
 
 Patterns: %t topic, %p partition, %o offset, %k key, %v value, %h headers, %d timestamp in ms, %T time,
 %K %V bytes of key and value, %H number of headers, %% percent, \\n \\t \\r \\0 \\xHH.
@@ -40,29 +42,31 @@ Examples:
   thalweg consume greetings --from-beginning
   thalweg consume greetings --offset -10 -f '%p@%o %k: %v\\n'
   thalweg consume greetings --since 7d --until 1d -o json
-  thalweg consume greetings --group readers -n 100")]
+  thalweg consume greetings --group readers -n 100
+  thalweg consume orders refunds --smartmodule filter-json -e field=country -e equals=DE")]
 pub(crate) struct ConsumeArgs {
-    /// Name of the topic
-    topic: String,
-    /// Begin with the first record
+    /// Topic names; with several, each line of text starts with the topic and a tab
+    #[arg(required = true, value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// Start at the earliest offset
     #[arg(long, conflicts_with_all = ["offset", "since"])]
     from_beginning: bool,
-    /// Begin at: start, end, an offset, -N for the last N records, +N for N after the start
+    /// Start at: start, end, an offset, -N for the last N offsets of each partition, +N to skip the first N
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true,
           conflicts_with_all = ["since", "group"])]
     offset: Option<StartAt>,
-    /// Begin at a time: 2026-11-22T10:30:00Z, milliseconds since 1970, or 7d for a week ago
+    /// Start at a time: 2026-11-22T10:30:00Z, milliseconds since 1970, or 7d for a week ago
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true,
           conflicts_with = "group")]
     since: Option<TimeSpec>,
-    /// End before the first record of this time or later
+    /// Stop before the first record with this timestamp or a later one
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true,
           conflicts_with_all = ["group", "follow"])]
     until: Option<TimeSpec>,
-    /// Read as a member of this consumer group, and commit what was read
+    /// Join this consumer group and commit offsets
     #[arg(short, long)]
     group: Option<String>,
-    /// End after so many records
+    /// Stop after this many records
     #[arg(short = 'n', long = "count", value_name = "COUNT",
           value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
@@ -75,24 +79,26 @@ pub(crate) struct ConsumeArgs {
         conflicts_with = "group"
     )]
     partition: Vec<i32>,
-    /// Leave out records of transactions that were aborted or are still open
+    /// Use isolation level read_committed: omit records of aborted and open transactions
     #[arg(long)]
     committed: bool,
-    /// Go on at the end and wait for more
+    /// Keep waiting for new records at the end offset
     #[arg(long)]
     follow: bool,
-    /// Form of the records: lines, JSON lines, a table, or bare values without line ends
+    /// Output format: lines of text, JSON lines, CSV, or raw values without separators
     #[arg(short, long, value_enum, default_value_t = Shape::Text, conflicts_with = "format")]
     output: Shape,
-    /// Form of the records as a pattern
+    /// Output format as a pattern
     #[arg(short, long, value_name = "PATTERN")]
     format: Option<PrintPattern>,
-    /// What separates the columns of a table [default: ,]
+    /// CSV delimiter [default: ,]
     #[arg(long, value_name = "CHARACTER")]
     delimiter: Option<Delimiter>,
     /// With -o csv: put ' before keys and values that a spreadsheet would run as formulas
     #[arg(long)]
     spreadsheet_safe: bool,
+    #[command(flatten)]
+    transform: TransformArgs,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -104,15 +110,21 @@ enum Shape {
 }
 
 /// Runs the command.
-pub(crate) async fn execute(session: &mut Session, args: ConsumeArgs) -> Result<(), Failure> {
+pub(crate) async fn execute(session: &mut Session, mut args: ConsumeArgs) -> Result<(), Failure> {
     let mut printer = Printer::new(args.output, args.format.clone(), args.delimiter, args.count);
     if args.spreadsheet_safe {
         printer.escape_formulas()?;
     }
+    if args.topics.len() > 1 {
+        printer.show_topics();
+    }
+    args.topics.sort();
+    args.topics.dedup();
+    printer.set_transform(Transform::load(&session.client, &args.transform).await?);
     match &args.group {
         Some(group) => {
             let plan = grouped::Plan {
-                topic: &args.topic,
+                topics: &args.topics,
                 group,
                 from_beginning: args.from_beginning,
                 committed: args.committed,
@@ -129,7 +141,7 @@ pub(crate) async fn execute(session: &mut Session, args: ConsumeArgs) -> Result<
                 }
             };
             let plan = alone::Plan {
-                topic: &args.topic,
+                topics: &args.topics,
                 partitions: &args.partition,
                 start: start.unwrap_or(StartAt::End),
                 until: args.until,
@@ -139,5 +151,5 @@ pub(crate) async fn execute(session: &mut Session, args: ConsumeArgs) -> Result<
             alone::run(session, plan, &mut printer).await?;
         }
     }
-    Ok(())
+    printer.finish()
 }

@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 
 use thalweg_model::batch::Record;
 
+use super::assignor::Share;
+use super::start_at::StartAt;
+use crate::client::{Client, ClientError, Offsets, TopicPartition};
+
 /// The place of one partition's reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Position {
@@ -15,36 +19,57 @@ pub(super) struct Position {
 
 /// The places of all partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Positions(BTreeMap<i32, Position>);
+pub(super) struct Positions(BTreeMap<TopicPartition, Position>);
 
 impl Positions {
     /// Begins at these offsets.
-    pub(super) fn new(positions: impl IntoIterator<Item = (i32, Position)>) -> Self {
+    pub(super) fn new(positions: impl IntoIterator<Item = (TopicPartition, Position)>) -> Self {
         Self(positions.into_iter().collect())
     }
 
+    /// Positions without a stop offset: the committed offsets, or `start` where there is none.
+    pub(super) async fn resume(
+        client: &Client,
+        assignment: &Share,
+        committed: &Offsets,
+        start: StartAt,
+    ) -> Result<Self, ClientError> {
+        let mut positions = BTreeMap::new();
+        for (topic, partitions) in assignment {
+            let bounds = client.bounds(topic, partitions).await?;
+            for (index, start) in start.resolve(client, topic, &bounds).await? {
+                let partition = TopicPartition::new(topic.as_str(), index);
+                let next = committed.get(&partition).copied().unwrap_or(start);
+                positions.insert(partition, Position { next, stop: None });
+            }
+        }
+        Ok(Self(positions))
+    }
+
     /// Partitions that have not reached their end.
-    pub(super) fn unfinished(&self) -> impl Iterator<Item = i32> + '_ {
+    pub(super) fn unfinished(&self) -> impl Iterator<Item = (&TopicPartition, i64)> {
         let unfinished = self
             .0
             .iter()
             .filter(|(_, position)| !position.is_finished());
-        unfinished.map(|(partition, _)| *partition)
+        unfinished.map(|(partition, position)| (partition, position.next))
     }
 
     /// The place of one partition.
-    pub(super) fn get(&self, partition: i32) -> Option<Position> {
-        self.0.get(&partition).copied()
+    pub(super) fn get(&self, partition: &TopicPartition) -> Option<Position> {
+        self.0.get(partition).copied()
     }
 
     /// The next offsets, as a group commits them.
-    pub(super) fn offsets(&self) -> BTreeMap<i32, i64> {
-        let next = |(partition, position): (&i32, &Position)| (*partition, position.next);
+    pub(super) fn offsets(&self) -> Offsets {
+        let next = |(partition, position): (&TopicPartition, &Position)| {
+            (partition.clone(), position.next)
+        };
         self.0.iter().map(next).collect()
     }
 
     /// Whether this record is to be shown: batches may begin before the place and end behind the end.
-    pub(super) fn wants(&self, partition: i32, record: &Record<'_>) -> bool {
+    pub(super) fn wants(&self, partition: &TopicPartition, record: &Record<'_>) -> bool {
         self.get(partition).is_some_and(|position| {
             let offset = record.offset.value();
             offset >= position.next && position.stop.is_none_or(|stop| offset < stop)
@@ -52,15 +77,15 @@ impl Positions {
     }
 
     /// Goes on to an offset; never back.
-    pub(super) fn advance(&mut self, partition: i32, next: i64) {
-        if let Some(position) = self.0.get_mut(&partition) {
+    pub(super) fn advance(&mut self, partition: &TopicPartition, next: i64) {
+        if let Some(position) = self.0.get_mut(partition) {
             position.next = position.next.max(next);
         }
     }
 
     /// Goes to an offset, back too: the one expected is not kept. Reading ends at `end` if it was to end later.
-    pub(super) fn reset(&mut self, partition: i32, next: i64, end: i64) {
-        if let Some(position) = self.0.get_mut(&partition) {
+    pub(super) fn reset(&mut self, partition: &TopicPartition, next: i64, end: i64) {
+        if let Some(position) = self.0.get_mut(partition) {
             position.next = next;
             position.stop = position.stop.map(|stop| stop.min(end));
         }
@@ -68,7 +93,7 @@ impl Positions {
 }
 
 impl Position {
-    fn is_finished(&self) -> bool {
+    pub(super) fn is_finished(&self) -> bool {
         self.stop.is_some_and(|stop| self.next >= stop)
     }
 }
@@ -96,19 +121,23 @@ mod tests {
             next: 12,
             stop: Some(14),
         };
-        let mut positions = Positions::new([(0, position)]);
+        let partition = TopicPartition::new("t", 0);
+        let mut positions = Positions::new([(partition.clone(), position)]);
         let unpacked = batch.unpack().unwrap();
         let wanted: Vec<i64> = unpacked
             .records()
             .map(Result::unwrap)
-            .filter(|record| positions.wants(0, record))
+            .filter(|record| positions.wants(&partition, record))
             .map(|record| record.offset.value())
             .collect();
         assert_eq!(wanted, [12, 13]);
-        assert_eq!(positions.unfinished().collect::<Vec<_>>(), [0]);
-        positions.advance(0, 16);
-        positions.advance(0, 3);
-        assert_eq!(positions.offsets(), BTreeMap::from([(0, 16)]));
+        assert_eq!(
+            positions.unfinished().collect::<Vec<_>>(),
+            [(&partition, 12)]
+        );
+        positions.advance(&partition, 16);
+        positions.advance(&partition, 3);
+        assert_eq!(positions.offsets(), BTreeMap::from([(partition, 16)]));
         assert_eq!(positions.unfinished().count(), 0);
     }
 }

@@ -2,10 +2,12 @@
 
 use thalweg_model::batch::Record;
 
+use super::transform::Transform;
 use super::{Shape, formula};
+use crate::client::TopicPartition;
 use crate::failure::Failure;
 use crate::kafka_tools::KafkaFormat;
-use crate::output::Output;
+use crate::output::{Output, counted};
 use crate::record::{CsvWriter, JsonRecord, Place, PrintPattern};
 use crate::source::Delimiter;
 
@@ -17,6 +19,10 @@ pub(super) struct Printer {
     as_kafka: Option<KafkaFormat>,
     table: CsvWriter,
     escapes_formulas: bool,
+    shows_topics: bool,
+    transform: Option<Transform>,
+    /// Records that the SmartModule rejected.
+    rejected: u64,
     left: Option<u64>,
     printed: usize,
     line: Vec<u8>,
@@ -38,6 +44,9 @@ impl Printer {
             as_kafka: None,
             table: CsvWriter(delimiter.unwrap_or(Delimiter::COMMA)),
             escapes_formulas: false,
+            shows_topics: false,
+            transform: None,
+            rejected: 0,
             left: count,
             printed: 0,
             line: Vec::new(),
@@ -50,6 +59,26 @@ impl Printer {
         Self {
             as_kafka: Some(format),
             ..Self::new(Shape::Text, None, None, count)
+        }
+    }
+
+    /// Starts each line of text with the record's topic.
+    pub(super) fn show_topics(&mut self) {
+        self.shows_topics = true;
+    }
+
+    pub(super) fn set_transform(&mut self, transform: Option<Transform>) {
+        self.transform = transform;
+    }
+
+    /// Fails if records were skipped.
+    pub(super) fn finish(self) -> Result<(), Failure> {
+        match self.rejected {
+            0 => Ok(()),
+            count => Err(Failure::new(format!(
+                "the SmartModule rejected {}",
+                counted(count, "record")
+            ))),
         }
     }
 
@@ -109,8 +138,60 @@ impl Printer {
         self.printed
     }
 
-    /// Writes a record.
-    pub(super) fn print(
+    /// Writes consecutive records until the count is reached. Returns the offset after the last one that was written completely.
+    pub(super) fn print_all(
+        &mut self,
+        out: &mut Output,
+        partition: &TopicPartition,
+        records: &[Record<'_>],
+    ) -> Result<Option<i64>, Failure> {
+        let place = Place {
+            topic: &partition.topic,
+            partition: partition.partition,
+        };
+        let done = self
+            .transform
+            .as_mut()
+            .map(|transform| transform.apply(partition, records))
+            .transpose()?;
+        let mut outputs = done.iter().flat_map(|done| &done.items).peekable();
+        let mut rejections = done.iter().flat_map(|done| &done.refused).peekable();
+        let mut next = None;
+        for (index, record) in (0..).zip(records) {
+            if self.is_full() {
+                break;
+            }
+            if done.is_none() {
+                self.print(out, place, record)?;
+            }
+            while let Some(item) = outputs.next_if(|item| item.index == index) {
+                if self.is_full() {
+                    return Ok(next);
+                }
+                let (key, value) = (item.key.as_deref(), item.value.as_deref());
+                self.print(
+                    out,
+                    place,
+                    &Record {
+                        key,
+                        value,
+                        ..*record
+                    },
+                )?;
+            }
+            if let Some(rejection) = rejections.next_if(|rejection| rejection.index == index) {
+                self.rejected += 1;
+                out.notice(format!(
+                    "skipped offset {} of {partition}: {rejection}",
+                    record.offset
+                ));
+            }
+            next = Some(record.offset.next().value());
+        }
+        Ok(next)
+    }
+
+    fn print(
         &mut self,
         out: &mut Output,
         place: Place<'_>,
@@ -139,6 +220,10 @@ impl Printer {
                         "the record at offset {offset} of partition {partition} has several lines: -o json keeps \
                          records apart"
                     ));
+                }
+                if self.shows_topics {
+                    self.line.extend_from_slice(place.topic.as_bytes());
+                    self.line.push(b'\t');
                 }
                 self.line.extend_from_slice(value);
                 self.line.push(b'\n');

@@ -31,7 +31,8 @@ impl FromStr for StartAt {
         let number = |digits: &str| {
             let plain = digits.bytes().all(|b| b.is_ascii_digit());
             let parsed = digits.parse::<i64>().ok().filter(|_| plain);
-            parsed.ok_or_else(|| format!("'{text}' is none of start, end, N, +N, -N"))
+            parsed
+                .ok_or_else(|| format!("invalid offset '{text}': expected start, end, N, +N or -N"))
         };
         match text {
             "start" | "beginning" | "earliest" => Ok(Self::Start),
@@ -67,11 +68,11 @@ impl StartAt {
         let Bounds { start, end } = bounds;
         if offset < start {
             Some(format!(
-                "partition {partition}: offset {offset} is no longer kept; the first record is at {start}"
+                "partition {partition}: offset {offset} is before the log start offset; starting at {start}"
             ))
         } else if offset > end {
             Some(format!(
-                "partition {partition}: there is no offset {offset} yet; the next record gets {end}"
+                "partition {partition}: offset {offset} is beyond the end offset; starting at {end}"
             ))
         } else {
             None
@@ -129,12 +130,12 @@ mod tests {
         assert!(
             said(StartAt::At(5))
                 .unwrap()
-                .contains("first record is at 10")
+                .contains("log start offset; starting at 10")
         );
         assert!(
             said(StartAt::At(21))
                 .unwrap()
-                .contains("next record gets 20")
+                .contains("end offset; starting at 20")
         );
         for there in [
             StartAt::At(10),

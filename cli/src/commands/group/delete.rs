@@ -13,10 +13,10 @@ use crate::session::Session;
 /// Arguments of `thalweg group delete`.
 #[derive(Args, Debug)]
 pub(crate) struct DeleteArgs {
-    /// Names of the groups
+    /// Group IDs
     #[arg(required = true)]
     names: Vec<String>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }
@@ -24,7 +24,7 @@ pub(crate) struct DeleteArgs {
 /// Runs the command.
 pub(crate) async fn execute(session: &mut Session, args: &DeleteArgs) -> Result<(), Failure> {
     let question = format!(
-        "Delete {} and the offsets that were committed? It cannot be undone.",
+        "Delete {} and all committed offsets? This cannot be undone.",
         named("group", &args.names)
     );
     session.out.confirm(args.yes, &question)?;

@@ -12,13 +12,13 @@ use crate::session::Session;
 /// Arguments of `thalweg group describe`.
 #[derive(Args, Debug)]
 pub(crate) struct DescribeArgs {
-    /// Names of the groups
+    /// Group IDs
     #[arg(required_unless_present = "all", conflicts_with = "all")]
     names: Vec<String>,
-    /// Every group
+    /// Describe all groups
     #[arg(long)]
     all: bool,
-    /// The members with their partitions
+    /// Also list the members and their assignments
     #[arg(long)]
     members: bool,
 }

@@ -18,7 +18,7 @@ use crate::session::Session;
 /// Arguments of `thalweg group lag`.
 #[derive(Args, Debug)]
 pub(crate) struct LagArgs {
-    /// Names of groups [default: all]
+    /// Group IDs [default: all]
     names: Vec<String>,
 }
 
@@ -101,9 +101,7 @@ pub(crate) async fn execute(session: &mut Session, args: &LagArgs) -> Result<(),
         }
     };
     let rows: Vec<LagRow> = found.into_iter().map(row).collect();
-    session
-        .out
-        .rows_or(&rows, "There is no consumer group yet.")?;
+    session.out.rows_or(&rows, "No consumer groups found.")?;
     failed.outcome(|failure| session.out.failure(&failure))
 }
 

@@ -47,7 +47,7 @@ impl Row for Listed {
 pub(crate) async fn execute(session: &mut Session, args: &ListArgs) -> Result<(), Failure> {
     let rows = listed(&session.client, &args.state).await?;
     let none = if args.state.is_empty() {
-        "There is no consumer group yet."
+        "No consumer groups found."
     } else {
         "No group is in that state."
     };
@@ -73,9 +73,9 @@ pub(crate) async fn similar(client: &Client, name: &str) -> Option<String> {
 
 /// Says that a group does not exist, and which one may have been meant.
 pub(super) async fn unknown(client: &Client, name: &str) -> Failure {
-    let failure = Failure::new(format!("there is no group '{name}'"));
+    let failure = Failure::new(format!("group '{name}' does not exist"));
     match similar(client, name).await {
-        Some(similar) => failure.fix(format!("'{similar}' exists; was it meant?")),
+        Some(similar) => failure.fix(format!("did you mean '{similar}'?")),
         None => failure.fix("list the groups with `thalweg group list`"),
     }
 }

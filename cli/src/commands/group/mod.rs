@@ -34,12 +34,12 @@ enum Action {
     List(list::ListArgs),
     /// Show state, offsets and lag of groups
     Describe(describe::DescribeArgs),
-    /// Show how many records groups have yet to read: all groups, or the ones named
+    /// Show the consumer lag of all groups, or of the named ones
     Lag(lag::LagArgs),
-    /// Delete groups that have no members, and their offsets
+    /// Delete empty groups and their committed offsets
     #[command(visible_alias = "rm")]
     Delete(delete::DeleteArgs),
-    /// Move the offsets of a group that has no members; shows what would happen unless --execute is given
+    /// Reset the committed offsets of an empty group; a dry run unless --execute is given
     ResetOffsets(reset::ResetArgs),
 }
 

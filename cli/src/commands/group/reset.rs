@@ -19,23 +19,23 @@ use crate::time_text::{TimeSpec, parse_time};
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("where").required(true).args(["topic", "all_topics"]))]
 pub(crate) struct ResetArgs {
-    /// Name of the group
+    /// Group ID
     group: String,
     /// A topic, or some partitions of it as TOPIC:0,1; may be repeated
     #[arg(long, value_name = "TOPIC[:PARTITIONS]", value_parser = selection)]
     topic: Vec<Selection>,
-    /// Every topic the group has offsets of
+    /// All topics for which the group has committed offsets
     #[arg(long)]
     all_topics: bool,
     #[command(flatten)]
     target: Target,
-    /// Only show what would happen; the default
+    /// Only show the new offsets; this is the default
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
-    /// Do it
+    /// Commit the new offsets
     #[arg(long)]
     execute: bool,
-    /// Do not ask whether a new group is meant
+    /// Do not ask for confirmation before creating a group
     #[arg(short, long)]
     yes: bool,
 }
@@ -43,19 +43,19 @@ pub(crate) struct ResetArgs {
 #[derive(Args, Clone, Copy, Debug)]
 #[group(required = true, multiple = false)]
 struct Target {
-    /// To the first record that is kept
+    /// Reset to the earliest offset
     #[arg(long)]
     to_earliest: bool,
-    /// To the end
+    /// Reset to the latest offset
     #[arg(long)]
     to_latest: bool,
-    /// To this offset, or the nearest that is kept
+    /// Reset to this offset, or to the nearest one in range
     #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
-    /// To the first record of this time or later
+    /// Reset to the first record with this timestamp or a later one
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     to_datetime: Option<TimeSpec>,
-    /// By so many records, forwards or (negative) back
+    /// Shift the offsets by this number, which may be negative
     #[arg(long, value_name = "RECORDS", allow_negative_numbers = true)]
     shift_by: Option<i64>,
 }
@@ -75,7 +75,7 @@ fn selection(text: &str) -> Result<Selection, String> {
             let numbers: Result<Vec<i32>, _> = numbers.collect();
             (
                 topic,
-                numbers.map_err(|wrong| format!("'{list}' is no list of partitions: {wrong}"))?,
+                numbers.map_err(|wrong| format!("invalid partition list '{list}': {wrong}"))?,
             )
         }
     };
@@ -125,9 +125,9 @@ pub(crate) async fn execute(session: &mut Session, args: &ResetArgs) -> Result<(
     let state = share.unwrap_or(known);
     if !state.is_idle() {
         let count = state.members.len();
-        return Err(Failure::new(format!("group '{group}' is in use"))
+        return Err(Failure::new(format!("cannot reset the offsets of group '{group}'"))
             .why(format!(
-                "it has {count} members, and they would go on where they are"
+                "the group is active (members: {count})"
             ))
             .fix(format!(
                 "stop its consumers first; `thalweg group describe {group} --members` names them"
@@ -152,9 +152,8 @@ pub(crate) async fn execute(session: &mut Session, args: &ResetArgs) -> Result<(
     }
     if args.execute {
         if let Some(similar) = &similar {
-            let question = format!(
-                "There is no group '{group}', but '{similar}'. Make a new group '{group}'?"
-            );
+            let question =
+                format!("Group '{group}' does not exist, but '{similar}' does. Create '{group}'?");
             session.out.confirm(args.yes, &question)?;
         }
         if is_shared {
@@ -179,7 +178,7 @@ pub(crate) async fn execute(session: &mut Session, args: &ResetArgs) -> Result<(
     session.out.rows(&moves)?;
     if fresh {
         let would = if args.execute { "is" } else { "would be" };
-        let but = similar.map(|similar| format!("; '{similar}' exists, was it meant?"));
+        let but = similar.map(|similar| format!("; did you mean '{similar}'?"));
         let but = but.unwrap_or_default();
         session
             .out
@@ -188,7 +187,7 @@ pub(crate) async fn execute(session: &mut Session, args: &ResetArgs) -> Result<(
     if !args.execute {
         session
             .out
-            .notice("Nothing was changed; --execute does it.");
+            .notice("Dry run: pass --execute to commit these offsets.");
     }
     Ok(())
 }
@@ -227,7 +226,7 @@ async fn choose(
         }
         if chosen.is_empty() {
             return Err(
-                Failure::new(format!("group '{}' has no offsets", args.group))
+                Failure::new(format!("group '{}' has no committed offsets", args.group))
                     .fix("name topics with --topic"),
             );
         }

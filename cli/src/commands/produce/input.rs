@@ -128,7 +128,7 @@ impl Input {
                 }
                 Some(Arriving::Failed(failure)) => failure,
                 None => Failure::new("the input was not read to its end")
-                    .why("its reader stopped without a word; this is a fault of the program"),
+                    .why("the input thread stopped unexpectedly; this is a bug"),
             };
             self.ended = true;
             if round.is_empty() {

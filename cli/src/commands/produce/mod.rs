@@ -30,8 +30,8 @@ use source::InputArgs;
 /// Arguments of `thalweg produce`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Every line of standard input becomes a record, byte for byte; --json and --csv read objects and tables.
-Without --partition, records with a key go where the Java client would send them; the others are spread.
+Every line of standard input becomes a record, byte for byte; --json and --csv parse JSON and CSV.
+Without --partition, records with a key are partitioned as by the Java client; the others are spread over all partitions.
 
 Examples:
   echo hello | thalweg produce greetings
@@ -41,37 +41,37 @@ Examples:
   thalweg produce customers --csv --key-field id --file customers.csv
   thalweg consume a --from-beginning -o json | thalweg produce b --json")]
 pub(crate) struct ProduceArgs {
-    /// Name of the topic; created if the broker creates topics by itself
+    /// Topic name; the topic is created if the broker has auto.create.topics.enable
     topic: String,
     /// What people write here is meant as a value or a file.
     #[arg(hide = true)]
     surplus: Option<String>,
-    /// The value of one record, instead of an input
+    /// Produce one record with this value instead of reading input
     #[arg(short, long, conflicts_with_all = ["file", "key_separator", "json", "csv", "format", "key_field",
           "value_field", "timestamp_field", "whole", "skip_lines", "encoding"])]
     value: Option<String>,
-    /// The key of every record that brings none
+    /// Key for records that have none
     #[arg(short, long)]
     key: Option<String>,
-    /// A header of every record; may be repeated
+    /// Header to add to every record; may be repeated
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = key_value)]
     headers: Vec<(String, String)>,
-    /// The partition of every record
+    /// Send all records to this partition
     #[arg(short, long, value_name = "NUMBER", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
-    /// Codec of the batches
+    /// Compression codec
     #[arg(short = 'z', long, value_enum, default_value_t = Codec::None)]
     compression: Codec,
-    /// Who must have a record before it counts: the in-sync replicas, the leader, nobody
+    /// Required acknowledgments: all in-sync replicas, the leader, or none
     #[arg(long, value_enum, default_value_t = Acks::All)]
     acks: Acks,
-    /// Take empty values as tombstones: a key without a value
+    /// Send empty values as tombstones (null values)
     #[arg(long)]
     tombstones: bool,
-    /// Show the records as JSON and write none of them; no broker is asked
+    /// Print the records as JSON without contacting a broker
     #[arg(long, conflicts_with = "output")]
     dry_run: bool,
-    /// What to say: a summary on standard error, or each record's offset as a JSON line
+    /// Output: a summary on standard error, each record's offset as a JSON line, or nothing
     #[arg(short, long, value_enum, default_value_t = Report::Summary)]
     output: Report,
     #[command(flatten)]
@@ -134,7 +134,7 @@ struct Stored<'a> {
 /// Runs the command.
 pub(crate) async fn execute(session: &mut Session, args: ProduceArgs) -> Result<(), Failure> {
     thalweg_model::check_topic_name(&args.topic)
-        .map_err(|wrong| Failure::new("this is no name of a topic").why(wrong.to_string()))?;
+        .map_err(|wrong| Failure::new("invalid topic name").why(wrong.to_string()))?;
     args.input.check()?;
     if args.dry_run {
         return show(&mut session.out, &args).await;
@@ -145,12 +145,12 @@ pub(crate) async fn execute(session: &mut Session, args: ProduceArgs) -> Result<
     if let Some(similar) = similar {
         let topic = &args.topic;
         out.notice(format!(
-            "Topic '{topic}' is new; '{similar}' exists, was it meant?"
+            "Created topic '{topic}'; did you mean '{similar}'?"
         ));
     }
     let interactive = args.value.is_none() && args.input.is_standard() && input::is_interactive();
     if interactive {
-        out.notice("Each line becomes a record; Ctrl-D ends.");
+        out.notice("Each line becomes a record; press Ctrl-D to finish.");
     }
     let quiet = interactive || args.value.is_some() || args.output == Report::Json;
     let progress = Progress::start(out, "produced", quiet);
@@ -230,13 +230,13 @@ fn input(args: &ProduceArgs) -> Input {
 
 /// Says that a signal came while so many records were on their way.
 fn early_end(under_way: usize) -> Failure {
-    let failure = Failure::new("ended by a signal before the end of the input");
+    let failure = Failure::new("interrupted by a signal before the end of the input");
     if under_way == 0 {
         return failure;
     }
     let under_way = i64::try_from(under_way).unwrap_or(i64::MAX);
     failure.why(format!(
-        "besides what is counted, up to {} were under way and may be stored",
+        "in addition, up to {} were in flight and may have been written",
         counted(under_way, "record")
     ))
 }

@@ -75,7 +75,7 @@ impl<'a> Sender<'a> {
     ) -> Result<Self, Failure> {
         let known = match client.refreshed(topic, true).await {
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                let why = "the broker does not create topics by itself";
+                let why = "automatic topic creation is disabled on the broker";
                 return Err(unknown_topic(client, topic).await.why(why));
             }
             known => known?,
@@ -321,7 +321,7 @@ async fn producer_id(
         if answer.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
             return Ok(None);
         }
-        match check_text(answer.error_code, None, "no producer id") {
+        match check_text(answer.error_code, None, "cannot obtain a producer ID") {
             Ok(()) => {
                 let epoch = ProducerEpoch(answer.producer_epoch);
                 return Ok(Some((ProducerId(answer.producer_id), epoch)));

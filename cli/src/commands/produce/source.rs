@@ -22,37 +22,37 @@ pub(super) struct InputArgs {
     /// Read this file instead of standard input
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// What stands between key and value in a line
+    /// Separator between key and value
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["json", "csv", "format"])]
     key_separator: Option<String>,
-    /// How a line is taken apart: %k key, %v value, %d timestamp, \t tab, %% percent
+    /// Line format: %k key, %v value, %d timestamp, \t tab, %% percent
     #[arg(short, long, value_name = "PATTERN", conflicts_with_all = ["json", "csv"])]
     format: Option<LinePattern>,
-    /// JSON: records as `consume -o json` writes them, or objects that are values
+    /// Read JSON: records from `consume -o json`, or objects to use as values
     #[arg(long, conflicts_with = "csv")]
     json: bool,
-    /// A table: records as `consume -o csv` writes them, or rows that become JSON objects
+    /// Read CSV: records from `consume -o csv`, or rows to convert to JSON objects
     #[arg(long)]
     csv: bool,
-    /// The field of a JSON object, or column of a table, that is the key
+    /// JSON field or CSV column to use as the key
     #[arg(long, value_name = "NAME", conflicts_with_all = ["key_separator", "format"])]
     key_field: Option<String>,
-    /// The field or column that is the value, instead of all of them
+    /// Field or column to use as the value, instead of the whole object or row
     #[arg(long, value_name = "NAME", conflicts_with_all = ["key_separator", "format"])]
     value_field: Option<String>,
-    /// The field or column that is the timestamp
+    /// Field or column to use as the timestamp
     #[arg(long, value_name = "NAME", conflicts_with_all = ["key_separator", "format"])]
     timestamp_field: Option<String>,
-    /// All of the object or row is the value, even if it has a field called value
+    /// Use the whole object or row as the value, even if it has a field named value
     #[arg(long, conflicts_with_all = ["key_separator", "format", "value_field"])]
     whole: bool,
-    /// What separates the columns of a table [default: what its first rows have]
+    /// CSV delimiter [default: detected from the first rows]
     #[arg(long, value_name = "CHARACTER", requires = "csv")]
     delimiter: Option<Delimiter>,
-    /// The table has no row of names; its columns are called 1, 2 and so on
+    /// The CSV input has no header row; columns are named 1, 2 and so on
     #[arg(long, requires = "csv")]
     no_header: bool,
-    /// Leave out so many lines at the beginning
+    /// Skip this many lines at the start
     #[arg(
         long,
         value_name = "LINES",
@@ -60,7 +60,7 @@ pub(super) struct InputArgs {
         hide_default_value = true
     )]
     skip_lines: u64,
-    /// Encoding, such as windows-1252; bytes keeps all [default: UTF-8, or what a mark says]
+    /// Input encoding, such as windows-1252; bytes disables conversion [default: from the byte order mark, else UTF-8]
     #[arg(long, value_name = "NAME")]
     encoding: Option<Encoding>,
 }
@@ -115,7 +115,7 @@ impl InputArgs {
         let found = File::open(path).and_then(|file| file.metadata());
         match found {
             Ok(found) if found.is_dir() => {
-                let why = format!("'{}' is a folder and no file", path.display());
+                let why = format!("'{}' is a directory, not a file", path.display());
                 Err(Misread::new(why))
             }
             Ok(_) => Ok(()),
@@ -235,10 +235,10 @@ fn read_lines(
         let draft = pattern.split(&line).ok_or_else(|| {
             let text = String::from_utf8_lossy(&line).into_owned();
             let why = format!(
-                "line {number} does not have the form asked for: {}",
+                "line {number} does not match the input format: {}",
                 shortened(&text)
             );
-            Misread::new(why).fix("look at the line and at --key-separator or --format")
+            Misread::new(why).fix("check the line against --key-separator or --format")
         })?;
         if !hand_out(Arriving::Record(draft)) {
             break;
@@ -323,7 +323,9 @@ fn read_documents(
     };
     match (read, failed) {
         (_, Some(misread)) => Err(misread),
-        (Err(wrong), None) if wanted => Err(Misread::new(format!("the input is no JSON: {wrong}"))),
+        (Err(wrong), None) if wanted => Err(Misread::new(format!(
+            "the input is not valid JSON: {wrong}"
+        ))),
         (Ok(()) | Err(_), None) => Ok(()),
     }
 }
@@ -391,10 +393,10 @@ fn read_table(
             && let Some(other) = table.other_delimiter(cell)
         {
             let why = format!(
-                "line {} has one column, or {other} separates several",
+                "line {} is ambiguous: it has one column, or several separated by {other}",
                 row.line
             );
-            let fix = "say which with --delimiter, or leave out a title with --skip-lines";
+            let fix = "pass --delimiter, or skip a title with --skip-lines";
             return Err(Misread::new(why).fix(fix));
         }
         if !hand_out(Arriving::Record(reader.read(&row)?)) {

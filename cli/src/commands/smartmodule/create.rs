@@ -22,10 +22,10 @@ pub(crate) struct CreateArgs {
     /// The module, built with fluvio-smartmodule for wasm32-unknown-unknown; may be gzipped
     #[arg(long, value_name = "FILE")]
     wasm_file: PathBuf,
-    /// Store it in place of the one that has the name; topics keep the old one until their transforms are set again
+    /// Replace an existing module; topics keep the old version until their transforms are set again
     #[arg(long)]
     replace: bool,
-    /// Only check whether it could be done
+    /// Only validate the request
     #[arg(long)]
     dry_run: bool,
 }
@@ -54,7 +54,7 @@ impl Row for Stored {
 }
 
 /// Reads a module's file.
-pub(super) fn read_module(path: &Path) -> Result<Vec<u8>, Failure> {
+pub(crate) fn read_module(path: &Path) -> Result<Vec<u8>, Failure> {
     let failed = |why: String| Failure::new(format!("cannot read {}", path.display())).why(why);
     let size = std::fs::metadata(path).map_err(|error| {
         failed(error.to_string())
@@ -62,7 +62,7 @@ pub(super) fn read_module(path: &Path) -> Result<Vec<u8>, Failure> {
     })?;
     if size.len() > FILE_BYTES_MAX {
         return Err(failed(format!(
-            "it has {} bytes and is no module",
+            "the file has {} bytes, which is too large for a module",
             size.len()
         )));
     }

@@ -32,5 +32,5 @@ pub(crate) async fn execute(session: &mut Session, args: DeleteArgs) -> Result<(
                 .notice(format!("SmartModule '{}' deleted", result.name));
         }
     }
-    failed.outcome(|failure| session.out.notice(failure.to_string().trim_end()))
+    failed.outcome(|failure| session.out.failure(&failure))
 }

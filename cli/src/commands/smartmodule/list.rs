@@ -6,7 +6,7 @@ use thalweg_model::Timestamp;
 use thalweg_wire::messages::DescribeSmartModulesRequest;
 use thalweg_wire::messages::describe_smart_modules_response::DescribedSmartModule;
 
-use crate::client::check_text;
+use crate::client::{Client, check_text};
 use crate::commands::answers::Failed;
 use crate::failure::Failure;
 use crate::output::Row;
@@ -61,6 +61,26 @@ fn row(module: DescribedSmartModule) -> Listed {
     }
 }
 
+/// The bytes of a stored module.
+pub(crate) async fn download(client: &Client, name: &str) -> Result<Vec<u8>, Failure> {
+    let request = DescribeSmartModulesRequest {
+        names: Some(vec![name.into()]),
+        include_modules: true,
+    };
+    let found = client
+        .ask(&request)
+        .await?
+        .smart_modules
+        .pop()
+        .unwrap_or_default();
+    let subject = format!("cannot download SmartModule '{name}'");
+    check_text(found.error_code, found.error_message.as_ref(), &subject)?;
+    found
+        .module
+        .map(Vec::from)
+        .ok_or_else(|| Failure::new(subject).why("the response contains no module"))
+}
+
 /// Lists all modules.
 pub(crate) async fn list(session: &mut Session) -> Result<(), Failure> {
     let answer = session
@@ -71,7 +91,7 @@ pub(crate) async fn list(session: &mut Session) -> Result<(), Failure> {
     session.out.rows(&rows)?;
     if rows.is_empty() {
         session.out.notice(
-            "no module is stored; `thalweg smartmodule create NAME --wasm-file FILE` stores one",
+            "no SmartModules found; upload one with `thalweg smartmodule create NAME --wasm-file FILE`",
         );
     }
     Ok(())
@@ -101,5 +121,5 @@ pub(crate) async fn describe(session: &mut Session, args: &DescribeArgs) -> Resu
             ("used by", shown.topics.join(", ")),
         ])?;
     }
-    failed.outcome(|failure| session.out.notice(failure.to_string().trim_end()))
+    failed.outcome(|failure| session.out.failure(&failure))
 }

@@ -7,6 +7,9 @@ mod test;
 
 use clap::{Args, Subcommand};
 
+pub(crate) use create::read_module;
+pub(crate) use list::download;
+
 use crate::failure::Failure;
 use crate::output::FormatArgs;
 use crate::session::Session;
@@ -22,12 +25,12 @@ pub(crate) struct SmartModuleArgs {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Store a module from its file
+    /// Upload a module
     Create(create::CreateArgs),
     /// List the stored modules
     #[command(visible_alias = "ls")]
     List,
-    /// Show what modules are, and which topics use them
+    /// Describe modules and list the topics that use them
     Describe(list::DescribeArgs),
     /// Run a module over a few records, without a topic
     Test(test::TestArgs),

@@ -5,10 +5,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde::Serialize;
-use thalweg_wire::messages::DescribeSmartModulesRequest;
+use thalweg_smartmodule_host::native::NATIVE_STEPS;
 
-use super::create::read_module;
-use crate::client::check_text;
+use super::{download, read_module};
 use crate::failure::Failure;
 use crate::key_value::key_value;
 use crate::output::Row;
@@ -21,10 +20,10 @@ const RECORDS_MAX: usize = 10_000;
 /// Arguments of `thalweg smartmodule test`.
 #[derive(Args, Debug)]
 pub(crate) struct TestArgs {
-    /// Name of a stored module, or of a step that brokers have themselves
+    /// Name of a stored module or a built-in step
     #[arg(required_unless_present = "wasm_file", conflicts_with = "wasm_file")]
     name: Option<String>,
-    /// A module that is not stored; no broker is needed
+    /// Test a local file; no broker is needed
     #[arg(long, value_name = "FILE")]
     wasm_file: Option<PathBuf>,
     /// A parameter; may be repeated
@@ -33,7 +32,7 @@ pub(crate) struct TestArgs {
     /// The value of a record; may be repeated [default: the lines of standard input]
     #[arg(long, value_name = "TEXT")]
     record: Vec<String>,
-    /// What stands between key and value
+    /// Separator between key and value
     #[arg(long, value_name = "TEXT")]
     key_separator: Option<String>,
 }
@@ -65,7 +64,8 @@ pub(crate) async fn execute(session: &mut Session, args: TestArgs) -> Result<(),
         }
         (name, None) => {
             let name = name.clone().unwrap_or_default();
-            if let Some(module) = stored(session, &name).await? {
+            if !NATIVE_STEPS.iter().any(|(native, _)| *native == name) {
+                let module = download(&session.client, &name).await?;
                 trial.modules.insert(name.clone(), module);
             }
             name
@@ -95,8 +95,10 @@ pub(crate) async fn execute(session: &mut Session, args: TestArgs) -> Result<(),
         return Ok(());
     };
     let many = tried.refused.len();
-    Err(Failure::new(format!("the module refused {many} of them"))
-        .why(format!("record {record}: {text}")))
+    Err(
+        Failure::new(format!("the module rejected {many} of {all} records"))
+            .why(format!("record {record}: {text}")),
+    )
 }
 
 fn parameters(args: &TestArgs) -> serde_json::Map<String, serde_json::Value> {
@@ -105,33 +107,6 @@ fn parameters(args: &TestArgs) -> serde_json::Map<String, serde_json::Value> {
         .map(|(name, value)| (name.clone(), value.clone().into()))
         .collect()
 }
-
-/// The bytes of a stored module; none if the name may be that of a step of the broker's own.
-async fn stored(session: &Session, name: &str) -> Result<Option<Vec<u8>>, Failure> {
-    if NATIVE.contains(&name) {
-        return Ok(None);
-    }
-    let request = DescribeSmartModulesRequest {
-        names: Some(vec![name.into()]),
-        include_modules: true,
-    };
-    let answer = session.client.ask(&request).await?;
-    let Some(found) = answer.smart_modules.into_iter().next() else {
-        return Ok(None);
-    };
-    let subject = format!("cannot test '{name}'");
-    check_text(found.error_code, found.error_message.as_ref(), &subject)?;
-    Ok(found.module.map(|module| module.to_vec()))
-}
-
-/// Steps that need no module and no broker.
-const NATIVE: &[&str] = &[
-    "filter-json",
-    "filter-key",
-    "filter-header",
-    "mask-json",
-    "dedup",
-];
 
 fn records(args: &TestArgs) -> Result<Vec<TrialRecord>, Failure> {
     let split = |number: u32, line: &str| {

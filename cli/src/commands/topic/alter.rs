@@ -16,12 +16,12 @@ use crate::session::Session;
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("changes").required(true).multiple(true).args(["set", "unset"]))]
 pub(crate) struct AlterArgs {
-    /// Name of the topic
+    /// Topic name
     name: String,
-    /// A setting and its value; may be repeated
+    /// A config to set; may be repeated
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = key_value)]
     set: Vec<(String, String)>,
-    /// A setting that goes back to its default; may be repeated
+    /// A config to reset to its default; may be repeated
     #[arg(short, long, value_name = "KEY")]
     unset: Vec<String>,
 }
@@ -30,15 +30,15 @@ pub(crate) struct AlterArgs {
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("count").required(true).args(["by", "to"]))]
 pub(crate) struct AddPartitionsArgs {
-    /// Name of the topic
+    /// Topic name
     name: String,
-    /// How many partitions to add
+    /// Number of partitions to add
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     by: Option<i32>,
-    /// How many partitions it has afterwards
+    /// New total number of partitions
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     to: Option<i32>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }
@@ -51,7 +51,7 @@ pub(crate) async fn execute(session: &mut Session, args: AlterArgs) -> Result<()
     let changes: Vec<_> = set.chain(unset).collect();
     settings::change(session, Kind::Topic, &args.name, &changes).await?;
     let count = i64::try_from(changes.len()).unwrap_or(i64::MAX);
-    let count = counted(count, "setting");
+    let count = counted(count, "config");
     session
         .out
         .notice(format!("topic '{}': {count} changed", args.name));
@@ -71,16 +71,15 @@ pub(crate) async fn add_partitions(
     };
     if count <= has {
         return Err(Failure::new(format!(
-            "topic '{}' has {} already",
+            "topic '{}' already has {}",
             args.name,
             counted(has, "partition")
         ))
-        .why("the number of partitions can only grow")
-        .fix(format!("ask for more than {has}, or add some with --by")));
+        .why("the number of partitions can only be increased")
+        .fix(format!("pass --to with more than {has}, or use --by")));
     }
     let question = format!(
-        "Give topic '{}' {count} partitions instead of {has}? It cannot be undone, and most keys go to other partitions \
-         from then on.",
+        "Increase topic '{}' from {has} to {count} partitions? This cannot be undone, and most keys will map to other partitions.",
         args.name
     );
     session.out.confirm(args.yes, &question)?;

@@ -18,22 +18,22 @@ use crate::session::Session;
 /// Arguments of `thalweg topic create`.
 #[derive(Args, Debug)]
 pub(crate) struct CreateArgs {
-    /// Names of the topics
+    /// Topic names
     #[arg(required = true)]
     names: Vec<String>,
     /// Number of partitions [default: the broker's num.partitions]
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// Brokers that hold each partition [default: the broker's default.replication.factor]
+    /// Replication factor [default: the broker's default.replication.factor]
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
-    /// A setting of the topics; may be repeated
+    /// A topic config; may be repeated
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = key_value)]
     config: Vec<(String, String)>,
-    /// Be content if a topic is there already
+    /// Succeed if a topic already exists
     #[arg(long)]
     if_not_exists: bool,
-    /// Only check whether it could be done
+    /// Only validate the request
     #[arg(long)]
     dry_run: bool,
 }

@@ -13,13 +13,13 @@ use crate::session::Session;
 /// Arguments of `thalweg topic delete`.
 #[derive(Args, Debug)]
 pub(crate) struct DeleteArgs {
-    /// Names of the topics
+    /// Topic names
     #[arg(required = true)]
     names: Vec<String>,
-    /// Be content if a topic is not there
+    /// Succeed if a topic does not exist
     #[arg(long)]
     if_exists: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }

@@ -22,17 +22,17 @@ Examples:
   thalweg topic delete-records orders --before-time 7d --dry-run
   thalweg topic delete-records orders --partition 2 --before-offset 1500")]
 pub(crate) struct DeleteRecordsArgs {
-    /// Name of the topic
+    /// Topic name
     name: String,
     #[command(flatten)]
     limit: Limit,
     /// Only these partitions; may be repeated
     #[arg(short, long, value_name = "NUMBER", value_delimiter = ',')]
     partition: Vec<i32>,
-    /// Only show what would go
+    /// Only show what would be deleted
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }
@@ -40,13 +40,13 @@ pub(crate) struct DeleteRecordsArgs {
 #[derive(Args, Clone, Copy, Debug)]
 #[group(required = true, multiple = false)]
 struct Limit {
-    /// Records with a lower offset go
+    /// Delete the records before this offset
     #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     before_offset: Option<i64>,
-    /// What stands before the first record of this time or later goes; 7d is a week ago
+    /// Delete up to the first record with this timestamp or a later one; 7d is a week ago
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     before_time: Option<TimeSpec>,
-    /// Every record goes, and the topic stays
+    /// Delete all records and keep the topic
     #[arg(long)]
     all: bool,
 }
@@ -109,11 +109,8 @@ pub(crate) async fn execute(
     let rows: Vec<Cut> = bounds.iter().map(cut).collect();
     session.out.rows(&rows)?;
     session.out.notice(match (offsets, args.dry_run) {
-        (0, _) => "No record stands before that; nothing was deleted.".to_owned(),
-        (_, true) => format!(
-            "{} would go; nothing was deleted yet.",
-            counted(offsets, "record")
-        ),
+        (0, _) => "No records in that range; nothing was deleted.".to_owned(),
+        (_, true) => format!("Dry run: {} would be deleted.", counted(offsets, "record")),
         (_, false) => format!("{} deleted", counted(offsets, "record")),
     });
     Ok(())
@@ -138,7 +135,7 @@ async fn limits(
         let limit = match args.limit.before_offset {
             Some(offset) if offset > end => {
                 let why = format!("partition {partition} ends at offset {end}");
-                return Err(Failure::new(format!("there is no offset {offset} yet"))
+                return Err(Failure::new(format!("cannot delete records before offset {offset}"))
                     .why(why)
                     .fix(
                         "name a partition with --partition, or pass --all to delete every record",

@@ -16,10 +16,10 @@ use crate::time_text::show_time;
 /// Arguments of `thalweg topic describe`.
 #[derive(Args, Debug)]
 pub(crate) struct DescribeArgs {
-    /// Names of the topics
+    /// Topic names
     #[arg(required = true)]
     names: Vec<String>,
-    /// All settings, not only those that were set for the topic
+    /// Show all configs, including defaults
     #[arg(long)]
     all_configs: bool,
 }
@@ -30,6 +30,8 @@ struct Described {
     #[serde(serialize_with = "crate::record::as_text")]
     id: Uuid,
     internal: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    view_of: Option<String>,
     partitions: Vec<PartitionRow>,
     /// Of partitions that are compacted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -171,6 +173,7 @@ async fn describe(session: &Session, name: &str, all_configs: bool) -> Result<De
         name: topic.name.clone(),
         id: topic.id,
         internal: topic.internal,
+        view_of: settings::view_sources(client, [name]).await?.remove(name),
         partitions: topic.partitions.iter().map(row).collect(),
         compaction: compaction.values().map(CompactionRow::of).collect(),
         configs,
@@ -179,7 +182,7 @@ async fn describe(session: &Session, name: &str, all_configs: bool) -> Result<De
 
 fn show(session: &mut Session, topic: &Described) -> Result<(), Failure> {
     let out = &mut session.out;
-    out.facts(&[
+    let mut facts = vec![
         ("topic", topic.name.clone()),
         ("id", topic.id.to_string()),
         ("partitions", topic.partitions.len().to_string()),
@@ -187,7 +190,9 @@ fn show(session: &mut Session, topic: &Described) -> Result<(), Failure> {
             "internal",
             if topic.internal { "yes" } else { "no" }.to_owned(),
         ),
-    ])?;
+    ];
+    facts.extend(topic.view_of.clone().map(|source| ("view of", source)));
+    out.facts(&facts)?;
     out.gap()?;
     out.rows(&topic.partitions)?;
     if !topic.compaction.is_empty() {

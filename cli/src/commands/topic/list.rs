@@ -5,6 +5,7 @@ use serde::Serialize;
 use thalweg_model::Uuid;
 
 use crate::client::Topic;
+use crate::commands::settings::view_sources;
 use crate::failure::Failure;
 use crate::output::Row;
 use crate::session::Session;
@@ -14,7 +15,7 @@ use crate::session::Session;
 pub(crate) struct ListArgs {
     /// Only topics whose name contains this
     pattern: Option<String>,
-    /// The brokers' own topics too
+    /// Include internal topics
     #[arg(long)]
     internal: bool,
 }
@@ -27,17 +28,21 @@ struct Listed {
     partitions: usize,
     replicas: usize,
     internal: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    view_of: Option<String>,
 }
 
 impl Row for Listed {
-    const HEADS: &'static [&'static str] = &["NAME", "PARTITIONS", "REPLICAS"];
+    const HEADS: &'static [&'static str] = &["NAME", "PARTITIONS", "REPLICAS", "VIEW OF"];
 
     fn cells(&self) -> Vec<String> {
-        vec![
+        let mut cells = vec![
             self.name.clone(),
             self.partitions.to_string(),
             self.replicas.to_string(),
-        ]
+        ];
+        cells.extend(self.view_of.clone());
+        cells
     }
 }
 
@@ -45,12 +50,16 @@ impl Row for Listed {
 pub(crate) async fn execute(session: &mut Session, args: &ListArgs) -> Result<(), Failure> {
     let pattern = args.pattern.as_deref().unwrap_or("");
     let topics = session.client.all_topics().await?.into_iter();
-    let rows: Vec<Listed> = topics
+    let mut rows: Vec<Listed> = topics
         .filter(|topic| topic.name.contains(pattern) && (args.internal || !topic.internal))
         .map(row)
         .collect();
+    let mut views = view_sources(&session.client, rows.iter().map(|row| row.name.as_str())).await?;
+    for row in &mut rows {
+        row.view_of = views.remove(&row.name);
+    }
     let none = if pattern.is_empty() {
-        "There is no topic yet; `thalweg topic create NAME` makes one.".to_owned()
+        "No topics found. Create one with `thalweg topic create NAME`.".to_owned()
     } else {
         format!("No topic has '{pattern}' in its name.")
     };
@@ -65,5 +74,6 @@ fn row(topic: Topic) -> Listed {
         replicas: topic.partitions.first().map_or(0, |p| p.replicas.len()),
         internal: topic.internal,
         name: topic.name,
+        view_of: None,
     }
 }

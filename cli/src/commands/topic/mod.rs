@@ -26,19 +26,19 @@ pub(crate) struct TopicArgs {
 enum Action {
     /// Create topics
     Create(create::CreateArgs),
-    /// List topics
+    /// List topics and views
     #[command(visible_alias = "ls")]
     List(list::ListArgs),
-    /// Show partitions, offsets and settings of topics
+    /// Show the partitions, offsets and configs of topics
     Describe(describe::DescribeArgs),
-    /// Change settings of a topic
+    /// Alter the configs of a topic
     Alter(alter::AlterArgs),
     /// Delete topics and their records
     #[command(visible_alias = "rm")]
     Delete(delete::DeleteArgs),
     /// Delete the oldest records of a topic: those before an offset or a time, or all
     DeleteRecords(delete_records::DeleteRecordsArgs),
-    /// Give a topic more partitions
+    /// Add partitions to a topic
     AddPartitions(alter::AddPartitionsArgs),
 }
 

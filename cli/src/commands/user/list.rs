@@ -16,7 +16,7 @@ struct User {
 }
 
 impl Row for User {
-    const HEADS: &'static [&'static str] = &["NAME", "LOGS IN WITH"];
+    const HEADS: &'static [&'static str] = &["NAME", "MECHANISMS"];
 
     fn cells(&self) -> Vec<String> {
         vec![self.name.clone(), self.mechanisms.join(",")]
@@ -46,7 +46,7 @@ pub(crate) async fn execute(session: &mut Session) -> Result<(), Failure> {
     if users.is_empty() {
         session
             .out
-            .notice("nobody logs in with SCRAM; `thalweg user set NAME` lets somebody");
+            .notice("no SCRAM users found; create one with `thalweg user set NAME`");
     }
     Ok(())
 }

@@ -21,12 +21,12 @@ pub(crate) struct UserArgs {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Let somebody log in with a password, or change it
+    /// Create a user's SCRAM credentials, or change the password
     Set(set::SetArgs),
-    /// List who can log in
+    /// List users with SCRAM credentials
     #[command(visible_alias = "ls")]
     List,
-    /// Let somebody log in no more
+    /// Delete a user's SCRAM credentials
     #[command(visible_alias = "rm")]
     Remove(remove::RemoveArgs),
 }

@@ -30,7 +30,7 @@ pub(crate) async fn execute(session: &mut Session, args: RemoveArgs) -> Result<(
             session.out.notice(format!("user '{name}' removed"));
         }
     }
-    failed.outcome(|failure| session.out.notice(failure.to_string().trim_end()))
+    failed.outcome(|failure| session.out.failure(&failure))
 }
 
 async fn remove(session: &mut Session, name: &str) -> Result<(), crate::client::ClientError> {

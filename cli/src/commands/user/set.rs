@@ -22,10 +22,10 @@ pub(crate) struct SetArgs {
     /// File with the password in its first line [default: standard input]
     #[arg(long, value_name = "FILE")]
     password_file: Option<String>,
-    /// How the user logs in: SCRAM-SHA-256 or SCRAM-SHA-512 [default: both]
+    /// SASL mechanism: SCRAM-SHA-256 or SCRAM-SHA-512 [default: both]
     #[arg(long, value_name = "NAME", value_parser = mechanism)]
     mechanism: Option<Mechanism>,
-    /// How often the password is hashed: what a guess costs, and a login
+    /// SCRAM iteration count
     #[arg(long, value_name = "TIMES", default_value = "8192",
           value_parser = clap::value_parser!(u32).range(4096..=16384))]
     iterations: u32,
@@ -77,7 +77,9 @@ pub(crate) async fn execute(session: &mut Session, args: SetArgs) -> Result<(), 
             check_text(result.error_code, result.error_message.as_ref(), &subject)?;
         }
     }
-    session.out.notice(format!("user '{name}' can log in"));
+    session
+        .out
+        .notice(format!("SCRAM credentials of user '{name}' set"));
     Ok(())
 }
 

@@ -66,7 +66,7 @@ pub(super) async fn run(work: &mut Work) -> Result<u8, Thrown> {
         _ => {
             let text = "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, \
                         --delete-offsets, --validate-regex";
-            work.session.out.notice(text);
+            work.session.out.notice_lines(text);
             return Ok(1);
         }
     };
@@ -77,7 +77,7 @@ pub(super) async fn run(work: &mut Work) -> Result<u8, Thrown> {
         );
         work.session.out.bytes(text.as_bytes())?;
         work.session.out.flush()?;
-        work.session.out.notice(thrown);
+        work.session.out.notice_lines(thrown);
     }
     // Kafka's tool says what failed and ends well.
     Ok(0)

@@ -57,7 +57,7 @@ pub(super) async fn run(work: &mut Work) -> Result<(), Thrown> {
                 let found = place(client, &topic, partition, target, current).await?;
                 if let Some(said) = found.said {
                     match found.logged {
-                        true => work.session.out.notice(said),
+                        true => work.session.out.notice_lines(said),
                         false => text.push_str(&format!("\nWarn: {said}\n")),
                     }
                 }

@@ -1,0 +1,109 @@
+//! `consume` with several topics and with SmartModules.
+
+use super::{done, fails, prints, run, single_node};
+use crate::chains::store;
+
+fn sorted(text: &str) -> Vec<&str> {
+    let mut lines: Vec<_> = text.lines().collect();
+    lines.sort_unstable();
+    lines
+}
+
+#[test]
+fn several_topics_are_consumed_with_and_without_a_group() {
+    let (broker, _data) = single_node();
+    prints(&broker, "topic create a b -p 2");
+    done(&broker, &["produce", "a", "-p", "0"], b"1\n2\n");
+    done(&broker, &["produce", "b", "-p", "0"], b"3\n4\n");
+    done(&broker, &["produce", "b", "-p", "1"], b"5\n6\n");
+    let all = ["a\t1", "a\t2", "b\t3", "b\t4", "b\t5", "b\t6"];
+    assert_eq!(
+        sorted(&prints(&broker, "consume a b a --from-beginning")),
+        all
+    );
+    assert_eq!(
+        sorted(&prints(&broker, r"consume a b -p 0 --offset -1 -f %t:%v\n")),
+        ["a:2", "b:4"]
+    );
+    let halves = [(); 2].map(|()| prints(&broker, "consume a b -g g --from-beginning -n 3"));
+    assert_eq!(sorted(&halves.concat()), all);
+    assert_eq!(prints(&broker, "group lag g"), "g\tEmpty\t0\t0\ta:0 b:0\n");
+    fails(
+        &broker,
+        "consume a missing --from-beginning",
+        "topic 'missing' does not exist",
+    );
+}
+
+#[test]
+fn smartmodules_transform_what_is_consumed_and_leave_no_topic() {
+    let (broker, _data) = single_node();
+    store(&mut broker.connect(), "sum", "aggregate.wasm.gz");
+    prints(&broker, "produce a -v 1");
+    prints(&broker, "produce a -v 2 -H lang=en");
+    done(&broker, &["produce", "b"], b"10\nx\n20\n");
+    let topics = prints(&broker, "topic list --internal");
+    let sums = run(
+        &broker,
+        &[
+            "consume",
+            "a",
+            "b",
+            "--from-beginning",
+            "--smartmodule",
+            "sum",
+        ],
+        b"",
+    );
+    assert_eq!(
+        sorted(&sums.out),
+        ["a\t1", "a\t3", "b\t10", "b\t30"],
+        "{}",
+        sums.err
+    );
+    assert!(
+        sums.err.contains("skipped offset 1 of topic 'b'"),
+        "{}",
+        sums.err
+    );
+    assert_eq!(sums.code, Some(1));
+    let consume = "consume a --from-beginning --smartmodule";
+    assert_eq!(
+        prints(
+            &broker,
+            &format!("{consume} filter-header -e header=lang -e equals=en -n 1 -f %o:%v")
+        ),
+        "1:2"
+    );
+    fails(
+        &broker,
+        &format!("{consume} filter-header"),
+        "cannot load SmartModule 'filter-header'",
+    );
+    fails(
+        &broker,
+        &format!("{consume} missing"),
+        "cannot download SmartModule 'missing'",
+    );
+    assert_eq!(
+        prints(
+            &broker,
+            &format!("{consume}-path ../smartmodule-host/tests/modules/init.wasm.gz -e word=2")
+        ),
+        "2\n"
+    );
+    assert_eq!(prints(&broker, "topic list --internal"), topics);
+}
+
+#[test]
+fn a_record_is_not_committed_until_all_its_outputs_are_printed() {
+    let (broker, _data) = single_node();
+    done(&broker, &["produce", "t"], b"a b\nc d\ne\n");
+    let consume = "consume t -g g --from-beginning";
+    let module = "--smartmodule-path ../smartmodule-host/tests/modules/array-map.wasm.gz";
+    assert_eq!(
+        prints(&broker, &format!("{consume} -n 3 {module}")),
+        "a\nb\nc\n"
+    );
+    assert_eq!(prints(&broker, &format!("{consume} -n 1")), "c d\n");
+}

@@ -1,0 +1,129 @@
+//! `thalweg cluster health`.
+
+use std::time::Duration;
+
+use clap::Args;
+use tokio::time::{Instant, sleep};
+
+use super::health_report::Report;
+use crate::client::ClientError;
+use crate::commands::interrupt::Interrupt;
+use crate::failure::Failure;
+use crate::output::{Format, Output, list};
+use crate::session::Session;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Partitions named in each line of a table. The other formats name all.
+const NAMED_MAX: usize = 10;
+
+/// Arguments of `thalweg cluster health`.
+#[derive(Args, Debug)]
+pub(super) struct HealthArgs {
+    /// Print a report whenever the health changes, until Ctrl-C; JSON has one line per report
+    #[arg(short, long)]
+    watch: bool,
+    /// Wait until the cluster is reachable and healthy, for up to --timeout
+    #[arg(short = 'e', long, visible_alias = "exit-when-healthy")]
+    wait: bool,
+}
+
+pub(super) async fn execute(session: &mut Session, args: &HealthArgs) -> Result<(), Failure> {
+    let mut interrupt = Interrupt::listen()?;
+    let mut last = None;
+    tokio::select! {
+        result = poll(session, args, &mut last) => result?,
+        () = interrupt.wait() => {}
+    }
+    let report =
+        last.ok_or_else(|| Failure::new("interrupted before the health check completed"))?;
+    if !args.watch {
+        show(&mut session.out, &report)?;
+    }
+    if report.healthy {
+        return Ok(());
+    }
+    Err(Failure::new("the cluster is unhealthy").why(report.reasons.join("; ")))
+}
+
+async fn poll(
+    session: &mut Session,
+    args: &HealthArgs,
+    last: &mut Option<Report>,
+) -> Result<(), Failure> {
+    let Session { client, out, .. } = session;
+    let deadline = Instant::now() + client.timeout();
+    let repeats = args.watch || args.wait;
+    loop {
+        let report = match Report::collect(client).await {
+            Err(error)
+                if repeats
+                    && (error.is_transient() || matches!(error, ClientError::Connect { .. })) =>
+            {
+                Report::unreachable(&error)
+            }
+            result => result?,
+        };
+        if args.watch && last.as_ref() != Some(&report) {
+            if out.format() == Format::Json {
+                out.json_line(&report)?;
+            } else {
+                show(out, &report)?;
+                out.gap()?;
+            }
+            out.flush()?;
+        }
+        let is_healthy = last.insert(report).healthy;
+        if !repeats || (args.wait && (is_healthy || Instant::now() >= deadline)) {
+            return Ok(());
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+fn show(out: &mut Output, report: &Report) -> Result<(), Failure> {
+    if out.format() == Format::Json {
+        return Ok(out.json(report)?);
+    }
+    let is_table = out.format() == Format::Table;
+    let partitions = |names: &[String]| match names.split_at_checked(NAMED_MAX) {
+        Some((first, rest @ [_, ..])) if is_table => {
+            format!("{} and {} more", list(first), rest.len())
+        }
+        _ => list(names),
+    };
+    let mut facts = vec![(
+        "healthy",
+        if report.healthy { "yes" } else { "no" }.to_owned(),
+    )];
+    facts.extend(
+        report
+            .reasons
+            .iter()
+            .map(|reason| ("reason", reason.clone())),
+    );
+    facts.extend([
+        ("controller", list(report.controller.as_slice())),
+        ("quorum voters", list(&report.quorum_voters)),
+        ("brokers up", list(&Vec::from_iter(&report.brokers_up))),
+        ("nodes down", list(&Vec::from_iter(&report.nodes_down))),
+        (
+            "leaderless partitions",
+            partitions(&report.leaderless_partitions),
+        ),
+        (
+            "under-replicated partitions",
+            partitions(&report.under_replicated_partitions),
+        ),
+        (
+            "under-min-ISR partitions",
+            partitions(&report.under_min_isr_partitions),
+        ),
+    ]);
+    facts.extend(
+        report
+            .not_checked
+            .iter()
+            .map(|why| ("not checked", why.clone())),
+    );
+    Ok(out.facts(&facts)?)
+}

@@ -1,0 +1,243 @@
+//! The checks behind `thalweg cluster health`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::Serialize;
+use thalweg_model::ErrorCode;
+use thalweg_wire::ApiKey;
+use thalweg_wire::messages::describe_quorum_request::{PartitionData, TopicData};
+use thalweg_wire::messages::describe_quorum_response::PartitionData as Quorum;
+use thalweg_wire::messages::{DescribeClusterRequest, DescribeQuorumRequest, MetadataResponse};
+
+use super::waiting::unreachable;
+use crate::client::{Client, ClientError, check};
+use crate::commands::settings::{of_topics, view_sources};
+use crate::output::counted;
+
+/// Without a controller, a broker holds DescribeQuorum until it times out.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
+/// A voter that is behind and has not fetched for this long is down.
+const VOTER_TIMEOUT_MS: i64 = 10_000;
+
+/// The state of a cluster, as far as the principal may describe it.
+#[derive(Default, PartialEq, Eq, Serialize)]
+pub(super) struct Report {
+    pub(super) healthy: bool,
+    pub(super) reasons: Vec<String>,
+    pub(super) controller: Option<i32>,
+    pub(super) quorum_voters: Vec<i32>,
+    pub(super) brokers_up: BTreeSet<i32>,
+    pub(super) nodes_down: BTreeSet<i32>,
+    pub(super) leaderless_partitions: Vec<String>,
+    pub(super) under_replicated_partitions: Vec<String>,
+    pub(super) under_min_isr_partitions: Vec<String>,
+    /// Checks that the broker does not support or authorize.
+    pub(super) not_checked: Vec<String>,
+}
+
+impl Report {
+    pub(super) fn unreachable(error: &ClientError) -> Self {
+        Self {
+            reasons: vec![error.to_string()],
+            ..Self::default()
+        }
+    }
+
+    pub(super) async fn collect(client: &Client) -> Result<Self, ClientError> {
+        let metadata = client.metadata(None, false).await?;
+        let mut report = Self::default();
+        report.check_brokers(client, &metadata).await?;
+        report.check_partitions(client, &metadata).await?;
+        report.check_quorum(client, &metadata).await?;
+        for (count, noun, condition) in [
+            (report.nodes_down.len(), "node", "down"),
+            (
+                report.leaderless_partitions.len(),
+                "partition",
+                "without a leader",
+            ),
+            (
+                report.under_replicated_partitions.len(),
+                "partition",
+                "under-replicated",
+            ),
+            (
+                report.under_min_isr_partitions.len(),
+                "partition",
+                "below min.insync.replicas",
+            ),
+        ] {
+            if count > 0 {
+                let count = counted(i64::try_from(count).unwrap_or(i64::MAX), noun);
+                report.reasons.push(format!("{count} {condition}"));
+            }
+        }
+        report.healthy = report.reasons.is_empty();
+        Ok(report)
+    }
+
+    async fn check_brokers(
+        &mut self,
+        client: &Client,
+        metadata: &MetadataResponse,
+    ) -> Result<(), ClientError> {
+        self.brokers_up = metadata
+            .brokers
+            .iter()
+            .map(|broker| broker.node_id)
+            .collect();
+        self.nodes_down = &unreachable(metadata) - &self.brokers_up;
+        // Version 2 lists fenced brokers, including those without replicas (KIP-1073).
+        if client
+            .any()
+            .await?
+            .version_of(ApiKey::DescribeCluster)
+            .is_ok_and(|version| version >= 2)
+        {
+            let request = DescribeClusterRequest {
+                include_fenced_brokers: true,
+                ..Default::default()
+            };
+            let response = client.ask(&request).await?;
+            check(response.error_code, "cannot describe the cluster")?;
+            for broker in response.brokers.iter().filter(|broker| broker.is_fenced) {
+                self.brokers_up.remove(&broker.broker_id);
+                self.nodes_down.insert(broker.broker_id);
+            }
+        }
+        Ok(())
+    }
+
+    async fn check_partitions(
+        &mut self,
+        client: &Client,
+        metadata: &MetadataResponse,
+    ) -> Result<(), ClientError> {
+        let names = || {
+            metadata
+                .topics
+                .iter()
+                .filter_map(|topic| topic.name.as_deref())
+        };
+        let views = view_sources(client, names()).await?;
+        let minimums = of_topics(client, names(), "min.insync.replicas").await?;
+        let mut unchecked = 0;
+        for topic in &metadata.topics {
+            let Some(name) = topic
+                .name
+                .as_deref()
+                .filter(|name| !views.contains_key(*name))
+            else {
+                continue;
+            };
+            let minimum = minimums
+                .get(name)
+                .and_then(|value| value.parse::<usize>().ok());
+            unchecked += i64::from(minimum.is_none());
+            for partition in &topic.partitions {
+                let in_sync = partition
+                    .isr_nodes
+                    .iter()
+                    .filter(|node| !self.nodes_down.contains(node))
+                    .count();
+                for (applies, found) in [
+                    (
+                        !self.brokers_up.contains(&partition.leader_id),
+                        &mut self.leaderless_partitions,
+                    ),
+                    (
+                        in_sync < partition.replica_nodes.len(),
+                        &mut self.under_replicated_partitions,
+                    ),
+                    (
+                        in_sync < minimum.unwrap_or(0),
+                        &mut self.under_min_isr_partitions,
+                    ),
+                ] {
+                    found.extend(applies.then(|| format!("{name}-{}", partition.partition_index)));
+                }
+            }
+        }
+        self.leaderless_partitions.sort();
+        self.under_replicated_partitions.sort();
+        self.under_min_isr_partitions.sort();
+        if unchecked > 0 {
+            self.not_checked.push(format!(
+                "cannot describe min.insync.replicas of {}",
+                counted(unchecked, "topic")
+            ));
+        }
+        Ok(())
+    }
+
+    async fn check_quorum(
+        &mut self,
+        client: &Client,
+        metadata: &MetadataResponse,
+    ) -> Result<(), ClientError> {
+        if metadata.controller_id < 0 {
+            self.reasons.push("no active controller".to_owned());
+            return Ok(());
+        }
+        match describe_quorum(client).await {
+            Ok(quorum) => self.check_voters(&quorum),
+            Err(error) if error.is_transient() => {
+                self.reasons.push(format!("no active controller: {error}"));
+            }
+            Err(error)
+                if matches!(error, ClientError::Unsupported { .. })
+                    || error.code() == Some(ErrorCode::ClusterAuthorizationFailed) =>
+            {
+                self.not_checked.push(error.to_string());
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Dedicated controllers appear in no other response.
+    fn check_voters(&mut self, quorum: &Quorum) {
+        self.controller = Some(quorum.leader_id);
+        let voters = &quorum.current_voters;
+        let newest = voters
+            .iter()
+            .map(|voter| voter.last_fetch_timestamp)
+            .max()
+            .unwrap_or(0);
+        for voter in voters {
+            self.quorum_voters.push(voter.replica_id);
+            if !self.brokers_up.contains(&voter.replica_id)
+                && voter.log_end_offset < quorum.high_watermark
+                && newest.saturating_sub(voter.last_fetch_timestamp) > VOTER_TIMEOUT_MS
+            {
+                self.nodes_down.insert(voter.replica_id);
+            }
+        }
+        self.quorum_voters.sort_unstable();
+    }
+}
+
+async fn describe_quorum(client: &Client) -> Result<Quorum, ClientError> {
+    const SUBJECT: &str = "cannot describe the metadata quorum";
+    let request = DescribeQuorumRequest {
+        topics: vec![TopicData {
+            topic_name: "__cluster_metadata".into(),
+            partitions: vec![PartitionData { partition_index: 0 }],
+        }],
+    };
+    let response = client
+        .any()
+        .await?
+        .send_within(&request, QUORUM_TIMEOUT.min(client.timeout()))
+        .await?;
+    check(response.error_code, SUBJECT)?;
+    let quorum = response
+        .topics
+        .into_iter()
+        .flat_map(|topic| topic.partitions)
+        .next()
+        .unwrap_or_default();
+    check(quorum.error_code, SUBJECT)?;
+    Ok(quorum)
+}

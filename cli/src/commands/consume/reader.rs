@@ -1,0 +1,183 @@
+//! Fetches records and prints them. A position advances only over what was printed, so it is safe to commit.
+
+use std::sync::Arc;
+
+use thalweg_model::batch::StoredBatch;
+
+use super::positions::Positions;
+use super::printer::Printer;
+use crate::client::{Client, FetchError, Fetched, Fetcher, FetcherConfig, TopicPartition};
+use crate::failure::Failure;
+use crate::output::Output;
+
+/// Reads partitions from their positions to their stop offsets.
+pub(super) struct Reader {
+    client: Arc<Client>,
+    config: FetcherConfig,
+    fetcher: Fetcher,
+    positions: Positions,
+    /// Set if records before a stop offset were deleted before they could be read.
+    lost: Option<Failure>,
+}
+
+impl Reader {
+    pub(super) fn new(client: &Arc<Client>, read_committed: bool, positions: Positions) -> Self {
+        let config = FetcherConfig {
+            read_committed,
+            ..FetcherConfig::default()
+        };
+        Self {
+            client: Arc::clone(client),
+            config,
+            fetcher: assigned(client, config, &positions),
+            positions,
+            lost: None,
+        }
+    }
+
+    /// Fails if records that existed at the start were missed.
+    pub(super) fn finish(self) -> Result<(), Failure> {
+        self.lost.map_or(Ok(()), Err)
+    }
+
+    pub(super) fn positions(&self) -> &Positions {
+        &self.positions
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.positions.unfinished().next().is_none()
+    }
+
+    /// Waits for a response, which may be empty; forever if there are no partitions. Cancel safe.
+    pub(super) async fn next(&mut self, out: &mut Output) -> Result<Vec<Fetched>, Failure> {
+        match self.fetcher.poll().await {
+            Ok(fetched) => return Ok(fetched),
+            Err(FetchError::OutOfRange(partition, offset)) => {
+                self.reset(out, &partition, offset).await?;
+            }
+            Err(FetchError::Recreated(topic)) => {
+                out.notice(format!("topic '{topic}' was deleted and created again"));
+                self.fetcher = assigned(&self.client, self.config, &self.positions);
+            }
+            Err(FetchError::Corrupt(partition, offset, why)) => {
+                return Err(self.corrupt(&partition, offset + 1, &why));
+            }
+            Err(FetchError::Client(error)) => return Err(error.into()),
+        }
+        Ok(Vec::new())
+    }
+
+    /// Continues at the nearest offset that exists.
+    async fn reset(
+        &mut self,
+        out: &mut Output,
+        partition: &TopicPartition,
+        offset: i64,
+    ) -> Result<(), Failure> {
+        let topic = &partition.topic;
+        for bounds in self
+            .client
+            .bounds(topic, &[partition.partition])
+            .await?
+            .into_values()
+        {
+            let nearest = offset.min(bounds.end).max(bounds.start);
+            let notice =
+                format!("{partition}: offset {offset} is out of range; continuing at {nearest}");
+            out.notice(&notice);
+            if self
+                .positions
+                .get(partition)
+                .is_some_and(|position| position.stop.is_some())
+            {
+                self.lost.get_or_insert_with(|| {
+                    Failure::new(format!(
+                        "records of '{topic}' were deleted before they could be read"
+                    ))
+                    .why(notice)
+                });
+            }
+            self.positions.reset(partition, nearest, bounds.end);
+            self.fetcher.seek(partition.clone(), nearest);
+            self.pause_if_finished(partition);
+        }
+        Ok(())
+    }
+
+    /// Prints records until the printer has reached its count.
+    pub(super) fn print(
+        &mut self,
+        responses: &[Fetched],
+        out: &mut Output,
+        printer: &mut Printer,
+    ) -> Result<(), Failure> {
+        for fetched in responses {
+            for batch in &fetched.batches {
+                self.print_batch(&fetched.partition, batch, out, printer)?;
+                if printer.is_full() {
+                    return Ok(out.flush()?);
+                }
+            }
+            // Skips transaction markers, aborted batches and the gaps of compaction.
+            self.positions
+                .advance(&fetched.partition, fetched.next_offset);
+            self.pause_if_finished(&fetched.partition);
+        }
+        Ok(out.flush()?)
+    }
+
+    fn print_batch(
+        &mut self,
+        partition: &TopicPartition,
+        batch: &StoredBatch,
+        out: &mut Output,
+        printer: &mut Printer,
+    ) -> Result<(), Failure> {
+        let after = batch.header().next_offset().value();
+        let unpacked = batch
+            .unpack()
+            .map_err(|why| self.corrupt(partition, after, &why))?;
+        let mut damage = None;
+        let intact = unpacked
+            .records()
+            .map_while(|record| record.map_err(|why| damage = Some(why)).ok());
+        let wanted: Vec<_> = intact
+            .filter(|record| self.positions.wants(partition, record))
+            .collect();
+        if let Some(next) = printer.print_all(out, partition, &wanted)? {
+            self.positions.advance(partition, next);
+        }
+        match damage {
+            Some(why) if !printer.is_full() => Err(self.corrupt(partition, after, &why)),
+            _ => Ok(()),
+        }
+    }
+
+    fn pause_if_finished(&mut self, partition: &TopicPartition) {
+        let is_finished = self
+            .positions
+            .get(partition)
+            .is_some_and(|position| position.is_finished());
+        self.fetcher.set_paused(partition, is_finished);
+    }
+
+    fn corrupt(&self, at: &TopicPartition, resume_at: i64, why: &impl ToString) -> Failure {
+        let next = self.positions.get(at).map_or(0, |position| position.next);
+        let TopicPartition { topic, partition } = at;
+        Failure::new(format!(
+            "partition {partition} of '{topic}' cannot be read at offset {next}"
+        ))
+        .why(why.to_string())
+        .fix(format!(
+            "skip the corrupt batch with --partition {partition} --offset {resume_at}"
+        ))
+    }
+}
+
+fn assigned(client: &Arc<Client>, config: FetcherConfig, positions: &Positions) -> Fetcher {
+    let mut fetcher = Fetcher::new(Arc::clone(client), config);
+    for (partition, next) in positions.unfinished() {
+        fetcher.seek(partition.clone(), next);
+    }
+    fetcher
+}
