@@ -49,6 +49,9 @@ const FULL_STEPS: &[Step] = &[
             "test",
             "--workspace",
             "--no-default-features",
+            // Keeps the features of shared dependencies, which would be recompiled.
+            "--features",
+            "object_store/ring",
             "--test",
             "process",
             "edge::",

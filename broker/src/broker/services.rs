@@ -68,8 +68,7 @@ impl Services {
             &peers,
             &partitions,
             &cluster,
-            &coordinators,
-            &transforms,
+            (&coordinators, &transforms),
             &reader,
         );
         let shares = Shares::new(&env, &peers, &partitions, &cluster, &coordinators, &reader);

@@ -85,7 +85,7 @@ fn unknown(key: &str, origin: &Origin) -> String {
     }
     let closest = broker_keys()
         .iter()
-        .map(|known| (distance(known.name, key), known.name))
+        .map(|known| (strsim::levenshtein(known.name, key), known.name))
         .min();
     match closest {
         Some((distance, name)) if distance <= key.len() / 5 + 1 => {
@@ -106,19 +106,4 @@ fn is_setting_name(key: &str) -> bool {
         && key
             .chars()
             .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
-}
-
-/// How many letters must be changed, added or removed.
-fn distance(from: &str, to: &str) -> usize {
-    let to: Vec<char> = to.chars().collect();
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (i, a) in from.chars().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], i + 1);
-        for (j, b) in to.iter().enumerate() {
-            let cost = diagonal + usize::from(a != *b);
-            diagonal = row[j + 1];
-            row[j + 1] = cost.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[to.len()]
 }

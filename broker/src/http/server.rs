@@ -22,7 +22,7 @@ pub(super) fn start(socket: std::net::TcpListener, router: Router) -> io::Result
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
-        runtime.block_on(async {
+        tokio::task::LocalSet::new().block_on(&runtime, async {
             accept(TcpListener::from_std(socket)?, router).await;
             Ok(())
         })
@@ -58,7 +58,7 @@ async fn accept(listener: TcpListener, router: Router) {
             TokioIo::new(stream),
             TowerToHyperService::new(router.clone()),
         );
-        tokio::spawn(async move {
+        tokio::task::spawn_local(async move {
             match timeout(METRICS_TIME_MAX, connection).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::debug!(%address, %error, "HTTP connection failed"),

@@ -52,7 +52,7 @@ fn read_header(frame: &mut BytesMut) -> Result<RequestHeader, Answer> {
 pub(crate) fn perform(call: Call) -> Reply {
     let header = &call.header;
     // The documented filter `thalweg::net=debug` selects connections, requests and ACL denials.
-let span = tracing::debug_span!(
+    let span = tracing::debug_span!(
         target: "thalweg::net::dispatch",
         "request",
         api = header.key.spec().name,

@@ -39,7 +39,7 @@ fn take_messages_of_peers(partitions: &Rc<Partitions>) {
             if let Some(partitions) = here.upgrade() {
                 let now = partitions.clock.now();
                 partitions.with_shard(|shard| {
-                    metadata_log::receive(shard, from, partition, message, now)
+                    metadata_log::receive(shard, from, partition, message, now);
                 });
                 partitions.work_arrived.notify_one();
             }

@@ -101,8 +101,7 @@ impl Writer {
         peers: &Rc<Peers>,
         partitions: &Rc<Partitions>,
         cluster: &Rc<Cluster>,
-        coordinators: &Rc<Coordinators>,
-        transforms: &Rc<Transforms>,
+        (coordinators, transforms): (&Rc<Coordinators>, &Rc<Transforms>),
         reader: &Rc<Reader>,
     ) -> Rc<Self> {
         Rc::new(Self {

@@ -95,7 +95,7 @@ impl Keepers {
         let state = |of: &Progress| {
             // A node that was always alone is in no list.
             let home = quorum.homes().find(|(replica, _)| *replica == of.replica);
-            let home = home.map_or(kafka.cluster.node_id(), |(_, home)| home);
+            let home = home.map_or_else(|| kafka.cluster.node_id(), |(_, home)| home);
             let directory = quorum.member(home).map(|member| member.directory);
             ReplicaState {
                 replica_id: home.0,
