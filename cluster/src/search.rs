@@ -210,7 +210,7 @@ mod tests {
         assert_eq!(first.next(), Step::Found);
         second.hear("a", empty(1));
         second.hear("c", empty(3));
-        assert!(matches!(second.next(), Step::Wait(why) if why.contains("node 1 founds")));
+        assert!(matches!(second.next(), Step::Wait(why) if why.contains("node 1 bootstraps")));
         second.hear("a", member(1, 1));
         assert_eq!(second.next(), Step::Join(BrokerId(1)));
         first.lose("c");

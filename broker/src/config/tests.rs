@@ -420,7 +420,7 @@ fn what_would_cost_safety_is_not_ignored() {
         ),
         (
             "listeners=SASL_PLAINTEXT://:9092",
-            "listener SASL_PLAINTEXT: GSSAPI is not served; use some of PLAIN",
+            "listener SASL_PLAINTEXT: SASL mechanism GSSAPI is not supported; use one or more of PLAIN",
         ),
         (
             "listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=PLAIN",

@@ -110,7 +110,7 @@ fn a_listener_on_an_unknown_name_is_named() {
         said.contains("INSIDE cannot listen on broker.invalid"),
         "{said}"
     );
-    assert!(said.contains("write INSIDE://:26999"), "{said}");
+    assert!(said.contains("use INSIDE://:26999"), "{said}");
 }
 
 /// What test containers and the fixtures of client libraries look for in a broker's log.

@@ -189,7 +189,7 @@ fn a_full_disk_refuses_what_it_cannot_take_and_goes_on_when_there_is_room() {
     assert_eq!(node.values(group), ["a", "b"]);
     let said: Vec<_> = node.notices.iter().map(String::as_str).collect();
     let (full, room) = (
-        "batches of orders-0 are refused: the batch could not be written: the disk is full",
+        "appends to orders-0 are rejected: the batch could not be written: the disk is full",
         "appends to orders-0 succeed again",
     );
     assert_eq!(said, [full, room], "once each");
