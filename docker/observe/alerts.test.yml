@@ -25,12 +25,12 @@ tests:
         alertname: NodeDown
         exp_alerts:
           - exp_labels: {severity: critical, job: thalweg, instance: "a:9644"}
-            exp_annotations: {summary: "a:9644 does not answer"}
+            exp_annotations: {summary: "a:9644 is unreachable"}
       - eval_time: 20m
         alertname: NoController
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: "no node is the controller: topics and settings cannot be changed"}
+            exp_annotations: {summary: "there is no active controller: topics and configs cannot be changed"}
       - eval_time: 15m
         alertname: DiskFillsUp
         exp_alerts:
@@ -40,4 +40,4 @@ tests:
         alertname: GroupFallsBehind
         exp_alerts:
           - exp_labels: {severity: warning, consumergroup: billing, topic: orders}
-            exp_annotations: {summary: "group billing is 23500 records behind in orders, and the gap grows"}
+            exp_annotations: {summary: "group billing has a growing consumer lag of 23500 in orders"}

@@ -7,24 +7,24 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} is unreachable"
       - alert: PartitionsWithoutLeader
         expr: kafka_controller_kafkacontroller_offlinepartitionscount{job="thalweg"} > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions have no leader: nobody can write to them or read them"
+          summary: "{{ $value }} partitions are offline: they have no leader"
       - alert: NoController
         expr: (sum(kafka_controller_kafkacontroller_activecontrollercount{job="thalweg"}) or on() vector(0)) == 0 and on() count(up{job="thalweg"} == 1) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "no node is the controller: topics and settings cannot be changed"
+          summary: "there is no active controller: topics and configs cannot be changed"
       - alert: StorageFails
         expr: sum by (instance, api) (increase(thalweg_request_errors_total{job="thalweg", error="KAFKA_STORAGE_ERROR"}[5m])) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} refuses {{ $labels.api }} requests because its disk is full or damaged; the log says which"
+          summary: "{{ $labels.instance }} returns KAFKA_STORAGE_ERROR for {{ $labels.api }} requests: its disk is full or corrupt; check its log"
       - alert: DiskFillsUp
         expr: >-
           thalweg_data_free_bytes{job="thalweg"} < 0.1 * thalweg_data_volume_bytes{job="thalweg"}
@@ -38,25 +38,25 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions led by {{ $labels.instance }} lack a replica that has all records"
+          summary: "{{ $value }} partitions led by {{ $labels.instance }} are under-replicated"
       - alert: SlowJournal
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(thalweg_journal_write_seconds_bucket{job="thalweg"}[5m]))) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "one of a hundred writes to the disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
+          summary: "the p99 latency of journal writes on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
       - alert: NodeBusy
         expr: kafka_network_socketserver_networkprocessoravgidle_percent{job="thalweg"} < 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "the thread that serves all clients of {{ $labels.instance }} has hardly any time left"
+          summary: "the request thread of {{ $labels.instance }} is over 90 % busy"
       - alert: DescriptorsRunOut
         expr: process_open_fds{job="thalweg"} > 0.9 * process_max_fds{job="thalweg"}
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value }} descriptors open, and few are left for clients"
+          summary: "{{ $labels.instance }} has {{ $value }} open file descriptors, over 90 % of its limit"
       - alert: GroupFallsBehind
         expr: >-
           sum by (consumergroup, topic) (kafka_consumergroup_lag{job="thalweg"}) > 10000
@@ -64,9 +64,9 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "group {{ $labels.consumergroup }} is {{ $value }} records behind in {{ $labels.topic }}, and the gap grows"
+          summary: "group {{ $labels.consumergroup }} has a growing consumer lag of {{ $value }} in {{ $labels.topic }}"
       - alert: CompactionFails
         expr: increase(thalweg_compactions_total{job="thalweg", outcome="failed"}[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot compact a partition; its log says which"
+          summary: "{{ $labels.instance }} failed to compact a partition; check its log"
