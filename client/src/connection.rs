@@ -422,7 +422,8 @@ async fn connect(address: &Address, security: &Security) -> io::Result<(Input, O
             io::ErrorKind::TimedOut,
             "the listener does not use TLS",
         ))
-    })?;
+    });
+    let stream = stream.map_err(thalweg_credentials::tls::explain_io)?;
     let (input, output) = split(stream);
     Ok((Box::new(input), Box::new(output)))
 }

@@ -6,17 +6,20 @@ use std::sync::Arc;
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
 use thalweg_credentials::jaas;
-use thalweg_credentials::keystore::{self, Passwords};
+use thalweg_credentials::keystore::{self, Passwords, inline_pem};
 use thalweg_credentials::sasl::Mechanism;
 use thalweg_credentials::tls::{self, ServerProof};
 
 use crate::token::TokenSource;
 
 /// Names of librdkafka for what Java calls otherwise.
-const OTHER_NAMES: [(&str, &str); 5] = [
+const OTHER_NAMES: [(&str, &str); 8] = [
     ("sasl.mechanisms", "sasl.mechanism"),
     ("ssl.ca.location", "ssl.truststore.location"),
     ("ssl.certificate.location", "ssl.keystore.location"),
+    ("ssl.ca.pem", "ssl.truststore.certificates"),
+    ("ssl.certificate.pem", "ssl.keystore.certificate.chain"),
+    ("ssl.key.pem", "ssl.keystore.key"),
     ("ssl.keystore.file", "ssl.keystore.location"),
     ("enable.ssl.certificate.verification", ""),
 ];
@@ -59,9 +62,10 @@ impl Security {
         for (key, value) in pairs {
             let other = OTHER_NAMES.iter().find(|(name, _)| name == key);
             let key = match other {
+                Some((_, "")) if value.trim().eq_ignore_ascii_case("true") => continue,
                 Some((name, "")) => {
                     return Err(format!(
-                        "{name} is not supported: certificates are always verified; set ssl.ca.location to trust the broker's CA"
+                        "{name} must be true: certificates are always verified; set ssl.ca.location to trust the broker's CA"
                     ));
                 }
                 Some((_, java)) => (*java).to_owned(),
@@ -119,7 +123,7 @@ fn encrypted<'a>(
     };
     let key = "ssl.truststore.location";
     let trusted = match (get("ssl.truststore.certificates"), get(key)) {
-        (Some(text), _) => keystore::trusted(pem_lines(text).as_bytes(), None)
+        (Some(text), _) => keystore::trusted(inline_pem(text).as_bytes(), None)
             .map_err(|error| format!("cannot load ssl.truststore.certificates: {error}"))?,
         (None, Some(path)) => {
             let password = get("ssl.truststore.password");
@@ -140,7 +144,7 @@ fn encrypted<'a>(
     let identity = match (inline, get(key)) {
         ((Some(private_key), Some(chain)), None) => {
             let identity = keystore::identity(
-                (pem_lines(private_key) + &pem_lines(chain)).as_bytes(),
+                (inline_pem(private_key) + &inline_pem(chain)).as_bytes(),
                 passwords,
             );
             Some(identity.map_err(|error| format!("cannot load ssl.keystore.key: {error}"))?)
@@ -164,20 +168,6 @@ fn encrypted<'a>(
         }
     };
     tls::client(ServerProof { trusted, by_name }, identity).map_err(|error| error.to_string())
-}
-
-/// Restores the line breaks of PEM text, which continuation lines in a properties file remove.
-fn pem_lines(text: &str) -> String {
-    let line = |part: &str| {
-        if part.starts_with("BEGIN ") || part.starts_with("END ") {
-            format!("-----{part}-----\n")
-        } else {
-            part.split_whitespace()
-                .flat_map(|line| [line, "\n"])
-                .collect()
-        }
-    };
-    text.split("-----").map(line).collect()
 }
 
 /// The certificates that the system trusts.

@@ -6,6 +6,7 @@
 //! what they let programs in).
 
 pub mod delegation;
+mod der;
 pub mod jaas;
 pub mod keystore;
 pub mod mapping;

@@ -8,6 +8,7 @@ use std::thread;
 
 use bytes::{BufMut, BytesMut};
 use rustls::{ServerConfig, ServerConnection};
+use thalweg_credentials::tls::explain;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
@@ -29,7 +30,7 @@ pub(crate) enum HandshakeError {
     Left,
     #[error("the client sent plaintext to a TLS listener; check its security.protocol")]
     NoTls,
-    #[error("TLS handshake failed: {0}")]
+    #[error("TLS handshake failed: {}", explain(.0))]
     Refused(rustls::Error),
     #[error("ssl.principal.mapping.rules has no rule for the client's certificate")]
     Nameless,

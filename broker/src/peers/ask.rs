@@ -56,6 +56,16 @@ pub(super) async fn ask_address(
     match asked {
         Ok(Ok((identity, Some(answer)))) => Ok((identity, answer)),
         Ok(Ok((_, None))) => Err(AskError::NotAnswered),
+        // TLS or SASL failed: a retry fails in the same way, so the operator must hear of it.
+        Ok(Err(HelloError::Io(error)))
+            if !is_sent
+                && matches!(
+                    error.kind(),
+                    io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied
+                ) =>
+        {
+            Err(AskError::Refused(format!("{address}: {error}")))
+        }
         Ok(Err(HelloError::Io(_) | HelloError::Silent(_))) | Err(_) => Err(lost),
         Ok(Err(HelloError::Unfit(refused))) => {
             Err(AskError::Refused(format!("{address}: {refused}")))

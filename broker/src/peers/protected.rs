@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use rustls::pki_types::ServerName;
 use thalweg_credentials::subject::subject;
+use thalweg_credentials::tls::explain_io;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::stream::{ByteStream, Side, Transport};
@@ -20,7 +21,7 @@ pub(crate) fn protected(certificates: &Rc<Certificates>) -> Transport {
             let stream = match side {
                 Side::Accepts => {
                     let acceptor = TlsAcceptor::from(certificates.current());
-                    TlsStream::Server(acceptor.accept(stream).await?)
+                    TlsStream::Server(acceptor.accept(stream).await.map_err(explain_io)?)
                 }
                 Side::Dials => {
                     let going = certificates.going();
@@ -29,7 +30,8 @@ pub(crate) fn protected(certificates: &Rc<Certificates>) -> Transport {
                     let host = address.rsplit_once(':').map_or(&*address, |(host, _)| host);
                     let host = host.trim_matches(['[', ']']).to_owned();
                     let name = ServerName::try_from(host).map_err(io::Error::other)?;
-                    TlsStream::Client(TlsConnector::from(going).connect(name, stream).await?)
+                    let connected = TlsConnector::from(going).connect(name, stream).await;
+                    TlsStream::Client(connected.map_err(explain_io)?)
                 }
             };
             let (_, session) = stream.get_ref();

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ServerConfig};
-use thalweg_credentials::keystore::{self, Identity, Passwords};
+use thalweg_credentials::keystore::{self, Identity, Passwords, inline_pem};
 use thalweg_credentials::mapping::Mapping;
 use thalweg_credentials::subject::subject;
 use thalweg_credentials::tls::{self, ClientCertificates, Demands, ServerProof};
@@ -31,6 +31,8 @@ struct Recipe {
     truststore: Option<Store>,
     truststore_password: Option<String>,
     clients: ClientCertificates,
+    /// Whether a client may present a certificate for `serverAuth` alone.
+    accepts_server_certificates: bool,
     /// Whether the certificate of another node has to name its host.
     by_name: bool,
     protocols: Vec<String>,
@@ -67,6 +69,8 @@ impl Certificates {
     /// Those of the listener for other nodes, which show theirs, too, and are gone to with the same.
     pub(super) fn of_nodes(own: &Own<'_>) -> Result<Self, Problem> {
         let mut recipe = Recipe::of(own, false)?;
+        // Kafka needs `clientAuth` in a node's certificate only where client authentication is required.
+        recipe.accepts_server_certificates = recipe.clients != ClientCertificates::Required;
         recipe.clients = ClientCertificates::Required;
         Self::made(own, recipe, true)
     }
@@ -135,7 +139,7 @@ impl Recipe {
             own.get("ssl.keystore.key"),
             own.get("ssl.keystore.certificate.chain"),
         ) {
-            (Some(key), Some(chain)) => Some(Store::Text(format!("{key}\n{chain}\n"))),
+            (Some(key), Some(chain)) => Some(Store::Text(inline_pem(key) + &inline_pem(chain))),
             (Some(_), None) | (None, Some(_)) => {
                 let why = "one of ssl.keystore.key and ssl.keystore.certificate.chain is missing";
                 return Err(own.problem("ssl.keystore.key", why, "give both, in PEM"));
@@ -155,7 +159,7 @@ impl Recipe {
             own.get(clients)
         };
         let truststore = own.get("ssl.truststore.certificates");
-        let truststore = truststore.map(|text| Store::Text(text.to_owned()));
+        let truststore = truststore.map(|text| Store::Text(inline_pem(text)));
         Ok(Self {
             keystore,
             keystore_password: text("ssl.keystore.password"),
@@ -171,6 +175,7 @@ impl Recipe {
                     return Err(own.problem("ssl.client.auth", &why, "use one of these values"));
                 }
             },
+            accepts_server_certificates: false,
             by_name: own.get("ssl.endpoint.identification.algorithm").is_some(),
             protocols: own.list("ssl.enabled.protocols"),
             ciphers: own.list("ssl.cipher.suites"),
@@ -184,11 +189,22 @@ impl Recipe {
         })
     }
 
-    fn identity(&self) -> Result<Identity, Failure> {
-        let key = match self.keystore {
+    fn keystore_setting(&self) -> &'static str {
+        match self.keystore {
             Store::File(_) => "ssl.keystore.location",
             Store::Text(_) => "ssl.keystore.key",
-        };
+        }
+    }
+
+    fn truststore_setting(&self) -> &'static str {
+        match self.truststore {
+            Some(Store::Text(_)) => "ssl.truststore.certificates",
+            Some(Store::File(_)) | None => "ssl.truststore.location",
+        }
+    }
+
+    fn identity(&self) -> Result<Identity, Failure> {
+        let key = self.keystore_setting();
         let passwords = Passwords {
             store: self.keystore_password.as_deref(),
             key: self.key_password.as_deref(),
@@ -198,7 +214,7 @@ impl Recipe {
     }
 
     fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, Failure> {
-        let key = "ssl.truststore.location";
+        let key = self.truststore_setting();
         let Some(store) = &self.truststore else {
             return Ok(Vec::new());
         };
@@ -214,13 +230,14 @@ impl Recipe {
             by_name: self.by_name,
         };
         let going = tls::client(proof, Some(self.identity()?));
-        going.map_err(|error| ("ssl.truststore.location", error.to_string()))
+        going.map_err(|error| (self.truststore_setting(), error.to_string()))
     }
 
     fn make(&self) -> Result<Arc<ServerConfig>, Failure> {
         let identity = self.identity()?;
         let mut demands = Demands {
             certificates: self.clients,
+            accepts_server_certificates: self.accepts_server_certificates,
             protocols: self.protocols.clone(),
             ciphers: self.ciphers.clone(),
             ..Demands::default()
@@ -231,9 +248,11 @@ impl Recipe {
         tls::server(identity, demands).map_err(|error| {
             let key = match error {
                 tls::TlsError::NoTruststore => "ssl.client.auth",
-                tls::TlsError::Trusted(_) => "ssl.truststore.location",
+                tls::TlsError::Trusted(_) => self.truststore_setting(),
                 tls::TlsError::Nothing(..) => "ssl.enabled.protocols",
-                tls::TlsError::Key(_) => "ssl.keystore.location",
+                tls::TlsError::Key(_)
+                | tls::TlsError::KeyMismatch
+                | tls::TlsError::Certificate(_) => self.keystore_setting(),
             };
             (key, error.to_string())
         })

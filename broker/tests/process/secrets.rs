@@ -119,7 +119,11 @@ fn no_message_repeats_a_secret() {
             inline(pem("ENCRYPTED PRIVATE KEY", r"\\n")),
             r"a literal \n",
         ),
-        ("SSL", inline(pem("PRIVATE KEY", " ")), "a BEGIN line"),
+        (
+            "SSL",
+            inline(pem("PRIVATE KEY", " ").replace("END", "AND")),
+            "a BEGIN line",
+        ),
         (
             "SSL",
             format!("ssl.keystore.location={}", pem("PRIVATE KEY", r"\n")),

@@ -5,7 +5,7 @@ use pkcs8::der::asn1::{AnyRef, ObjectIdentifier, OctetStringRef};
 use pkcs8::der::{Decode, Encode, Reader, SliceReader, Tag, TagNumber, Tagged};
 use pkcs8::spki::SubjectPublicKeyInfoRef;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
-use rustls::server::ParsedCertificate;
+use x509_parser::parse_x509_certificate;
 
 /// Keys on curves.
 const CURVES: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
@@ -48,9 +48,8 @@ fn complete(
         Ok::<_, pkcs8::der::Error>((!is_whole).then_some(secret.as_bytes()))
     });
     let secret = half.ok()??;
-    let public = ParsedCertificate::try_from(certificate).ok()?;
-    let public = public.subject_public_key_info();
-    let public = SubjectPublicKeyInfoRef::from_der(&public).ok()?;
+    let (_, certificate) = parse_x509_certificate(certificate).ok()?;
+    let public = SubjectPublicKeyInfoRef::from_der(certificate.public_key().raw).ok()?;
     let whole = encode(&key, secret, &public).ok()?;
     Some(PrivatePkcs8KeyDer::from(whole).into())
 }

@@ -51,13 +51,14 @@ pub(super) fn open(
                 for _ in 0..reader.number()? {
                     chain.push(reader.certificate(version)?);
                 }
+                contents.trusted.extend(chain.first().cloned());
                 if wanted == Wanted::Keys {
                     let password = passwords.key.or(passwords.store);
                     let key = decrypt(key, password.ok_or(KeystoreError::NoPassword)?)?;
                     contents.identities.push(Identity { chain, key });
                 }
             }
-            2 => contents.others.push(reader.certificate(version)?),
+            2 => contents.trusted.push(reader.certificate(version)?),
             _ => {
                 return Err(KeystoreError::Damaged(format!(
                     "unknown JKS entry type {tag}"

@@ -9,6 +9,7 @@ mod pkcs12;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 pub use self::machine::of_this_machine;
+pub use self::pem::inline_pem;
 
 /// First bytes of a store in Java's own format.
 pub const JKS: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
@@ -52,6 +53,11 @@ pub enum KeystoreError {
     /// The key's own password opens nothing.
     #[error("cannot decrypt the private key; check ssl.key.password")]
     KeyPassword,
+    /// The cipher, or its parameters.
+    #[error(
+        "the key or store is encrypted with an unsupported algorithm; convert a key with `openssl pkcs8 -topk8 -v2 aes256`, and a store with `keytool -importkeystore`"
+    )]
+    Encryption,
     /// It ends too early, or says what cannot be.
     #[error("the store is corrupt: {0}")]
     Damaged(String),
@@ -67,8 +73,8 @@ pub enum KeystoreError {
 #[derive(Debug, Default)]
 struct Contents {
     identities: Vec<Identity>,
-    /// Certificates that belong to no key.
-    others: Vec<CertificateDer<'static>>,
+    /// What it trusts as a truststore. As in Java, that includes the certificate of each key.
+    trusted: Vec<CertificateDer<'static>>,
 }
 
 /// Takes the first key of a keystore.
@@ -100,8 +106,8 @@ pub fn trusted(
     };
     let found = match kind(bytes)? {
         Kind::Pem => pem::certificates(bytes)?,
-        Kind::Pkcs12 => pkcs12::open(bytes, passwords)?.others,
-        Kind::Jks => jks::open(bytes, passwords, jks::Wanted::Certificates)?.others,
+        Kind::Pkcs12 => pkcs12::open(bytes, passwords)?.trusted,
+        Kind::Jks => jks::open(bytes, passwords, jks::Wanted::Certificates)?.trusted,
     };
     if found.is_empty() {
         return Err(KeystoreError::NoCertificate);

@@ -5,7 +5,7 @@ use pkcs8::der::{Decode, SecretDocument};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::{Contents, Identity, KeystoreError, Passwords};
+use super::{Contents, Identity, KeystoreError, Passwords, pkcs12};
 
 /// How every part begins.
 pub(super) const BEGIN: &[u8] = b"-----BEGIN ";
@@ -14,25 +14,41 @@ pub(super) const BEGIN: &[u8] = b"-----BEGIN ";
 const ENCRYPTED: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----";
 const ENCRYPTED_END: &str = "-----END ENCRYPTED PRIVATE KEY-----";
 
+/// The header of OpenSSL's traditional encryption, which Kafka does not read either.
+const TRADITIONAL: &[u8] = b"Proc-Type: 4,ENCRYPTED";
+
+/// The PEM text in a setting, with the line breaks restored that continuation lines of a properties file remove.
+#[must_use]
+pub fn inline_pem(text: &str) -> String {
+    let line = |part: &str| {
+        if part.starts_with("BEGIN ") || part.starts_with("END ") {
+            format!("-----{part}-----\n")
+        } else {
+            format!("{}\n", part.trim())
+        }
+    };
+    text.split("-----").map(line).collect()
+}
+
 pub(super) fn open(bytes: &[u8], passwords: Passwords<'_>) -> Result<Contents, KeystoreError> {
+    if bytes
+        .windows(TRADITIONAL.len())
+        .any(|text| text == TRADITIONAL)
+    {
+        return Err(KeystoreError::Encryption);
+    }
     let chain = certificates(bytes)?;
     let key = match encrypted(bytes)? {
         Some(key) => decrypt(&key, passwords.key.or(passwords.store))?,
         None => match PrivateKeyDer::from_pem_slice(bytes) {
             Ok(key) => key,
-            Err(rustls::pki_types::pem::Error::NoItemsFound) => {
-                let others = chain;
-                return Ok(Contents {
-                    others,
-                    ..Contents::default()
-                });
-            }
+            Err(rustls::pki_types::pem::Error::NoItemsFound) => return Err(KeystoreError::NoKey),
             Err(_quotes_input) => return Err(malformed(bytes)),
         },
     };
     Ok(Contents {
         identities: vec![Identity { chain, key }],
-        others: Vec::new(),
+        trusted: Vec::new(),
     })
 }
 
@@ -71,8 +87,10 @@ fn encrypted(bytes: &[u8]) -> Result<Option<Vec<u8>>, KeystoreError> {
 /// Opens a key in the form of PKCS8.
 fn decrypt(der: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, KeystoreError> {
     let password = password.ok_or(KeystoreError::NoPassword)?;
-    let info = EncryptedPrivateKeyInfoRef::from_der(der);
-    let info = info.map_err(|error| KeystoreError::Damaged(error.to_string()))?;
+    let info = EncryptedPrivateKeyInfoRef::from_der(der).ok();
+    let Some(info) = info.filter(|info| info.encryption_algorithm.pbes2().is_some()) else {
+        return pkcs12::decrypt_key(der, password);
+    };
     let plain: SecretDocument = info
         .decrypt(password)
         .map_err(|_wrong| KeystoreError::KeyPassword)?;

@@ -1,17 +1,25 @@
 //! PKCS12, as `keytool` and `openssl` write it.
 
+use p12_keystore::error::Error;
 use p12_keystore::{CertificateBag, Pkcs12Archive};
-use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
+use pkcs8::der::asn1::ObjectIdentifier;
+use pkcs8::der::{Encode, Tag};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use super::{Contents, Identity, KeystoreError, Passwords};
+use crate::der::{element, explicit};
+
+const DATA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.7.1");
+const SHROUDED_KEY_BAG: ObjectIdentifier =
+    ObjectIdentifier::new_unwrap("1.2.840.113549.1.12.10.1.2");
 
 pub(super) fn open(bytes: &[u8], passwords: Passwords<'_>) -> Result<Contents, KeystoreError> {
     let password = passwords.store.unwrap_or_default();
     let store = Pkcs12Archive::from_pkcs12(bytes, password).map_err(|error| {
-        if let p12_keystore::error::Error::DerError(error) = error {
+        if let Error::DerError(error) = error {
             KeystoreError::Damaged(error.to_string())
         } else {
-            KeystoreError::Password
+            unsupported_or(&error, KeystoreError::Password)
         }
     })?;
     let identities = store.keys.iter().map(|key| {
@@ -26,11 +34,55 @@ pub(super) fn open(bytes: &[u8], passwords: Passwords<'_>) -> Result<Contents, K
         }
     });
     let identities = identities.collect();
-    let others = store.certs.iter().filter(|of| of.local_key_id.is_none());
+    let trusted = store.certs.iter().map(certificate).collect();
     Ok(Contents {
         identities,
-        others: others.map(certificate).collect(),
+        trusted,
     })
+}
+
+fn unsupported_or(error: &Error, otherwise: KeystoreError) -> KeystoreError {
+    let is_unsupported = matches!(
+        error,
+        Error::UnsupportedEncryptionScheme
+            | Error::UnsupportedMacAlgorithm
+            | Error::InvalidParameters
+    );
+    if is_unsupported {
+        KeystoreError::Encryption
+    } else {
+        otherwise
+    }
+}
+
+/// Decrypts a PKCS8 key under one of the ciphers of PKCS12, such as PBE-SHA1-3DES. The library offers them only inside a store.
+pub(super) fn decrypt_key(
+    encrypted: &[u8],
+    password: &str,
+) -> Result<PrivateKeyDer<'static>, KeystoreError> {
+    let store = store_of(encrypted).map_err(|error| KeystoreError::Damaged(error.to_string()))?;
+    let store = Pkcs12Archive::from_pkcs12(&store, password)
+        .map_err(|error| unsupported_or(&error, KeystoreError::KeyPassword))?;
+    let bag = store.keys.first().ok_or(KeystoreError::NoKey)?;
+    Ok(PrivatePkcs8KeyDer::from(bag.key.as_der().to_vec()).into())
+}
+
+/// A store without a MAC whose only entry is this key (RFC 7292, section 4).
+fn store_of(encrypted: &[u8]) -> pkcs8::der::Result<Vec<u8>> {
+    let typed = |kind: ObjectIdentifier, value: Vec<u8>| {
+        element(
+            Tag::Sequence,
+            &[kind.to_der()?, element(explicit(0), &[value])?],
+        )
+    };
+    let data = |entry: Vec<u8>| {
+        typed(
+            DATA,
+            element(Tag::OctetString, &[element(Tag::Sequence, &[entry])?])?,
+        )
+    };
+    let safe = data(typed(SHROUDED_KEY_BAG, encrypted.to_vec())?)?;
+    element(Tag::Sequence, &[3_u8.to_der()?, data(safe)?])
 }
 
 /// A certificate, and who signed it, as far as the store has them. A root is left out: clients have it, or do not trust it.

@@ -1,19 +1,24 @@
-//! What a listener with TLS is made of.
+//! TLS configurations for listeners and clients.
+//!
+//! `verifier` checks the certificates of the other side, `leaf` adapts legacy certificates for it, and `explain` words its errors.
+
+mod explain;
+mod leaf;
+mod verifier;
 
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::pki_types::CertificateDer;
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, RootCertStore,
-    ServerConfig, SignatureScheme, SupportedProtocolVersion,
-};
+use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 
+pub use self::explain::{explain, explain_io};
+use self::leaf::Leaf;
+use self::verifier::{ClientVerifier, ServerVerifier, Truststore};
 use crate::keystore::Identity;
 
 /// Whether clients show a certificate: `ssl.client.auth`.
@@ -35,6 +40,8 @@ pub struct Demands {
     pub certificates: ClientCertificates,
     /// Whose certificates count, and whom they vouch for.
     pub trusted: Vec<CertificateDer<'static>>,
+    /// Whether a certificate for `serverAuth` alone is enough, as that of a node that connects to another.
+    pub accepts_server_certificates: bool,
     /// `ssl.enabled.protocols`; all if there is none.
     pub protocols: Vec<String>,
     /// `ssl.cipher.suites` under their official names; all if there is none.
@@ -47,6 +54,12 @@ pub enum TlsError {
     /// A key that the library does not take.
     #[error("{0}: supported keys are RSA with 2048 to 4096 bits, P-256, P-384 and Ed25519")]
     Key(String),
+    /// The certificate is for another key.
+    #[error("the private key does not match the first certificate of the chain")]
+    KeyMismatch,
+    /// The own certificate cannot be used.
+    #[error("{0}")]
+    Certificate(String),
     /// Nothing that was asked for is there.
     #[error("none of {0} is supported; choose from {1}")]
     Nothing(String, String),
@@ -84,13 +97,16 @@ pub fn server(identity: Identity, demands: Demands) -> Result<Arc<ServerConfig>,
     }
     let provider = Arc::new(provider);
     let versions = versions(&demands.protocols)?;
-    let verifier = verifier(&provider, demands.certificates, demands.trusted)?;
+    let identity = certified(identity, &provider)?;
+    let ciphers = demands.ciphers.join(", ");
+    let verifier = verifier(&provider, demands)?;
     let config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions)
-        .map_err(|error| TlsError::Key(error.to_string()))?
+        .map_err(|_no_suite| {
+            TlsError::Nothing(ciphers, "the suites of the enabled protocols".to_owned())
+        })?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(identity.chain, identity.key)
-        .map_err(|error| TlsError::Key(error.to_string()))?;
+        .with_cert_resolver(identity);
     Ok(Arc::new(config))
 }
 
@@ -121,85 +137,45 @@ fn versions(wanted: &[String]) -> Result<Vec<&'static SupportedProtocolVersion>,
     Ok(found)
 }
 
+/// Loads the key, and checks that the first certificate belongs to it.
+fn certified(
+    identity: Identity,
+    provider: &CryptoProvider,
+) -> Result<Arc<SingleCertAndKey>, TlsError> {
+    let Identity { chain, key } = identity;
+    let key = provider.key_provider.load_private_key(key);
+    let key = key.map_err(|error| TlsError::Key(error.to_string()))?;
+    let leaf = chain.first().map(|own| Leaf::new(own).into_certificate());
+    let matched = CertifiedKey::new(leaf.into_iter().collect(), Arc::clone(&key)).keys_match();
+    match matched {
+        Ok(()) => Ok(Arc::new(CertifiedKey::new(chain, key).into())),
+        Err(rustls::Error::InconsistentKeys(_)) => Err(TlsError::KeyMismatch),
+        Err(error) => Err(TlsError::Certificate(explain(&error))),
+    }
+}
+
 fn verifier(
-    provider: &Arc<CryptoProvider>,
-    wanted: ClientCertificates,
-    trusted: Vec<CertificateDer<'static>>,
+    provider: &CryptoProvider,
+    demands: Demands,
 ) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
-    if wanted == ClientCertificates::None {
+    if demands.certificates == ClientCertificates::None {
         return Ok(WebPkiClientVerifier::no_client_auth());
     }
-    if trusted.is_empty() {
+    if demands.trusted.is_empty() {
         return Err(TlsError::NoTruststore);
     }
     let mut roots = RootCertStore::empty();
-    for one in &trusted {
+    for one in &demands.trusted {
         roots
             .add(one.clone())
-            .map_err(|error| TlsError::Trusted(error.to_string()))?;
+            .map_err(|error| TlsError::Trusted(explain(&error)))?;
     }
-    let builder =
-        WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider));
-    let builder = match wanted {
-        ClientCertificates::Requested => builder.allow_unauthenticated(),
-        ClientCertificates::None | ClientCertificates::Required => builder,
-    };
-    let by_chain = builder
-        .build()
-        .map_err(|error| TlsError::Trusted(error.to_string()))?;
-    Ok(Arc::new(Verifier { trusted, by_chain }))
-}
-
-/// Takes who is in the truststore himself, as Java does: a certificate that signed itself vouches for nobody else.
-#[derive(Debug)]
-struct Verifier {
-    trusted: Vec<CertificateDer<'static>>,
-    by_chain: Arc<dyn ClientCertVerifier>,
-}
-
-impl ClientCertVerifier for Verifier {
-    fn client_auth_mandatory(&self) -> bool {
-        self.by_chain.client_auth_mandatory()
-    }
-
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.by_chain.root_hint_subjects()
-    }
-
-    fn verify_client_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, rustls::Error> {
-        if self.trusted.iter().any(|one| one == end_entity) {
-            return Ok(ClientCertVerified::assertion());
-        }
-        self.by_chain
-            .verify_client_cert(end_entity, intermediates, now)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.by_chain.verify_tls12_signature(message, cert, dss)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.by_chain.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.by_chain.supported_verify_schemes()
-    }
+    Ok(Arc::new(ClientVerifier {
+        hints: roots.subjects(),
+        truststore: Truststore::new(demands.trusted, roots, provider),
+        is_mandatory: demands.certificates == ClientCertificates::Required,
+        accepts_server_certificates: demands.accepts_server_certificates,
+    }))
 }
 
 /// How a client knows a server.
@@ -225,21 +201,21 @@ pub fn client(
         // A machine's store may have some that are of no use; one is enough.
         let _unusable = roots.add(one.clone());
     }
-    let by_chain =
-        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
-    let by_chain = by_chain
-        .build()
-        .map_err(|error| TlsError::Trusted(error.to_string()))?;
-    let verifier = Arc::new(ServerVerifier { proof, by_chain });
+    if roots.is_empty() {
+        return Err(TlsError::Trusted("none of them can be parsed".to_owned()));
+    }
+    let verifier = Arc::new(ServerVerifier {
+        truststore: Truststore::new(proof.trusted, roots, &provider),
+        by_name: proof.by_name,
+    });
+    let identity = identity.map(|own| certified(own, &provider)).transpose()?;
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13, &TLS12])
         .map_err(|error| TlsError::Key(error.to_string()))?
         .dangerous()
         .with_custom_certificate_verifier(verifier);
     let config = match identity {
-        Some(Identity { chain, key }) => builder
-            .with_client_auth_cert(chain, key)
-            .map_err(|error| TlsError::Key(error.to_string()))?,
+        Some(identity) => builder.with_client_cert_resolver(identity),
         None => builder.with_no_client_auth(),
     };
     Ok(Arc::new(config))
@@ -256,64 +232,4 @@ pub fn trusting_nothing() -> ClientConfig {
         .expect("ring supports TLS 1.3")
         .with_root_certificates(RootCertStore::empty())
         .with_no_client_auth()
-}
-
-/// Takes a server that is in the truststore itself, as Java does, and any name if nobody cares.
-#[derive(Debug)]
-struct ServerVerifier {
-    proof: ServerProof,
-    by_chain: Arc<WebPkiServerVerifier>,
-}
-
-impl ServerCertVerifier for ServerVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let known = if self.proof.trusted.iter().any(|one| one == end_entity) {
-            let parsed = ParsedCertificate::try_from(end_entity)?;
-            verify_server_name(&parsed, server_name).map(|()| ServerCertVerified::assertion())
-        } else {
-            // The name is looked at last.
-            self.by_chain.verify_server_cert(
-                end_entity,
-                intermediates,
-                server_name,
-                ocsp_response,
-                now,
-            )
-        };
-        match known {
-            Err(rustls::Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if !self.proof.by_name => Ok(ServerCertVerified::assertion()),
-            known => known,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.by_chain.verify_tls12_signature(message, cert, dss)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.by_chain.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.by_chain.supported_verify_schemes()
-    }
 }
