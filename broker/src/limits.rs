@@ -219,6 +219,9 @@ pub(crate) const PEER_REDIAL_MIN: Duration = Duration::from_millis(20);
 /// See [`PEER_REDIAL_MIN`].
 pub(crate) const PEER_REDIAL_MAX: Duration = Duration::from_secs(1);
 
+/// Largest SASL message between nodes: a user name and a password, or a SCRAM proof.
+pub(crate) const PEER_SASL_BYTES_MAX: usize = 8 << 10;
+
 /// Connections to the peer port that have not said who they are: a cluster of as many nodes may start at once.
 pub(crate) const PEER_STRANGERS_MAX: usize = 256;
 

@@ -24,6 +24,7 @@ use self::services::Services;
 use crate::clock::Clock;
 use crate::cluster::boot::boot;
 use crate::cluster::first_topics::create_first_topics;
+use crate::cluster::initial_users;
 use crate::cluster::principals::authorize_peers;
 use crate::config::BrokerConfig;
 use crate::environment::Environment;
@@ -153,6 +154,7 @@ async fn serve(
     let Environment {
         config, lifecycle, ..
     } = &services.env;
+    initial_users::offer_to_peers(&services.cluster, &data.path)?;
     authorize_peers(&services.cluster, &data.path)?;
     if let Some(listener) = config.peer_listener() {
         listeners::open_to_peers(config, &services.peers, listener)?;

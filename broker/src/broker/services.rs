@@ -115,7 +115,7 @@ impl Services {
         let config = Rc::clone(&self.env.config);
         key_sets::keep(config.guards());
         spawn_local(async move {
-            watch_certificates(config.guards(), config.between_nodes().map(Rc::as_ref)).await;
+            watch_certificates(config.guards(), config.node_guard().certificates.as_deref()).await;
         });
     }
 
@@ -190,12 +190,15 @@ fn peers(config: &BrokerConfig, data: &DataDir) -> Result<Peers, RandomError> {
         incarnation: Uuid::from_random(random_bytes()?),
         directory: data.id,
     };
+    let guard = config.node_guard();
+    let transport = guard
+        .certificates
+        .as_ref()
+        .map_or_else(Transport::plain, protected);
     Ok(Peers::new(
         identity,
         config.socket_request_max_bytes() + PEER_HEAD_BYTES_MAX,
-        config
-            .between_nodes()
-            .map_or_else(Transport::plain, protected),
+        transport.with_sasl(guard.sasl.clone()),
     ))
 }
 

@@ -18,6 +18,7 @@ use super::clocks::keep_comparing;
 use super::commands::CommandError;
 use super::enter::{answer_others, enter, meet_seeds};
 use super::follow::keep_following;
+use super::initial_users;
 use super::missed::keep_telling;
 use super::moves::keep_moving;
 use super::preferred::keep_preferred;
@@ -39,6 +40,9 @@ pub(crate) enum BootError {
     /// The directory cannot be marked as the cluster's.
     #[error(transparent)]
     Data(#[from] DataDirError),
+    /// The users of `--add-scram` cannot be read.
+    #[error(transparent)]
+    Users(#[from] initial_users::Unreadable),
     /// The first records cannot be written.
     #[error(transparent)]
     Command(#[from] CommandError),
@@ -98,7 +102,7 @@ pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), Bo
             == 1
     {
         cluster.await_led(&[METADATA_PARTITION]).await;
-        found(cluster, data.cluster_id.clone()).await?;
+        found(cluster, data).await?;
     }
     let directory = (data.id, is_first);
     register(cluster, cluster.config.listeners(), directory).await?;
@@ -115,8 +119,9 @@ pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), Bo
 }
 
 /// Writes the first records of a cluster, if there are none.
-async fn found(cluster: &Rc<Cluster>, cluster_id: Option<String>) -> Result<(), BootError> {
-    let cluster_id = match cluster_id {
+async fn found(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), BootError> {
+    let users = initial_users::records(&data.path)?;
+    let cluster_id = match data.cluster_id.clone() {
         Some(given) => given,
         None => Uuid::from_random(random_bytes()?).to_string(),
     };
@@ -129,7 +134,13 @@ async fn found(cluster: &Rc<Cluster>, cluster_id: Option<String>) -> Result<(), 
         features,
     };
     cluster
-        .command(|controller| controller.bootstrap(&bootstrap))
+        .command(|controller| {
+            let mut outcome = controller.bootstrap(&bootstrap);
+            if !outcome.records.is_empty() {
+                outcome.records.extend(users);
+            }
+            outcome
+        })
         .await?;
     Ok(())
 }

@@ -9,6 +9,7 @@ mod enter;
 pub(crate) mod first_topics;
 mod follow;
 mod hooks;
+pub(crate) mod initial_users;
 mod leader_append;
 mod leaders;
 mod missed;

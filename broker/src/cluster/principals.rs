@@ -1,5 +1,5 @@
 //! Authorization of other nodes. A new one needs ClusterAction or is a super user. A member stays without that right as long as
-//! it keeps its principal, which each node learns from the certificate at the member's address and stores.
+//! it keeps its principal, which each node learns from the process at the member's address and stores.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,9 +42,9 @@ struct Principals {
     warned: BTreeSet<BrokerId>,
 }
 
-/// Authorizes peers, if there are an authorizer and TLS between nodes.
+/// Authorizes peers, if there are an authorizer and TLS or SASL between nodes.
 pub(crate) fn authorize_peers(cluster: &Rc<Cluster>, data: &Path) -> Result<(), Unreadable> {
-    if cluster.config.access().is_none() || cluster.config.between_nodes().is_none() {
+    if cluster.config.access().is_none() || !cluster.config.node_guard().authenticates() {
         return Ok(());
     }
     let path = data.join(FILE);

@@ -81,6 +81,7 @@ const EFFECTIVE: &[&str] = &[
     "request.timeout.ms",
     "sasl.enabled.mechanisms",
     "sasl.jaas.config",
+    "sasl.mechanism.controller.protocol",
     "sasl.oauthbearer.allow.unverified.audience",
     "sasl.oauthbearer.allow.unverified.issuer",
     "sasl.oauthbearer.clock.skew.seconds",

@@ -13,6 +13,7 @@ mod join;
 mod listeners;
 mod login_file;
 mod near_replicas;
+mod node_guard;
 mod providers;
 mod reachable;
 mod report;
@@ -26,12 +27,12 @@ mod volumes;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 use std::time::Duration;
 
 use classes::UnsupportedClasses;
 pub(crate) use error::ConfigError;
 pub(crate) use listeners::Listener;
+use node_guard::Unprotected;
 use reachable::Surroundings;
 pub(crate) use report::ConfigReport;
 pub(crate) use streams::StreamsSettings;
@@ -48,7 +49,7 @@ use thalweg_metadata::start::{
 };
 use thalweg_model::BrokerId;
 
-use crate::security::{Access, Certificates, Guard, between_nodes, guards};
+use crate::security::{Access, Guard, NodeGuard, guards};
 
 /// The variable of our images: where metrics are fetched if the settings do not say. Nobody outside of a container reaches
 /// its own loopback address.
@@ -68,8 +69,7 @@ pub(crate) struct BrokerConfig {
     quorum: QuorumSettings,
     /// Where other nodes come in.
     peer_listener: Option<Listener>,
-    /// With what nodes know each other, if they do.
-    between_nodes: Option<Rc<Certificates>>,
+    node_guard: NodeGuard,
     metrics: Option<MetricsListener>,
     fluvio: Option<FluvioListeners>,
     data: PathBuf,
@@ -190,21 +190,15 @@ impl BrokerConfig {
             problems.extend(found);
             QuorumSettings::default()
         });
-        let protected = quorum.listener.as_ref().filter(|of| of.protocol.has_tls);
-        let made = protected.map(|listener| between_nodes(&settings, &listener.bound.name));
-        let between_nodes = match made.transpose() {
-            Ok(between_nodes) => between_nodes,
-            Err(problem) => {
-                let id = settings.sound_integer("node.id");
-                let id = id.and_then(|id| i32::try_from(id).ok());
-                if id.is_none_or(|id| quorum.has_others(BrokerId(id))) {
-                    problems.push(problem);
-                }
-                // Whoever is alone needs no such door, and it must not be open without what was asked for.
-                quorum.listener = None;
-                None
+        let mut closed = None;
+        let node_guard = node_guard::of(&settings, &quorum, login_file).unwrap_or_else(|why| {
+            match why {
+                Unprotected::Fatal(problem) => problems.push(problem),
+                Unprotected::Closed(problem) => closed = Some(problem),
             }
-        };
+            quorum = QuorumSettings::default();
+            NodeGuard::default()
+        });
         let first_topics = first_topics(&settings).unwrap_or_else(|problem| {
             problems.push(problem);
             Vec::new()
@@ -224,12 +218,15 @@ impl BrokerConfig {
         let peer_listener =
             peer_listener.map(|found| listeners::complete(&settings, surroundings, found));
         let mut report = ConfigReport::of(&mut settings, &listeners);
+        report.notices.extend(closed.map(|problem| {
+            format!("the controller listener stays closed, so no node can join: {problem}")
+        }));
         if access.as_ref().is_some_and(Access::has_no_super_user) {
             let notice = "an authorizer is configured without super.users, so no principal can create the first ACL";
             report.notices.push(notice.to_owned());
         }
-        if access.is_some() && peer_listener.is_some() && between_nodes.is_none() {
-            let notice = "the controller listener has no TLS, so ACLs do not protect it: any process that reaches it can join the cluster";
+        if access.is_some() && peer_listener.is_some() && !node_guard.authenticates() {
+            let notice = "the controller listener has no TLS or SASL, so ACLs do not protect it: any process that reaches it can join the cluster";
             report.notices.push(notice.to_owned());
         }
         let data = directories.first().map_or_else(default_data, PathBuf::from);
@@ -244,7 +241,7 @@ impl BrokerConfig {
             surroundings,
             quorum,
             peer_listener,
-            between_nodes: between_nodes.map(Rc::new),
+            node_guard,
             metrics,
             fluvio,
             data,
@@ -278,9 +275,9 @@ impl BrokerConfig {
         self.guards.get(listener)
     }
 
-    /// With what nodes know each other, if they do.
-    pub(crate) fn between_nodes(&self) -> Option<&Rc<Certificates>> {
-        self.between_nodes.as_ref()
+    /// How nodes authenticate each other.
+    pub(crate) fn node_guard(&self) -> &NodeGuard {
+        &self.node_guard
     }
 
     /// How access is controlled, if it is.

@@ -434,7 +434,7 @@ fn what_would_cost_safety_is_not_ignored() {
             "listeners=PLAINTEXT://:9092,C://:9093\ncontroller.listener.names=C\n\
              listener.security.protocol.map=C:SASL_SSL,PLAINTEXT:PLAINTEXT\n\
              controller.quorum.voters=1@a:1,2@b:1",
-            "SASL between nodes is not supported",
+            "SASL mechanism GSSAPI is not supported between nodes",
         ),
         (
             "listeners=PLAINTEXT://:9092,C://:9093\ncontroller.listener.names=C\n\

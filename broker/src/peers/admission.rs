@@ -82,7 +82,7 @@ impl Peers {
             .replace([own].into_iter().chain(seeds).collect());
     }
 
-    /// Authorizes every TLS connection from now on.
+    /// Authorizes every authenticated connection from now on.
     pub(crate) fn authorize_with(
         &self,
         decide: impl Fn(BrokerId, &Remote, Claim) -> Result<(), String> + 'static,

@@ -59,6 +59,11 @@ pub(super) async fn hear(
 async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Vec<u8>, HelloError> {
     let mut magic = [0; MAGIC.len()];
     stream.read_exact(&mut magic).await?;
+    if magic == *super::sasl::MAGIC {
+        return Err(HelloError::refused(
+            "the peer uses SASL, and this node's controller listener does not",
+        ));
+    }
     if magic != *MAGIC {
         return Err(peer::HelloError::NoNode.into());
     }

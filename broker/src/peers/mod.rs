@@ -31,6 +31,7 @@ mod link;
 mod location;
 mod outbox;
 mod protected;
+mod sasl;
 mod stream;
 mod talk;
 #[cfg(test)]

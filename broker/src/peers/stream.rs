@@ -16,7 +16,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::sasl;
 use crate::limits::{PEER_DIAL_TIME_MAX, PEER_UNHEARD_TIME_MAX};
+use crate::security::NodeSasl;
 
 /// A stream in both directions.
 pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Unpin {}
@@ -44,7 +46,7 @@ pub(crate) struct Remote {
     pub(crate) address: IpAddr,
 }
 
-/// A stream that is ready. Without TLS the other side is unknown.
+/// A stream that is ready. Without TLS or SASL the other side is unknown.
 type Connection = (Box<dyn ByteStream>, Option<Remote>);
 
 /// What is put around connections.
@@ -52,7 +54,10 @@ type Make = Rc<dyn Fn(Side, &str, Box<dyn ByteStream>) -> Making>;
 
 /// Makes streams of connections.
 #[derive(Clone)]
-pub(crate) struct Transport(Make);
+pub(crate) struct Transport {
+    make: Make,
+    sasl: Option<Rc<NodeSasl>>,
+}
 
 impl fmt::Debug for Transport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -68,12 +73,36 @@ impl Transport {
 
     /// Connections with something around them.
     pub(crate) fn new(make: impl Fn(Side, &str, Box<dyn ByteStream>) -> Making + 'static) -> Self {
-        Self(Rc::new(make))
+        Self {
+            make: Rc::new(make),
+            sasl: None,
+        }
     }
 
-    async fn open(&self, side: Side, name: &str, stream: TcpStream) -> io::Result<Connection> {
-        let address = stream.peer_addr()?.ip().to_canonical();
-        let (stream, principal) = (self.0)(side, name, Box::new(prepare(stream)?)).await?;
+    /// Authenticates each connection with SASL, whose principal replaces that of a certificate.
+    pub(crate) fn with_sasl(self, sasl: Option<Rc<NodeSasl>>) -> Self {
+        Self { sasl, ..self }
+    }
+
+    async fn open(
+        &self,
+        side: Side,
+        name: &str,
+        connecting: impl Future<Output = io::Result<TcpStream>>,
+    ) -> io::Result<Connection> {
+        let made = timeout(PEER_DIAL_TIME_MAX, async {
+            let stream = connecting.await?;
+            let address = stream.peer_addr()?.ip().to_canonical();
+            let made = (self.make)(side, name, Box::new(prepare(stream)?)).await?;
+            Ok::<_, io::Error>((address, made))
+        });
+        let made = made
+            .await
+            .map_err(|_late| io::Error::from(io::ErrorKind::TimedOut))?;
+        let (address, (mut stream, mut principal)) = made?;
+        if let Some(settings) = &self.sasl {
+            principal = Some(sasl::authenticate(settings, side, &mut stream).await?);
+        }
         Ok((
             stream,
             principal.map(|principal| Remote { principal, address }),
@@ -82,19 +111,13 @@ impl Transport {
 
     /// Dials `host:port`.
     pub(super) async fn dial(&self, address: &str) -> io::Result<Connection> {
-        let dialled = async {
-            let stream = TcpStream::connect(address).await?;
-            self.open(Side::Dials, address, stream).await
-        };
-        let dialled = timeout(PEER_DIAL_TIME_MAX, dialled).await;
-        dialled.map_err(|_late| io::Error::from(io::ErrorKind::TimedOut))?
+        self.open(Side::Dials, address, TcpStream::connect(address))
+            .await
     }
 
     /// Takes a connection that came from an address.
     pub(super) async fn accept(&self, stream: TcpStream, address: &str) -> io::Result<Connection> {
-        let accepted = self.open(Side::Accepts, address, stream);
-        let accepted = timeout(PEER_DIAL_TIME_MAX, accepted).await;
-        accepted.map_err(|_late| io::Error::from(io::ErrorKind::TimedOut))?
+        self.open(Side::Accepts, address, ready(Ok(stream))).await
     }
 }
 

@@ -66,12 +66,14 @@ impl Certificates {
         Self::made(own, Recipe::of(own, has_login)?, false)
     }
 
-    /// Those of the listener for other nodes, which show theirs, too, and are gone to with the same.
-    pub(super) fn of_nodes(own: &Own<'_>) -> Result<Self, Problem> {
-        let mut recipe = Recipe::of(own, false)?;
+    /// Those of the controller listener, which this node also presents to others. Without SASL, the certificate authenticates a peer.
+    pub(super) fn of_nodes(own: &Own<'_>, has_login: bool) -> Result<Self, Problem> {
+        let mut recipe = Recipe::of(own, has_login)?;
         // Kafka needs `clientAuth` in a node's certificate only where client authentication is required.
         recipe.accepts_server_certificates = recipe.clients != ClientCertificates::Required;
-        recipe.clients = ClientCertificates::Required;
+        if !has_login {
+            recipe.clients = ClientCertificates::Required;
+        }
         Self::made(own, recipe, true)
     }
 
@@ -225,8 +227,15 @@ impl Recipe {
 
     /// With what this node goes to others.
     fn make_going(&self) -> Result<Arc<ClientConfig>, Failure> {
+        let trusted = match self.truststore {
+            Some(_) => self.trusted()?,
+            None => keystore::of_this_machine().ok_or_else(|| {
+                let why = "it is not set, and the system has no CA certificates";
+                (self.truststore_setting(), why.to_owned())
+            })?,
+        };
         let proof = ServerProof {
-            trusted: self.trusted()?,
+            trusted,
             by_name: self.by_name,
         };
         let going = tls::client(proof, Some(self.identity()?));

@@ -16,7 +16,7 @@ use super::own::Own;
 use super::tokens::Tokens;
 
 /// What Java calls the login of each mechanism.
-const PLAIN_MODULE: &str = "PlainLoginModule";
+pub(super) const PLAIN_MODULE: &str = "PlainLoginModule";
 
 const TOKEN_MODULE: &str = "OAuthBearerLoginModule";
 
@@ -78,10 +78,7 @@ impl Rules {
                     &remedy,
                 ));
             };
-            let users = module.options.into_iter().filter_map(|(key, password)| {
-                Some((key.strip_prefix("user_")?.to_owned(), password))
-            });
-            plain.extend(users);
+            plain = plain_users(module);
         }
         let tokens = if has(Mechanism::OauthBearer) {
             let module = module(own, file, (Mechanism::OauthBearer, TOKEN_MODULE))?;
@@ -102,8 +99,16 @@ impl Rules {
     }
 }
 
+/// The names and passwords in the `user_NAME` options.
+pub(super) fn plain_users(module: Module) -> BTreeMap<String, String> {
+    let options = module.options.into_iter();
+    options
+        .filter_map(|(key, password)| Some((key.strip_prefix("user_")?.to_owned(), password)))
+        .collect()
+}
+
 /// What Java's login service would be told for a mechanism: in the listener's own setting, or in the file.
-fn module(
+pub(super) fn module(
     own: &Own<'_>,
     file: Option<&str>,
     (mechanism, name): (Mechanism, &str),

@@ -5,8 +5,10 @@ mod access;
 mod certificates;
 pub(crate) mod key_sets;
 pub(crate) mod login;
+mod nodes;
 mod own;
 mod quotas;
+pub(crate) mod scram;
 mod tokens;
 
 use std::collections::BTreeMap;
@@ -15,6 +17,7 @@ use std::rc::Rc;
 pub(crate) use access::Access;
 pub(crate) use certificates::Certificates;
 pub(crate) use login::{ANONYMOUS, Login, Rules};
+pub(crate) use nodes::NodeSasl;
 use own::Own;
 pub(crate) use quotas::{Flow, Quotas};
 use thalweg_metadata::start::{Problem, Protocol, Settings};
@@ -70,12 +73,38 @@ pub(crate) fn guards<'a>(
     }
 }
 
-/// The certificates between nodes, which come in at this listener.
-///
-/// # Errors
-/// They cannot be had.
-pub(crate) fn between_nodes(settings: &Settings, listener: &str) -> Result<Certificates, Problem> {
-    Certificates::of_nodes(&Own::new(settings, listener))
+/// How nodes authenticate each other on the controller listener.
+#[derive(Debug, Default)]
+pub(crate) struct NodeGuard {
+    pub(crate) certificates: Option<Rc<Certificates>>,
+    pub(crate) sasl: Option<Rc<NodeSasl>>,
+}
+
+impl NodeGuard {
+    /// `jaas` is the text of the JAAS file.
+    ///
+    /// # Errors
+    /// The listener's settings are incomplete or invalid.
+    pub(crate) fn of(
+        settings: &Settings,
+        (listener, protocol): (&str, Protocol),
+        jaas: Option<&str>,
+    ) -> Result<Self, Problem> {
+        let own = Own::new(settings, listener);
+        let sasl = protocol.has_login.then(|| NodeSasl::of(&own, jaas));
+        let certificates = protocol
+            .has_tls
+            .then(|| Certificates::of_nodes(&own, protocol.has_login));
+        Ok(Self {
+            sasl: sasl.transpose()?.map(Rc::new),
+            certificates: certificates.transpose()?.map(Rc::new),
+        })
+    }
+
+    /// Whether peers have principals.
+    pub(crate) fn authenticates(&self) -> bool {
+        self.certificates.is_some() || self.sasl.is_some()
+    }
 }
 
 /// Has listeners take new certificates when their files change.

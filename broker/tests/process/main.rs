@@ -35,6 +35,7 @@ mod member;
 mod memory;
 mod metrics;
 mod moves;
+mod node_sasl;
 mod old_data;
 mod pipelined;
 mod quotas;

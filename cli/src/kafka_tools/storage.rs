@@ -1,8 +1,11 @@
-//! `kafka-storage`: directories are made ready by a start; what is said here is the id of the cluster.
+//! `kafka-storage`: a start prepares the directories, so `format` stores only the cluster id and the first SCRAM users.
 
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use tempfile::NamedTempFile;
+use thalweg_credentials::sasl::initial_users::{self, InitialUser};
 use thalweg_model::Uuid;
 
 use super::options::{Options, flag, value};
@@ -74,9 +77,7 @@ fn format_all(words: &[String]) -> Result<String, String> {
         flag("N"),
     ];
     let options = Options::parse(&known, words)?;
-    if options.first_of(&["add-scram", "S"]).is_some() {
-        return Err("--add-scram is not supported; create SCRAM users with thalweg user set after the broker has started".to_owned());
-    }
+    let users = initial_users(&options)?;
     let cluster = options
         .first_of(&["cluster-id", "t"])
         .and_then(|name| options.get(name));
@@ -96,7 +97,8 @@ fn format_all(words: &[String]) -> Result<String, String> {
             text.push_str("All of the log directories are already formatted.\n");
             continue;
         }
-        write(&dir, &node, cluster).map_err(|cause| format!("{}: {cause}", dir.display()))?;
+        write(&dir, &node, cluster, &users)
+            .map_err(|cause| format!("{}: {cause}", dir.display()))?;
         text.push_str(&format!(
             "Formatting {} for cluster {cluster}.\n",
             dir.display()
@@ -105,9 +107,29 @@ fn format_all(words: &[String]) -> Result<String, String> {
     Ok(text)
 }
 
-/// The identity that a start would give the directory.
-fn write(dir: &Path, node: &str, cluster: &str) -> std::io::Result<()> {
+/// The lines of the users that `--add-scram` names.
+fn initial_users(options: &Options) -> Result<String, String> {
+    let arguments = ["add-scram", "S"].map(|name| options.all(name)).concat();
+    let mut lines = String::new();
+    for (number, argument) in (1..).zip(arguments) {
+        let user = InitialUser::parse(&argument, random()?.as_bytes());
+        let user =
+            user.map_err(|error| format!("--add-scram number {number} is invalid: {error}"))?;
+        lines.push_str(&user.to_line());
+    }
+    Ok(lines)
+}
+
+/// Writes the users, and then the identity that marks the directory as formatted.
+fn write(dir: &Path, node: &str, cluster: &str, users: &str) -> std::io::Result<()> {
     fs::create_dir_all(dir)?;
+    if !users.is_empty() {
+        // Only its owner can read such a file.
+        let mut file = NamedTempFile::new_in(dir)?;
+        file.write_all(users.as_bytes())?;
+        file.as_file().sync_all()?;
+        file.persist(dir.join(initial_users::FILE))?;
+    }
     let id = random().map_err(std::io::Error::other)?;
     let text = format!("version=1\nnode.id={node}\ndirectory.id={id}\ncluster.id={cluster}\n");
     let aside = dir.join("meta.properties.tmp");

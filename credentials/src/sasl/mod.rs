@@ -1,6 +1,7 @@
 //! The exchanges of SASL, on the side of a server. Kafka carries their messages in `SaslAuthenticate`.
 
 mod bearer;
+pub mod initial_users;
 mod plain;
 mod scram;
 

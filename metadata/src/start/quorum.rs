@@ -93,18 +93,6 @@ pub fn quorum_settings(settings: &Settings) -> Result<QuorumSettings, Vec<Proble
     let node = node.and_then(|id| i32::try_from(id).ok()).map(BrokerId);
     let found = QuorumSettings { listener, seeds };
     let has_others = node.is_some_and(|node| found.has_others(node));
-    let has_login = |listener: &ClientListener| listener.protocol.has_login;
-    if found.listener.as_ref().is_some_and(has_login) {
-        if !has_others && problems.is_empty() {
-            // Whoever is alone needs no such door, and it must not be open without what was asked for.
-            return Ok(QuorumSettings::default());
-        }
-        problems.push(settings.problem(
-            "listener.security.protocol.map",
-            "SASL between nodes is not supported; nodes authenticate with mTLS",
-            "use SSL for the controller listener, or PLAINTEXT in a trusted network",
-        ));
-    }
     if found.listener.is_none() && has_others {
         let key = if settings.given("controller.quorum.voters").is_some() {
             "controller.quorum.voters"
@@ -171,20 +159,6 @@ mod tests {
         let only = "controller.quorum.voters=1@somewhere:9093";
         let found_only = found(&format!("{listeners}{only}")).expect("it is this node");
         assert!(!found_only.has_others(BrokerId(1)));
-    }
-
-    #[test]
-    fn a_node_that_is_alone_opens_no_door_without_the_protection_it_was_to_have() {
-        let text = "node.id=1\nlisteners=PLAINTEXT://:9092,C://:9093\ncontroller.listener.names=C\n\
-                    listener.security.protocol.map=PLAINTEXT:PLAINTEXT,C:SASL_SSL\n\
-                    controller.quorum.bootstrap.servers=localhost:9093";
-        assert_eq!(found(text), Ok(QuorumSettings::default()));
-        let found = found(&text.replace("SASL_SSL", "SSL")).expect("nodes have certificates");
-        assert!(
-            found
-                .listener
-                .is_some_and(|listener| listener.protocol.has_tls)
-        );
     }
 
     #[test]

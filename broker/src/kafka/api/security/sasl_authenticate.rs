@@ -5,9 +5,7 @@
 //! passwords, and is the last that the client hears. From version 1 on it is told how long its session lasts (KIP-368).
 //! Not done: GSSAPI.
 
-use std::num::NonZeroU32;
 use std::rc::Rc;
-use std::sync::OnceLock;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use thalweg_credentials::delegation;
@@ -21,11 +19,9 @@ use crate::kafka::answer::{Answer, Call, Client, Reply};
 use crate::kafka::api::Api;
 use crate::random::random_uuid;
 use crate::security::login::{Delegate, Users};
+use crate::security::scram::{USUAL_ITERATIONS, keys_of_nobody, stored_keys};
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::SaslAuthenticate, 0, 2, handle);
-
-/// How often the passwords of users are hashed who do not exist: as often as Kafka's tools do it.
-const USUAL_ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).expect("it is not 0");
 
 fn handle(call: Call) -> Reply {
     let login = &call.peer.login;
@@ -116,24 +112,8 @@ fn take(kafka: &Rc<KafkaApi>, peer: &Client, message: &[u8]) -> Result<Bytes, Sa
 
 impl Users for KafkaApi {
     fn scram(&self, mechanism: Mechanism, name: &str) -> ScramKeys {
-        let image = self.cluster.image();
-        let kept = mechanism
-            .number()
-            .and_then(|number| image.scram(name, number));
-        if let Some(kept) = kept
-            && let Ok(iterations) = u32::try_from(kept.iterations)
-        {
-            return ScramKeys {
-                salt: kept.salt.to_vec(),
-                iterations,
-                stored: kept.stored_key.to_vec(),
-                server: kept.server_key.to_vec(),
-            };
-        }
-        // The same salt each time, as a user would have.
-        static SECRET: OnceLock<String> = OnceLock::new();
-        let secret = SECRET.get_or_init(|| random_uuid().to_string());
-        ScramKeys::of_nobody(mechanism, secret, name, USUAL_ITERATIONS)
+        let stored = stored_keys(&self.cluster.image(), mechanism, name);
+        stored.unwrap_or_else(|| keys_of_nobody(mechanism, name))
     }
 
     fn delegate(&self, mechanism: Mechanism, id: &str) -> Option<(ScramKeys, Delegate)> {

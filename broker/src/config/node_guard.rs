@@ -1,0 +1,56 @@
+//! The authentication settings of the controller listener.
+
+use std::path::Path;
+
+use thalweg_metadata::start::{Problem, QuorumSettings, Settings};
+use thalweg_model::BrokerId;
+
+use super::read_text;
+use crate::security::NodeGuard;
+
+/// Why the controller listener cannot be protected as configured.
+pub(super) enum Unprotected {
+    /// The node has peers, and cannot start.
+    Fatal(Problem),
+    /// The node is alone, and starts without the listener.
+    Closed(Problem),
+}
+
+/// Reads the settings, and the JAAS file if they need it.
+pub(super) fn of(
+    settings: &Settings,
+    quorum: &QuorumSettings,
+    login_file: Option<&Path>,
+) -> Result<NodeGuard, Unprotected> {
+    let Some(listener) = &quorum.listener else {
+        return Ok(NodeGuard::default());
+    };
+    let jaas = login_file
+        .filter(|_| listener.protocol.has_login)
+        .map(read_text)
+        .transpose();
+    let guard = jaas
+        .map_err(|error| {
+            settings.problem(
+                "KAFKA_OPTS",
+                error.to_string(),
+                "correct java.security.auth.login.config",
+            )
+        })
+        .and_then(|jaas| {
+            NodeGuard::of(
+                settings,
+                (&listener.bound.name, listener.protocol),
+                jaas.as_deref(),
+            )
+        });
+    guard.map_err(|problem| {
+        let id = settings.sound_integer("node.id");
+        let id = id.and_then(|id| i32::try_from(id).ok());
+        if id.is_none_or(|id| quorum.has_others(BrokerId(id))) {
+            Unprotected::Fatal(problem)
+        } else {
+            Unprotected::Closed(problem)
+        }
+    })
+}
