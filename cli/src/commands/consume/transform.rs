@@ -8,7 +8,7 @@ use clap::{ArgGroup, Args};
 use thalweg_model::batch::Record;
 use thalweg_smartmodule_host::native::Native;
 use thalweg_smartmodule_host::{
-    Chain, Done, Engine, Item, Module, OnRefusal, Parameters, Session, Step, unpack,
+    Chain, Done, Engine, Fault, Item, Module, OnRefusal, Parameters, Session, Step, unpack,
 };
 
 use crate::client::{Client, TopicPartition};
@@ -75,12 +75,33 @@ impl Transform {
         let items = (0..)
             .zip(records)
             .map(|(index, record)| Item::new(index, record));
-        let done = session.run(items.collect(), OnRefusal::LeaveOut);
+        let done = if self.chain.steps.iter().any(Step::multiplies) {
+            run_singly(session, items)
+        } else {
+            session.run(items.collect(), OnRefusal::LeaveOut)
+        };
         session.release_instances();
         done.map_err(|fault| {
             Failure::new(format!("cannot transform {partition}")).why(fault.to_string())
         })
     }
+}
+
+/// An array-map does not say which input an output belongs to, so it gets one record at a time.
+fn run_singly<'a>(
+    session: &mut Session,
+    items: impl Iterator<Item = Item<'a>>,
+) -> Result<Done<'a>, Fault> {
+    let mut all = Done {
+        items: Vec::new(),
+        refused: Vec::new(),
+    };
+    for item in items {
+        let done = session.run(vec![item], OnRefusal::LeaveOut)?;
+        all.items.extend(done.items);
+        all.refused.extend(done.refused);
+    }
+    Ok(all)
 }
 
 fn compile(name: &str, bytes: &[u8], parameters: Parameters) -> Result<Step, Failure> {
