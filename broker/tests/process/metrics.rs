@@ -233,7 +233,7 @@ fn the_door_refuses_what_it_does_not_offer() {
     let broker = Broker::start_with(dir.path(), &[ANY_PORT]);
     assert!(ask(&broker, "GET / HTTP/1.1\r\n\r\n").starts_with("HTTP/1.1 404 "));
     assert!(ask(&broker, "POST /metrics HTTP/1.1\r\n\r\n").starts_with("HTTP/1.1 405 "));
-    assert_eq!(ask(&broker, &"x".repeat(8 << 10)), "");
+    assert!(ask(&broker, &"x".repeat(8 << 10)).starts_with("HTTP/1.1 431 "));
     Page::of(&broker);
     // Before HTTP/1.1 nobody knows of pieces.
     let old = ask(&broker, "GET /metrics HTTP/1.0\r\n\r\n");
