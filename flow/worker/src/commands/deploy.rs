@@ -33,7 +33,7 @@ pub(super) async fn deploy(
     dry_run: bool,
     reset: bool,
 ) -> Result<()> {
-    let script = Script::read(&file.file)?;
+    let mut script = Script::read(&file.file)?;
     let job = script.plan(file.name.as_deref())?;
     if job.plan.sinks.iter().any(|sink| sink.is_query) {
         return Err(format!(
@@ -45,18 +45,23 @@ pub(super) async fn deploy(
     let name = &job.name;
     let mut registry = connection.registry().await?;
     let deployed: Option<Deployment> = registry.read(JOBS_TOPIC).await?.get(name)?;
+    // Windows and local times must not depend on the machine from which a job is upgraded.
+    if !reset && let Some(deployed) = &deployed {
+        script.zone.clone_from(&deployed.script.zone);
+    }
     let stored = changelog::read_manifest(&registry.client, name).await?;
     let manifest = Manifest::of(&job.plan);
     for (action, state) in manifest.changes(stored.as_ref(), reset) {
         print(format_args!("{action:<8}{state}"))?;
     }
     if !reset {
+        changelog::check_not_lost(&registry.client, name).await?;
         manifest.continue_from(stored.as_ref(), name)?;
     }
     if !reset
         && deployed
             .as_ref()
-            .is_some_and(|deployed| deployed.script == script)
+            .is_some_and(|deployed| deployed.script.text == script.text)
     {
         return print(format_args!("job '{name}' is unchanged"));
     }
@@ -117,8 +122,9 @@ pub(super) async fn delete(
     keep_state: bool,
     is_confirmed: bool,
 ) -> Result<()> {
-    let deployment: Option<Deployment> = registry.read(JOBS_TOPIC).await?.get(name)?;
-    if deployment.is_none()
+    let jobs = registry.read(JOBS_TOPIC).await?;
+    let is_deployed = jobs.keys().any(|key| key == name);
+    if !is_deployed
         && (keep_state
             || registry
                 .client
@@ -139,8 +145,11 @@ pub(super) async fn delete(
             return Err("nothing was deleted".to_owned().into());
         }
     }
-    if let Some(deployment) = deployment {
+    // No worker runs a record that cannot be decoded.
+    if let Ok(Some(deployment)) = jobs.get(name) {
         stop(registry, name, deployment).await?;
+    }
+    if is_deployed {
         registry.remove(name).await?;
     }
     if !keep_state {

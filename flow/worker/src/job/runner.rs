@@ -21,10 +21,12 @@ use crate::state::LocalStore;
 use crate::state::changelog::{self, Changelog};
 use crate::state::manifest::Manifest;
 use crate::state::tables;
-use crate::{Error, Result};
+use crate::{Error, Result, clock};
 
 /// Also gives a successor, which has just fenced this runner, the time to record its claim.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
+/// Each claim adds to the changelog, so the pause doubles up to this while a job cannot open its tables.
+const RESTART_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// Tombstones per transaction when an upgrade drops a state.
 const DROPPED_KEYS_MAX: usize = 50_000;
 /// Expressions are evaluated recursively.
@@ -54,6 +56,22 @@ pub(super) struct Control {
 impl Control {
     pub(super) fn should_stop(&self) -> bool {
         self.stop.load(Relaxed)
+    }
+
+    fn check_stop(&self) -> Result<()> {
+        if self.should_stop() {
+            Err(Error::Stopped)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Ends early at a stop.
+    fn sleep(&self, pause: Duration) {
+        let started = clock::now();
+        while !self.should_stop() && started.elapsed() < pause {
+            thread::park_timeout(pause.saturating_sub(started.elapsed()));
+        }
     }
 }
 
@@ -142,6 +160,7 @@ impl Runner {
     }
 
     fn run_with_restarts(&mut self) -> Result<Phase> {
+        let mut pause = Duration::ZERO;
         while !self.control.should_stop() {
             match self.attempt() {
                 // A cluster that has never responded is more likely a wrong address than an outage.
@@ -152,6 +171,10 @@ impl Runner {
                             self.job.name
                         ));
                     }
+                    pause = match self.control.status.borrow().phase {
+                        Phase::Restoring => (pause * 2).clamp(RESTART_PAUSE, RESTART_PAUSE_MAX),
+                        _ => RESTART_PAUSE,
+                    };
                     self.control.status.send_modify(|status| {
                         *status = JobStatus {
                             error: Some(cause),
@@ -159,7 +182,7 @@ impl Runner {
                             ..JobStatus::default()
                         };
                     });
-                    thread::sleep(RESTART_PAUSE);
+                    self.control.sleep(pause);
                 }
                 result => return result,
             }
@@ -202,10 +225,14 @@ impl Runner {
             input_bytes: memory.input() / self.job.plan.sources.len().max(1),
             zone: self.job.plan.settings.zone,
         };
-        thread::scope(|scope| {
+        let result = thread::scope(|scope| {
             let committer = Committer::start(scope, runtime, &store, changelog)?;
             Pipeline::open(&self.job, &context, Arc::clone(&store), committer, memory)?
                 .run(&self.control)
+        });
+        result.map_err(|error| match error {
+            Error::Failed(cause) if store.is_damaged() => Error::Interrupted(cause),
+            other => other,
         })
     }
 
@@ -215,14 +242,16 @@ impl Runner {
         memory: MemoryBudget,
     ) -> Result<(LocalStore, Changelog)> {
         let (client, name) = (&home.client, &self.job.name);
-        // Both checks come before the claim: neither a zombie nor a different job of this name may fence the rightful runner.
+        // These checks come before the claim: neither a zombie nor a different job of this name may fence the rightful runner.
         if self.has_claimed && changelog::read_owner(client, name).await? != Some(self.token) {
             return Err(Error::Fenced);
         }
+        changelog::check_not_lost(client, name).await?;
         let manifest = Manifest::of(&self.job.plan);
         manifest.continue_from(changelog::read_manifest(client, name).await?.as_ref(), name)?;
 
         let tables = tables::of(&self.job.plan, home, &self.environment.cluster).await?;
+        self.control.check_stop()?;
         let (mut changelog, stored) = Changelog::claim(client, name, self.token, &tables).await?;
         self.has_claimed = true;
         let manifest = manifest.continue_from(stored.as_ref(), name)?;
@@ -239,11 +268,7 @@ impl Runner {
             self.control.status.send_modify(|status| {
                 (status.phase, status.restore_remaining) = (Phase::Restoring, remaining)
             });
-            if self.control.should_stop() {
-                Err(Error::Stopped)
-            } else {
-                Ok(())
-            }
+            self.control.check_stop()
         };
         let store = changelog
             .restore(

@@ -22,7 +22,7 @@ const EPOCH_MAX: Duration = Duration::from_secs(5);
 const NAME_BYTES_MAX: usize = 200;
 
 /// SQL text, with all that is needed to plan it in the same way on another machine.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Script {
     /// The file's name, for messages and as the default job name.
     pub file: String,

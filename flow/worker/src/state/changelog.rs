@@ -1,16 +1,14 @@
 //! A job's changelog topic, and the transactional producer that owns it.
 //!
-//! Partition 0 holds the state. Partition 1 holds the manifest, the owner and the sink tables, which are read without a restore.
+//! Partition 0 holds the state. Partition 1 holds the manifest, the owner, the claims and the sink tables, which are read without a restore.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_client::{
-    Batch, Client, ClientError, Fetcher, FetcherConfig, Producer, Retry, TopicPartition,
-};
-use thalweg_model::ErrorCode;
+use thalweg_client::{Batch, Client, Fetcher, FetcherConfig, Producer, TopicPartition};
 
+use super::claims::Claims;
 use super::compacted::{self, CompactedMap};
 use super::manifest::Manifest;
 use super::store::Position;
@@ -25,6 +23,7 @@ const CONTROL_PARTITION: i32 = 1;
 const MANIFEST_KEY: &str = "manifest";
 const TABLES_KEY: &str = "tables";
 const OWNER_KEY: &str = "owner";
+const CLAIMS_KEY: &str = "claims";
 /// Written to the state partition by each new owner. Everything before it is committed or aborted.
 const CLAIM_KEY: &[u8] = b"\xffo";
 /// Also the largest state entry.
@@ -71,10 +70,37 @@ pub(crate) async fn read_owner(client: &Arc<Client>, job: &str) -> Result<Option
     read_control(client, job).await?.get(OWNER_KEY)
 }
 
+/// Refuses a job whose offsets outlived its changelog. Starting it over would repeat all its output.
+pub(crate) async fn check_not_lost(client: &Client, job: &str) -> Result<()> {
+    let topic = topic_name(job);
+    if client.find_topic(&topic).await?.is_none() && has_committed(client, job).await? {
+        return Err(format!(
+            "job '{job}' has committed offsets in group '{}', but topic '{topic}' with its state is gone; --reset starts over",
+            client_id(job)
+        )
+        .into());
+    }
+    Ok(())
+}
+
+/// Offsets alone prove nothing: a job with its state in another cluster commits them here too, but without a transaction.
+async fn has_committed(client: &Client, job: &str) -> Result<bool> {
+    let id = client_id(job);
+    let offsets = async {
+        client.describe_transaction(&id).await?;
+        Ok(client.committed_offsets(&id).await?)
+    };
+    match offsets.await {
+        // The transactional id is unknown, or the job's tables name their groups and it has no right on this one.
+        Err(Error::Failed(_)) => Ok(false),
+        offsets => Ok(!offsets?.is_empty()),
+    }
+}
+
 /// Fences the job's runner, then deletes its state and its default consumer group.
 pub(crate) async fn delete(client: &Arc<Client>, job: &str) -> Result<()> {
     let topic = topic_name(job);
-    if client.find_topic(&topic).await?.is_none() {
+    if client.find_topic(&topic).await?.is_none() && !has_committed(client, job).await? {
         return Ok(());
     }
     Producer::transactional(Arc::clone(client), &client_id(job), TRANSACTION_TIMEOUT).await?;
@@ -101,7 +127,10 @@ pub(crate) struct Changelog {
     control: TopicPartition,
     topic_id: String,
     tombstone_retention_ms: i64,
+    /// Random, and new for each start.
+    claim: u64,
     claim_end: i64,
+    claims: Claims,
     /// Written with the first epoch that has results, so that a job that failed before may still change freely.
     pending_manifest: Option<Manifest>,
 }
@@ -116,29 +145,29 @@ impl Changelog {
     ) -> Result<(Self, Option<Manifest>)> {
         let name = topic_name(job);
         let topic = compacted::ensure_topic(client, &name, 2, SEGMENT_BYTES).await?;
-        let tombstone_retention_ms = tombstone_retention_ms(client, &name).await?;
+        let tombstone_retention_ms = compacted::checked_configs(client, &name)
+            .await?
+            .get("delete.retention.ms")
+            .and_then(|value| value.parse().ok())
+            .unwrap_or(0);
         let [state, control] = [STATE_PARTITION, CONTROL_PARTITION]
             .map(|index| TopicPartition::new(name.as_str(), index));
 
         let mut producer =
             Producer::transactional(Arc::clone(client), &client_id(job), TRANSACTION_TIMEOUT)
                 .await?;
-        let owner = to_json(&owner);
-        let mut batches = compacted::batches(&state, [(CLAIM_KEY, Some(&owner[..]))]);
-        batches.extend(compacted::batches(
-            &control,
-            [
-                (OWNER_KEY.as_bytes(), Some(&owner[..])),
-                (TABLES_KEY.as_bytes(), Some(&to_json(tables)[..])),
-            ],
-        ));
-        let ends = producer.send(batches).await?;
+        let (owner, claim) = (to_json(&owner), fastrand::u64(..));
+        let claim_end = append(&mut producer, &state, &[(CLAIM_KEY, &owner)]).await?;
+        let earlier = read_control(client, job).await?.get(CLAIMS_KEY)?;
+        let mut claims: Claims = earlier.unwrap_or_default();
+        claims.push(claim, claim_end);
+        let records: [(&[u8], &[u8]); 3] = [
+            (OWNER_KEY.as_bytes(), &owner),
+            (CLAIMS_KEY.as_bytes(), &to_json(&claims)),
+            (TABLES_KEY.as_bytes(), &to_json(tables)),
+        ];
+        let control_end = append(&mut producer, &control, &records).await?;
         producer.commit().await?;
-        let (Some(&claim_end), Some(&control_end)) = (ends.get(&state), ends.get(&control)) else {
-            return Err(Error::Interrupted(format!(
-                "the broker returned no offsets for topic '{name}'"
-            )));
-        };
         let mut entries = read_control(client, job).await?;
         while entries.next_offset() < control_end {
             entries.advance().await?;
@@ -150,7 +179,9 @@ impl Changelog {
             control,
             topic_id: topic.id.to_string(),
             tombstone_retention_ms,
+            claim,
             claim_end,
+            claims,
             pending_manifest: None,
         };
         Ok((changelog, entries.get(MANIFEST_KEY)?))
@@ -172,11 +203,10 @@ impl Changelog {
             // Half the retention leaves room for clock skew and for the restore itself.
             let has_all_tombstones =
                 clock::now_ms() - position.synced_at_ms < self.tombstone_retention_ms / 2;
-            position.topic_id == self.topic_id
-                && position.next_offset < self.claim_end
-                && has_all_tombstones
+            self.claims.include(position.claim, position.next_offset) && has_all_tombstones
         })?;
         let mut position = store.position().unwrap_or_else(|| self.position(0));
+        position.claim = self.claim;
         let bytes_max = budget.input().min(8 << 20) as i32;
         let config = FetcherConfig {
             read_committed: true,
@@ -253,35 +283,24 @@ impl Changelog {
 
     fn position(&self, next_offset: i64) -> Position {
         Position {
-            topic_id: self.topic_id.clone(),
+            claim: self.claim,
             next_offset,
             synced_at_ms: clock::now_ms(),
         }
     }
 }
 
-/// Also checks that retention cannot delete state.
-async fn tombstone_retention_ms(client: &Client, topic: &str) -> Result<i64> {
-    let mut retry = Retry::within(client.timeout());
-    let configs = loop {
-        let error: ClientError = match client.topic_configs(topic).await {
-            Ok(configs) => break configs,
-            Err(error) => error,
-        };
-        let is_new = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
-        retry.after_if(error, is_new).await?;
-    };
-    if configs
-        .get("cleanup.policy")
-        .is_none_or(|policy| policy != "compact")
-    {
-        return Err(format!(
-            "topic '{topic}' holds the job's state and must have cleanup.policy=compact"
-        )
-        .into());
-    }
-    Ok(configs
-        .get("delete.retention.ms")
-        .and_then(|value| value.parse().ok())
-        .unwrap_or(0))
+/// Returns the offset behind the records.
+async fn append(
+    producer: &mut Producer,
+    partition: &TopicPartition,
+    records: &[(&[u8], &[u8])],
+) -> Result<i64> {
+    let entries = records.iter().map(|(key, value)| (*key, Some(*value)));
+    let ends = producer
+        .send(compacted::batches(partition, entries))
+        .await?;
+    ends.get(partition)
+        .copied()
+        .ok_or_else(|| Error::Interrupted(format!("the broker returned no offset for {partition}")))
 }

@@ -1,15 +1,15 @@
 //! The worker's own compacted topics, and small partitions of them as maps from names to JSON values.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 use thalweg_client::{
-    Batch, BatchWriter, Client, Fetcher, FetcherConfig, NewTopic, Topic, TopicPartition,
+    Batch, BatchWriter, Client, Fetcher, FetcherConfig, NewTopic, Retry, Topic, TopicPartition,
 };
-use thalweg_model::Timestamp;
 use thalweg_model::batch::NewRecord;
 use thalweg_model::compression::Compression;
+use thalweg_model::{ErrorCode, Timestamp};
 
 use super::from_json;
 use crate::{Error, Result, clock};
@@ -37,6 +37,33 @@ pub(crate) async fn ensure_topic(
         ],
     };
     Ok(client.ensure_topic(&topic).await?)
+}
+
+/// The configuration of a topic. It is an error if retention can delete its records, as when a consumer has auto-created it.
+pub(crate) async fn checked_configs(
+    client: &Client,
+    topic: &str,
+) -> Result<BTreeMap<String, String>> {
+    let mut retry = Retry::within(client.timeout());
+    let configs = loop {
+        let error = match client.topic_configs(topic).await {
+            Ok(configs) => break configs,
+            Err(error) => error,
+        };
+        let is_new = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
+        retry.after_if(error, is_new).await?;
+    };
+    check_policy(topic, &configs).map(|()| configs)
+}
+
+pub(crate) fn check_policy(topic: &str, configs: &BTreeMap<String, String>) -> Result<()> {
+    match configs.get("cleanup.policy").map(String::as_str) {
+        Some("compact") => Ok(()),
+        _ => Err(format!(
+            "topic '{topic}' must have cleanup.policy=compact, or retention would delete what it stores"
+        )
+        .into()),
+    }
 }
 
 /// Encodes keys and values for one partition.
@@ -67,6 +94,8 @@ pub(crate) fn batches<'a>(
 pub(crate) struct CompactedMap {
     fetcher: Fetcher,
     entries: BTreeMap<String, Vec<u8>>,
+    /// Keys whose latest record is a tombstone.
+    pub(crate) removed: BTreeSet<String>,
     next_offset: i64,
 }
 
@@ -77,9 +106,17 @@ impl CompactedMap {
         let mut map = Self {
             fetcher,
             entries: BTreeMap::new(),
+            removed: BTreeSet::new(),
             next_offset: 0,
         };
-        if client.find_topic(&partition.topic).await?.is_some() {
+        if let Some(topic) = client.find_topic(&partition.topic).await? {
+            if topic.partitions.len() <= partition.partition as usize {
+                return Err(format!(
+                    "topic '{}' has too few partitions, so thalweg-flow has not created it; delete it",
+                    topic.name
+                )
+                .into());
+            }
             map.fetcher.seek(partition, 0);
             while !map.advance().await? {}
         }
@@ -92,10 +129,13 @@ impl CompactedMap {
         for fetched in self.fetcher.poll().await? {
             fetched.for_each(|record| {
                 let key = String::from_utf8_lossy(record.key.unwrap_or_default()).into_owned();
-                match record.value {
-                    Some(value) => self.entries.insert(key, value.to_vec()),
-                    None => self.entries.remove(&key),
-                };
+                if let Some(value) = record.value {
+                    self.removed.remove(&key);
+                    self.entries.insert(key, value.to_vec());
+                } else {
+                    self.entries.remove(&key);
+                    self.removed.insert(key);
+                }
                 Ok::<_, Error>(())
             })?;
             self.next_offset = fetched.next_offset;

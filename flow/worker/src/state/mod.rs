@@ -1,7 +1,9 @@
 //! A job's state. The changelog topic is the source of truth, and RocksDB is a local copy of it.
 
 pub mod changelog;
+mod claims;
 pub(crate) mod compacted;
+pub(crate) mod directory;
 pub mod manifest;
 mod store;
 pub mod tables;

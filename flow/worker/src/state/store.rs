@@ -2,8 +2,9 @@
 //!
 //! There is no write-ahead log. Each write carries its changelog offset, so after a crash the changelog supplies the rest.
 
-use std::fs::{self, File, TryLockError};
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use flow_engine::{Store, StoreError};
@@ -13,8 +14,8 @@ use rocksdb::{
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tempfile::TempDir;
 
+use super::directory::Directory;
 use super::{from_json, to_json};
 use crate::job::MemoryBudget;
 use crate::{Error, Result};
@@ -22,6 +23,8 @@ use crate::{Error, Result};
 /// Keys that start with 0xFF are the worker's; all others are the engine's.
 const POSITION_KEY: &[u8] = b"\xffp";
 const CHECKPOINT_PREFIX: &[u8] = b"\xffc";
+/// A store with this file is rebuilt when it is opened next.
+const DAMAGED_FILE: &str = "damaged";
 
 /// So many changes become a table file of their own, which costs a fraction of their way through the memtable.
 const INGESTED_CHANGES_MIN: usize = 20_000;
@@ -29,7 +32,8 @@ const INGESTED_CHANGES_MIN: usize = 20_000;
 /// How much of the changelog a local store holds.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Position {
-    pub(crate) topic_id: String,
+    /// The claim of the run that wrote it.
+    pub(crate) claim: u64,
     pub(crate) next_offset: i64,
     /// The store lacks no tombstone that was written before this time.
     pub(crate) synced_at_ms: i64,
@@ -40,8 +44,7 @@ pub struct LocalStore {
     db: DB,
     /// Locked while a table file is written.
     options: Mutex<Options>,
-    _lock: Option<File>,
-    _temporary: Option<TempDir>,
+    directory: Directory,
 }
 
 impl LocalStore {
@@ -51,46 +54,52 @@ impl LocalStore {
         budget: MemoryBudget,
         is_usable: impl Fn(&Position) -> bool,
     ) -> Result<Self> {
-        let (path, lock) = lock_slot(directory)?;
-        let options = options(budget)?;
-        if path.exists() {
-            match DB::open(&options, &path) {
-                Ok(db) if position(&db).is_some_and(|position| is_usable(&position)) => {
-                    return Ok(Self {
-                        db,
-                        options: options.into(),
-                        _lock: Some(lock),
-                        _temporary: None,
-                    });
-                }
-                Err(error)
-                    if !matches!(error.kind(), ErrorKind::Corruption | ErrorKind::IOError) =>
-                {
-                    return Err(error.into());
-                }
-                _ => {}
+        let (directory, options) = (Directory::slot(directory)?, options(budget)?);
+        let path = &directory.path;
+        let kept = (path.exists() && !path.join(DAMAGED_FILE).exists())
+            .then(|| DB::open(&options, path).ok())
+            .flatten()
+            .filter(|db| position(db).is_some_and(|position| is_usable(&position)));
+        let db = match kept {
+            Some(db) => db,
+            None => {
+                directory.clear()?;
+                DB::open(&options, path)?
             }
-            fs::remove_dir_all(&path).map_err(Error::file("remove", &path))?;
-        }
+        };
         Ok(Self {
-            db: DB::open(&options, &path)?,
+            db,
             options: options.into(),
-            _lock: Some(lock),
-            _temporary: None,
+            directory,
         })
     }
 
     /// An empty store that is deleted when it is dropped.
     pub fn temporary(budget: MemoryBudget) -> Result<Self> {
-        let directory = TempDir::with_prefix("thalweg-flow-")
-            .map_err(Error::file("create a directory in", &std::env::temp_dir()))?;
-        let options = options(budget)?;
+        let (directory, options) = (Directory::scratch()?, options(budget)?);
         Ok(Self {
-            db: DB::open(&options, directory.path())?,
+            db: DB::open(&options, &directory.path)?,
             options: options.into(),
-            _lock: None,
-            _temporary: Some(directory),
+            directory,
         })
+    }
+
+    /// RocksDB finds most damage only when it reads the block. The job then restarts with a new store.
+    fn checked<T>(&self, result: Result<T, rocksdb::Error>) -> Result<T> {
+        result.map_err(|error| {
+            if error.kind() == ErrorKind::Corruption
+                && fs::write(self.directory.path.join(DAMAGED_FILE), "").is_ok()
+            {
+                Error::Interrupted(format!("the local state is damaged: {error}"))
+            } else {
+                error.into()
+            }
+        })
+    }
+
+    /// Whether a read or a write has found damage.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.directory.path.join(DAMAGED_FILE).exists()
     }
 
     pub(crate) fn position(&self) -> Option<Position> {
@@ -127,7 +136,7 @@ impl LocalStore {
                 (key, None) => batch.delete(key),
             }
         }
-        Ok(self.db.write_without_wal(batch)?)
+        self.checked(self.db.write_without_wal(batch))
     }
 
     /// The file overlaps the memtable in the position, so RocksDB flushes earlier epochs first and a crash leaves no gap.
@@ -149,7 +158,7 @@ impl LocalStore {
         writer.finish()?;
         let mut ingestion = IngestExternalFileOptions::default();
         ingestion.set_move_files(true);
-        Ok(self.db.ingest_external_file_opts(&ingestion, vec![path])?)
+        self.checked(self.db.ingest_external_file_opts(&ingestion, vec![path]))
     }
 
     /// Up to `limit` keys that start with `prefix`, from `from` on.
@@ -164,7 +173,7 @@ impl LocalStore {
             keys.push(key.to_vec());
             iterator.next();
         }
-        iterator.status()?;
+        self.checked(iterator.status())?;
         Ok(keys)
     }
 
@@ -183,9 +192,8 @@ impl LocalStore {
 
 impl Store for LocalStore {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        self.db
-            .get(key)
-            .map_err(|error| StoreError(error.into_string()))
+        self.checked(self.db.get(key))
+            .map_err(|error| StoreError(error.to_string()))
     }
 
     fn scan(
@@ -204,9 +212,8 @@ impl Store for LocalStore {
         {
             iterator.next();
         }
-        iterator
-            .status()
-            .map_err(|error| StoreError(error.into_string()))
+        self.checked(iterator.status())
+            .map_err(|error| StoreError(error.to_string()))
     }
 }
 
@@ -234,10 +241,19 @@ impl Checkpoints {
     /// The committed value of an entry.
     pub fn get<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
         self.store
-            .db
-            .get(self.key(name))?
+            .checked(self.store.db.get(self.key(name)))?
             .map(|bytes| from_json("a connector's checkpoint", &bytes))
             .transpose()
+    }
+
+    /// The committed values of all entries, by name.
+    pub fn all<T: DeserializeOwned>(&self) -> Result<BTreeMap<String, T>> {
+        let mut entries = BTreeMap::new();
+        for key in self.store.keys(&self.prefix, &self.prefix, usize::MAX)? {
+            let name = String::from_utf8_lossy(&key[self.prefix.len()..]).into_owned();
+            entries.extend(self.get(&name)?.map(|value| (name, value)));
+        }
+        Ok(entries)
     }
 
     /// Whether the connector has never committed.
@@ -256,21 +272,6 @@ fn head(key: &[u8]) -> (u64, u64) {
 
 fn position(db: &DB) -> Option<Position> {
     serde_json::from_slice(&db.get(POSITION_KEY).ok()??).ok()
-}
-
-/// The first numbered subdirectory that no other process holds: a stalled predecessor must not block a takeover.
-fn lock_slot(directory: &Path) -> Result<(PathBuf, File)> {
-    fs::create_dir_all(directory).map_err(Error::file("create the state directory", directory))?;
-    let mut slot = 0;
-    loop {
-        let path = directory.join(format!("{slot}.lock"));
-        let lock = File::create(&path).map_err(Error::file("create", &path))?;
-        match lock.try_lock() {
-            Ok(()) => return Ok((path.with_extension("db"), lock)),
-            Err(TryLockError::WouldBlock) => slot += 1,
-            Err(TryLockError::Error(cause)) => return Err(Error::file("lock", &path)(cause)),
-        }
-    }
 }
 
 fn options(budget: MemoryBudget) -> Result<Options> {
@@ -296,6 +297,8 @@ fn options(budget: MemoryBudget) -> Result<Options> {
     // The defaults are for files of 64 MB in level 0, and would rewrite the next level too often.
     options.set_level_zero_file_num_compaction_trigger(6);
     options.set_max_bytes_for_level_base(64 << 20);
+    // Syncing a whole table file at once would delay the commits of a broker on the same disk.
+    options.set_bytes_per_sync(1 << 20);
     options.set_max_open_files(256);
     options.set_max_log_file_size(4 << 20);
     options.set_keep_log_file_num(2);
@@ -304,6 +307,8 @@ fn options(budget: MemoryBudget) -> Result<Options> {
 
 #[cfg(test)]
 mod tests {
+    use tempfile::TempDir;
+
     use super::*;
 
     #[test]
@@ -314,7 +319,7 @@ mod tests {
             TempDir::new().unwrap(),
         );
         let at = |next_offset| Position {
-            topic_id: String::new(),
+            claim: 0,
             next_offset,
             synced_at_ms: 0,
         };

@@ -125,6 +125,39 @@ impl Broker {
         self.process = Some(process);
     }
 
+    /// Kills the broker, replaces one of its directories by a copy of another, and starts it again. Its log is in `data`.
+    pub(crate) fn copy_directory(&mut self, from: &str, to: &str) {
+        self.process = None;
+        let script = format!("rm -rf {to} && cp -a {from} {to}");
+        Process::spawn(
+            Command::new("sh")
+                .args(["-c", &script])
+                .current_dir(&self.directory),
+        )
+        .succeeds();
+        self.restart();
+    }
+
+    /// Runs a command of `thalweg`. Arguments are separated by spaces.
+    pub(crate) fn admin(&self, arguments: &str) {
+        Process::spawn(
+            thalweg()
+                .args(["-b", &self.address])
+                .args(arguments.split(' ')),
+        )
+        .succeeds();
+    }
+
+    pub(crate) fn delete(&self, name: &str) {
+        self.runtime
+            .block_on(self.client.delete_topic(name))
+            .unwrap();
+        wait_until("the topic is gone", || {
+            let found = self.runtime.block_on(self.client.find_topic(name));
+            found.unwrap().is_none()
+        });
+    }
+
     pub(crate) fn create(&self, name: &str, partitions: i32) {
         let topic = NewTopic {
             name,

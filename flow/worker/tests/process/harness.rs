@@ -93,6 +93,13 @@ impl Process {
         self.stdout()
     }
 
+    /// Sends SIGTERM and requires a clean exit.
+    #[track_caller]
+    pub(crate) fn stops(self) {
+        self.signal("TERM");
+        self.succeeds();
+    }
+
     #[track_caller]
     pub(crate) fn fails_with(mut self, message: &str) {
         assert_eq!(self.exit_code(), Some(1));

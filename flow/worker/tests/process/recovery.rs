@@ -1,5 +1,7 @@
 //! Exactly-once results across crashes, takeovers and upgrades.
 
+use std::fs;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -164,4 +166,125 @@ fn an_upgrade_deletes_the_state_that_it_drops() {
     });
     let values = broker.read("_flow-job-changelog", |record| text(record.value));
     assert!(values.iter().filter(|value| *value == "null").count() >= 10);
+}
+
+#[test]
+fn a_store_with_a_damaged_block_is_rebuilt() {
+    let (broker, workspace, mut totals) = setup(3000);
+    totals.feed(&broker, 3000);
+    let job = workspace.run();
+    totals.verify(&broker);
+    job.stops();
+    let directory = workspace.path("thalweg-flow-state/job");
+    let mode = fs::metadata(&directory).unwrap().permissions().mode();
+    assert_eq!(mode & 0o777, 0o700);
+    for entry in fs::read_dir(directory.join("0.db")).unwrap() {
+        let path = entry.unwrap().path();
+        if path.extension().is_some_and(|extension| extension == "sst") {
+            let file = fs::File::options().write(true).open(path).unwrap();
+            file.write_all_at(b"bit rot", 100).unwrap();
+        }
+    }
+    totals.feed(&broker, 3000);
+    let job = workspace.run();
+    totals.verify(&broker);
+    assert!(job.stderr().contains("the local state is damaged"));
+}
+
+#[test]
+fn a_store_from_before_the_brokers_were_restored_is_rebuilt() {
+    let (mut broker, workspace, mut totals) = setup(1000);
+    let run = |directory| workspace.flow(&format!("run job.sql --state-dir {directory}"));
+    let catch_up = |broker: &Broker, totals: &mut Totals, directory, events| {
+        totals.feed(broker, events);
+        let job = run(directory);
+        totals.verify(broker);
+        job.stops();
+    };
+    catch_up(&broker, &mut totals, "a", 10);
+    broker.copy_directory("data", "backup");
+    catch_up(&broker, &mut totals.clone(), "a", 20);
+    broker.copy_directory("backup", "data");
+
+    // Small commits take the changelog beyond the position of `a`, with fewer events than it has seen.
+    let job = run("b");
+    for count in 11..=25 {
+        totals.feed(&broker, 1);
+        wait_until("the event is committed", || {
+            broker.values("totals").len() == count
+        });
+    }
+    job.stops();
+    catch_up(&broker, &mut totals, "a", 20);
+}
+
+#[test]
+fn a_job_whose_changelog_is_gone_or_foreign_does_not_start_over_by_itself() {
+    let (broker, workspace, mut totals) = setup(10);
+    totals.feed(&broker, 100);
+    let job = workspace.run();
+    totals.verify(&broker);
+    job.stops();
+    broker.delete("_flow-job-changelog");
+    workspace.run().fails_with("with its state is gone");
+    workspace
+        .flow(&format!("deploy job.sql -b {}", broker.address))
+        .fails_with("with its state is gone");
+    for (partitions, cause) in [(1, "too few partitions"), (2, "cleanup.policy=compact")] {
+        broker.create("_flow-job-changelog", partitions);
+        workspace.run().fails_with(cause);
+        broker.delete("_flow-job-changelog");
+    }
+    assert_eq!(broker.values("totals").len(), 100);
+    let _job = workspace.flow("run job.sql --reset");
+    wait_until("the job has started over", || {
+        broker.values("totals").len() == 200
+    });
+}
+
+#[test]
+fn the_topics_of_a_pattern_may_be_hidden_at_a_start_and_deleted_later() {
+    let broker = Broker::start_with(
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+        allow.everyone.if.no.acl.found=true
+        super.users=User:ANONYMOUS",
+    );
+    let discovery = format!("{EARLIEST}, 'scan.topic-partition-discovery.interval' = '100 ms'");
+    let script = broker.table("src", "v BIGINT", &discovery)
+        + &broker.table("dst", "v BIGINT", "")
+        + "INSERT INTO dst SELECT * FROM src;";
+    let workspace = Workspace::new(
+        &script
+            .replace("'topic' = 'src'", "'topic-pattern' = 'src-.*'")
+            .replace(&broker.address, &broker.sasl_address),
+    );
+    workspace.write(
+        "alice",
+        r#"security.protocol=SASL_PLAINTEXT
+        sasl.mechanism=PLAIN
+        sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="secret";"#,
+    );
+    let mut sent = Vec::new();
+    let mut copies = |topic| {
+        let value = format!(r#"{{"v":{}}}"#, sent.len());
+        broker.produce(topic, &[&value]);
+        wait_until("the record is copied", || {
+            broker.values("dst").contains(&value)
+        });
+        sent.push(value);
+        assert_eq!(broker.values("dst"), sent);
+    };
+    let run = || workspace.flow("run job.sql --command-config alice");
+    let job = run();
+    copies("src-b");
+    job.stops();
+    // With an ACL for somebody else, metadata leaves the topic out.
+    broker.admin("acl allow bob read --topic src-b");
+    let _job = run();
+    copies("src-a");
+    broker.admin("acl allow alice read --topic src-b");
+    copies("src-b");
+    broker.delete("src-b");
+    copies("src-c");
+    copies("src-a");
 }

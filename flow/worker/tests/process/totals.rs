@@ -14,6 +14,7 @@ pub(crate) fn script(broker: &Broker) -> String {
 }
 
 /// Event `v` has the key `v % keys`, and each key stays in one partition.
+#[derive(Clone)]
 pub(crate) struct Totals {
     keys: i64,
     events: i64,

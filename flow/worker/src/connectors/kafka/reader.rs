@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 use thalweg_client::{
     Client, FetchError, Fetched, Fetcher, FetcherConfig, OffsetAt, TopicPartition,
 };
+use thalweg_model::ErrorCode;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::scan::{Bound, Scan};
+use super::scan::{Bound, Scan, Topics};
 use crate::log::log;
-use crate::state::Checkpoints;
 use crate::{Error, Result};
 
 /// The pause after a small response that left nothing to read. Without it, a steady trickle costs one request per record.
@@ -59,23 +59,22 @@ pub(super) struct Reader {
     client: Arc<Client>,
     scan: Scan,
     windows: BTreeMap<TopicPartition, Window>,
+    /// The checkpoints of partitions that are not discovered yet. Metadata can leave a topic out for a while.
+    stored: BTreeMap<String, Position>,
 }
 
 impl Reader {
-    pub(super) fn new(client: Arc<Client>, scan: Scan) -> Self {
+    pub(super) fn new(client: Arc<Client>, scan: Scan, stored: BTreeMap<String, Position>) -> Self {
         Self {
             client,
             scan,
             windows: BTreeMap::new(),
+            stored,
         }
     }
 
     /// The partitions that are new. Those without a checkpoint begin at `start`.
-    pub(super) async fn discover(
-        &mut self,
-        start: &Bound,
-        checkpoints: Option<&Checkpoints>,
-    ) -> Result<Vec<Split>> {
+    pub(super) async fn discover(&mut self, start: &Bound) -> Result<Vec<Split>> {
         let mut splits = Vec::new();
         for topic in self.scan.topics.describe(&self.client).await? {
             let partition = |index| TopicPartition::new(topic.name.as_str(), index);
@@ -104,11 +103,7 @@ impl Reader {
             let topic_id = topic.id.to_string();
             for ((index, offset), stop_offset) in new.into_iter().zip(starts).zip(stops) {
                 let name = format!("{}-{index}", topic.name);
-                let stored = checkpoints
-                    .map(|checkpoints| checkpoints.get(&name))
-                    .transpose()?
-                    .flatten();
-                let position = stored.unwrap_or_else(|| Position {
+                let position = self.stored.remove(&name).unwrap_or_else(|| Position {
                     topic_id: topic_id.clone(),
                     offset,
                 });
@@ -183,7 +178,7 @@ impl Reader {
                     fetcher.set_paused(&partition, is_full(window));
                 }
                 () = sleep_until(discovered_at + interval.unwrap_or_default()), if interval.is_some() => {
-                    let splits = self.discover(&Bound::At(OffsetAt::Earliest), None).await?;
+                    let splits = self.discover(&Bound::At(OffsetAt::Earliest)).await?;
                     for split in &splits {
                         fetcher.seek(split.partition.clone(), split.position.offset);
                     }
@@ -194,6 +189,13 @@ impl Reader {
                     Err(FetchError::OutOfRange(partition, offset)) => {
                         let offset = self.reset(&partition, offset).await?;
                         fetcher.seek(partition, offset);
+                    }
+                    // The restart reads the topics that match now.
+                    Err(FetchError::Client(error))
+                        if matches!(self.scan.topics, Topics::Pattern(_))
+                            && error.code() == Some(ErrorCode::UnknownTopicOrPartition) =>
+                    {
+                        return Err(Error::Interrupted(error.to_string()));
                     }
                     polled => {
                         let mut is_trickle = true;

@@ -110,6 +110,8 @@ struct Destinations {
     runtime: Handle,
     client: Arc<Client>,
     allowed: Topics,
+    /// For those that do not exist yet.
+    configs: &'static [(&'static str, &'static str)],
     options: WriterOptions,
     writers: Vec<TopicWriter>,
     by_name: BTreeMap<String, usize>,
@@ -140,6 +142,7 @@ impl Destinations {
             &self.runtime,
             &self.client,
             name,
+            self.configs,
             self.options,
         )?);
         Ok(self.writers.len() - 1)
@@ -171,6 +174,12 @@ impl KafkaSink {
             runtime: context.runtime.clone(),
             client,
             allowed: table.scan.topics.clone(),
+            // Retention would delete the rows that have not changed for a week.
+            configs: if table.layout.is_upsert {
+                &[("cleanup.policy", "compact")]
+            } else {
+                &[]
+            },
             options: table.writer,
             writers: Vec::new(),
             by_name: BTreeMap::new(),

@@ -22,6 +22,8 @@ use crate::{Result, clock};
 
 /// Group offsets cost two more requests per transaction and only serve monitoring, so not every epoch carries them.
 const GROUP_COMMIT_INTERVAL: Duration = Duration::from_secs(1);
+/// How often unchanged positions are committed again. The group offsets, transactional id and local store of an idle job would expire.
+const RENEWAL_INTERVAL_MS: u64 = 3_600_000;
 /// Fewer records are decoded faster than another thread wakes up.
 const PARALLEL_RECORDS_MIN: usize = 256;
 
@@ -61,6 +63,7 @@ pub(crate) struct KafkaSource {
     decoders: Vec<RecordDecoder>,
     chunk_rows: usize,
     checkpoints: Checkpoints,
+    renewed_at_ms: i64,
     route: Route,
     group: Option<GroupCommit>,
     dead_letter_writer: Option<TopicWriter>,
@@ -77,7 +80,8 @@ impl KafkaSource {
         let table = KafkaTable::parse(&source.table)?;
         let (client, route) = table.connect(context)?;
         let scan = table.scan;
-        let open_writer = |topic| TopicWriter::open(&context.runtime, &client, topic, table.writer);
+        let open_writer =
+            |topic| TopicWriter::open(&context.runtime, &client, topic, &[], table.writer);
         let dead_letter_writer = scan
             .dead_letter_topic
             .as_deref()
@@ -90,10 +94,8 @@ impl KafkaSource {
         } else {
             Bound::At(OffsetAt::Earliest)
         };
-        let mut reader = Reader::new(Arc::clone(&client), scan.clone());
-        let splits = context
-            .runtime
-            .block_on(reader.discover(&start, Some(&checkpoints)))?;
+        let mut reader = Reader::new(Arc::clone(&client), scan.clone(), checkpoints.all()?);
+        let splits = context.runtime.block_on(reader.discover(&start))?;
         let (sender, events) = channel();
         let (consumed, receiver) = unbounded_channel();
         context.runtime.spawn(reader.run(
@@ -115,6 +117,7 @@ impl KafkaSource {
                 .collect(),
             chunk_rows: context.chunk_rows(),
             checkpoints,
+            renewed_at_ms: clock::now_ms(),
             route,
             group: (scan.commits_offsets && context.home.is_some()).then(|| GroupCommit {
                 group,
@@ -305,6 +308,10 @@ impl Source for KafkaSource {
     }
 
     fn checkpoint(&mut self, epoch: &mut Epoch) -> Result<()> {
+        let renews = clock::now_ms().abs_diff(self.renewed_at_ms) >= RENEWAL_INTERVAL_MS;
+        if renews {
+            self.renewed_at_ms = clock::now_ms();
+        }
         for Partition {
             split,
             checkpointed_offset,
@@ -312,7 +319,7 @@ impl Source for KafkaSource {
         } in &mut self.partitions
         {
             let offset = split.position.offset;
-            if checkpointed_offset.replace(offset) != Some(offset) {
+            if checkpointed_offset.replace(offset) != Some(offset) || renews {
                 epoch.checkpoint(self.checkpoints.key(&split.name), &split.position);
                 if let Some(commit) = &mut self.group {
                     commit.offsets.insert(split.partition.clone(), offset);

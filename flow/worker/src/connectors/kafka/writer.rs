@@ -74,18 +74,19 @@ pub(super) struct TopicWriter {
 }
 
 impl TopicWriter {
-    /// Creates the topic with the broker's defaults if it does not exist.
+    /// Creates the topic with `configs` and the broker's defaults if it does not exist.
     pub(super) fn open(
         runtime: &Handle,
         client: &Arc<Client>,
         name: &str,
+        configs: &[(&str, &str)],
         options: WriterOptions,
     ) -> Result<Self> {
         let topic = runtime.block_on(client.ensure_topic(&NewTopic {
             name,
             partitions: None,
             replication_factor: None,
-            configs: &[],
+            configs,
         }))?;
         // Writing does not require the right to read the configuration.
         let configs = runtime

@@ -1,0 +1,44 @@
+//! The latest claims of a changelog. They tell whether a local store holds a prefix of it.
+//!
+//! Offsets alone do not: after the brokers are restored from a backup, the same offsets are written again with other records.
+
+use serde::{Deserialize, Serialize};
+
+/// A store whose last run is more starts ago is rebuilt.
+const CLAIMS_MAX: usize = 64;
+
+/// The id and the end offset of each claim, oldest first.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Claims(Vec<(u64, i64)>);
+
+impl Claims {
+    pub(super) fn push(&mut self, id: u64, end_offset: i64) {
+        self.0.push((id, end_offset));
+        self.0.drain(..self.0.len().saturating_sub(CLAIMS_MAX));
+    }
+
+    /// Whether the changelog still has everything that the run of claim `id` saw before `next_offset`.
+    pub(super) fn include(&self, id: u64, next_offset: i64) -> bool {
+        self.0
+            .windows(2)
+            .any(|pair| pair[0].0 == id && next_offset < pair[1].1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_is_included_up_to_the_next_claim_until_it_is_forgotten() {
+        let mut claims = Claims::default();
+        for (id, end_offset) in [(7, 1), (8, 101), (9, 900)] {
+            claims.push(id, end_offset);
+        }
+        let included = [(7, 100), (7, 500), (8, 500), (6, 50)]
+            .map(|(id, next_offset)| claims.include(id, next_offset));
+        assert_eq!(included, [true, false, true, false]);
+        (10..72).for_each(|id| claims.push(id, 1000));
+        assert!(!claims.include(7, 100) && claims.include(8, 500));
+    }
+}
