@@ -33,6 +33,8 @@ impl Session {
             "http://"
         };
         let sessions = format!("{scheme}{}/v2/sessions", gateway.trim_end_matches('/'));
+        // Without a user and password.
+        let gateway = gateway.rsplit('@').next().unwrap_or_default();
         let handle = body(agent.post(&sessions).send_json(json!({ "properties": properties })))
             .and_then(|response| handle(&response, "sessionHandle"))
             .map_err(|cause| format!("cannot open a session at {gateway}: {cause}. The address must be Flink's SQL Gateway (usually port 8083), not its web UI"))?;

@@ -196,7 +196,13 @@ impl Resources {
 #[command(next_help_heading = "Connection")]
 pub(super) struct Connection {
     /// The cluster that holds jobs and state [default: for `run`, that of the script's tables; otherwise THALWEG_BOOTSTRAP or 127.0.0.1:9092].
-    #[arg(short, long, value_name = "HOST:PORT", global = true)]
+    #[arg(
+        short,
+        long,
+        alias = "bootstrap-server",
+        value_name = "HOST:PORT",
+        global = true
+    )]
     bootstrap: Option<String>,
     /// Kafka client properties, such as security.protocol.
     #[arg(long, value_name = "FILE", env = "THALWEG_CONFIG", global = true)]

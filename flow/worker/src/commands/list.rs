@@ -49,8 +49,11 @@ pub(super) async fn list(registry: &Registry, output: OutputFormat) -> Result<()
     );
     let mut views = Vec::new();
     for name in jobs.keys() {
-        if let Some(deployment) = jobs.get(name)? {
-            views.push(JobView::new(name, &deployment, reports.get(name)?));
+        match jobs.get(name) {
+            Ok(deployment) => views.extend(deployment.map(|deployment| {
+                JobView::new(name, &deployment, reports.get(name).unwrap_or_default())
+            })),
+            Err(error) => log(format_args!("warning: topic '{JOBS_TOPIC}': {error}")),
         }
     }
     match output {

@@ -10,17 +10,17 @@ use crate::job::Script;
 
 pub(super) fn submit(file: &ScriptFile, gateway: &str) -> Result<()> {
     let script = Script::read(&file.file)?;
-    let statements =
-        flow_sql::split(&script.text).map_err(|error| format!("{}:{error}", script.file))?;
+    let statements = flow_sql::split_with_positions(&script.text)
+        .map_err(|error| format!("{}:{error}", script.file))?;
     let stem = file.file.file_stem().unwrap_or_default().to_string_lossy();
     let properties = json!({ "pipeline.name": file.name.as_deref().unwrap_or(&stem), "table.local-time-zone": script.zone });
     let session = Session::open(gateway, &properties)?;
     let mut has_started_job = false;
-    for (number, statement) in (1..).zip(&statements) {
+    for (at, statement) in &statements {
         let job = session.execute(statement).map_err(|cause| {
             format!(
-                "{}: statement {number} failed on Flink: {cause}",
-                script.file
+                "{}:{}: the statement failed on Flink: {cause}",
+                script.file, at.line
             )
         })?;
         if let Some(id) = job {

@@ -68,7 +68,11 @@ impl Registry {
         for topic in [JOBS_TOPIC, STATUS_TOPIC] {
             compacted::ensure_topic(&self.client, topic, 1, SEGMENT_BYTES).await?;
         }
-        Ok(())
+        // Workers and commands do not need the right to read the configuration.
+        match self.client.topic_configs(JOBS_TOPIC).await {
+            Ok(configs) => compacted::check_policy(JOBS_TOPIC, &configs),
+            Err(_) => Ok(()),
+        }
     }
 
     pub(crate) async fn read(&self, topic: &str) -> Result<CompactedMap> {

@@ -1,19 +1,23 @@
 //! A worker runs the deployed jobs that the group assigns to it, and reports on them.
 
 use std::collections::BTreeMap;
+use std::panic::catch_unwind;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use thalweg_client::{GroupConfig, MemberState, Membership};
+use thalweg_client::{ClientError, GroupConfig, MemberState, Membership};
+use thalweg_model::ErrorCode;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::assignor::{Assignor, Names, Runnable, assigned_jobs};
 use super::registry::{Deployment, JOBS_TOPIC, REPORT_INTERVAL, Registry, Report, STATUS_TOPIC};
-use crate::job::{Environment, JobStatus, Phase, RunningJob};
+use crate::job::{Environment, JobStatus, Phase, RunningJob, check_name};
 use crate::log::log;
 use crate::metrics::Snapshot;
 use crate::state::compacted::CompactedMap;
+use crate::state::directory;
 use crate::{Error, Result, clock};
 
 const GROUP: &str = "thalweg-flow.workers";
@@ -67,7 +71,12 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
         session_timeout: config.session_timeout,
         heartbeat_interval: HEARTBEAT_INTERVAL.min(config.session_timeout / 4),
     };
-    let mut membership = Membership::join(client, group, Assignor(runnable.subscribe()));
+    let join = || {
+        let assignor = Assignor(runnable.subscribe());
+        Membership::join(Arc::clone(&client), group.clone(), assignor)
+    };
+    let mut membership = join();
+    let state_directory = config.environment.state_directory.clone();
     let mut changes = runnable.subscribe();
     let (reports, queue) = mpsc::channel(REPORTS_MAX);
     let reporter = config
@@ -83,7 +92,7 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
         reports,
     };
 
-    let following = follow(jobs, &deployments, &runnable);
+    let following = follow(jobs, &deployments, &runnable, &state_directory);
     tokio::pin!(shutdown, following);
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -94,6 +103,16 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
             state = membership.changed() => match state {
                 MemberState::Assigned(assignment) => worker.assigned = assigned_jobs(&assignment),
                 MemberState::Unassigned => worker.assigned.clear(),
+                // An outage of the identity provider passes, as one of the brokers does.
+                MemberState::Failed(error) if matches!(*error, ClientError::Token(_)) => {
+                    log(format_args!("warning: cannot join group '{GROUP}', retrying: {error}"));
+                    worker.assigned.clear();
+                    sleep(HEARTBEAT_INTERVAL).await;
+                    membership = join();
+                }
+                MemberState::Failed(error) if error.code() == Some(ErrorCode::InvalidSessionTimeout) => {
+                    break Err(format!("{error}: --session-timeout must be between the brokers' group.min.session.timeout.ms and group.max.session.timeout.ms").into());
+                }
                 MemberState::Failed(error) => break Err(error.to_string().into()),
             },
             _ = changes.changed() => membership.rejoin(),
@@ -118,8 +137,12 @@ async fn follow(
     mut jobs: CompactedMap,
     deployments: &watch::Sender<Deployments>,
     runnable: &watch::Sender<Runnable>,
+    state_directory: &Path,
 ) -> Error {
     loop {
+        for name in std::mem::take(&mut jobs.removed) {
+            remove_local_state(state_directory, &name).await;
+        }
         match jobs.advance().await {
             Ok(_) => publish(&jobs, deployments, runnable),
             Err(Error::Interrupted(cause)) => {
@@ -130,6 +153,16 @@ async fn follow(
             }
             Err(error) => return error,
         }
+    }
+}
+
+async fn remove_local_state(state_directory: &Path, job: &str) {
+    let Ok(path) = check_name(job).map(|name| state_directory.join(name)) else {
+        return;
+    };
+    let removal = tokio::task::spawn_blocking(move || directory::remove_stores(&path));
+    if let Ok(Err(error)) = removal.await {
+        log(format_args!("warning: deleted job '{job}': {error}"));
     }
 }
 
@@ -199,9 +232,9 @@ impl Worker {
 
 impl Task {
     fn start(name: &str, deployment: &Deployment, environment: &Environment) -> Self {
-        let started = deployment
-            .script
-            .plan(Some(name))
+        // Otherwise one script could end each worker in turn.
+        let started = catch_unwind(|| deployment.script.plan(Some(name)))
+            .unwrap_or_else(|_| Err("internal error: the planner panicked".to_owned().into()))
             .and_then(|job| RunningJob::start(job, environment.clone()));
         let (running, status) = match started {
             Ok(running) => (Some(running), JobStatus::default()),

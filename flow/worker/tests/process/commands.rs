@@ -112,4 +112,11 @@ fn submit_sends_each_statement_to_the_gateway() {
     }
     exchange("/s", json!({}));
     assert_eq!(submit.succeeds(), "started Flink job 42\n");
+
+    let address = format!("127.0.0.1:{}", free_port());
+    workspace
+        .flow(&format!(
+            "submit job.sql --flink http://ann:secret@{address}"
+        ))
+        .fails_with(&format!("session at {address}: "));
 }

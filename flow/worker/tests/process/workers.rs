@@ -1,9 +1,10 @@
 //! Deployed jobs.
 
 use serde_json::Value;
+use thalweg_model::batch::NewRecord;
 
-use crate::broker::Broker;
-use crate::harness::{Workspace, free_port, wait_until};
+use crate::broker::{Broker, batches, record};
+use crate::harness::{Process, Workspace, free_port, wait_until};
 use crate::totals::{Totals, script};
 
 #[test]
@@ -72,11 +73,13 @@ fn a_job_is_deployed_paused_resumed_reset_and_deleted() {
         broker.values("totals").len() == 800
     });
 
+    let store = workspace.path("thalweg-flow-state/job/0.db");
+    assert!(store.exists());
     flow("delete job").succeeds();
+    wait_until("the worker has removed its store", || !store.exists());
     assert_eq!(flow("list -o json").succeeds(), "[]\n");
     assert!(broker.values("_flow-job-changelog").is_empty());
-    worker.signal("TERM");
-    worker.succeeds();
+    worker.stops();
 }
 
 #[test]
@@ -97,6 +100,7 @@ fn workers_take_over_from_a_paused_and_from_a_killed_worker() {
                 == id
         });
     };
+    flow("worker --session-timeout 500ms").fails_with("group.min.session.timeout.ms");
     let first = worker("a");
     flow("deploy job.sql").succeeds();
     runs_on("a");
@@ -107,4 +111,34 @@ fn workers_take_over_from_a_paused_and_from_a_killed_worker() {
     runs_on("b");
     drop(second);
     runs_on("a");
+}
+
+#[test]
+fn deployments_are_kept_apart_and_keep_their_time_zone() {
+    let broker = Broker::start();
+    let workspace = Workspace::new(&script(&broker));
+    let command =
+        |arguments: &str| workspace.command(&format!("{arguments} -b {}", broker.address));
+    let flow = |arguments| Process::spawn(&mut command(arguments));
+    // As a consumer auto-creates it.
+    broker.create("_flow-jobs", 1);
+    flow("deploy job.sql").fails_with("cleanup.policy=compact");
+    broker.delete("_flow-jobs");
+
+    Process::spawn(command("deploy job.sql").env("TZ", "Asia/Tokyo")).succeeds();
+    workspace.write("job.sql", script(&broker) + "-- Another revision.\n");
+    flow("deploy job.sql").succeeds();
+    let stored = broker.read("_flow-jobs", |record| {
+        serde_json::from_slice::<Value>(record.value.unwrap()).unwrap()["script"]["zone"].clone()
+    });
+    assert_eq!(stored, ["Asia/Tokyo"; 2]);
+
+    let damaged = NewRecord {
+        key: Some(b"other"),
+        ..record("{")
+    };
+    broker.send(batches("_flow-jobs", 0, [damaged]));
+    assert!(flow("list").succeeds().contains("job  pending"));
+    flow("delete other").succeeds();
+    flow("delete other").fails_with("not deployed");
 }
