@@ -14,7 +14,7 @@ pub(crate) const DATABASE: &str = "thalweg";
 /// A name in this schema is looked up in all schemas.
 pub(crate) const DEFAULT_SCHEMA: &str = "public";
 
-/// Rows with one value for each field of their table.
+/// Rows that start with one value for each field of their table.
 pub type Rows = Vec<Vec<Value>>;
 
 /// An entry of a catalog.

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DataType, Expr, Function, Ident, JoinOperator, ObjectName, Query, SelectItem,
-    SetExpr, Statement, TableFactor, VisitMut, VisitorMut,
+    BinaryOperator, DataType, Expr, Function, Ident, JoinOperator, ObjectName, Query, Select,
+    SelectItem, SetExpr, Statement, TableFactor, VisitMut, VisitorMut,
 };
 
 use crate::catalog::{DATABASE, DEFAULT_SCHEMA};
@@ -91,38 +91,44 @@ fn name_columns(items: &mut [SelectItem]) {
 }
 
 fn columns_if_empty(body: &SetExpr) -> Option<&[SelectItem]> {
-    let is_empty = |relation: &TableFactor| {
-        let TableFactor::Table { name, .. } = relation else {
-            return false;
-        };
-        match parts(name)[..] {
-            // Drivers know the built-in types, and look here for those of extensions when they connect.
-            ["pg_type"] | [PG_CATALOG, "pg_type"] => true,
-            [PG_CATALOG, table] => EMPTY_CATALOGS.contains(&table),
-            _ => false,
-        }
-    };
     match body {
         SetExpr::SetOperation { left, right, .. } => {
             columns_if_empty(right).and(columns_if_empty(left))
         }
-        SetExpr::Select(select) => {
-            let joins = select.from.iter().flat_map(|from| &from.joins);
-            let inner = joins.filter(|join| {
-                matches!(
-                    join.join_operator,
-                    JoinOperator::Join(_) | JoinOperator::Inner(_)
-                )
-            });
-            let mut required = select
-                .from
-                .iter()
-                .map(|from| &from.relation)
-                .chain(inner.map(|join| &join.relation));
-            required.any(is_empty).then_some(&select.projection[..])
-        }
+        SetExpr::Select(select) => is_empty(select).then_some(&select.projection[..]),
         _ => None,
     }
+}
+
+fn is_empty(select: &Select) -> bool {
+    let joins = select.from.iter().flat_map(|from| &from.joins);
+    let inner = joins.filter(|join| {
+        matches!(
+            join.join_operator,
+            JoinOperator::Join(_) | JoinOperator::Inner(_)
+        )
+    });
+    let first = select.from.iter().map(|from| &from.relation);
+    let required: Vec<_> = first.chain(inner.map(|join| &join.relation)).collect();
+    let reads = |catalog: &str| {
+        required.iter().any(|relation| {
+            matches!(relation, TableFactor::Table { name, .. }
+                if parts(name) == [PG_CATALOG, catalog] || (catalog == "pg_type" && parts(name) == [catalog]))
+        })
+    };
+    let has_empty_subquery = required.iter().any(|relation| {
+        matches!(relation, TableFactor::Derived { subquery, .. } if columns_if_empty(&subquery.body).is_some())
+    });
+    let names_columns = select.projection.iter().all(|item| {
+        matches!(
+            item,
+            SelectItem::UnnamedExpr(_) | SelectItem::ExprWithAlias { .. }
+        )
+    });
+    EMPTY_CATALOGS.into_iter().any(reads)
+        // Drivers know the built-in types. Unless they list columns, they look here for those of extensions.
+        || (reads("pg_type") && !reads("pg_attribute"))
+        || (has_empty_subquery && names_columns)
 }
 
 fn rewrite_expr(expr: &mut Expr) -> Result<()> {
@@ -136,6 +142,14 @@ fn rewrite_expr(expr: &mut Expr) -> Result<()> {
             {
                 *op = BinaryOperator::PGRegexMatch;
             }
+        }
+        Expr::Cast {
+            data_type: DataType::Regclass,
+            expr: name,
+            ..
+        } if name.to_string().starts_with("'pg_") => {
+            // System tables are not in `pg_class`, and so have no id.
+            *expr = expression("CAST(NULL AS BIGINT)")?;
         }
         Expr::Cast { data_type, .. } => {
             if let DataType::Custom(name, _) = data_type {
@@ -165,13 +179,17 @@ fn definition(function: &Function) -> Option<String> {
         "version" => format!("'PostgreSQL {SERVER_VERSION}'"),
         "current_database" | "current_catalog" | "pg_get_userbyid" => format!("'{DATABASE}'"),
         "current_schema" => format!("'{DEFAULT_SCHEMA}'"),
+        "current_schemas" => format!("ARRAY['{PG_CATALOG}', '{DEFAULT_SCHEMA}']"),
         "pg_table_is_visible" => format!(
             "{} IN (SELECT oid FROM pg_catalog.pg_class WHERE relisvisible)",
             function.args
         ),
-        "obj_description" | "col_description" | "pg_table_size" | "pg_size_pretty" => {
-            NULL_TEXT.to_owned()
-        }
+        "obj_description"
+        | "pg_advisory_unlock_all"
+        | "pg_get_expr"
+        | "col_description"
+        | "pg_table_size"
+        | "pg_size_pretty" => NULL_TEXT.to_owned(),
         _ => return None,
     })
 }

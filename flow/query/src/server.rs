@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pgwire::api::ConnectionManager;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
@@ -11,6 +12,8 @@ use crate::{Access, Engine, http, postgres};
 
 /// For each listener. Further connections are closed, which leaves file descriptors to jobs.
 const CONNECTIONS_MAX: usize = 128;
+/// Without probes, each client whose machine disappears would keep one of those connections for good.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new().with_time(Duration::from_secs(60));
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// For the TLS handshake, authentication, and each part of an HTTP request.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -34,7 +37,9 @@ pub async fn serve(listener: TcpListener, protocol: Protocol, engine: Arc<Engine
         };
         // A broken connection concerns only its client.
         while connections.try_join_next().is_some() {}
-        if connections.len() < CONNECTIONS_MAX {
+        if connections.len() < CONNECTIONS_MAX
+            && SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE).is_ok()
+        {
             let (engine, access) = (Arc::clone(&engine), access.clone());
             match protocol {
                 Protocol::Postgres => connections.spawn(postgres::serve(

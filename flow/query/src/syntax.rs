@@ -23,7 +23,11 @@ pub(crate) fn parse(sql: &str) -> Result<Vec<Statement>> {
 }
 
 pub(crate) fn parse_one(sql: &str) -> Result<Statement> {
-    let [statement] = parse(sql)?
+    single(parse(sql)?)
+}
+
+pub(crate) fn single(statements: Vec<Statement>) -> Result<Statement> {
+    let [statement] = statements
         .try_into()
         .map_err(|_| Error::new(code::SYNTAX, "expected exactly one statement"))?;
     Ok(statement)

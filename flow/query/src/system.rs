@@ -13,7 +13,7 @@ use futures::stream::{self, BoxStream};
 use postgres_types::Type;
 
 use crate::catalog::{DATABASE, DEFAULT_SCHEMA};
-use crate::postgres::data_type::{postgres_type, sql_name};
+use crate::postgres::data_type::{postgres_type, postgres_types, sql_name};
 use crate::{Catalog, Result, Rows, Scan, Table, TableName, columns};
 
 pub(crate) const PG_CATALOG: &str = "pg_catalog";
@@ -25,6 +25,8 @@ const MODIFIER_BASE: i64 = 4;
 #[derive(Clone, Copy, PartialEq)]
 enum Subject {
     Nothing,
+    Database,
+    Type,
     Schema,
     Table,
     Column,
@@ -35,7 +37,9 @@ enum Subject {
 enum Fact {
     Text(&'static str),
     Zero,
+    Unknown,
     False,
+    True,
     SchemaId,
     SchemaName,
     TableId,
@@ -45,6 +49,7 @@ enum Fact {
     Position,
     TypeId,
     TypeName,
+    ShortTypeName,
     Modifier,
     NotNull,
     IsNullable,
@@ -87,6 +92,37 @@ fn definition(schema: &str, name: &str) -> Option<(Subject, Columns)> {
         (PG_CATALOG | DEFAULT_SCHEMA, "pg_am") => {
             (Subject::Nothing, &[("oid", Zero), ("amname", Text(""))])
         }
+        (PG_CATALOG | DEFAULT_SCHEMA, "pg_attrdef") => (
+            Subject::Nothing,
+            &[("adrelid adnum", Zero), ("adbin", Text(""))],
+        ),
+        (PG_CATALOG | DEFAULT_SCHEMA, "pg_description") => (
+            Subject::Nothing,
+            &[
+                ("objoid classoid objsubid", Zero),
+                ("description", Text("")),
+            ],
+        ),
+        (PG_CATALOG | DEFAULT_SCHEMA, "pg_database") => (
+            Subject::Database,
+            &[
+                ("oid datdba", Zero),
+                ("datname", Text(DATABASE)),
+                ("datallowconn", True),
+                ("datistemplate", False),
+            ],
+        ),
+        (PG_CATALOG | DEFAULT_SCHEMA, "pg_type") => (
+            Subject::Type,
+            &[
+                ("oid", TypeId),
+                ("typname", ShortTypeName),
+                ("typtype", Text("b")),
+                ("typnotnull", False),
+                ("typtypmod", Unknown),
+                ("typbasetype typnamespace", Zero),
+            ],
+        ),
         (PG_CATALOG | DEFAULT_SCHEMA, "pg_namespace") => (
             Subject::Schema,
             &[
@@ -132,6 +168,7 @@ fn definition(schema: &str, name: &str) -> Option<(Subject, Columns)> {
                 ("attnum", Position),
                 ("atttypid", TypeId),
                 ("atttypmod", Modifier),
+                ("attlen", Unknown),
                 ("attnotnull", NotNull),
                 ("attisdropped atthasdef", False),
                 ("attidentity attgenerated", Text("")),
@@ -145,27 +182,45 @@ impl Fact {
     fn data_type(self) -> DataType {
         match self {
             Self::Zero
+            | Self::Unknown
             | Self::SchemaId
             | Self::TableId
             | Self::Position
             | Self::TypeId
             | Self::Modifier => DataType::BigInt,
-            Self::False | Self::IsVisible | Self::NotNull => DataType::Boolean,
+            Self::False | Self::True | Self::IsVisible | Self::NotNull => DataType::Boolean,
             _ => DataType::String,
         }
     }
 
-    fn of_table(self, table: &TableName, is_visible: bool) -> Option<Value> {
+    fn constant(self) -> Option<Value> {
         Some(match self {
             Self::Text(text) => text.into(),
             Self::Zero => Value::Int(0),
+            Self::Unknown => Value::Int(-1),
             Self::False => Value::Bool(false),
+            Self::True => Value::Bool(true),
+            _ => return None,
+        })
+    }
+
+    fn of_type(self, postgres: &Type) -> Option<Value> {
+        Some(match self {
+            Self::TypeId => Value::Int(postgres.oid().into()),
+            Self::TypeName => Value::string(sql_name(postgres)),
+            Self::ShortTypeName => Value::string(postgres.name()),
+            _ => return self.constant(),
+        })
+    }
+
+    fn of_table(self, table: &TableName, is_visible: bool) -> Option<Value> {
+        Some(match self {
             Self::SchemaId => object_id(&table.schema),
             Self::SchemaName => Value::string(&table.schema),
             Self::TableId => object_id(table),
             Self::Name => Value::string(&table.name),
             Self::IsVisible => Value::Bool(is_visible),
-            _ => return None,
+            _ => return self.constant(),
         })
     }
 
@@ -173,8 +228,6 @@ impl Fact {
         Some(match self {
             Self::ColumnName => Value::string(&field.name),
             Self::Position => Value::Int(index as i64 + 1),
-            Self::TypeId => Value::Int(postgres.oid().into()),
-            Self::TypeName => Value::string(sql_name(postgres)),
             Self::Modifier => Value::Int(match field.data_type {
                 DataType::Decimal(precision, scale) => {
                     (i64::from(precision) << 16) + i64::from(scale) + MODIFIER_BASE
@@ -183,7 +236,7 @@ impl Fact {
             }),
             Self::NotNull => Value::Bool(!field.nullable),
             Self::IsNullable => if field.nullable { "YES" } else { "NO" }.into(),
-            _ => return None,
+            _ => return self.of_type(postgres),
         })
     }
 }
@@ -220,17 +273,26 @@ impl SystemTable {
     }
 
     async fn rows(self: Arc<Self>, scan: Scan) -> Result<Rows> {
+        Ok(match self.subject {
+            Subject::Nothing => Vec::new(),
+            Subject::Database => vec![self.row(Fact::constant)],
+            Subject::Type => postgres_types()
+                .map(|postgres| self.row(|fact| fact.of_type(&postgres)))
+                .collect(),
+            Subject::Schema | Subject::Table | Subject::Column => self.listed_rows(&scan).await?,
+        })
+    }
+
+    fn row(&self, value: impl Fn(Fact) -> Option<Value>) -> Vec<Value> {
+        let facts = self.facts.iter();
+        facts.map(|fact| value(*fact).unwrap_or_default()).collect()
+    }
+
+    async fn listed_rows(&self, scan: &Scan) -> Result<Rows> {
         let (mut rows, mut schemas, mut names) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
-        if self.subject == Subject::Nothing {
-            return Ok(rows);
-        }
         for table in &self.catalog.list(false).await? {
             let is_visible = names.insert(table.name.clone()) || !table.is_topic;
-            let row: Vec<_> = self
-                .facts
-                .iter()
-                .map(|fact| fact.of_table(table, is_visible).unwrap_or_default())
-                .collect();
+            let row = self.row(|fact| fact.of_table(table, is_visible));
             // Opening a table reads from its topic, so only those that the query names are opened.
             if !row
                 .iter()
@@ -240,7 +302,11 @@ impl SystemTable {
                 continue;
             }
             if self.subject == Subject::Column {
-                for (index, field) in self.catalog.open(table).await?.fields().iter().enumerate() {
+                // As in PostgreSQL, a table that the client cannot read does not hide the columns of the others.
+                let Ok(opened) = self.catalog.open(table).await else {
+                    continue;
+                };
+                for (index, field) in opened.fields().iter().enumerate() {
                     let postgres =
                         postgres_type(columns::array(&field.data_type, &[])?.data_type());
                     let facts = self.facts.iter().zip(row.clone());

@@ -26,6 +26,18 @@ const ARRAYS: [Type; 14] = [
     Type::INTERVAL_ARRAY,
 ];
 
+/// The types that [`postgres_type`] returns.
+pub(crate) fn postgres_types() -> impl Iterator<Item = Type> {
+    let with_element = |array: Type| match array.kind() {
+        Kind::Array(element) => vec![element.clone(), array.clone()],
+        _ => vec![array.clone()],
+    };
+    ARRAYS
+        .into_iter()
+        .flat_map(with_element)
+        .chain([Type::JSON])
+}
+
 /// Rows, maps and nested arrays are JSON.
 pub(crate) fn postgres_type(data_type: &DataType) -> Type {
     match data_type {

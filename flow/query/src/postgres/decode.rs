@@ -87,6 +87,9 @@ fn text(postgres: &Type, text: &str) -> Result<ScalarValue> {
                 .map_or(0, |(_, digits)| digits.len());
             exact(text, fraction as i64 - i64::from(exponent.parse::<i16>()?)).ok_or(NOT_DECIMAL)?
         }
+        // JDBC appends its time zone to all three, and PostgreSQL ignores it.
+        Type::DATE => text.trim().split([' ', 'T']).next().into(),
+        Type::TIME | Type::TIMESTAMP => without_zone(text).into(),
         Type::INTERVAL => text
             .split_whitespace()
             .map(spell_out_time)
@@ -95,6 +98,12 @@ fn text(postgres: &Type, text: &str) -> Result<ScalarValue> {
             .into(),
         _ => text.into(),
     })
+}
+
+fn without_zone(text: &str) -> &str {
+    let time = text.find(':').unwrap_or(text.len());
+    let zone = text[time..].find(['+', '-', 'Z', ' ']);
+    zone.map_or(text, |zone| &text[..time + zone])
 }
 
 /// Arrow parses `-1 hour -30 minute`, but not `-1:30`.

@@ -8,6 +8,7 @@ mod decode;
 mod encode;
 mod numeric;
 mod prepared;
+mod retained;
 mod session;
 mod settings;
 mod startup;
@@ -20,8 +21,12 @@ use std::task::Poll;
 
 use futures::{SinkExt, StreamExt};
 use pgwire::api::cancel::DefaultCancelHandler;
-use pgwire::api::{ClientInfo, ConnectionManager, NoopHandler, PgWireConnectionState};
+use pgwire::api::store::PortalStore;
+use pgwire::api::{
+    ClientInfo, ClientPortalStore, ConnectionManager, NoopHandler, PgWireConnectionState,
+};
 use pgwire::error::{ErrorInfo, PgWireError};
+use pgwire::messages::response::TransactionStatus;
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 use pgwire::tokio::server::{negotiate_tls, process_error, process_message};
 use tokio::net::TcpStream;
@@ -90,6 +95,17 @@ pub(crate) async fn serve(
             Some(Err(error)) => break error,
         };
         let (is_extended, (id, key)) = (message.is_extended_query(), socket.pid_and_secret_key());
+        if matches!(socket.state(), PgWireConnectionState::ReadyForQuery) {
+            let admitted = session.retained().admit(socket.portal_store(), &message);
+            if let Err(error) = admitted {
+                process_error(&mut socket, error.into(), is_extended).await?;
+                continue;
+            }
+        }
+        let may_end_transaction = matches!(
+            message,
+            PgWireFrontendMessage::Sync(_) | PgWireFrontendMessage::Query(_)
+        );
         let processed = process_message(
             message,
             &mut socket,
@@ -119,6 +135,9 @@ pub(crate) async fn serve(
             Ok(()) => {}
             Err(error) if is_starting || error.is_fatal() => break error,
             Err(error) => process_error(&mut socket, error, is_extended).await?,
+        }
+        if may_end_transaction && socket.transaction_status() == TransactionStatus::Idle {
+            socket.portal_store().clear_portals();
         }
     };
     let mut error = ErrorInfo::from(fatal);

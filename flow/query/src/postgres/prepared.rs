@@ -161,10 +161,12 @@ impl QueryParser for Session {
     where
         C: ClientInfo + Unpin + Send + Sync,
     {
-        Ok(Some(Arc::new(
-            self.prepare(syntax::parse_one(sql)?, types.to_vec())
-                .await?,
-        )))
+        let statements = syntax::parse(sql)?;
+        if statements.is_empty() {
+            return Ok(None);
+        }
+        let prepared = self.prepare(syntax::single(statements)?, types.to_vec());
+        Ok(Some(Arc::new(prepared.await?)))
     }
 
     fn get_parameter_types(&self, prepared: &Self::Statement) -> PgWireResult<Vec<Type>> {

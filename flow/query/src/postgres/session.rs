@@ -1,11 +1,11 @@
 //! Executes statements of the simple and the extended protocol.
 
 use std::fmt::Debug;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::sql::sqlparser::ast::Statement;
+use datafusion::sql::sqlparser::ast::{CloseCursor, DiscardObject, Statement};
 use flow_model::Value;
 use futures::{Sink, SinkExt};
 use pgwire::api::portal::{Format, Portal, PortalExecutionState};
@@ -24,6 +24,7 @@ use pgwire::messages::simplequery::Query;
 
 use super::encode;
 use super::prepared::Prepared;
+use super::retained::Retained;
 use super::settings::{Settings, check_isolation};
 use crate::error::code;
 use crate::{Engine, Error, Result, syntax, text_batch};
@@ -32,6 +33,7 @@ use crate::{Engine, Error, Result, syntax, text_batch};
 pub(super) struct Session {
     pub(super) engine: Arc<Engine>,
     pub(super) settings: Arc<Settings>,
+    retained: Arc<Mutex<Retained>>,
 }
 
 pub(super) fn returns_rows(statement: &Statement) -> bool {
@@ -65,7 +67,12 @@ impl Session {
         Self {
             engine,
             settings: Arc::default(),
+            retained: Arc::default(),
         }
+    }
+
+    pub(super) fn retained(&self) -> MutexGuard<'_, Retained> {
+        self.retained.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) async fn plan(&self, statement: Statement) -> Result<LogicalPlan> {
@@ -89,7 +96,11 @@ impl Session {
             Statement::StartTransaction { modes, .. } => {
                 check_isolation(modes).map(|()| ("BEGIN", Transaction))?
             }
-            Statement::Commit { chain, .. } => ("COMMIT", if *chain { Transaction } else { Idle }),
+            Statement::Commit { chain, .. } => {
+                let has_failed = status == TransactionStatus::Error;
+                let tag = if has_failed { "ROLLBACK" } else { "COMMIT" };
+                (tag, if *chain { Transaction } else { Idle })
+            }
             Statement::Rollback {
                 chain: false,
                 savepoint: None,
@@ -104,8 +115,20 @@ impl Session {
                 ("RESET", status)
             }
             Statement::Discard { object_type } => {
-                self.settings.reset(&object_type.to_string());
+                if *object_type == DiscardObject::ALL {
+                    self.settings.reset("ALL");
+                    self.retained().deallocate_all(client.portal_store());
+                }
                 ("DISCARD", status)
+            }
+            // Connection pools send these. There are neither declared cursors nor channels.
+            Statement::Close {
+                cursor: CloseCursor::All,
+            } => ("CLOSE CURSOR ALL", status),
+            Statement::UNLISTEN { .. } => ("UNLISTEN", status),
+            Statement::Deallocate { name, .. } if name.to_string().eq_ignore_ascii_case("ALL") => {
+                self.retained().deallocate_all(client.portal_store());
+                ("DEALLOCATE ALL", status)
             }
             Statement::Deallocate { name, .. } => {
                 client.portal_store().rm_statement(&name.value);

@@ -115,6 +115,25 @@ impl Settings {
         }
     }
 
+    /// Applies a startup message. Drivers send their machine's time zone and the like unasked, so fixed settings are only reported back.
+    pub(super) fn start(&self, parameters: &BTreeMap<String, String>) -> Result<()> {
+        for (name, value) in parameters {
+            if find(VARIABLE, name).is_ok() {
+                self.assign(name, value)?;
+            }
+        }
+        let options = parameters.get("options").map_or("", String::as_str);
+        for word in options.split_whitespace().filter(|word| *word != "-c") {
+            let setting = word.strip_prefix("--").or(word.strip_prefix("-c"));
+            let (name, value) = setting
+                .unwrap_or(word)
+                .split_once('=')
+                .ok_or_else(|| Error::new(code::SYNTAX, "options must look like -c NAME=VALUE"))?;
+            self.assign(&name.replace('-', "_"), value)?;
+        }
+        Ok(())
+    }
+
     fn assign(&self, name: &str, sql: &str) -> Result<()> {
         let value = sql.trim_matches(['\'', '"']);
         if sql.eq_ignore_ascii_case("DEFAULT") {

@@ -50,6 +50,9 @@ impl StartupHandler for Startup {
         if self.requires_tls && !client.is_secure() {
             return Err(Error::new(code::AUTHORIZATION, "this listener requires TLS").into());
         }
+        if let PgWireFrontendMessage::Startup(startup) = &message {
+            self.settings.start(&startup.parameters)?;
+        }
         match (&self.scram, message) {
             (Some(scram), message) => scram.on_startup(client, message).await,
             (None, PgWireFrontendMessage::Startup(startup)) => {

@@ -2,25 +2,32 @@
 
 use std::sync::Arc;
 
-use flow_model::{Changelog, Field, Need, Value};
+use flow_model::{Changelog, DataType, Field, Need, Value};
+use flow_plan::Column;
 use flow_query::{Rows, Scan, Table};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
-use thalweg_client::OffsetAt;
+use thalweg_client::{Fetched, OffsetAt, murmur2};
 use tokio::sync::{Mutex, mpsc};
 
 use super::records::{Extent, Records};
-use super::row_store::{RowSet, RowStore};
+use super::row_store::{Merge, RowSet, RowStore};
 use crate::connectors::kafka::TableFormat;
 use crate::{Error, Result, clock};
 
 /// Kafka's default `delete.retention.ms`, for a topic whose configuration may not be read.
 const TOMBSTONE_RETENTION_MS: i64 = 86_400_000;
 const LOOKUPS_MAX: usize = 100_000;
+/// The metadata that follows the columns of a stored upsert.
+const ORIGIN: [(&str, DataType); 2] = [
+    ("partition", DataType::Int),
+    ("timestamp", DataType::TimestampLtz(3)),
+];
 
 /// The local copy of an updating table.
 struct LocalCopy {
     rows: Arc<RowSet>,
+    merge: Merge,
     /// The records that it reflects.
     applied: Extent,
     synced_at_ms: i64,
@@ -55,22 +62,28 @@ pub(super) struct JobTable {
 
 impl JobTable {
     pub(super) fn new(
-        table: flow_plan::Table,
+        mut table: flow_plan::Table,
         records: Arc<Records>,
         store: Arc<RowStore>,
     ) -> Result<Self> {
-        let format = TableFormat::parse(&table)?;
+        let (mut format, width) = (TableFormat::parse(&table)?, table.columns.len());
+        if format.changelog() == Changelog::Upsert {
+            table.columns.extend(ORIGIN.map(|(key, data_type)| Column {
+                name: String::new(),
+                data_type,
+                nullable: true,
+                required_elements: 0,
+                metadata: Some(key.to_owned()),
+            }));
+            format = TableFormat::parse(&table)?;
+        }
         let mut identity = table.primary_key.clone();
         if format.changelog() == Changelog::Retract {
             identity.extend(
                 (0..table.columns.len()).filter(|index| table.columns[*index].metadata.is_none()),
             );
         }
-        let fields = table.columns.into_iter().map(|column| Field {
-            name: column.name,
-            data_type: column.data_type,
-            nullable: column.nullable,
-        });
+        let fields = table.columns.iter().take(width).map(|column| column.field());
         Ok(Self {
             records,
             store,
@@ -131,7 +144,7 @@ impl JobTable {
     /// Applies what was committed since the last query. Cancel safe.
     async fn catch_up(&self, copy: &mut Option<LocalCopy>) -> Result<Arc<RowSet>> {
         let started_at_ms = clock::now_ms();
-        let mut extent = self.records.extent(&self.topic, OffsetAt::Earliest).await?;
+        let extent = self.records.extent(&self.topic, OffsetAt::Earliest).await?;
         let current = match copy.take().filter(|copy| copy.can_continue(&extent)) {
             Some(copy) => copy,
             None => {
@@ -143,6 +156,10 @@ impl JobTable {
                     .unwrap_or_default();
                 LocalCopy {
                     rows: Arc::new(self.store.new_set()),
+                    merge: match self.format.changelog() {
+                        Changelog::Upsert => Merge::Last,
+                        _ => Merge::Count,
+                    },
                     applied: Extent {
                         ranges: Default::default(),
                         ..extent.clone()
@@ -156,6 +173,17 @@ impl JobTable {
             }
         };
         let copy = copy.insert(current);
+        while !self.apply(copy, extent.clone()).await? {
+            copy.rows = Arc::new(self.store.new_set());
+            copy.merge = Merge::Newest;
+            copy.applied.ranges.clear();
+        }
+        copy.synced_at_ms = started_at_ms;
+        Ok(Arc::clone(&copy.rows))
+    }
+
+    /// Reads on to the end of `extent`. Returns false if the order of offsets does not tell the latest row of each key.
+    async fn apply(&self, copy: &mut LocalCopy, mut extent: Extent) -> Result<bool> {
         for (index, range) in &mut extent.ranges {
             range.start = copy
                 .applied
@@ -164,22 +192,27 @@ impl JobTable {
                 .or_insert(range.start..range.start)
                 .end;
         }
-        let needs = vec![Need::All; self.fields.len()];
+        let partitions = extent.ranges.len();
+        let origin = if copy.merge == Merge::Count {
+            0
+        } else {
+            ORIGIN.len()
+        };
+        let needs = vec![Need::All; self.fields.len() + origin];
         // These records are read once, so they would only push others out of the cache.
         let mut chunks = Records::new(Arc::clone(&self.records.client), 0).read(extent);
         while let Some(chunk) = chunks.try_next().await? {
-            copy.rows.apply(
-                self.format.decode(&chunk, &needs)?,
-                &self.identity,
-                self.format.changelog() == Changelog::Upsert,
-            )?;
+            if copy.merge == Merge::Last && partitions > 1 && has_moved_key(&chunk, partitions)? {
+                return Ok(false);
+            }
+            let rows = self.format.decode(&chunk, &needs)?;
+            copy.rows.apply(rows, &self.identity, copy.merge)?;
             copy.applied
                 .ranges
                 .entry(chunk.partition.partition)
                 .and_modify(|range| range.end = chunk.next_offset);
         }
-        copy.synced_at_ms = started_at_ms;
-        Ok(Arc::clone(&copy.rows))
+        Ok(true)
     }
 
     /// The combinations of the values that a query lists for the leading columns of the primary key.
@@ -200,6 +233,17 @@ impl JobTable {
         }
         prefixes
     }
+}
+
+/// Whether a key is not in the partition that it hashes to, as after partitions were added.
+fn has_moved_key(chunk: &Fetched, partitions: usize) -> Result<bool> {
+    let mut has_moved = false;
+    chunk.for_each(|record| {
+        let hash = murmur2(record.key.unwrap_or_default()) & 0x7fff_ffff;
+        has_moved |= hash as usize % partitions != chunk.partition.partition as usize;
+        Ok::<_, Error>(())
+    })?;
+    Ok(has_moved)
 }
 
 fn panicked(cause: tokio::task::JoinError) -> Error {

@@ -2,20 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::fs::{File, Permissions};
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use flow_model::{Row, Value, codec};
 use flow_query::Rows;
 use rocksdb::{BlockBasedOptions, Cache, DB, DBCompressionType, Options, WriteBatch};
-use tempfile::TempDir;
 
-use crate::{Error, Result};
+use crate::Result;
+use crate::state::directory::Directory;
 
-const DIRECTORY_PREFIX: &str = "thalweg-flow-query-";
 const CHUNK_ROWS: usize = 2048;
 const CHUNK_BYTES: usize = 1 << 20;
 const OPEN_FILES_MAX: i32 = 128;
@@ -24,23 +20,12 @@ const OPEN_FILES_MAX: i32 = 128;
 pub(super) struct RowStore {
     db: DB,
     next_id: AtomicU64,
-    _directory: TempDir,
-    /// Tells other processes that the directory is in use.
-    _lock: File,
+    _directory: Directory,
 }
 
 impl RowStore {
     pub(super) fn create(memory_bytes: usize) -> Result<Arc<Self>> {
-        let parent = std::env::temp_dir();
-        remove_abandoned(&parent);
-        let directory = tempfile::Builder::new()
-            .prefix(DIRECTORY_PREFIX)
-            .permissions(Permissions::from_mode(0o700))
-            .tempdir_in(&parent)
-            .map_err(Error::file("create a directory in", &parent))?;
-        let lock = File::open(&directory)
-            .and_then(|file| file.lock().map(|()| file))
-            .map_err(Error::file("lock", directory.path()))?;
+        let directory = Directory::scratch()?;
         let mut blocks = BlockBasedOptions::default();
         blocks.set_block_cache(&Cache::new_lru_cache(memory_bytes / 2)?);
         let mut options = Options::default();
@@ -50,10 +35,9 @@ impl RowStore {
         options.set_compression_type(DBCompressionType::Lz4);
         options.set_max_open_files(OPEN_FILES_MAX);
         Ok(Arc::new(Self {
-            db: DB::open(&options, &directory)?,
+            db: DB::open(&options, &directory.path)?,
             next_id: AtomicU64::new(0),
             _directory: directory,
-            _lock: lock,
         }))
     }
 
@@ -65,21 +49,20 @@ impl RowStore {
     }
 }
 
-/// Removes the stores of killed processes. A store has the file `CURRENT` only after its process has locked it.
-fn remove_abandoned(parent: &Path) {
-    for entry in std::fs::read_dir(parent).into_iter().flatten().flatten() {
-        let path = entry.path();
-        if entry
-            .file_name()
-            .to_string_lossy()
-            .starts_with(DIRECTORY_PREFIX)
-            && path.join("CURRENT").exists()
-            && File::open(&path).is_ok_and(|directory| directory.try_lock().is_ok())
-        {
-            // Another process may be removing it too.
-            let _ = std::fs::remove_dir_all(path);
-        }
-    }
+/// How the changes of one row combine.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Merge {
+    /// They are counted, since a retraction may be in another partition than its row, and so be read first.
+    Count,
+    /// The last one wins.
+    Last,
+    /// The last one wins, unless another partition had a newer one. Rows end with their partition and timestamp, and deletions are kept.
+    Newest,
+}
+
+fn is_superseded(row: &[Value], stored: &[Value]) -> bool {
+    matches!((row, stored), ([.., partition, time], [.., stored_partition, stored_time])
+        if partition != stored_partition && time.as_timestamp().millis < stored_time.as_timestamp().millis)
 }
 
 /// The rows of one table, ordered by primary key. Dropping it deletes them.
@@ -103,16 +86,15 @@ impl RowSet {
         key
     }
 
-    /// An upsert replaces the row with the same `identity` columns. Other changes are counted, since a retraction may be in another
-    /// partition than its row, and so be read first.
-    pub(super) fn apply(&self, rows: Vec<Row>, identity: &[usize], is_upsert: bool) -> Result<()> {
+    /// Merges each change with the row that has the same `identity` columns.
+    pub(super) fn apply(&self, rows: Vec<Row>, identity: &[usize], merge: Merge) -> Result<()> {
         let mut changed = BTreeMap::new();
         for row in rows {
             let (count, values) =
                 match changed.entry(self.key(identity.iter().map(|column| &row.values[*column]))) {
                     Entry::Occupied(entry) => entry.into_mut(),
                     Entry::Vacant(entry) => {
-                        let stored = if is_upsert {
+                        let stored = if merge == Merge::Last {
                             None
                         } else {
                             self.store.db.get_pinned(entry.key())?
@@ -126,18 +108,22 @@ impl RowSet {
                         )
                     }
                 };
-            *count = if is_upsert {
-                row.kind.adds().into()
-            } else {
-                *count + row.kind.weight()
-            };
-            if row.kind.adds() {
-                *values = row.values;
+            match merge {
+                Merge::Count => {
+                    *count += row.kind.weight();
+                    if row.kind.adds() {
+                        *values = row.values;
+                    }
+                }
+                Merge::Newest if is_superseded(&row.values, values) => {}
+                Merge::Last | Merge::Newest => {
+                    (*count, *values) = (row.kind.adds().into(), row.values);
+                }
             }
         }
         let mut batch = WriteBatch::default();
         for (key, (count, values)) in changed {
-            if count == 0 {
+            if count == 0 && merge != Merge::Newest {
                 batch.delete(key);
             } else {
                 let mut value = Vec::new();

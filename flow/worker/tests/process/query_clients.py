@@ -1,6 +1,7 @@
 """The Python half of serving.rs: `query_clients.py FUNCTION ARGUMENT...`."""
 
 import base64
+import socket
 import ssl
 import sys
 from concurrent.futures import ThreadPoolExecutor, wait
@@ -10,7 +11,7 @@ from http.client import IncompleteRead
 from pathlib import Path
 from unittest import TestCase
 from urllib.error import HTTPError
-from urllib.parse import quote
+from urllib.parse import quote, urlsplit
 from urllib.request import Request, urlopen
 
 import pexpect
@@ -18,6 +19,7 @@ import polars
 import psycopg
 
 equal = TestCase().assertEqual
+contains = TestCase().assertIn
 raises = TestCase().assertRaisesRegex
 
 ENDLESS = "SELECT MAX(value % 7) FROM range(1000000000000000)"
@@ -44,6 +46,14 @@ def postgres(url: str) -> None:
             for column, value in SCALARS.items():
                 sql = f"SELECT i FROM things WHERE {column} = {mark}"
                 equal(run(sql, [value], prepare=True).fetchall(), [(7,)], sql)
+            for column, text in [
+                ("dt", "1999-12-31 +01"),
+                ("t", "01:02:03-05"),
+                ("ts", "2024-02-29 10:00:00.123+01"),
+                ("tz", "1970-01-01 01:00:01+01"),
+            ]:
+                sql = f"SELECT i FROM things WHERE {column} = %s"
+                equal(run(sql, [text]).fetchall(), [(7,)], sql)
             decimals = map(Decimal, ["0", "0.00001", "1E+8", "-10000.50"])
             for value in [None, "'", [1, None], timedelta(-1, 5, 60), *decimals]:
                 equal(run(f"SELECT {mark}", [value]).fetchall(), [(value,)])
@@ -69,6 +79,50 @@ def postgres(url: str) -> None:
         with raises(psycopg.errors.QueryCanceled, "timed out"):
             connection.execute(ENDLESS)
         connection.close()
+
+
+def protocol(url: str) -> None:
+    options = "-c statement_timeout=200 --application-name=report"
+    with psycopg.connect(url, options=options, autocommit=True) as connection:
+        equal(connection.execute("SHOW application_name").fetchall(), [("report",)])
+        with raises(psycopg.errors.QueryCanceled, "timed out"):
+            connection.execute(ENDLESS)
+    with raises(psycopg.OperationalError, "no setting"):
+        psycopg.connect(url, options="-c work_mem=1GB")
+
+    address = urlsplit(url)
+    stream = socket.create_connection((address.hostname, address.port)).makefile("rwb")
+
+    def exchange(*messages: bytes) -> bytes:
+        """Each starts with its type. Returns all responses before ReadyForQuery."""
+        for message in messages:
+            kind, body = message[:1].strip(), message[1:]
+            stream.write(kind + (len(body) + 4).to_bytes(4) + body)
+        stream.flush()
+        responses = b""
+        while True:
+            kind, body = stream.read(1), stream.read(int.from_bytes(stream.read(4)) - 4)
+            if kind == b"Z":
+                return responses
+            responses += kind + body
+
+    def parse(name: int, sql: bytes) -> bytes:
+        return b"P%d\0%s\0\0\0" % (name, sql)
+
+    def bind(portal: int) -> bytes:
+        return b"B%d\0%d\0" % (portal, 0) + bytes(6)
+
+    exchange(b" \0\3\0\0user\0ann\0\0")
+    equal(exchange(parse(0, b"-- ping"), bind(0), b"E0\0" + bytes(4), b"S"), b"12I")
+    # The portal has ended with its transaction.
+    contains(b"C26000", exchange(b"E0\0" + bytes(4), b"S"))
+    exchange(b"QBEGIN\0")
+    contains(b"at most 16 open portals", exchange(*map(bind, range(17)), b"S"))
+    equal(exchange(b"QCOMMIT\0"), b"CROLLBACK\0")
+    statements = [parse(name, b"") for name in range(1, 1025)]
+    contains(b"at most 1024 prepared", exchange(*statements, b"S"))
+    exchange(b"QDEALLOCATE ALL\0")
+    equal(exchange(*statements, b"S"), b"1" * 1024)
 
 
 def arrow(url: str) -> None:

@@ -1,6 +1,6 @@
 //! Workers and commands over TLS and SASL, with no more ACLs than the manual lists.
 
-use crate::broker::{Broker, thalweg};
+use crate::broker::Broker;
 use crate::harness::{Process, Workspace, wait_until};
 use crate::totals::{Totals, script};
 
@@ -45,12 +45,7 @@ fn the_documented_acls_suffice_over_tls_and_sasl() {
         workspace.path("keystore.pem").display()
     ));
     for acl in ACLS {
-        Process::spawn(
-            thalweg()
-                .args(["acl", "allow", "-b", &broker.address])
-                .args(acl.split(' ')),
-        )
-        .succeeds();
+        broker.admin(&format!("acl allow {acl}"));
     }
     for user in ["worker", "operator", "analyst"] {
         let properties = format!(
@@ -100,8 +95,11 @@ fn the_documented_acls_suffice_over_tls_and_sasl() {
             "{\"n\":200}\n"
         );
         query("SELECT * FROM events").fails_with("AUTHORIZATION");
+        assert_eq!(
+            query("SELECT DISTINCT table_name FROM information_schema.columns").succeeds(),
+            "{\"table_name\":\"totals\"}\n"
+        );
     }
     flow("operator", "delete job").succeeds();
-    worker.signal("TERM");
-    worker.succeeds();
+    worker.stops();
 }

@@ -67,6 +67,24 @@ fn psql_follows_a_running_job_and_cannot_write() {
             "SELECT column_name FROM information_schema.columns WHERE table_schema = 'job'",
             "k\nn\ntotal\n",
         ),
+        // How asyncpg resets a pooled connection.
+        (
+            "SELECT pg_advisory_unlock_all(); CLOSE ALL; UNLISTEN *; RESET ALL;",
+            "\nCLOSE CURSOR ALL\nUNLISTEN\nRESET\n",
+        ),
+        // What JDBC's DatabaseMetaData reads.
+        (
+            "SELECT attname, typname, description, pg_get_expr(adbin, adrelid) FROM pg_catalog.pg_class c
+                JOIN pg_catalog.pg_attribute ON attrelid = c.oid JOIN pg_catalog.pg_type t ON atttypid = t.oid
+                LEFT JOIN pg_catalog.pg_attrdef ON adrelid = c.oid
+                LEFT JOIN pg_catalog.pg_description ON objoid = c.oid AND classoid = 'pg_class'::regclass
+                JOIN pg_catalog.pg_namespace n ON relnamespace = n.oid WHERE nspname = 'job' ORDER BY attnum",
+            "k|text||\nn|int8||\ntotal|int8||\n",
+        ),
+        (
+            "SELECT datname, (current_schemas(true))[2] FROM pg_catalog.pg_database WHERE datallowconn",
+            "thalweg|public\n",
+        ),
         (
             "BEGIN; SET application_name = 'x'; SHOW application_name; COMMIT",
             "BEGIN\nSET\nx\nCOMMIT\n",
@@ -93,8 +111,7 @@ fn psql_follows_a_running_job_and_cannot_write() {
     ] {
         psql(&url, sql).fails_with(message);
     }
-    job.signal("TERM");
-    job.succeeds();
+    job.stops();
     assert_eq!(
         std::fs::read_dir(workspace.path("")).unwrap().count(),
         2,
@@ -116,6 +133,7 @@ fn psycopg_and_polars_read_every_type_from_a_worker() {
         !broker.values("things").is_empty()
     });
     python(&["postgres", &url(&worker, "postgresql")]);
+    python(&["protocol", &url(&worker, "postgresql")]);
     python(&["arrow", &url(&worker, "http")]);
 }
 
@@ -153,10 +171,7 @@ fn a_limit_ends_before_a_record_that_widens_its_column() {
             .succeeds(),
         "s\n8999.5\n"
     );
-    broker
-        .runtime
-        .block_on(broker.client.delete_topic("t"))
-        .unwrap();
+    broker.delete("t");
     wait_until("the topic is gone", || {
         psql(&url, "SHOW TABLES").succeeds().is_empty()
     });

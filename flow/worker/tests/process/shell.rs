@@ -8,6 +8,7 @@ use thalweg_model::batch::NewRecord;
 
 use crate::broker::{BOUNDED, Broker, EARLIEST, batches, record};
 use crate::harness::{Process, Workspace, wait_until};
+use crate::totals::{Totals, script};
 
 fn shell(broker: &Broker, workspace: &Workspace, options: &str, sql: &str) -> Process {
     let arguments = format!("sql -b {} {options} -e", broker.address);
@@ -191,4 +192,37 @@ fn the_tables_of_a_job_hold_its_current_committed_rows() {
     run("SELECT * FROM `_flow-job-changelog`").fails_with("does not exist");
     workspace.flow("run job.sql --name twin").succeeds();
     run("SELECT * FROM singles").fails_with(r#""twin"."singles""#);
+}
+
+#[test]
+fn an_upsert_table_outlives_retention_and_added_partitions() {
+    let broker = Broker::start();
+    let mut totals = Totals::new(&broker, 30);
+    broker.delete("totals");
+    let script = script(&broker).replace(
+        "GROUP BY k",
+        "GROUP BY k HAVING COUNT(*) < 3 OR MIN(v) < 20",
+    );
+    let workspace = Workspace::new(&script);
+    for round in 1..=3 {
+        totals.feed(&broker, 30);
+        let job = workspace.run();
+        wait_until("the job has committed all input", || {
+            broker.committed("thalweg-flow-job") == round * 30
+        });
+        job.stops();
+        // From the next start on, many keys hash to another partition.
+        broker.admin("topic add-partitions totals --by 1");
+    }
+    let configs = broker
+        .runtime
+        .block_on(broker.client.topic_configs("totals"));
+    assert_eq!(configs.unwrap()["cleanup.policy"], "compact");
+    // It waits for the last transaction's markers.
+    broker.values("totals");
+    let sql = "SELECT n, COUNT(*) AS rows FROM totals GROUP BY n";
+    assert_eq!(
+        shell(&broker, &workspace, "-o csv", sql).succeeds(),
+        "n,rows\n3,20\n"
+    );
 }
