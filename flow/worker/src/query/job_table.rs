@@ -72,7 +72,6 @@ impl JobTable {
                 name: String::new(),
                 data_type,
                 nullable: true,
-                required_elements: 0,
                 metadata: Some(key.to_owned()),
             }));
             format = TableFormat::parse(&table)?;
@@ -83,7 +82,11 @@ impl JobTable {
                 (0..table.columns.len()).filter(|index| table.columns[*index].metadata.is_none()),
             );
         }
-        let fields = table.columns.iter().take(width).map(|column| column.field());
+        let fields = table.columns.into_iter().take(width).map(|column| Field {
+            name: column.name,
+            data_type: column.data_type,
+            nullable: column.nullable,
+        });
         Ok(Self {
             records,
             store,
