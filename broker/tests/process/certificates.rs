@@ -123,6 +123,7 @@ fn invalid_client_certificates_are_rejected_with_their_cause() {
         ("v1-forged", "signature is invalid"),
         ("ca-flag-forged", "signature is invalid"),
         ("v1-sha1", "unsupported algorithm"),
+        ("v1-constrained", "name constraints"),
         ("v1-under-v1", "X.509 v1 issuer"),
         ("server-auth", "extended key usage lacks clientAuth"),
     ] {

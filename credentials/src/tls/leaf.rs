@@ -41,10 +41,13 @@ struct Rewritten {
 impl<'a> Leaf<'a> {
     /// A malformed certificate stays as it is, for webpki to reject.
     pub(super) fn new(original: &'a CertificateDer<'a>) -> Self {
-        let rewritten = rewrite(original, false).ok().flatten();
-        Self {
-            original,
-            rewritten,
+        match rewrite(original, false) {
+            // As in Java, name constraints apply to the common name of such a certificate.
+            Ok(Some(_)) => Self::with_common_name_as_host(original),
+            Ok(None) | Err(_) => Self {
+                original,
+                rewritten: None,
+            },
         }
     }
 
