@@ -20,6 +20,8 @@ pub(crate) enum Mood {
     Full,
     /// Its policy denies DELETE.
     DeniesDelete,
+    /// It rejects checksum headers, which it otherwise requires.
+    RejectsChecksums,
     /// It refuses everything.
     Refuses,
     /// It answers after a while.
@@ -214,6 +216,7 @@ impl Bucket {
                 Mood::Well
                 | Mood::DeniesDelete
                 | Mood::Full
+                | Mood::RejectsChecksums
                 | Mood::Refuses
                 | Mood::Silent
                 | Mood::Nonsense => {}
@@ -267,7 +270,11 @@ impl Bucket {
                 }
                 // A bucket with Object Lock requires a checksum.
                 let checksum = request.headers.get("x-amz-checksum-sha256");
-                if checksum != Some(&Base64::encode_string(sum.as_ref())) {
+                if mood == Mood::RejectsChecksums {
+                    if checksum.is_some() {
+                        return ("400 Bad Request", refusal("InvalidArgument"));
+                    }
+                } else if checksum != Some(&Base64::encode_string(sum.as_ref())) {
                     return ("400 Bad Request", refusal("InvalidRequest"));
                 }
                 match state.uploads.get_mut(name) {

@@ -92,7 +92,7 @@ const OWN: &[OwnSetting] = &[
     OwnSetting {
         name: tiered::CHECKSUM,
         default: "true",
-        meaning: "Whether uploads carry `x-amz-checksum-sha256`. Object Lock buckets need it; set `false` for a server that rejects it.",
+        meaning: "Whether uploads carry `x-amz-checksum-sha256`, which Object Lock buckets need. If the server rejects it, the broker retries without it; `false` saves that attempt.",
     },
     OwnSetting {
         name: tiered::CREDENTIALS_FILE,
@@ -158,7 +158,7 @@ pub fn first_topics(settings: &Settings) -> Result<Vec<FirstTopic>, Problem> {
                 Problem::new(
                     CREATE_TOPICS,
                     settings.origin(CREATE_TOPICS).unwrap_or(&Origin::Default),
-                    format!("{text} is no topic"),
+                    format!("{text} is not a valid topic specification"),
                     "write NAME:PARTITIONS:REPLICAS, as in orders:6:1",
                 )
             })
@@ -286,7 +286,7 @@ fn address(settings: &Settings, key: &str, remedy: &str) -> Result<Option<Addres
         .and_then(|(host, port)| Some((host, port.parse().ok()?)));
     let Some((host, port)) = parts else {
         let origin = settings.origin(key).unwrap_or(&Origin::Default);
-        let why = format!("{text} is no HOST:PORT");
+        let why = format!("{text} is not a valid HOST:PORT");
         return Err(Problem::new(key, origin, why, remedy));
     };
     let host = match host.trim_start_matches('[').trim_end_matches(']') {

@@ -198,6 +198,18 @@ fn requests_go_through_the_proxy() {
 }
 
 #[test]
+fn uploads_follow_a_server_that_rejects_or_requires_checksums() {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    bucket.set(Mood::RejectsChecksums);
+    let broker = start_with(&dir, &bucket, &[], &KEYS);
+    assert_tiers(&broker);
+    let warning = "InvalidArgument; retrying without x-amz-checksum-sha256";
+    assert!(becomes(|| broker.said().contains(warning)));
+    bucket.set(Mood::Well);
+    assert_tiers(&broker);
+}
+
+#[test]
 fn the_prefix_is_used_verbatim() {
     for prefix in ["", "a//b-"] {
         let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());

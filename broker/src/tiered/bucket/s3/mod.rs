@@ -7,6 +7,7 @@ mod transport;
 use std::io;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -37,11 +38,25 @@ const RETRY: RetryConfig = RetryConfig {
     retry_timeout: Duration::from_secs(10),
 };
 
+/// Error codes of servers that reject or require `x-amz-checksum-sha256`.
+const CHECKSUM_ERRORS: [&str; 6] = [
+    "InvalidArgument",
+    "InvalidPart",
+    "InvalidRequest",
+    "MalformedXML",
+    "MissingContentMD5",
+    "NotImplemented",
+];
+
 /// `object_store` paths cannot hold every valid prefix (`a//b/`), so the prefix's folder is kept out of them.
 #[derive(Debug)]
 struct S3 {
     /// Addresses the folder.
     objects: AmazonS3,
+    /// The same with a checksum header in uploads, unless the settings forbid it.
+    checksummed: Option<AmazonS3>,
+    /// Object Lock buckets require that header, and some servers reject it. A rejected upload switches to the other form.
+    omits_checksum: AtomicBool,
     /// Addresses the bucket, and returns keys without the folder.
     listings: AmazonS3,
     /// The prefix up to and including its last slash.
@@ -67,14 +82,26 @@ pub(super) fn open(settings: &TieredSettings) -> Result<Box<dyn Store>, String> 
         Some(folder) => format!("{url}/{folder}"),
         None => url.clone(),
     };
+    let objects = client(
+        settings,
+        &folder_url,
+        transport.clone(),
+        credentials.clone(),
+    );
+    let build = |client: AmazonS3Builder| client.build().map_err(|error| error.to_string());
     Ok(Box::new(S3 {
-        objects: client(
+        checksummed: settings
+            .checksum
+            .then(|| build(objects.clone().with_checksum_algorithm(Checksum::SHA256)))
+            .transpose()?,
+        omits_checksum: AtomicBool::new(false),
+        objects: build(objects)?,
+        listings: build(client(
             settings,
-            &folder_url,
-            transport.clone(),
-            credentials.clone(),
-        )?,
-        listings: client(settings, &url, transport.for_listings(folder), credentials)?,
+            &url,
+            transport.for_listings(folder),
+            credentials,
+        ))?,
         folder: folder.to_owned(),
         stem: stem.to_owned(),
         runtime: Mutex::default(),
@@ -94,24 +121,20 @@ fn client(
     url: &str,
     transport: Transport,
     credentials: Option<AwsCredentialProvider>,
-) -> Result<AmazonS3, String> {
-    let mut builder = builder(settings, transport)
+) -> AmazonS3Builder {
+    let builder = builder(settings, transport)
         .with_endpoint(url)
         // The URL includes the bucket in either style.
         .with_virtual_hosted_style_request(true)
         .with_disable_bulk_delete(true);
-    if settings.checksum {
-        builder = builder.with_checksum_algorithm(Checksum::SHA256);
-    }
-    let builder = match credentials {
+    match credentials {
         Some(credentials) => builder.with_credentials(credentials),
         // Without any keys the library would set up its instance metadata provider.
         None => builder
             .with_access_key_id("")
             .with_secret_access_key("")
             .with_skip_signature(true),
-    };
-    builder.build().map_err(|error| error.to_string())
+    }
 }
 
 /// An environment variable; an empty one counts as unset.
@@ -149,6 +172,23 @@ impl S3 {
         })
     }
 
+    fn upload(&self, client: &AmazonS3, path: &Path, content: Content<'_>) -> io::Result<()> {
+        if usize::try_from(content.1).is_ok_and(|length| length <= PART_BYTES) {
+            let whole = parts(content).next().transpose()?.unwrap_or_default();
+            return self.wait(client.put(path, whole.into())).map(drop);
+        }
+        let mut upload = self.wait(client.put_multipart(path))?;
+        let result = parts(content)
+            .try_for_each(|part| self.wait(upload.put_part(part?.into())))
+            .and_then(|()| self.wait(upload.complete()));
+        if result.is_err()
+            && let Err(error) = self.wait(upload.abort())
+        {
+            tracing::debug!(%error, "failed to abort the multipart upload of {path}");
+        }
+        result.map(drop)
+    }
+
     fn path(&self, name: &str) -> io::Result<Path> {
         Path::parse(format!("{}{name}", self.stem)).map_err(io::Error::other)
     }
@@ -173,20 +213,23 @@ fn parts((reader, length, expected): Content<'_>) -> impl Iterator<Item = io::Re
 impl Store for S3 {
     fn put(&self, name: &str, content: Content<'_>) -> io::Result<()> {
         let path = self.path(name)?;
-        if usize::try_from(content.1).is_ok_and(|length| length <= PART_BYTES) {
-            let whole = parts(content).next().transpose()?.unwrap_or_default();
-            return self.wait(self.objects.put(&path, whole.into())).map(drop);
-        }
-        let mut upload = self.wait(self.objects.put_multipart(&path))?;
-        let result = parts(content)
-            .try_for_each(|part| self.wait(upload.put_part(part?.into())))
-            .and_then(|()| self.wait(upload.complete()));
-        if result.is_err()
-            && let Err(error) = self.wait(upload.abort())
-        {
-            tracing::debug!(%error, "failed to abort the multipart upload of {path}");
-        }
-        result.map(drop)
+        let Some(checksummed) = &self.checksummed else {
+            return self.upload(&self.objects, &path, content);
+        };
+        let omits = self.omits_checksum.load(Ordering::Relaxed);
+        let (client, other) = if omits {
+            (&self.objects, "with")
+        } else {
+            (checksummed, "without")
+        };
+        self.upload(client, &path, content).map_err(|error| {
+            let text = error.to_string();
+            if !CHECKSUM_ERRORS.iter().any(|code| text.contains(code)) {
+                return error;
+            }
+            self.omits_checksum.store(!omits, Ordering::Relaxed);
+            io::Error::other(format!("{text}; retrying {other} x-amz-checksum-sha256"))
+        })
     }
 
     fn get(&self, name: &str, range: Range<u64>) -> io::Result<Vec<u8>> {
