@@ -91,7 +91,7 @@ impl Cli {
         if self.command.is_some() && self.start != StartArgs::default() {
             return conflict("broker options must follow the start command");
         }
-        let names_cluster = self.connect.cluster_options().is_some();
+        let names_cluster = self.connect.names_cluster();
         if starts && names_cluster {
             return conflict("--bootstrap and --profile do not apply when starting a broker");
         }

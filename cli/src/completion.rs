@@ -11,7 +11,7 @@ use crate::output::Output;
 #[command(after_help = "\
 Add one of these lines to the startup file of your shell:
   bash: source <(thalweg completion bash)
-  zsh:  source <(thalweg completion zsh)
+  zsh:  autoload -U compinit && compinit && source <(thalweg completion zsh)
   fish: thalweg completion fish | source")]
 pub(crate) struct CompletionArgs {
     /// The shell

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::client::{Address, Client, Security, parse_bootstrap};
+use crate::client::{Address, Security, parse_bootstrap};
+use crate::client_properties::{self, servers};
 use crate::failure::Failure;
-use crate::profile::{self, Profile};
+use crate::profile;
 use crate::properties;
 use crate::time_text::parse_duration;
 
@@ -18,13 +19,13 @@ const CONFIG_VARIABLE: &str = "THALWEG_CONFIG";
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct ConnectArgs {
-    /// Bootstrap servers, separated by commas [env: THALWEG_BOOTSTRAP] [default: the profile's, else 127.0.0.1:9092].
+    /// Bootstrap servers, separated by commas [env: THALWEG_BOOTSTRAP] [default: bootstrap.servers of the client properties or the profile, else 127.0.0.1:9092].
     #[arg(short = 'b', long, value_name = "HOST:PORT", global = true)]
     pub(crate) bootstrap: Option<String>,
     /// Connection profile [env: THALWEG_PROFILE] [default: the current profile, unless bootstrap servers are given].
     #[arg(long, value_name = "NAME", global = true)]
     pub(crate) profile: Option<String>,
-    /// Kafka client properties file, for TLS and SASL [env: THALWEG_CONFIG].
+    /// Kafka client properties file, for bootstrap servers, TLS and SASL [env: THALWEG_CONFIG].
     #[arg(long, value_name = "FILE", global = true)]
     command_config: Option<String>,
     /// One client property; overrides the file and the profile. May be repeated.
@@ -55,36 +56,67 @@ pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-impl ConnectArgs {
-    /// The profile in effect. Its credentials go to other brokers than its own only if `--profile` asks for that.
-    pub(crate) fn active_profile(&self) -> Result<Option<Profile>, Failure> {
-        let has_brokers = self.bootstrap.is_some() || variable(BOOTSTRAP_VARIABLE).is_some();
-        if has_brokers && self.profile.is_none() {
-            return Ok(None);
-        }
-        profile::selected(self.profile.as_deref())
-    }
+/// The entries of a client properties file, if there is one.
+fn read(path: Option<&str>) -> Result<Vec<(String, String)>, Failure> {
+    let entries = path.map_or_else(|| Ok(Vec::new()), properties::read);
+    entries
+        .map(client_properties::canonical)
+        .map_err(|why| Failure::new("cannot read the client properties").why(why))
+}
 
-    /// A client with these options, over a profile or else over the environment.
-    pub(crate) fn client(&self, profile: Option<&Profile>) -> Result<Client, Failure> {
-        let (addresses, properties) = match profile {
-            Some(profile) => (
-                self.addresses(Some(profile.bootstrap()?))?,
-                profile
-                    .properties
-                    .clone()
-                    .into_iter()
-                    .chain(self.properties(None)?)
-                    .collect(),
-            ),
-            None => (
-                self.addresses(variable(BOOTSTRAP_VARIABLE).as_deref())?,
-                self.properties(variable(CONFIG_VARIABLE).as_deref())?,
-            ),
+/// The cluster that the options, the environment and the profiles select.
+pub(crate) struct Target {
+    pub(crate) addresses: Vec<Address>,
+    pub(crate) security: Security,
+    pub(crate) profile: Option<String>,
+    /// The options that make a suggested command reach this cluster, if it needs any.
+    pub(crate) options: Option<String>,
+}
+
+impl ConnectArgs {
+    /// Resolves the options. A profile's credentials go to other brokers than its own only if `--profile` asks for that.
+    pub(crate) fn target(&self) -> Result<Target, Failure> {
+        let (file, settings) = (read(self.command_config.as_deref())?, self.settings());
+        let option = self.bootstrap.as_deref().or_else(|| servers(&settings));
+        let variable = variable(BOOTSTRAP_VARIABLE).filter(|_| self.profile.is_none());
+        let given = option.or(variable.as_deref()).or_else(|| servers(&file));
+        let profile = if given.is_some() && self.profile.is_none() {
+            None
+        } else {
+            profile::selected(self.profile.as_deref())?
         };
-        let security = Security::of(&properties)
-            .map_err(|why| Failure::new("invalid client properties").why(why))?;
-        Ok(Client::new(addresses, self.timeout, security))
+        let defaults = match &profile {
+            Some(profile) => {
+                profile.bootstrap()?;
+                Vec::from_iter(profile.properties.clone())
+            }
+            None if self.command_config.is_some() => Vec::new(),
+            None => read(self::variable(CONFIG_VARIABLE).as_deref())?,
+        };
+        let with_profile = |failure: Failure| match &profile {
+            Some(profile) => failure.why(format!("profile '{}' is in use", profile.name)),
+            None => failure,
+        };
+        let addresses = self
+            .addresses(given.or_else(|| servers(&defaults)))
+            .map_err(with_profile)?;
+        let options = [
+            ("--profile", self.profile.as_deref()),
+            ("-b", option),
+            ("--command-config", self.command_config.as_deref()),
+        ];
+        let options = options
+            .into_iter()
+            .filter_map(|(name, value)| Some(format!("{name} {}", value?)))
+            .reduce(|a, b| format!("{a} {b}"));
+        let security = Security::of(&[defaults, file, settings].concat())
+            .map_err(|why| with_profile(Failure::new("invalid client properties").why(why)))?;
+        Ok(Target {
+            addresses,
+            security,
+            profile: profile.map(|profile| profile.name),
+            options,
+        })
     }
 
     /// The bootstrap servers: the option, else the fallback, else the default.
@@ -98,27 +130,21 @@ impl ConnectArgs {
         })
     }
 
-    /// The entries of `--command-config` or else of the fallback file, followed by those of `-X`.
-    pub(crate) fn properties(
-        &self,
-        fallback: Option<&str>,
-    ) -> Result<Vec<(String, String)>, Failure> {
-        let file = self
-            .command_config
-            .as_deref()
-            .or(fallback)
-            .map(properties::read)
-            .transpose();
-        let file =
-            file.map_err(|why| Failure::new("cannot read the client properties").why(why))?;
-        Ok([file.unwrap_or_default(), self.settings.clone()].concat())
+    /// The entries of `--command-config`, followed by those of `-X`.
+    pub(crate) fn properties(&self) -> Result<Vec<(String, String)>, Failure> {
+        Ok([read(self.command_config.as_deref())?, self.settings()].concat())
+    }
+
+    /// The entries of `-X`.
+    pub(crate) fn settings(&self) -> Vec<(String, String)> {
+        client_properties::canonical(self.settings.clone())
     }
 
     /// The options as arguments for `thalweg-flow`. Only `--profile` selects a profile: the current one must not move a job's state.
     pub(crate) fn to_arguments(&self) -> Result<Vec<String>, Failure> {
         let (mut bootstrap, mut file) = (self.bootstrap.clone(), self.command_config.clone());
-        if self.profile.is_some()
-            && let Some(profile) = self.active_profile()?
+        if let Some(name) = &self.profile
+            && let Some(profile) = profile::selected(Some(name))?
         {
             bootstrap.get_or_insert(profile.bootstrap()?.to_owned());
             if file.replace(profile.path.display().to_string()).is_some() {
@@ -136,10 +162,8 @@ impl ConnectArgs {
         Ok(bootstrap.chain(file).chain(settings).collect())
     }
 
-    /// The options that make a suggested command reach the same cluster, if it needs any.
-    pub(crate) fn cluster_options(&self) -> Option<String> {
-        let profile = self.profile.iter().map(|name| format!("--profile {name}"));
-        let bootstrap = self.bootstrap.iter().map(|list| format!("-b {list}"));
-        profile.chain(bootstrap).reduce(|a, b| format!("{a} {b}"))
+    /// Whether `-b` or `--profile` is given.
+    pub(crate) fn names_cluster(&self) -> bool {
+        self.profile.is_some() || self.bootstrap.is_some()
     }
 }

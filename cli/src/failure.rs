@@ -241,6 +241,21 @@ const ADVICE: &[(ErrorCode, &str, &str)] = &[
         "ask an administrator for an ACL that allows it",
     ),
     (
+        ErrorCode::TransactionalIdAuthorizationFailed,
+        "the principal is not authorized for this operation on the transactional ID",
+        "ask an administrator for an ACL that allows it",
+    ),
+    (
+        ErrorCode::IllegalSaslState,
+        "the listener does not use SASL",
+        "check the port and security.protocol",
+    ),
+    (
+        ErrorCode::UnsupportedSaslMechanism,
+        "the listener does not enable this SASL mechanism",
+        "set sasl.mechanism to one of the broker's sasl.enabled.mechanisms",
+    ),
+    (
         ErrorCode::TransactionalIdNotFound,
         "the transactional ID does not exist or has expired",
         "list the IDs with `thalweg transaction list`",

@@ -4,6 +4,7 @@
 //! Kafka client of its own and works against any broker that speaks the protocol.
 
 mod args;
+mod client_properties;
 mod clock;
 mod commands;
 mod completion;

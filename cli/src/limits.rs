@@ -26,6 +26,9 @@ pub(crate) const HEARTBEAT_EVERY: Duration = Duration::from_secs(3);
 /// Between two commits while records are read, as in the Java client.
 pub(crate) const COMMIT_EVERY: Duration = Duration::from_secs(5);
 
+/// Between two checks for partitions that were added to the consumed topics.
+pub(crate) const METADATA_EVERY: Duration = Duration::from_secs(5);
+
 /// Partitions that are moved at a time: enough to keep the disks of some nodes busy, and few beside what clients need.
 pub(crate) const MOVES_AT_ONCE: usize = 50;
 

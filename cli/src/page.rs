@@ -24,6 +24,8 @@ thalweg cluster health
 
 ## For all commands
 
+- **Connection**: `-b HOST:PORT` names the bootstrap servers, and `--command-config FILE` the client properties for TLS and SASL; or use a
+  [profile](#connection-profiles). `--timeout` limits each request, 30 s by default.
 - **Output**: results go to standard output, everything else to standard error. `-o table` is the default on a terminal. `-o plain`, the
   default elsewhere, prints tab-separated rows without headings. `-o json` prints one document.
 - **Exit codes**: 0 success, 1 failure, 2 invalid arguments. A closed pipe (`thalweg consume t | head`) is not a failure; an export
@@ -38,14 +40,18 @@ thalweg cluster health
 `thalweg profile create prod -b kafka.example.com:9093 --command-config client.properties` saves bootstrap servers and TLS and SASL
 properties as the current profile. A command uses the first row that applies:
 
-| given | bootstrap servers | client properties |
-|---|---|---|
-| `--profile NAME` | `-b`, else the profile's | the profile's, overridden by `--command-config` |
-| `-b` or `THALWEG_BOOTSTRAP` | `-b`, else the variable | `--command-config`, else the file in `THALWEG_CONFIG` |
-| `THALWEG_PROFILE`, else a current profile | the profile's | the profile's, overridden by `--command-config` |
-| none of these, or an empty `THALWEG_PROFILE` | `127.0.0.1:9092` | `--command-config`, else the file in `THALWEG_CONFIG` |
+| given | client properties |
+|---|---|
+| `--profile NAME` | the profile's, overridden by `--command-config` |
+| bootstrap servers, by `-b`, `-X`, `THALWEG_BOOTSTRAP` or `--command-config` | `--command-config`, else the file in `THALWEG_CONFIG` |
+| `THALWEG_PROFILE`, else a current profile | the profile's, overridden by `--command-config` |
+| none of these, or an empty `THALWEG_PROFILE` | `--command-config`, else the file in `THALWEG_CONFIG` |
 
-`-X KEY=VALUE` overrides any client property. The emulated Kafka tools ignore profiles, and the stream processor uses one only as
+`-X KEY=VALUE` overrides a client property. Commands use `bootstrap.servers`, `security.protocol`, `ssl.*` and `sasl.*`, with the names of the
+Java client or librdkafka. The bootstrap servers are the first of: `-b`, `-X bootstrap.servers`, `THALWEG_BOOTSTRAP` (not with `--profile`), the
+client properties, `127.0.0.1:9092`.
+
+The emulated Kafka tools ignore profiles, and the stream processor uses one only as
 `thalweg --profile NAME flow`.
 
 A profile is a Java properties file with mode 0600 in `~/.config/thalweg/profiles`, or below `XDG_CONFIG_HOME`. Secrets in it are not
@@ -85,7 +91,8 @@ topic, partition and start offset. Both steps need DESCRIBE on all transactional
 
 `-o json` can represent any record: `topic`, `partition`, `offset`, `timestamp` (milliseconds since 1970), `key`, `value` and `headers` (a list
 of `name` and `value`). Bytes that are not UTF-8 appear in `key_base64` and `value_base64`. `-o csv` has the same columns, for text only. `-f`
-takes a pattern. With several topics, each line of the default format starts with the topic and a tab.
+takes a pattern. With several topics, each line of the default format starts with the topic and a tab. A command that waits for new records
+also reads partitions that are added meanwhile, from their first record.
 
 `consume --smartmodule NAME -e KEY=VALUE` runs a [SmartModule or built-in step](transforms.md) in the command's own process and changes nothing
 in the cluster. It fetches every record, so use a view to filter in the broker. Downloading a stored module needs DESCRIBE on the cluster.

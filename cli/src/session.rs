@@ -2,8 +2,10 @@
 
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::client::Client;
+use crate::client_properties;
 use crate::commands::{self, Remote};
 use crate::connect::ConnectArgs;
 use crate::failure::Failure;
@@ -16,28 +18,33 @@ pub(crate) struct Session {
     pub(crate) client: Arc<Client>,
     /// Somewhere to write.
     pub(crate) out: Output,
+    /// The value of `--timeout`.
+    pub(crate) timeout: Duration,
     /// Runs SmartModules.
     pub(crate) try_module: Try,
 }
 
 /// Runs the command and says what went wrong.
 pub(crate) fn run(connect: &ConnectArgs, command: Remote, try_module: Try) -> ExitCode {
-    let connected = connect
-        .active_profile()
-        .and_then(|profile| Ok((connect.client(profile.as_ref())?, profile)));
-    let (client, profile) = match connected {
-        Ok(connected) => connected,
+    let mut out = Output::stdio();
+    for (key, _) in connect.settings() {
+        if let Some(warning) = client_properties::warning(&key) {
+            out.notice(warning);
+        }
+    }
+    let target = match connect.target() {
+        Ok(target) => target,
         Err(failure) => {
-            Output::stdio().failure(&failure);
+            out.failure(&failure);
             return ExitCode::from(2);
         }
     };
+    let request_timeout = command.request_timeout(connect.timeout);
+    let client = Client::new(target.addresses, request_timeout, target.security);
     let mut session = Session {
         client: Arc::new(client),
-        out: Output::stdio().for_cluster(
-            connect.cluster_options(),
-            profile.map(|profile| profile.name),
-        ),
+        out: out.for_cluster(target.options, target.profile),
+        timeout: connect.timeout,
         try_module,
     };
     let outcome = block_on(commands::execute(&mut session, command));

@@ -2,7 +2,7 @@
 
 mod acl;
 pub(crate) mod answers;
-mod cluster;
+pub(crate) mod cluster;
 mod config;
 pub(crate) mod consume;
 pub(crate) mod group;
@@ -15,6 +15,8 @@ mod smartmodule;
 mod topic;
 mod transaction;
 mod user;
+
+use std::time::Duration;
 
 use clap::Subcommand;
 
@@ -48,6 +50,18 @@ pub(crate) enum Remote {
     /// Manage and test SmartModules, the WebAssembly record transforms
     #[command(name = "smartmodule", visible_alias = "sm")]
     SmartModule(smartmodule::SmartModuleArgs),
+}
+
+impl Remote {
+    /// How long one request may take, given `--timeout`.
+    pub(crate) fn request_timeout(&self, timeout: Duration) -> Duration {
+        if let Self::Cluster(args) = self
+            && args.polls_health()
+        {
+            return timeout.min(cluster::health_report::POLL_TIMEOUT);
+        }
+        timeout
+    }
 }
 
 /// Runs a command.

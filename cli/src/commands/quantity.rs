@@ -40,8 +40,15 @@ pub(super) fn in_unit_of(name: &str, value: &str) -> Option<String> {
 pub(super) fn size(text: &str) -> Option<i64> {
     let text = text.trim().to_ascii_lowercase();
     let (unit, bytes) = SIZES.iter().find(|(unit, _)| text.ends_with(unit))?;
-    let number: i64 = text.strip_suffix(unit)?.trim().parse().ok()?;
-    number.checked_mul(*bytes)
+    let number = text.strip_suffix(unit)?.trim();
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    // Three digits after the point could be a group of thousands.
+    if fraction.len() > 2 {
+        return None;
+    }
+    let scale = 10_i64.pow(u32::try_from(fraction.len()).ok()?);
+    let scaled: i64 = format!("{whole}{fraction}").parse().ok()?;
+    Some(scaled.checked_mul(*bytes)? / scale)
 }
 
 #[cfg(test)]
@@ -56,6 +63,7 @@ mod tests {
         assert_eq!(put("retention.bytes", "10 GiB").unwrap(), "10737418240");
         assert_eq!(put("segment.bytes", "100MB").unwrap(), "100000000");
         assert_eq!(put("segment.bytes", "512m").unwrap(), "536870912");
+        assert_eq!(put("segment.bytes", "1.5MiB").unwrap(), "1572864");
     }
 
     #[test]
@@ -67,6 +75,7 @@ mod tests {
             ("log.retention.hours", "90m"),
             ("cleanup.policy", "delete"),
             ("retention.bytes", "many"),
+            ("retention.bytes", "1.000MB"),
         ] {
             assert_eq!(in_unit_of(name, value), None, "{name}={value}");
         }

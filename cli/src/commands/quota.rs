@@ -14,6 +14,9 @@ use crate::key_value::key_value;
 use crate::output::{FormatArgs, Row};
 use crate::session::Session;
 
+/// How a default entity is listed. It is accepted as a name too.
+const DEFAULT: &str = "<default>";
+
 /// Arguments of `thalweg quota`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -88,7 +91,7 @@ impl EntityArgs {
         .filter(|(_, name, is_default)| name.is_some() || *is_default)
         .map(|(kind, name, _)| Component {
             r#type: kind.to_owned(),
-            name,
+            name: name.filter(|name| name != DEFAULT),
         })
         .collect()
     }
@@ -108,7 +111,7 @@ fn label(entity: &[Component]) -> String {
         format!(
             "{}={}",
             part.r#type,
-            part.name.as_deref().unwrap_or("<default>")
+            part.name.as_deref().unwrap_or(DEFAULT)
         )
     };
     entity.iter().map(part).collect::<Vec<_>>().join(",")
@@ -135,7 +138,7 @@ impl Row for Quota {
 
 fn limit(text: &str) -> Result<(String, f64), String> {
     let (key, value) = key_value(text)?;
-    let size = quantity::size(&value).filter(|_| key.ends_with("_byte_rate"));
+    let size = quantity::size(value.trim_end_matches("/s")).filter(|_| key.ends_with("_byte_rate"));
     let number = size
         .map(|bytes| bytes.to_string())
         .unwrap_or(value)

@@ -169,7 +169,11 @@ pub(crate) async fn of_topics(
             resources: resources.collect(),
             ..DescribeConfigsRequest::default()
         };
-        for result in client.ask(&request).await?.results {
+        let response = match client.ask(&request).await {
+            Err(ClientError::Unsupported { .. }) => break,
+            response => response?,
+        };
+        for result in response.results {
             let config = result
                 .configs
                 .into_iter()
@@ -319,4 +323,38 @@ pub(crate) async fn first_broker(client: &Client) -> Result<i32, Failure> {
     let metadata = client.metadata(Some(&[]), false).await?;
     let first = metadata.brokers.iter().map(|broker| broker.node_id).min();
     first.ok_or_else(|| Failure::new("the cluster metadata lists no brokers"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use bytes::BytesMut;
+    use thalweg_wire::frame::response_frame;
+    use thalweg_wire::header::RequestHeader;
+    use thalweg_wire::messages::ApiVersionsResponse;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::client::{Security, parse_bootstrap};
+
+    #[tokio::test]
+    async fn a_broker_without_describe_configs_has_no_views() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let servers = parse_bootstrap(&listener.local_addr().unwrap().to_string()).unwrap();
+        let client = Client::new(servers, Duration::from_secs(60), Security::default());
+        let advertise_nothing = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut frame = BytesMut::zeroed(stream.read_u32().await.unwrap() as usize);
+            stream.read_exact(&mut frame).await.unwrap();
+            let header = RequestHeader::split_from(&mut frame).unwrap();
+            let response = ApiVersionsResponse::default();
+            let frame = response_frame(&response, header.version, header.correlation_id).unwrap();
+            stream.write_all(&frame).await.unwrap();
+            stream
+        };
+        let (_open, views) = tokio::join!(advertise_nothing, view_sources(&client, ["t"]));
+        assert_eq!(views.unwrap(), BTreeMap::new());
+    }
 }

@@ -3,11 +3,13 @@
 
 use thalweg_wire::messages::CreateTopicsRequest;
 use thalweg_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use tokio::time::{Instant, sleep};
 
 use super::options::{Known, Options, flag, perhaps, value};
 use super::thrown::Thrown;
-use super::tool::Outcome;
+use super::tool::{Outcome, PATIENCE, arrive};
 use crate::client::{Client, parse_bootstrap};
+use crate::commands::cluster::health_report::{POLL_INTERVAL, POLL_TIMEOUT, Report};
 use crate::output::Output;
 use crate::session::block_on;
 use crate::start::StartOptions;
@@ -186,7 +188,7 @@ pub(super) fn rpk(out: &mut Output, words: &[String]) -> Outcome {
     };
     let mut done = Ok(String::new());
     let ran = block_on(async {
-        done = ask(&options).await;
+        done = ask(out, &options).await;
         Ok(())
     });
     let done = ran.map_err(|failure| failure.to_string()).and(done);
@@ -207,7 +209,7 @@ pub(super) fn rpk(out: &mut Output, words: &[String]) -> Outcome {
     })
 }
 
-async fn ask(options: &Options) -> Result<String, String> {
+async fn ask(out: &mut Output, options: &Options) -> Result<String, String> {
     let pairs = options.pairs("X");
     let named = pairs.iter().find(|(key, _)| key == "brokers");
     let servers = options
@@ -219,31 +221,18 @@ async fn ask(options: &Options) -> Result<String, String> {
         .unwrap_or(crate::connect::DEFAULT_BOOTSTRAP);
     let client = Client::new(
         parse_bootstrap(servers)?,
-        std::time::Duration::from_secs(10),
+        POLL_TIMEOUT,
         crate::client::Security::default(),
     );
     let words: Vec<&str> = options.words.iter().map(String::as_str).collect();
+    if let ["cluster", "health" | "info"] | ["topic", "list" | "create", ..] = words[..] {
+        arrive(&client, out)
+            .await
+            .map_err(|thrown| thrown.message)?;
+    }
     let failed = |error: crate::client::ClientError| error.to_string();
     match words[..] {
-        ["cluster", "health"] => {
-            let metadata = client.metadata(None, false).await.map_err(failed)?;
-            let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
-            let leaderless = partitions
-                .filter(|partition| partition.leader_id < 0)
-                .count();
-            let nodes: Vec<i32> = metadata
-                .brokers
-                .iter()
-                .map(|broker| broker.node_id)
-                .collect();
-            Ok(format!(
-                "CLUSTER HEALTH OVERVIEW\n=======================\nHealthy:                          {}\n\
-                 Controller ID:                    {}\nAll nodes:                        {nodes:?}\n\
-                 Nodes down:                       []\nLeaderless partitions ({leaderless}):        []\n",
-                leaderless == 0,
-                metadata.controller_id
-            ))
-        }
+        ["cluster", "health"] => health(&client, options.has("exit-when-healthy")).await,
         ["cluster", "info"] => {
             let metadata = client.metadata(Some(&[]), false).await.map_err(failed)?;
             let id = metadata.cluster_id.map(String::from).unwrap_or_default();
@@ -281,6 +270,50 @@ async fn ask(options: &Options) -> Result<String, String> {
             words.join(" ")
         )),
     }
+}
+
+/// The report in rpk's layout. With `waits`, an unhealthy cluster is checked again, and is an error in the end.
+async fn health(client: &Client, waits: bool) -> Result<String, String> {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let report = match Report::collect(client).await {
+            Err(error) if waits && error.is_transient() => Report::unreachable(&error),
+            result => result.map_err(|error| error.to_string())?,
+        };
+        if report.healthy || !waits {
+            return Ok(overview(&report));
+        }
+        if Instant::now() >= deadline {
+            return Err(overview(&report));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn overview(report: &Report) -> String {
+    let names = |names: &[String]| format!("[{}]", names.join(", "));
+    let partitions = |kind: &str, found: &[String]| {
+        (format!("{kind} partitions ({})", found.len()), names(found))
+    };
+    let all = Vec::from_iter(report.brokers_up.union(&report.nodes_down));
+    let down = Vec::from_iter(&report.nodes_down);
+    let lines = [
+        ("Healthy".to_owned(), report.healthy.to_string()),
+        ("Unhealthy reasons".to_owned(), names(&report.reasons)),
+        (
+            "Controller ID".to_owned(),
+            report.controller.unwrap_or(-1).to_string(),
+        ),
+        ("All nodes".to_owned(), format!("{all:?}")),
+        ("Nodes down".to_owned(), format!("{down:?}")),
+        partitions("Leaderless", &report.leaderless_partitions),
+        partitions("Under-replicated", &report.under_replicated_partitions),
+    ];
+    let lines = lines.map(|(name, value)| format!("{:<33} {value}\n", name + ":"));
+    format!(
+        "CLUSTER HEALTH OVERVIEW\n=======================\n{}",
+        lines.concat()
+    )
 }
 
 async fn create(client: &Client, options: &Options, names: &[&str]) -> Result<String, String> {

@@ -103,7 +103,7 @@ pub(super) enum Outcome {
 }
 
 /// How Kafka's clients wait for a broker that is not there yet (`default.api.timeout.ms`).
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 /// Between two attempts, and how often it is said that nobody is there.
 const PAUSE: Duration = Duration::from_millis(250);
 const SAY_EVERY: Duration = Duration::from_secs(5);
@@ -218,6 +218,7 @@ fn ask(call: Call, known: &[Known], work: impl AsyncFnOnce(&mut Work) -> Result<
             session: Session {
                 client: client.into(),
                 out,
+                timeout: ANSWER,
                 try_module: crate::trial::no_modules,
             },
             options,
@@ -285,7 +286,7 @@ fn security(options: &Options) -> Result<Security, String> {
 }
 
 /// Waits until a broker answers: an init container may be quicker than the broker that it prepares.
-async fn arrive(client: &Client, out: &mut Output) -> Result<(), Thrown> {
+pub(super) async fn arrive(client: &Client, out: &mut Output) -> Result<(), Thrown> {
     let begun = Instant::now();
     let mut said = begun;
     loop {

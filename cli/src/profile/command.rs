@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use super::store::{BOOTSTRAP_SERVERS, Profile, Store};
+use super::store::{Profile, Store};
 use super::{PROFILE_VARIABLE, selected, selected_name};
 use crate::client::{Security, parse_bootstrap};
+use crate::client_properties::{BOOTSTRAP_SERVERS, canonical, printable, warning};
 use crate::commands::answers::Failed;
 use crate::connect::{BOOTSTRAP_VARIABLE, ConnectArgs, variable};
 use crate::failure::Failure;
@@ -29,7 +30,8 @@ const PUBLIC: &[&str] = &[
 /// Arguments of `thalweg profile`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Commands use the first of: --profile, -b, THALWEG_BOOTSTRAP, THALWEG_PROFILE, the current profile, 127.0.0.1:9092.
+Commands use --profile, else THALWEG_PROFILE, else the current profile. The last two do not apply if bootstrap servers are given
+by -b, -X, THALWEG_BOOTSTRAP or --command-config.
 
 Examples:
   thalweg profile create prod -b kafka.example.com:9093 --command-config client.properties
@@ -140,7 +142,7 @@ pub(crate) fn execute(
         ),
         Action::Set { values, unset } => {
             let mut profile = required(connect.profile.as_deref())?;
-            let changes = [from_options(connect)?, values].concat();
+            let changes = [from_options(connect)?, canonical(values)].concat();
             if changes.is_empty() && unset.is_empty() {
                 return Err(
                     Failure::new("no property to change").fix("pass KEY=VALUE or --unset KEY")
@@ -177,7 +179,7 @@ fn required(name: Option<&str>) -> Result<Profile, Failure> {
 }
 
 fn from_options(connect: &ConnectArgs) -> Result<Vec<(String, String)>, Failure> {
-    let mut properties = connect.properties(None)?;
+    let mut properties = connect.properties()?;
     properties.extend(
         connect
             .bootstrap
@@ -204,11 +206,8 @@ fn save(
         {
             value = path.display().to_string();
         }
-        if !(PUBLIC.contains(&key.as_str()) || key.starts_with("ssl.") || key.starts_with("sasl."))
-        {
-            out.notice(format!(
-                "warning: thalweg commands ignore the property '{key}'"
-            ));
+        if let Some(warning) = warning(&key) {
+            out.notice(warning);
         }
         profile.properties.insert(key, value);
     }
@@ -275,7 +274,7 @@ fn show(out: &mut Output, profile: &Profile) -> Result<(), Failure> {
     let properties = profile.properties.iter().map(|(key, value)| {
         let is_public = PUBLIC.contains(&key.as_str()) || is_location(key);
         (
-            key.as_str(),
+            printable(key),
             if is_public {
                 value.as_str()
             } else {

@@ -4,10 +4,9 @@ mod command;
 mod store;
 
 pub(crate) use command::{ProfileArgs, execute};
-pub(crate) use store::Profile;
 
 use crate::failure::Failure;
-use store::Store;
+use store::{Profile, Store};
 
 /// Overrides the current profile. An empty value selects none.
 const PROFILE_VARIABLE: &str = "THALWEG_PROFILE";

@@ -8,11 +8,10 @@ use std::path::{Path, PathBuf};
 
 use tempfile::NamedTempFile;
 
+use crate::client_properties::{BOOTSTRAP_SERVERS, canonical};
 use crate::failure::Failure;
 use crate::properties;
 
-/// The property that holds a profile's brokers.
-pub(super) const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 const EXTENSION: &str = ".properties";
 const CURRENT: &str = "current";
 const NAME_BYTES_MAX: usize = 64;
@@ -101,7 +100,7 @@ impl Store {
         Ok(Profile {
             name: name.to_owned(),
             path,
-            properties: entries.into_iter().collect(),
+            properties: canonical(entries).into_iter().collect(),
         })
     }
 

@@ -1,6 +1,8 @@
 //! Health, quotas, transactions and views.
 
 use std::io::{BufRead, BufReader};
+use std::net::TcpListener;
+use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
@@ -27,6 +29,48 @@ fn await_unhealthy(broker: &Broker, expected: &Value) {
                 .all(|(key, value)| report[key] == *value)
     });
     assert!(is_reached, "{report}");
+}
+
+/// The output of the emulated `rpk cluster health`, without its alignment.
+fn rpk_health(broker: &Broker, options: &[&str]) -> String {
+    let output = Command::new(env!("CARGO_BIN_EXE_thalweg"))
+        .arg0("rpk")
+        .args([
+            "cluster",
+            "health",
+            "--brokers",
+            &format!("127.0.0.1:{}", broker.port),
+        ])
+        .args(options)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let text = String::from_utf8(output.stdout).unwrap();
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_minimum_isr_above_the_replication_factor_is_healthy() {
+    let (broker, _data) = single_node();
+    prints(&broker, "topic create t -c min.insync.replicas=2");
+    prints(&broker, "produce t -v accepted");
+    assert_eq!(document(&broker, "cluster health")["healthy"], true);
+}
+
+#[test]
+fn a_stalled_bootstrap_server_does_not_use_up_the_wait_for_health() {
+    let (broker, _data) = single_node();
+    let stalled = TcpListener::bind("127.0.0.1:0").unwrap();
+    let servers = format!(
+        "{},127.0.0.1:{}",
+        stalled.local_addr().unwrap(),
+        broker.port
+    );
+    let report = document(
+        &broker,
+        &format!("cluster health --wait --timeout 1h -b {servers}"),
+    );
+    assert_eq!(report["healthy"], true);
 }
 
 #[test]
@@ -57,12 +101,22 @@ fn health_follows_the_loss_and_return_of_nodes() {
             "under_min_isr_partitions": ["strict-0"],
         }),
     );
+    let overview = rpk_health(first(&trio), &[]);
+    for line in [
+        "Healthy: false",
+        "All nodes: [1, 2, 3]",
+        "Nodes down: [3]",
+        "Under-replicated partitions (2): [loose-0, strict-0]",
+    ] {
+        assert!(overview.contains(line), "{overview}");
+    }
     trio.kill(1);
     await_unhealthy(
         first(&trio),
         &json!({"controller": null, "leaderless_partitions": ["loose-0", "strict-0"]}),
     );
     trio.start_missing();
+    assert!(rpk_health(first(&trio), &["--exit-when-healthy"]).contains("Healthy: true"));
     assert!(
         prints(first(&trio), "cluster health --wait --timeout 2m").starts_with("healthy\tyes\n")
     );
@@ -116,7 +170,7 @@ fn quotas_are_set_listed_and_deleted_by_entity() {
     );
     prints(
         &broker,
-        "quota set --default-client-id consumer_byte_rate=4MB",
+        "quota set --client-id <default> consumer_byte_rate=4.0MB/s",
     );
     assert_eq!(
         document(&broker, "quota list --default-client-id"),
@@ -171,6 +225,9 @@ fn an_ongoing_transaction_is_described_and_aborted_through_its_coordinator() {
     let mut producer = blocking_transaction(&broker);
     prints(&broker, "topic create v -c view.source=t");
     assert!(prints(&broker, "transaction list --state Ongoing").starts_with("billing\tOngoing\t"));
+    assert!(
+        prints(&broker, "transaction list --state ongoing,PREPARE_ABORT").starts_with("billing\t")
+    );
     assert_eq!(prints(&broker, "transaction list --state Empty"), "");
     let described = &document(&broker, "transaction describe billing")[0];
     assert_eq!(described["partitions"], json!({"t": [0]}));

@@ -1,5 +1,9 @@
 //! `consume` with several topics and with SmartModules.
 
+use std::io::{BufRead, BufReader};
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+
 use super::{done, fails, prints, run, single_node};
 use crate::chains::store;
 
@@ -18,7 +22,7 @@ fn several_topics_are_consumed_with_and_without_a_group() {
     done(&broker, &["produce", "b", "-p", "1"], b"5\n6\n");
     let all = ["a\t1", "a\t2", "b\t3", "b\t4", "b\t5", "b\t6"];
     assert_eq!(
-        sorted(&prints(&broker, "consume a b a --from-beginning")),
+        sorted(&prints(&broker, "consume a b,a --from-beginning")),
         all
     );
     assert_eq!(
@@ -33,6 +37,56 @@ fn several_topics_are_consumed_with_and_without_a_group() {
         "consume a missing --from-beginning",
         "topic 'missing' does not exist",
     );
+}
+
+#[test]
+fn partitions_that_are_added_meanwhile_are_consumed_from_their_start() {
+    let (broker, _data) = single_node();
+    prints(&broker, "produce t -v old");
+    // Without --from-beginning, these groups would start other partitions at the end.
+    for group in ["own", "console"] {
+        prints(
+            &broker,
+            &format!("group reset-offsets {group} --topic t --to-earliest --execute"),
+        );
+    }
+    let address = format!("127.0.0.1:{}", broker.port);
+    let console = format!("--bootstrap-server {address} --topic t --max-messages 2");
+    let consumers = [
+        (
+            "thalweg",
+            format!("-b {address} consume t -n 2 --from-beginning --follow"),
+        ),
+        (
+            "thalweg",
+            format!("-b {address} consume t -n 2 --group own"),
+        ),
+        (
+            "kafka-console-consumer",
+            format!("{console} --from-beginning"),
+        ),
+        (
+            "kafka-console-consumer",
+            format!("{console} --group console"),
+        ),
+    ]
+    .map(|(program, line)| {
+        let mut child = Command::new(env!("CARGO_BIN_EXE_thalweg"))
+            .arg0(program)
+            .args(line.split(' '))
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        assert_eq!(lines.next().unwrap().unwrap(), "old", "{line}");
+        (child, lines)
+    });
+    prints(&broker, "topic add-partitions t --by 1");
+    prints(&broker, "produce t -p 1 -v new");
+    for (mut child, mut lines) in consumers {
+        assert_eq!(lines.next().unwrap().unwrap(), "new");
+        assert!(child.wait().unwrap().success());
+    }
 }
 
 #[test]

@@ -70,6 +70,28 @@ fn options_and_variables_take_precedence_over_the_current_profile() {
         ),
         (&format!("THALWEG_BOOTSTRAP={a} thalweg --profile b"), "b"),
         (&format!("thalweg --profile b -b {a}"), "a"),
+        (&format!("thalweg -X bootstrap.servers={a}"), "a"),
+        (
+            &format!("THALWEG_BOOTSTRAP={b} thalweg -X brokers={a}"),
+            "a",
+        ),
+        (
+            &format!("thalweg --command-config <(echo bootstrap.servers={a})"),
+            "a",
+        ),
+        (
+            &format!(
+                "THALWEG_BOOTSTRAP={b} thalweg --command-config <(echo bootstrap.servers={a})"
+            ),
+            "b",
+        ),
+        (
+            &format!(
+                "echo metadata.broker.list={a} >file; THALWEG_PROFILE= THALWEG_CONFIG=file thalweg"
+            ),
+            "a",
+        ),
+        ("THALWEG_CONFIG=file thalweg", "b"),
         ("thalweg profile use a && thalweg", "a"),
         (&format!("thalweg profile set -b {b} && thalweg"), "b"),
     ] {
@@ -97,6 +119,14 @@ fn options_and_variables_take_precedence_over_the_current_profile() {
             "`thalweg --profile b topic list`",
         ),
         ("topic describe missing", "profile: a"),
+        (
+            "--command-config file topic describe missing",
+            "`thalweg --command-config file topic list`",
+        ),
+        (
+            "-X user=alice topic describe missing",
+            "ignoring the property 'user'",
+        ),
     ] {
         let ended = shell(home, &format!("thalweg {command}"));
         assert!(
@@ -164,6 +194,23 @@ fn a_profile_keeps_its_credentials_private() {
 }
 
 #[test]
+fn the_lines_of_a_key_without_continuations_are_not_printed() {
+    let home = tempdir().unwrap();
+    let key =
+        "ssl.keystore.key=-----BEGIN PRIVATE KEY-----\nMIGHAgEAMBMG\n-----END PRIVATE KEY-----";
+    fs::write(home.path().join("client"), key).unwrap();
+    let shown = succeeds(
+        home.path(),
+        "exec 2>&1; thalweg profile create p -b 127.0.0.1:1 --command-config client \
+         && thalweg profile show && thalweg profile show -o json",
+    );
+    assert!(
+        shown.contains("ignoring the property '(hidden)'") && !shown.contains("MIGH"),
+        "{shown}"
+    );
+}
+
+#[test]
 fn inline_keys_and_certificates_authenticate_a_client() {
     let dir = tempdir().unwrap();
     let settings = [
@@ -199,6 +246,12 @@ fn inline_keys_and_certificates_authenticate_a_client() {
             format!("{text}ssl.keystore.certificate.chain={chain}"),
         )
         .unwrap();
+        done(&broker, &list, b"");
+        let librdkafka = format!(
+            "security.protocol=ssl\nenable.ssl.certificate.verification=true\nssl.key.password=other1\n\
+             ssl.ca.pem={ca}\nssl.key.pem={key}\nssl.certificate.pem={chain}"
+        );
+        fs::write(&file, librdkafka).unwrap();
         done(&broker, &list, b"");
     }
 }

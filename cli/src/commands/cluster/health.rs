@@ -1,18 +1,15 @@
 //! `thalweg cluster health`.
 
-use std::time::Duration;
-
 use clap::Args;
 use tokio::time::{Instant, sleep};
 
-use super::health_report::Report;
+use super::health_report::{POLL_INTERVAL, Report};
 use crate::client::ClientError;
 use crate::commands::interrupt::Interrupt;
 use crate::failure::Failure;
 use crate::output::{Format, Output, list};
 use crate::session::Session;
 
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Partitions named in each line of a table. The other formats name all.
 const NAMED_MAX: usize = 10;
 
@@ -25,6 +22,12 @@ pub(super) struct HealthArgs {
     /// Wait until the cluster is reachable and healthy, for up to --timeout
     #[arg(short = 'e', long, visible_alias = "exit-when-healthy")]
     wait: bool,
+}
+
+impl HealthArgs {
+    pub(super) fn repeats(&self) -> bool {
+        self.watch || self.wait
+    }
 }
 
 pub(super) async fn execute(session: &mut Session, args: &HealthArgs) -> Result<(), Failure> {
@@ -50,9 +53,9 @@ async fn poll(
     args: &HealthArgs,
     last: &mut Option<Report>,
 ) -> Result<(), Failure> {
+    let deadline = Instant::now() + session.timeout;
     let Session { client, out, .. } = session;
-    let deadline = Instant::now() + client.timeout();
-    let repeats = args.watch || args.wait;
+    let repeats = args.repeats();
     loop {
         let report = match Report::collect(client).await {
             Err(error)
@@ -76,7 +79,7 @@ async fn poll(
         if !repeats || (args.wait && (is_healthy || Instant::now() >= deadline)) {
             return Ok(());
         }
-        sleep(CHECK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -15,6 +15,10 @@ use crate::client::{Client, ClientError, check};
 use crate::commands::settings::{of_topics, view_sources};
 use crate::output::counted;
 
+/// The pause between two checks.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The request timeout of repeated checks, so that one stalled broker does not use up the whole wait.
+pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Without a controller, a broker holds DescribeQuorum until it times out.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 /// A voter that is behind and has not fetched for this long is down.
@@ -22,29 +26,29 @@ const VOTER_TIMEOUT_MS: i64 = 10_000;
 
 /// The state of a cluster, as far as the principal may describe it.
 #[derive(Default, PartialEq, Eq, Serialize)]
-pub(super) struct Report {
-    pub(super) healthy: bool,
-    pub(super) reasons: Vec<String>,
-    pub(super) controller: Option<i32>,
-    pub(super) quorum_voters: Vec<i32>,
-    pub(super) brokers_up: BTreeSet<i32>,
-    pub(super) nodes_down: BTreeSet<i32>,
-    pub(super) leaderless_partitions: Vec<String>,
-    pub(super) under_replicated_partitions: Vec<String>,
-    pub(super) under_min_isr_partitions: Vec<String>,
+pub(crate) struct Report {
+    pub(crate) healthy: bool,
+    pub(crate) reasons: Vec<String>,
+    pub(crate) controller: Option<i32>,
+    pub(crate) quorum_voters: Vec<i32>,
+    pub(crate) brokers_up: BTreeSet<i32>,
+    pub(crate) nodes_down: BTreeSet<i32>,
+    pub(crate) leaderless_partitions: Vec<String>,
+    pub(crate) under_replicated_partitions: Vec<String>,
+    pub(crate) under_min_isr_partitions: Vec<String>,
     /// Checks that the broker does not support or authorize.
-    pub(super) not_checked: Vec<String>,
+    pub(crate) not_checked: Vec<String>,
 }
 
 impl Report {
-    pub(super) fn unreachable(error: &ClientError) -> Self {
+    pub(crate) fn unreachable(error: &ClientError) -> Self {
         Self {
             reasons: vec![error.to_string()],
             ..Self::default()
         }
     }
 
-    pub(super) async fn collect(client: &Client) -> Result<Self, ClientError> {
+    pub(crate) async fn collect(client: &Client) -> Result<Self, ClientError> {
         let metadata = client.metadata(None, false).await?;
         let mut report = Self::default();
         report.check_brokers(client, &metadata).await?;
@@ -141,6 +145,8 @@ impl Report {
                     .iter()
                     .filter(|node| !self.nodes_down.contains(node))
                     .count();
+                // Brokers never require more replicas than the partition has.
+                let required = minimum.unwrap_or(0).min(partition.replica_nodes.len());
                 for (applies, found) in [
                     (
                         !self.brokers_up.contains(&partition.leader_id),
@@ -150,10 +156,7 @@ impl Report {
                         in_sync < partition.replica_nodes.len(),
                         &mut self.under_replicated_partitions,
                     ),
-                    (
-                        in_sync < minimum.unwrap_or(0),
-                        &mut self.under_min_isr_partitions,
-                    ),
+                    (in_sync < required, &mut self.under_min_isr_partitions),
                 ] {
                     found.extend(applies.then(|| format!("{name}-{}", partition.partition_index)));
                 }

@@ -1,7 +1,7 @@
 //! `thalweg cluster`.
 
 mod health;
-mod health_report;
+pub(crate) mod health_report;
 mod moves;
 mod plan;
 mod waiting;
@@ -27,6 +27,12 @@ pub(crate) struct ClusterArgs {
     format: FormatArgs,
     #[command(subcommand)]
     action: Action,
+}
+
+impl ClusterArgs {
+    pub(super) fn polls_health(&self) -> bool {
+        matches!(&self.action, Action::Health(args) if args.repeats())
+    }
 }
 
 #[derive(Subcommand, Debug)]

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use super::added::AddedPartitions;
 use super::positions::{Position, Positions};
 use super::printer::Printer;
 use super::reader::Reader;
 use super::start_at::StartAt;
-use crate::client::{Client, ClientError, OffsetAt, TopicPartition};
+use crate::client::{Client, ClientError, OffsetAt, Topic, TopicPartition};
 use crate::clock;
 use crate::commands::answers::{chosen_partitions, existing_topic};
 use crate::commands::interrupt::Interrupt;
@@ -35,10 +36,15 @@ pub(super) async fn run(
     printer: &mut Printer,
 ) -> Result<(), Failure> {
     let Session { client, out, .. } = session;
-    let mut positions = Vec::new();
-    for topic in plan.topics {
-        positions.extend(ranges(client, out, plan, topic).await?);
+    let (mut positions, mut followed) = (Vec::new(), Vec::new());
+    for name in plan.topics {
+        let topic = existing_topic(client, name).await?;
+        positions.extend(ranges(client, out, plan, &topic).await?);
+        if plan.follow && plan.partitions.is_empty() {
+            followed.push(topic);
+        }
     }
+    let mut added = AddedPartitions::watch(client, &followed);
     if plan.follow && out.notices_on_terminal() {
         out.notice("Waiting for new records; press Ctrl-C to stop. Use --from-beginning to read existing records.");
     }
@@ -62,6 +68,7 @@ pub(super) async fn run(
                 reader.print(&arrived, out, printer)?;
                 progress.add(printer.printed() - before);
             }
+            partitions = added.next() => reader.add(partitions),
             () = interrupt.wait() => interrupted = true,
         }
     }
@@ -81,10 +88,10 @@ async fn ranges(
     client: &Client,
     out: &mut Output,
     plan: Plan<'_>,
-    name: &str,
+    topic: &Topic,
 ) -> Result<Vec<(TopicPartition, Position)>, Failure> {
-    let topic = existing_topic(client, name).await?;
-    let partitions = chosen_partitions(&topic, plan.partitions)?;
+    let name = topic.name.as_str();
+    let partitions = chosen_partitions(topic, plan.partitions)?;
     let bounds = client.bounds(name, &partitions).await?;
     for (&partition, &bounds) in &bounds {
         if let Some(notice) = plan.start.elsewhere(partition, bounds) {

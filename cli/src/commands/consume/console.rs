@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, interval, sleep_until};
 
+use super::added::AddedPartitions;
 use super::assignor::Share;
 use super::member::{Member, Pulse};
 use super::positions::Positions;
@@ -60,6 +61,8 @@ pub(crate) async fn console(
     let Session { client, out, .. } = session;
     let topic = client.refreshed(&plan.topic, true).await?;
     let all: Vec<i32> = topic.partitions.iter().map(|p| p.index).collect();
+    let followed = plan.partition.is_none().then_some(topic);
+    let mut added = AddedPartitions::watch(client, followed.as_slice());
     let mut reading = Reading {
         client,
         out,
@@ -71,7 +74,7 @@ pub(crate) async fn console(
     let end = match &plan.group {
         Some(group) => {
             let mut member = Member::new(client, group, std::slice::from_ref(&plan.topic));
-            let end = reading.with_group(&mut member).await?;
+            let end = reading.with_group(&mut member, &mut added).await?;
             if let Err(error) = member.leave().await {
                 reading.out.notice(format!(
                     "LeaveGroup failed; the member is removed when its session times out: {error}"
@@ -87,8 +90,11 @@ pub(crate) async fn console(
             let assignment = Share::from([(plan.topic.clone(), partitions)]);
             let mut reader = reading.reader(&assignment, &Offsets::new()).await?;
             loop {
-                if let Some(end) = reading.next(&mut reader).await? {
-                    break end;
+                tokio::select! {
+                    ended = reading.next(&mut reader) => if let Some(end) = ended? {
+                        break end;
+                    },
+                    partitions = added.next() => reader.add(partitions),
                 }
             }
         }
@@ -147,13 +153,18 @@ impl Reading<'_> {
         }
     }
 
-    async fn with_group(&mut self, member: &mut Member<'_>) -> Result<ConsoleEnd, Failure> {
+    async fn with_group(
+        &mut self,
+        member: &mut Member<'_>,
+        added: &mut AddedPartitions,
+    ) -> Result<ConsoleEnd, Failure> {
         loop {
             let partitions = tokio::select! {
                 joined = member.join() => joined?,
                 () = self.interrupt.wait() => return Ok(ConsoleEnd::Done),
             };
-            let committed = member.committed(&partitions).await?;
+            let mut committed = member.committed(&partitions).await?;
+            added.start_at_zero(&partitions, &mut committed);
             let mut reader = self.reader(&partitions, &committed).await?;
             let (mut heartbeats, mut commits) = (interval(HEARTBEAT_EVERY), interval(COMMIT_EVERY));
             let end = loop {
@@ -161,6 +172,7 @@ impl Reading<'_> {
                     biased;
                     _ = heartbeats.tick() => member.heartbeat().await?,
                     _ = commits.tick() => member.commit(&reader.positions().offsets()).await?,
+                    _ = added.next() => Pulse::Rebalance,
                     ended = self.next(&mut reader) => match ended? {
                         Some(end) => break Some(end),
                         None => Pulse::Member,

@@ -2,6 +2,7 @@
 
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
+use super::added::AddedPartitions;
 use super::member::{Member, Pulse};
 use super::positions::Positions;
 use super::printer::Printer;
@@ -42,9 +43,11 @@ pub(super) async fn run(
     printer: &mut Printer,
 ) -> Result<(), Failure> {
     let Session { client, out, .. } = session;
-    for topic in plan.topics {
-        existing_topic(client, topic).await?;
+    let mut topics = Vec::new();
+    for name in plan.topics {
+        topics.push(existing_topic(client, name).await?);
     }
+    let mut added = AddedPartitions::watch(client, &topics);
     let start = if plan.from_beginning {
         StartAt::Start
     } else {
@@ -68,7 +71,8 @@ pub(super) async fn run(
                 plan.group
             ));
         }
-        let committed = member.committed(&partitions).await?;
+        let mut committed = member.committed(&partitions).await?;
+        added.start_at_zero(&partitions, &mut committed);
         let positions = Positions::resume(client, &partitions, &committed, start).await?;
         let fresh = committed.is_empty() && !partitions.is_empty();
         if fresh && !plan.from_beginning && out.notices_on_terminal() {
@@ -81,6 +85,7 @@ pub(super) async fn run(
         }
         let mut generation = Generation {
             out,
+            added: &mut added,
             reader: Reader::new(client, plan.committed, positions),
             committed: Offsets::new(),
         };
@@ -108,6 +113,7 @@ pub(super) async fn run(
 /// What is read between two rebalances.
 struct Generation<'a> {
     out: &'a mut Output,
+    added: &'a mut AddedPartitions,
     reader: Reader,
     committed: Offsets,
 }
@@ -129,6 +135,7 @@ impl Generation<'_> {
                 }
                 _ = heartbeats.tick() => member.heartbeat().await?,
                 _ = commits.tick() => self.commit(member).await?,
+                _ = self.added.next() => Pulse::Rebalance,
                 () = interrupt.wait() => break,
             };
             match pulse {

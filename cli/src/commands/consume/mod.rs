@@ -1,5 +1,6 @@
 //! `thalweg consume`.
 
+mod added;
 mod alone;
 mod assignor;
 mod console;
@@ -46,7 +47,7 @@ Examples:
   thalweg consume orders refunds --smartmodule filter-json -e field=country -e equals=DE")]
 pub(crate) struct ConsumeArgs {
     /// Topic names; with several, each line of text starts with the topic and a tab
-    #[arg(required = true, value_name = "TOPIC")]
+    #[arg(required = true, value_name = "TOPIC", value_delimiter = ',')]
     topics: Vec<String>,
     /// Start at the earliest offset
     #[arg(long, conflicts_with_all = ["offset", "since"])]

@@ -46,6 +46,11 @@ impl Positions {
         Ok(Self(positions))
     }
 
+    /// Adds a partition that is read without a stop offset.
+    pub(super) fn add(&mut self, partition: TopicPartition, next: i64) {
+        self.0.insert(partition, Position { next, stop: None });
+    }
+
     /// Partitions that have not reached their end.
     pub(super) fn unfinished(&self) -> impl Iterator<Item = (&TopicPartition, i64)> {
         let unfinished = self

@@ -35,6 +35,14 @@ impl Reader {
         }
     }
 
+    /// Also reads these new partitions, from their first record.
+    pub(super) fn add(&mut self, partitions: Vec<TopicPartition>) {
+        for partition in partitions {
+            self.positions.add(partition.clone(), 0);
+            self.fetcher.seek(partition, 0);
+        }
+    }
+
     /// Fails if records that existed at the start were missed.
     pub(super) fn finish(self) -> Result<(), Failure> {
         self.lost.map_or(Ok(()), Err)

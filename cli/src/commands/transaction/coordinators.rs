@@ -6,6 +6,7 @@ use serde::Serialize;
 use thalweg_model::Timestamp;
 use thalweg_wire::messages::ListTransactionsRequest;
 
+use super::STATES;
 use super::producers::ProducerState;
 use crate::client::{Client, ClientError, Retry, check};
 use crate::failure::Failure;
@@ -104,7 +105,7 @@ pub(super) async fn list(
         };
         if let Some(state) = response.unknown_state_filters.first() {
             return Err(Failure::new(format!("unknown transaction state '{state}'"))
-                .fix("use Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit or CompleteAbort"));
+                .fix(format!("use one of {}", STATES.join(", "))));
         }
         rows.extend(response.transaction_states.into_iter().map(|found| Listed {
             transactional_id: found.transactional_id.into(),

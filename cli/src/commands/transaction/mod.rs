@@ -4,6 +4,8 @@ mod abort;
 mod coordinators;
 mod producers;
 
+use std::convert::Infallible;
+
 use clap::{Args, Subcommand};
 use thalweg_wire::messages::ListTransactionsRequest;
 
@@ -15,6 +17,16 @@ use crate::output::FormatArgs;
 use crate::session::Session;
 use crate::time_text::parse_duration;
 use producers::ProducerState;
+
+const STATES: [&str; 7] = [
+    "Empty",
+    "Ongoing",
+    "PrepareCommit",
+    "PrepareAbort",
+    "PrepareEpochFence",
+    "CompleteCommit",
+    "CompleteAbort",
+];
 
 /// Arguments of `thalweg transaction`.
 #[derive(Args, Debug)]
@@ -31,7 +43,7 @@ enum Action {
     #[command(visible_alias = "ls")]
     List {
         /// Only transactions in this state, such as Ongoing; may be repeated
-        #[arg(long)]
+        #[arg(long, value_parser = state, value_delimiter = ',')]
         state: Vec<String>,
     },
     /// Show the state, producer and partitions of transactions
@@ -59,6 +71,15 @@ enum Action {
     },
     /// Abort an ongoing transaction and fence its producer, or abort a hanging transaction in one partition
     Abort(abort::AbortArgs),
+}
+
+/// A state in Kafka's spelling, given in any case and with or without separators. The broker rejects an unknown one.
+fn state(text: &str) -> Result<String, Infallible> {
+    let word = text.replace(['_', '-'], "");
+    let known = STATES
+        .into_iter()
+        .find(|state| state.eq_ignore_ascii_case(&word));
+    Ok(known.unwrap_or(text).to_owned())
 }
 
 fn duration(text: &str) -> Result<i64, &'static str> {

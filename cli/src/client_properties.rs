@@ -1,0 +1,52 @@
+//! The client properties that commands use, and their other spellings.
+
+use crate::properties::last;
+
+pub(crate) const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
+
+/// What librdkafka and rpk call [`BOOTSTRAP_SERVERS`].
+const ALIASES: [&str; 2] = ["metadata.broker.list", "brokers"];
+
+/// The entries, with one name for the bootstrap servers.
+pub(crate) fn canonical(mut entries: Vec<(String, String)>) -> Vec<(String, String)> {
+    for (key, _) in &mut entries {
+        if ALIASES.contains(&key.as_str()) {
+            BOOTSTRAP_SERVERS.clone_into(key);
+        }
+    }
+    entries
+}
+
+/// The bootstrap servers among canonical entries.
+pub(crate) fn servers(entries: &[(String, String)]) -> Option<&str> {
+    last(entries, BOOTSTRAP_SERVERS).filter(|list| !list.trim().is_empty())
+}
+
+/// A key as it may be printed. In a value that lacks its line continuations, such as a private key, each line becomes a key.
+pub(crate) fn printable(key: &str) -> &str {
+    let is_word = |word: &str| {
+        word.starts_with(|c: char| c.is_ascii_lowercase())
+            && word
+                .chars()
+                .all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || "_-".contains(c))
+    };
+    if key.split('.').all(is_word) {
+        key
+    } else {
+        "(hidden)"
+    }
+}
+
+/// A warning, if no command uses this property.
+pub(crate) fn warning(key: &str) -> Option<String> {
+    let is_used = [BOOTSTRAP_SERVERS, "security.protocol"].contains(&key)
+        || ["ssl.", "sasl.", "enable.ssl."]
+            .iter()
+            .any(|prefix| key.starts_with(prefix));
+    (!is_used).then(|| {
+        format!(
+            "warning: ignoring the property '{}'; commands use {BOOTSTRAP_SERVERS}, security.protocol, ssl.* and sasl.*",
+            printable(key)
+        )
+    })
+}
