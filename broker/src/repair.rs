@@ -197,7 +197,7 @@ pub(crate) fn repair(options: &RepairOptions) -> Result<Listing> {
         for member in node.shard.members(node.group) {
             ensure!(
                 nodes.iter().filter(|of| of.spec.replica == member).count() == 1,
-                "name the directory of every node of the cluster once, each with --data"
+                "pass the data directory of every node once, each with --data"
             );
         }
         found.extend(
@@ -218,7 +218,7 @@ pub(crate) fn repair(options: &RepairOptions) -> Result<Listing> {
     let best = nodes
         .iter()
         .max_by_key(|of| of.recency)
-        .context("no directory is named")?;
+        .context("no data directory is given")?;
     let mut notices = vec![LOST.to_owned()];
     let image = rebuild::image(
         &[best.records.clone(), cluster(&nodes, now)].concat(),

@@ -179,9 +179,7 @@ impl<D: Disk> Shard<D> {
     pub fn block_written(&mut self, written: BlockWritten) {
         let (sequence, buffer, result) = written;
         if let Err(error) = result {
-            self.fail(format!(
-                "journal block {sequence:?} was not written: {error}"
-            ));
+            self.fail(format!("journal block {sequence} was not written: {error}"));
             return;
         }
         self.journal.recycle(buffer);
@@ -252,7 +250,7 @@ impl<D: Disk> Shard<D> {
                 Ok(Filled::BlockFull) => return Filled::BlockFull,
                 Err(error) => {
                     self.fail(format!(
-                        "an entry of group {group} was not written: {error}"
+                        "an entry of Raft group {group} was not written: {error}"
                     ));
                     return Filled::All;
                 }

@@ -68,7 +68,7 @@ impl<D: Disk> Shard<D> {
         if !message.is_snapshot() {
             if let Err(unfit) = self.replicas[&group].check_entries(&message) {
                 let dir = &self.replicas[&group].dir;
-                let warning = format!("entries of the leader of {dir} are refused: {unfit}");
+                let warning = format!("rejected Raft entries from the leader of {dir}: {unfit}");
                 self.effects.push(Effect::Warning(warning));
                 return;
             }
@@ -86,7 +86,7 @@ impl<D: Disk> Shard<D> {
         };
         let wakes = message.wakes();
         if let Err(error) = replica.group.step(message) {
-            let notice = format!("a message for {} was refused: {error}", replica.dir);
+            let notice = format!("rejected a Raft message for {}: {error}", replica.dir);
             self.effects.push(Effect::Notice(notice));
             return;
         }
@@ -193,7 +193,7 @@ impl<D: Disk> Shard<D> {
                 self.work(group);
             }
             Err(error) => {
-                let notice = format!("{} was not read for a follower: {error}", replica.dir);
+                let notice = format!("cannot read {} for a follower: {error}", replica.dir);
                 self.effects.push(Effect::Notice(notice));
             }
         }

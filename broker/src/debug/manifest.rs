@@ -41,13 +41,13 @@ pub(super) fn look(data: &Path) -> Result<Listing, String> {
     let end = if state.clean_shutdown {
         "clean"
     } else {
-        "in use, or not clean"
+        "unclean, or still running"
     };
     Ok(Listing {
         heads: HEADS,
         rows: rows.collect(),
         notices: vec![format!(
-            "commit {commit}, journal up to block {}, end: {end}",
+            "commit {commit}, journal up to block {}, shutdown: {end}",
             state.checkpoint
         )],
     })

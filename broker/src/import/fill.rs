@@ -268,5 +268,5 @@ fn check_room(plan: &Plan, target: &Path, total: u64) -> Result<(), ImportFailur
         megabytes(free),
         megabytes(total + ROOM_BYTES)
     ))
-    .fix("choose another with --data DIR, or let Kafka delete what is not needed"))
+    .fix("choose another directory with --data DIR, or delete records in Kafka first"))
 }

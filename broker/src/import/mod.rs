@@ -49,7 +49,7 @@ pub(crate) fn import(
     }
     if source.holds(&data) {
         let what = format!("{} is within Kafka's own directory", data.display());
-        return Err(failure(what).fix("choose another with --data DIR"));
+        return Err(failure(what).fix("choose another directory with --data DIR"));
     }
     let filling = Filling::begin(&data).map_err(|error| failure(error.to_string()))?;
     let filled = fill::fill(

@@ -178,7 +178,7 @@ fn plan_partition(
 ) -> io::Result<Result<PlannedPartition, String>> {
     let Some(folder) = source.folder(&topic.name, index) else {
         if placed.replicas.contains(&source.node.0) {
-            let what = "is in none of these directories: name every folder of log.dirs";
+            let what = "is in none of these directories: pass each of log.dirs with --log-dir";
             return Ok(Err(what.to_owned()));
         }
         return Ok(Err("is on other nodes only".to_owned()));

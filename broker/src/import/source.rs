@@ -91,11 +91,9 @@ impl Source {
         let folders = self.dirs.iter().map(|dir| dir.path.join(CONTROLLERS_LOG));
         let mut found = folders.filter(|folder| folder.is_dir());
         found.next().ok_or_else(|| {
-            failure(format!(
-                "there is no {CONTROLLERS_LOG}, which names the topics"
-            ))
-            .because("it is in the folder that metadata.log.dir names, or in the first of log.dirs")
-            .fix("name that folder with a --log-dir of its own")
+            failure(format!("cannot find the metadata log {CONTROLLERS_LOG}"))
+                .because("Kafka keeps it in metadata.log.dir, or in the first of log.dirs")
+                .fix("pass that directory with another --log-dir")
         })
     }
 

@@ -49,7 +49,7 @@ impl Builder {
         let header = batch.header();
         if header.first_offset() != self.next {
             return Err(TierError::Local(format!(
-                "there is no batch at offset {}, but one at {}",
+                "expected a batch at offset {}, found one at {}",
                 self.next,
                 header.first_offset()
             )));
@@ -123,7 +123,7 @@ pub(super) fn pack(copy: TierCopy<RealFile>) -> Result<Packed, TierError> {
         }
     }
     if builder.next != copy.read.next || builder.position == 0 {
-        return Err(local(&"there are fewer batches than there should be"));
+        return Err(local(&"the segment ends before its last batch"));
     }
     let tail = Bytes::from(builder.index.encode());
     sum.update(&tail);

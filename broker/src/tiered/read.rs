@@ -431,7 +431,7 @@ fn checked(name: &str, bytes: Bytes, (first, next): (Offset, Offset)) -> Result<
         let batch = StoredBatch::split_first(&mut rest);
         let batch = batch.map_err(|error| damaged(name, &error.to_string()))?;
         if batch.header().first_offset() != at {
-            return Err(damaged(name, "a batch is at the wrong place"));
+            return Err(damaged(name, "a batch has an unexpected base offset"));
         }
         at = batch.header().next_offset();
     }

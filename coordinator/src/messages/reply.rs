@@ -41,15 +41,15 @@ impl Reply {
             Self::Join(reply) => Self::Join(JoinReply::refused(reply.member, error)),
             Self::Consumer(reply) => Self::Consumer(ConsumerReply {
                 member: reply.member,
-                ..ConsumerReply::refused(error, "what was decided could not be stored")
+                ..ConsumerReply::refused(error, "the coordinator failed to write the group's state")
             }),
             Self::Share(reply) => {
-                let why = "what was decided could not be stored";
+                let why = "the coordinator failed to write the group's state";
                 Self::Share(ShareReply::refused(reply.member, error, why))
             }
             Self::Streams(reply) => Self::Streams(Box::new(StreamsReply {
                 member: reply.member,
-                ..StreamsReply::refused(error, "what was decided could not be stored")
+                ..StreamsReply::refused(error, "the coordinator failed to write the group's state")
             })),
             Self::Sync(_) => Self::Sync(SyncReply::refused(error)),
             Self::Leave(_) => Self::Leave(LeaveReply::refused(error)),

@@ -306,7 +306,7 @@ impl Turn<'_> {
                 return refused(ErrorCode::UnknownMemberId, "the group has no such member");
             }
             None if changing.group.members.len() >= self.config.consumers_max => {
-                let why = "the group has as many members as group.consumer.max.size allows";
+                let why = "the group has reached group.consumer.max.size";
                 return refused(ErrorCode::GroupMaxSizeReached, why);
             }
             None => {

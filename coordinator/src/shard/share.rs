@@ -226,7 +226,7 @@ impl Turn<'_> {
                 );
             }
             None if changing.group.members.len() >= self.config.sharers_max => {
-                let why = "the group has as many members as group.share.max.size allows";
+                let why = "the group has reached group.share.max.size";
                 return refused(ErrorCode::GroupMaxSizeReached, why);
             }
             None => {}

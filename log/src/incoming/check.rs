@@ -70,7 +70,7 @@ fn check_compacted<F: DiskFile>(
     let (mut position, mut offset) = (0, segment.base);
     for at in 0..segment.entries {
         let stretch = records.get(at, &|| Ok(entries.clone()));
-        let stretch = stretch.map_err(|error| format!("stretch {at}: {error}"))?;
+        let stretch = stretch.map_err(|error| format!("byte range {at}: {error}"))?;
         let place = (u64::from(stretch.position), stretch.base_offset);
         if place != (position, offset) || stretch.end() > segment.bytes {
             return Err(format!("byte range {at} does not follow the previous one"));
@@ -78,7 +78,7 @@ fn check_compacted<F: DiskFile>(
         let length = usize::try_from(stretch.length).expect("a 32-bit length fits");
         let mut bytes = vec![0; length];
         log.read_exact_at(&mut bytes, position)
-            .map_err(|error| format!("stretch {at}: {error}"))?;
+            .map_err(|error| format!("byte range {at}: {error}"))?;
         if crc32c(&bytes) != stretch.checksum {
             return Err(format!("byte range {at} has a wrong checksum"));
         }

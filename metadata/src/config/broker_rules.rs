@@ -212,7 +212,7 @@ fn check_reporters(own: &ConfigMap) -> Result<(), ConfigError> {
         .find(|class| !class.is_empty() && *class != "org.apache.kafka.common.metrics.JmxReporter");
     match other {
         Some(class) => Err(ConfigError::Rule(format!(
-            "{name}: {class} cannot be loaded; the broker offers its metrics to Prometheus"
+            "{name}: {class} cannot be loaded; metrics are served for Prometheus at thalweg.metrics.listener"
         ))),
         None => Ok(()),
     }

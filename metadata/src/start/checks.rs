@@ -69,7 +69,7 @@ fn times(settings: &Settings, problems: &mut Vec<Problem>) {
             settings,
             problems,
             key,
-            (why, "lower the one or raise the other"),
+            (why, "lower the minimum or raise the maximum"),
         );
     }
 }

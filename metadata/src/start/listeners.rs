@@ -228,7 +228,10 @@ fn check_names(
         if !names.contains(&endpoint.name) {
             problems.push(settings.problem(
                 "advertised.listeners",
-                format!("there is no listener {} to be advertised", endpoint.name),
+                format!(
+                    "the advertised listener {} is not in listeners",
+                    endpoint.name
+                ),
                 "add it to listeners, or remove it here",
             ));
         }

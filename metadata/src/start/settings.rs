@@ -172,7 +172,7 @@ impl Settings {
                 ));
             } else if let (Origin::File(..), Some(_)) = (origin, unquoted(value)) {
                 doubts.push(format!(
-                    "{key} ({origin}): the quotation marks belong to the value; leave them out if they are not meant"
+                    "{key} ({origin}): the quotation marks belong to the value; remove them unless that is intended"
                 ));
             }
         }

@@ -185,15 +185,15 @@ pub fn tiered_doubts(settings: &Settings) -> Vec<String> {
     let is_on = settings.get(SYSTEM).is_some_and(is_true);
     if is_on && given(settings, BUCKET).is_none() {
         doubts.push(format!(
-            "{SYSTEM} is on and there is no bucket: topics with remote.storage.enable=true are refused until {BUCKET} names one"
+            "{SYSTEM} is true, but no bucket is configured: remote.storage.enable=true is rejected until {BUCKET} is set"
         ));
     }
     if !is_on && given(settings, BUCKET).is_some() {
-        doubts.push(format!("{BUCKET} is not used: {SYSTEM} is off"));
+        doubts.push(format!("{BUCKET} is ignored because {SYSTEM} is false"));
     }
     if let Some(class) = given(settings, PLUG_IN).filter(|_| is_on) {
         doubts.push(format!(
-            "{PLUG_IN}: {class} is not loaded; older records go to an S3 bucket by the settings thalweg.tiered.s3.*, and those of a plug-in (rsm.config.*) are not read"
+            "{PLUG_IN}: {class} is not loaded; rsm.config.* is ignored, so configure the bucket with thalweg.tiered.s3.*"
         ));
     }
     doubts

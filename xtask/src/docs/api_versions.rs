@@ -25,15 +25,15 @@ pub(super) fn page() -> Result<String> {
     }
     let known = known("api")?;
     let own = known_own(&mut served)?;
-    let mut text = format!("# Requests\n\n{BANNER}\n");
+    let mut text = format!("# Kafka APIs\n\n{BANNER}\n");
     writeln!(
         text,
-        "{} of the {} requests of the broker listener of Apache Kafka 4.4 are served. \"Kafka\" is the range that its\n\
-         schemas have; what is not listed as served is not announced, and a client that sends it anyway is disconnected.\n",
+        "{} of the {} requests of the broker listener of Apache Kafka 4.4 are supported. The broker advertises only\n\
+         the supported versions, and disconnects a client that sends another.\n",
         served.len(),
         known.len()
     )?;
-    text.push_str("| key | request | served | Kafka | what it is for | not done |\n|---|---|---|---|---|---|\n");
+    text.push_str("| key | request | supported | Kafka | purpose | limitations |\n|---|---|---|---|---|---|\n");
     let mut missing = Vec::new();
     for (key, known) in &known {
         let Some(api) = served.remove(&known.name) else {
@@ -47,12 +47,12 @@ pub(super) fn page() -> Result<String> {
             range(&api),
             known.versions,
             cell(&api.about),
-            cell(api.not_done.as_deref().unwrap_or_default()),
+            limitations(&api),
         )?;
     }
     ensure!(served.is_empty(), "no schema for {:?}", served.keys());
     text.push_str(&own);
-    text.push_str("\n## Not served\n\n| key | request | Kafka |\n|---|---|---|\n");
+    text.push_str("\n## Not supported\n\n| key | request | Kafka |\n|---|---|---|\n");
     for (key, known) in missing {
         writeln!(text, "| {key} | {} | {} |", known.name, known.versions)?;
     }
@@ -61,16 +61,13 @@ pub(super) fn page() -> Result<String> {
 
 /// The requests that Kafka does not have, taken out of those that are served.
 fn known_own(served: &mut BTreeMap<String, ApiHead>) -> Result<String> {
-    let mut text = "\n## Of our own\n\nKafka has no such requests; ApiVersions names them to `thalweg` only.\n\n\
-                    | key | request | served | what it is for | not done |\n|---|---|---|---|---|\n"
+    let mut text = "\n## Extensions\n\nKafka has no such requests; ApiVersions advertises them to `thalweg` only.\n\n\
+                    | key | request | supported | purpose | limitations |\n|---|---|---|---|---|\n"
         .to_owned();
     for (key, known) in known("own")? {
         let api = served.remove(&known.name);
         let api = api.with_context(|| format!("{} is not served", known.name))?;
-        let (about, not_done) = (
-            cell(&api.about),
-            cell(api.not_done.as_deref().unwrap_or_default()),
-        );
+        let (about, not_done) = (cell(&api.about), limitations(&api));
         writeln!(
             text,
             "| {key} | {} | {} | {about} | {not_done} |",
@@ -91,8 +88,17 @@ fn range(api: &ApiHead) -> String {
     if api.announced_min == min {
         served
     } else {
-        format!("{served} (announced from {})", api.announced_min)
+        format!("{served} (advertised from {})", api.announced_min)
     }
+}
+
+/// The header's "Not done", or an empty cell if there is nothing.
+fn limitations(api: &ApiHead) -> String {
+    let text = api.not_done.as_deref();
+    cell(
+        text.filter(|text| !text.starts_with("nothing"))
+            .unwrap_or_default(),
+    )
 }
 
 /// Text that is one cell of a table.

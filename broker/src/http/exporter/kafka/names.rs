@@ -64,17 +64,17 @@ families! {
     LOG_START Gauge "kafka_log_log_logstartoffset" ["topic" "partition"] "Log start offset of the replica.";
     LOG_END Gauge "kafka_log_log_logendoffset" ["topic" "partition"] "Log end offset of the replica.";
     CURRENT_OFFSET Gauge "kafka_topic_partition_current_offset" ["topic" "partition"] "High watermark. Only the leader reports the `kafka_topic_partition_*` metrics.";
-    OLDEST_OFFSET Gauge "kafka_topic_partition_oldest_offset" ["topic" "partition"] "First offset.";
+    OLDEST_OFFSET Gauge "kafka_topic_partition_oldest_offset" ["topic" "partition"] "Log start offset.";
     LEADER Gauge "kafka_topic_partition_leader" ["topic" "partition"] "Id of the leader.";
     LEADER_IS_PREFERRED Gauge "kafka_topic_partition_leader_is_preferred" ["topic" "partition"] "1 if the leader is the preferred replica.";
-    PARTITION_REPLICAS Gauge "kafka_topic_partition_replicas" ["topic" "partition"] "Replicas.";
+    PARTITION_REPLICAS Gauge "kafka_topic_partition_replicas" ["topic" "partition"] "Number of replicas.";
     IN_SYNC Gauge "kafka_topic_partition_in_sync_replica" ["topic" "partition"] "Size of the ISR.";
     IS_UNDER_REPLICATED Gauge "kafka_topic_partition_under_replicated_partition" ["topic" "partition"] "1 if the partition is under-replicated.";
 
     GROUP_MEMBERS Gauge "kafka_consumergroup_members" ["consumergroup"] "Members of the group, reported by its coordinator.";
     GROUP_OFFSET_SUM Gauge "kafka_consumergroup_current_offset_sum" ["consumergroup" "topic"] "Sum of the group's committed offsets in a topic.";
     GROUP_LAG_SUM Gauge "kafka_consumergroup_lag_sum" ["consumergroup" "topic"] "Sum of the group's consumer lag in a topic, if it is known for all partitions.";
-    GROUP_OFFSET Gauge "kafka_consumergroup_current_offset" ["consumergroup" "topic" "partition"] "Committed position.";
+    GROUP_OFFSET Gauge "kafka_consumergroup_current_offset" ["consumergroup" "topic" "partition"] "Committed offset.";
     GROUP_LAG Gauge "kafka_consumergroup_lag" ["consumergroup" "topic" "partition"] "Consumer lag: high watermark minus committed offset. Omitted if this node has no replica of the partition.";
 
     LEFT_OUT Gauge "thalweg_metrics_left_out" ["kind"] "Partitions and committed offsets whose samples are omitted because there are too many (`docs/limits.md`).";

@@ -1,4 +1,4 @@
-//! UnregisterBroker: takes a node out of the cluster.
+//! UnregisterBroker: removes a node from the cluster.
 //!
 //! Versions: 0
 //! Behaviour: a node that still has partitions stays, and so does the controller: in Kafka a node that runs registers again, here one that was

@@ -1,4 +1,4 @@
-//! DeleteRecords: moves the start of partitions' logs.
+//! DeleteRecords: advances log start offsets.
 //!
 //! Versions: 0-2
 //! Behaviour: -1 stands for the high watermark. Answered when the new start is on stable storage, where there are other

@@ -1,4 +1,4 @@
-//! DescribeProducers: the idempotent producers that partitions remember.
+//! DescribeProducers: lists the active producers of partitions.
 //!
 //! Versions: 0
 //! Behaviour: one row for each producer with its epoch, last sequence and last timestamp, and where its open

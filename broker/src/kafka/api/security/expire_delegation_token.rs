@@ -1,4 +1,4 @@
-//! ExpireDelegationToken: ends a token, at once or sooner than it would.
+//! ExpireDelegationToken: expires a delegation token, or shortens its lifetime.
 //!
 //! Versions: 1-2
 //! Behaviour: for its owner, and for those that were named when it was made.

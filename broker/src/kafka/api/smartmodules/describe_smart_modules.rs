@@ -1,4 +1,4 @@
-//! DescribeSmartModules: what is stored, and which topics use it.
+//! DescribeSmartModules: lists SmartModules and the topics that use them.
 //!
 //! Versions: 0
 //! Behaviour: without names, all modules in the order of their names. `IncludeModules` adds their bytes.

@@ -1,4 +1,4 @@
-//! StoreSmartModule: a module from its bytes.
+//! StoreSmartModule: uploads a SmartModule.
 //!
 //! Versions: 0
 //! Behaviour: the module may be gzipped. It is checked and compiled before anything is stored, and the answer says what is wrong with

@@ -1,4 +1,4 @@
-//! AlterConfigs: all settings of a resource at once; what is not named gets its default again.
+//! AlterConfigs: replaces all configs of a resource.
 //!
 //! Versions: 0-2
 //! Behaviour: each resource is changed or refused by itself.

@@ -1,9 +1,9 @@
-//! DescribeCompaction: when partitions were compacted, what that freed, and what is left to do.
+//! DescribeCompaction: reports the last compaction of partitions, and their freed and dirty bytes.
 //!
 //! Versions: 0
 //! Behaviour: each node answers for its own replicas. Partitions that are not here, and those of topics without
 //! `cleanup.policy=compact`, are left out.
-//! Not done: what was freed before the node started is not known any more.
+//! Not done: the freed bytes count from the start of the node.
 
 use thalweg_wire::ApiKey;
 use thalweg_wire::messages::describe_compaction_response::CompactedPartition;

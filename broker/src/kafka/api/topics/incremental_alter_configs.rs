@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs: settings of a resource one by one; what is not named stays.
+//! IncrementalAlterConfigs: changes individual configs of a resource.
 //!
 //! Versions: 0-1
 //! Behaviour: each resource is changed or refused by itself; lists take elements and give them up.

@@ -1,4 +1,4 @@
-//! ListConfigResources: what has settings (KIP-1142; in version 0 client metrics subscriptions alone, KIP-714).
+//! ListConfigResources: lists config resources (KIP-1142); in version 0 only client metrics subscriptions.
 //!
 //! Versions: 0-1
 //! Behaviour: the resources of the types asked for; no type means all. Groups and subscriptions are listed while they

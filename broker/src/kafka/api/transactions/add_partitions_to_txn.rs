@@ -1,4 +1,4 @@
-//! AddPartitionsToTxn: partitions join a transaction before they take its records.
+//! AddPartitionsToTxn: adds partitions to a transaction.
 //!
 //! Versions: 0-5
 //! Behaviour: answered when the coordinator's log knows of them; while the transaction before still

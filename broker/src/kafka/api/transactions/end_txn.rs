@@ -1,4 +1,4 @@
-//! EndTxn: a transaction is committed or aborted.
+//! EndTxn: commits or aborts a transaction.
 //!
 //! Versions: 0-5
 //! Behaviour: answered when the decision is committed. Its markers follow at once, and again after a

@@ -1,4 +1,4 @@
-//! InitProducerId: identities for idempotent and transactional producers.
+//! InitProducerId: allocates a producer id and epoch.
 //!
 //! Versions: 0-5
 //! Behaviour: a producer without a transactional id gets a new id with epoch 0 each time, as in

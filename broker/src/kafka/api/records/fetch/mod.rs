@@ -1,4 +1,4 @@
-//! Fetch: batches out, from memory or straight from segment files.
+//! Fetch: reads record batches.
 //!
 //! Versions: 4-18
 //! Behaviour: whole batches, the first of which holds the offset asked for; the first batch of an

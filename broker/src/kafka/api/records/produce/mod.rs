@@ -1,4 +1,4 @@
-//! Produce: batches in, offsets out.
+//! Produce: appends record batches and returns their offsets.
 //!
 //! Versions: 3-13
 //! Behaviour: versions 0-2 are announced and refused, because librdkafka stops compressing when they
