@@ -1,4 +1,4 @@
-//! Quotas: how many bytes users and clients may write and read each second, in Kafka's terms.
+//! Quotas: the entities and keys of Kafka's client quotas.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +18,12 @@ pub const ADDRESS: &str = "ip";
 pub const PRODUCER_RATE: &str = "producer_byte_rate";
 /// Bytes that may be read each second.
 pub const CONSUMER_RATE: &str = "consumer_byte_rate";
+/// Percent of one thread's time that requests may take.
+pub const REQUEST_PERCENTAGE: &str = "request_percentage";
+/// Partitions that may be created or deleted each second.
+pub const MUTATION_RATE: &str = "controller_mutation_rate";
+/// Connections that an address may open each second.
+pub const CONNECTION_RATE: &str = "connection_creation_rate";
 
 /// A quota's value, which is a fraction in the protocol. Kept as its bits, so that images can be compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

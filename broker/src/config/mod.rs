@@ -49,7 +49,7 @@ use thalweg_metadata::start::{
 };
 use thalweg_model::BrokerId;
 
-use crate::security::{Access, Guard, NodeGuard, guards};
+use crate::security::{Access, Guard, NodeGuard, Windows, guards};
 
 /// The variable of our images: where metrics are fetched if the settings do not say. Nobody outside of a container reaches
 /// its own loopback address.
@@ -318,6 +318,18 @@ impl BrokerConfig {
     pub(crate) fn failed_login_delay(&self) -> Duration {
         let ms = self.integer("connection.failed.authentication.delay.ms");
         Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+    }
+
+    /// The windows of client quotas, and of the controller mutation quota.
+    pub(crate) fn quota_windows(&self) -> [Windows; 2] {
+        ["quota", "controller.quota"].map(|prefix| {
+            let get =
+                |key| u32::try_from(self.integer(&format!("{prefix}.window.{key}"))).unwrap_or(1);
+            Windows {
+                count: get("num"),
+                size: Duration::from_secs(get("size.seconds").into()),
+            }
+        })
     }
 
     /// Where the node finds others.

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep_until};
 use super::directory::Directory;
 use super::session::Session;
 use super::{Door, FluvioApi, admin, data};
+use crate::kafka::listener::enter;
 use crate::kafka::local::LocalClient;
 use crate::limits::{
     ANSWER_BYTES_HIGH, APPENDS_WAITING_BYTES_HIGH, REQUEST_BYTES_MAX, TRANSFER_STALL_MAX,
@@ -30,6 +31,7 @@ use crate::net::output::Output;
 use crate::net::pace::Pace;
 use crate::net::piece::Piece;
 use crate::net::stream::Stream;
+use crate::security::Login;
 
 /// Largest request; Fluvio's own limit.
 const FRAME_BYTES_MAX: usize = 32 << 20;
@@ -102,10 +104,15 @@ pub(super) async fn serve(
     let Ok(reached) = stream.local_addr() else {
         return;
     };
-    let kafka = LocalClient::anonymous(&fluvio.kafka, address, LISTENER, "fluvio");
+    let login = Login::default();
+    let Some(stream) = enter(&fluvio.kafka, (stream, address), (LISTENER, None), &login).await
+    else {
+        return;
+    };
+    let kafka = LocalClient::new(&fluvio.kafka, address, LISTENER, "fluvio", login);
     let mut connection = Connection {
         door,
-        stream: Stream::Plain(stream),
+        stream,
         input: fluvio.network.input(),
         output: Output::default(),
         under_way: JoinSet::new(),
@@ -131,12 +138,16 @@ pub(super) async fn serve(
 
 impl Connection {
     async fn turn(&mut self) -> Result<(), End> {
-        self.take_frames()?;
+        // Read once: a throttle that ended in mid-turn would leave requests without anything to wake them.
+        let throttled = self.session.kafka.is_muted_until();
+        if throttled.is_none() {
+            self.take_frames()?;
+        }
         self.send()?;
         if !self.input.is_inside_frame() {
             self.input.shrink();
         }
-        let may_read = self.may_read();
+        let may_read = throttled.is_none() && self.may_read();
         let deadline = self.deadline(may_read);
         tokio::select! {
             biased;
@@ -148,6 +159,7 @@ impl Connection {
             }
             Some(ended) = self.under_way.join_next() => ended.map_err(End::Failed)??,
             () = self.session.fluvio.partitions.room(), if !may_read => {}
+            () = sleep_until(throttled.unwrap_or_else(Instant::now)), if throttled.is_some() => {}
             () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
                 return self.check_deadline();
             }

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::time::Duration;
 
 use thalweg_metadata::image::BrokerImage;
 use thalweg_model::BrokerId;
@@ -11,7 +12,7 @@ use tokio::time::Instant;
 
 use super::KafkaApi;
 use crate::net::ConnectionId;
-use crate::security::{Flow, Login};
+use crate::security::{Flow, Login, Quotas};
 
 /// Who is at the other end.
 #[derive(Debug)]
@@ -49,21 +50,47 @@ impl Client {
         }
     }
 
-    /// Counts bytes towards the client's quota; what the answer says of the time that it has to wait, in milliseconds.
-    pub(super) fn charge(&self, kafka: &KafkaApi, client: &str, flow: Flow, bytes: usize) -> i32 {
+    /// Counts usage towards the client's quota and mutes it if that is exceeded. Returns the response's `throttle_time_ms`.
+    pub(super) fn charge(&self, kafka: &KafkaApi, client: &str, flow: Flow, amount: usize) -> i32 {
         if !kafka.cluster.has_quotas() {
             return 0;
         }
-        let image = kafka.cluster.image();
-        let principal = self.login.principal();
-        let user = principal.strip_prefix("User:").unwrap_or(&principal);
-        let now = kafka.clock.tick();
-        let wait = kafka
-            .quotas
-            .charge(&image, (user, client), (flow, bytes), now);
+        self.mute(self.count(kafka, client, flow, amount))
+    }
+
+    /// Counts usage towards the client's quota, and returns how long it would have to wait.
+    pub(super) fn count(
+        &self,
+        kafka: &KafkaApi,
+        client: &str,
+        flow: Flow,
+        amount: usize,
+    ) -> Duration {
+        let (image, principal) = (kafka.cluster.image(), self.login.principal());
+        kafka.quotas.charge(
+            &image,
+            (user(&principal), client),
+            (flow, amount),
+            kafka.clock.tick(),
+        )
+    }
+
+    pub(super) fn has_quota(&self, kafka: &KafkaApi, client: &str, flow: Flow) -> bool {
+        kafka.cluster.has_quotas()
+            && Quotas::applies(
+                &kafka.cluster.image(),
+                (user(&self.login.principal()), client),
+                flow,
+            )
+    }
+
+    /// Reads no request for at least that long. Returns the response's `throttle_time_ms`.
+    pub(super) fn mute(&self, wait: Duration) -> i32 {
         let millis = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
         if millis > 0 {
-            self.muted.set(Instant::now().checked_add(wait));
+            let until =
+                Instant::now().checked_add(Duration::from_millis(millis.unsigned_abs().into()));
+            self.muted.set(until.max(self.muted.get()));
         }
         millis
     }
@@ -82,4 +109,9 @@ impl Client {
         };
         Some((Str::from(host), i32::from(port)))
     }
+}
+
+/// Quotas name users, not principals.
+fn user(principal: &str) -> &str {
+    principal.strip_prefix("User:").unwrap_or(principal)
 }

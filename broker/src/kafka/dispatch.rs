@@ -11,7 +11,7 @@ use tracing::Instrument;
 use super::answer::{Answer, Call, Reply};
 use super::client::Client;
 use super::forward::forward;
-use super::{KafkaApi, api};
+use super::{KafkaApi, api, request_quota};
 use crate::metrics::Stamp;
 
 /// Reads a request's header: what is asked, and the call or why there is none.
@@ -73,6 +73,14 @@ pub(crate) fn perform(call: Call) -> Reply {
 }
 
 fn handle(call: Call) -> Reply {
+    if call.kafka.cluster.has_quotas() && request_quota::applies(&call) {
+        request_quota::metered(call, route)
+    } else {
+        route(call)
+    }
+}
+
+fn route(call: Call) -> Reply {
     if !call.peer.login.is_over() && !is_for_strangers(call.header.key) {
         return Reply::Now(Answer::Close(format!(
             "{} request received before SASL authentication",

@@ -13,10 +13,10 @@ use thalweg_wire::header::RequestHeader;
 use thalweg_wire::{ApiKey, Request};
 use tokio::time::Instant;
 
-use super::KafkaApi;
 use super::answer::{Answer, Call, Caller, Reply};
 use super::client::Client;
 use super::dispatch::{handle_here, receive};
+use super::{KafkaApi, throttle_field};
 use crate::net::piece::Piece;
 use crate::security::Login;
 
@@ -49,10 +49,17 @@ pub(super) fn forward(call: Call) -> Reply {
         principal: principal.to_string(),
         frame,
     });
-    let kafka = call.kafka;
+    let api = (call.header.key, call.header.version);
+    let (kafka, peer) = (call.kafka, call.peer);
     Reply::later(async move {
         match kafka.cluster.ask_controller(ask).await {
-            Ok(Told::Frame(frame)) if !frame.is_empty() => Answer::bytes(frame),
+            Ok(Told::Frame(frame)) if !frame.is_empty() => {
+                // The controller counts mutations, and the connection is here.
+                if kafka.cluster.has_quotas() {
+                    peer.mute(throttle_field::read(&frame, api));
+                }
+                Answer::bytes(frame)
+            }
             Ok(_) => Answer::Close("the controller closed the connection".to_owned()),
             // No answer says that nobody knows what happened: a connection that ends does.
             Err(error) => Answer::Close(error.to_string()),

@@ -1,11 +1,10 @@
-//! A Kafka listener: accepts connections and completes their TLS handshake.
+//! A Kafka listener, and the first steps of every client connection: the connection quota and the TLS handshake.
 
+use std::net::SocketAddr;
 use std::rc::Rc;
-use std::sync::Arc;
 
-use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::answer::Client;
 use super::{KafkaApi, session};
@@ -19,59 +18,60 @@ use crate::security::{Certificates, Login};
 pub(crate) async fn accept(kafka: Rc<KafkaApi>, listener: TcpListener, name: Rc<str>) {
     loop {
         let (stream, address, permit) = kafka.network.accept(&listener).await;
-        let guard = kafka.config.guard(&name);
-        let certificates = guard
-            .and_then(|guard| guard.certificates.as_ref())
-            .map(Certificates::current);
-        let login = Login::new(guard.and_then(|guard| guard.rules.clone()));
-        let mut client = Client::new(&kafka, address, Rc::clone(&name), login);
-        client.reaches = stream
-            .local_addr()
-            .ok()
-            .and_then(|local| kafka.config.told(&name, address, local));
         let open = kafka.metrics.connections.open_at(&name);
-        let kafka = Rc::clone(&kafka);
+        let served = serve(Rc::clone(&kafka), stream, address, Rc::clone(&name));
         tokio::task::spawn_local(async move {
-            if let Some(stream) = enter(&kafka, stream, certificates, &client).await {
-                session::serve(kafka, stream, client).await;
-            }
+            served.await;
             drop((permit, open));
         });
     }
 }
 
-/// Calls a client what its certificate says.
-fn name(kafka: &KafkaApi, peer: &Client, stream: &TlsStream) -> Result<(), HandshakeError> {
-    let guard = kafka.config.guard(&peer.listener);
+async fn serve(kafka: Rc<KafkaApi>, stream: TcpStream, address: SocketAddr, listener: Rc<str>) {
+    let guard = kafka.config.guard(&listener);
     let certificates = guard.and_then(|guard| guard.certificates.as_ref());
-    if let Some((certificates, shown)) = certificates.zip(stream.certificate()) {
-        let name = certificates.name(shown).ok_or(HandshakeError::Nameless)?;
-        peer.login.is_shown(&name);
+    let login = Login::new(guard.and_then(|guard| guard.rules.clone()));
+    let local = stream.local_addr().ok();
+    let reaches = local.and_then(|local| kafka.config.told(&listener, address, local));
+    if let Some(stream) = enter(&kafka, (stream, address), (&listener, certificates), &login).await
+    {
+        let mut client = Client::new(&kafka, address, listener, login);
+        client.reaches = reaches;
+        session::serve(kafka, stream, client).await;
     }
-    Ok(())
 }
 
-/// Comes to an agreement about TLS where the listener has it; none if there is no such client.
-async fn enter(
+/// Applies the address's quota and completes TLS, which may give `login` a principal. `None` if the connection has ended.
+pub(crate) async fn enter(
     kafka: &KafkaApi,
-    stream: TcpStream,
-    certificates: Option<Arc<ServerConfig>>,
-    peer: &Client,
+    (stream, address): (TcpStream, SocketAddr),
+    (listener, certificates): (&str, Option<&Certificates>),
+    login: &Login,
 ) -> Option<Stream> {
+    if kafka.cluster.has_quotas() {
+        let admitted =
+            kafka
+                .quotas
+                .admit_connection(&kafka.cluster.image(), address.ip(), kafka.clock.tick());
+        if let Err(wait) = admitted {
+            tracing::debug!(target: "thalweg::net::listener", peer = %address, %listener, "connection closed: connection_creation_rate exceeded");
+            // As in Kafka, the delay keeps the client from reconnecting at once.
+            sleep(wait).await;
+            kafka.metrics.connections.end(Ended::Refused);
+            return None;
+        }
+    }
     let Some(certificates) = certificates else {
         return Some(Stream::Plain(stream));
     };
-    let agreed = timeout(TRANSFER_STALL_MAX, TlsStream::accept(stream, certificates)).await;
-    let (address, listener) = (peer.address, &peer.listener);
-    let ended = match agreed {
-        Ok(Ok(stream)) => match name(kafka, peer, &stream) {
-            Ok(()) => return Some(Stream::Tls(Box::new(stream))),
-            Err(error) => {
-                tracing::warn!(target: "thalweg::net::listener", peer = %address, %listener, %error, "connection closed");
-                Ended::Refused
-            }
-        },
-        // Whoever only looks whether somebody listens goes like that.
+    // Boxed, so that connections without TLS do not pay for its size.
+    let handshake = timeout(
+        TRANSFER_STALL_MAX,
+        Box::pin(handshake(stream, certificates, login)),
+    );
+    let ended = match handshake.await {
+        Ok(Ok(stream)) => return Some(stream),
+        // Port probes end like this.
         Ok(Err(error @ (HandshakeError::Left | HandshakeError::Io(_)))) => {
             tracing::debug!(target: "thalweg::net::listener", peer = %address, %listener, %error, "connection ended");
             Ended::Client
@@ -87,4 +87,20 @@ async fn enter(
     };
     kafka.metrics.connections.end(ended);
     None
+}
+
+async fn handshake(
+    stream: TcpStream,
+    certificates: &Certificates,
+    login: &Login,
+) -> Result<Stream, HandshakeError> {
+    let stream = TlsStream::accept(stream, certificates.current()).await?;
+    if let Some(certificate) = stream.certificate() {
+        login.is_shown(
+            &certificates
+                .name(certificate)
+                .ok_or(HandshakeError::Nameless)?,
+        );
+    }
+    Ok(Stream::Tls(Box::new(stream)))
 }

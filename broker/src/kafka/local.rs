@@ -17,11 +17,11 @@ use thalweg_wire::{Request, Str};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use super::KafkaApi;
 use super::answer::{Answer, Call, Reply};
 use super::client::Client;
 use super::dispatch::{perform, receive};
 use super::rights::Rights;
+use super::{KafkaApi, throttle_field};
 use crate::net::piece::Piece;
 use crate::peers::Subject;
 use crate::security::Login;
@@ -60,21 +60,17 @@ pub(crate) struct Taken<R: Request> {
 }
 
 impl LocalClient {
-    /// A client of another listener, with the rights of `User:ANONYMOUS`.
-    pub(crate) fn anonymous(
+    /// A client of another listener, with the rights and quotas of the principal in `login`.
+    pub(crate) fn new(
         kafka: &Rc<KafkaApi>,
         address: SocketAddr,
         listener: &str,
         client_id: &'static str,
+        login: Login,
     ) -> Self {
         Self {
             kafka: Rc::clone(kafka),
-            peer: Rc::new(Client::new(
-                kafka,
-                address,
-                listener.into(),
-                Login::default(),
-            )),
+            peer: Rc::new(Client::new(kafka, address, listener.into(), login)),
             client_id: Some(Str::from_static(client_id)),
         }
     }
@@ -82,6 +78,11 @@ impl LocalClient {
     /// The client's rights, for responses that no Kafka handler builds; `None` if it has all.
     pub(crate) fn rights(&self) -> Option<Rights> {
         Rights::of(&self.kafka, &self.peer, 0)
+    }
+
+    /// Until when its listener must read no request, because it exceeded a quota.
+    pub(crate) fn is_muted_until(&self) -> Option<Instant> {
+        self.peer.is_muted_until()
     }
 
     fn header<R: Request>(&self, version: i16) -> RequestHeader {
@@ -149,7 +150,13 @@ impl LocalClient {
             .peers
             .ask(broker, ANSWER, payload, wait + PATIENCE);
         match asked.await {
-            Ok(answer) if !answer.is_empty() => read::<R>(&answer, version),
+            Ok(answer) if !answer.is_empty() => {
+                if self.kafka.cluster.has_quotas() {
+                    self.peer
+                        .mute(throttle_field::read(&answer, (R::KEY, version)));
+                }
+                read::<R>(&answer, version)
+            }
             Ok(_) | Err(_) => Err(AskError::Lost(broker)),
         }
     }

@@ -7,9 +7,12 @@ mod dispatch;
 pub(crate) mod forward;
 pub(crate) mod listener;
 pub(crate) mod local;
+mod mutation_quota;
 mod pipeline;
+mod request_quota;
 pub(crate) mod rights;
 mod session;
+mod throttle_field;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -67,6 +70,7 @@ pub(crate) struct KafkaApi {
 
 impl KafkaApi {
     pub(crate) fn new(env: &Environment, backend: Backend<'_>) -> Rc<Self> {
+        let [clients, controller] = env.config.quota_windows();
         Rc::new(Self {
             clock: env.clock,
             config: Rc::clone(&env.config),
@@ -81,7 +85,7 @@ impl KafkaApi {
             writer: Rc::clone(backend.writer),
             shares: Rc::clone(backend.shares),
             fetch_sessions: RefCell::default(),
-            quotas: Quotas::default(),
+            quotas: Quotas::new(clients, controller),
             request_bytes_max: env.config.socket_request_max_bytes(),
         })
     }

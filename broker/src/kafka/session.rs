@@ -86,6 +86,8 @@ impl Session {
         let is_more = self.take_frames()?;
         self.collect_answers()?;
         self.connection.send().await?;
+        // Read first: a throttle that ends between the checks below must still wake this connection.
+        let muted = self.peer.is_muted_until();
         if is_more && self.may_dispatch() {
             return Ok(());
         }
@@ -96,7 +98,6 @@ impl Session {
         let is_idle = self.replies.is_empty();
         let deadline = self.connection.deadline(may_read, is_idle);
         let heard = self.connection.last_activity();
-        let muted = self.peer.is_muted_until();
         tokio::select! {
             biased;
             answer = head(&mut self.replies), if !self.replies.is_empty() => {

@@ -19,7 +19,7 @@ pub(crate) use certificates::Certificates;
 pub(crate) use login::{ANONYMOUS, Login, Rules};
 pub(crate) use nodes::NodeSasl;
 use own::Own;
-pub(crate) use quotas::{Flow, Quotas};
+pub(crate) use quotas::{Flow, Quotas, Windows};
 use thalweg_metadata::start::{Problem, Protocol, Settings};
 pub(crate) use tokens::{Place, Tokens};
 

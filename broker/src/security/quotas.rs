@@ -1,25 +1,32 @@
-//! How much users and clients may write and read. Nobody is refused for that: who had more than his share waits.
+//! Quota accounting. Each account is a leaky bucket: usage fills it, the quota's rate drains it, and what exceeds the burst is waited for.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use thalweg_metadata::MetadataImage;
-use thalweg_metadata::quota::{CLIENT, CONSUMER_RATE, PRODUCER_RATE, QuotaEntity, Rate, USER};
+use thalweg_metadata::quota::{
+    ADDRESS, CLIENT, CONNECTION_RATE, CONSUMER_RATE, MUTATION_RATE, PRODUCER_RATE, QuotaEntity,
+    REQUEST_PERCENTAGE, Rate, USER,
+};
 use thalweg_metadata::record::Text;
 use thalweg_model::Tick;
 
-/// What may be had at once: this many seconds' share, as in Kafka, which looks back over so many.
-const BURST_SECONDS: f64 = 10.0;
+/// How often empty accounts are dropped.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// From how many on those are forgotten who owe nothing.
-const DEBTORS_KEPT: usize = 1_000;
-
-/// Which way bytes go.
+/// The quotas of users and client ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Flow {
+    /// Bytes written.
     Produce,
+    /// Bytes read.
     Fetch,
+    /// Microseconds of handling requests.
+    RequestTime,
+    /// Partitions created or deleted.
+    Mutations,
 }
 
 impl Flow {
@@ -27,63 +34,205 @@ impl Flow {
         match self {
             Self::Produce => PRODUCER_RATE,
             Self::Fetch => CONSUMER_RATE,
+            Self::RequestTime => REQUEST_PERCENTAGE,
+            Self::Mutations => MUTATION_RATE,
         }
     }
 }
 
-/// Who shares a quota: the user, the client, or both.
-type Debtor = (Flow, Option<Text>, Option<Text>);
-
-/// What somebody has had, less what he may have had since.
+/// `quota.window.num` and `quota.window.size.seconds`, or their counterparts for the controller.
 #[derive(Clone, Copy, Debug)]
-struct Debt {
-    bytes: f64,
+pub(crate) struct Windows {
+    pub(crate) count: u32,
+    pub(crate) size: Duration,
+}
+
+impl Windows {
+    /// Kafka averages a rate over the complete windows.
+    fn complete(self) -> Duration {
+        self.size
+            .saturating_mul(self.count.saturating_sub(1).max(1))
+    }
+
+    fn all(self) -> Duration {
+        self.size.saturating_mul(self.count)
+    }
+}
+
+/// Who shares a quota.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Account {
+    /// A user, a client id, or the combination.
+    Client(Flow, Option<Text>, Option<Text>),
+    Address(IpAddr),
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Bucket {
+    used: f64,
+    /// Units a second.
+    rate: f64,
     at: Tick,
 }
 
-/// What everybody has had lately.
-#[derive(Debug, Default)]
-pub(crate) struct Quotas(RefCell<BTreeMap<Debtor, Debt>>);
+impl Bucket {
+    fn used_at(&self, now: Tick) -> f64 {
+        (self.used - now.since(self.at).as_secs_f64() * self.rate).max(0.0)
+    }
 
-impl Quotas {
-    /// Counts bytes of a user's client; how long it has to wait then.
-    pub(crate) fn charge(
-        &self,
-        image: &MetadataImage,
-        (user, client): (&str, &str),
-        (flow, bytes): (Flow, usize),
-        now: Tick,
-    ) -> Duration {
-        if !image.has_quotas() {
-            return Duration::ZERO;
-        }
-        let Some((debtor, rate)) = find(image, (user, client), flow) else {
-            return Duration::ZERO;
-        };
-        let rate = rate.value();
-        let mut debts = self.0.borrow_mut();
-        if debts.len() > DEBTORS_KEPT {
-            debts.retain(|_, debt| now.since(debt.at) < Duration::from_secs(60));
-        }
-        let debt = debts.entry(debtor).or_insert(Debt {
-            bytes: 0.0,
-            at: now,
-        });
-        #[expect(
-            clippy::cast_precision_loss,
-            reason = "a request is far smaller than 2^52 bytes"
-        )]
-        let had = bytes as f64;
-        let paid = now.since(debt.at).as_secs_f64() * rate;
-        debt.bytes = (debt.bytes - paid).max(0.0) + had;
-        debt.at = now;
-        let over = debt.bytes / rate - BURST_SECONDS;
-        Duration::try_from_secs_f64(over.max(0.0)).unwrap_or(Duration::MAX)
+    /// How long until no more than `burst` of its rate is used.
+    fn excess(&self, burst: Duration) -> Duration {
+        let seconds = self.used / self.rate - burst.as_secs_f64();
+        Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(Duration::MAX)
     }
 }
 
+/// The recent usage of all accounts on this node.
+#[derive(Debug)]
+pub(crate) struct Quotas {
+    clients: Windows,
+    controller: Windows,
+    buckets: RefCell<BTreeMap<Account, Bucket>>,
+    swept: Cell<Tick>,
+}
+
+impl Quotas {
+    pub(crate) fn new(clients: Windows, controller: Windows) -> Self {
+        Self {
+            clients,
+            controller,
+            buckets: RefCell::default(),
+            swept: Cell::new(Tick(0)),
+        }
+    }
+
+    /// Whether a user's client has this quota.
+    pub(crate) fn applies(image: &MetadataImage, who: (&str, &str), flow: Flow) -> bool {
+        find(image, who, flow).is_some()
+    }
+
+    /// Counts usage of a user's client, and returns how long it must wait.
+    pub(crate) fn charge(
+        &self,
+        image: &MetadataImage,
+        who: (&str, &str),
+        (flow, amount): (Flow, usize),
+        now: Tick,
+    ) -> Duration {
+        /// Microseconds a second in one percent of a thread.
+        const PERCENT: f64 = 10_000.0;
+        let Some((account, quota)) = find(image, who, flow) else {
+            return Duration::ZERO;
+        };
+        let rate = quota.value()
+            * if flow == Flow::RequestTime {
+                PERCENT
+            } else {
+                1.0
+            };
+        #[expect(
+            clippy::cast_precision_loss,
+            reason = "a request uses far less than 2^52"
+        )]
+        let amount = amount as f64;
+        let burst = self.clients.complete();
+        self.with_bucket(account, rate, now, |bucket| {
+            bucket.used += amount;
+            match flow {
+                Flow::Produce | Flow::Fetch => bucket.excess(burst),
+                Flow::Mutations => bucket.excess(self.controller.all()),
+                // As in Kafka, the wait is at most a window, and a pause of the process is forgotten after all windows.
+                Flow::RequestTime => {
+                    bucket.used = bucket
+                        .used
+                        .min(rate * burst.saturating_add(self.clients.all()).as_secs_f64());
+                    bucket.excess(burst).min(self.clients.size)
+                }
+            }
+        })
+    }
+
+    /// Counts a new connection, unless its address exceeds its quota. The error is how long to wait before closing it.
+    pub(crate) fn admit_connection(
+        &self,
+        image: &MetadataImage,
+        address: IpAddr,
+        now: Tick,
+    ) -> Result<(), Duration> {
+        let address = address.to_canonical();
+        let Some(quota) = connection_rate(image, address) else {
+            return Ok(());
+        };
+        self.with_bucket(Account::Address(address), quota.value(), now, |bucket| {
+            let with_it = Bucket {
+                used: bucket.used + 1.0,
+                ..*bucket
+            };
+            let wait = with_it.excess(self.clients.complete());
+            if !wait.is_zero() {
+                return Err(wait.min(self.clients.size));
+            }
+            *bucket = with_it;
+            Ok(())
+        })
+    }
+
+    fn with_bucket<R>(
+        &self,
+        account: Account,
+        rate: f64,
+        now: Tick,
+        change: impl FnOnce(&mut Bucket) -> R,
+    ) -> R {
+        let mut buckets = self.buckets.borrow_mut();
+        if now.since(self.swept.get()) > SWEEP_INTERVAL {
+            self.swept.set(now);
+            buckets.retain(|_, bucket| bucket.used_at(now) > 0.0);
+        }
+        let empty = Bucket {
+            used: 0.0,
+            rate,
+            at: now,
+        };
+        let bucket = buckets.entry(account).or_insert(empty);
+        *bucket = Bucket {
+            used: bucket.used_at(now),
+            ..empty
+        };
+        change(bucket)
+    }
+}
+
+/// The quota of an address, or else the default of all addresses.
+fn connection_rate(image: &MetadataImage, address: IpAddr) -> Option<Rate> {
+    let named = |name: Option<Text>| {
+        image.quota(
+            &QuotaEntity::from([(Text::from(ADDRESS), name)]),
+            CONNECTION_RATE,
+        )
+    };
+    // An IPv6 address has several spellings.
+    let spelled_otherwise = || {
+        let mut quotas = address.is_ipv6().then(|| image.quotas())?;
+        quotas.find_map(|(entity, quotas)| {
+            let name = entity.get(ADDRESS)?.as_deref()?;
+            quotas
+                .get(CONNECTION_RATE)
+                .copied()
+                .filter(|_| name.parse() == Ok(address))
+        })
+    };
+    named(Some(address.to_string().into()))
+        .or_else(spelled_otherwise)
+        .or_else(|| named(None))
+}
+
 /// The quota that counts for a user's client, in Kafka's order, and who shares it.
-fn find(image: &MetadataImage, (user, client): (&str, &str), flow: Flow) -> Option<(Debtor, Rate)> {
+fn find(
+    image: &MetadataImage,
+    (user, client): (&str, &str),
+    flow: Flow,
+) -> Option<(Account, Rate)> {
     let (user, client) = (Text::from(user), Text::from(client));
     let (users, clients) = ([Some(user.clone()), None], [Some(client.clone()), None]);
     let entity = |user: Option<&Option<Text>>, client: Option<&Option<Text>>| {
@@ -95,16 +244,19 @@ fn find(image: &MetadataImage, (user, client): (&str, &str), flow: Flow) -> Opti
     for of_user in &users {
         for of_client in &clients {
             if let Some(rate) = rate(&entity(Some(of_user), Some(of_client))) {
-                return Some(((flow, Some(user), Some(client)), rate));
+                return Some((Account::Client(flow, Some(user), Some(client)), rate));
             }
         }
         if let Some(rate) = rate(&entity(Some(of_user), None)) {
-            return Some(((flow, Some(user), None), rate));
+            return Some((Account::Client(flow, Some(user), None), rate));
         }
     }
     let of_clients = clients.iter();
     let mut of_clients = of_clients.filter_map(|of| rate(&entity(None, Some(of))));
-    Some(((flow, None, Some(client)), of_clients.next()?))
+    Some((
+        Account::Client(flow, None, Some(client)),
+        of_clients.next()?,
+    ))
 }
 
 #[cfg(test)]
@@ -112,7 +264,19 @@ mod tests {
     use super::*;
     use thalweg_metadata::record::{MetadataRecord, QuotaSet};
 
+    fn quotas() -> Quotas {
+        let windows = Windows {
+            count: 11,
+            size: Duration::from_secs(1),
+        };
+        Quotas::new(windows, windows)
+    }
+
     fn image(quotas: &[(&str, f64)]) -> MetadataImage {
+        image_of(PRODUCER_RATE, quotas)
+    }
+
+    fn image_of(key: &str, quotas: &[(&str, f64)]) -> MetadataImage {
         let records = quotas.iter().map(|(entity, rate)| {
             let parts = entity.split(' ').map(|part| {
                 let (kind, name) = part.split_once('=').unwrap();
@@ -121,7 +285,7 @@ mod tests {
             });
             MetadataRecord::QuotaSet(QuotaSet {
                 entity: parts.collect(),
-                key: Text::from(PRODUCER_RATE),
+                key: Text::from(key),
                 value: Some(Rate::new(*rate)),
             })
         });
@@ -156,7 +320,7 @@ mod tests {
     #[test]
     fn who_has_more_than_his_share_waits_for_the_rest() {
         let image = image(&[("user=u", 1_000.0)]);
-        let quotas = Quotas::default();
+        let quotas = quotas();
         let charge = |client, bytes, ms: u64| {
             let wait = quotas.charge(
                 &image,
@@ -173,5 +337,45 @@ mod tests {
         assert_eq!(charge("a", 0, 60_000), 0);
         let others = quotas.charge(&image, ("v", "a"), (Flow::Produce, 9_000), Tick(0));
         assert_eq!(others, Duration::ZERO);
+    }
+
+    #[test]
+    fn request_time_is_a_share_of_one_thread_and_waits_a_window_at_most() {
+        let (image, quotas) = (image_of(REQUEST_PERCENTAGE, &[("user=u", 10.0)]), quotas());
+        let charge = |micros, seconds: u64| {
+            let now = Tick(seconds * 1_000_000);
+            quotas
+                .charge(&image, ("u", "c"), (Flow::RequestTime, micros), now)
+                .as_millis()
+        };
+        assert_eq!(charge(1_000_000, 0), 0);
+        assert_eq!(charge(50_000, 0), 500);
+        assert_eq!(charge(60_000_000, 0), 1_000);
+        assert_eq!(charge(0, 11), 0);
+    }
+
+    #[test]
+    fn each_address_has_its_own_connection_rate_and_rejections_do_not_count() {
+        let rates = [
+            ("ip=*", 1.0),
+            ("ip=10.0.0.1", 2.0),
+            ("ip=0:0:0:0:0:0:0:1", 3.0),
+        ];
+        let (image, quotas) = (image_of(CONNECTION_RATE, &rates), quotas());
+        let admitted = |address: &str, seconds: u64| {
+            let (address, now) = (address.parse().unwrap(), Tick(seconds * 1_000_000));
+            (0..100)
+                .filter(|_| quotas.admit_connection(&image, address, now).is_ok())
+                .count()
+        };
+        let all = ["10.0.0.2", "10.0.0.3", "::ffff:10.0.0.1", "::1"];
+        assert_eq!(all.map(|address| admitted(address, 0)), [10, 10, 20, 30]);
+        assert_eq!(admitted("10.0.0.1", 2), 4);
+        assert_eq!(admitted("10.0.0.1", 60), 20);
+        assert_eq!(
+            quotas.buckets.borrow().len(),
+            1,
+            "empty accounts are dropped"
+        );
     }
 }

@@ -199,12 +199,13 @@ fn what_users_may_do_comes_along_and_what_is_not_known_here_is_named() {
     };
     kafka.record(&quota("user", None, "producer_byte_rate"));
     kafka.record(&quota("ip", Some("10.0.0.1"), "connection_creation_rate"));
+    kafka.record(&quota("ip", Some("gateway"), "connection_creation_rate"));
     kafka.close();
     let expected = [
-        "ACLs: 1, SCRAM credentials: 0, quotas: 1",
+        "ACLs: 1, SCRAM credentials: 0, quotas: 2",
         "ACL of User:bob for orders is not imported: a later version of Kafka created it",
         "password of user carol is not imported: Unknown SCRAM mechanism",
-        "quota of ip 10.0.0.1 is not imported: IP quotas are not supported",
+        "quota of ip gateway is not imported: gateway is not a valid IP address",
     ];
     for more in [&["--dry-run"][..], &[]] {
         let (said, done) = import(&old, &new, more);

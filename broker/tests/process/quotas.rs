@@ -1,11 +1,212 @@
-//! Who writes more than his quota waits, and is told for how long.
+//! Quotas of all types: validation, throttle times and refusals.
 
 use std::time::{Duration, Instant};
 
 use thalweg_wire::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use thalweg_wire::messages::{AlterClientQuotasRequest, MetadataRequest};
+use thalweg_wire::messages::create_partitions_request::CreatePartitionsTopic;
+use thalweg_wire::messages::create_topics_request::CreatableTopic;
+use thalweg_wire::messages::{
+    AlterClientQuotasRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
+    MetadataRequest,
+};
 
-use crate::harness::{Broker, batch, produced_request};
+use crate::commands::{done, refused};
+use crate::harness::{Broker, Client, batch, becomes, fetch_request, produced_request};
+use crate::trio::Trio;
+
+const QUOTA_EXCEEDED: i16 = 89;
+
+fn quota(broker: &Broker, line: &str) -> String {
+    let words: Vec<_> = ["quota"].into_iter().chain(line.split(' ')).collect();
+    done(broker, &words, b"")
+}
+
+/// The error code of each topic, and the throttle time.
+fn create(client: &mut Client, topics: &[(&str, i32)], version: i16) -> (Vec<i16>, i32) {
+    let topic = |&(name, num_partitions): &(&str, i32)| CreatableTopic {
+        name: name.into(),
+        num_partitions,
+        replication_factor: 1,
+        ..CreatableTopic::default()
+    };
+    let request = CreateTopicsRequest {
+        topics: topics.iter().map(topic).collect(),
+        ..CreateTopicsRequest::default()
+    };
+    let response = client.ask(&request, version).unwrap();
+    let code = |name: &str| {
+        response
+            .topics
+            .iter()
+            .find(|topic| *topic.name == *name)
+            .unwrap()
+            .error_code
+    };
+    (
+        topics.iter().map(|(name, _)| code(name)).collect(),
+        response.throttle_time_ms,
+    )
+}
+
+#[test]
+fn all_types_are_stored_for_the_entities_that_have_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(dir.path());
+    quota(
+        &broker,
+        "set --user a producer_byte_rate=1MB consumer_byte_rate=2MB request_percentage=55 controller_mutation_rate=0.5",
+    );
+    quota(&broker, "set --ip 10.0.0.7 connection_creation_rate=20");
+    for (line, cause) in [
+        (
+            "--user a connection_creation_rate=1",
+            "Invalid configuration key",
+        ),
+        (
+            "--default-ip request_percentage=1",
+            "Invalid configuration key",
+        ),
+        ("--default-ip connection_creation_rate=1.5", "fractional"),
+        (
+            "--default-ip connection_creation_rate=3000000000",
+            "too large",
+        ),
+        (
+            "--ip gateway connection_creation_rate=1",
+            "not a valid IP address",
+        ),
+        (
+            "--user a request_percentage=1 request_percentage=2",
+            "Duplicate quota key",
+        ),
+    ] {
+        let words: Vec<_> = ["quota", "set"]
+            .into_iter()
+            .chain(line.split(' '))
+            .collect();
+        let error = refused(&broker, &words);
+        assert!(error.contains(cause), "{line}: {error}");
+    }
+    drop(broker);
+    let broker = Broker::start(dir.path());
+    let listed = quota(&broker, "list");
+    for expected in ["ip=10.0.0.7", "request_percentage", "55", "0.5"] {
+        assert!(listed.contains(expected), "{listed}");
+    }
+    quota(&broker, "delete --ip 10.0.0.7");
+    assert!(!quota(&broker, "list").contains("ip="));
+}
+
+#[test]
+fn request_time_over_the_quota_is_reported_in_every_kind_of_response() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(dir.path());
+    broker.connect().create("t").unwrap();
+    // Every request exceeds this, and the wait is capped at one window.
+    quota(&broker, "set --client-id test request_percentage=0.000001");
+    let produce = produced_request("t", 0, batch(&[b"one".to_vec()], None));
+    let produced = broker.connect().ask(&produce, 9).unwrap();
+    assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
+    let fetched = broker.connect().ask(&fetch_request("t", 0, 0), 11).unwrap();
+    assert!(
+        fetched.responses[0].partitions[0]
+            .records
+            .as_ref()
+            .is_some_and(|records| !records.is_empty())
+    );
+    let metadata = broker
+        .connect()
+        .ask(&MetadataRequest::default(), 9)
+        .unwrap();
+    assert_eq!(
+        [
+            produced.throttle_time_ms,
+            fetched.throttle_time_ms,
+            metadata.throttle_time_ms
+        ],
+        [1_000; 3]
+    );
+    quota(&broker, "delete --client-id test");
+    assert_eq!(
+        broker.connect().ask(&produce, 9).unwrap().throttle_time_ms,
+        0
+    );
+}
+
+#[test]
+fn mutations_over_the_quota_are_refused_whichever_node_is_asked() {
+    let trio = Trio::start("controller.quorum.voters", |id| format!("{id}@"));
+    let nodes: Vec<_> = trio.running.iter().flatten().collect();
+    quota(
+        nodes[0],
+        "set --client-id test controller_mutation_rate=0.001",
+    );
+    // An invalid topic does not count, and the first valid one may exceed the burst.
+    let (codes, wait) = create(
+        &mut nodes[0].connect(),
+        &[("in valid", 9), ("a", 2), ("b", 1)],
+        7,
+    );
+    assert_eq!(codes, [17, 0, QUOTA_EXCEEDED]);
+    assert!(wait > 1_000_000, "{wait}");
+    for node in &nodes {
+        assert_eq!(
+            create(&mut node.connect(), &[("b", 1)], 7).0,
+            [QUOTA_EXCEEDED]
+        );
+        let grow = CreatePartitionsRequest {
+            topics: vec![CreatePartitionsTopic {
+                name: "a".into(),
+                count: 3,
+                assignments: None,
+            }],
+            ..CreatePartitionsRequest::default()
+        };
+        assert_eq!(
+            node.connect().ask(&grow, 3).unwrap().results[0].error_code,
+            QUOTA_EXCEEDED
+        );
+        let delete = DeleteTopicsRequest {
+            topic_names: vec!["a".into()],
+            ..DeleteTopicsRequest::default()
+        };
+        assert_eq!(
+            node.connect().ask(&delete, 5).unwrap().responses[0].error_code,
+            QUOTA_EXCEEDED
+        );
+    }
+    // An older version cannot be refused, and waits longer instead.
+    let (codes, longer) = create(&mut nodes[1].connect(), &[("b", 1)], 5);
+    assert!(codes == [0] && longer > wait, "{codes:?} {longer}");
+    done(nodes[0], &["topic", "delete", "a", "--yes"], b"");
+}
+
+#[test]
+fn automatic_topic_creation_counts_as_mutations() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(dir.path());
+    quota(
+        &broker,
+        "set --client-id test controller_mutation_rate=0.001",
+    );
+    let mut client = broker.connect();
+    client.begin_create("t").unwrap();
+    assert!(client.hear::<MetadataRequest>(9).unwrap().throttle_time_ms > 0);
+}
+
+#[test]
+fn connections_over_the_rate_of_their_address_are_closed_and_open_ones_stay() {
+    let dir = tempfile::tempdir().unwrap();
+    // A burst of one connection.
+    let broker = Broker::start_with(dir.path(), &["quota.window.num=2"]);
+    let is_served = |client: &mut Client| client.ask(&MetadataRequest::default(), 9).is_ok();
+    let mut open = broker.connect();
+    assert!(is_served(&mut open));
+    quota(&broker, "set --ip 127.0.0.1 connection_creation_rate=1");
+    assert!(becomes(|| !is_served(&mut broker.connect())));
+    assert!(is_served(&mut open));
+    assert!(becomes(|| is_served(&mut broker.connect())));
+}
 
 #[test]
 fn who_writes_too_much_waits() {

@@ -23,6 +23,8 @@ const DEFAULT: &str = "<default>";
 Examples:
   thalweg quota set --user alice producer_byte_rate=10MiB consumer_byte_rate=20MiB
   thalweg quota set --default-client-id consumer_byte_rate=1MiB
+  thalweg quota set --user alice request_percentage=25 controller_mutation_rate=10
+  thalweg quota set --ip 10.0.0.7 connection_creation_rate=20
   thalweg quota delete --user alice producer_byte_rate")]
 pub(crate) struct QuotaArgs {
     #[command(flatten)]
@@ -33,18 +35,18 @@ pub(crate) struct QuotaArgs {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// List all quotas, or those of a user or client ID
+    /// List all quotas, or those of a user, client ID or IP address
     #[command(visible_alias = "ls")]
     List(EntityArgs),
-    /// Set quotas for a user, a client ID, or the combination of both
+    /// Set quotas for a user, a client ID, the combination of both, or an IP address
     Set {
         #[command(flatten)]
         entity: EntityArgs,
-        /// Limits per broker and second, such as producer_byte_rate=10MiB or consumer_byte_rate=1048576
+        /// Keys: producer_byte_rate, consumer_byte_rate, request_percentage, controller_mutation_rate; for IP addresses connection_creation_rate
         #[arg(required = true, value_name = "KEY=VALUE", value_parser = limit)]
         limits: Vec<(String, f64)>,
     },
-    /// Delete quotas of a user, a client ID, or the combination of both
+    /// Delete quotas of a user, a client ID, the combination of both, or an IP address
     #[command(visible_alias = "rm")]
     Delete {
         #[command(flatten)]
@@ -53,6 +55,8 @@ enum Action {
         keys: Vec<String>,
     },
 }
+
+const CLIENT_FLAGS: [&str; 4] = ["user", "default_user", "client_id", "default_client_id"];
 
 #[derive(Args, Debug)]
 struct EntityArgs {
@@ -68,6 +72,12 @@ struct EntityArgs {
     /// The default for client IDs without a quota of their own
     #[arg(long, conflicts_with = "client_id")]
     default_client_id: bool,
+    /// IP address
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = CLIENT_FLAGS)]
+    ip: Option<String>,
+    /// The default for IP addresses without a quota of their own
+    #[arg(long, conflicts_with = "ip", conflicts_with_all = CLIENT_FLAGS)]
+    default_ip: bool,
 }
 
 /// One part of a quota entity. Without a name it is the default of its type.
@@ -86,6 +96,7 @@ impl EntityArgs {
         [
             ("user", user, self.default_user),
             ("client-id", self.client_id, self.default_client_id),
+            ("ip", self.ip, self.default_ip),
         ]
         .into_iter()
         .filter(|(_, name, is_default)| name.is_some() || *is_default)
@@ -100,7 +111,7 @@ impl EntityArgs {
         let entity = self.components();
         if entity.is_empty() {
             return Err(Failure::new("no quota entity is given")
-                .fix("pass --user, --default-user, --client-id or --default-client-id"));
+                .fix("pass --user, --default-user, --client-id, --default-client-id, --ip or --default-ip"));
         }
         Ok(entity)
     }

@@ -1,17 +1,16 @@
 //! Quotas, with Kafka's checks and words.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
 use thalweg_model::ErrorCode;
 
 use super::{Controller, Outcome, Refusal};
-use crate::quota::{ADDRESS, CLIENT, CONSUMER_RATE, PRODUCER_RATE, QuotaEntity, Rate, USER};
+use crate::quota::{
+    ADDRESS, CLIENT, CONNECTION_RATE, CONSUMER_RATE, MUTATION_RATE, PRODUCER_RATE, QuotaEntity,
+    REQUEST_PERCENTAGE, Rate, USER,
+};
 use crate::record::{MetadataRecord, QuotaSet, Text};
-
-/// What Kafka can bound, and Thalweg cannot.
-const NOT_KEPT: [&str; 3] = [
-    "request_percentage",
-    "controller_mutation_rate",
-    "connection_creation_rate",
-];
 
 /// Changes of one entity's quotas.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,8 +32,12 @@ impl Controller<'_> {
         let mut records = Vec::new();
         let reply = entities.iter().map(|altered| {
             let entity = entity(&altered.entity)?;
+            let mut keys = BTreeSet::new();
             for (key, value) in &altered.changes {
-                check(key, *value)?;
+                if !keys.insert(key) {
+                    return invalid(format!("Duplicate quota key {key}"));
+                }
+                check(&entity, key, *value)?;
             }
             let changes = altered.changes.iter().map(|(key, value)| {
                 MetadataRecord::QuotaSet(QuotaSet {
@@ -64,10 +67,7 @@ fn entity(asked: &[(String, Option<String>)]) -> Result<QuotaEntity, Refusal> {
     }
     let mut entity = QuotaEntity::new();
     for (kind, name) in asked {
-        if kind == ADDRESS {
-            return invalid("IP quotas are not supported".to_owned());
-        }
-        if ![USER, CLIENT].contains(&kind.as_str()) {
+        if ![USER, CLIENT, ADDRESS].contains(&kind.as_str()) {
             return invalid(format!("Unhandled client quota entity type: {kind}"));
         }
         if name.as_deref() == Some("") {
@@ -79,25 +79,41 @@ fn entity(asked: &[(String, Option<String>)]) -> Result<QuotaEntity, Refusal> {
             return invalid(why);
         }
     }
-    Ok(entity)
+    match entity.get(ADDRESS) {
+        Some(_) if entity.len() > 1 => {
+            invalid("Invalid quota entity combination, IP entity should not be combined with User or ClientId".to_owned())
+        }
+        // Kafka resolves host names, which a state machine cannot.
+        Some(Some(name)) if name.parse::<IpAddr>().is_err() => {
+            invalid(format!("{name} is not a valid IP address; host names are not supported"))
+        }
+        Some(_) | None => Ok(entity),
+    }
 }
 
-fn check(key: &str, value: Option<f64>) -> Result<(), Refusal> {
-    if NOT_KEPT.contains(&key) && value.is_some() {
-        return invalid(format!(
-            "{key} is not supported; the supported quotas are {PRODUCER_RATE} and {CONSUMER_RATE}"
-        ));
-    }
-    if ![PRODUCER_RATE, CONSUMER_RATE].contains(&key) && !NOT_KEPT.contains(&key) {
+fn check(entity: &QuotaEntity, key: &str, value: Option<f64>) -> Result<(), Refusal> {
+    /// `i64::MAX` as the nearest `f64`.
+    const LONG_MAX: f64 = 9_223_372_036_854_775_808.0;
+    let Some(value) = value else {
+        return Ok(());
+    };
+    let (is_for_address, whole_max) = match key {
+        PRODUCER_RATE | CONSUMER_RATE => (false, Some((LONG_MAX, "a LONG"))),
+        REQUEST_PERCENTAGE | MUTATION_RATE => (false, None),
+        CONNECTION_RATE => (true, Some((f64::from(i32::MAX), "an INT"))),
+        _ => return invalid(format!("Invalid configuration key {key}")),
+    };
+    if is_for_address != entity.contains_key(ADDRESS) {
         return invalid(format!("Invalid configuration key {key}"));
     }
-    match value {
-        Some(value) if value <= 0.0 || value.is_nan() => {
-            invalid(format!("Quota {key} must be greater than 0"))
+    if value <= 0.0 || value.is_nan() {
+        return invalid(format!("Quota {key} must be greater than 0"));
+    }
+    match whole_max {
+        Some((max, kind)) if value > max => {
+            invalid(format!("Proposed value for {key} is too large for {kind}."))
         }
-        Some(value) if value.fract() != 0.0 => {
-            invalid(format!("{key} cannot be a fractional value."))
-        }
+        Some(_) if value.fract() != 0.0 => invalid(format!("{key} cannot be a fractional value.")),
         Some(_) | None => Ok(()),
     }
 }

@@ -202,9 +202,13 @@ impl MetadataDelta {
             MetadataRecord::QuotaSet(record) => {
                 let all = Arc::make_mut(&mut self.base.quotas);
                 let quotas = all.entry(record.entity.clone()).or_default();
-                match record.value {
-                    Some(value) => drop(quotas.insert(Arc::clone(&record.key), value)),
-                    None => drop(quotas.remove(&record.key)),
+                let previous = match record.value {
+                    Some(value) => quotas.insert(Arc::clone(&record.key), value),
+                    None => quotas.remove(&record.key),
+                };
+                if *record.key == *crate::quota::REQUEST_PERCENTAGE {
+                    self.base.request_quotas += usize::from(record.value.is_some());
+                    self.base.request_quotas -= usize::from(previous.is_some());
                 }
                 if quotas.is_empty() {
                     all.remove(&record.entity);

@@ -45,6 +45,8 @@ pub struct MetadataImage {
     tokens: Arc<BTreeMap<Text, Arc<DelegationTokenSet>>>,
     acls: Arc<Acls>,
     quotas: Arc<BTreeMap<QuotaEntity, BTreeMap<Text, Rate>>>,
+    /// How many of `quotas` limit request time.
+    request_quotas: usize,
 }
 
 impl MetadataImage {

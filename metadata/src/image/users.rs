@@ -43,6 +43,12 @@ impl MetadataImage {
         !self.quotas.is_empty()
     }
 
+    /// Whether any entity has a `request_percentage`, for which every request must be timed.
+    #[must_use]
+    pub fn has_request_quotas(&self) -> bool {
+        self.request_quotas > 0
+    }
+
     /// How much of something an entity may have, if that is bounded.
     #[must_use]
     pub fn quota(&self, entity: &QuotaEntity, key: &str) -> Option<Rate> {

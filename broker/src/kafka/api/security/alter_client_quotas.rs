@@ -1,9 +1,9 @@
 //! AlterClientQuotas: sets and removes quotas.
 //!
 //! Versions: 0-1
-//! Behaviour: bytes written and read each second, of a user, a client, or a user's client; who had more waits. What of it is
-//! refused changes nothing.
-//! Not done: request time, controller mutation, connection rate and IP quotas, which are rejected.
+//! Behaviour: byte rates, request time and controller mutations of users and client ids; connection rates of IP addresses. An entity
+//! with an invalid change keeps all of its quotas.
+//! Not done: host names as IP entities.
 
 use thalweg_metadata::controller::AlterQuotas;
 use thalweg_model::ErrorCode;

@@ -2,9 +2,13 @@
 //!
 //! Versions: 0-3
 //! Behaviour: each topic grows or is refused by itself; the answer leaves when the new partitions are served.
+//! From 3: a topic over the controller mutation quota is refused.
 //! Not done: the time limit of the request does not end the wait; creation takes one group commit.
 
-use thalweg_metadata::controller::{CreatePartitions, MorePartitions, TopicReply};
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_metadata::Controller;
+use thalweg_metadata::controller::{CreatePartitions, MorePartitions, Outcome, TopicReply};
 use thalweg_model::{BrokerId, ErrorCode};
 use thalweg_wire::messages::create_partitions_request::CreatePartitionsTopic;
 use thalweg_wire::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -14,9 +18,13 @@ use thalweg_wire::{ApiKey, Str};
 use crate::errors;
 use crate::kafka::answer::{Call, Caller, Reply};
 use crate::kafka::api::Api;
+use crate::kafka::mutation_quota::MutationQuota;
 
 pub(in crate::kafka::api) const API: Api =
     Api::new(ApiKey::CreatePartitions, 0, 3, handle).for_controller();
+
+/// First version that can be refused for the mutation quota.
+const QUOTA_ERROR_FROM: i16 = 3;
 
 fn handle(call: Call) -> Reply {
     call.answer_later(answer)
@@ -27,10 +35,11 @@ async fn answer(request: CreatePartitionsRequest, caller: Caller) -> CreateParti
         topics: request.topics.iter().map(more_partitions).collect(),
         validate_only: request.validate_only,
     };
+    let mut quota = MutationQuota::new(&caller, QUOTA_ERROR_FROM, command.validate_only);
     let created = caller
         .kafka
         .cluster
-        .command(|controller| controller.create_partitions(&command))
+        .command(|controller| within_quota(controller, &command, &mut quota))
         .await;
     let replies = created.unwrap_or_else(|error| {
         let refusal = error.refusal();
@@ -44,8 +53,42 @@ async fn answer(request: CreatePartitionsRequest, caller: Caller) -> CreateParti
     });
     CreatePartitionsResponse {
         results: replies.iter().map(result).collect(),
-        ..CreatePartitionsResponse::default()
+        throttle_time_ms: quota.finish(),
     }
+}
+
+/// Only partitions that could be added count, so the command is planned again without the topics over the quota.
+fn within_quota(
+    controller: &Controller<'_>,
+    command: &CreatePartitions,
+    quota: &mut MutationQuota<'_>,
+) -> Outcome<Vec<TopicReply<()>>> {
+    let planned = controller.create_partitions(command);
+    let counts: BTreeMap<_, _> = command
+        .topics
+        .iter()
+        .map(|more| (&more.topic, more.count))
+        .collect();
+    let grown = planned.reply.iter().filter(|reply| reply.result.is_ok());
+    let over = grown.filter_map(|reply| {
+        let present = controller.image().topic(&reply.name)?.partitions.len();
+        let wanted = usize::try_from(*counts.get(&reply.name)?).ok()?;
+        (!quota.admits(wanted.saturating_sub(present))).then(|| reply.name.clone())
+    });
+    let over: BTreeSet<_> = over.collect();
+    if over.is_empty() {
+        return planned;
+    }
+    let mut rest = command.clone();
+    rest.topics.retain(|more| !over.contains(&more.topic));
+    let mut outcome = controller.create_partitions(&rest);
+    outcome
+        .reply
+        .extend(over.into_iter().map(|name| TopicReply {
+            name,
+            result: Err(MutationQuota::refusal()),
+        }));
+    outcome
 }
 
 fn more_partitions(topic: &CreatePartitionsTopic) -> MorePartitions {

@@ -3,13 +3,16 @@
 //! Versions: 2-7
 //! Behaviour: each topic is created or refused by itself; the answer leaves when every new partition is served, so
 //! that a client's next request finds it. With `validate_only` nothing is created, and the answer is the same.
-//! From 5: partitions, replication factor and all settings of the new topic. From 7: its id.
+//! From 5: partitions, replication factor and all settings of the new topic. From 6: a topic over the
+//! controller mutation quota is refused. From 7: its id.
 //! Not done: the time limit of the request does not end the wait; creation takes one group commit.
+
+use std::collections::BTreeSet;
 
 use thalweg_metadata::Controller;
 use thalweg_metadata::config::DescribedConfig;
 use thalweg_metadata::controller::{
-    Assignment, CreateTopics, CreatedTopic, NewTopic, ReplicationFactor, TopicReply,
+    Assignment, CreateTopics, CreatedTopic, NewTopic, Outcome, ReplicationFactor, TopicReply,
 };
 use thalweg_model::{BrokerId, PartitionIndex};
 use thalweg_wire::messages::create_topics_request::CreatableTopic;
@@ -20,10 +23,14 @@ use thalweg_wire::{ApiKey, Str};
 use crate::errors;
 use crate::kafka::answer::{Call, Caller, Reply};
 use crate::kafka::api::Api;
+use crate::kafka::mutation_quota::MutationQuota;
 use crate::random::random_uuid;
 
 pub(in crate::kafka::api) const API: Api =
     Api::new(ApiKey::CreateTopics, 2, 7, handle).for_controller();
+
+/// First version that can be refused for the mutation quota.
+const QUOTA_ERROR_FROM: i16 = 6;
 
 fn handle(call: Call) -> Reply {
     call.answer_later(answer)
@@ -34,7 +41,8 @@ async fn answer(request: CreateTopicsRequest, caller: Caller) -> CreateTopicsRes
         topics: request.topics.iter().map(new_topic).collect(),
         validate_only: request.validate_only,
     };
-    let create = |controller: &Controller<'_>| controller.create_topics(&command, random_uuid);
+    let mut quota = MutationQuota::new(&caller, QUOTA_ERROR_FROM, command.validate_only);
+    let create = |controller: &Controller<'_>| within_quota(controller, &command, &mut quota);
     let replies = caller
         .kafka
         .cluster
@@ -57,8 +65,35 @@ async fn answer(request: CreateTopicsRequest, caller: Caller) -> CreateTopicsRes
     };
     CreateTopicsResponse {
         topics,
-        ..CreateTopicsResponse::default()
+        throttle_time_ms: quota.finish(),
     }
+}
+
+/// Only topics that could be created count, so the command is planned again without those over the quota.
+fn within_quota(
+    controller: &Controller<'_>,
+    command: &CreateTopics,
+    quota: &mut MutationQuota<'_>,
+) -> Outcome<Vec<TopicReply<CreatedTopic>>> {
+    let planned = controller.create_topics(command, random_uuid);
+    let over = planned.reply.iter().filter_map(|reply| {
+        let partitions = usize::try_from(reply.result.as_ref().ok()?.partitions).ok()?;
+        (!quota.admits(partitions)).then(|| reply.name.clone())
+    });
+    let over: BTreeSet<_> = over.collect();
+    if over.is_empty() {
+        return planned;
+    }
+    let mut rest = command.clone();
+    rest.topics.retain(|topic| !over.contains(&topic.name));
+    let mut outcome = controller.create_topics(&rest, random_uuid);
+    outcome
+        .reply
+        .extend(over.into_iter().map(|name| TopicReply {
+            name,
+            result: Err(MutationQuota::refusal()),
+        }));
+    outcome
 }
 
 /// -1 is the wire's "default"; every other number is the controller's to judge.

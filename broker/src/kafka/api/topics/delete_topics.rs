@@ -2,10 +2,13 @@
 //!
 //! Versions: 1-6
 //! Behaviour: each topic is deleted or refused by itself.
-//! From 5: a text beside the error. From 6: topics may be named by id.
+//! From 5: a text beside the error, and a topic over the controller mutation quota is refused. From 6: topics may be named by id.
 //! Not done: the time limit of the request does not end the wait; deletion takes one group commit.
 
-use thalweg_metadata::controller::{DeletedTopic, TopicTarget};
+use std::collections::BTreeSet;
+
+use thalweg_metadata::Controller;
+use thalweg_metadata::controller::{DeletedTopic, Outcome, TopicTarget};
 use thalweg_model::acl::Operation;
 use thalweg_model::{ErrorCode, Uuid};
 use thalweg_wire::messages::delete_topics_response::DeletableTopicResult;
@@ -16,6 +19,7 @@ use crate::errors;
 use crate::kafka::answer::{Call, Caller, Reply};
 use crate::kafka::api::Api;
 use crate::kafka::api::permission::Rights;
+use crate::kafka::mutation_quota::MutationQuota;
 
 pub(in crate::kafka::api) const API: Api =
     Api::new(ApiKey::DeleteTopics, 1, 6, handle).for_controller();
@@ -26,17 +30,21 @@ const IDS_FROM: i16 = 6;
 /// First version that knows that deletion may be switched off.
 const DISABLED_FROM: i16 = 3;
 
+/// First version that can be refused for the mutation quota.
+const QUOTA_ERROR_FROM: i16 = 5;
+
 fn handle(call: Call) -> Reply {
     call.answer_later(answer)
 }
 
 async fn answer(request: DeleteTopicsRequest, caller: Caller) -> DeleteTopicsResponse {
     let targets = targets(&request, caller.version);
+    let mut quota = MutationQuota::new(&caller, QUOTA_ERROR_FROM, false);
     let deleted = caller
         .kafka
         .cluster
         .command(|controller| {
-            let mut outcome = controller.delete_topics(&targets);
+            let mut outcome = within_quota(controller, &targets, &mut quota);
             hide_views(&mut outcome.reply, &caller);
             outcome
         })
@@ -55,8 +63,43 @@ async fn answer(request: DeleteTopicsRequest, caller: Caller) -> DeleteTopicsRes
             .iter()
             .map(|reply| result(reply, caller.version))
             .collect(),
-        ..DeleteTopicsResponse::default()
+        throttle_time_ms: quota.finish(),
     }
+}
+
+/// Only topics that could be deleted count, so the command is planned again without those over the quota.
+fn within_quota(
+    controller: &Controller<'_>,
+    targets: &[TopicTarget],
+    quota: &mut MutationQuota<'_>,
+) -> Outcome<Vec<DeletedTopic>> {
+    let (planned, image) = (controller.delete_topics(targets), controller.image());
+    let deleted = planned.reply.iter().filter(|reply| reply.refusal.is_none());
+    let over = deleted
+        .filter_map(|reply| image.topic_by_id(reply.id))
+        .filter(|topic| !quota.admits(topic.partitions.len()));
+    let over: BTreeSet<_> = over.map(|topic| topic.id).collect();
+    if over.is_empty() {
+        return planned;
+    }
+    let id_of = |target: &TopicTarget| {
+        target
+            .id
+            .or_else(|| Some(image.topic(target.name.as_deref()?)?.id))
+    };
+    let (throttled, rest): (Vec<_>, Vec<_>) = targets
+        .iter()
+        .cloned()
+        .partition(|target| id_of(target).is_some_and(|id| over.contains(&id)));
+    let mut outcome = controller.delete_topics(&rest);
+    outcome
+        .reply
+        .extend(throttled.into_iter().map(|target| DeletedTopic {
+            name: target.name,
+            id: target.id.unwrap_or(Uuid::NIL),
+            refusal: Some(MutationQuota::refusal()),
+        }));
+    outcome
 }
 
 /// The refusal to delete a topic with views lists them, unless the principal may not describe them all.

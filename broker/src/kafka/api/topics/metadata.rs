@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 
 use thalweg_metadata::image::{BrokerImage, MetadataImage, TopicImage};
 use thalweg_model::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition, Uuid, check_topic_name};
+use thalweg_wire::messages::metadata_request::MetadataRequestTopic;
 use thalweg_wire::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -27,6 +28,7 @@ use crate::kafka::api::Api;
 use crate::kafka::api::security::authorized_operations::{
     CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS,
 };
+use crate::security::Flow;
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::Metadata, 0, 13, handle);
 
@@ -90,10 +92,10 @@ async fn describe(request: MetadataRequest, caller: Caller) -> MetadataResponse 
         return respond(&caller, &image, topics);
     }
     let asked = request.topics.unwrap_or_default();
+    let mut throttle_time_ms = 0;
     let may_create = caller.version < 4 || request.allow_auto_topic_creation;
     if may_create && caller.kafka.config.auto_create_topics_enable() {
-        let names = asked.iter().filter_map(|topic| topic.name.as_deref());
-        caller.kafka.cluster.create_missing(names).await;
+        throttle_time_ms = create_missing(&caller, &asked).await;
     }
     if caller.kafka.cluster.is_electing() {
         let image = caller.kafka.cluster.image();
@@ -115,7 +117,32 @@ async fn describe(request: MetadataRequest, caller: Caller) -> MetadataResponse 
             None => by_id(&caller.kafka, &image, topic.topic_id),
         })
         .collect();
-    respond(&caller, &image, topics)
+    MetadataResponse {
+        throttle_time_ms,
+        ..respond(&caller, &image, topics)
+    }
+}
+
+/// Creates topics automatically, and counts them towards the mutation quota on this node. Returns the throttle time.
+async fn create_missing(caller: &Caller, asked: &[MetadataRequestTopic]) -> i32 {
+    let cluster = &caller.kafka.cluster;
+    let before = cluster.image();
+    let names = asked.iter().filter_map(|topic| topic.name.as_deref());
+    let missing: BTreeSet<_> = names
+        .clone()
+        .filter(|name| before.topic(name).is_none())
+        .collect();
+    if missing.is_empty() {
+        return 0;
+    }
+    cluster.create_missing(names).await;
+    let after = cluster.image();
+    let created = missing.into_iter().filter_map(|name| after.topic(name));
+    let partitions = created.map(|topic| topic.partitions.len()).sum();
+    let client = caller.client_id.as_deref().unwrap_or_default();
+    caller
+        .peer
+        .charge(&caller.kafka, client, Flow::Mutations, partitions)
 }
 
 /// The partitions of topics; a view's are its source's.
