@@ -120,7 +120,7 @@ pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), Bo
 
 /// Writes the first records of a cluster, if there are none.
 async fn found(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), BootError> {
-    let users = initial_users::records(&data.path)?;
+    let users = initial_users::records(cluster, &data.path)?;
     let cluster_id = match data.cluster_id.clone() {
         Some(given) => given,
         None => Uuid::from_random(random_bytes()?).to_string(),

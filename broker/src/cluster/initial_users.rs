@@ -1,4 +1,4 @@
-//! The SCRAM users that `kafka-storage format --add-scram` left in the data directory.
+//! The SCRAM users that `kafka-storage format --add-scram` left in the data directory, or that the environment names.
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -20,7 +20,7 @@ pub(crate) struct Unreadable {
 }
 
 /// The records that create the users in a new cluster.
-pub(super) fn records(data: &Path) -> Result<Vec<MetadataRecord>, Unreadable> {
+pub(super) fn records(cluster: &Cluster, data: &Path) -> Result<Vec<MetadataRecord>, Unreadable> {
     let record = |InitialUser {
                       mechanism,
                       name,
@@ -35,7 +35,8 @@ pub(super) fn records(data: &Path) -> Result<Vec<MetadataRecord>, Unreadable> {
             iterations: keys.iterations.try_into().ok()?,
         }))
     };
-    Ok(read(data)?.into_iter().filter_map(record).collect())
+    let users = [cluster.config.initial_users(), &read(data)?].concat();
+    Ok(users.into_iter().filter_map(record).collect())
 }
 
 /// Lets peers authenticate as the cluster's SCRAM users, and as the initial ones until this node has metadata.

@@ -9,6 +9,7 @@ pub(crate) mod compaction;
 mod effects;
 mod error;
 mod host_name;
+mod image_users;
 mod join;
 mod listeners;
 mod login_file;
@@ -39,6 +40,7 @@ pub(crate) use streams::StreamsSettings;
 use thalweg_cli::StartOptions;
 use thalweg_coordinator::transaction::{ClientVersion, TransactionConfig};
 use thalweg_coordinator::{GroupConfig, MigrationPolicy};
+use thalweg_credentials::sasl::initial_users::InitialUser;
 use thalweg_metadata::MetadataImage;
 use thalweg_metadata::config::{ConfigLayers, StaticConfigs};
 use thalweg_metadata::start::encoding::decode;
@@ -78,6 +80,7 @@ pub(crate) struct BrokerConfig {
     cluster_id: Option<String>,
     tiered: Option<TieredSettings>,
     first_topics: Vec<FirstTopic>,
+    initial_users: Vec<InitialUser>,
     awaited: &'static [&'static str],
     report: ConfigReport,
 }
@@ -140,7 +143,10 @@ impl BrokerConfig {
         if !options.join.is_empty() {
             join::join(&mut settings, &options.join);
         }
+        let users = image_users::apply(&mut settings, &environment, login_file.is_some());
+        let users = users.map_err(|problem| ConfigError::Invalid(vec![problem]))?;
         let mut config = Self::of(settings, cluster_id, login_file.as_deref())?;
+        config.initial_users = users;
         config.report.notices.extend_from_slice(&options.notices);
         config.report.notices.extend(warnings);
         config.awaited = options.awaited;
@@ -250,6 +256,7 @@ impl BrokerConfig {
             cluster_id,
             tiered,
             first_topics,
+            initial_users: Vec::new(),
             awaited: &[],
             report,
         })
@@ -397,6 +404,11 @@ impl BrokerConfig {
     /// The id that a new cluster takes; `None` to draw one.
     pub(crate) fn cluster_id(&self) -> Option<&str> {
         self.cluster_id.as_deref()
+    }
+
+    /// The SCRAM users that the environment gives a new cluster.
+    pub(crate) fn initial_users(&self) -> &[InitialUser] {
+        &self.initial_users
     }
 
     /// Topics that are made at the start if they are not there.

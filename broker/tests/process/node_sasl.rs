@@ -4,8 +4,9 @@ use std::fs;
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::thread;
 
 use tempfile::tempdir;
 
@@ -263,4 +264,58 @@ fn a_single_node_without_credentials_keeps_its_controller_listener_closed() {
     logs(&broker, "the controller listener stays closed");
     logs(&broker, "this node has no credentials");
     assert!(TcpStream::connect(("127.0.0.1", controller)).is_err());
+}
+
+#[test]
+fn bitnami_variables_give_nodes_and_clients_their_credentials() {
+    let trio = prepare(|_| {
+        vec![
+            "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT"
+                .to_owned(),
+        ]
+    });
+    let start = |(data, port, settings): &(PathBuf, u16, Vec<String>), passwords: &str| {
+        let mut command = Broker::command(data, *port, &borrowed(settings));
+        command.envs([
+            ("KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL", "PLAIN"),
+            ("KAFKA_CONTROLLER_USER", "controller_user"),
+            ("KAFKA_CONTROLLER_PASSWORD", "a \"b\\;"),
+            ("KAFKA_CLIENT_USERS", "alice,bob"),
+            ("KAFKA_CLIENT_PASSWORDS", passwords),
+        ]);
+        Broker::await_ready(command, data, *port)
+    };
+    let error = start(&trio.settings[0], "hunter2").err().unwrap();
+    assert!(
+        error.contains("1 passwords for 2 users") && !error.contains("hunter2"),
+        "{error}"
+    );
+    let nodes: Vec<_> = thread::scope(|scope| {
+        let starting = trio
+            .settings
+            .iter()
+            .map(|node| scope.spawn(move || start(node, "one,t\"wo").unwrap()));
+        let starting: Vec<_> = starting.collect();
+        starting
+            .into_iter()
+            .map(|node| node.join().unwrap())
+            .collect()
+    });
+    for (node, mechanism) in nodes
+        .iter()
+        .zip(["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
+    {
+        for (password, is_right) in [("t\"wo", true), ("one", false)] {
+            let line = format!(
+                "topic list -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism={mechanism} -X sasl.username=bob -X sasl.password={password}"
+            );
+            let ended = run(node, &line.split(' ').collect::<Vec<_>>(), b"");
+            assert_eq!(
+                ended.code == Some(0),
+                is_right,
+                "{mechanism}: {}",
+                ended.err
+            );
+        }
+    }
 }

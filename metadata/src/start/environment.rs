@@ -21,17 +21,11 @@ const CLUSTER_ID: &[&str] = &["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLU
 /// What people tell those images that is no setting of Kafka: of the JVM, of its log, of the image's own scripts.
 const WITHOUT_EFFECT: &[&str] = &[
     "KAFKA_CERTIFICATE_PASSWORD",
-    "KAFKA_CLIENT_PASSWORDS",
-    "KAFKA_CLIENT_USERS",
-    "KAFKA_CONTROLLER_PASSWORD",
-    "KAFKA_CONTROLLER_USER",
     "KAFKA_CREATE_TOPICS_SEPARATOR",
     "KAFKA_ENABLE_KRAFT",
     "KAFKA_GC_LOG_OPTS",
     "KAFKA_HEAP_OPTS",
     "KAFKA_INITIAL_CONTROLLERS",
-    "KAFKA_INTER_BROKER_PASSWORD",
-    "KAFKA_INTER_BROKER_USER",
     "KAFKA_JMX_HOSTNAME",
     "KAFKA_JMX_OPTS",
     "KAFKA_JMX_PORT",
@@ -57,6 +51,17 @@ const NOTHING: &[&str] = &[
     "KAFKA_VOLUME_DIR",
 ];
 
+/// The users of Bitnami's image, which the broker reads itself.
+const USERS: &[&str] = &[
+    "KAFKA_CLIENT_PASSWORDS",
+    "KAFKA_CLIENT_USERS",
+    "KAFKA_CONTROLLER_PASSWORD",
+    "KAFKA_CONTROLLER_USER",
+    "KAFKA_INTER_BROKER_PASSWORD",
+    "KAFKA_INTER_BROKER_USER",
+    "KAFKA_KRAFT_BOOTSTRAP_SCRAM_USERS",
+];
+
 /// What a variable with that value means.
 pub(super) fn meaning(variable: &str, value: &str) -> Meaning {
     if CLUSTER_ID.contains(&variable) {
@@ -68,7 +73,11 @@ pub(super) fn meaning(variable: &str, value: &str) -> Meaning {
     let Some(name) = variable.strip_prefix("KAFKA_") else {
         return Meaning::Nothing;
     };
-    if NOTHING.contains(&variable) || name.starts_with("CONFLUENT_") || is_link(name, value) {
+    if NOTHING.contains(&variable)
+        || USERS.contains(&variable)
+        || name.starts_with("CONFLUENT_")
+        || is_link(name, value)
+    {
         return Meaning::Nothing;
     }
     if name == "CREATE_TOPICS" {

@@ -18,7 +18,9 @@ pub struct Problem {
 }
 
 impl Problem {
-    pub(super) fn new(
+    /// A problem with `key`, whose value comes from `origin`.
+    #[must_use]
+    pub fn new(
         key: &str,
         origin: &Origin,
         why: impl Into<String>,
