@@ -12,6 +12,9 @@ pub(crate) const QUEUED_REQUESTS_MAX: usize = 16;
 /// How long a TCP connection may take to be made.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long a bootstrap server may take to respond before the next one is tried as well.
+pub(crate) const NEXT_BROKER_DELAY: Duration = Duration::from_secs(1);
+
 /// How long a topic may stay unknown after a broker was asked to create it.
 pub(crate) const CREATION_TIMEOUT: Duration = Duration::from_secs(3);
 

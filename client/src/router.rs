@@ -1,6 +1,7 @@
 //! Who leads what, and the connections to them.
 
 use std::collections::BTreeMap;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,8 +13,9 @@ use thalweg_wire::messages::{
     FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse,
 };
 use thalweg_wire::{ApiKey, Request, Str};
+use tokio::time::timeout;
 
-use crate::limits::CREATION_TIMEOUT;
+use crate::limits::{CREATION_TIMEOUT, NEXT_BROKER_DELAY};
 use crate::{Address, ClientError, Connection, Retry, Security, check, check_text, lock};
 
 /// What a coordinator is responsible for.
@@ -135,20 +137,43 @@ impl Client {
         if let Some(connection) = usable(lock(&self.first).as_ref()) {
             return Ok(connection);
         }
-        let mut failed = None;
-        let mut discovered: Vec<Address> = lock(&self.addresses).values().cloned().collect();
-        discovered.retain(|address| !self.bootstrap.contains(address));
-        for address in self.bootstrap.iter().chain(&discovered) {
-            match self.open(address.clone()).await {
-                Ok(connection) => {
-                    let connection = Arc::new(connection);
-                    *lock(&self.first) = Some(Arc::clone(&connection));
-                    return Ok(connection);
-                }
-                Err(error) => failed = Some(error),
+        let mut addresses: Vec<Address> = lock(&self.addresses).values().cloned().collect();
+        addresses.retain(|address| !self.bootstrap.contains(address));
+        addresses.splice(..0, self.bootstrap.iter().cloned());
+        let connection = Arc::new(self.open_any(&addresses).await?);
+        *lock(&self.first) = Some(Arc::clone(&connection));
+        Ok(connection)
+    }
+
+    /// Tries the addresses in order, without waiting long for any: a broker that hangs must not hide the others.
+    fn open_any<'a>(
+        &'a self,
+        addresses: &'a [Address],
+    ) -> Pin<Box<dyn Future<Output = Result<Connection, ClientError>> + Send + 'a>> {
+        Box::pin(async move {
+            let (address, rest) = addresses
+                .split_first()
+                .expect("the list of brokers to ask first is not empty");
+            let mut first = pin!(self.open(address.clone()));
+            if rest.is_empty() {
+                return first.await;
             }
-        }
-        Err(failed.expect("the list of brokers to ask first is not empty"))
+            let mut others = self.open_any(rest);
+            let opened = match timeout(NEXT_BROKER_DELAY, &mut first).await {
+                Ok(opened) => opened,
+                Err(_) => tokio::select! {
+                    opened = &mut first => opened,
+                    opened = &mut others => match opened {
+                        Ok(connection) => return Ok(connection),
+                        Err(_) => return first.await,
+                    },
+                },
+            };
+            match opened {
+                Ok(connection) => Ok(connection),
+                Err(_) => others.await,
+            }
+        })
     }
 
     /// Asks any broker; the question may be repeated.

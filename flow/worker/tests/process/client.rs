@@ -1,13 +1,18 @@
 //! The client crate against a broker.
 
+use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use thalweg_client::{FetchError, Fetcher, FetcherConfig, ProduceError, Producer, TopicPartition};
+use thalweg_client::{
+    Client, FetchError, Fetcher, FetcherConfig, ProduceError, Producer, Security, TopicPartition,
+    parse_bootstrap,
+};
 use thalweg_model::Timestamp;
 use thalweg_model::batch::NewRecord;
 
 use crate::broker::{Broker, batches, record};
+use crate::harness::wait_until;
 
 #[test]
 fn only_committed_records_and_offsets_are_visible() {
@@ -101,4 +106,21 @@ fn the_fetcher_pauses_seeks_and_reports_an_offset_out_of_range() {
         broker.runtime.block_on(fetcher.poll()),
         Err(FetchError::OutOfRange(_, 9))
     ));
+}
+
+#[test]
+fn a_bootstrap_server_that_never_responds_does_not_hide_the_next() {
+    let broker = Broker::start();
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let servers = format!("{},{}", silent.local_addr().unwrap(), broker.address);
+    let client = Client::new(
+        parse_bootstrap(&servers).unwrap(),
+        Duration::from_secs(86_400),
+        Security::default(),
+    );
+    let request = async move { client.metadata(Some(&[]), false).await };
+    let request = broker.runtime.spawn(request);
+    wait_until("the second server responds", || request.is_finished());
+    let metadata = broker.runtime.block_on(request).unwrap().unwrap();
+    assert_eq!(metadata.brokers.len(), 1);
 }
