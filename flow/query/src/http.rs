@@ -108,14 +108,11 @@ async fn respond(
 }
 
 fn authorize(headers: &HeaderMap, access: &Access) -> Result<(), Refusal> {
-    if headers.contains_key(header::ORIGIN)
-        || headers
-            .get("sec-fetch-site")
-            .is_some_and(|site| site != "none")
-    {
+    // Also `none`: a link from outside the browser keeps that value when its server redirects here.
+    if headers.contains_key(header::ORIGIN) || headers.contains_key("sec-fetch-site") {
         return Err((
             StatusCode::FORBIDDEN,
-            "requests from web pages are refused".to_owned(),
+            "requests from browsers are refused".to_owned(),
         ));
     }
     match &access.users {

@@ -140,6 +140,7 @@ def arrow(url: str) -> None:
         {"Host": "rebound.example"},
         {"Origin": "null"},
         {"Sec-Fetch-Site": "cross-site"},
+        {"Sec-Fetch-Site": "none"},
     ]:
         with raises(HTTPError, "403"):
             urlopen(Request(url, b"SELECT 1", headers))
