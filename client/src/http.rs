@@ -88,11 +88,13 @@ fn parse_url(text: &str) -> Result<Url, UrlError> {
         return Err(UrlError::Scheme);
     }
     // The parser would repair these as browsers do, possibly to another host.
-    let is_odd = |letter: char| letter.is_whitespace() || letter.is_control() || letter == '@';
+    let is_odd = |letter: char| letter.is_whitespace() || letter.is_control();
     if rest.starts_with('/') || rest.contains(is_odd) {
         return Err(UrlError::Host);
     }
-    Url::parse(text).map_err(|_invalid| UrlError::Host)
+    let url = Url::parse(text).ok();
+    url.filter(|url| url.username().is_empty() && url.password().is_none())
+        .ok_or(UrlError::Host)
 }
 
 impl Server {
@@ -214,6 +216,7 @@ mod tests {
         for (text, expected) in [
             ("https://id.example.org/keys", "https://id.example.org/keys"),
             ("http://127.0.0.1:8080", "http://127.0.0.1:8080/"),
+            ("https://id/jwk/a@b.example", "https://id/jwk/a@b.example"),
             ("HTTPS://[::1]:1?a=b", "https://[::1]:1/?a=b"),
         ] {
             assert_eq!(parse_url(text).unwrap().as_str(), expected);
@@ -226,6 +229,7 @@ mod tests {
             "https:///a",
             "http://a:b",
             "http://u@h/",
+            "http://:p@h/",
             "http://a/b c",
         ] {
             assert_eq!(parse_url(text), Err(UrlError::Host), "{text}");
