@@ -115,7 +115,7 @@ impl Services {
         let config = Rc::clone(&self.env.config);
         key_sets::keep(config.guards());
         spawn_local(async move {
-            watch_certificates(config.guards(), config.node_guard().certificates.as_deref()).await;
+            watch_certificates(config.certificates()).await;
         });
     }
 
@@ -149,6 +149,7 @@ impl Services {
     pub(super) fn fluvio(&self) -> Rc<FluvioApi> {
         Rc::new(FluvioApi {
             clock: self.env.clock,
+            config: Rc::clone(&self.env.config),
             metrics: Rc::clone(&self.env.metrics),
             network: Rc::clone(&self.network),
             peers: Rc::clone(&self.peers),

@@ -51,7 +51,9 @@ use thalweg_metadata::start::{
 };
 use thalweg_model::BrokerId;
 
-use crate::security::{Access, Guard, NodeGuard, Windows, guards};
+use crate::security::{
+    Access, Certificates, Guard, NodeGuard, Windows, fluvio_certificates, guards,
+};
 
 /// The variable of our images: where metrics are fetched if the settings do not say. Nobody outside of a container reaches
 /// its own loopback address.
@@ -74,6 +76,7 @@ pub(crate) struct BrokerConfig {
     node_guard: NodeGuard,
     metrics: Option<MetricsListener>,
     fluvio: Option<FluvioListeners>,
+    fluvio_certificates: Option<Certificates>,
     data: PathBuf,
     unused_data: Vec<PathBuf>,
     further_data: Vec<PathBuf>,
@@ -192,6 +195,14 @@ impl BrokerConfig {
             problems.push(problem);
             None
         });
+        let has_tls = fluvio.as_ref().is_some_and(|fluvio| fluvio.has_tls);
+        let fluvio_certificates = has_tls
+            .then(|| fluvio_certificates(&settings))
+            .transpose()
+            .unwrap_or_else(|problem| {
+                problems.push(problem);
+                None
+            });
         let mut quorum = quorum_settings(&settings).unwrap_or_else(|found| {
             problems.extend(found);
             QuorumSettings::default()
@@ -250,6 +261,7 @@ impl BrokerConfig {
             node_guard,
             metrics,
             fluvio,
+            fluvio_certificates,
             data,
             unused_data,
             further_data,
@@ -384,6 +396,26 @@ impl BrokerConfig {
     /// Where Fluvio's clients come in; none if they do not.
     pub(crate) fn fluvio(&self) -> Option<&FluvioListeners> {
         self.fluvio.as_ref()
+    }
+
+    /// The TLS of the Fluvio listeners, if they have it.
+    pub(crate) fn fluvio_certificates(&self) -> Option<&Certificates> {
+        self.fluvio_certificates.as_ref()
+    }
+
+    /// The certificates of all listeners with TLS, each with a name for the log.
+    pub(crate) fn certificates(&self) -> Vec<(&str, &Certificates)> {
+        let clients = self
+            .guards()
+            .map(|(name, guard)| (name, guard.certificates.as_ref()));
+        let others = [
+            ("controller", self.node_guard.certificates.as_deref()),
+            ("FLUVIO", self.fluvio_certificates()),
+        ];
+        clients
+            .chain(others)
+            .filter_map(|(name, certificates)| Some((name, certificates?)))
+            .collect()
     }
 
     /// The folder of the data.

@@ -105,8 +105,8 @@ pub(super) async fn serve(
         return;
     };
     let login = Login::default();
-    let Some(stream) = enter(&fluvio.kafka, (stream, address), (LISTENER, None), &login).await
-    else {
+    let listener = (LISTENER, fluvio.config.fluvio_certificates());
+    let Some(stream) = enter(&fluvio.kafka, (stream, address), listener, &login).await else {
         return;
     };
     let kafka = LocalClient::new(&fluvio.kafka, address, LISTENER, "fluvio", login);
@@ -127,6 +127,7 @@ pub(super) async fn serve(
             break end;
         }
     };
+    connection.stream.say_end();
     fluvio.metrics.connections.end(end.reason());
     match end.reason() {
         Ended::Client => tracing::debug!(%address, %end, "connection of a Fluvio client ended"),
@@ -152,7 +153,7 @@ impl Connection {
         tokio::select! {
             biased;
             () = self.session.outbox.arrived() => {}
-            writable = self.stream.writable(), if !self.output.is_empty() => writable?,
+            writable = self.stream.writable(), if self.is_sending() => writable?,
             readable = self.stream.readable(), if may_read => {
                 readable?;
                 self.receive()?;
@@ -172,6 +173,11 @@ impl Connection {
         self.under_way.len() < UNDER_WAY_MAX && self.answers.held() < ANSWER_BYTES_HIGH
     }
 
+    /// TLS may still hold bytes that it took from the output.
+    fn is_sending(&self) -> bool {
+        !self.output.is_empty() || self.stream.holds_output()
+    }
+
     fn may_read(&self) -> bool {
         self.may_begin()
             && self.session.fluvio.partitions.appends_waiting_bytes() < APPENDS_WAITING_BYTES_HIGH
@@ -183,7 +189,7 @@ impl Connection {
         let begin = || Pace::begin(TRANSFER_STALL_MAX);
         let is_receiving = may_read && self.input.is_inside_frame();
         self.receiving = is_receiving.then(|| self.receiving.unwrap_or_else(begin));
-        let is_sending = !self.output.is_empty();
+        let is_sending = self.is_sending();
         self.sending = is_sending.then(|| self.sending.unwrap_or_else(begin));
         let paces = [self.receiving, self.sending].into_iter().flatten();
         paces.filter_map(|pace| pace.deadline()).min()
@@ -254,7 +260,7 @@ impl Connection {
         for frame in self.session.outbox.take() {
             self.output.push(vec![Piece::Bytes(frame)]);
         }
-        while !self.output.is_empty() {
+        while self.is_sending() {
             match self.output.try_send(&mut self.stream) {
                 Ok(sent) => {
                     let metrics = &self.session.fluvio.metrics;

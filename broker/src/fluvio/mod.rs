@@ -26,6 +26,7 @@ use self::directory::Directory;
 use self::neighbours::Neighbours;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
+use crate::config::BrokerConfig;
 use crate::coordinators::Coordinators;
 use crate::kafka::KafkaApi;
 use crate::metrics::Metrics;
@@ -39,6 +40,7 @@ use crate::transform::Transforms;
 #[derive(Debug)]
 pub(crate) struct FluvioApi {
     pub(crate) clock: Clock,
+    pub(crate) config: Rc<BrokerConfig>,
     pub(crate) metrics: Rc<Metrics>,
     pub(crate) network: Rc<Network>,
     pub(crate) peers: Rc<Peers>,

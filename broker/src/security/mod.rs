@@ -107,15 +107,16 @@ impl NodeGuard {
     }
 }
 
-/// Has listeners take new certificates when their files change.
-pub(crate) async fn watch_certificates<'a>(
-    guards: impl Iterator<Item = (&'a str, &'a Guard)>,
-    between_nodes: Option<&'a Certificates>,
-) {
-    let clients = guards.filter_map(|(name, guard)| Some((name, guard.certificates.as_ref()?)));
-    let all: Vec<_> = clients
-        .chain(between_nodes.map(|of| ("controller", of)))
-        .collect();
+/// The TLS of the Fluvio listeners, from the settings of the listener name `FLUVIO`.
+///
+/// # Errors
+/// The settings are incomplete or invalid.
+pub(crate) fn fluvio_certificates(settings: &Settings) -> Result<Certificates, Problem> {
+    Certificates::of(&Own::new(settings, "FLUVIO"), false)
+}
+
+/// Reloads the certificates of these listeners when their files change.
+pub(crate) async fn watch_certificates(all: Vec<(&str, &Certificates)>) {
     if all.is_empty() {
         return;
     }

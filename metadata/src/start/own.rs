@@ -25,6 +25,9 @@ const FLUVIO_DATA: &str = "thalweg.fluvio.data.listener";
 /// What Fluvio's clients are told of the latter.
 const FLUVIO_ADVERTISED: &str = "thalweg.fluvio.advertised.listener";
 
+/// Whether both Fluvio listeners use TLS.
+const FLUVIO_PROTOCOL: &str = "thalweg.fluvio.security.protocol";
+
 /// Both doors for Fluvio's clients as `thalweg start --fluvio` opens them: for this machine, as long as nobody is asked who he is.
 pub const FLUVIO_DOORS: [(&str, &str); 2] = [
     (FLUVIO_ADMIN, "127.0.0.1:9003"),
@@ -58,6 +61,11 @@ const OWN: &[OwnSetting] = &[
         name: FLUVIO_DATA,
         default: "",
         meaning: "`HOST:PORT` of the Fluvio data listener (SPU). Empty: port 9010 beside the admin listener, if there is one. `thalweg start --fluvio` means `127.0.0.1:9010`.",
+    },
+    OwnSetting {
+        name: FLUVIO_PROTOCOL,
+        default: "PLAINTEXT",
+        meaning: "`PLAINTEXT` or `SSL`, for both Fluvio listeners. `SSL` uses the `ssl.*` settings, also with the prefix `listener.name.fluvio.`; see [security.md](security.md#fluvio-listeners).",
     },
     OwnSetting {
         name: IGNORE_SECURITY_CLASSES,
@@ -243,12 +251,14 @@ pub struct FluvioListeners {
     pub data: Address,
     /// What they are told of that, if somebody says.
     pub advertised: Option<Address>,
+    /// Whether both use TLS.
+    pub has_tls: bool,
 }
 
 /// Where Fluvio's clients come in; `None` if they do not.
 ///
 /// # Errors
-/// One of the settings is no address.
+/// An address or the protocol is invalid.
 pub fn fluvio_listeners(settings: &Settings) -> Result<Option<FluvioListeners>, Problem> {
     const REMEDY: &str =
         "write an address such as 127.0.0.1:9003, or nothing for no Fluvio clients";
@@ -268,7 +278,17 @@ pub fn fluvio_listeners(settings: &Settings) -> Result<Option<FluvioListeners>, 
         (None, Some(data)) => (beside(&data, 9003), data),
         (Some(admin), Some(data)) => (admin, data),
     };
+    let protocol = settings.get(FLUVIO_PROTOCOL).unwrap_or_default();
+    let has_tls = match protocol.trim().to_ascii_uppercase().as_str() {
+        "PLAINTEXT" => false,
+        "SSL" => true,
+        _ => {
+            let why = format!("Fluvio clients do not support the protocol `{protocol}`");
+            return Err(settings.problem(FLUVIO_PROTOCOL, why, "use PLAINTEXT or SSL"));
+        }
+    };
     Ok(Some(FluvioListeners {
+        has_tls,
         admin,
         data,
         advertised,

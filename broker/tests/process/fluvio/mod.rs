@@ -1,5 +1,7 @@
 //! Clients of Fluvio beside those of Kafka, in the versions that Fluvio 0.18 speaks.
 
+mod tls;
+
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -26,8 +28,8 @@ use crate::harness::{Broker, batch, next_port};
 pub(crate) const ADMIN_VERSION: i16 = 19;
 pub(crate) const DATA_VERSION: i16 = 25;
 
-pub(crate) struct Fluvio {
-    stream: TcpStream,
+pub(crate) struct Fluvio<S = TcpStream> {
+    stream: S,
     correlation: i32,
 }
 
@@ -42,6 +44,16 @@ impl Fluvio {
         }
     }
 
+    /// The same connection inside another stream, such as TLS.
+    fn wrapped<S>(self, wrap: impl FnOnce(TcpStream) -> S) -> Fluvio<S> {
+        Fluvio {
+            stream: wrap(self.stream),
+            correlation: self.correlation,
+        }
+    }
+}
+
+impl<S: Read + Write> Fluvio<S> {
     fn send(&mut self, api: (u16, i16), request: &impl Field) {
         self.correlation += 1;
         let frame = frame(api, self.correlation, request);
@@ -89,18 +101,7 @@ impl Fluvio {
 
     /// Appends records; the first one's offset.
     fn produce(&mut self, topic: &str, values: &[&str]) -> i64 {
-        let request = Produce {
-            acks: -1,
-            timeout_ms: 10_000,
-            topics: vec![ProduceTopic {
-                name: topic.into(),
-                partitions: vec![ProducePartition {
-                    index: 0,
-                    records: records(values),
-                }],
-            }],
-            ..Produce::default()
-        };
+        let request = produce_request(topic, values);
         let produced: Produced = self.ask((data_key::PRODUCE, DATA_VERSION), &request);
         let partition = &produced.topics[0].partitions[0];
         assert_eq!(partition.error, ErrorCode::None);
@@ -116,6 +117,21 @@ impl Fluvio {
             ..StreamFetch::default()
         };
         self.ask((data_key::STREAM_FETCH, DATA_VERSION), &request)
+    }
+}
+
+fn produce_request(topic: &str, values: &[&str]) -> Produce {
+    Produce {
+        acks: -1,
+        timeout_ms: 10_000,
+        topics: vec![ProduceTopic {
+            name: topic.into(),
+            partitions: vec![ProducePartition {
+                index: 0,
+                records: records(values),
+            }],
+        }],
+        ..Produce::default()
     }
 }
 
