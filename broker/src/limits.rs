@@ -271,6 +271,9 @@ pub(crate) const DEPARTURE_TIME_MAX: Duration = Duration::from_millis(100);
 /// How often a node looks whether its moves are over: an election's time is nothing beside a move.
 pub(crate) const MOVES_LOOKED_AT: Duration = Duration::from_millis(100);
 
+/// How often a node looks for partitions that have lost one of two replicas. It adds to their failover time.
+pub(crate) const TAKEOVER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
 /// How often the controller looks whether brokers came or went, to give lost replicas others.
 pub(crate) const UPKEEP_EVERY: Duration = Duration::from_secs(1);
 

@@ -6,7 +6,10 @@ use thalweg_metadata::image::MetadataImage;
 use thalweg_metadata::{Controller, MetadataRecord};
 use thalweg_model::{BrokerId, ErrorCode, ReplicaId, Uuid};
 
-use crate::message::{Join, Joined, Moved, MovedPartition, Nothing, Refused, Told, uuid};
+use crate::message::{
+    Damaged, DamagedReplica, Join, Joined, Moved, MovedPartition, Nothing, Refused,
+    SoleVoterWanted, SoleVotersWanted, Told, uuid,
+};
 
 /// Gives a node a replica of the metadata log. When that is committed it has to be chosen who votes: the record that says where a
 /// voter lives comes before the change that makes it one.
@@ -82,6 +85,27 @@ pub fn note_moved(controller: &Controller<'_>, moved: &Moved) -> Outcome<Told> {
     let settled: Vec<_> = partitions.filter_map(MovedPartition::settled).collect();
     Outcome {
         records: controller.settle_partitions(&settled).records,
+        reply: Told::Done(Nothing {}),
+    }
+}
+
+/// Lets replicas become the only voters of their partitions, where that is safe.
+#[must_use]
+pub fn choose_sole_voters(controller: &Controller<'_>, wanted: &SoleVotersWanted) -> Outcome<Told> {
+    let partitions = wanted.partitions.iter();
+    let requests: Vec<_> = partitions.filter_map(SoleVoterWanted::request).collect();
+    Outcome {
+        records: controller.choose_sole_voters(&requests).records,
+        reply: Told::Done(Nothing {}),
+    }
+}
+
+/// Gives partitions new replicas in place of damaged ones.
+#[must_use]
+pub fn replace_damaged(controller: &Controller<'_>, damaged: &Damaged) -> Outcome<Told> {
+    let replicas = damaged.replicas.iter().filter_map(DamagedReplica::ids);
+    Outcome {
+        records: controller.replace_damaged(&replicas.collect()).records,
         reply: Told::Done(Nothing {}),
     }
 }

@@ -74,11 +74,16 @@ pub fn hold<D: Disk>(
         let own = replicas.find(|of| match known {
             Some((_, known)) => of.id == known,
             None => {
-                let is_there = directories.contains(&of.directory);
+                let is_there =
+                    directories.contains(&of.directory) && !shard.is_damaged(here, of.id);
                 of.broker == node && (is_there || defect::is_on(Defect::LostReplicaVotesAgain))
             }
         });
         let place = if let Some(own) = own {
+            let other = partition.sole_voter.filter(|of| of.replica != own.id);
+            if let Some(((group, _), other)) = known.zip(other) {
+                shard.supersede(group, other.term);
+            }
             let spec = spec_of(topic, (index, partition), own, settings);
             let group = hold_one(shard, spec, now);
             tell_moves(shard, group, partition);
@@ -93,9 +98,9 @@ pub fn hold<D: Disk>(
     held
 }
 
-/// Tells a replica which others the partition is to have, if they are not those that it began with.
+/// Tells a replica which others the partition is to have, if they are not those that it began with or one was demoted.
 fn tell_moves<D: Disk>(shard: &mut Shard<D>, group: GroupId, partition: &PartitionImage) {
-    if partition.moves.is_some() {
+    if partition.moves.is_some() || partition.sole_voter.is_some() {
         let wanted: Vec<_> = partition.wanted().iter().map(|of| of.id).collect();
         let living: Vec<_> = partition
             .replicas

@@ -10,6 +10,7 @@
 pub mod clocks;
 pub mod committed;
 pub mod controller;
+pub mod damage;
 mod fate;
 mod follower;
 pub mod holdings;
@@ -24,6 +25,7 @@ pub mod rebuild;
 pub mod search;
 pub mod seat;
 pub mod snapshot;
+pub mod sole_voter;
 pub mod upkeep;
 
 pub use fate::Fate;

@@ -3,8 +3,11 @@
 
 use bytes::Bytes;
 use prost::Message;
-use thalweg_metadata::controller::Settled;
-use thalweg_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid};
+use thalweg_metadata::controller::{Settled, SoleVoterRequest};
+use thalweg_metadata::image::SoleVoter;
+use thalweg_model::{
+    BrokerId, LeaderEpoch, Offset, PartitionIndex, ReplicaId, Term, TopicPartition, Uuid,
+};
 
 use crate::leaders::Leading;
 use crate::search::Wish;
@@ -40,7 +43,7 @@ pub struct Seeking {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Question {
     /// The question; none if only a later release knows it.
-    #[prost(oneof = "Ask", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "Ask", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub ask: Option<Ask>,
 }
 
@@ -82,6 +85,12 @@ pub enum Ask {
     /// To note that partitions which the sender leads have the replicas that they were to have.
     #[prost(message, tag = "6")]
     Moved(Moved),
+    /// To let replicas of the sender become the only voters of their partitions.
+    #[prost(message, tag = "7")]
+    SoleVoters(SoleVotersWanted),
+    /// To replace replicas of the sender that it cannot open.
+    #[prost(message, tag = "8")]
+    Damaged(Damaged),
 }
 
 /// What the sender's clock shows.
@@ -171,12 +180,107 @@ impl MovedPartition {
     /// What was said; none if it makes no sense.
     #[must_use]
     pub fn settled(&self) -> Option<Settled> {
-        let partition = TopicPartition {
-            topic: uuid(&self.topic)?,
-            partition: PartitionIndex(self.partition),
-        };
+        let partition = partition_of(&self.topic, self.partition)?;
         let number = self.number;
         Some(Settled { partition, number })
+    }
+}
+
+/// Replicas that ask to become the only voters of their partitions.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct SoleVotersWanted {
+    /// One for each partition.
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: Vec<SoleVoterWanted>,
+}
+
+/// A [`SoleVoterRequest`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct SoleVoterWanted {
+    /// The topic's id.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic: Bytes,
+    /// The partition's number.
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The replica.
+    #[prost(uint64, tag = "3")]
+    pub replica: u64,
+    /// The term that it wants.
+    #[prost(uint64, tag = "4")]
+    pub term: u64,
+    /// The term of its last committed entry.
+    #[prost(uint64, tag = "5")]
+    pub committed_term: u64,
+}
+
+impl From<&SoleVoterRequest> for SoleVoterWanted {
+    fn from(request: &SoleVoterRequest) -> Self {
+        Self {
+            topic: Bytes::copy_from_slice(request.partition.topic.as_bytes()),
+            partition: request.partition.partition.0,
+            replica: request.wanted.replica.0,
+            term: request.wanted.term.0,
+            committed_term: request.committed_term.0,
+        }
+    }
+}
+
+impl SoleVoterWanted {
+    /// The request; none if it is malformed.
+    #[must_use]
+    pub fn request(&self) -> Option<SoleVoterRequest> {
+        // A term is also a leader epoch, and the takeover needs the next one too.
+        i32::try_from(self.term.checked_add(1)?).ok()?;
+        Some(SoleVoterRequest {
+            partition: partition_of(&self.topic, self.partition)?,
+            wanted: SoleVoter {
+                replica: ReplicaId(self.replica),
+                term: Term(self.term),
+            },
+            committed_term: Term(self.committed_term),
+        })
+    }
+}
+
+/// Replicas whose files are missing or corrupt.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Damaged {
+    /// The replicas.
+    #[prost(message, repeated, tag = "1")]
+    pub replicas: Vec<DamagedReplica>,
+}
+
+/// One of them.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct DamagedReplica {
+    /// The topic's id.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic: Bytes,
+    /// The partition's number.
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The replica.
+    #[prost(uint64, tag = "3")]
+    pub replica: u64,
+}
+
+impl From<(TopicPartition, ReplicaId)> for DamagedReplica {
+    fn from((partition, replica): (TopicPartition, ReplicaId)) -> Self {
+        Self {
+            topic: Bytes::copy_from_slice(partition.topic.as_bytes()),
+            partition: partition.partition.0,
+            replica: replica.0,
+        }
+    }
+}
+
+impl DamagedReplica {
+    /// The partition and its replica; none if they are malformed.
+    #[must_use]
+    pub fn ids(&self) -> Option<(TopicPartition, ReplicaId)> {
+        let partition = partition_of(&self.topic, self.partition)?;
+        Some((partition, ReplicaId(self.replica)))
     }
 }
 
@@ -337,10 +441,7 @@ impl Led {
         if self.in_sync.len() > IN_SYNC_MAX {
             return None;
         }
-        let partition = TopicPartition {
-            topic: uuid(&self.topic)?,
-            partition: PartitionIndex(self.partition),
-        };
+        let partition = partition_of(&self.topic, self.partition)?;
         let leading = Leading {
             broker,
             epoch: LeaderEpoch::from_wire(self.epoch)?,
@@ -349,6 +450,13 @@ impl Led {
         };
         Some((partition, leading))
     }
+}
+
+fn partition_of(topic: &[u8], partition: i32) -> Option<TopicPartition> {
+    Some(TopicPartition {
+        topic: uuid(topic)?,
+        partition: PartitionIndex(partition),
+    })
 }
 
 /// The id that these bytes are.

@@ -111,9 +111,15 @@ pub struct Group {
     /// With this it is durable that they did.
     membership_ready: ReadyNumber,
     /// The log was given up for one that begins after this entry, which is not durable yet.
-    beginning: Option<(ReadyNumber, LogIndex)>,
+    pub(crate) beginning: Option<(ReadyNumber, LogIndex)>,
     /// How long followers that were sent the log's beginning did not say that they have it.
     beginning_ticks: BTreeMap<u64, u32>,
+    /// See [`Self::has_been_current`].
+    pub(crate) has_been_current: bool,
+    /// The last term that began with [`Self::take_over`].
+    pub(crate) takeover: Option<Term>,
+    /// See [`Self::supersede`].
+    pub(crate) superseded_in: Option<Term>,
 }
 
 impl fmt::Debug for Group {
@@ -176,6 +182,9 @@ impl Group {
             membership_ready: ReadyNumber(0),
             beginning: None,
             beginning_ticks: BTreeMap::new(),
+            has_been_current: false,
+            takeover: None,
+            superseded_in: None,
         };
         for change in state.changes {
             group.note_old_change(&change);
@@ -276,7 +285,7 @@ impl Group {
     /// Asks to become leader now.
     pub fn campaign(&mut self) {
         // The raft crate lets one lead that has no vote, and does not get far then.
-        if self.beginning.is_some() || !self.node.raft.promotable() {
+        if self.beginning.is_some() || !self.node.raft.promotable() || self.is_superseded() {
             return;
         }
         // The only failure is a pending membership change, which a later timeout tries again.
@@ -287,6 +296,9 @@ impl Group {
     /// Lets one tick pass. A leader goes on as long as most replicas are on nodes that are there, of which the owner knows more: what a replica
     /// answers waits for its disk, and a disk that is busy for a while is no reason for an election.
     pub fn tick(&mut self, is_there: impl Fn(ReplicaId) -> bool) {
+        if self.is_taking_over() || self.is_superseded() {
+            return;
+        }
         let raft = &mut self.node.raft;
         let asks_now = raft.election_elapsed + 1 >= raft.election_timeout();
         if raft.state == StateRole::Leader && asks_now {
@@ -392,7 +404,11 @@ impl Group {
         {
             message.0.log_term = term;
         }
+        let (kind, term, commit) = (message.0.msg_type, message.0.term, message.0.commit);
         let result = self.node.step(message.0);
+        if term == self.node.raft.term {
+            self.compare_commit(kind, commit);
+        }
         self.fix_timeout();
         result.map_err(|error| StepError(error.to_string()))
     }
@@ -451,7 +467,11 @@ impl Group {
     #[must_use]
     pub fn work(&mut self) -> Work {
         let mut work = Work::default();
-        while self.node.has_ready() {
+        loop {
+            self.continue_takeover();
+            if !self.node.has_ready() {
+                break;
+            }
             self.collect(&mut work);
         }
         work.reads = self.node.store().take_requests();
@@ -461,6 +481,10 @@ impl Group {
 
     fn collect(&mut self, work: &mut Work) {
         let members_before = self.membership_index;
+        if self.is_taking_over() {
+            // No other replica may learn of a term or a commit that a crash here can still undo.
+            self.node.raft.msgs.clear();
+        }
         let mut ready = self.node.ready();
         let number = ReadyNumber(ready.number());
         // Confirming a number confirms all before it, so one that needs nothing durable itself
@@ -577,6 +601,8 @@ impl Group {
         let index = LogIndex(last.index);
         assert!(index >= self.committed, "a commit index never goes back");
         self.committed = index;
+        let raft = &self.node.raft;
+        self.has_been_current |= raft.state == StateRole::Leader && last.term == raft.term;
         work.committed = Some(index);
         self.node.advance_apply_to(index.0);
         self.node.mut_store().applied(index);

@@ -2,9 +2,10 @@
 //! happens.
 
 use raft::eraftpb::MessageType;
-use raft::{ProgressState, SnapshotStatus, StateRole};
+use raft::{Progress, ProgressState, SnapshotStatus, StateRole};
 use thalweg_model::{LogIndex, ReplicaId, Term};
 
+use crate::limits::INFLIGHT_MESSAGES_MAX;
 use crate::{Group, Message, Role};
 
 impl Group {
@@ -43,6 +44,15 @@ impl Group {
                 .report_snapshot(replica.0, SnapshotStatus::Failure);
         } else {
             self.node.report_unreachable(replica.0);
+        }
+    }
+
+    /// The leader forgets what a replica has acknowledged, and probes its log anew: its node may have restarted from a backup.
+    pub fn forget_progress(&mut self, replica: ReplicaId) {
+        let next = self.last_index().next().0;
+        if let Some(progress) = self.node.raft.mut_prs().get_mut(replica.0) {
+            *progress = Progress::new(next, INFLIGHT_MESSAGES_MAX);
+            progress.recent_active = true;
         }
     }
 

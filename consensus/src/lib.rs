@@ -14,6 +14,7 @@ mod message;
 mod message_bytes;
 mod snapshot;
 mod storage;
+mod takeover;
 
 pub use entry::{Entry, EntryKind, HardState, Membership};
 pub use group::{Group, GroupConfig, GroupState, ProposeError, ReadyNumber, Role, StepError, Work};

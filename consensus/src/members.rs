@@ -1,6 +1,6 @@
 //! Changes of a group's members: learners first, then all at once through a joint configuration.
 
-use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
+use raft::eraftpb::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2};
 use raft::{ProgressState, StateRole};
 use thalweg_model::defect::{self, Defect};
 use thalweg_model::{LogIndex, ReplicaId, Term};
@@ -80,6 +80,13 @@ impl MembershipChange {
         self.voters.is_empty() && self.removed.is_empty()
     }
 
+    /// Whether it changes `voters`, and two remain.
+    fn leaves_new_pair(&self, voters: &[ReplicaId]) -> bool {
+        let stays = |id: &&ReplicaId| !self.removed.contains(id) && !self.learners.contains(id);
+        let staying = voters.iter().filter(stays).count();
+        staying + self.voters.len() == 2 && (staying < voters.len() || !self.voters.is_empty())
+    }
+
     fn to_raft(&self) -> ConfChangeV2 {
         let kinds = [
             (&self.learners, ConfChangeType::AddLearnerNode),
@@ -124,7 +131,13 @@ impl Group {
         if raft.has_pending_conf() || !self.membership().voters_outgoing.is_empty() {
             return Err(ChangeError::UnderWay);
         }
-        let proposed = self.node.propose_conf_change(Vec::new(), change.to_raft());
+        let mut entry = change.to_raft();
+        if change.leaves_new_pair(&self.membership().voters) {
+            // The old voters may commit entries behind the change before they apply it. The entry that ends a joint configuration
+            // follows those, so each of the two that has it holds everything committed: see `take_over`.
+            entry.transition = ConfChangeTransition::Implicit;
+        }
+        let proposed = self.node.propose_conf_change(Vec::new(), entry);
         proposed.map_err(|_dropped| ChangeError::UnderWay)
     }
 

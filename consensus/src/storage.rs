@@ -179,6 +179,14 @@ impl GroupStorage {
         self.offered.replace(Some(snapshot.to_raft()));
     }
 
+    /// The membership entries of the log after `index`, in order.
+    pub(crate) fn changes_after(&self, index: LogIndex) -> impl Iterator<Item = &eraftpb::Entry> {
+        let entries = self.old_changes.values().chain(&self.recent);
+        entries.filter(move |entry| {
+            entry.index > index.0 && entry.entry_type != eraftpb::EntryType::EntryNormal
+        })
+    }
+
     pub(crate) fn take_requests(&self) -> Vec<ReadRequest> {
         self.requests.take()
     }

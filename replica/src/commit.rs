@@ -40,7 +40,7 @@ impl<D: Disk> Shard<D> {
         let (mark, log_start) = (replica.high_watermark, replica.log.log_start());
         let mut begins_to_serve = false;
         if let Role::Leader(leader) = &mut replica.role {
-            if !leader.serving && index >= leader.first_entry {
+            if !leader.serving && index >= leader.first_entry && !replica.group.is_taking_over() {
                 begins_to_serve = true;
                 leader.serving = true;
                 // All that came before is in the log now.

@@ -9,7 +9,7 @@ use thalweg_consensus::Message;
 use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
 use thalweg_model::defect::{self, Defect};
-use thalweg_model::{LogIndex, Now, ReplicaId, Tick};
+use thalweg_model::{BrokerId, LogIndex, Now, ReplicaId, Tick};
 
 use crate::partition::{Replica, Role};
 use crate::{Effect, Shard};
@@ -108,6 +108,19 @@ impl InSync {
             .iter()
             .filter(|(_, of)| of.is_unconfirmed)
             .map(|(&id, _)| id)
+    }
+}
+
+impl<D: Disk> Replica<D> {
+    /// A node is back: its replicas must show again what they have.
+    pub(crate) fn forget_followers_on(&mut self, node: BrokerId) {
+        let Role::Leader(leader) = &mut self.role else {
+            return;
+        };
+        for (&id, _) in self.peers.iter().filter(|(_, at)| **at == node) {
+            self.group.forget_progress(id);
+            leader.in_sync.followers.remove(&id);
+        }
     }
 }
 

@@ -178,7 +178,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    fn end_trust(&mut self, group: GroupId, now: Now) {
+    pub(crate) fn end_trust(&mut self, group: GroupId, now: Now) {
         if let Some(replica) = self.replicas.get_mut(&group) {
             replica.group.end_trust();
         }
@@ -202,6 +202,7 @@ impl<D: Disk> Shard<D> {
             };
             match replica.group.role() {
                 RaftRole::Leader => {
+                    replica.forget_followers_on(node);
                     // Its replica there may not know of it, nor that the group went on.
                     replica.group.tell_all();
                     self.awaken(group);

@@ -80,9 +80,10 @@ impl<D: Disk> Shard<D> {
         if start > marks.high_watermark {
             return Err(AccessError::OutOfRange(marks));
         }
+        let has_other_members = self.members(group).len() > 1;
         let replica = self.replicas.get_mut(&group);
         let replica = replica.expect("its marks were just read");
-        if replica.group.is_alone() || defect::is_on(Defect::DeletionNotTold) {
+        if !has_other_members || defect::is_on(Defect::DeletionNotTold) {
             return Ok(Deletion::Done(self.cut_start(group, start)?));
         }
         let index = replica.tell(start, None).ok_or(AccessError::NotLeader)?;

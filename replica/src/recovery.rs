@@ -12,9 +12,10 @@ use thalweg_log::manifest::{GroupManifest, Manifest, ManifestError};
 use thalweg_log::partition::{LaterLines, LogRemoval, LogState, RecoverError, RecoveredEntry};
 use thalweg_log::{FileCache, GroupId, LogHome, PartitionLog};
 use thalweg_model::defect::{self, Defect};
-use thalweg_model::{LogIndex, Now, Offset, Term};
+use thalweg_model::{LogIndex, Now, Offset, Term, TopicPartition};
 
 use crate::begin::{StoredBeginning, begin_in};
+use crate::damaged::{DamagedReplica, Failure, Identity, is_damage, leave_out};
 use crate::limits::{BLOCKS_IN_FLIGHT_MAX, OPEN_FILES_MAX, WRITE_BEHIND_BYTES_MAX};
 use crate::partition::Replica;
 use crate::shard::Gone;
@@ -79,6 +80,20 @@ impl<D: Disk> Shard<D> {
     /// # Errors
     /// Something on stable storage is damaged or cannot be read; it is named.
     pub fn open(disk: D, config: ShardConfig, now: Now) -> Result<Self, OpenError> {
+        Self::open_around_damage(disk, config, now, |_| false)
+    }
+
+    /// As [`Self::open`], but leaves out the damaged replicas of partitions that have other voters and are `is_replaceable`: see
+    /// [`Self::damaged`].
+    ///
+    /// # Errors
+    /// Anything else is damaged or cannot be read.
+    pub fn open_around_damage(
+        disk: D,
+        config: ShardConfig,
+        now: Now,
+        is_replaceable: fn(TopicPartition) -> bool,
+    ) -> Result<Self, OpenError> {
         let io = |source| OpenError::Io {
             path: config.dir.display().to_string(),
             source,
@@ -105,6 +120,8 @@ impl<D: Disk> Shard<D> {
             files: &files,
             groups: BTreeMap::new(),
             waiting_bytes: 0,
+            is_replaceable,
+            damaged: Vec::new(),
         };
         for (group, manifest) in state.groups {
             recovery.restore(group, &manifest)?;
@@ -112,13 +129,25 @@ impl<D: Disk> Shard<D> {
         let replaced = replaced(&replay.entries);
         let mut payloads = journal.payloads();
         for (entry, replaced) in replay.entries.iter().zip(replaced) {
-            if entry.kind == EntryKind::Begin {
-                recovery.begin(entry, &mut payloads, replaced)?;
-            } else if !replaced {
-                recovery.replay(entry, &mut payloads, now)?;
+            let replayed = match entry.kind {
+                EntryKind::Begin => recovery.begin(entry, &mut payloads, replaced),
+                _ if replaced => Ok(()),
+                _ => recovery.replay(entry, &mut payloads, now),
+            };
+            if let Err(failure) = replayed {
+                let recovering = recovery.groups.remove(&entry.group);
+                let stored = recovering.as_ref().map(Recovering::identity);
+                recovery
+                    .damaged
+                    .push(leave_out(entry.group, stored, failure, is_replaceable)?);
             }
         }
-        let groups = recovery.finish()?;
+        recovery.finish()?;
+        let Recovery {
+            groups,
+            mut damaged,
+            ..
+        } = recovery;
         // All could be read: only now something is written.
         if journal.must_settle() {
             manifest.settle().map_err(io)?;
@@ -127,7 +156,13 @@ impl<D: Disk> Shard<D> {
         journal.start()?;
         let mut opened = Self::empty(disk, config, files, journal, manifest);
         for (group, recovering) in groups {
-            opened.adopt(group, recovering)?;
+            let stored = recovering.identity();
+            if let Err(failure) = opened.adopt(group, recovering) {
+                damaged.push(leave_out(group, Some(stored), failure, is_replaceable)?);
+            }
+        }
+        for replica in damaged {
+            opened.note_damaged(replica);
         }
         opened.clear_up().map_err(|source| OpenError::Io {
             path: opened.config.dir.display().to_string(),
@@ -136,7 +171,7 @@ impl<D: Disk> Shard<D> {
         Ok(opened)
     }
 
-    fn adopt(&mut self, group: GroupId, recovering: Recovering<D>) -> Result<(), OpenError> {
+    fn adopt(&mut self, group: GroupId, recovering: Recovering<D>) -> Result<(), Failure> {
         let Recovering {
             spec,
             dir,
@@ -157,9 +192,6 @@ impl<D: Disk> Shard<D> {
         let state = group_state(&spec, members, hard_state, &log)
             .map_err(|error| log_error(&dir, &error))?;
         let raft = Group::new(self.group_config(group, &spec), state);
-        self.by_partition.insert(spec.topic_partition(), group);
-        self.dirs_in_use.insert(dir.clone());
-        self.next_group = self.next_group.max(GroupId(group.0 + 1));
         let mark = committed_end(&log, raft.committed());
         let mark = mark.map_err(|error| log_error(&dir, &error))?;
         let mut replica = Replica::new(group, spec, dir, raft, log);
@@ -167,6 +199,10 @@ impl<D: Disk> Shard<D> {
         replica
             .recall_told()
             .map_err(|error| log_error(&replica.dir, &error))?;
+        self.by_partition
+            .insert(replica.spec.topic_partition(), group);
+        self.dirs_in_use.insert(replica.dir.clone());
+        self.next_group = self.next_group.max(GroupId(group.0 + 1));
         let (end, waiting) = (replica.log.log_end(), replica.log.waiting_bytes());
         if let Some(waiting) = usize::try_from(waiting).ok().filter(|&waiting| waiting > 0) {
             self.behind.note(group, end, waiting);
@@ -183,6 +219,22 @@ struct Recovery<'a, D: Disk> {
     groups: BTreeMap<GroupId, Recovering<D>>,
     /// Bytes that came back from the journal and are not in their segments.
     waiting_bytes: u64,
+    is_replaceable: fn(TopicPartition) -> bool,
+    damaged: Vec<DamagedReplica>,
+}
+
+impl<D: Disk> Recovering<D> {
+    fn identity(&self) -> Identity {
+        let members = self.members.as_ref();
+        Identity {
+            partition: self.spec.topic_partition(),
+            replica: self.spec.replica,
+            directory: self.dir.clone(),
+            has_other_voters: members.map_or(self.spec.voters.len() > 1, |(_, members)| {
+                members.voters != [self.spec.replica]
+            }),
+        }
+    }
 }
 
 impl<D: Disk> Recovery<'_, D> {
@@ -225,9 +277,9 @@ impl<D: Disk> Recovery<'_, D> {
         entry: &ReplayedEntry,
         payloads: &mut Payloads<'_, D>,
         now: Now,
-    ) -> Result<(), OpenError> {
+    ) -> Result<(), Failure> {
         if entry.kind == EntryKind::Membership && !self.groups.contains_key(&entry.group) {
-            return self.create(entry, payloads);
+            return Ok(self.create(entry, payloads)?);
         }
         // A group that is not known was removed; the manifest knows of that already.
         let Some(known) = self.groups.get_mut(&entry.group) else {
@@ -259,9 +311,9 @@ impl<D: Disk> Recovery<'_, D> {
                 known
                     .log
                     .recover_append(&recovered, now, fetch)
-                    .map_err(|cause| OpenError::Recover {
-                        directory: known.dir.clone(),
-                        cause,
+                    .map_err(|cause| {
+                        let directory = known.dir.clone();
+                        Failure::new(is_damage(&cause), OpenError::Recover { directory, cause })
                     })?;
                 self.waiting_bytes += known.log.waiting_bytes().saturating_sub(waited);
                 if self.waiting_bytes > most {
@@ -280,14 +332,27 @@ impl<D: Disk> Recovery<'_, D> {
     }
 
     /// Makes the logs ready for appends.
-    fn finish(mut self) -> Result<BTreeMap<GroupId, Recovering<D>>, OpenError> {
-        for known in self.groups.values_mut() {
-            known
-                .log
-                .finish_recovery()
-                .map_err(|error| log_error(&known.dir, &error))?;
+    fn finish(&mut self) -> Result<(), OpenError> {
+        for (group, mut known) in std::mem::take(&mut self.groups) {
+            let stored = known.identity();
+            let mut opened = known.log.finish_recovery();
+            if stored.can_be_replaced(self.is_replaceable) {
+                // It would otherwise vote, lead and be in the ISR with records that it cannot read.
+                opened = opened.and_then(|()| Ok(known.log.check_files()?));
+            }
+            if let Err(error) = opened {
+                let failure = log_error(&known.dir, &error);
+                self.damaged.push(leave_out(
+                    group,
+                    Some(stored),
+                    failure,
+                    self.is_replaceable,
+                )?);
+            } else {
+                self.groups.insert(group, known);
+            }
         }
-        Ok(self.groups)
+        Ok(())
     }
 
     /// A partition that was made since the last checkpoint.
@@ -328,7 +393,7 @@ impl<D: Disk> Recovery<'_, D> {
         entry: &ReplayedEntry,
         payloads: &mut Payloads<'_, D>,
         replaced: bool,
-    ) -> Result<(), OpenError> {
+    ) -> Result<(), Failure> {
         let Some(known) = self.groups.get_mut(&entry.group) else {
             return Ok(());
         };
@@ -359,11 +424,9 @@ fn payload_of<D: Disk>(
     })
 }
 
-fn log_error(dir: &str, error: &impl ToString) -> OpenError {
-    OpenError::Log {
-        directory: dir.to_owned(),
-        cause: error.to_string(),
-    }
+fn log_error(dir: &str, error: &(impl std::error::Error + 'static)) -> Failure {
+    let (directory, cause) = (dir.to_owned(), error.to_string());
+    Failure::new(is_damage(error), OpenError::Log { directory, cause })
 }
 
 /// Which lines later ones of the same group replaced.

@@ -100,13 +100,14 @@ impl<D: Disk> Replica<D> {
         };
         let members = self.group.membership();
         let is_wanted = |id: &ReplicaId| self.wanted.contains(id);
+        // A learner that is down cannot be promoted before its node returns, which wakes the group.
+        let is_awaited = |id: &&ReplicaId| is_wanted(id) && is_gone(**id);
+        let (awaited, observers): (Vec<ReplicaId>, Vec<ReplicaId>) =
+            members.learners.iter().partition(is_awaited);
         let is_settled = self.wanted.is_empty()
-            || members.learners.len() == self.observers.len()
-                && members
-                    .learners
-                    .iter()
-                    .all(|id| self.observers.contains(id))
-                && members.voters.len() == self.wanted.len()
+            || observers.len() == self.observers.len()
+                && observers.iter().all(|id| self.observers.contains(id))
+                && members.voters.len() + awaited.len() == self.wanted.len()
                 && members.voters.iter().all(is_wanted);
         let early = defect::is_on(Defect::RestsBeforeAllHaveAll);
         leader.serving

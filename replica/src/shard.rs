@@ -10,13 +10,14 @@ use thalweg_log::journal::{Journal, JournalOptions};
 use thalweg_log::manifest::Manifest;
 use thalweg_log::partition::LogRemoval;
 use thalweg_log::{FileCache, GroupId, LogConfig, LogHome, PartitionLog};
-use thalweg_model::{LeaderEpoch, Now, Tick, Timestamp, TopicPartition, Uuid};
+use thalweg_model::{LeaderEpoch, Now, ReplicaId, Tick, Timestamp, TopicPartition, Uuid};
 
 use crate::arriving::Arriving;
 use crate::behind::WriteBehind;
 use crate::checkpoint::Checkpointing;
 use crate::compact::Compacting;
 use crate::copy::waiting_name;
+use crate::damaged::DamagedReplica;
 use crate::early::Early;
 use crate::flush::InFlight;
 use crate::limits::{LAG_MS_MAX, TAIL_BYTES_MAX, WAITERS_MAX};
@@ -75,6 +76,7 @@ pub struct Shard<D: Disk> {
     pub(crate) replicas: BTreeMap<GroupId, Replica<D>>,
     pub(crate) by_partition: BTreeMap<TopicPartition, GroupId>,
     pub(crate) next_group: GroupId,
+    pub(crate) damaged: BTreeMap<(TopicPartition, ReplicaId), DamagedReplica>,
     /// Groups with other members.
     pub(crate) shared: BTreeSet<GroupId>,
     /// Those of them in which time passes.
@@ -91,6 +93,8 @@ pub struct Shard<D: Disk> {
     pub(crate) changes_until: Tick,
     /// A change waits for that.
     pub(crate) waits_to_change: bool,
+    /// See [`Self::expect_new_replicas`].
+    pub(crate) adds_new_replicas: bool,
     /// What is on its way to new replicas.
     pub(crate) arriving: Arriving,
     /// How fast moves may be.
@@ -140,6 +144,7 @@ impl<D: Disk> Shard<D> {
             replicas: BTreeMap::new(),
             by_partition: BTreeMap::new(),
             next_group: GroupId(0),
+            damaged: BTreeMap::new(),
             shared: BTreeSet::new(),
             awake: BTreeSet::new(),
             campaigns: BTreeMap::new(),
@@ -148,6 +153,7 @@ impl<D: Disk> Shard<D> {
             lag_max_ms: LAG_MS_MAX,
             changes_until: Tick(u64::MAX),
             waits_to_change: false,
+            adds_new_replicas: false,
             arriving: Arriving::default(),
             pace: Pace::default(),
             next_raft_tick: Tick(0),
@@ -204,13 +210,16 @@ impl<D: Disk> Shard<D> {
             voters,
             ..Membership::default()
         };
-        let raft = Group::new(
+        let mut raft = Group::new(
             self.group_config(group, &spec),
             GroupState {
                 membership,
                 ..GroupState::default()
             },
         );
+        if self.adds_new_replicas {
+            raft.assume_current();
+        }
         let dir = self.free_directory(&spec);
         let path = self.config.dir.join(&dir);
         let home = LogHome::new(self.disk.clone(), path, spec.topic, &self.files);

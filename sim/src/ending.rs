@@ -28,6 +28,11 @@ impl World {
             "replicas are where they are to be when all is healed",
             |world| world.directory.unsettled(),
         )?;
+        self.until_none(
+            settled + 10 * SETTLE_US,
+            "both of two replicas are in the ISR when all is healed",
+            Self::incomplete_pairs,
+        )?;
         // One that was cut off answers as a leader until it misses its quorum.
         self.until_none(
             settled,

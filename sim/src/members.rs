@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use thalweg_metadata::MetadataImage;
-use thalweg_model::{BrokerId, ReplicaId, TopicPartition};
+use thalweg_metadata::image::PartitionImage;
+use thalweg_model::{BrokerId, LeaderEpoch, ReplicaId, TopicPartition};
 
 use crate::node::{OFFSETS, SimNode};
 use crate::violation::Violation;
@@ -43,27 +44,62 @@ impl World {
         self.after_change(id)
     }
 
-    /// Whether nothing that was acknowledged is lost with a node's disk: each partition has three replicas that vote, and none of them
-    /// was on another disk that is lost.
+    /// Whether nothing that was acknowledged is lost with a node's disk: each partition has three replicas that vote, or two in its ISR,
+    /// and none of them was on another disk that is lost.
     pub(crate) fn may_lose_disk(&self, id: BrokerId) -> bool {
         if !self.has_members() {
             return self.directory.may_lose(id);
+        }
+        if self.nodes.iter().any(SimNode::may_hide_damage) {
+            return false;
         }
         let members = self.nodes.iter().filter(|node| node.applied().is_some());
         let newest = members.max_by_key(|node| node.applied());
         let Some(image) = newest.and_then(SimNode::image) else {
             return false;
         };
-        let mut topics = image.topics().flat_map(|topic| &topic.partitions);
-        let are_whole = topics.all(|partition| {
+        let mut topics = image.topics().flat_map(|topic| {
+            let indexed = topic.indexed();
+            indexed.map(|(partition, of)| (topic.id, partition, of))
+        });
+        let are_whole = topics.all(|(topic, index, partition)| {
             let mut replicas = partition.replicas.iter();
-            partition.replicas.len() >= 3
+            let id = TopicPartition {
+                topic,
+                partition: index,
+            };
+            (partition.replicas.len() >= 3 || self.swarm.pairs && self.is_whole_pair(id, partition))
                 && partition.moving().is_none()
                 && replicas.all(|of| self.directory_of(of.broker) == Some(of.directory))
         });
         // What is made for positions of groups has as many replicas as there are nodes by then, maybe two.
         let may_come = self.swarm.groups > 0 && image.topic(OFFSETS).is_none();
         are_whole && !may_come && self.is_quorum_whole(image)
+    }
+
+    /// Partitions with two replicas that rely on the metadata log to continue with one.
+    pub(crate) fn pairs(&self) -> Vec<TopicPartition> {
+        let mut pairs = [self.directory.partitions(), self.directory.offsets()].concat();
+        pairs.retain(|&of| self.has_members() && self.directory.nodes_of(of).len() == 2);
+        pairs
+    }
+
+    /// Those of them whose leader does not list both in the ISR.
+    pub(crate) fn incomplete_pairs(&self) -> Vec<TopicPartition> {
+        let mut pairs = self.pairs();
+        pairs.retain(|&of| {
+            let mut leaders = self.nodes.iter().filter_map(|node| node.in_sync_of(of));
+            !leaders.any(|(_, in_sync)| in_sync == 2)
+        });
+        pairs
+    }
+
+    /// Whether the leader lists both replicas in the ISR, and neither is about to continue alone.
+    fn is_whole_pair(&self, id: TopicPartition, partition: &PartitionImage) -> bool {
+        let granted = partition.sole_voter.map(|of| LeaderEpoch::from(of.term));
+        let mut leaders = self.nodes.iter().filter_map(|node| node.in_sync_of(id));
+        leaders.any(|(epoch, in_sync)| in_sync == 2 && Some(epoch) > granted)
+            && !self.nodes.iter().any(SimNode::may_take_over)
     }
 
     fn is_quorum_whole(&self, image: &MetadataImage) -> bool {

@@ -42,6 +42,14 @@ impl World {
         if self.swarm.disk_losses && self.random.percent(15) && self.may_lose_disk(id) {
             return self.lose_disk(id);
         }
+        if self.swarm.pairs
+            && self.swarm.disk_losses
+            && self.random.percent(25)
+            && self.may_lose_disk(id)
+        {
+            self.lose_folders(id);
+            return Ok(());
+        }
         if self.swarm.fills && self.random.percent(25) {
             self.fill_disk(id);
             return Ok(());
@@ -176,6 +184,21 @@ impl World {
         }
         self.directory.lost(id);
         self.tell_metadata()
+    }
+
+    /// A node is stopped, and an operator deletes the folders of one topic.
+    fn lose_folders(&mut self, id: BrokerId) {
+        let topics = self.node(id).image().into_iter().flat_map(|of| of.topics());
+        let topics: Vec<_> = topics.map(|topic| topic.name.clone()).collect();
+        let Some(topic) = self.random.pick(&topics) else {
+            return;
+        };
+        self.down(id, Crash::Kill);
+        let result = self.node(id).lose_folders(topic);
+        let now = self.schedule.now();
+        self.trace.note(now, || {
+            format!("{id} loses the folders of {topic}: {result:?}")
+        });
     }
 
     /// A disk has little room left for a while.

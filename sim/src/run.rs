@@ -111,6 +111,7 @@ fn populate(world: &mut World) {
         deletes_most: swarm.lags,
         deletes_topics: swarm.deletes_topics && swarm.operators == 0,
         moves: swarm.moves && swarm.operators == 0,
+        replicas_move: swarm.moves,
         config: swarm.log,
         pause_us: 500_000 / swarm.clock_pace,
     })));
@@ -134,11 +135,20 @@ fn populate_groups(world: &mut World, swarm: &Swarm, nodes: &[BrokerId]) {
 
 fn populate_operators(world: &mut World, swarm: &Swarm, nodes: &[BrokerId]) {
     let most = swarm.nodes.min(3);
-    // A disk may be lost only where each partition has three replicas.
-    let fewest = if swarm.disk_losses { most } else { 1 };
+    // A disk may be lost only where each partition has another replica.
+    let fewest = match (swarm.disk_losses, swarm.pairs) {
+        (false, _) => 1,
+        (true, true) => 2,
+        (true, false) => most,
+    };
+    let created = if swarm.pairs {
+        (most.min(2), most.min(2))
+    } else {
+        (fewest, most)
+    };
     let pause_us = 300_000 / swarm.clock_pace;
     for number in 0..swarm.operators {
-        let operator = Operator::new(number.into(), (fewest, most), pause_us);
+        let operator = Operator::new(number.into(), created, pause_us);
         world.add(Box::new(operator));
     }
     if swarm.operators > 0 && swarm.moves {

@@ -20,6 +20,9 @@ const REST_US: u64 = 3_000_000;
 /// Longest time until others lead: an election with some steps of the clock, and less than the patience of a follower that trusts.
 const SUCCEEDED_US: u64 = 700_000;
 
+/// Longest time until a partition with two replicas continues with one; the controller may have to be elected first.
+const TAKEN_OVER_US: u64 = 2_000_000;
+
 impl World {
     /// Kills a node that leads, for good, and waits for its successors.
     pub(crate) fn succeed(&mut self) -> Result<(), Violation> {
@@ -53,7 +56,7 @@ impl World {
         loop {
             let left = self.without_leader(&led);
             if left.is_empty() {
-                return Ok(());
+                return self.continue_pairs(now.0 + TAKEN_OVER_US);
             }
             if self.schedule.now().0 > now.0 + SUCCEEDED_US {
                 let rule = "a leader that dies where nothing happens is succeeded at once";
@@ -61,6 +64,21 @@ impl World {
             }
             self.step()?;
         }
+    }
+
+    /// Partitions with two replicas have a leader by `end_us`, whichever of the two has died.
+    fn continue_pairs(&mut self, end_us: u64) -> Result<(), Violation> {
+        let pairs = self.pairs();
+        if pairs.is_empty() {
+            return Ok(());
+        }
+        self.until(end_us)?;
+        let left = self.without_leader(&pairs);
+        if left.is_empty() {
+            return Ok(());
+        }
+        let rule = "a partition with two replicas continues with one";
+        Err(Violation::new(rule, format!("{left:?}")))
     }
 
     fn without_leader(&self, of: &[TopicPartition]) -> Vec<TopicPartition> {

@@ -76,6 +76,8 @@ pub(crate) struct Swarm {
     pub(crate) operators: u8,
     /// Faults begin when all nodes have become members, not with the search for others.
     pub(crate) forms_first: bool,
+    /// New topics have two replicas.
+    pub(crate) pairs: bool,
     pub(crate) log: LogConfig,
     pub(crate) journal: JournalOptions,
 }
@@ -91,6 +93,7 @@ impl Swarm {
             Workload::Lag => mixed.lagging(random),
             Workload::Groups => mixed.grouped(random),
             Workload::Compaction => mixed.compacting(random),
+            Workload::Pairs => mixed.paired(random),
         }
     }
 
@@ -148,6 +151,7 @@ impl Swarm {
             offsets_partitions: 0,
             operators: 0,
             forms_first: false,
+            pairs: false,
             log: LogConfig {
                 segment_bytes,
                 retention_ms: None,
@@ -290,6 +294,25 @@ impl Swarm {
                 ..lagging.log.clone()
             },
             ..lagging
+        }
+    }
+
+    /// Partitions with two replicas, whose nodes fail in turn while clients write to them and read from each.
+    fn paired(self, random: &mut Random) -> Self {
+        Self {
+            pairs: true,
+            idempotent: random.between(1, 3),
+            consumers: 1,
+            watched: true,
+            groups: 0,
+            members: 0,
+            offsets_partitions: 0,
+            operators: 1,
+            value_bytes_max: random.between(10, 500),
+            call_timeout_us: random.between(1, 5) * 100_000,
+            dies_after_change: false,
+            forms_first: true,
+            ..self.grouped(random)
         }
     }
 

@@ -20,11 +20,13 @@ pub enum Workload {
     Groups,
     /// Replicas that compact their logs each by itself, and have to copy what others compacted.
     Compaction,
+    /// Whole nodes with partitions of two replicas, which continue with one.
+    Pairs,
 }
 
 impl Workload {
     /// All of them.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Mixed,
         Self::Contest,
         Self::Moves,
@@ -32,6 +34,7 @@ impl Workload {
         Self::Lag,
         Self::Groups,
         Self::Compaction,
+        Self::Pairs,
     ];
 
     /// The one of that name.
@@ -53,6 +56,7 @@ impl fmt::Display for Workload {
             Self::Lag => "lag",
             Self::Groups => "groups",
             Self::Compaction => "compaction",
+            Self::Pairs => "pairs",
         })
     }
 }

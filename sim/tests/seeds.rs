@@ -126,6 +126,27 @@ fn groups_have_one_owner_for_each_partition_and_keep_their_positions() {
     }
 }
 
+#[test]
+fn partitions_with_two_replicas_continue_with_one_and_lose_nothing() {
+    let (mut takeovers, mut disks, mut folders) = (0, 0, 0);
+    for (nodes, seeds) in [(2, 1..4), (3, 1..25), (5, 1..4)] {
+        for seed in seeds {
+            let outcome = passed(Plan {
+                workload: Workload::Pairs,
+                ..plan(seed, nodes)
+            });
+            let lines = outcome.trace.text();
+            takeovers += lines.matches("replicas take over").count();
+            disks += lines.matches("loses its disk").count();
+            folders += lines.matches("loses the folders").count();
+        }
+    }
+    assert!(
+        takeovers > 10 && disks > 0 && folders > 0,
+        "{takeovers} takeovers, {disks} lost disks, {folders} deleted folders"
+    );
+}
+
 /// Each of these once found something; nodes, seconds of work, seed.
 const FOUND: [(u64, u64, u64); 7] = [
     // A follower that was cut off came back when the leader had deleted the records that it lacked;

@@ -121,13 +121,21 @@ fn run(options: &StartOptions, clock: Clock) -> anyhow::Result<()> {
         "the ACLs were lost before a repair, so allow.everyone.if.no.acl.found=true would open every topic: start with false, recreate the ACLs, then delete {}",
         marker.display()
     );
-    let mut shard = Shard::open(disk, shard_config, clock.now()).with_context(|| {
-        format!(
-            "the data in {} cannot be opened as directory.id {} of meta.properties",
-            data.path.display(),
-            data.id
-        )
-    })?;
+    let mut shard =
+        thalweg_cluster::damage::open(disk, shard_config, clock.now()).with_context(|| {
+            format!(
+                "the data in {} cannot be opened as directory.id {} of meta.properties",
+                data.path.display(),
+                data.id
+            )
+        })?;
+    for damaged in shard.damaged() {
+        tracing::error!(
+            "{}; the partition is copied anew from its other replicas, and what is left in {} can then be deleted",
+            damaged.cause,
+            data.path.join(&damaged.directory).display()
+        );
+    }
     thalweg_cluster::snapshot::check_start(&mut shard)?;
     crate::tiered::check_data_supported(&mut shard, config.node_id())?;
     let runtime = tokio::runtime::Builder::new_current_thread()

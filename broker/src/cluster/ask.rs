@@ -171,6 +171,14 @@ impl Cluster {
             Ask::ProducerIds(broker) => self.give_producer_ids(BrokerId(broker)).await,
             Ask::Join(join) => self.take_in(&join).await,
             Ask::Moved(moved) => told(self.command(|of| controller::note_moved(of, &moved)).await),
+            Ask::SoleVoters(wanted) => told(
+                self.command(|of| controller::choose_sole_voters(of, &wanted))
+                    .await,
+            ),
+            Ask::Damaged(damaged) => told(
+                self.command(|of| controller::replace_damaged(of, &damaged))
+                    .await,
+            ),
             Ask::Forward(request) => match self.call_hook(|hooks| hooks.serve_forwarded(request)) {
                 Some(response) => Told::Frame(response.await),
                 None => Told::Elsewhere(-1),

@@ -16,12 +16,14 @@ use super::Cluster;
 use super::ask::AskError;
 use super::clocks::keep_comparing;
 use super::commands::CommandError;
+use super::damage::replace_damaged;
 use super::enter::{answer_others, enter, meet_seeds};
 use super::follow::keep_following;
 use super::initial_users;
 use super::missed::keep_telling;
 use super::moves::keep_moving;
 use super::preferred::keep_preferred;
+use super::sole_voter::keep_taking_over;
 use super::upkeep::keep_up;
 use crate::config::Listener;
 use crate::peers::ClusterName;
@@ -90,6 +92,7 @@ pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), Bo
     tokio::task::spawn_local(keep_up(Rc::clone(cluster)));
     tokio::task::spawn_local(keep_preferred(Rc::clone(cluster)));
     if cluster.config.peer_listener().is_some() {
+        tokio::task::spawn_local(keep_taking_over(Rc::clone(cluster)));
         tokio::task::spawn_local(keep_telling(Rc::clone(cluster)));
         tokio::task::spawn_local(keep_comparing(Rc::clone(cluster)));
     }
@@ -108,6 +111,7 @@ pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), Bo
     register(cluster, cluster.config.listeners(), directory).await?;
     cluster.await_current().await;
     belong(cluster, data)?;
+    tokio::task::spawn_local(replace_damaged(Rc::clone(cluster)));
     tokio::task::spawn_local(super::snapshots::keep_trimming(Rc::clone(cluster)));
     if is_new {
         cluster.await_vote().await;

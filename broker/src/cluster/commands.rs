@@ -73,8 +73,11 @@ impl Cluster {
         // All that its predecessors had committed is committed now, and nothing else of theirs will be.
         self.follow_metadata();
         let image = self.image();
-        let controller =
-            Controller::new(&image, self.broker, &self.start).with_native_steps(&HostSteps);
+        let brokers = image.brokers().map(|broker| broker.id);
+        let down: Vec<_> = brokers.filter(|&broker| !self.is_live(broker)).collect();
+        let controller = Controller::new(&image, self.broker, &self.start)
+            .with_native_steps(&HostSteps)
+            .with_brokers_down(&down);
         let Outcome { records, reply } = handle(&controller);
         if records.is_empty() {
             return Ok(reply);

@@ -5,6 +5,7 @@ mod ask;
 pub(crate) mod boot;
 mod clocks;
 mod commands;
+mod damage;
 mod enter;
 pub(crate) mod first_topics;
 mod follow;
@@ -23,6 +24,7 @@ mod readiness;
 mod routes;
 mod shutdown;
 mod snapshots;
+mod sole_voter;
 mod upkeep;
 
 use std::cell::{Cell, OnceCell, RefCell};

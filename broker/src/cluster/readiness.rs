@@ -7,8 +7,8 @@ use crate::lifecycle::Phase;
 use crate::limits::READY_PATIENCE;
 
 impl Cluster {
-    /// What keeps the node from serving its partitions; none if it does. A partition that gets a leader in a moment, as a new
-    /// one does, is no reason.
+    /// What keeps this node from serving; none if it does. A partition without a leader counts only while the node is cut off from
+    /// the metadata quorum: otherwise the cause is on other nodes.
     pub(crate) async fn why_not_ready(&self) -> Option<String> {
         match self.lifecycle.phase() {
             Phase::Starting => return Some("starting".to_owned()),
@@ -19,7 +19,7 @@ impl Cluster {
         loop {
             let changed = self.leaders_changed();
             let (without, all) = self.partitions_without_leader();
-            let reason = if without > 0 {
+            let reason = if without > 0 && !self.sees_most() {
                 format!("{without} of {all} partitions have no leader")
             } else if self.is_missing_from_quorum() {
                 "this voter of the metadata quorum is not in sync".to_owned()

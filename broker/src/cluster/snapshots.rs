@@ -37,6 +37,7 @@ pub(super) async fn keep_trimming(cluster: Rc<Cluster>) {
     });
     let mut too_large_at = None;
     loop {
+        allow_sole_voters(&cluster).await;
         tokio::time::sleep(UPKEEP_EVERY).await;
         trim(&cluster, &mut too_large_at).await;
     }
@@ -74,6 +75,30 @@ async fn confirm_all(cluster: &Cluster, offset: Offset) -> Option<()> {
         }
     }
     confirm(cluster, offset).await.then_some(())
+}
+
+/// A node that reads snapshots also reads the records about sole voters (ADR 0033).
+async fn allow_sole_voters(cluster: &Rc<Cluster>) -> Option<()> {
+    let asked = cluster.image();
+    let is_cluster = asked.quorum().members().nth(1).is_some();
+    if asked.allows_sole_voters() || !is_cluster || !cluster.is_controller() {
+        return None;
+    }
+    confirm_all(cluster, Offset::ZERO).await?;
+    let allowed = cluster.command(|controller| {
+        let mut outcome = controller.allow_sole_voters();
+        if controller.image().quorum() != asked.quorum() {
+            outcome.records.clear();
+        }
+        outcome
+    });
+    allowed.await.ok()?;
+    if cluster.image().allows_sole_voters() {
+        tracing::info!(
+            "all nodes support sole voters: partitions with two replicas now tolerate the loss of one"
+        );
+    }
+    Some(())
 }
 
 /// What cannot be done now is tried again in the next round; a snapshot that was too large, only after more records.

@@ -47,6 +47,7 @@ mod sequences;
 mod shares;
 mod slow;
 mod soak;
+mod stale_disks;
 mod start;
 mod streams;
 #[cfg(feature = "tiered-storage")]
@@ -61,6 +62,7 @@ mod trio_near;
 mod trio_people;
 mod trio_secure;
 mod trio_trouble;
+mod two_replicas;
 mod unacknowledged;
 mod validation;
 mod views;

@@ -9,34 +9,38 @@ use thalweg_wire::Str;
 use thalweg_wire::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
+use thalweg_wire::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use thalweg_wire::messages::elect_leaders_request::TopicPartitions;
 use thalweg_wire::messages::metadata_request::MetadataRequestTopic;
 use thalweg_wire::messages::metadata_response::MetadataResponsePartition;
 use thalweg_wire::messages::{
-    AlterPartitionReassignmentsRequest, ElectLeadersRequest, ListPartitionReassignmentsRequest,
-    MetadataRequest, MetadataResponse,
+    AlterPartitionReassignmentsRequest, CreateTopicsRequest, ElectLeadersRequest,
+    ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse,
 };
 
 use crate::harness::{Broker, Client, becomes};
 use crate::trio::{Trio, create};
 
 /// The topic of the trio, with what its one producer wrote.
-struct Written {
+pub(crate) struct Written {
     producer: ProducerId,
-    values: Vec<String>,
+    pub(crate) values: Vec<String>,
 }
 
 impl Written {
     fn begin(trio: &Trio) -> Self {
-        let mut client = any(trio);
-        create(&mut client);
+        create(&mut any(trio));
+        Self::new(trio)
+    }
+
+    pub(crate) fn new(trio: &Trio) -> Self {
         Self {
-            producer: ProducerId(client.new_producer().unwrap()),
+            producer: ProducerId(any(trio).new_producer().unwrap()),
             values: Vec::new(),
         }
     }
 
-    fn write(&mut self, trio: &Trio, count: usize) {
+    pub(crate) fn write(&mut self, trio: &Trio, count: usize) {
         for _ in 0..count {
             let stamp = ProducerStamp {
                 id: self.producer,
@@ -50,14 +54,18 @@ impl Written {
     }
 }
 
-fn any(trio: &Trio) -> Client {
+pub(crate) fn any(trio: &Trio) -> Client {
     trio.running.iter().flatten().next().unwrap().connect()
 }
 
-fn metadata(trio: &Trio) -> Option<MetadataResponse> {
+pub(crate) fn metadata(trio: &Trio) -> Option<MetadataResponse> {
+    metadata_of(trio, "t")
+}
+
+fn metadata_of(trio: &Trio, topic: &str) -> Option<MetadataResponse> {
     let request = MetadataRequest {
         topics: Some(vec![MetadataRequestTopic {
-            name: Some(Str::from("t")),
+            name: Some(Str::from(topic)),
             ..MetadataRequestTopic::default()
         }]),
         ..MetadataRequest::default()
@@ -65,13 +73,40 @@ fn metadata(trio: &Trio) -> Option<MetadataResponse> {
     any(trio).ask(&request, 9).ok()
 }
 
-fn partition(trio: &Trio) -> Option<MetadataResponsePartition> {
-    let topic = metadata(trio)?.topics.into_iter().next()?;
-    topic.partitions.into_iter().next()
+pub(crate) fn partition(trio: &Trio) -> Option<MetadataResponsePartition> {
+    partitions_of(trio, "t").into_iter().next()
+}
+
+pub(crate) fn partitions_of(trio: &Trio, topic: &str) -> Vec<MetadataResponsePartition> {
+    let topics = metadata_of(trio, topic)
+        .into_iter()
+        .flat_map(|of| of.topics);
+    topics.flat_map(|topic| topic.partitions).collect()
+}
+
+/// Creates a topic with one partition on these brokers.
+pub(crate) fn create_on(trio: &Trio, name: &str, brokers: &[i32]) {
+    let request = CreateTopicsRequest {
+        topics: vec![CreatableTopic {
+            name: Str::from(name),
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments: vec![CreatableReplicaAssignment {
+                partition_index: 0,
+                broker_ids: brokers.to_vec(),
+            }],
+            ..CreatableTopic::default()
+        }],
+        timeout_ms: 10_000,
+        ..CreateTopicsRequest::default()
+    };
+    let response = any(trio).ask(&request, 7).unwrap();
+    assert_eq!(response.topics[0].error_code, 0, "{response:?}");
+    trio.await_topic(name);
 }
 
 /// Sends the partition to these brokers, or back; the code of the answer.
-fn reassign(trio: &Trio, brokers: Option<&[i32]>) -> Option<i16> {
+pub(crate) fn reassign(trio: &Trio, brokers: Option<&[i32]>) -> Option<i16> {
     let request = AlterPartitionReassignmentsRequest {
         timeout_ms: 10_000,
         topics: vec![ReassignableTopic {
@@ -97,7 +132,7 @@ fn moving(trio: &Trio) -> Option<usize> {
     (response.error_code == 0).then_some(response.topics.len())
 }
 
-fn arrives(trio: &Trio, brokers: &[i32]) {
+pub(crate) fn arrives(trio: &Trio, brokers: &[i32]) {
     let mut seen = None;
     let is_there = becomes(|| {
         seen = partition(trio);
@@ -189,7 +224,7 @@ fn await_healthy(trio: &Trio) {
     await_ready_with_isr(trio, 3);
 }
 
-fn await_ready_with_isr(trio: &Trio, replicas: usize) {
+pub(crate) fn await_ready_with_isr(trio: &Trio, replicas: usize) {
     let is_ready = |node| {
         crate::metrics::ask(node, "GET /readyz HTTP/1.1\r\nConnection: close\r\n\r\n")
             .starts_with("HTTP/1.1 200")

@@ -17,7 +17,7 @@ type Quorum = (&'static str, fn(i32) -> String);
 const VOTERS: Quorum = ("controller.quorum.voters", |id| format!("{id}@"));
 const BOOTSTRAP: Quorum = ("controller.quorum.bootstrap.servers", |_| String::new());
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     assert!(
         Command::new("cp")
             .arg("-a")

@@ -14,6 +14,7 @@ mod error;
 mod log;
 mod open;
 mod portable;
+mod present;
 mod read;
 mod recover;
 mod reload;

@@ -108,7 +108,7 @@ impl Controller<'_> {
             }
             None => {
                 self.check_factor(i16::try_from(factor).unwrap_or(i16::MAX))?;
-                let placement = Placement::new(self.image, topic.id);
+                let placement = Placement::new(self, topic.id);
                 let positions = present..present + added;
                 positions
                     .map(|position| placement.brokers_of(position, factor))

@@ -204,7 +204,7 @@ impl Controller<'_> {
             ));
         }
         let factor = self.check_factor(factor)?;
-        let placement = Placement::new(self.image, id);
+        let placement = Placement::new(self, id);
         let brokers = (0..partitions).map(|position| placement.brokers_of(position, factor));
         Ok(Placed {
             brokers: brokers.collect(),

@@ -22,6 +22,7 @@ mod reassign;
 mod refusal;
 mod removal;
 mod smartmodules;
+mod sole_voter;
 mod tokens;
 mod topic_names;
 mod transforms;
@@ -47,6 +48,7 @@ pub use quotas::AlterQuotas;
 pub use reassign::{Move, ReassignPartitions, Settled};
 pub use refusal::Refusal;
 pub use smartmodules::StoreSmartModule;
+pub use sole_voter::SoleVoterRequest;
 pub use tokens::TokenChange;
 pub use upkeep::Upkeep;
 pub use users::AlterUsers;
@@ -71,6 +73,8 @@ pub struct Controller<'a> {
     image: &'a MetadataImage,
     layers: ConfigLayers<'a>,
     native: &'a dyn NativeSteps,
+    /// Registered brokers that cannot be reached.
+    down: &'a [BrokerId],
 }
 
 impl<'a> Controller<'a> {
@@ -81,6 +85,7 @@ impl<'a> Controller<'a> {
             image,
             layers: ConfigLayers::new(image, broker, start),
             native: &NoNativeSteps,
+            down: &[],
         }
     }
 
@@ -94,5 +99,11 @@ impl<'a> Controller<'a> {
     #[must_use]
     pub fn with_native_steps(self, native: &'a dyn NativeSteps) -> Self {
         Self { native, ..self }
+    }
+
+    /// The same with brokers that cannot be reached: new partitions avoid them.
+    #[must_use]
+    pub fn with_brokers_down(self, down: &'a [BrokerId]) -> Self {
+        Self { down, ..self }
     }
 }

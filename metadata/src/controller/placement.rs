@@ -12,13 +12,24 @@ use crate::record::{Replica, Text};
 pub(super) struct Placement {
     /// All brokers; neighbours are in different racks as far as possible.
     brokers: Vec<BrokerId>,
+    /// Brokers that are down. They get the replicas for which the others are too few, and never lead.
+    reserve: Vec<BrokerId>,
     start: usize,
 }
 
 impl Placement {
     /// `seed` decides where the first partition goes, so that topics do not all begin at the same broker.
-    pub(super) fn new(image: &MetadataImage, seed: Uuid) -> Self {
-        Self::on(image, seed, |_| true)
+    pub(super) fn new(controller: &Controller<'_>, seed: Uuid) -> Self {
+        let (image, down) = (controller.image, controller.down);
+        let live = Self::on(image, seed, |broker| !down.contains(&broker));
+        let down = Self::on(image, seed, |broker| down.contains(&broker));
+        if live.brokers.is_empty() {
+            return down;
+        }
+        Self {
+            reserve: down.brokers,
+            ..live
+        }
     }
 
     /// As [`Self::new`], on some of the brokers.
@@ -44,6 +55,7 @@ impl Placement {
         });
         Self {
             brokers: rounds.collect(),
+            reserve: Vec::new(),
             start: usize::from(seed.as_bytes()[0]),
         }
     }
@@ -62,11 +74,14 @@ impl Placement {
         let leader = self.start + position;
         let others = count.saturating_sub(1).max(1);
         let shift = leader / count.max(1);
-        let followers = (0..replicas.saturating_sub(1))
+        let followers = (0..replicas.min(count).saturating_sub(1))
             .map(|follower| leader + 1 + (shift + follower) % others);
+        let reserve = self.reserve.iter().cycle();
+        let reserve = reserve.skip(leader % self.reserve.len().max(1));
         std::iter::once(leader)
             .chain(followers)
             .map(|place| self.brokers[place % count])
+            .chain(reserve.take(replicas.saturating_sub(count)).copied())
             .collect()
     }
 }

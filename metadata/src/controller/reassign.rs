@@ -136,12 +136,22 @@ impl Controller<'_> {
         partition: &PartitionImage,
         brokers: &[BrokerId],
     ) -> Option<MetadataRecord> {
+        let record = self.wanted_on(of, partition, brokers);
+        (record.wanted != partition.wanted()).then_some(MetadataRecord::ReplicasWanted(record))
+    }
+
+    pub(super) fn wanted_on(
+        &self,
+        of: TopicPartition,
+        partition: &PartitionImage,
+        brokers: &[BrokerId],
+    ) -> ReplicasWanted {
         let mut next = partition.next_replica();
         let wanted: Vec<Replica> = brokers
             .iter()
             .map(|&broker| {
                 let mut living = partition.replicas.iter();
-                let kept = living.find(|of| of.broker == broker && !self.is_lost(of));
+                let kept = living.find(|of| of.broker == broker && !self.image.is_lost(of));
                 kept.copied().unwrap_or_else(|| {
                     let id = next;
                     next = ReplicaId(next.0 + 1);
@@ -149,29 +159,16 @@ impl Controller<'_> {
                 })
             })
             .collect();
-        if wanted == partition.wanted() {
-            return None;
-        }
         let leaving = partition.replicas.iter().copied();
         let leaving = leaving.filter(|of| !wanted.contains(of)).collect();
         let moves = partition.moves.as_ref();
-        Some(MetadataRecord::ReplicasWanted(ReplicasWanted {
+        ReplicasWanted {
             topic: of.topic,
             partition: of.partition,
             number: moves.map_or(0, |moves| moves.number) + 1,
             next,
             wanted,
             leaving,
-        }))
-    }
-
-    /// Whether a replica was in a directory that its broker does not have any more.
-    pub(super) fn is_lost(&self, replica: &Replica) -> bool {
-        let broker = self.image.broker(replica.broker);
-        broker.is_some_and(|broker| {
-            !replica.directory.is_nil()
-                && !broker.directories.is_empty()
-                && !broker.directories.contains(&replica.directory)
-        })
+        }
     }
 }

@@ -1,9 +1,9 @@
 //! What the controller does for partitions without being asked: what a lost disk took gets new replicas, and the coordinators'
 //! topics as many as they are to have, as soon as there are brokers enough.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_model::{BrokerId, TopicPartition};
+use thalweg_model::{BrokerId, ReplicaId, TopicPartition, Uuid};
 
 use super::create_topics::ReplicationFactor;
 use super::internal_topics::internal_topic;
@@ -12,6 +12,9 @@ use super::{Controller, Outcome};
 use crate::config::ConfigResource;
 use crate::image::{PartitionImage, TopicImage};
 use crate::record::{ConfigSet, MetadataRecord, Text};
+
+/// The directory that the image gives a damaged replica. No broker has it, so the replica counts as lost.
+const LOST_DIRECTORY: Uuid = Uuid::from_bytes(1_u128.to_be_bytes());
 
 /// How many partitions something was done for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,7 +40,7 @@ impl Controller<'_> {
                     topic: topic.id,
                     partition: index,
                 };
-                let is_lost = |replica| self.is_lost(replica);
+                let is_lost = |replica| self.image.is_lost(replica);
                 if partition.settled().iter().all(is_lost) {
                     upkeep.lost += 1;
                 } else if partition.wanted().iter().any(is_lost) {
@@ -61,6 +64,24 @@ impl Controller<'_> {
         Outcome {
             records,
             reply: upkeep,
+        }
+    }
+
+    /// Marks replicas as lost that their nodes cannot open, and gives their partitions new ones on the same brokers.
+    #[must_use]
+    pub fn replace_damaged(&self, damaged: &BTreeMap<TopicPartition, ReplicaId>) -> Outcome<()> {
+        let records = damaged.iter().filter_map(|(&of, &id)| {
+            let mut partition = self.image.partition(of)?.clone();
+            let mut replicas = partition.replicas.iter_mut();
+            let replica = replicas.find(|of| of.id == id && !self.image.is_lost(of))?;
+            replica.directory = LOST_DIRECTORY;
+            let same: Vec<_> = partition.wanted().iter().map(|of| of.broker).collect();
+            let record = self.wanted_on(of, &partition, &same);
+            Some(MetadataRecord::ReplicasWanted(record))
+        });
+        Outcome {
+            records: records.collect(),
+            reply: (),
         }
     }
 

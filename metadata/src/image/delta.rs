@@ -7,13 +7,13 @@ use thalweg_model::defect::{self, Defect};
 use thalweg_model::{BrokerId, PartitionIndex, ProducerId, Uuid};
 
 use super::moves::moving_of;
-use super::parts::{BrokerImage, ConfigMap, PartitionImage, TopicImage};
+use super::parts::{BrokerImage, ConfigMap, PartitionImage, SoleVoter, TopicImage};
 use super::smartmodules::{TouchedModules, finish_modules};
 use super::{MetadataImage, Quorum};
 use crate::config::ConfigResource;
 use crate::record::{
-    ConfigRemoved, ConfigSet, FeatureLevelSet, MetadataRecord, PartitionLed, PartitionPlaced, Text,
-    TopicCreated,
+    ConfigRemoved, ConfigSet, FeatureLevelSet, MetadataRecord, PartitionLed, PartitionPlaced,
+    SoleVoterChosen, Text, TopicCreated,
 };
 
 /// A record that contradicts the image it is applied to. Only a damaged log has one.
@@ -141,6 +141,7 @@ impl MetadataDelta {
                     .settle(record);
                 Ok(())
             }
+            MetadataRecord::SoleVoterChosen(record) => self.choose_sole_voter(record),
             MetadataRecord::TopicRemoved(record) => self.remove_topic(record.id),
             MetadataRecord::ConfigSet(ConfigSet {
                 resource,
@@ -385,6 +386,13 @@ impl MetadataDelta {
             partition.leader_epoch = record.epoch;
             partition.in_sync.clone_from(&record.in_sync);
         }
+        Ok(())
+    }
+
+    fn choose_sole_voter(&mut self, record: &SoleVoterChosen) -> Result<(), ReplayError> {
+        let (replica, term) = (record.replica, record.term);
+        let partition = self.partition_mut(record.topic, record.partition)?;
+        partition.sole_voter = Some(SoleVoter { replica, term });
         Ok(())
     }
 

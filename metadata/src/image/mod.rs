@@ -15,7 +15,7 @@ use thalweg_model::{BrokerId, PartitionIndex, ProducerId, TopicPartition, Uuid};
 
 pub use delta::{MetadataChanges, MetadataDelta, ReplayError};
 pub use moves::Moves;
-pub use parts::{BrokerImage, ConfigMap, PartitionImage, TopicImage};
+pub use parts::{BrokerImage, ConfigMap, PartitionImage, SoleVoter, TopicImage};
 pub(crate) use quorum::number_of;
 pub use quorum::{FOUNDING_REPLICA, Member, Quorum, home_of, metadata_replica};
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use thalweg_model::{BrokerId, ReplicaId, TopicPartition};
 
+use super::MetadataImage;
 use super::parts::{PartitionImage, TopicImage};
 use crate::record::{MetadataRecord, Replica, ReplicasSettled, ReplicasWanted};
 
@@ -128,6 +129,19 @@ impl PartitionImage {
                 leaving: leaving.to_vec(),
             }));
         }
+    }
+}
+
+impl MetadataImage {
+    /// Whether a replica was in a directory that its broker does not have any more.
+    #[must_use]
+    pub fn is_lost(&self, replica: &Replica) -> bool {
+        let broker = self.broker(replica.broker);
+        broker.is_some_and(|broker| {
+            !replica.directory.is_nil()
+                && !broker.directories.is_empty()
+                && !broker.directories.contains(&replica.directory)
+        })
     }
 }
 

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use thalweg_model::{BrokerId, LeaderEpoch, PartitionIndex, Uuid, is_internal_topic};
+use thalweg_model::{
+    BrokerId, LeaderEpoch, PartitionIndex, ReplicaId, Term, Uuid, is_internal_topic,
+};
 
 use super::moves::Moves;
 use crate::record::{BrokerRegistered, Endpoint, ModuleUse, PartitionPlaced, Replica, Text};
@@ -113,6 +115,17 @@ pub struct PartitionImage {
     pub in_sync: Vec<BrokerId>,
     /// How its replicas changed; none if they are those that it began with.
     pub moves: Option<Arc<Moves>>,
+    /// The replica that was last allowed to become the only voter. The other may have been promoted again since.
+    pub sole_voter: Option<SoleVoter>,
+}
+
+/// A replica that may become its partition's only voter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SoleVoter {
+    /// The replica.
+    pub replica: ReplicaId,
+    /// The term that it may begin without an election. The grant is void once the replica has reached it.
+    pub term: Term,
 }
 
 impl PartitionImage {
@@ -132,6 +145,7 @@ impl PartitionImage {
                 .collect(),
             replicas: record.replicas.clone(),
             moves: None,
+            sole_voter: None,
         }
     }
 }

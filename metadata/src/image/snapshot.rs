@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::MetadataImage;
 use crate::record::{
     ClusterIdSet, ConfigSet, FeatureLevelSet, MetadataRecord, NodeJoined, NodeLeft, PartitionLed,
-    PartitionPlaced, ProducerIdsAllocated, TopicCreated, VotersChosen,
+    PartitionPlaced, ProducerIdsAllocated, SoleVoterChosen, TopicCreated, VotersChosen,
 };
 use thalweg_model::{BrokerId, ProducerId, TopicPartition};
 
@@ -94,6 +94,14 @@ impl MetadataImage {
                     partition: index,
                 };
                 partition.push_moves(of, records);
+                records.extend(partition.sole_voter.map(|chosen| {
+                    MetadataRecord::SoleVoterChosen(SoleVoterChosen {
+                        topic: topic.id,
+                        partition: index,
+                        replica: chosen.replica,
+                        term: chosen.term,
+                    })
+                }));
                 records.push(MetadataRecord::PartitionLed(PartitionLed {
                     topic: topic.id,
                     partition: index,

@@ -1,6 +1,6 @@
 //! The fields of each record.
 
-use thalweg_model::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, ReplicaId, Uuid};
+use thalweg_model::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, ReplicaId, Term, Uuid};
 
 use super::Text;
 use crate::config::ConfigResource;
@@ -153,6 +153,19 @@ pub struct ReplicasSettled {
     pub next: ReplicaId,
     /// Its replicas; the first is the preferred leader.
     pub replicas: Vec<Replica>,
+}
+
+/// See [`super::MetadataRecord::SoleVoterChosen`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SoleVoterChosen {
+    /// The topic.
+    pub topic: Uuid,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// The replica.
+    pub replica: ReplicaId,
+    /// The term that it may begin without an election.
+    pub term: Term,
 }
 
 /// See [`super::MetadataRecord::PartitionLed`].

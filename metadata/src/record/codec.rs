@@ -1,7 +1,7 @@
 //! Records to bytes and back, every length bounded.
 
 use bytes::Bytes;
-use thalweg_model::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, ReplicaId, Uuid};
+use thalweg_model::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, ReplicaId, Term, Uuid};
 use thalweg_wire::Str;
 use thalweg_wire::codec::{DecodeError, Decoder, Element, EncodeError, Encoder};
 
@@ -9,8 +9,8 @@ use super::acls::{AclRemoved, AclSet};
 use super::bodies::{
     BrokerRegistered, BrokerUnregistered, ClusterFounded, ClusterIdSet, ConfigRemoved, ConfigSet,
     Endpoint, FeatureLevelSet, NodeJoined, NodeLeft, PartitionLed, PartitionPlaced,
-    ProducerIdsAllocated, Replica, ReplicasSettled, ReplicasWanted, TopicCreated, TopicRemoved,
-    VotersChosen,
+    ProducerIdsAllocated, Replica, ReplicasSettled, ReplicasWanted, SoleVoterChosen, TopicCreated,
+    TopicRemoved, VotersChosen,
 };
 use super::quotas::QuotaSet;
 use super::smartmodules::{SmartModuleRemoved, SmartModuleStored, TopicModulesSet, TopicViews};
@@ -137,6 +137,7 @@ kinds! {
     22 QuotaSet,
     23 DelegationTokenSet,
     24 DelegationTokenRemoved,
+    30 SoleVoterChosen,
     40 SmartModuleStored,
     41 SmartModuleRemoved,
     42 TopicViews,
@@ -399,6 +400,24 @@ impl Body for ReplicasSettled {
         e.varint(self.number);
         e.i64(self.next.0.cast_signed());
         e.array(&self.replicas, 0);
+    }
+}
+
+impl Body for SoleVoterChosen {
+    fn read(d: &mut Decoder<'_>) -> Read<Self> {
+        Ok(Self {
+            topic: d.uuid()?,
+            partition: PartitionIndex(d.i32()?),
+            replica: ReplicaId(d.i64()?.cast_unsigned()),
+            term: Term(d.i64()?.cast_unsigned()),
+        })
+    }
+
+    fn write(&self, e: &mut Encoder) {
+        e.uuid(self.topic);
+        e.i32(self.partition.0);
+        e.i64(self.replica.0.cast_signed());
+        e.i64(self.term.0.cast_signed());
     }
 }
 

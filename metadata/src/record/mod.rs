@@ -20,8 +20,8 @@ pub use batch::BatchError;
 pub use bodies::{
     BrokerRegistered, BrokerUnregistered, ClusterFounded, ClusterIdSet, ConfigRemoved, ConfigSet,
     Endpoint, FeatureLevelSet, NodeJoined, NodeLeft, PartitionLed, PartitionPlaced,
-    ProducerIdsAllocated, Replica, ReplicasSettled, ReplicasWanted, TopicCreated, TopicRemoved,
-    VotersChosen,
+    ProducerIdsAllocated, Replica, ReplicasSettled, ReplicasWanted, SoleVoterChosen, TopicCreated,
+    TopicRemoved, VotersChosen,
 };
 pub use codec::RecordError;
 pub use quotas::QuotaSet;
@@ -70,6 +70,8 @@ pub enum MetadataRecord {
     ReplicasWanted(ReplicasWanted),
     /// A partition has the replicas that it was to have, and no others.
     ReplicasSettled(ReplicasSettled),
+    /// One of a partition's two voters may become the only one; written only when every node can read it.
+    SoleVoterChosen(SoleVoterChosen),
     /// A user can log in with SCRAM, by these keys.
     ScramSet(ScramSet),
     /// A user can no longer log in that way.

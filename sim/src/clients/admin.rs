@@ -17,6 +17,8 @@ pub(crate) struct AdminRules {
     pub(crate) deletes_most: bool,
     pub(crate) deletes_topics: bool,
     pub(crate) moves: bool,
+    /// This client or another one moves replicas.
+    pub(crate) replicas_move: bool,
     pub(crate) config: LogConfig,
     pub(crate) pause_us: u64,
 }
@@ -131,7 +133,8 @@ impl Client for Admin {
         match reply {
             Reply::Deleted { marks, is_told } => {
                 // Where replicas never move the leader had others to tell, whatever it says.
-                let has_others = !self.rules.moves && cx.directory.nodes_of(partition).len() > 1;
+                let has_others =
+                    !self.rules.replicas_move && cx.directory.nodes_of(partition).len() > 1;
                 let is_told = is_told || has_others;
                 cx.truth.deleted(partition, (up_to, is_told), marks)
             }

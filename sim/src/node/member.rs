@@ -12,12 +12,14 @@ use thalweg_cluster::moves::{self, Obsolete};
 use thalweg_cluster::preferred::{Preferred, hand_over};
 use thalweg_cluster::search::{Heard, Search, Step, Wish};
 use thalweg_cluster::upkeep::Brokers;
-use thalweg_cluster::{Follower, News, controller};
+use thalweg_cluster::{Follower, News, controller, damage, sole_voter};
 use thalweg_log::{GroupId, LogConfig};
 use thalweg_metadata::image::{FOUNDING_REPLICA, TopicImage};
 use thalweg_metadata::record::BrokerRegistered;
 use thalweg_metadata::{MetadataChanges, MetadataImage, MetadataRecord};
-use thalweg_model::{BrokerId, ErrorCode, Now, Offset, ReplicaId, Tick, TopicPartition, Uuid};
+use thalweg_model::{
+    BrokerId, ErrorCode, LeaderEpoch, Now, Offset, ReplicaId, Tick, TopicPartition, Uuid,
+};
 use thalweg_replica::PartitionSpec;
 
 use super::metadata::{Asker, Command, Metadata};
@@ -96,6 +98,8 @@ enum Purpose {
     /// How far it is: leaders here may change their groups if this node has read as much. Asked then.
     Moves(Tick),
     NoteMoved,
+    SoleVoters,
+    Damaged,
 }
 
 /// A question that is not answered yet.
@@ -196,6 +200,28 @@ impl SimNode {
     /// The directory whose replicas are on the disk.
     pub(crate) fn directory(&self) -> Option<Uuid> {
         Some(self.home.as_ref()?.directory)
+    }
+
+    /// The epoch in which the node leads a partition, and the size of its ISR.
+    pub(crate) fn in_sync_of(&self, partition: TopicPartition) -> Option<(LeaderEpoch, usize)> {
+        let shard = &self.running.as_ref()?.shard;
+        let (group, _) = shard.held(partition)?;
+        Some((shard.leader_epoch(group)?, shard.in_sync(group)?.len()))
+    }
+
+    /// Whether the node may have asked to continue a partition alone: it is down, misses a partner, or awaits the answer.
+    pub(crate) fn may_take_over(&self) -> bool {
+        self.running.as_ref().is_none_or(|running| {
+            let mut paired = running.shard.paired_replicas();
+            let asks = |member: &Member| member.is_asking(|of| of == Purpose::SoleVoters);
+            paired.any(|of| of.is_partner_down) || running.member.as_ref().is_some_and(asks)
+        })
+    }
+
+    /// Whether the node may have a damaged replica that its partition still counts on.
+    pub(crate) fn may_hide_damage(&self) -> bool {
+        let running = self.running.as_ref();
+        self.lost_a_folder && running.is_none_or(|of| of.shard.damaged().next().is_some())
     }
 
     /// How far the node has read the metadata log, if it does what that says.
@@ -385,6 +411,8 @@ impl Running {
                     Some(Ask::Join(join)) => Command::Join(join),
                     Some(Ask::Register(record)) => Command::Register(record),
                     Some(Ask::Moved(moved)) => Command::NoteMoved(moved),
+                    Some(Ask::SoleVoters(wanted)) => Command::ChooseSoleVoters(wanted),
+                    Some(Ask::Damaged(damaged)) => Command::ReplaceDamaged(damaged),
                     None | Some(Ask::CreateTopics(_) | Ask::ProducerIds(_) | Ask::Forward(_)) => {
                         return self.answer_how_far(from, number);
                     }
@@ -446,6 +474,8 @@ impl Running {
         if now.tick >= member.moves_due {
             member.moves_due = now.tick.after_ms(MOVES_EVERY_MS);
             self.look_after_moves(now);
+            self.take_over(now);
+            self.report_damage(now);
         }
         let upkeep_due = self.member.as_mut().map(|member| &mut member.upkeep_due);
         if let Some(due) = upkeep_due.filter(|due| **due <= now.tick) {
@@ -479,6 +509,34 @@ impl Running {
             let partitions = settled.iter().map(MovedPartition::from).collect();
             let moved = Ask::Moved(Moved { partitions });
             self.ask(Purpose::NoteMoved, Some(moved), now);
+        }
+    }
+
+    fn take_over(&mut self, now: Now) {
+        let (Some(member), Some(metadata)) = (&mut self.member, &self.metadata) else {
+            return;
+        };
+        let takeovers = sole_voter::act(&mut self.shard, &metadata.follower, now);
+        if takeovers.started > 0 {
+            let notice = format!("{} replicas take over", takeovers.started);
+            self.outputs.push(Output::Notice(notice));
+        }
+        if let Some(wanted) = takeovers.wanted
+            && !member.is_asking(|of| of == Purpose::SoleVoters)
+        {
+            if member.controller != self.id && !self.shard.is_heard_of(member.controller) {
+                member.look_elsewhere();
+            }
+            self.ask(Purpose::SoleVoters, Some(Ask::SoleVoters(wanted)), now);
+        }
+    }
+
+    fn report_damage(&mut self, now: Now) {
+        if let (Some(member), Some(metadata)) = (&self.member, &self.metadata)
+            && let Some(damaged) = damage::report(&mut self.shard, &metadata.follower)
+            && !member.is_asking(|of| of == Purpose::Damaged)
+        {
+            self.ask(Purpose::Damaged, Some(Ask::Damaged(damaged)), now);
         }
     }
 

@@ -3,7 +3,9 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use thalweg_cluster::message::{Answer, Join, Moved, Nothing, Refused, Told};
+use thalweg_cluster::message::{
+    Answer, Damaged, Join, Moved, Nothing, Refused, SoleVotersWanted, Told,
+};
 use thalweg_cluster::{Fate, Follower, controller};
 use thalweg_log::GroupId;
 use thalweg_metadata::config::StaticConfigs;
@@ -47,6 +49,8 @@ pub(super) enum Command {
     ChooseVoters(ReplicaId),
     Register(Bytes),
     NoteMoved(Moved),
+    ChooseSoleVoters(SoleVotersWanted),
+    ReplaceDamaged(Damaged),
     Snapshot,
     LookAfterReplicas(BTreeSet<BrokerId>),
 }
@@ -117,7 +121,9 @@ fn decide(
                 cluster_id: "simulated".to_owned(),
                 features: Vec::new(),
             };
-            (controller.bootstrap(&bootstrap).records, Answering::Nobody)
+            let mut records = controller.bootstrap(&bootstrap).records;
+            records.extend(controller.allow_sole_voters().records);
+            (records, Answering::Nobody)
         }
         Command::CreateOffsets(partitions) => {
             // As many replicas as there are brokers by then: the controller adds those that are lacking.
@@ -146,6 +152,10 @@ fn decide(
         ),
         Command::Register(record) => told(controller::register(controller, &record)),
         Command::NoteMoved(moved) => told(controller::note_moved(controller, &moved)),
+        Command::ChooseSoleVoters(wanted) => {
+            told(controller::choose_sole_voters(controller, &wanted))
+        }
+        Command::ReplaceDamaged(damaged) => told(controller::replace_damaged(controller, &damaged)),
         Command::LookAfterReplicas(live) => {
             let Outcome { records, .. } = controller.look_after_replicas(&live);
             (records, Answering::Nobody)
@@ -338,7 +348,10 @@ impl Running {
             && let Some((asker, command)) = metadata.waiting.pop_front()
         {
             let start = StaticConfigs::default();
-            let controller = Controller::new(metadata.follower.image(), self.id, &start);
+            let image = metadata.follower.image();
+            let brokers = image.brokers().map(|broker| broker.id);
+            let down: Vec<_> = brokers.filter(|&id| self.shard.is_silent(id)).collect();
+            let controller = Controller::new(image, self.id, &start).with_brokers_down(&down);
             let (records, answering) = decide(&controller, command, &mut self.random);
             if records.is_empty() {
                 self.committed(asker, answering);

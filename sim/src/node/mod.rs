@@ -8,10 +8,11 @@ mod scan;
 mod serve;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use thalweg_cluster::metadata_log;
-use thalweg_log::disk::SimDisk;
 use thalweg_log::disk::sim::PowerCut;
+use thalweg_log::disk::{Disk, SimDisk};
 use thalweg_log::journal::JournalOptions;
 use thalweg_log::{GroupId, LogConfig};
 use thalweg_model::{BrokerId, LeaderEpoch, Now, ReplicaId, Tick, Timestamp, TopicPartition, Uuid};
@@ -81,6 +82,8 @@ pub(crate) struct SimNode {
     pub(crate) life: u64,
     /// It is down and comes back by itself.
     pub(crate) start_is_planned: bool,
+    /// Only then may a start find a replica damaged.
+    lost_a_folder: bool,
     disk: SimDisk,
     random: Random,
     journal: JournalOptions,
@@ -137,6 +140,7 @@ impl SimNode {
             id,
             life: 0,
             start_is_planned: true,
+            lost_a_folder: false,
             disk: SimDisk::new(random.roll()),
             random,
             journal: swarm.journal,
@@ -179,7 +183,11 @@ impl SimNode {
             journal: self.journal,
             manifest_bytes_min: 100_000,
         };
-        let opened = Shard::open(self.disk.clone(), config, now);
+        let opened = if self.lost_a_folder {
+            thalweg_cluster::damage::open(self.disk.clone(), config, now)
+        } else {
+            Shard::open(self.disk.clone(), config, now)
+        };
         let shard = match opened {
             Ok(shard) => shard,
             Err(_) if self.disk.is_off() || self.disk.may_be_full() => return Ok(false),
@@ -344,6 +352,18 @@ impl SimNode {
             home.directory = random_uuid(&mut self.random);
             home.cluster = None;
         }
+    }
+
+    /// The folders of a topic's partitions are deleted while the node is down.
+    pub(crate) fn lose_folders(&mut self, topic: &str) -> std::io::Result<()> {
+        let (data, prefix) = (Path::new("/data"), format!("{topic}-"));
+        for name in self.disk.list(data)? {
+            if name.to_string_lossy().starts_with(&prefix) {
+                self.lost_a_folder = true;
+                self.disk.remove_dir_all(&data.join(name))?;
+            }
+        }
+        self.disk.sync_dir(data)
     }
 
     /// Lets the node go down.

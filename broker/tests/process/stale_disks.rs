@@ -1,0 +1,111 @@
+//! One node of three returns with an old or incomplete data directory.
+
+use std::fs;
+use std::path::PathBuf;
+
+use crate::harness::becomes;
+use crate::moves::{Written, arrives, await_ready_with_isr, create_on, partition, reassign};
+use crate::restore_drill::copy;
+use crate::trio::Trio;
+use crate::two_replicas::paired;
+
+fn stop(trio: &mut Trio, node: usize) {
+    assert!(trio.running[node].take().unwrap().terminate().success());
+}
+
+fn back_up(trio: &mut Trio, node: usize) -> PathBuf {
+    stop(trio, node);
+    let data = &trio.settings[node].0;
+    let backup = data.with_extension("backup");
+    copy(data, &backup);
+    backup
+}
+
+fn restore(trio: &Trio, node: usize, backup: PathBuf) {
+    let data = &trio.settings[node].0;
+    fs::remove_dir_all(data).unwrap();
+    fs::rename(backup, data).unwrap();
+}
+
+/// The records of `t` after it was reassigned to this node alone, so that they come from its disk.
+fn records_on(trio: &Trio, broker: i32) -> Vec<String> {
+    assert!(becomes(|| reassign(trio, Some(&[broker])) == Some(0)));
+    arrives(trio, &[broker]);
+    trio.records()
+}
+
+#[test]
+fn a_node_from_a_backup_catches_up_on_idle_partitions() {
+    let mut trio = Trio::start("controller.quorum.voters", |id| format!("{id}@"));
+    create_on(&trio, "t", &[1, 2, 3]);
+    let mut written = Written::new(&trio);
+    written.write(&trio, 5);
+    let backup = back_up(&mut trio, 2);
+    trio.start_missing();
+    written.write(&trio, 5);
+    create_on(&trio, "later", &[3, 1, 2]);
+    await_ready_with_isr(&trio, 3);
+    stop(&mut trio, 2);
+    restore(&trio, 2, backup);
+    trio.start_missing();
+    await_ready_with_isr(&trio, 3);
+    assert_eq!(records_on(&trio, 3), written.values);
+}
+
+#[test]
+fn a_backup_of_a_sole_voter_does_not_lead_beside_its_successor() {
+    let (mut trio, mut written) = paired();
+    stop(&mut trio, 1);
+    written.write(&trio, 5);
+    let backup = back_up(&mut trio, 0);
+    trio.start_missing();
+    written.write(&trio, 5);
+    arrives(&trio, &[1, 2]);
+    stop(&mut trio, 0);
+    written.write(&trio, 5);
+    stop(&mut trio, 1);
+
+    restore(&trio, 0, backup);
+    trio.start_one(0);
+    create_on(&trio, "other", &[1]);
+    assert_eq!(partition(&trio).unwrap().leader_id, -1);
+
+    trio.start_missing();
+    arrives(&trio, &[1, 2]);
+    assert_eq!(records_on(&trio, 1), written.values);
+}
+
+#[test]
+fn a_replica_whose_folder_was_deleted_or_corrupted_is_replaced() {
+    for (brokers, is_deleted) in [(&[1, 2, 3][..], true), (&[1, 2], false)] {
+        let mut trio = Trio::start("controller.quorum.voters", |id| format!("{id}@"));
+        create_on(&trio, "t", brokers);
+        let mut written = Written::new(&trio);
+        written.write(&trio, 5);
+        arrives(&trio, brokers);
+        stop(&mut trio, 1);
+        let folder = trio.settings[1].0.join("t-0");
+        if is_deleted {
+            fs::remove_dir_all(&folder).unwrap();
+        } else {
+            for file in fs::read_dir(&folder).unwrap() {
+                fs::write(file.unwrap().path(), "damaged").unwrap();
+            }
+        }
+        trio.start_missing();
+        let node = trio.running[1].as_ref().unwrap();
+        let is_named = becomes(|| node.said().contains("partition t-0 cannot be"));
+        assert!(is_named, "{}", node.said());
+        written.write(&trio, 5);
+        arrives(&trio, brokers);
+        assert_eq!(records_on(&trio, 2), written.values);
+        assert_eq!(folder.exists(), !is_deleted, "damaged files are kept");
+
+        stop(&mut trio, 1);
+        trio.start_missing();
+        let node = trio.running[1].as_ref().unwrap();
+        assert!(becomes(|| node.said().contains("Kafka Server started")));
+        assert!(!node.said().contains("cannot be"), "{}", node.said());
+        assert_eq!(trio.records(), written.values);
+    }
+}

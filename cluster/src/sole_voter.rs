@@ -1,0 +1,81 @@
+//! A partition with two voters continues with one when the other fails (ADR 0033).
+//!
+//! The surviving replica asks the controller for a term, and takes over when its node has read the grant from the metadata log.
+
+use thalweg_log::disk::Disk;
+use thalweg_metadata::controller::SoleVoterRequest;
+use thalweg_metadata::image::{MetadataImage, PartitionImage, SoleVoter};
+use thalweg_model::{Now, Term};
+use thalweg_replica::{PairedReplica, Shard};
+
+use crate::Follower;
+use crate::message::{SoleVoterWanted, SoleVotersWanted};
+
+/// Most partitions in one request to the controller: about 400 kB.
+const REQUESTS_MAX: usize = 10_000;
+
+/// What [`act`] did, and what it needs.
+#[derive(Debug, Default)]
+pub struct Takeovers {
+    /// How many replicas started to take over.
+    pub started: usize,
+    /// What to ask the controller for.
+    pub wanted: Option<SoleVotersWanted>,
+}
+
+/// Uses the grants in the image, and finds the replicas that need one. Called periodically.
+pub fn act<D: Disk>(shard: &mut Shard<D>, follower: &Follower, now: Now) -> Takeovers {
+    let (image, mut takeovers) = (follower.image(), Takeovers::default());
+    if !follower.is_current() {
+        return takeovers;
+    }
+    shard.expect_new_replicas();
+    let mut partitions = Vec::new();
+    for paired in shard.paired_replicas().collect::<Vec<_>>() {
+        let Some(partition) = image.partition(paired.partition) else {
+            continue;
+        };
+        let is_needed = must_take_over(&paired, partition, image);
+        match partition.sole_voter {
+            Some(SoleVoter { replica, term })
+                if is_needed && replica == paired.replica && term > paired.term =>
+            {
+                takeovers.started += usize::from(shard.take_over(paired.group, term));
+            }
+            // An unused grant keeps the other replica from getting one until a later term has begun.
+            Some(SoleVoter { term, .. }) if paired.leads && !is_needed && term >= paired.term => {
+                shard.resign(paired.group, now);
+            }
+            Some(_) | None => {
+                let request = request_of(&paired);
+                if is_needed && partitions.len() < REQUESTS_MAX && request.is_admissible(image) {
+                    partitions.push(SoleVoterWanted::from(&request));
+                }
+            }
+        }
+    }
+    takeovers.wanted = (!partitions.is_empty()).then_some(SoleVotersWanted { partitions });
+    takeovers
+}
+
+/// A replica that may be from an old backup waits for its partner, unless that one's disk is lost.
+fn must_take_over(
+    paired: &PairedReplica,
+    partition: &PartitionImage,
+    image: &MetadataImage,
+) -> bool {
+    let mut replicas = partition.replicas.iter();
+    paired.is_partner_down && paired.has_been_current
+        || replicas.any(|of| paired.partners.contains(&of.id) && image.is_lost(of))
+}
+
+fn request_of(paired: &PairedReplica) -> SoleVoterRequest {
+    SoleVoterRequest {
+        partition: paired.partition,
+        wanted: SoleVoter {
+            replica: paired.replica,
+            term: Term(paired.term.0 + 1),
+        },
+        committed_term: paired.committed_term,
+    }
+}

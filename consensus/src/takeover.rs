@@ -1,0 +1,132 @@
+//! One of two voters continues alone (ADR 0033).
+//!
+//! A voter that is part of every quorum holds every committed entry, so it may lead without the other's vote. Only one of the two may
+//! do so, which the caller ensures. In the term that it was granted it sends nothing, commits its log and demotes the other voter. It
+//! then elects itself as any sole voter does.
+
+use raft::StateRole;
+use raft::eraftpb::{ConfChangeType, MessageType};
+use thalweg_model::{ReplicaId, Term};
+
+use crate::{Group, MembershipChange, change_bytes};
+
+impl Group {
+    /// The other voters, if there are any and no quorum can form without this replica, also after the membership changes in its log.
+    #[must_use]
+    pub fn partners(&self) -> Option<Vec<ReplicaId>> {
+        let own = self.config.replica;
+        let needs_own = |voters: &[ReplicaId]| voters.len() <= 2 && voters.contains(&own);
+        let now = self.membership();
+        if !needs_own(&now.voters)
+            || !(now.voters_outgoing.is_empty() || needs_own(&now.voters_outgoing))
+        {
+            return None;
+        }
+        let mut voters = now.voters.clone();
+        for entry in self.node.store().changes_after(self.membership_index) {
+            for single in &change_bytes::decode_raft(&entry.data).changes {
+                voters.retain(|voter| voter.0 != single.node_id);
+                if single.change_type == ConfChangeType::AddNode {
+                    voters.push(ReplicaId(single.node_id));
+                }
+            }
+            if !needs_own(&voters) {
+                return None;
+            }
+        }
+        let mut partners = [now.voters, now.voters_outgoing].concat();
+        partners.retain(|&voter| voter != own);
+        partners.dedup();
+        (!partners.is_empty()).then_some(partners)
+    }
+
+    /// The term of the last entry that is known to be committed.
+    #[must_use]
+    pub fn committed_term(&self) -> Term {
+        let term = self.node.raft.raft_log.term(self.committed().0);
+        Term(term.unwrap_or(0))
+    }
+
+    /// Whether this replica has had everything that was committed, at some time since the process started. Until then its log may
+    /// be from an old backup.
+    #[must_use]
+    pub fn has_been_current(&self) -> bool {
+        self.has_been_current
+    }
+
+    /// Declares that nothing was committed that this replica lacks, because its group is new.
+    pub fn assume_current(&mut self) {
+        self.has_been_current = true;
+    }
+
+    /// Notes whether this replica is current, after a message of `kind` with this commit index from its leader.
+    pub(crate) fn compare_commit(&mut self, kind: MessageType, leader_commit: u64) {
+        let raft = &self.node.raft;
+        self.has_been_current = self.has_been_current
+            || matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat)
+                && raft.raft_log.committed >= leader_commit
+                && raft.raft_log.match_term(raft.raft_log.committed, raft.term);
+    }
+
+    /// Starts to become the only voter, in `term`. False if that term has begun, or the replica cannot do so now.
+    pub fn take_over(&mut self, term: Term) -> bool {
+        let log = &self.node.raft.raft_log;
+        let is_durable = log.persisted == log.last_index() && self.beginning.is_none();
+        if term <= self.term() || !is_durable || self.partners().is_none() {
+            return false;
+        }
+        let raft = &mut self.node.raft;
+        raft.become_follower(term.0 - 1, 0);
+        raft.become_candidate();
+        raft.become_leader();
+        self.takeover = Some(term);
+        self.fix_timeout();
+        true
+    }
+
+    /// Whether this replica leads by [`Self::take_over`]. It must not accept entries then.
+    #[must_use]
+    pub fn is_taking_over(&self) -> bool {
+        self.takeover == Some(self.term()) && self.node.raft.state == StateRole::Leader
+    }
+
+    /// Tells that another replica was allowed to take over in `term`.
+    pub fn supersede(&mut self, term: Term) {
+        self.superseded_in = Some(term);
+    }
+
+    /// Whether this replica is the only voter by a log that ends before another took over. That log is from a backup, and leading
+    /// with it would split the partition's history.
+    pub(crate) fn is_superseded(&self) -> bool {
+        self.node.raft.state != StateRole::Leader
+            && self
+                .superseded_in
+                .is_some_and(|term| self.committed_term() < term && self.is_alone())
+    }
+
+    /// Commits what is durable here, and takes the next step once all of the log is applied.
+    pub(crate) fn continue_takeover(&mut self) {
+        if !self.is_taking_over() {
+            return;
+        }
+        let raft = &mut self.node.raft;
+        let (persisted, term) = (raft.raft_log.persisted, raft.term);
+        raft.raft_log.maybe_commit(persisted, term);
+        if self.committed() < self.last_index() {
+            return;
+        }
+        if !self.is_alone() {
+            let mut learners = self.membership().voters;
+            learners.retain(|&voter| voter != self.config.replica);
+            let demotion = MembershipChange {
+                learners,
+                ..MembershipChange::default()
+            };
+            self.change_members(&demotion)
+                .expect("a leader that has applied its whole log can change the members");
+        } else if self.remembers_members() {
+            self.node.raft.become_follower(term, 0);
+            self.campaign();
+        }
+    }
+}

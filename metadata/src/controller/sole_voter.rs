@@ -1,0 +1,87 @@
+//! Which of a partition's two voters may continue without the other (ADR 0033).
+
+use std::collections::BTreeSet;
+
+use thalweg_model::{Term, TopicPartition};
+
+use super::{Controller, Outcome};
+use crate::image::{MetadataImage, SoleVoter};
+use crate::record::{FeatureLevelSet, MetadataRecord, SoleVoterChosen};
+
+/// Set once every node can read [`MetadataRecord::SoleVoterChosen`].
+const FEATURE: &str = "thalweg.sole.voter";
+
+/// A replica that is part of every quorum of its partition asks to become the only voter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SoleVoterRequest {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The replica, and the term that it wants for this.
+    pub wanted: SoleVoter,
+    /// The term of the last entry that it knows to be committed.
+    pub committed_term: Term,
+}
+
+impl SoleVoterRequest {
+    /// Whether a controller with this image grants the request.
+    #[must_use]
+    pub fn is_admissible(&self, image: &MetadataImage) -> bool {
+        let Some(partition) = image.partition(self.partition) else {
+            return false;
+        };
+        let mut replicas = partition.replicas.iter();
+        // A committed entry of a later term follows all that the previous sole voter did in its term, the demotion included.
+        let follows = |previous: SoleVoter| {
+            self.wanted.term > previous.term
+                && (self.wanted.replica == previous.replica || self.committed_term > previous.term)
+        };
+        image.allows_sole_voters()
+            && replicas.any(|of| of.id == self.wanted.replica && !image.is_lost(of))
+            && partition.sole_voter.is_none_or(follows)
+    }
+}
+
+impl MetadataImage {
+    /// Whether partitions with two voters can continue with one.
+    #[must_use]
+    pub fn allows_sole_voters(&self) -> bool {
+        self.feature_level(FEATURE) > 0
+    }
+}
+
+impl Controller<'_> {
+    /// Enables sole voters. The caller knows that every node supports them.
+    #[must_use]
+    pub fn allow_sole_voters(&self) -> Outcome<()> {
+        let feature = MetadataRecord::FeatureLevelSet(FeatureLevelSet {
+            name: FEATURE.into(),
+            level: 1,
+        });
+        let records = (!self.image.allows_sole_voters()).then_some(feature);
+        Outcome {
+            records: records.into_iter().collect(),
+            reply: (),
+        }
+    }
+
+    /// Grants the admissible requests, at most one for each partition. Replicas learn the result from the metadata log.
+    #[must_use]
+    pub fn choose_sole_voters(&self, requests: &[SoleVoterRequest]) -> Outcome<()> {
+        let mut chosen = BTreeSet::new();
+        let granted = requests.iter().filter(|request| {
+            request.is_admissible(self.image) && chosen.insert(request.partition)
+        });
+        let records = granted.map(|request| {
+            MetadataRecord::SoleVoterChosen(SoleVoterChosen {
+                topic: request.partition.topic,
+                partition: request.partition.partition,
+                replica: request.wanted.replica,
+                term: request.wanted.term,
+            })
+        });
+        Outcome {
+            records: records.collect(),
+            reply: (),
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Partitions with two voters, of which the one here may continue alone (ADR 0033).
+
+use thalweg_consensus::Role as RaftRole;
+use thalweg_log::GroupId;
+use thalweg_log::disk::Disk;
+use thalweg_model::{Now, ReplicaId, Term, TopicPartition};
+
+use crate::Shard;
+
+/// A replica without which its partition has no quorum, and which is not the only voter.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PairedReplica {
+    /// Its group on this node.
+    pub group: GroupId,
+    /// Its partition.
+    pub partition: TopicPartition,
+    /// Its id.
+    pub replica: ReplicaId,
+    /// The other voter; two while one replaces the other.
+    pub partners: Vec<ReplicaId>,
+    /// The node of a partner sends no heartbeats.
+    pub is_partner_down: bool,
+    /// It has had all committed entries since the process started, so its log is not from an old backup.
+    pub has_been_current: bool,
+    /// It is the leader.
+    pub leads: bool,
+    /// Its current term.
+    pub term: Term,
+    /// The term of the last entry that it knows to be committed.
+    pub committed_term: Term,
+}
+
+impl<D: Disk> Shard<D> {
+    /// The paired replicas whose groups are not idle.
+    pub fn paired_replicas(&self) -> impl Iterator<Item = PairedReplica> {
+        self.awake.iter().filter_map(|group| {
+            let replica = self.replicas.get(group)?;
+            let raft = &replica.group;
+            if !replica.is_configured || replica.waits_for_room() || raft.is_taking_over() {
+                return None;
+            }
+            let partners = raft.partners()?;
+            Some(PairedReplica {
+                group: *group,
+                partition: replica.spec.topic_partition(),
+                replica: replica.spec.replica,
+                is_partner_down: partners.iter().any(|&id| !replica.is_near(&self.links, id)),
+                partners,
+                has_been_current: raft.has_been_current(),
+                leads: raft.role() == RaftRole::Leader,
+                term: raft.term(),
+                committed_term: raft.committed_term(),
+            })
+        })
+    }
+
+    /// From now on, a replica that is added belongs to a partition that has just been created or reassigned. Those that a starting
+    /// node adds may instead be missing from its disk.
+    pub fn expect_new_replicas(&mut self) {
+        self.adds_new_replicas = true;
+    }
+
+    /// Makes the replica its partition's only voter, as the controller has granted for `term`. False if it cannot be now.
+    pub fn take_over(&mut self, group: GroupId, term: Term) -> bool {
+        let replica = self.replicas.get_mut(&group);
+        let has_started = replica.is_some_and(|replica| replica.group.take_over(term));
+        self.work(group);
+        has_started
+    }
+
+    /// Tells a replica, before [`Self::add`], that another one was allowed to take over in `term`.
+    pub fn supersede(&mut self, group: GroupId, term: Term) {
+        if let Some(replica) = self.replicas.get_mut(&group) {
+            replica.group.supersede(term);
+        }
+    }
+
+    /// The replica stops leading, and the partition elects a leader in a later term.
+    pub fn resign(&mut self, group: GroupId, now: Now) {
+        self.end_trust(group, now);
+    }
+}
