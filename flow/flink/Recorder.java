@@ -33,7 +33,7 @@ public class Recorder {
             List<String> result = List.of("FAILED");
             Throwable failure = null;
             try {
-                result = run(prelude + Files.readString(file));
+                result = run(prelude + Files.readString(file), name.startsWith("changes_"));
             } catch (Exception | AssertionError error) {
                 failure = error;
                 while (failure.getCause() != null) {
@@ -51,7 +51,7 @@ public class Recorder {
         System.exit(status);
     }
 
-    private static List<String> run(String script) throws Exception {
+    private static List<String> run(String script, boolean keepsChanges) throws Exception {
         FileUtils.deleteDirectory(OUTPUT.toFile());
         Files.createDirectory(OUTPUT);
         var printed = new ByteArrayOutputStream();
@@ -72,6 +72,11 @@ public class Recorder {
             } else {
                 tables.executeSql(statement).await();
             }
+        }
+        if (keepsChanges) {
+            var changes = new ArrayList<String>();
+            printed.toString(UTF_8).lines().forEach(line -> changes.add(changes.size() + 1 + ": " + line));
+            return changes;
         }
         var rows = finalTable(printed.toString(UTF_8));
         for (var file : files(OUTPUT)) {

@@ -11,6 +11,9 @@ CREATE TABLE rates (
   currency STRING, rate DECIMAL(6, 3), ts TIMESTAMP(3), WATERMARK FOR ts AS ts - INTERVAL '10' SECOND
 ) WITH ('connector' = 'filesystem', 'path' = 'data/rates.csv', 'format' = 'csv');
 
+CREATE TABLE late (k STRING, v INT, ts TIMESTAMP(3), WATERMARK FOR ts AS ts - INTERVAL '2' SECOND)
+WITH ('connector' = 'filesystem', 'path' = 'data/late.csv', 'format' = 'csv');
+
 CREATE TABLE customers (
   name STRING, address ROW<city STRING, zip INT>, tags ARRAY<STRING>, scores MAP<STRING, INT>,
   cards ARRAY<ROW<kind STRING, credit INT>>

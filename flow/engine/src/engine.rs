@@ -128,6 +128,7 @@ impl Engine {
                 .count();
             sources.push(SourceWatermark::restore(
                 &format!("{}/{namesakes}", source.table.name),
+                source.watermark_interval_ms,
                 &*store,
             )?);
         }
@@ -252,6 +253,13 @@ impl Engine {
             .filter(|time| *time > i64::MIN)
     }
 
+    /// The event time up to which a sink has its rows; `i64::MAX` at the end of input.
+    pub fn sink_watermark(&self, sink: usize) -> i64 {
+        let mut stages = self.stages.iter().zip(&self.plan.nodes);
+        let found = stages.find(|(_, node)| node.operator == Operator::Sink(sink));
+        found.expect("each sink has a node").0.watermark
+    }
+
     /// Counters, by node.
     pub fn operators(&self) -> Vec<OperatorStats> {
         let stats = self
@@ -283,7 +291,7 @@ impl Engine {
             stage.watermark = match node.operator {
                 Operator::Source(source, _) => {
                     stage.idle = self.sources[source].is_idle();
-                    self.sources[source].refresh()
+                    self.sources[source].refresh(stage.context.now_ms)
                 }
                 Operator::Start if is_start => {
                     stage
@@ -301,7 +309,7 @@ impl Engine {
             .map_err(|(_, message)| EngineError { row: None, message })
     }
 
-    /// Makes rows the output of their source node, each followed by the watermark if it advances.
+    /// Makes rows the output of their source node, each followed by the watermark if it advances and is not periodic.
     fn read(&mut self, source: usize, partition: &str, rows: Vec<Row>) -> Result<(), Failure> {
         let found = self
             .stages
@@ -314,7 +322,11 @@ impl Engine {
         let (stage, expr) = found.expect("each source has a node");
         let source = &mut self.sources[source];
         source.set(partition, Activity::Idle);
-        let others = source.lowest_active().unwrap_or(i64::MAX);
+        source.rows += rows.len();
+        let limit = match source.interval_ms {
+            Some(_) => stage.watermark,
+            None => source.lowest_active().unwrap_or(i64::MAX),
+        };
         let own = &mut source.set(partition, Activity::Active).watermark;
         stage.rows_in += rows.len() as u64;
         stage.rows_out = stage.rows_in;
@@ -329,8 +341,8 @@ impl Engine {
                 }
             }
             stage.output.push(Event::new(origin, Body::Row(row)));
-            if others.min(*own) > stage.watermark {
-                stage.watermark = others.min(*own);
+            if limit.min(*own) > stage.watermark {
+                stage.watermark = limit.min(*own);
                 stage
                     .output
                     .push(Event::new(origin, Body::Watermark(stage.watermark)));

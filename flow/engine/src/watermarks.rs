@@ -7,6 +7,9 @@ use flow_model::{Value, codec};
 use crate::state::decode;
 use crate::{Changes, Store, StoreError};
 
+/// About what Flink reads in its default interval. A faster job keeps no more windows open than it does.
+const PERIOD_ROWS_MAX: usize = 20_000;
+
 /// Whether a partition holds the watermark back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Activity {
@@ -27,13 +30,22 @@ pub(crate) struct SourceWatermark {
     pub(crate) partitions: BTreeMap<String, Partition>,
     pub(crate) current: i64,
     pub(crate) finished: bool,
+    /// See [`flow_plan::Source::watermark_interval_ms`].
+    pub(crate) interval_ms: Option<i64>,
+    /// When the current period ends, and the rows in it.
+    due_ms: i64,
+    pub(crate) rows: usize,
     key: Vec<u8>,
     stored: Vec<u8>,
 }
 
 impl SourceWatermark {
     /// `name` tells the source from the others of its job.
-    pub(crate) fn restore(name: &str, store: &dyn Store) -> Result<Self, StoreError> {
+    pub(crate) fn restore(
+        name: &str,
+        interval_ms: Option<i64>,
+        store: &dyn Store,
+    ) -> Result<Self, StoreError> {
         let key = [&[0; 4], name.as_bytes()].concat();
         let stored = store.get(&key)?.unwrap_or_default();
         let mut values = decode(&stored);
@@ -51,6 +63,9 @@ impl SourceWatermark {
             partitions: values.chunks_exact(2).map(partition).collect(),
             current,
             finished: false,
+            interval_ms,
+            due_ms: i64::MIN,
+            rows: 0,
             key,
             stored,
         })
@@ -101,8 +116,16 @@ impl SourceWatermark {
                 .any(|partition| partition.activity == Activity::Idle)
     }
 
-    /// Follows the partitions' activity. With none active, the furthest one counts.
-    pub(crate) fn refresh(&mut self) -> i64 {
+    /// Follows the partitions, unless the period is not over. With none active, the furthest one counts.
+    pub(crate) fn refresh(&mut self, now_ms: i64) -> i64 {
+        if now_ms < self.due_ms
+            && self.rows < PERIOD_ROWS_MAX
+            && self.lowest_active().is_some()
+            && !self.finished
+        {
+            return self.current;
+        }
+        (self.due_ms, self.rows) = (now_ms.saturating_add(self.interval_ms.unwrap_or(0)), 0);
         let reached = self.lowest_active().or_else(|| {
             self.partitions
                 .values()

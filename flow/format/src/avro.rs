@@ -21,7 +21,12 @@ impl Avro {
         options.choice(&format!("{prefix}encoding"), &["binary"])?;
         let legacy = options.flag(&format!("{prefix}timestamp_mapping.legacy"), true)?;
         let row_type = DataType::Row(fields.into());
-        let schema = schema(&row_type, "org.apache.flink.avro.generated.record", legacy)?;
+        let schema = schema(
+            &row_type,
+            "org.apache.flink.avro.generated.record",
+            0,
+            legacy,
+        )?;
         Ok(Self {
             schema: Schema::parse_str(&schema.to_string())
                 .map_err(|error| format!("the columns have no Avro schema: {error}"))?,
@@ -41,14 +46,25 @@ impl Avro {
 
     /// Converts a row.
     fn to_record(&self, values: &[Value]) -> Result<Datum, RecordError> {
-        to_datum(&Value::List(values.into()), &self.row_type)
+        to_datum(&Value::List(values.into()), &self.row_type, 0)
     }
 }
 
-fn schema(data_type: &DataType, name: &str, legacy: bool) -> Result<serde_json::Value, String> {
+/// `required` is as [`Field::required_elements`].
+fn schema(
+    data_type: &DataType,
+    name: &str,
+    required: u32,
+    legacy: bool,
+) -> Result<serde_json::Value, String> {
     let logical = |base: &str, logical: &str| json!({"type": base, "logicalType": logical});
-    let optional = |data_type, name: &str| {
-        schema(data_type, name, legacy).map(|schema| json!(["null", schema]))
+    let element = |data_type| {
+        let schema = schema(data_type, name, required >> 1, legacy)?;
+        Ok::<_, String>(if required & 1 == 1 {
+            schema
+        } else {
+            json!(["null", schema])
+        })
     };
     Ok(match data_type {
         DataType::Boolean => json!("boolean"),
@@ -73,18 +89,19 @@ fn schema(data_type: &DataType, name: &str, legacy: bool) -> Result<serde_json::
         DataType::Timestamp(4..=6) => logical("long", "local-timestamp-micros"),
         DataType::TimestampLtz(..=3) => logical("long", "timestamp-millis"),
         DataType::TimestampLtz(4..=6) => logical("long", "timestamp-micros"),
-        DataType::Array(element) => json!({"type": "array", "items": optional(element, name)?}),
+        DataType::Array(item) => json!({"type": "array", "items": element(item)?}),
         DataType::Map(key, value) if **key == DataType::String => {
-            json!({"type": "map", "values": optional(value, name)?})
+            json!({"type": "map", "values": element(value)?})
         }
         DataType::Row(fields) => {
             let mut list = Vec::new();
             for field in fields.iter() {
                 let name = format!("{name}_{}", field.name);
+                let schema = schema(&field.data_type, &name, field.required_elements, legacy)?;
                 list.push(if field.nullable {
-                    json!({"name": field.name, "type": optional(&field.data_type, &name)?, "default": null})
+                    json!({"name": field.name, "type": ["null", schema], "default": null})
                 } else {
-                    json!({"name": field.name, "type": schema(&field.data_type, &name, legacy)?})
+                    json!({"name": field.name, "type": schema})
                 });
             }
             json!({"type": "record", "name": name, "fields": list})
@@ -145,15 +162,17 @@ fn from_datum(datum: Datum) -> Result<Value, RecordError> {
     })
 }
 
-fn to_optional(value: &Value, data_type: &DataType) -> Result<Datum, RecordError> {
-    Ok(if value.is_null() {
-        Datum::Union(0, Box::new(Datum::Null))
-    } else {
-        Datum::Union(1, Box::new(to_datum(value, data_type)?))
+/// The lowest bit of `required` is about the value itself.
+fn to_member(value: &Value, data_type: &DataType, required: u32) -> Result<Datum, RecordError> {
+    let datum = || to_datum(value, data_type, required >> 1);
+    Ok(match value {
+        _ if required & 1 == 1 => datum()?,
+        Value::Null => Datum::Union(0, Box::new(Datum::Null)),
+        _ => Datum::Union(1, Box::new(datum()?)),
     })
 }
 
-fn to_datum(value: &Value, data_type: &DataType) -> Result<Datum, RecordError> {
+fn to_datum(value: &Value, data_type: &DataType, required: u32) -> Result<Datum, RecordError> {
     Ok(match (value, data_type) {
         (Value::Bool(value), _) => Datum::Boolean(*value),
         (Value::Int(value), DataType::BigInt) => Datum::Long(*value),
@@ -178,19 +197,16 @@ fn to_datum(value: &Value, data_type: &DataType) -> Result<Datum, RecordError> {
         (Value::List(items), DataType::Array(element)) => Datum::Array(
             items
                 .iter()
-                .map(|item| to_optional(item, element))
+                .map(|item| to_member(item, element, required))
                 .collect::<Result<_, _>>()?,
         ),
         (Value::List(values), DataType::Row(fields)) => {
             let field = |(value, field): (&Value, &Field)| {
-                let convert = if field.nullable {
-                    to_optional
-                } else {
-                    to_datum
-                };
+                let required = field.required_elements << 1 | u32::from(!field.nullable);
                 Ok((
                     field.name.clone(),
-                    convert(value, &field.data_type).map_err(|error| error.within(&field.name))?,
+                    to_member(value, &field.data_type, required)
+                        .map_err(|error| error.within(&field.name))?,
                 ))
             };
             Datum::Record(
@@ -208,7 +224,10 @@ fn to_datum(value: &Value, data_type: &DataType) -> Result<Datum, RecordError> {
                 entries
                     .iter()
                     .map(|(key, value)| {
-                        Ok((key.as_str().to_owned(), to_optional(value, value_type)?))
+                        Ok((
+                            key.as_str().to_owned(),
+                            to_member(value, value_type, required)?,
+                        ))
                     })
                     .collect::<Result<_, _>>()?,
             )

@@ -2,15 +2,16 @@
 //! quote, which the `csv` crate cannot express.
 
 use flow_model::decimal::Notation;
-use flow_model::{DataType, Field, Kind, Options, Row, Value};
+use flow_model::{DataType, Field, Kind, Options, Row, Value, time};
 
 use crate::{Decode, Encode, RecordError, scalar, text_of};
 
 /// Flink quotes any longer cell without inspecting it.
 const UNQUOTED_LENGTH_MAX: usize = 24;
 
+/// A dialect of CSV, bound to a table's columns.
 #[derive(Debug, Clone)]
-pub(crate) struct Csv {
+pub struct Csv {
     fields: Vec<Field>,
     delimiter: char,
     quote: Option<char>,
@@ -82,8 +83,29 @@ impl Csv {
         })
     }
 
-    fn is_comment(&self, bytes: &[u8]) -> bool {
+    /// Whether a line that starts a record is a comment.
+    pub fn is_comment(&self, bytes: &[u8]) -> bool {
         self.comments && bytes.starts_with(b"#")
+    }
+
+    /// A test of each line of one record, with its terminator, for whether the record ends with it.
+    pub fn end_of_record(&self) -> impl FnMut(&[u8]) -> bool {
+        let mut lexer = Lexer::Start;
+        move |line| {
+            let text = String::from_utf8_lossy(line);
+            if matches!(lexer, Lexer::Start)
+                && ![self.quote, self.escape]
+                    .into_iter()
+                    .flatten()
+                    .any(|c| text.contains(c))
+            {
+                return true;
+            }
+            let missing = (!text.ends_with(['\n', '\r'])).then_some('\n');
+            text.chars()
+                .chain(missing)
+                .any(|c| matches!(lexer.step(self, c), Step::EndOfRecord))
+        }
     }
 
     fn cells(&self, text: &str) -> Result<Vec<String>, RecordError> {
@@ -92,6 +114,12 @@ impl Csv {
             match lexer.step(self, c) {
                 Step::Text(c) => cell.push(c),
                 Step::Syntax => {}
+                Step::Stray => {
+                    return Err(RecordError::new(format!(
+                        "cell {} has text after its closing quote; a quote inside a cell is written twice",
+                        cells.len() + 1
+                    )));
+                }
                 Step::EndOfCell => cells.push(std::mem::take(&mut cell)),
                 Step::EndOfRecord => {
                     cells.push(cell);
@@ -121,6 +149,8 @@ impl Csv {
                     .map(|(index, member)| self.value(member, member_type(data_type, index)?).ok())
                     .collect(),
             }
+        } else if *data_type == DataType::Date {
+            time::parse_short_date(cell.trim()).map(Value::Int)
         } else {
             scalar::parse(
                 if data_type.is_temporal() {
@@ -169,12 +199,18 @@ enum Lexer {
     Plain,
     Quoted,
     AfterQuote,
-    Escaped { quoted: bool },
+    /// After a closing quote and white space.
+    Closed,
+    Escaped {
+        quoted: bool,
+    },
 }
 
 enum Step {
     Text(char),
     Syntax,
+    /// Text after a closing quote.
+    Stray,
     EndOfCell,
     EndOfRecord,
 }
@@ -201,8 +237,9 @@ impl Lexer {
             ),
             Self::Quoted => (Self::Quoted, Step::Text(c)),
             _ if c == csv.delimiter => (Self::Start, Step::EndOfCell),
-            _ if c == '\n' => (Self::Start, Step::EndOfRecord),
-            _ if c == '\r' => (Self::Plain, Step::Syntax),
+            _ if matches!(c, '\n' | '\r') => (Self::Start, Step::EndOfRecord),
+            Self::AfterQuote | Self::Closed if c <= ' ' => (Self::Closed, Step::Syntax),
+            Self::AfterQuote | Self::Closed => (Self::Plain, Step::Stray),
             _ => (Self::Plain, Step::Text(c)),
         };
         *self = next;

@@ -4,9 +4,71 @@ use flow_model::{DataType, Field, Kind, Need, Options, Row, Value};
 
 use crate::{Decode, Encode, RecordError, json};
 
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Metadata {
+    Schema,
+    IngestionTime,
+    SourceTime,
+    /// A member of `source`.
+    Source(&'static str),
+    Properties,
+}
+
+impl Metadata {
+    const KEYS: [(&str, Self); 7] = [
+        ("schema", Self::Schema),
+        ("ingestion-timestamp", Self::IngestionTime),
+        ("source.timestamp", Self::SourceTime),
+        ("source.database", Self::Source("db")),
+        ("source.schema", Self::Source("schema")),
+        ("source.table", Self::Source("table")),
+        ("source.properties", Self::Properties),
+    ];
+
+    pub(crate) fn parse(key: &str) -> Result<Self, String> {
+        let found = Self::KEYS.iter().find(|(name, _)| *name == key);
+        found.map(|(_, metadata)| *metadata).ok_or_else(|| {
+            format!(
+                "format 'debezium-json' has no metadata key '{key}'; use one of: {}",
+                Self::KEYS.map(|(name, _)| name).join(", ")
+            )
+        })
+    }
+
+    pub(crate) fn data_type(self) -> DataType {
+        match self {
+            Self::Schema | Self::Source(_) => DataType::String,
+            Self::IngestionTime | Self::SourceTime => DataType::TimestampLtz(3),
+            Self::Properties => DataType::map(DataType::String, DataType::String),
+        }
+    }
+
+    fn value(self, schema: &Value, ingested: &Value, source: &Value) -> Result<Value, RecordError> {
+        let member = |name| {
+            let found = source.as_map().iter().find(|(key, _)| key.as_str() == name);
+            found.map_or(&Value::Null, |(_, value)| value)
+        };
+        Ok(match self {
+            Self::Schema => schema.clone(),
+            Self::IngestionTime => (!ingested.is_null())
+                .then(|| Value::millis(ingested.as_int()))
+                .into(),
+            Self::SourceTime => match member("ts_ms") {
+                Value::Null => Value::Null,
+                text => Value::millis(text.as_str().parse().map_err(|_| {
+                    RecordError::new("it is not a whole number").within("source.ts_ms")
+                })?),
+            },
+            Self::Source(name) => member(name).clone(),
+            Self::Properties => source.clone(),
+        })
+    }
+}
+
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) json: json::Settings,
+    pub(crate) metadata: Vec<Metadata>,
     with_schema: bool,
 }
 
@@ -14,6 +76,7 @@ impl Settings {
     pub(crate) fn new(prefix: &str, options: &Options, fields: &[Field]) -> Result<Self, String> {
         Ok(Self {
             json: json::Settings::new(prefix, options, fields)?,
+            metadata: Vec::new(),
             with_schema: options.flag(&format!("{prefix}schema-include"), false)?,
         })
     }
@@ -23,6 +86,7 @@ impl Settings {
 pub(crate) struct Reader {
     json: json::Reader,
     with_schema: bool,
+    metadata: Vec<Metadata>,
 }
 
 impl Reader {
@@ -33,13 +97,26 @@ impl Reader {
             Field::new("after", row),
             Field::new("op", DataType::String),
         ];
-        let mut need = Need::Fields(vec![need.clone(), need, Need::All]);
+        let mut needs = vec![need.clone(), need, Need::All];
+        let wants = |is_wanted: fn(&Metadata) -> bool| settings.metadata.iter().any(is_wanted);
+        if wants(|metadata| !matches!(metadata, Metadata::Schema)) {
+            fields.extend([
+                Field::new("ts_ms", DataType::BigInt),
+                Field::new("source", Metadata::Properties.data_type()),
+            ]);
+            needs.extend([Need::All, Need::All]);
+        }
         if settings.with_schema {
             fields = vec![Field::new("payload", DataType::Row(fields.into()))];
-            need = Need::Fields(vec![need]);
+            needs = vec![Need::Fields(needs)];
+            if wants(|metadata| matches!(metadata, Metadata::Schema)) {
+                fields.push(Field::new("schema", DataType::String));
+                needs.push(Need::All);
+            }
         }
         Self {
-            json: json::Reader::new(&settings.json, &fields, &need),
+            json: json::Reader::new(&settings.json, &fields, &Need::Fields(needs)),
+            metadata: settings.metadata.clone(),
             with_schema: settings.with_schema,
         }
     }
@@ -50,7 +127,7 @@ impl Decode for Reader {
         let mut envelopes = Vec::new();
         self.json.decode(record, &mut envelopes)?;
         for Row { values, .. } in &envelopes {
-            let [before, after, Value::String(op)] = (if self.with_schema {
+            let [before, after, Value::String(op), extra @ ..] = (if self.with_schema {
                 values[0].as_list()
             } else {
                 values
@@ -68,11 +145,22 @@ impl Decode for Reader {
                     );
                 }
             };
+            let [schema, ingested, source] = [
+                values.get(1).filter(|_| self.with_schema),
+                extra.first(),
+                extra.get(1),
+            ]
+            .map(|value| value.unwrap_or(&Value::Null));
+            let metadata = self
+                .metadata
+                .iter()
+                .map(|metadata| metadata.value(schema, ingested, source));
+            let metadata = metadata.collect::<Result<Vec<_>, _>>()?;
             for &kind in kinds {
                 match if kind.adds() { after } else { before } {
                     Value::List(values) => rows.push(Row {
                         kind,
-                        values: values.to_vec(),
+                        values: [values, &metadata[..]].concat(),
                     }),
                     _ if kind.adds() => return Err(RecordError::new("it is null").within("after")),
                     _ => {

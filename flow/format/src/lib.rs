@@ -7,7 +7,8 @@ pub mod json;
 mod raw;
 mod scalar;
 
-use flow_model::{Changelog, Field, Kind, Need, Options, Row, Value};
+pub use csv::Csv;
+use flow_model::{Changelog, DataType, Field, Kind, Need, Options, Row, Value};
 pub use raw::Charset;
 
 /// The names that [`Format::new`] accepts.
@@ -85,6 +86,22 @@ impl Format {
         Ok(Self { fields, syntax })
     }
 
+    /// The type of a metadata key of the format `name`.
+    pub fn metadata_type(name: &str, key: &str) -> Result<DataType, String> {
+        match name {
+            "debezium-json" => debezium::Metadata::parse(key).map(debezium::Metadata::data_type),
+            _ => Err(format!("format '{name}' has no metadata")),
+        }
+    }
+
+    /// Makes decoders append the value of a metadata key to each row.
+    pub fn append_metadata(&mut self, key: &str) -> Result<(), String> {
+        let Syntax::Debezium(settings) = &mut self.syntax else {
+            return Err("the format has no metadata".to_owned());
+        };
+        debezium::Metadata::parse(key).map(|metadata| settings.metadata.push(metadata))
+    }
+
     /// The variant for files. Flink writes decimals to CSV files in scientific notation, whatever the
     /// options say.
     pub fn for_files(mut self) -> Self {
@@ -100,6 +117,15 @@ impl Format {
             Changelog::Retract
         } else {
             Changelog::Append
+        }
+    }
+
+    /// The dialect, if this is CSV.
+    pub fn csv(&self) -> Option<&Csv> {
+        if let Syntax::Csv(csv) = &self.syntax {
+            Some(csv)
+        } else {
+            None
         }
     }
 

@@ -113,6 +113,61 @@ fn an_empty_csv_record_is_a_row_of_a_table_with_one_column() {
     );
 }
 
+#[test]
+fn a_quoted_csv_cell_is_followed_by_nothing_but_white_space() {
+    assert_eq!(
+        decode(&format("csv", 1), b"\"a\" ").unwrap(),
+        [Row::insert(vec!["a".into()])]
+    );
+    let error = decode(&format("csv", 1), b"\"a\"b").unwrap_err();
+    assert!(
+        error
+            .cause
+            .starts_with("cell 1 has text after its closing quote")
+    );
+}
+
+#[test]
+fn avro_elements_that_are_not_null_have_no_union() {
+    let lists = DataType::array(DataType::array(DataType::Int));
+    let values = vec![Value::from_iter([Value::from_iter([Value::Int(3)])])];
+    for (required_elements, record) in [
+        (0b00, &[2, 2, 2, 2, 2, 6, 0, 0][..]),
+        (0b10, &[2, 2, 2, 2, 6, 0, 0]),
+        (0b11, &[2, 2, 2, 6, 0, 0]),
+    ] {
+        let field = Field {
+            required_elements,
+            ..Field::new("a", lists.clone())
+        };
+        let (format, mut out) = (
+            Format::new("avro", "", &Default::default(), vec![field]).unwrap(),
+            Vec::new(),
+        );
+        format
+            .encoder()
+            .encode(Kind::Insert, &values, &mut out)
+            .unwrap();
+        assert_eq!(out, record);
+        assert_eq!(
+            decode(&format, record).unwrap(),
+            [Row::insert(values.clone())]
+        );
+    }
+}
+
+#[test]
+fn a_truncated_avro_record_is_an_error() {
+    let (format, mut record) = (format("avro", 5), Vec::new());
+    format
+        .encoder()
+        .encode(Kind::Insert, &columns().1, &mut record)
+        .unwrap();
+    for length in 0..record.len() {
+        assert!(decode(&format, &record[..length]).is_err(), "{length}");
+    }
+}
+
 /// White space after the colon keeps the reader from taking its shortcuts.
 #[test]
 fn compact_json_is_read_like_spaced_json() {

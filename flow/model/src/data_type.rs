@@ -59,6 +59,8 @@ pub struct Field {
     pub data_type: DataType,
     /// False if declared `NOT NULL`.
     pub nullable: bool,
+    /// Bit `n` says that the elements or map values `n` collections below the first are declared `NOT NULL`.
+    pub required_elements: u32,
 }
 
 impl Field {
@@ -68,8 +70,37 @@ impl Field {
             name: name.into(),
             data_type,
             nullable: true,
+            required_elements: 0,
         }
     }
+
+    /// Its type with every `NOT NULL`, on which Avro's encoding depends.
+    pub fn type_sql(&self) -> String {
+        declaration(
+            &self.data_type,
+            self.required_elements << 1 | u32::from(!self.nullable),
+        )
+    }
+}
+
+/// The lowest bit of `required` is about the type itself.
+fn declaration(data_type: &DataType, required: u32) -> String {
+    let inner = |data_type| declaration(data_type, required >> 1);
+    let text = match data_type {
+        DataType::Array(element) => format!("ARRAY<{}>", inner(element)),
+        DataType::Multiset(element) => format!("MULTISET<{}>", inner(element)),
+        DataType::Map(key, value) => format!("MAP<{}, {}>", declaration(key, 0), inner(value)),
+        DataType::Row(fields) => {
+            let field =
+                |field: &Field| format!("`{}` {}", field.name.replace('`', "``"), field.type_sql());
+            format!(
+                "ROW<{}>",
+                fields.iter().map(field).collect::<Vec<_>>().join(", ")
+            )
+        }
+        scalar => scalar.to_string(),
+    };
+    text + if required & 1 == 1 { " NOT NULL" } else { "" }
 }
 
 impl DataType {

@@ -116,6 +116,17 @@ pub fn parse_date(text: &[u8]) -> Option<i64> {
     )
 }
 
+/// As [`parse_date`], with one or two digits for month and day.
+pub fn parse_short_date(text: &str) -> Option<i64> {
+    parse_date(text.as_bytes()).or_else(|| {
+        let fields: Vec<_> = text
+            .split('-')
+            .map(|field| format!("{field:0>2}"))
+            .collect();
+        parse_date(fields.join("-").as_bytes())
+    })
+}
+
 /// Parses `HH:mm[:ss[.fraction]]` into the time since midnight.
 #[inline]
 pub fn parse_time(text: &[u8]) -> Option<Timestamp> {
@@ -143,6 +154,22 @@ pub fn parse_time(text: &[u8]) -> Option<Timestamp> {
 pub fn parse_timestamp(text: &[u8], separator: u8) -> Option<Timestamp> {
     let (date, time) = text.split_at_checked(10)?;
     Some(parse_time(time.strip_prefix(&[separator])?)?.plus(parse_date(date)? * DAY_MS))
+}
+
+/// As [`parse_time`], with one or two digits for each field.
+pub fn parse_short_time(text: &str) -> Option<Timestamp> {
+    let (whole, fraction) = text.split_at(text.find('.').unwrap_or(text.len()));
+    let fields: Vec<_> = whole
+        .split(':')
+        .map(|field| format!("{field:0>2}"))
+        .collect();
+    parse_time((fields.join(":") + fraction).as_bytes())
+}
+
+/// A [short date](parse_short_date), and optionally a space and a [short time](parse_short_time).
+pub fn parse_short_timestamp(text: &str) -> Option<Timestamp> {
+    let (date, time) = text.split_once(' ').unwrap_or((text, "0:0"));
+    Some(parse_short_time(time)?.plus(parse_short_date(date)? * DAY_MS))
 }
 
 /// How many fractional digits of a second are written.

@@ -1,6 +1,7 @@
 //! Time zones.
 
 use chrono::{Offset, TimeZone};
+use chrono_tz::OffsetName;
 
 use crate::Timestamp;
 use crate::time::DAY_MS;
@@ -51,6 +52,18 @@ impl Zone {
                     zone.offset_from_utc_datetime(&Timestamp::from_millis(instant_ms).civil());
                 i64::from(offset.fix().local_minus_utc()) * 1_000
             }
+        }
+    }
+
+    /// The short name of a region at an instant, such as `CEST`.
+    pub fn abbreviation(self, instant: Timestamp) -> Option<String> {
+        match self {
+            Self::UTC => Some("UTC".to_owned()),
+            Self::Fixed(_) => None,
+            Self::Region(zone) => zone
+                .offset_from_utc_datetime(&instant.civil())
+                .abbreviation()
+                .map(str::to_owned),
         }
     }
 

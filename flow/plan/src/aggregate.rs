@@ -20,7 +20,13 @@ pub enum Reducer {
     ListAgg,
     ArrayAgg,
     Collect,
+    JsonArrayAgg,
+    JsonObjectAgg,
+    SingleValue,
     Lag,
+    Lead,
+    Rank,
+    DenseRank,
 }
 
 /// The aggregate functions by name.
@@ -41,7 +47,13 @@ pub const AGGREGATES: &[(&str, Reducer)] = &[
     ("LISTAGG", Reducer::ListAgg),
     ("ARRAY_AGG", Reducer::ArrayAgg),
     ("COLLECT", Reducer::Collect),
+    ("JSON_ARRAYAGG", Reducer::JsonArrayAgg),
+    ("JSON_OBJECTAGG", Reducer::JsonObjectAgg),
+    ("SINGLE_VALUE", Reducer::SingleValue),
     ("LAG", Reducer::Lag),
+    ("LEAD", Reducer::Lead),
+    ("RANK", Reducer::Rank),
+    ("DENSE_RANK", Reducer::DenseRank),
 ];
 
 /// One aggregate call.
@@ -49,7 +61,7 @@ pub const AGGREGATES: &[(&str, Reducer)] = &[
 pub struct Aggregate {
     /// The function.
     pub reducer: Reducer,
-    /// The input columns of its arguments.
+    /// The input columns of its arguments, or for a rank, of its order.
     pub arguments: Vec<usize>,
     /// `DISTINCT`.
     pub distinct: bool,
@@ -61,7 +73,26 @@ pub struct Aggregate {
     pub data_type: DataType,
 }
 
+impl Aggregate {
+    /// A plain call, of arguments without a scale.
+    pub fn new(reducer: Reducer, arguments: Vec<usize>, data_type: DataType) -> Self {
+        Self {
+            reducer,
+            arguments,
+            distinct: false,
+            filter: None,
+            scale: 0,
+            data_type,
+        }
+    }
+}
+
 impl Reducer {
+    /// Whether it has a result for each row of an ordered partition, and none for a group.
+    pub fn needs_over(self) -> bool {
+        matches!(self, Self::Lag | Self::Lead | Self::Rank | Self::DenseRank)
+    }
+
     /// Flink's result type, or `None` if the function does not take these arguments.
     pub fn result_type(self, arguments: &[DataType]) -> Option<DataType> {
         let is_mean = matches!(
@@ -69,17 +100,27 @@ impl Reducer {
             Self::Avg | Self::VarPop | Self::VarSamp | Self::StddevPop | Self::StddevSamp
         );
         Some(match (self, arguments) {
-            (Self::Count, _) => DataType::BigInt,
+            (Self::Count, _) | (Self::Rank | Self::DenseRank, []) => DataType::BigInt,
             (Self::Sum, [DataType::Decimal(_, scale)]) => DataType::Decimal(38, *scale),
             (_, [DataType::Decimal(_, scale)]) if is_mean => DataType::Decimal(38, (*scale).max(6)),
             (_, [number]) if (is_mean || self == Self::Sum) && number.is_numeric() => {
                 number.clone()
             }
-            (Self::Min | Self::Max | Self::FirstValue | Self::LastValue | Self::Lag, [any]) => {
+            (
+                Self::Min
+                | Self::Max
+                | Self::FirstValue
+                | Self::LastValue
+                | Self::SingleValue
+                | Self::Lag
+                | Self::Lead,
+                [any],
+            ) => any.clone(),
+            (Self::Lag | Self::Lead, [any, offset] | [any, offset, _]) if offset.is_integer() => {
                 any.clone()
             }
-            (Self::Lag, [any, offset] | [any, offset, _]) if offset.is_integer() => any.clone(),
-            (Self::ListAgg, [DataType::String] | [DataType::String, DataType::String]) => {
+            (Self::ListAgg | Self::JsonArrayAgg, [DataType::String])
+            | (Self::ListAgg | Self::JsonObjectAgg, [DataType::String, DataType::String]) => {
                 DataType::String
             }
             (Self::ArrayAgg, [any]) => DataType::array(any.clone()),

@@ -37,6 +37,7 @@ fn describe_windows(windows: &Windows) -> String {
 fn describe_shape(shape: WindowShape) -> String {
     match shape {
         WindowShape::Panes(windows) => format!("panes of {}", describe_windows(&windows)),
+        WindowShape::Growing(windows) => describe_windows(&windows),
         WindowShape::Sessions(gap) => format!("sessions with gap {gap} ms"),
     }
 }
@@ -58,7 +59,7 @@ impl Operator {
                 Keyed::Aggregate(..) | Keyed::MergedWindows(_) => "WindowAggregate",
                 Keyed::Sessions(..) => "Sessions",
                 Keyed::Rank(_) => "Rank",
-                Keyed::Over(..) => "Over",
+                Keyed::Over(..) | Keyed::SortedOver(_) => "Over",
                 Keyed::Join(_) => "Join",
                 Keyed::IntervalJoin(.., None) => "WindowJoin",
                 Keyed::IntervalJoin(..) => "IntervalJoin",
@@ -139,11 +140,17 @@ impl Plan {
                     Keyed::Over(_, frame, calls) => {
                         format!("{} over {frame:?}", list(calls.iter().map(call)))
                     }
+                    Keyed::SortedOver(over) => format!(
+                        "{} over {:?} by [{}]",
+                        call(&over.call),
+                        over.frame,
+                        list(over.order.iter().map(order))
+                    ),
                     Keyed::Sessions(_, gap) => format!("gap {gap} ms"),
                     Keyed::Rank(rank) => format!(
                         "{} {} by [{}]",
                         if rank.latest_first { "latest" } else { "first" },
-                        rank.limit.unwrap_or(0),
+                        rank.limit,
                         list(rank.order.iter().map(order))
                     ),
                     Keyed::Join(join)

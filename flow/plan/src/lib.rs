@@ -15,7 +15,7 @@ pub use describe::StateDescription;
 use flow_model::Zone;
 pub use node::{
     Attribute, Clock, Frame, Join, JoinKind, Keyed, MergedWindows, Node, Operator, Rank, Role,
-    SortKey, Time, WindowShape, Windows,
+    SortKey, SortedOver, Time, WindowShape, Windows,
 };
 pub use table::{Column, Position, Sink, Source, Table};
 
@@ -45,10 +45,16 @@ pub struct Settings {
     pub parallelism: Option<usize>,
     /// `table.exec.source.idle-timeout`.
     pub idle_timeout_ms: Option<i64>,
-    /// `table.exec.state.ttl`.
+    /// `pipeline.auto-watermark-interval`.
+    pub watermark_interval_ms: i64,
+    /// `table.exec.state.ttl`, as it was last set.
     pub state_ttl_ms: Option<i64>,
     /// `table.exec.sink.not-null-enforcer` is `DROP`.
     pub drop_nulls: bool,
+    /// `table.exec.sink.type-length-enforcer` is `TRIM_PAD`.
+    pub enforces_lengths: bool,
+    /// `table.exec.source.cdc-events-duplicate`.
+    pub duplicate_changes: bool,
     /// Every setting as it was written.
     pub all: BTreeMap<String, String>,
 }

@@ -1,17 +1,16 @@
 //! Lets aggregates over overlapping windows and sessions merge partial results, so that each row is added once and not kept.
 
 use flow_expr::{Expr, ExprKind};
-use flow_model::DataType;
 
 use crate::{Aggregate, Keyed, MergedWindows, Operator, Plan, Reducer, Time, WindowShape};
 
-/// Whether the order of rows cannot change the result. It can for sums of floating-point numbers.
-fn can_merge(call: &Aggregate) -> bool {
+/// Sums of floating-point numbers depend on their order. Flink adds them pane by pane, but those of a session as they arrive.
+fn can_merge(call: &Aggregate, shape: WindowShape) -> bool {
     matches!(
         call.reducer,
         Reducer::Count | Reducer::Sum | Reducer::Avg | Reducer::Min | Reducer::Max
     ) && !call.distinct
-        && !matches!(call.data_type, DataType::Float | DataType::Double)
+        && !(call.data_type.is_approximate() && matches!(shape, WindowShape::Sessions(_)))
 }
 
 fn reads_from(expr: &Expr, first: usize) -> bool {
@@ -72,13 +71,17 @@ impl Plan {
         if assigner.updates
             || consumers.count() > 1
             || !bounds.contains(&end.column)
-            || !calls.iter().all(can_merge)
             || arguments
                 .chain(&others)
                 .any(|column| reads_from(&exprs[*column], width))
         {
             return None;
         }
+        let shape = match shape {
+            _ if calls.iter().all(|call| can_merge(call, shape)) => shape,
+            WindowShape::Panes(windows) if windows.cumulative => WindowShape::Growing(windows),
+            _ => return None,
+        };
         // The row's time takes the place of the window's end. The other bounds are unused now, and are pruned.
         let mut exprs = exprs.clone();
         exprs[end.column].kind = ExprKind::Column(time.column);

@@ -31,6 +31,8 @@ pub struct Attribute {
     pub data_type: DataType,
     /// Its relation to time.
     pub role: Role,
+    /// The length that Flink's type of a string has, if it is limited. Values may be longer.
+    pub length: Option<usize>,
 }
 
 /// What a column says about time.
@@ -40,6 +42,8 @@ pub enum Role {
     Plain,
     /// A time attribute.
     Time(Clock),
+    /// It was a time attribute before a regular join or an aggregate. Only group windows still take it.
+    FormerTime(Clock),
     /// `window_start`.
     WindowStart,
     /// `window_end`.
@@ -122,6 +126,8 @@ pub enum Keyed {
     Rank(Rank),
     /// Appends aggregates over a frame of earlier rows.
     Over(Time, Frame, Vec<Aggregate>),
+    /// Appends an aggregate over rows in any order.
+    SortedOver(SortedOver),
     /// A regular join.
     Join(Join),
     /// Joins rows whose left time minus right time is within the inclusive bounds, or without bounds, rows of one window.
@@ -154,6 +160,8 @@ pub struct MergedWindows {
 pub enum WindowShape {
     /// Hopping or cumulating windows whose size is a multiple of their step.
     Panes(Windows),
+    /// Cumulating windows, whose rows wait to be added to one running result. Takes any aggregate.
+    Growing(Windows),
     /// Sessions with this gap.
     Sessions(i64),
 }
@@ -176,21 +184,36 @@ pub struct Rank {
     pub order: Vec<SortKey>,
     /// Whether the later of two tied rows comes first.
     pub latest_first: bool,
-    /// How many rows are kept. `None` until the planner has met the filter that says so.
-    pub limit: Option<usize>,
+    /// How many rows are kept.
+    pub limit: usize,
     /// Whether a consumer reads the row number.
     pub numbered: bool,
     /// The window whose end releases the rows.
     pub window: Option<Time>,
 }
 
-/// The frame of `OVER`, which ends at the current row. `None` is `UNBOUNDED PRECEDING`.
+/// `OVER` that keeps all rows of a partition.
+#[derive(Debug, Clone, PartialEq)]
+pub struct SortedOver {
+    /// The order. Ties go by arrival.
+    pub order: Vec<SortKey>,
+    /// The frame, which is no range of an interval.
+    pub frame: Frame,
+    /// The function.
+    pub call: Aggregate,
+    /// Whether results are emitted once at the end of input, and not updated with each row.
+    pub is_batch: bool,
+}
+
+/// The frame of `OVER`. `None` is `UNBOUNDED PRECEDING`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Frame {
-    /// A number of rows.
+    /// A number of rows, up to the current one.
     Rows(Option<i64>),
-    /// Milliseconds.
+    /// Milliseconds, up to the current row and its peers.
     Range(Option<i64>),
+    /// The whole partition.
+    Whole,
 }
 
 /// What all joins have.
@@ -202,6 +225,8 @@ pub struct Join {
     pub condition: Option<Expr>,
     /// The number of columns of each input.
     pub widths: [usize; 2],
+    /// For each input of a regular join, a time to live in place of the operator's. Zero is for ever.
+    pub ttl_ms: [Option<i64>; 2],
 }
 
 /// Which unmatched rows a join keeps.
@@ -215,6 +240,10 @@ pub enum JoinKind {
     Right,
     /// All.
     Full,
+    /// None. Emits each matched left row once, with NULL for the right one.
+    Semi,
+    /// Those on the left, and no matched rows.
+    Anti,
 }
 
 impl JoinKind {
@@ -222,7 +251,21 @@ impl JoinKind {
     pub fn keeps(self, side: usize) -> bool {
         matches!(
             (self, side),
-            (Self::Full, _) | (Self::Left, 0) | (Self::Right, 1)
+            (Self::Full, _) | (Self::Left | Self::Anti, 0) | (Self::Right, 1)
         )
+    }
+
+    /// Whether it emits matching rows side by side.
+    pub fn pairs(self) -> bool {
+        !matches!(self, Self::Semi | Self::Anti)
+    }
+
+    /// Whether a row of this input that is, or is not, matched is emitted on its own.
+    pub fn shows(self, side: usize, is_matched: bool) -> bool {
+        if is_matched {
+            (self, side) == (Self::Semi, 0)
+        } else {
+            self.keeps(side)
+        }
     }
 }

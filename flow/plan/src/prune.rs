@@ -123,7 +123,14 @@ impl Plan {
                     | Keyed::TemporalJoin(join, [left, right]) => {
                         whole.extend([left.column, join.widths[0] + right.column])
                     }
-                    Keyed::Sort(_, order) => whole.extend(order.iter().map(|key| key.column)),
+                    Keyed::SortedOver(over) => {
+                        whole.extend(inputs_of(std::slice::from_ref(&over.call)));
+                        whole.extend(over.order.iter().map(|key| key.column));
+                    }
+                    Keyed::Sort(time, order) => {
+                        whole.extend(time.map(|time| time.column));
+                        whole.extend(order.iter().map(|key| key.column));
+                    }
                     Keyed::Join(_) | Keyed::Normalize | Keyed::Materialize => {}
                 }
             }

@@ -1,6 +1,6 @@
 //! Tables as connectors see them.
 
-use flow_model::{Changelog, DataType, Need, Options};
+use flow_model::{Changelog, DataType, Field, Need, Options};
 
 /// A place in a script.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,8 +37,33 @@ pub struct Column {
     pub data_type: DataType,
     /// False for `NOT NULL` and for the primary key.
     pub nullable: bool,
+    /// As in [`Field`].
+    pub required_elements: u32,
     /// The metadata key, unless the column is physical.
     pub metadata: Option<String>,
+}
+
+impl Column {
+    /// A column that is declared like this field.
+    pub fn new(field: Field, metadata: Option<String>) -> Self {
+        Self {
+            name: field.name,
+            data_type: field.data_type,
+            nullable: field.nullable,
+            required_elements: field.required_elements,
+            metadata,
+        }
+    }
+
+    /// The column as a member of a record.
+    pub fn field(&self) -> Field {
+        Field {
+            name: self.name.clone(),
+            data_type: self.data_type.clone(),
+            nullable: self.nullable,
+            required_elements: self.required_elements,
+        }
+    }
 }
 
 /// A table that is read.
@@ -52,6 +77,8 @@ pub struct Source {
     pub changelog: Changelog,
     /// Whether the table declares a watermark.
     pub has_watermark: bool,
+    /// How long the watermark may wait before it follows the rows; none if it follows each.
+    pub watermark_interval_ms: Option<i64>,
 }
 
 /// A table that is written.

@@ -1,12 +1,14 @@
 //! The syntax tree.
 
 use flow_expr::Expr;
-use flow_model::{DataType, Options};
+use flow_model::{DataType, Field, Options};
 use flow_plan::{Frame, JoinKind, Position};
 
 #[derive(Clone)]
 pub(crate) struct Name {
     pub(crate) text: String,
+    /// The catalog and database, as far as they are written before it.
+    pub(crate) qualifiers: Vec<String>,
     pub(crate) position: Position,
 }
 
@@ -20,9 +22,17 @@ pub(crate) enum Statement {
         name: Name,
         if_exists: bool,
     },
+    Alter {
+        name: Name,
+        if_exists: bool,
+        change: Change,
+    },
+    Namespace(Namespace, Name, NamespaceAction),
     Insert {
         table: Name,
         hints: Options,
+        /// The values of `PARTITION (…)`.
+        partition: Vec<(Name, Term)>,
         columns: Vec<Name>,
         query: Query,
     },
@@ -30,6 +40,29 @@ pub(crate) enum Statement {
     Set(String, Option<String>),
     /// The brackets of a statement set, and statements that only show something in a terminal.
     NoEffect,
+}
+
+pub(crate) enum Change {
+    Rename(Name),
+    Set(Options),
+    Reset(Vec<String>),
+    /// With the flag, `MODIFY` and not `ADD`.
+    Define(Box<TableDefinition>, bool),
+    DropColumns(Vec<Name>),
+    DropWatermark,
+    DropPrimaryKey,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Namespace {
+    Catalog,
+    Database,
+}
+
+pub(crate) enum NamespaceAction {
+    Create { if_missing: bool, options: Options },
+    Drop { if_exists: bool, cascade: bool },
+    Use,
 }
 
 pub(crate) enum Object {
@@ -74,6 +107,8 @@ pub(crate) struct Declared {
     /// The length of a string type, and whether it is fixed.
     pub(crate) length: Option<(usize, bool)>,
     pub(crate) nullable: bool,
+    /// As in [`Field`].
+    pub(crate) required_elements: u32,
 }
 
 #[derive(Clone)]
@@ -82,6 +117,7 @@ pub(crate) struct Query {
     pub(crate) body: Body,
     pub(crate) order: Vec<Order>,
     pub(crate) limit: Option<usize>,
+    pub(crate) offset: usize,
     pub(crate) position: Position,
 }
 
@@ -91,6 +127,8 @@ pub(crate) enum Body {
     Values(Vec<Vec<Term>>),
     /// With the flag, `ALL`.
     Union(Vec<Body>, bool),
+    /// `INTERSECT` or `EXCEPT`. With the flag, `ALL`.
+    Compare(&'static str, Box<[Body; 2]>, bool),
     Nested(Box<Query>),
 }
 
@@ -116,6 +154,9 @@ pub(crate) struct Joined {
     pub(crate) columns: Vec<Name>,
     pub(crate) on: Option<Term>,
     pub(crate) using: Vec<Name>,
+    pub(crate) is_natural: bool,
+    /// What a `STATE_TTL` hint says of it.
+    pub(crate) ttl_ms: Option<i64>,
     pub(crate) position: Position,
 }
 
@@ -123,6 +164,9 @@ pub(crate) struct Joined {
 pub(crate) enum TableRef {
     Named(Name, Options),
     Query(Box<Query>),
+    Lateral(Box<Query>),
+    /// Joins in parentheses.
+    Joins(Vec<Joined>),
     /// With the flag, `WITH ORDINALITY`.
     Unnest(Term, bool),
     Windows {
@@ -172,6 +216,7 @@ pub(crate) enum TermKind {
     Cast(Box<Declared>, bool),
     /// A scalar subquery, or with an argument `x IN (…)`.
     Query(Box<Query>),
+    Exists(Box<Query>),
 }
 
 #[derive(Clone, Default)]
@@ -180,6 +225,27 @@ pub(crate) struct Call {
     pub(crate) distinct: bool,
     pub(crate) filter: Option<Term>,
     pub(crate) over: Option<Window>,
+}
+
+impl Declared {
+    pub(crate) fn field(self, name: String) -> Field {
+        Field {
+            name,
+            data_type: self.data_type,
+            nullable: self.nullable,
+            required_elements: self.required_elements,
+        }
+    }
+}
+
+impl Joined {
+    /// What qualifies its columns.
+    pub(crate) fn name(&self) -> Option<&Name> {
+        match (&self.alias, &self.table) {
+            (None, TableRef::Named(name, _)) => Some(name),
+            (alias, _) => alias.as_ref(),
+        }
+    }
 }
 
 impl Term {

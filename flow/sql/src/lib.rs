@@ -5,7 +5,7 @@ mod parse;
 mod planner;
 mod session;
 
-use flow_model::{Changelog, DataType, Options, Zone};
+use flow_model::{Changelog, DataType, Field, Options, Zone};
 use flow_plan::{Plan, Position, Table};
 pub use session::{Outcome, Session};
 
@@ -49,6 +49,16 @@ pub trait Connectors {
 
     /// The type of a metadata key.
     fn metadata(&self, options: &Options, key: &str, write: bool) -> Result<DataType, String>;
+
+    /// Whether Flink advances the table's watermark on a timer, and not with each row.
+    fn has_periodic_watermark(&self, _table: &Table) -> bool {
+        false
+    }
+
+    /// Whether reading `source` ends with the rows that exist at the start, and `sink` adds to them.
+    fn misses_writes(&self, _source: &Table, _sink: &Table) -> bool {
+        false
+    }
 }
 
 /// Plans all statements as one job, with `zone` as the default session zone. For each statement that fails, returns its first error
@@ -90,13 +100,13 @@ pub fn is_complete(script: &str) -> bool {
         .is_ok_and(|texts| texts.last().is_some_and(|last| last == "next"))
 }
 
-/// Parses the name of a type, such as `ARRAY<INT>`.
-pub fn data_type(text: &str) -> Result<DataType> {
+/// A field of the type that `text` names, such as `ARRAY<INT> NOT NULL`.
+pub fn field(name: &str, text: &str) -> Result<Field> {
     Ok(parse::statements(text)?
         .pop()
         .unwrap_or_default()
         .data_type()?
-        .data_type)
+        .field(name.to_owned()))
 }
 
 /// As [`split`], with the position at which each statement starts.

@@ -41,13 +41,15 @@ impl<'a> Session<'a> {
         if parser.is("SHOW TABLES") && !parser.is("_ _ _") {
             return Ok(Outcome::Tables(declared));
         }
-        let is_flink = ["CREATE", "DROP", "SET", "RESET", "INSERT", "EXECUTE"]
-            .iter()
-            .any(|word| parser.is(word));
+        let is_flink = [
+            "CREATE", "DROP", "ALTER", "USE", "SET", "RESET", "INSERT", "EXECUTE",
+        ]
+        .iter()
+        .any(|word| parser.is(word));
         let table: Option<Name> = parser
             .table_names()
             .into_iter()
-            .find(|name| declared.contains(&name.text));
+            .find(|name| planner.is_declared(name));
         match table {
             Some(name) if parser.is("DESCRIBE") || parser.is("DESC") => {
                 return planner.describe(&name);

@@ -44,20 +44,70 @@ fn each_bad_statement_is_reported_with_line_and_column() {
 
 #[test]
 fn all_unsupported_clauses_and_functions_of_a_statement_are_reported() {
-    let script = "SELECT mask(k), UPPER(geo(v)), RANK() OVER (ORDER BY ts)
+    let script = "SELECT mask(k), UPPER(geo(v)), NTILE(4) OVER (ORDER BY ts)
 FROM t MATCH_RECOGNIZE (DEFINE a AS v > LAST(v))
-GROUP BY ROLLUP (k) EXCEPT SELECT CAST(v AS MAP<INT, DECIMAL(3)>) FROM t";
+GROUP BY ROLLUP (k) EXCEPT SELECT CAST(score(v) AS MAP<INT, DECIMAL(3)>) FROM t";
     assert_eq!(
         plan(script).unwrap_err(),
         [
             "2:8: function MASK is not supported",
             "2:23: function GEO is not supported",
-            "2:32: function RANK is not supported",
+            "2:32: function NTILE is not supported",
             "3:8: MATCH_RECOGNIZE is not supported",
-            "4:10: ROLLUP is not supported",
-            "4:21: EXCEPT is not supported",
+            "4:40: function SCORE is not supported",
         ]
     );
+}
+
+#[test]
+fn what_would_give_other_results_than_flink_is_refused() {
+    for (script, error) in [
+        (
+            "SELECT (SELECT MAX(v) FROM t s WHERE s.k < t.k) FROM t",
+            "only by =",
+        ),
+        (
+            "SELECT k FROM t WHERE EXISTS (SELECT MAX(v) FROM t s WHERE s.k = t.v)",
+            "must be scalar or LATERAL",
+        ),
+        (
+            "SELECT (SELECT COUNT(*) FROM t s WHERE s.k = t.v HAVING COUNT(*) > 1) FROM t",
+            "have no HAVING",
+        ),
+        (
+            "SELECT k FROM t WHERE 1 IN (SELECT RANK() OVER (ORDER BY v) FROM t s WHERE s.k = t.v)",
+            "OVER is not supported in a correlated subquery",
+        ),
+        (
+            "SELECT /*+ STATE_TTL('s' = '1d') */ COUNT(*) FROM t",
+            "STATE_TTL names `s`",
+        ),
+        (
+            "SELECT GROUPING(v) FROM t GROUP BY ROLLUP (k)",
+            "GROUPING takes expressions of GROUP BY",
+        ),
+        (
+            "SELECT COUNT(DISTINCT v) FROM t GROUP BY HOP(ts, INTERVAL '1' SECOND, INTERVAL '1' HOUR)",
+            "copied into 3600 windows",
+        ),
+        (
+            "CREATE CATALOG c WITH ('type' = 'hive')",
+            "catalogs of type 'hive' are not supported",
+        ),
+        ("USE other", "database `other` does not exist"),
+        (
+            "CREATE DATABASE d; USE d; SELECT * FROM t",
+            "table or view `d.t` does not exist",
+        ),
+        (
+            "CREATE DATABASE d; CREATE TABLE d.s LIKE t; DROP DATABASE d",
+            "add CASCADE",
+        ),
+        ("ALTER TABLE t ADD v INT", "column `v` exists already"),
+    ] {
+        let errors = plan(script).unwrap_err();
+        assert!(errors[0].contains(error), "{script}: {errors:?}");
+    }
 }
 
 #[test]
@@ -207,7 +257,7 @@ const FEATURES: &[(&str, &str)] = &[
         "SELECT * FROM t QUALIFY ROW_NUMBER() OVER (ORDER BY v) <= 3",
     ),
     (
-        "`OVER`, `LAG`",
+        "`OVER`",
         "SELECT SUM(v) OVER w, LAG(v) OVER w FROM t WINDOW w AS (ORDER BY ts)",
     ),
     (
@@ -218,27 +268,17 @@ const FEATURES: &[(&str, &str)] = &[
         "Temporal joins on event time",
         "SELECT * FROM t JOIN t FOR SYSTEM_TIME AS OF t.ts s ON t.v = s.k",
     ),
-    (
-        "Uncorrelated `IN` and scalar subqueries",
-        "SELECT (SELECT MAX(v) FROM t) FROM t WHERE k IN (SELECT v FROM t)",
+    ("`EXISTS`, `[NOT] IN`, scalar and `LATERAL` subqueries",
+        "SELECT (SELECT MAX(v) FROM t) FROM t, LATERAL (SELECT v AS w FROM t s WHERE s.v = t.k LIMIT 2)
+        WHERE k NOT IN (SELECT v FROM t) AND EXISTS (SELECT 1 FROM t s WHERE s.k = t.v)",
     ),
-    ("`EXISTS`", "SELECT * FROM t WHERE EXISTS (SELECT 1 FROM t)"),
-    (
-        "`NOT IN` with a subquery",
-        "SELECT * FROM t WHERE k NOT IN (SELECT v FROM t)",
-    ),
-    (
-        "`INTERSECT`, `EXCEPT`",
-        "SELECT k FROM t EXCEPT SELECT v FROM t",
-    ),
-    (
-        "`GROUPING SETS`, `ROLLUP`, `CUBE`",
-        "SELECT k FROM t GROUP BY ROLLUP (k)",
-    ),
-    (
-        "`RANK`, `DENSE_RANK`, `LEAD`",
-        "SELECT RANK() OVER (ORDER BY ts) FROM t",
-    ),
+    ("`INTERSECT [ALL]`, `EXCEPT [ALL]`", "SELECT k FROM t EXCEPT SELECT v FROM t"),
+    ("`GROUPING SETS`, `ROLLUP`, `CUBE`, `GROUPING`", "SELECT k, GROUPING(k) FROM t GROUP BY ROLLUP (k)"),
+    ("`STATE_TTL` hints", "SELECT /*+ STATE_TTL('t'='1d') */ COUNT(*) FROM t"),
+    ("Databases, catalogs in memory, `ALTER TABLE`", "CREATE DATABASE d; ALTER TABLE t RENAME TO d.t; USE d; SELECT * FROM t"),
+    ("Static partitions", "CREATE TABLE s (p INT, v INT) PARTITIONED BY (p); INSERT INTO s PARTITION (p = 1) SELECT v FROM t"),
+    ("Other catalogs", "CREATE CATALOG c WITH ('type' = 'hive'); SELECT 1"),
+    ("Lookup joins", "SELECT * FROM (SELECT v, PROCTIME() AS p FROM t) a JOIN t FOR SYSTEM_TIME AS OF a.p ON a.v = t.k"),
     (
         "`MATCH_RECOGNIZE`",
         "SELECT * FROM t MATCH_RECOGNIZE (ORDER BY ts PATTERN (a) DEFINE a AS TRUE)",
@@ -247,14 +287,7 @@ const FEATURES: &[(&str, &str)] = &[
         "User-defined functions",
         "CREATE FUNCTION f AS 'a.B'; SELECT 1",
     ),
-    ("Catalogs and databases", "CREATE DATABASE d; SELECT 1"),
-    (
-        "`STATE_TTL` hints",
-        "SELECT /*+ STATE_TTL('t'='1d') */ COUNT(*) FROM t",
-    ),
-    (
-        "`INSERT OVERWRITE`, static partitions",
-        "INSERT OVERWRITE t SELECT * FROM t",
+    ("`INSERT OVERWRITE`","INSERT OVERWRITE t SELECT * FROM t",
     ),
 ];
 

@@ -29,7 +29,12 @@ impl Accumulators {
         for (aggregate, index) in aggregates.into_iter().zip(0..) {
             let slot = width;
             width += match aggregate.reducer {
-                Reducer::Sum | Reducer::Avg | Reducer::Lag => 2,
+                Reducer::Sum
+                | Reducer::Avg
+                | Reducer::SingleValue
+                | Reducer::Lag
+                | Reducer::Lead => 2,
+                Reducer::Rank | Reducer::DenseRank => 3,
                 Reducer::VarPop | Reducer::VarSamp | Reducer::StddevPop | Reducer::StddevSamp => 3,
                 _ => 1,
             };
@@ -51,6 +56,11 @@ impl Accumulators {
     /// The number of values in the state.
     pub(super) fn width(&self) -> usize {
         self.width
+    }
+
+    /// Deletes the entries of all calls. Operators name theirs with negative numbers.
+    pub(super) fn discard(scope: &mut Scope) -> Result {
+        scope.discard(&ints(&[0]), &[])
     }
 
     /// Adds (1) or retracts (-1) a row.
@@ -78,6 +88,7 @@ impl Accumulators {
                     slots[1] = match (&slots[1], &other[1]) {
                         (_, sum) if slots[0].is_null() => sum.clone(),
                         (Value::Int(a), Value::Int(b)) => a.wrapping_add(*b).into(),
+                        (Value::Double(a), Value::Double(b)) => call.narrowed(a + b),
                         (Value::Decimal(a), Value::Decimal(b)) => {
                             decimal::add((*a, 0), (*b, 0), (38, 0)).into()
                         }
@@ -134,6 +145,15 @@ fn named(prefix: &[u8], values: &[Value]) -> Vec<u8> {
 }
 
 impl Call {
+    /// A running sum of FLOAT has its precision, unless it is for a mean.
+    fn narrowed(&self, sum: f64) -> Value {
+        Value::Double(if self.aggregate.reducer == Reducer::Sum {
+            self.aggregate.data_type.narrow(sum)
+        } else {
+            sum
+        })
+    }
+
     fn apply(&self, scope: &mut Scope, slots: &mut [Value], row: &[Value], weight: i64) -> Result {
         let Aggregate {
             reducer,
@@ -141,9 +161,10 @@ impl Call {
             distinct,
             filter,
             scale,
-            data_type,
+            ..
         } = &self.aggregate;
-        let skips_nulls = !matches!(reducer, Reducer::ArrayAgg | Reducer::Lag);
+        let skips_nulls =
+            !matches!(reducer, Reducer::ArrayAgg | Reducer::SingleValue) && !reducer.needs_over();
         if filter.is_some_and(|filter| !row[filter].is_true())
             || (skips_nulls && arguments.iter().any(|column| row[*column].is_null()))
         {
@@ -166,12 +187,7 @@ impl Call {
                 add(&mut slots[0], weight);
                 slots[1] = match value {
                     Value::Double(value) => {
-                        let sum = slots[1].as_double() + value * weight as f64;
-                        Value::Double(if *reducer == Reducer::Sum {
-                            data_type.narrow(sum)
-                        } else {
-                            sum
-                        })
+                        self.narrowed(slots[1].as_double() + value * weight as f64)
                     }
                     Value::Decimal(digits) => decimal::add(
                         (slots[1].as_digits(), 0),
@@ -208,9 +224,42 @@ impl Call {
             (Reducer::Min | Reducer::Max | Reducer::Collect, _) => {
                 _ = scope.count(&named(&self.values, &all()), weight)?
             }
-            (Reducer::Lag, _) => {
+            (Reducer::SingleValue, _) => {
+                add(&mut slots[1], weight);
+                if slots[1].as_int() > 1 {
+                    return Err("a scalar subquery has more than one row".to_owned());
+                }
+                slots[0] = (weight > 0).then(|| value.clone()).into();
+            }
+            (Reducer::Rank | Reducer::DenseRank, _) => {
+                let order = Value::List(all().into());
+                add(&mut slots[1], 1);
+                if slots[2] != order {
+                    let rank = if *reducer == Reducer::Rank {
+                        slots[1].as_int()
+                    } else {
+                        slots[0].as_int() + 1
+                    };
+                    (slots[0], slots[2]) = (rank.into(), order);
+                }
+            }
+            (Reducer::JsonObjectAgg, _) => {
+                let name = named(&self.values, std::slice::from_ref(value));
+                if weight < 0 {
+                    scope.remove(&name)?;
+                } else if scope.get(&name)?.is_some() {
+                    return Err(format!(
+                        "JSON_OBJECTAGG got the key '{:.100}' twice",
+                        value.as_str()
+                    ));
+                } else {
+                    scope.put(&name, &all()[1..])?;
+                }
+            }
+            // The operator passes the rows of LEAD in reverse.
+            (Reducer::Lag | Reducer::Lead, _) => {
                 let offset = usize::try_from(argument(1).map_or(1, Value::as_int))
-                    .map_err(|_| "the offset of LAG is negative")?;
+                    .map_err(|_| "the offset of LAG or LEAD is negative")?;
                 let mut recent = [slots[1].as_list(), std::slice::from_ref(value)].concat();
                 slots[0] = if recent.len() > offset {
                     recent.remove(0)
@@ -220,7 +269,11 @@ impl Call {
                 slots[1] = Value::List(recent.into());
             }
             (
-                Reducer::FirstValue | Reducer::LastValue | Reducer::ListAgg | Reducer::ArrayAgg,
+                Reducer::FirstValue
+                | Reducer::LastValue
+                | Reducer::ListAgg
+                | Reducer::ArrayAgg
+                | Reducer::JsonArrayAgg,
                 _,
             ) => {
                 if weight > 0 {
@@ -279,7 +332,11 @@ impl Call {
             {
                 slots[0].clone()
             }
-            Reducer::Lag => slots[0].clone(),
+            Reducer::SingleValue
+            | Reducer::Lag
+            | Reducer::Lead
+            | Reducer::Rank
+            | Reducer::DenseRank => slots[0].clone(),
             _ => self.collected(scope)?,
         })
     }
@@ -326,6 +383,20 @@ impl Call {
                     .map(|entry| (name(entry), decode_int(entry.1).into()))
                     .collect(),
             ),
+            reducer @ (Reducer::JsonArrayAgg | Reducer::JsonObjectAgg) => {
+                let members: Vec<_> = entries.map(value).collect();
+                let members = members
+                    .iter()
+                    .map(Value::as_str)
+                    .collect::<Vec<_>>()
+                    .join(",");
+                if reducer == Reducer::JsonArrayAgg {
+                    format!("[{members}]")
+                } else {
+                    format!("{{{members}}}")
+                }
+                .into()
+            }
             _ if entries.peek().is_none() => Value::Null,
             Reducer::Min => entries.next().map(name).into(),
             Reducer::Max => entries.next_back().map(name).into(),

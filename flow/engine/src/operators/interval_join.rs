@@ -3,7 +3,7 @@
 use flow_model::{Kind, Row};
 use flow_plan::{Join, Time};
 
-use super::join::{has_null_key, joined, unmatched};
+use super::join::{alone, has_null_key, joined, tracks};
 use super::scope::{entry, time_of};
 use super::{Logic, Result, Scope, windows};
 use crate::state::ints;
@@ -52,12 +52,18 @@ impl Logic for IntervalJoin {
             let Some(pair) = joined(&self.join, scope, side, &values, &other)? else {
                 continue;
             };
-            scope.emit(Kind::Insert, pair);
+            if self.join.kind.pairs() {
+                scope.emit(Kind::Insert, pair);
+            }
             matched = true;
-            if !had_matched && self.join.kind.keeps(1 - side) {
+            if !had_matched && tracks(&self.join, 1 - side) {
+                alone(&self.join, scope, 1 - side, true, true, &other);
                 other.push(true.into());
                 scope.put(&name, &other)?;
             }
+        }
+        if matched {
+            alone(&self.join, scope, side, true, true, &values);
         }
         let expiry = time.saturating_add(self.lifetime(side));
         if !has_null_key(scope) && !scope.has_passed(column.clock, expiry) {
@@ -65,7 +71,7 @@ impl Logic for IntervalJoin {
             scope.set_timer(column.clock, expiry);
             scope.append(ints(&[side as i64, time]), &values)?;
         } else if !matched {
-            unmatched(&self.join, scope, side, true, &values);
+            alone(&self.join, scope, side, false, true, &values);
         }
         Ok(())
     }
@@ -80,7 +86,7 @@ impl Logic for IntervalJoin {
             }
             for (_, mut values) in scope.take(&first, &last)? {
                 if !values.pop().unwrap_or_default().is_true() {
-                    unmatched(&self.join, scope, side, true, &values);
+                    alone(&self.join, scope, side, false, true, &values);
                 }
             }
         }

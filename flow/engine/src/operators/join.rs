@@ -5,7 +5,7 @@ use flow_plan::{Clock, Join};
 
 use super::scope::entry;
 use super::{Logic, Result, Scope};
-use crate::state::{decode, ints};
+use crate::state::{decode, decode_int, ints};
 
 const EXPIRIES: i64 = 2;
 
@@ -34,9 +34,16 @@ pub(super) fn joined(
     Ok(holds.is_true().then_some(values))
 }
 
-/// Emits a row without a match, if the join keeps those of its side.
-pub(super) fn unmatched(join: &Join, scope: &mut Scope, side: usize, adds: bool, own: &[Value]) {
-    if join.kind.keeps(side) {
+/// Emits a row without its partners, if the join shows such rows of its side.
+pub(super) fn alone(
+    join: &Join,
+    scope: &mut Scope,
+    side: usize,
+    is_matched: bool,
+    adds: bool,
+    own: &[Value],
+) {
+    if join.kind.shows(side, is_matched) {
         let nulls = vec![Value::Null; join.widths[1 - side]];
         scope.emit(
             if adds { Kind::Insert } else { Kind::Delete },
@@ -50,6 +57,11 @@ pub(super) fn unmatched(join: &Join, scope: &mut Scope, side: usize, adds: bool,
     }
 }
 
+/// Whether the output depends on which rows of a side are matched.
+pub(super) fn tracks(join: &Join, side: usize) -> bool {
+    join.kind.shows(side, true) || join.kind.shows(side, false)
+}
+
 /// A NULL key matches nothing.
 pub(super) fn has_null_key(scope: &Scope) -> bool {
     let mut key = scope.key.as_slice();
@@ -58,7 +70,8 @@ pub(super) fn has_null_key(scope: &Scope) -> bool {
 
 pub(super) struct RegularJoin {
     pub(super) join: Join,
-    pub(super) ttl_ms: Option<i64>,
+    /// For each input.
+    pub(super) ttl_ms: [Option<i64>; 2],
 }
 
 impl RegularJoin {
@@ -76,14 +89,18 @@ impl RegularJoin {
             matches += copies;
             for values in std::iter::repeat_n(values, copies as usize) {
                 if (before, after) == (0, 1) {
-                    unmatched(&self.join, scope, 1 - side, false, &other);
+                    alone(&self.join, scope, 1 - side, false, false, &other);
+                    alone(&self.join, scope, 1 - side, true, true, &other);
                 }
-                scope.emit(row.kind, values);
+                if self.join.kind.pairs() {
+                    scope.emit(row.kind, values);
+                }
                 if (before, after) == (1, 0) {
-                    unmatched(&self.join, scope, 1 - side, true, &other);
+                    alone(&self.join, scope, 1 - side, true, false, &other);
+                    alone(&self.join, scope, 1 - side, false, true, &other);
                 }
             }
-            if self.join.kind.keeps(1 - side) {
+            if tracks(&self.join, 1 - side) {
                 counts[1] = after.into();
                 scope.put(&name, &counts)?;
             }
@@ -100,9 +117,14 @@ impl Logic for RegularJoin {
         } else {
             0
         };
-        if matches == 0 {
-            unmatched(&self.join, scope, side, row.kind.adds(), &row.values);
-        }
+        alone(
+            &self.join,
+            scope,
+            side,
+            matches > 0,
+            row.kind.adds(),
+            &row.values,
+        );
         if !is_joinable {
             return Ok(());
         }
@@ -113,9 +135,7 @@ impl Logic for RegularJoin {
             return scope.remove(&name);
         }
         // A timer of the wall clock fires after its millisecond.
-        let expiry = self
-            .ttl_ms
-            .map(|ttl| scope.context.now_ms.saturating_add(ttl - 1));
+        let expiry = self.ttl_ms[side].map(|ttl| scope.context.now_ms.saturating_add(ttl - 1));
         scope.put(&name, &[copies.into(), matches.into(), expiry.into()])?;
         if let Some(expiry) = expiry {
             scope.put(&[ints(&[EXPIRIES, expiry]), name].concat(), &[])?;
@@ -128,7 +148,7 @@ impl Logic for RegularJoin {
         let due = ints(&[EXPIRIES, time]);
         for (name, _) in scope.take(&due, &due)? {
             let name = &name[due.len()..];
-            if self.ttl_ms.is_some()
+            if self.ttl_ms[decode_int(name) as usize].is_some()
                 && scope
                     .get(name)?
                     .is_some_and(|counts| counts[2] == Value::Int(time))

@@ -15,6 +15,7 @@ pub(super) fn create(plan: MergedWindows) -> Box<dyn Logic> {
     };
     match plan.shape {
         WindowShape::Panes(windows) => Box::new(Panes { grouping, windows }),
+        WindowShape::Growing(windows) => Box::new(Growing(Panes { grouping, windows })),
         WindowShape::Sessions(gap) => Box::new(Sessions { grouping, gap }),
     }
 }
@@ -48,6 +49,7 @@ impl Grouping {
 }
 
 /// A pane is one step long. The entry `end` holds its accumulators, and the cell the end of the next window to emit.
+/// The emitted panes of a cumulating window become one.
 struct Panes {
     grouping: Grouping,
     windows: Windows,
@@ -64,6 +66,17 @@ impl Panes {
         } else {
             end - self.windows.size
         }
+    }
+
+    /// The end of the first window of a row that is still open. A row without one is late.
+    fn first_open(&self, scope: &mut Scope, at: i64) -> Option<i64> {
+        let (grouping, step) = (&self.grouping, self.windows.step);
+        let open = (1..)
+            .map(|steps| self.floor(at, step) + steps * step)
+            .take_while(|end| self.window_start(*end) <= at)
+            .find(|end| !scope.has_passed(grouping.time.clock, grouping.closes(scope, *end)));
+        scope.late_rows += u64::from(open.is_none());
+        open
     }
 
     fn next_end(scope: &mut Scope) -> Result<Option<i64>> {
@@ -85,13 +98,7 @@ impl Logic for Panes {
         if let Some(stored) = scope.sorted.get(&scope.key, &name)? {
             decode_into(&mut state, stored);
         } else {
-            let mut ends = (0..)
-                .map(|steps| pane + steps * step)
-                .take_while(|end| self.window_start(*end) <= at);
-            let Some(open) = ends
-                .find(|end| !scope.has_passed(grouping.time.clock, grouping.closes(scope, *end)))
-            else {
-                scope.late_rows += 1;
+            let Some(open) = self.first_open(scope, at) else {
                 return Ok(());
             };
             if Self::next_end(scope)?.is_none_or(|next| open < next) {
@@ -115,26 +122,81 @@ impl Logic for Panes {
             return Ok(());
         };
         let following = end + self.windows.step;
-        let (outdated, mut has_outdated) = (self.window_start(following), false);
-        let (mut state, mut next) = (grouping.accumulators.empty(), None);
-        for (name, partial) in scope.range(&[], &[])? {
-            let pane = decode_int(name);
-            if pane > outdated {
-                next.get_or_insert(pane.max(following));
-            } else {
-                has_outdated = true;
-            }
-            if pane > end {
-                break;
-            }
-            grouping.accumulators.merge(&mut state, &decode(partial));
+        let (outdated, last) = (self.window_start(following), ints(&[end]));
+        let mut state = grouping.accumulators.empty();
+        let merge = |(_, partial)| grouping.accumulators.merge(&mut state, &decode(partial));
+        // Flink's order, which shows in sums of floating-point numbers.
+        if self.windows.cumulative {
+            scope.range(&[], &last)?.for_each(merge);
+            scope.discard(&[], &last)?;
+            scope.put(&last, &state)?;
+        } else {
+            scope.range(&[], &last)?.rev().for_each(merge);
         }
         grouping.emit(scope, self.window_start(end), end, &state)?;
-        if has_outdated {
-            scope.discard(&[], &ints(&[outdated]))?;
-        }
+        scope.discard(&[], &ints(&[outdated]))?;
+        let next = scope
+            .range(&[], &[])?
+            .next()
+            .map(|(name, _)| decode_int(name).max(following));
         match next {
             Some(next) => self.schedule(scope, next),
+            None => scope.clear(),
+        }
+    }
+}
+
+/// The cell holds the end of the next window to emit, and then the accumulators of the last one.
+/// Entries `WAITING, end, number` hold the rows that are new in a window.
+struct Growing(Panes);
+
+const WAITING: i64 = -1;
+
+impl Growing {
+    fn schedule(&self, scope: &mut Scope, end: i64, state: &[Value]) -> Result {
+        self.0.grouping.set_timer(scope, end);
+        scope.set_cell(&[&[end.into()], state].concat())
+    }
+}
+
+impl Logic for Growing {
+    fn on_row(&self, scope: &mut Scope, _: usize, row: Row) -> Result {
+        let grouping = &self.0.grouping;
+        let at = local_time(grouping.time, &row.values, &scope.context, scope.zone)?;
+        let Some(open) = self.0.first_open(scope, at) else {
+            return Ok(());
+        };
+        // Once a window was emitted, the next one is scheduled and no earlier one is open.
+        if Panes::next_end(scope)?.is_none_or(|next| open < next) {
+            self.schedule(scope, open, &grouping.accumulators.empty())?;
+        }
+        scope.append(ints(&[WAITING, open]), &row.values)
+    }
+
+    fn on_timer(&self, scope: &mut Scope, time: i64) -> Result {
+        let (Panes { grouping, windows }, waiting) = (&self.0, ints(&[WAITING]));
+        let Some(mut state) = scope
+            .cell()?
+            .filter(|cell| grouping.closes(scope, cell[0].as_int()) <= time)
+        else {
+            return Ok(());
+        };
+        let end = state.remove(0).as_int();
+        for (_, values) in scope.take(&waiting, &ints(&[WAITING, end]))? {
+            grouping.accumulators.apply(scope, &mut state, &values, 1)?;
+        }
+        let start = self.0.window_start(end);
+        grouping.emit(scope, start, end, &state)?;
+        if end < start + windows.size {
+            return self.schedule(scope, end + windows.step, &state);
+        }
+        Accumulators::discard(scope)?;
+        let next = scope
+            .range(&waiting, &waiting)?
+            .next()
+            .map(|(name, _)| decode_int(&name[waiting.len()..]));
+        match next {
+            Some(next) => self.schedule(scope, next, &grouping.accumulators.empty()),
             None => scope.clear(),
         }
     }

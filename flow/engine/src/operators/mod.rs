@@ -10,6 +10,7 @@ mod rank;
 mod scope;
 pub(crate) mod sink;
 mod sort;
+mod sorted_over;
 pub(crate) mod stateless;
 mod temporal_join;
 mod upsert;
@@ -51,13 +52,8 @@ pub(crate) fn create(logic: &Keyed, retracts: bool, ttl_ms: Option<i64>) -> Box<
         }),
         Keyed::MergedWindows(plan) => merged_windows::create(plan),
         Keyed::Sessions(time, gap) => Box::new(windows::Sessions { time, gap }),
-        Keyed::Rank(rank) => Box::new(rank::TopN {
-            limit: rank
-                .limit
-                .expect("the planner refuses a rank without limit"),
-            rank,
-            retracts,
-        }),
+        Keyed::Rank(rank) => Box::new(rank::TopN { rank, retracts }),
+        Keyed::SortedOver(over) => Box::new(sorted_over::Partitions::new(over)),
         Keyed::Over(time, frame, calls) => {
             let bounded = matches!(frame, Frame::Rows(Some(_)) | Frame::Range(Some(_)));
             Box::new(over::Over {
@@ -67,7 +63,10 @@ pub(crate) fn create(logic: &Keyed, retracts: bool, ttl_ms: Option<i64>) -> Box<
                 accumulators: Accumulators::new(calls, bounded),
             })
         }
-        Keyed::Join(join) => Box::new(join::RegularJoin { join, ttl_ms }),
+        Keyed::Join(join) => Box::new(join::RegularJoin {
+            ttl_ms: join.ttl_ms.map(|own| own.or(ttl_ms).filter(|ttl| *ttl > 0)),
+            join,
+        }),
         Keyed::IntervalJoin(join, times, bounds) => Box::new(interval_join::IntervalJoin {
             join,
             times,

@@ -11,7 +11,7 @@ use crate::state::decode;
 
 pub(super) struct TopN {
     pub(super) rank: Rank,
-    pub(super) limit: usize,
+
     pub(super) retracts: bool,
 }
 
@@ -52,7 +52,7 @@ impl TopN {
         let top = scope
             .sorted
             .range(&scope.key, &[], &[])?
-            .take(self.limit)
+            .take(self.rank.limit)
             .enumerate();
         let mut new = Some(values);
         for (index, (_, stored)) in top.skip_while(|(_, (other, _))| *other < name) {
@@ -73,10 +73,10 @@ impl TopN {
         let adds = row.kind.adds();
         if !self.rank.numbered {
             let mut entries = scope.range(&[], &[])?;
-            let outside = match size.checked_sub(self.limit + 1) {
+            let outside = match size.checked_sub(self.rank.limit + 1) {
                 None => None,
                 Some(0) => entries.next_back().map(entry),
-                Some(_) => entries.nth(self.limit).map(entry),
+                Some(_) => entries.nth(self.rank.limit).map(entry),
             };
             drop(entries);
             if outside
@@ -100,13 +100,13 @@ impl TopN {
         if adds && !scope.update_before {
             return self.announce_upserts(scope, name, row.values, size);
         }
-        let top = scope.range(&[], &[])?.take(self.limit + 1).enumerate();
+        let top = scope.range(&[], &[])?.take(self.rank.limit + 1).enumerate();
         let moved: Vec<_> = top
             .skip_while(|(_, (other, _))| *other < name)
             .map(|(index, (_, value))| (index, decode(value)))
             .collect();
         let mut moved = moved.into_iter().peekable();
-        while let Some((index, with)) = moved.next_if(|(index, _)| *index < self.limit) {
+        while let Some((index, with)) = moved.next_if(|(index, _)| *index < self.rank.limit) {
             let (with, without) = (
                 Some(self.numbered(with, index)),
                 moved
@@ -131,7 +131,7 @@ impl Logic for TopN {
                 return Ok(());
             }
             scope.set_timer(window.clock, deadline);
-        } else if self.limit == 1 && !self.retracts {
+        } else if self.rank.limit == 1 && !self.retracts {
             return self.keep_best(scope, row.values);
         }
         let (arrivals, mut size) = scope.cell()?.map_or((0, 0), |counts| {
@@ -148,7 +148,7 @@ impl Logic for TopN {
                     arrivals
                 },
             );
-            if !self.retracts && size >= self.limit {
+            if !self.retracts && size >= self.rank.limit {
                 leaving = scope
                     .range(&name, &[])?
                     .next_back()
@@ -183,7 +183,7 @@ impl Logic for TopN {
         for (index, (_, values)) in scope
             .take(&[], &[])?
             .into_iter()
-            .take(self.limit)
+            .take(self.rank.limit)
             .enumerate()
         {
             scope.emit(Kind::Insert, self.numbered(values, index));

@@ -1,11 +1,12 @@
 //! `ORDER BY`. Entries `time, sort key, …` hold the waiting rows: as a list, or with retractions as counted values.
+//! Under an order by time, the cell holds the last emitted time.
 
 use flow_model::{Kind, Row, Value, codec};
 use flow_plan::{Clock, SortKey, Time};
 
 use super::scope::time_of;
 use super::{Logic, Result, Scope};
-use crate::state::ints;
+use crate::state::{decode_int, ints};
 
 /// Appends bytes that sort as the row does.
 pub(super) fn sort_key(mut out: Vec<u8>, order: &[SortKey], values: &[Value]) -> Vec<u8> {
@@ -26,15 +27,30 @@ pub(super) struct Sort {
     pub(super) retracts: bool,
 }
 
+impl Sort {
+    /// `ORDER BY` on time takes a row behind the watermark unless it has emitted a later one. Deduplication does not.
+    fn follows_output(&self) -> bool {
+        self.time.is_some() && !self.order.is_empty()
+    }
+}
+
 impl Logic for Sort {
     fn on_row(&self, scope: &mut Scope, _: usize, mut row: Row) -> Result {
         let time = self.time.map_or(Ok(i64::MAX), |time| {
             time_of(time, &row.values, &scope.context)
         })?;
-        if scope.drops_late(Clock::Event, time) {
+        if self.follows_output() {
+            if scope.cell()?.is_some_and(|last| time <= last[0].as_int()) {
+                scope.late_rows += 1;
+                return Ok(());
+            }
+        } else if scope.drops_late(Clock::Event, time) {
             return Ok(());
         }
-        scope.set_timer(Clock::Event, time);
+        scope.set_timer(
+            Clock::Event,
+            time.max(scope.context.watermark.saturating_add(1)),
+        );
         let mut name = sort_key(ints(&[time]), &self.order, &row.values);
         if !self.retracts {
             return scope.append(name, &row.values);
@@ -56,7 +72,11 @@ impl Logic for Sort {
     }
 
     fn on_timer(&self, scope: &mut Scope, time: i64) -> Result {
-        for (_, mut values) in scope.take(&[], &ints(&[time]))? {
+        let due = scope.take(&[], &ints(&[time]))?;
+        if let Some((name, _)) = due.last().filter(|_| self.follows_output()) {
+            scope.set_cell(&[decode_int(name).into()])?;
+        }
+        for (_, mut values) in due {
             let count = values
                 .pop_if(|_| self.retracts)
                 .map_or(1, |count| count.as_int() as usize);

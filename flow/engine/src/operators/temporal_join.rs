@@ -4,7 +4,7 @@
 use flow_model::{Kind, Row};
 use flow_plan::{Clock, Join, Time};
 
-use super::join::{has_null_key, joined, unmatched};
+use super::join::{alone, has_null_key, joined};
 use super::scope::{entry, time_of};
 use super::{Logic, Result, Scope};
 use crate::state::ints;
@@ -60,7 +60,7 @@ impl Logic for TemporalJoin {
                 joined(&self.join, scope, 0, &values, &version)
             })? {
                 Some(pair) => scope.emit(if adds { Kind::Insert } else { Kind::Delete }, pair),
-                None => unmatched(&self.join, scope, 0, adds, &values),
+                None => alone(&self.join, scope, 0, false, adds, &values),
             }
         }
         let mut outdated: Vec<_> = scope

@@ -1,6 +1,6 @@
 //! Between upserts and changes with old rows.
 
-use flow_model::Row;
+use flow_model::{Kind, Row};
 
 use super::scope::entry;
 use super::{Logic, Result, Scope};
@@ -13,6 +13,9 @@ pub(super) struct Normalize {
 
 impl Logic for Normalize {
     fn on_row(&self, scope: &mut Scope, _: usize, row: Row) -> Result {
+        if row.kind == Kind::UpdateBefore {
+            return Ok(());
+        }
         let (old, new) = (scope.cell()?, row.kind.adds().then_some(row.values));
         if self.repeats || old != new {
             scope.cells.set(&scope.key, new.as_deref())?;

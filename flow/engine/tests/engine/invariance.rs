@@ -19,10 +19,17 @@ const UNBOUNDED_STATE: &[&str] = &[
     "INSERT INTO upserts SELECT v, k FROM u",
     "INSERT INTO upserts SELECT ROW_NUMBER() OVER (ORDER BY v) AS n, k FROM u QUALIFY n <= 3",
     "SELECT k FROM a UNION ALL VALUES (-1), (-2)",
+    "SELECT k, v FROM a WHERE v IN (SELECT v FROM u WHERE u.k <> a.k)",
+    "SELECT k, v FROM u WHERE NOT EXISTS (SELECT 1 FROM u s WHERE s.k = u.v)",
+    "SELECT k, COUNT(DISTINCT k % 3) OVER (ORDER BY v DESC), RANK() OVER (ORDER BY v) FROM u",
+    "SELECT v FROM a EXCEPT ALL SELECT v FROM u",
+    "SELECT v FROM a ORDER BY ts",
 ];
 
 /// These leave no state behind.
 const BOUNDED_STATE: &[&str] = &[
+    "SELECT k, window_end, COUNT(DISTINCT v) FROM CUMULATE(TABLE a, DESCRIPTOR(ts), INTERVAL '1' SECOND, INTERVAL '4' SECOND) GROUP BY k, window_start, window_end",
+    "SELECT k, window_end, SUM(v) FROM CUMULATE(TABLE a, DESCRIPTOR(ts), INTERVAL '1' SECOND, INTERVAL '4' SECOND) GROUP BY k, window_start, window_end",
     "SELECT k, window_end, COUNT(DISTINCT v) FROM HOP(TABLE a, DESCRIPTOR(ts), INTERVAL '1' SECOND, INTERVAL '3' SECOND) GROUP BY k, window_start, window_end",
     "SELECT k, SUM(v) FROM a GROUP BY k, HOP(ts, INTERVAL '1' SECOND, INTERVAL '3' SECOND)",
     "SELECT k, COUNT(DISTINCT v) FROM a GROUP BY k, SESSION(ts, INTERVAL '1' SECOND)",
@@ -111,7 +118,7 @@ fn large_batches_on_threads_and_pages_of_stored_timers_keep_the_order() {
     );
 }
 
-/// A `DISTINCT` aggregate keeps windows from being merged.
+/// A `DISTINCT` aggregate keeps the partial results of windows from being merged.
 #[test]
 fn merged_windows_give_the_results_of_separate_ones() {
     for windows in [
@@ -122,18 +129,19 @@ fn merged_windows_give_the_results_of_separate_ones() {
     ] {
         for seed in 0..5 {
             let [merged, separate] = ["", "HAVING COUNT(DISTINCT v) > 0"].map(|having| {
-let mut job = Job::new(&format!("SELECT k, window_start, window_end, window_time, COUNT(*), MAX(v), AVG(v * 1.5),
-                    SUM(v) FILTER (WHERE v > 6), MIN(NULLIF(v, 3)) FROM {windows}
-                    GROUP BY window_end, k, window_time, window_start {having}"));
-let plan = job.plan.explain();
-assert_eq!(plan.contains("in panes") || plan.contains("in sessions"), having.is_empty(), "{plan}");
-let step = |(_, mut rows): (&str, Vec<Row>)| {
+                let results = "COUNT(*), MAX(v), AVG(v * 1.5), SUM(v) FILTER (WHERE v > 6), MIN(NULLIF(v, 3))";
+                let keys = "window_end, k, window_time, window_start";
+                let query = format!("SELECT {keys}, {results} FROM {windows} GROUP BY {keys} {having}");
+                let mut job = Job::new(&query);
+                let plan = job.plan.explain();
+                assert_eq!(plan.contains("in panes") || plan.contains("in sessions"), having.is_empty(), "{plan}");
+                let step = |(_, mut rows): (&str, Vec<Row>)| {
                     rows.retain(|row| row.kind.adds()); job.push("a", &rows); job.take() };
-let mut steps: Vec<_> = input(&mut fastrand::Rng::with_seed(seed)).into_iter().map(step).collect();
-steps.push(job.finish());
-steps.iter_mut().for_each(|rows| rows.sort());
-steps
-});
+                let mut steps: Vec<_> = input(&mut fastrand::Rng::with_seed(seed)).into_iter().map(step).collect();
+                steps.push(job.finish());
+                steps.iter_mut().for_each(|rows| rows.sort());
+                steps
+            });
             assert_eq!(merged, separate, "seed {seed}: {windows}");
         }
     }
@@ -186,8 +194,12 @@ fn keys_below_at_and_above_the_highest_evicted_one_keep_their_state() {
 
 #[test]
 fn an_upsert_sink_gets_a_tombstone_only_when_a_key_disappears() {
-    let mut job =
-        Job::new("INSERT INTO upserts SELECT k, SUM(v) FROM a GROUP BY k HAVING SUM(v) < 5");
-    job.push("a", &vec![row(1, 2, 0); 3]);
-    assert_eq!(job.take(), ["+I[1, 2]", "+I[1, 4]", "-D[1, 4]"]);
+    // The planner does not know that `k + 0` is unique.
+    for (key, update) in [("k", "+U[1, 4]"), ("k + 0", "+I[1, 4]")] {
+        let mut job = Job::new(&format!(
+            "INSERT INTO upserts SELECT {key}, SUM(v) FROM a GROUP BY k HAVING SUM(v) < 5"
+        ));
+        job.push("a", &vec![row(1, 2, 0); 3]);
+        assert_eq!(job.take(), ["+I[1, 2]", update, "-D[1, 4]"]);
+    }
 }

@@ -10,6 +10,7 @@ use flow_plan::{Plan, Table};
 const TABLES: &str = "
     CREATE TABLE a (k INT, v INT, ts TIMESTAMP(3), pt AS PROCTIME(), WATERMARK FOR ts AS ts - INTERVAL '1' SECOND);
     CREATE TABLE b LIKE a;
+    CREATE TABLE periodic LIKE a;
     CREATE TABLE u (PRIMARY KEY (k) NOT ENFORCED) LIKE a;
     CREATE TABLE upserts (k BIGINT PRIMARY KEY NOT ENFORCED, v BIGINT);";
 
@@ -30,6 +31,10 @@ impl flow_sql::Connectors for ByKey {
         } else {
             Changelog::Upsert
         })
+    }
+
+    fn has_periodic_watermark(&self, table: &Table) -> bool {
+        table.name == "periodic"
     }
 
     fn metadata(&self, _: &Options, key: &str, _: bool) -> Result<DataType, String> {

@@ -1,6 +1,7 @@
 //! Watermarks, the wall clock and the time to live.
 
 use flow_engine::Activity;
+use flow_model::{Kind, Row};
 
 use crate::job::{Job, row};
 
@@ -39,6 +40,23 @@ fn a_window_closed_beside_an_idle_table_stays_closed_after_a_restart() {
     job.restart(1);
     job.push("b", &[row(0, 4, 0)]);
     assert_eq!(job.finish(), ["+I[2]"]);
+}
+
+#[test]
+fn a_periodic_watermark_waits_for_its_interval_or_many_rows_or_a_restart() {
+    let mut job = Job::new("SELECT SUM(v) FROM periodic GROUP BY TUMBLE(ts, INTERVAL '10' SECOND)");
+    job.push("periodic", &[row(0, 1, 0), row(0, 2, 15_000), row(0, 4, 0)]);
+    job.now_ms = 199;
+    job.push("periodic", &[row(0, 8, 0)]);
+    assert_eq!(job.take(), NOTHING);
+    job.now_ms = 200;
+    assert_eq!(job.take(), ["+I[13]"]);
+    job.push("periodic", &vec![row(0, 1, 25_000); 20_000]);
+    assert_eq!(job.take(), ["+I[2]"]);
+    job.push("periodic", &[row(0, 1, 35_000)]);
+    assert_eq!(job.take(), NOTHING);
+    job.restart(1);
+    assert_eq!(job.take(), ["+I[20000]"]);
 }
 
 #[test]
@@ -82,9 +100,61 @@ fn the_rows_of_a_join_expire_one_by_one() {
 }
 
 #[test]
+fn a_row_with_the_current_time_is_deleted_by_its_widened_key() {
+    let mut job = Job::new("INSERT INTO upserts SELECT k, UNIX_TIMESTAMP() FROM u");
+    job.push("u", &[row(1, 0, 0)]);
+    job.now_ms = 5_000;
+    job.push(
+        "u",
+        &[Row {
+            kind: Kind::Delete,
+            ..row(1, 0, 0)
+        }],
+    );
+    assert_eq!(job.take(), ["+I[1, 0]", "-D[1, 5]"]);
+}
+
+#[test]
 fn constant_rows_do_not_expire_and_come_again() {
     let mut job = Job::new("SET 'table.exec.state.ttl' = '1 d'; VALUES (1)");
     job.restart(1);
     job.now_ms = 8 * DAY;
     assert_eq!(job.finish(), ["+I[1]"]);
+}
+
+#[test]
+fn a_hint_gives_each_side_of_a_join_its_own_time_to_live() {
+    let mut job = Job::new(
+        "SET 'table.exec.state.ttl' = '1 d'; SELECT /*+ STATE_TTL('a' = '7 d', 'x' = '0') */ a.v, x.v FROM a, b x WHERE a.k = x.k",
+    );
+    for (table, day) in [("a", 0), ("b", 6), ("b", 8), ("a", 400)] {
+        job.now_ms = day * DAY;
+        job.push(table, &[row(1, day, 0)]);
+        job.restart(2);
+    }
+    assert_eq!(job.take(), ["+I[0, 6]", "+I[400, 6]", "+I[400, 8]"]);
+}
+
+#[test]
+fn each_statement_and_each_hinted_aggregate_has_its_own_time_to_live() {
+    let mut job = Job::new(
+        "CREATE VIEW counts AS SELECT COUNT(*) FROM a;
+        SET 'table.exec.state.ttl' = '1 d'; SELECT * FROM counts;
+        SELECT /*+ STATE_TTL('a' = '0') */ COUNT(*) FROM a;
+        SET 'table.exec.state.ttl' = '7 d'; SELECT * FROM counts;
+        SELECT /*+ STATE_TTL('a' = '2 d') */ COUNT(*) FROM a",
+    );
+    for day in [0, 3, 11] {
+        job.now_ms = day * DAY;
+        job.push("a", &[row(1, 1, 0)]);
+    }
+    let counts = [0, 1, 2, 3].map(|sink| {
+        let added = job
+            .engine
+            .take_output(sink)
+            .into_iter()
+            .filter(|row| row.kind.adds());
+        added.map(|row| row.values[0].as_int()).collect::<Vec<_>>()
+    });
+    assert_eq!(counts, [[1, 1, 1], [1, 2, 3], [1, 2, 1], [1, 1, 1]]);
 }

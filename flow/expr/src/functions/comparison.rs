@@ -8,14 +8,16 @@ use super::Family;
 use super::collection::sorted_map;
 use crate::call::Call;
 use crate::call::Param::{Any, Bool};
-use crate::{Expr, Result, common_type};
+use crate::{Expr, ExprKind, Result, common_type};
 
 pub(super) const FUNCTIONS: Family = &[
-    (&["="], |c| {
-        compare(c, |order| order == Some(Ordering::Equal))
+    (&["="], |c| match pairs_of_fields(&c.args) {
+        Some(pairs) => joined("AND", "=", pairs),
+        None => compare(c, |order| order == Some(Ordering::Equal)),
     }),
-    (&["<>"], |c| {
-        compare(c, |order| order != Some(Ordering::Equal))
+    (&["<>"], |c| match pairs_of_fields(&c.args) {
+        Some(pairs) => joined("OR", "<>", pairs),
+        None => compare(c, |order| order != Some(Ordering::Equal)),
     }),
     (&["<"], |c| {
         compare(c, |order| order.is_some_and(Ordering::is_lt))
@@ -42,6 +44,30 @@ pub(super) const FUNCTIONS: Family = &[
     (&["IS TRUE"], |c| is(c.takes(&[Bool])?, true.into())),
     (&["IS FALSE"], |c| is(c.takes(&[Bool])?, false.into())),
 ];
+
+fn constructed_fields(expr: &Expr) -> Option<&[Expr]> {
+    match &expr.kind {
+        ExprKind::Call(function, fields) if function.name == "ROW" => Some(fields),
+        _ => None,
+    }
+}
+
+/// Two ROW constructors are compared field by field, so that a NULL field gives an unknown result.
+fn pairs_of_fields(args: &[Expr]) -> Option<Vec<Vec<Expr>>> {
+    let [a, b] = args else { return None };
+    let (a, b) = (constructed_fields(a)?, constructed_fields(b)?);
+    (a.len() == b.len()).then(|| {
+        a.iter()
+            .zip(b)
+            .map(|(a, b)| vec![a.clone(), b.clone()])
+            .collect()
+    })
+}
+
+fn joined(connective: &str, operator: &str, pairs: Vec<Vec<Expr>>) -> Result<Expr> {
+    let comparisons = pairs.into_iter().map(|pair| super::call(operator, pair));
+    super::call(connective, comparisons.collect::<Result<_>>()?)
+}
 
 /// Converts the arguments whose values cannot be compared as they are.
 fn comparable(mut call: Call) -> Result<Call> {
@@ -79,7 +105,14 @@ fn compare(
     call: Call,
     holds: impl Fn(Option<Ordering>) -> bool + Send + Sync + 'static,
 ) -> Result<Expr> {
-    let call = call.takes(&[Any, Any])?;
+    let mut call = call.takes(&[Any, Any])?;
+    // Flink reads text as a number in an ordering, and refuses it in an equality.
+    let is_ordering = !matches!(call.name, "=" | "<>");
+    for side in 0..2 {
+        if is_ordering && call.type_of(side) == T::String && call.type_of(1 - side).is_numeric() {
+            call.convert(side, &call.type_of(1 - side))?;
+        }
+    }
     let (left, right) = (call.type_of(0), call.type_of(1));
     let (s1, s2) = (left.scale(), right.scale());
     if matches!(common_type(&left, &right), Some(T::Decimal(_, scale)) if scale < s1.max(s2)) {
@@ -109,7 +142,27 @@ fn is(call: Call, expected: Value) -> Result<Expr> {
 }
 
 fn in_list(call: Call) -> Result<Expr> {
-    comparable(call.takes_repeated(&[Any, Any], Any)?)?.lazy(T::Boolean, |args, row, context| {
+    let mut call = call.takes_repeated(&[Any, Any], Any)?;
+    if let [needle, items @ ..] = &call.args[..]
+        && constructed_fields(needle).is_some()
+    {
+        return joined(
+            "OR",
+            "=",
+            items
+                .iter()
+                .map(|item| vec![needle.clone(), item.clone()])
+                .collect(),
+        );
+    }
+    let needle = call.type_of(0);
+    for index in 1..call.args.len() {
+        let types = [needle.clone(), call.type_of(index)];
+        if types.contains(&T::String) && types.iter().any(T::is_numeric) {
+            call.convert(index, &needle)?;
+        }
+    }
+    comparable(call)?.lazy(T::Boolean, |args, row, context| {
         let needle = args[0].eval_ref(row, context)?;
         let mut result = Some(false);
         for item in &args[1..] {

@@ -81,7 +81,9 @@ fn date_format(call: Call) -> Result<Expr> {
         .fallible(T::String, move |a, context| {
             pattern.with(a, |pattern| {
                 Some(match input {
-                    T::String => pattern.format(default.parse(a[0].as_str())?.0, Zone::UTC),
+                    T::String => {
+                        pattern.format(default.parse(a[0].as_str(), context.now_ms)?.0, Zone::UTC)
+                    }
                     T::TimestampLtz(_) => pattern.format(a[0].as_timestamp(), context.zone),
                     _ => pattern.format(to_local(&a[0], &input, Zone::UTC), Zone::UTC),
                 })
@@ -110,7 +112,7 @@ fn unix_timestamp(call: Call) -> Result<Expr> {
             let Some(text) = a.first() else {
                 return Ok(context.now_ms / 1_000);
             };
-            let parsed = pattern.with(a, |pattern| pattern.parse(text.as_str()))?;
+            let parsed = pattern.with(a, |pattern| pattern.parse(text.as_str(), context.now_ms))?;
             Ok(parsed.map_or(i64::MIN, |(local, zone)| {
                 legacy_instant(zone.unwrap_or(context.zone), local).millis / 1_000
             }))
@@ -120,16 +122,18 @@ fn unix_timestamp(call: Call) -> Result<Expr> {
 fn to_date(call: Call) -> Result<Expr> {
     let pattern = call.pattern(1, "", DatePattern::legacy)?;
     call.takes_optional(&[Text], &[Text])?
-        .fallible(T::Date, move |a, _| match a {
+        .fallible(T::Date, move |a, context| match a {
             [text] => Ok(parse_date(text.as_str())),
-            _ => pattern.with(a, |pattern| Some(pattern.parse(a[0].as_str())?.0.days())),
+            _ => pattern.with(a, |pattern| {
+                Some(pattern.parse(a[0].as_str(), context.now_ms)?.0.days())
+            }),
         })
 }
 
 /// Text that does not match the pattern is tried in the standard form too.
-fn local_time(pattern: &DatePattern, text: &str) -> Option<Timestamp> {
+fn local_time(pattern: &DatePattern, text: &str, now_ms: i64) -> Option<Timestamp> {
     pattern
-        .parse(text)
+        .parse(text, now_ms)
         .map(|(local, _)| local)
         .or_else(|| parse_timestamp(text.trim()))
         .map(|local| local.truncate(3))
@@ -138,8 +142,10 @@ fn local_time(pattern: &DatePattern, text: &str) -> Option<Timestamp> {
 fn to_timestamp(call: Call) -> Result<Expr> {
     let pattern = call.pattern(1, DEFAULT_PATTERN, DatePattern::new)?;
     call.takes_optional(&[Text], &[Text])?
-        .fallible(T::Timestamp(3), move |a, _| {
-            pattern.with(a, |pattern| local_time(pattern, a[0].as_str()))
+        .fallible(T::Timestamp(3), move |a, context| {
+            pattern.with(a, |pattern| {
+                local_time(pattern, a[0].as_str(), context.now_ms)
+            })
         })
 }
 
@@ -149,8 +155,10 @@ fn instant_of_text(call: Call) -> Result<Expr> {
         Zone::parse(name).ok_or_else(|| format!("unknown time zone '{name}'"))
     })?;
     call.takes_optional(&[Text], &[Text, Text])?
-        .fallible(T::TimestampLtz(3), move |a, _| {
-            let local = pattern.with(a, |pattern| local_time(pattern, a[0].as_str()))?;
+        .fallible(T::TimestampLtz(3), move |a, context| {
+            let local = pattern.with(a, |pattern| {
+                local_time(pattern, a[0].as_str(), context.now_ms)
+            })?;
             zone.with(a, |zone| Some(zone.to_instant(local?)))
         })
 }
@@ -164,10 +172,13 @@ fn instant_of_epoch(call: Call) -> Result<Expr> {
         )),
     };
     unit_ms(call.literal(1))?;
+    // Flink drops the fraction of a DECIMAL, and keeps that of a DOUBLE.
+    let is_whole = !call.type_of(0).is_approximate();
     // A DOUBLE holds every millisecond of the range exactly.
     call.takes_optional(&[Double], &[Int])?
         .fallible(T::TimestampLtz(3), move |a, _| {
-            let millis = a[0].as_double() * unit_ms(a.get(1))?;
+            let count = a[0].as_double();
+            let millis = if is_whole { count.trunc() } else { count } * unit_ms(a.get(1))?;
             Ok(EPOCH_RANGE_MS
                 .contains(&millis)
                 .then(|| Value::millis(millis as i64)))
@@ -177,9 +188,10 @@ fn instant_of_epoch(call: Call) -> Result<Expr> {
 fn convert_zone(call: Call) -> Result<Expr> {
     let pattern = DatePattern::legacy(DEFAULT_PATTERN)?;
     call.takes(&[Text, Text, Text])?
-        .strict(T::String, move |a| {
+        .fallible(T::String, move |a, context| {
             let [from, to] = [&a[1], &a[2]].map(|name| legacy_zone(name.as_str()));
-            Some(pattern.format(legacy_instant(from, pattern.parse(a[0].as_str())?.0), to))
+            let parsed = pattern.parse(a[0].as_str(), context.now_ms);
+            Ok(parsed.map(|(local, _)| pattern.format(legacy_instant(from, local), to)))
         })
 }
 

@@ -15,15 +15,15 @@ use crate::text_form::utf8;
 use crate::{Expr, Result};
 
 pub(super) const FUNCTIONS: Family = &[
-    (&["MD5"], |c| unary(c, T::String, digest::<md5::Md5>)),
-    (&["SHA1"], |c| unary(c, T::String, digest::<sha1::Sha1>)),
-    (&["SHA224"], |c| unary(c, T::String, digest::<Sha224>)),
-    (&["SHA256"], |c| unary(c, T::String, digest::<Sha256>)),
-    (&["SHA384"], |c| unary(c, T::String, digest::<Sha384>)),
-    (&["SHA512"], |c| unary(c, T::String, digest::<Sha512>)),
+    (&["MD5"], hash::<md5::Md5>),
+    (&["SHA1"], hash::<sha1::Sha1>),
+    (&["SHA224"], hash::<Sha224>),
+    (&["SHA256"], hash::<Sha256>),
+    (&["SHA384"], hash::<Sha384>),
+    (&["SHA512"], hash::<Sha512>),
     (&["SHA2"], |c| {
-        c.takes(&[Text, Int])?
-            .fallible(T::String, |a, _| sha2(a[0].as_str(), a[1].as_int()))
+        c.takes(&[Binary, Int])?
+            .fallible(T::String, |a, _| sha2(a[0].as_bytes(), a[1].as_int()))
     }),
     (&["TO_BASE64"], |c| {
         c.takes(&[Binary])?
@@ -71,16 +71,21 @@ fn hex(bytes: &[u8]) -> String {
         .collect()
 }
 
-fn digest<D: Digest>(text: &str) -> Value {
-    hex(&D::digest(text)).into()
+fn hash<D: Digest>(call: Call) -> Result<Expr> {
+    call.takes(&[Binary])?
+        .strict(T::String, |a| digest::<D>(a[0].as_bytes()))
 }
 
-fn sha2(text: &str, bits: i64) -> Result<Value> {
+fn digest<D: Digest>(bytes: &[u8]) -> Value {
+    hex(&D::digest(bytes)).into()
+}
+
+fn sha2(bytes: &[u8], bits: i64) -> Result<Value> {
     match bits {
-        224 => Ok(digest::<Sha224>(text)),
-        256 => Ok(digest::<Sha256>(text)),
-        384 => Ok(digest::<Sha384>(text)),
-        512 => Ok(digest::<Sha512>(text)),
+        224 => Ok(digest::<Sha224>(bytes)),
+        256 => Ok(digest::<Sha256>(bytes)),
+        384 => Ok(digest::<Sha384>(bytes)),
+        512 => Ok(digest::<Sha512>(bytes)),
         _ => Err(format!(
             "the length of SHA2 is {bits}, expected 224, 256, 384 or 512"
         )),

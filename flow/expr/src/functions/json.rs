@@ -25,6 +25,14 @@ pub(super) const FUNCTIONS: Family = &[
     (&["JSON_QUERY"], query),
     (&["JSON_OBJECT", "JSON_ARRAY"], construct),
     (&["JSON_STRING"], serialize),
+    (&["JSON"], |c| {
+        c.takes(&[Text])?
+            .fallible(T::String, |a, _| match a[0].as_str().trim() {
+                "" => Ok(Value::Null),
+                json if is_json(json, "VALUE") => Ok(utf8(&normalize(json, 0)?)),
+                text => Err(format!("'{text:.100}' is not JSON")),
+            })
+    }),
     (&["JSON_QUOTE"], |c| unary(c, T::String, quote)),
     (&["JSON_UNQUOTE"], |c| unary(c, T::String, unquote)),
 ];
@@ -50,6 +58,30 @@ fn unquote(json: &str) -> Value {
         .as_deref()
         .unwrap_or(json)
         .into()
+}
+
+/// A string without its quotes, or a number as Java's `BigDecimal` writes it.
+fn scalar_text(json: &str) -> Value {
+    let number = || {
+        let (mantissa, exponent) = json.split_once(['e', 'E']).unwrap_or((json, "0"));
+        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        let digits: i128 = [whole, fraction].concat().parse().ok()?;
+        let scale = fraction.len() as i64 - i64::from(exponent.parse::<i32>().ok()?);
+        let mut out = Vec::new();
+        if scale >= 0 {
+            decimal::write(
+                &mut out,
+                (digits, scale.try_into().ok()?),
+                decimal::Notation::Java,
+            );
+        } else {
+            let places = digits.unsigned_abs().checked_ilog10().unwrap_or(0);
+            decimal::write(&mut out, (digits, places as u8), decimal::Notation::Plain);
+            out.extend(format!("E+{}", i64::from(places) - scale).bytes());
+        }
+        Some(utf8(&out))
+    };
+    number().unwrap_or_else(|| unquote(json))
 }
 
 fn is_json(text: &str, kind: &str) -> bool {
@@ -95,7 +127,7 @@ fn value(call: Call) -> Result<Expr> {
         let found = path.with(a, |path| path.expect(path.select(a[0].as_str())?, true))?;
         let converted = match found {
             Ok(None) => return fallback(&a[3], &a[4], "the result is empty"),
-            Ok(Some(json)) => convert(&unquote(&json), &T::String, &result, Zone::UTC),
+            Ok(Some(json)) => convert(&scalar_text(&json), &T::String, &result, Zone::UTC),
             Err(cause) => Err(cause),
         };
         converted.or_else(|cause| fallback(&a[5], &a[6], &cause))
@@ -103,21 +135,39 @@ fn value(call: Call) -> Result<Expr> {
 }
 
 fn query(call: Call) -> Result<Expr> {
-    let path = call.pattern(1, "", JsonPath::new)?;
-    call.takes(&[Text; 5])?.fallible(T::String, move |a, _| {
-        let wrap = |json: String| match (a[2].as_str(), json.starts_with('[')) {
+    let mut call = call.takes(&[Text, Text, Any, Text, Text, Text])?;
+    let (path, result) = (call.pattern(1, "", JsonPath::new)?, call.type_of(2));
+    let is_array = result == T::array(T::String);
+    call.require(is_array || result == T::String)?;
+    call.parameters = format!(" RETURNING {result}");
+    call.nullable(result, 2, move |a| {
+        let wrap = |json: String| match (a[3].as_str(), json.starts_with('[')) {
             ("UNCONDITIONAL", _) | ("CONDITIONAL", false) => format!("[{json}]"),
             _ => json,
         };
-        match path.with(a, |path| {
+        let text = match path.with(a, |path| {
             path.expect(path.select(a[0].as_str())?.map(wrap), false)
         })? {
             Ok(Some(json)) => normalize(&json, 0)
                 .map(|text| utf8(&text))
-                .or_else(|cause| fallback(&a[4], &Value::Null, &cause)),
-            Ok(None) => fallback(&a[3], &Value::Null, "the result is empty"),
-            Err(cause) => fallback(&a[4], &Value::Null, &cause),
-        }
+                .or_else(|cause| fallback(&a[5], &Value::Null, &cause)),
+            Ok(None) => fallback(&a[4], &Value::Null, "the result is empty"),
+            Err(cause) => fallback(&a[5], &Value::Null, &cause),
+        }?;
+        let element = |json: &str| {
+            if json == "null" {
+                Value::Null
+            } else {
+                scalar_text(json)
+            }
+        };
+        Ok(match text.as_str() {
+            _ if !is_array => text,
+            json if json.starts_with('[') => {
+                items(json).iter().map(|item| element(item.get())).collect()
+            }
+            _ => Value::Null,
+        })
     })
 }
 
@@ -248,7 +298,8 @@ fn construct(call: Call) -> Result<Expr> {
         let item = |at: usize| match &args[at].kind {
             // A nested constructor gives JSON, not a string.
             ExprKind::Call(function, _)
-                if matches!(function.name, "JSON_OBJECT" | "JSON_ARRAY") =>
+                if matches!(function.name, "JSON_OBJECT" | "JSON_ARRAY" | "JSON")
+                    && !values[at].is_null() =>
             {
                 Ok(values[at].as_bytes().to_vec())
             }

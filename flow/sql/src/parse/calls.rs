@@ -21,17 +21,25 @@ impl Parser {
                 position,
             });
         }
-        let (distinct, args) = self.parenthesized(|parser| {
+        let (distinct, args, nulls) = self.parenthesized(|parser| {
             Ok((
                 parser.eat_any(&["DISTINCT", "ALL"]) == Some("DISTINCT"),
                 parser.arguments(&name)?,
+                (name == "ARRAY_AGG")
+                    .then(|| parser.eat_any(&["IGNORE NULLS", "RESPECT NULLS"]))
+                    .flatten(),
             ))
         })?;
-        let filter = self.clause("FILTER ( WHERE", |parser| {
+        let mut filter = self.clause("FILTER ( WHERE", |parser| {
             parser
                 .term()
                 .and_then(|term| parser.expect(")").map(|()| term))
         })?;
+        if nulls == Some("IGNORE NULLS") {
+            let call = |name, args| Term::call(name, args, position);
+            let present = call("NOT", vec![call("IS NULL", args.clone())]);
+            filter = Some(call("AND", filter.into_iter().chain([present]).collect()));
+        }
         let over = self.clause("OVER", Self::window)?;
         Ok(Term {
             kind: TermKind::Call(Box::new(Call {
@@ -61,7 +69,8 @@ impl Parser {
 
     fn arguments(&mut self, name: &str) -> Result<Vec<Term>> {
         let mut args = match name {
-            "JSON_OBJECT" | "JSON_ARRAY" => return self.json_members(name == "JSON_OBJECT"),
+            "JSON_OBJECT" | "JSON_OBJECTAGG" => return self.json_members(true),
+            "JSON_ARRAY" | "JSON_ARRAYAGG" => return self.json_members(false),
             "JSON_VALUE" | "JSON_QUERY" | "JSON_EXISTS" => return self.json_lookup(name),
             _ if self.is(")") => return Ok(Vec::new()),
             "EXTRACT" | "TIMESTAMPADD" | "TIMESTAMPDIFF" => vec![self.unit()?],
@@ -130,13 +139,12 @@ impl Parser {
             return Ok(args);
         }
         let is_value = name == "JSON_VALUE";
-        if is_value {
-            let returning = self.clause("RETURNING", Self::data_type)?;
-            args.push(self.constant(
-                Value::Null,
-                returning.map_or(DataType::String, |declared| declared.data_type),
-            ));
-        } else {
+        let returning = self.clause("RETURNING", Self::data_type)?;
+        args.push(self.constant(
+            Value::Null,
+            returning.map_or(DataType::String, |declared| declared.data_type),
+        ));
+        if !is_value {
             args.push(if self.eat("WITH") {
                 self.mode(&["UNCONDITIONAL", "CONDITIONAL"])
             } else {
@@ -202,8 +210,14 @@ impl Parser {
                 )
             }
         };
+        if has_end && start.is_none() && self.eat("AND UNBOUNDED FOLLOWING") {
+            return Ok(Frame::Whole);
+        }
         if has_end && !self.eat("AND CURRENT ROW") {
-            return fail(self.position(), "a frame must end at CURRENT ROW");
+            return fail(
+                self.position(),
+                "a frame must end at CURRENT ROW, or be unbounded on both sides",
+            );
         }
         Ok(if rows {
             Frame::Rows(start)

@@ -1,7 +1,7 @@
 //! Tokens, and a cursor over those of one statement.
 
 use flow_plan::Position;
-use sqlparser::dialect::Dialect;
+use sqlparser::dialect::{Dialect, SnowflakeDialect};
 use sqlparser::tokenizer::{Location, Token as Raw, Tokenizer, Whitespace};
 
 use crate::ast::Name;
@@ -18,6 +18,19 @@ const RESERVED: &str = "SELECT FROM WHERE GROUP HAVING WINDOW QUALIFY ORDER LIMI
 struct Flink;
 
 impl Dialect for Flink {
+    /// The tokenizer knows `//` comments only for this dialect.
+    fn dialect(&self) -> std::any::TypeId {
+        std::any::TypeId::of::<SnowflakeDialect>()
+    }
+
+    fn supports_unicode_string_literal(&self) -> bool {
+        true
+    }
+
+    fn supports_string_escape_constant(&self) -> bool {
+        true
+    }
+
     fn is_identifier_start(&self, c: char) -> bool {
         c.is_alphabetic() || c == '_'
     }
@@ -92,7 +105,10 @@ pub(crate) fn statements(script: &str) -> Result<Vec<Parser>> {
                 },
                 word.value,
             ),
-            Raw::SingleQuotedString(text) => push(Class::String, text),
+            Raw::SingleQuotedString(text)
+            | Raw::NationalStringLiteral(text)
+            | Raw::UnicodeStringLiteral(text)
+            | Raw::EscapedStringLiteral(text) => push(Class::String, text),
             Raw::HexStringLiteral(text) => push(Class::Hex, text),
             Raw::Number(text, _) => push(Class::Number, text),
             Raw::ShiftRight => (0..2).for_each(|_| push(Class::Symbol, ">".to_owned())),
@@ -228,7 +244,13 @@ impl Parser {
             .or_else(|| self.take(Class::Quoted))
             .map_or_else(
                 || self.expected("a name"),
-                |text| Ok(Name { text, position }),
+                |text| {
+                    Ok(Name {
+                        text,
+                        qualifiers: Vec::new(),
+                        position,
+                    })
+                },
             )
     }
 

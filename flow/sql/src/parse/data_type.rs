@@ -14,7 +14,11 @@ impl Parser {
 
     fn declared(&mut self) -> Result<Declared> {
         let name = self.name()?;
-        let upper = name.text.to_uppercase();
+        let upper = match name.text.to_uppercase().as_str() {
+            "CHAR" | "CHARACTER" if self.eat("VARYING") => "VARCHAR".to_owned(),
+            "CHARACTER" => "CHAR".to_owned(),
+            other => other.to_owned(),
+        };
         let sizes = if upper != "ROW" && self.is("(") {
             self.group(Self::integer)?
         } else {
@@ -35,7 +39,7 @@ impl Parser {
                     ),
                 ),
             };
-        let mut length = None;
+        let (mut length, mut required_elements) = (None, 0);
         let mut data_type = match upper.as_str() {
             "BOOLEAN" => DataType::Boolean,
             "TINYINT" => DataType::TinyInt,
@@ -69,7 +73,11 @@ impl Parser {
             "TIMESTAMP" | "TIMESTAMP_LTZ" => DataType::TimestampLtz(size(0, 6, 0..=9)?),
             "ROW" => DataType::Row(self.type_arguments(Self::field)?.into()),
             "ARRAY" | "MULTISET" | "MAP" => {
-                match (upper.as_str(), &self.type_arguments(Self::data_type)?[..]) {
+                let arguments = self.type_arguments(Self::data_type)?;
+                required_elements = arguments.last().map_or(0, |last| {
+                    last.required_elements << 1 | u32::from(!last.nullable)
+                });
+                match (upper.as_str(), &arguments[..]) {
                     ("ARRAY", [element]) => DataType::array(element.data_type.clone()),
                     ("MULTISET", [element]) => DataType::Multiset(element.data_type.clone().into()),
                     ("MAP", [key, value]) => {
@@ -86,14 +94,16 @@ impl Parser {
             _ => return fail(name.position, format!("type {upper} is not supported")),
         };
         self.eat_any(&["PRECISION", "WITHOUT TIME ZONE"]);
-        while self.eat("ARRAY") {
+        while let Some(suffix) = self.eat_any(&["ARRAY", "NOT NULL ARRAY"]) {
             self.deepen()?;
             (data_type, length) = (DataType::array(data_type), None);
+            required_elements = required_elements << 1 | u32::from(suffix != "ARRAY");
         }
         Ok(Declared {
             data_type,
             length,
             nullable: self.eat_any(&["NOT NULL", "NULL"]) != Some("NOT NULL"),
+            required_elements,
         })
     }
 
@@ -108,20 +118,9 @@ impl Parser {
     }
 
     fn field(&mut self) -> Result<Field> {
-        let (
-            name,
-            Declared {
-                data_type,
-                nullable,
-                ..
-            },
-        ) = (self.name()?.text, self.data_type()?);
+        let (name, declared) = (self.name()?.text, self.data_type()?);
         // Its comment.
         self.take(Class::String);
-        Ok(Field {
-            name,
-            data_type,
-            nullable,
-        })
+        Ok(declared.field(name))
     }
 }

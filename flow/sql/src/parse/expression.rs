@@ -158,7 +158,9 @@ impl Parser {
                 position,
             },
         );
-        self.refuse(&["EXISTS (", "GROUPING SETS", "CUBE (", "ROLLUP ("])?;
+        if self.is("EXISTS (") && self.eat("EXISTS") {
+            return Ok(leaf(TermKind::Exists(self.subquery()?)));
+        }
         if let Some(literal) = self.literal()? {
             return Ok(literal);
         }
@@ -174,6 +176,8 @@ impl Parser {
                     self.list(Self::term)
                         .and_then(|items| self.expect("]").map(|()| items))?,
                 ),
+                None if self.eat("GROUPING SETS") => call("GROUPING SETS", self.group(Self::term)?),
+                None if self.eat("( )") => call("ROW", Vec::new()),
                 None if self.is_subquery() => leaf(TermKind::Query(self.subquery()?)),
                 None if self.is("(") => <[Term; 1]>::try_from(self.group(Self::term)?)
                     .map_or_else(|items| call("ROW", items), |[only]| only),

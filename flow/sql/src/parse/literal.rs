@@ -21,6 +21,7 @@ const UNITS: &[(&str, i64)] = &[
     ("SECOND", 1_000),
 ];
 const MONTH_UNITS: usize = 3;
+const LOCAL_TIMESTAMP: &str = "TIMESTAMP WITH LOCAL TIME ZONE";
 
 type Typed = (Value, DataType);
 
@@ -85,6 +86,14 @@ fn interval(text: &str, first: usize, last: usize) -> Option<Typed> {
     ))
 }
 
+fn temporal(text: &str, data_type: &DataType) -> Option<Value> {
+    Some(match data_type {
+        DataType::Date => time::parse_short_date(text)?.into(),
+        DataType::Time(_) => time::parse_short_time(text)?.millis.into(),
+        _ => time::parse_short_timestamp(text)?.into(),
+    })
+}
+
 impl Parser {
     pub(super) fn constant(&self, value: Value, data_type: DataType) -> Term {
         Term {
@@ -137,18 +146,18 @@ impl Parser {
                 first,
                 self.clause("TO", Self::interval_unit)?.unwrap_or(first),
             )
-        } else if self.class(1) == Some(Class::String)
-            && let Some(word) = self.eat_any(&["DATE", "TIME", "TIMESTAMP"])
+        } else if (self.class(1) == Some(Class::String) || self.is(LOCAL_TIMESTAMP))
+            && let Some(word) = self.eat_any(&[LOCAL_TIMESTAMP, "DATE", "TIME", "TIMESTAMP"])
         {
             let text = self.string()?;
-            let (bytes, precision) = (text.as_bytes(), fraction_digits(&text));
-            match word {
-                "DATE" => time::parse_date(bytes).map(|days| (days.into(), DataType::Date)),
-                "TIME" => time::parse_time(bytes)
-                    .map(|time| (time.millis.into(), DataType::Time(precision))),
-                _ => time::parse_timestamp(bytes, b' ')
-                    .map(|time| (time.into(), DataType::Timestamp(precision))),
-            }
+            let precision = fraction_digits(&text);
+            let data_type = match word {
+                "DATE" => DataType::Date,
+                "TIME" => DataType::Time(precision),
+                "TIMESTAMP" => DataType::Timestamp(precision),
+                _ => DataType::TimestampLtz(precision),
+            };
+            temporal(text.trim(), &data_type).map(|value| (value, data_type))
         } else {
             return Ok(None);
         };

@@ -1,6 +1,6 @@
 //! Queries.
 
-use flow_model::Options;
+use flow_model::{Options, parse_duration_ms};
 use flow_plan::JoinKind;
 
 use super::cursor::Class;
@@ -41,36 +41,54 @@ impl Parser {
             let with = parser
                 .clause("WITH", |parser| parser.list(view))?
                 .unwrap_or_default();
-            let mut body = parser.body()?;
-            while let Some(all) = parser
-                .eat_any(&["UNION ALL", "UNION DISTINCT", "UNION"])
-                .map(|union| union == "UNION ALL")
-            {
-                match &mut body {
-                    Body::Union(parts, same) if *same == all => parts.push(parser.body()?),
-                    _ => {
-                        body = Body::Union(
-                            vec![body, parser.deepen().and_then(|()| parser.body())?],
-                            all,
-                        )
-                    }
-                }
+            let (body, order) = (parser.unions()?, parser.order_by()?);
+            let mut limit = parser.clause("LIMIT", Self::integer)?;
+            let offset = parser.clause("OFFSET", Self::integer)?.unwrap_or(0);
+            parser.eat_any(&["ROWS", "ROW"]);
+            if parser.eat_any(&["FETCH FIRST", "FETCH NEXT"]).is_some() {
+                limit = Some(parser.integer()?);
+                parser.expect_any(&["ROWS ONLY", "ROW ONLY"])?;
             }
-            let order = parser.order_by()?;
-            let limit = parser
-                .eat_any(&["LIMIT", "FETCH FIRST", "FETCH NEXT"])
-                .map(|_| parser.integer())
-                .transpose()?;
-            parser.eat_any(&["ROWS ONLY", "ROW ONLY"]);
-            parser.refuse(&["INTERSECT", "EXCEPT", "OFFSET"])?;
+            if offset > 0 && limit.is_none() {
+                return fail(parser.position(), "OFFSET needs a LIMIT");
+            }
             Ok(Query {
                 with,
                 body,
                 order,
                 limit,
+                offset,
                 position,
             })
         })
+    }
+
+    fn unions(&mut self) -> Result<Body> {
+        let mut body = self.intersections()?;
+        while let Some(operator) = self.eat_any(&["UNION", "EXCEPT"]) {
+            let all = self.eat_any(&["ALL", "DISTINCT"]) == Some("ALL");
+            let next = self.intersections()?;
+            match (&mut body, operator) {
+                (Body::Union(parts, same), "UNION") if *same == all => {
+                    parts.push(next);
+                    continue;
+                }
+                (_, "UNION") => body = Body::Union(vec![body, next], all),
+                _ => body = Body::Compare(operator, Box::new([body, next]), all),
+            }
+            self.deepen()?;
+        }
+        Ok(body)
+    }
+
+    fn intersections(&mut self) -> Result<Body> {
+        let mut body = self.body()?;
+        while self.eat("INTERSECT") {
+            self.deepen()?;
+            let all = self.eat_any(&["ALL", "DISTINCT"]) == Some("ALL");
+            body = Body::Compare("INTERSECT", Box::new([body, self.body()?]), all);
+        }
+        Ok(body)
     }
 
     pub(super) fn order_by(&mut self) -> Result<Vec<Order>> {
@@ -106,31 +124,36 @@ impl Parser {
             };
             return self.list(row).map(Body::Values);
         }
-        self.hints()?;
+        let (position, lifetimes) = (self.position(), self.hints("STATE_TTL")?);
         let window = |parser: &mut Self| {
             Ok((
                 parser.name()?,
                 parser.expect("AS").and_then(|()| parser.window())?,
             ))
         };
-        Ok(Body::Select(Box::new(Select {
+        let mut select = Select {
             distinct: self.eat_any(&["DISTINCT", "ALL"]) == Some("DISTINCT"),
             items: self.list(|parser| Ok((parser.term()?, parser.alias()?)))?,
             from: self.clause("FROM", Self::joins)?.unwrap_or_default(),
             filter: self.clause("WHERE", Self::term)?,
-            group: self.clause("GROUP BY", |parser| {
-                if parser.eat("( )") {
-                    Ok(Vec::new())
-                } else {
-                    parser.list(Self::term)
-                }
-            })?,
+            group: self.clause("GROUP BY", |parser| parser.list(Self::term))?,
             having: self.clause("HAVING", Self::term)?,
             windows: self
                 .clause("WINDOW", |parser| parser.list(window))?
                 .unwrap_or_default(),
             qualify: self.clause("QUALIFY", Self::term)?,
-        })))
+        };
+        for (name, ttl) in lifetimes.iter() {
+            let is_named = |item: &&mut Joined| item.name().is_some_and(|own| own.text == name);
+            let Some(item) = select.from.iter_mut().find(is_named) else {
+                return fail(
+                    position,
+                    format!("STATE_TTL names `{name}`, which is no table or alias of this FROM"),
+                );
+            };
+            item.ttl_ms = Some(parse_duration_ms(ttl).at(position)?);
+        }
+        Ok(Body::Select(Box::new(select)))
     }
 
     fn alias(&mut self) -> Result<Option<Name>> {
@@ -139,21 +162,21 @@ impl Parser {
             .transpose()
     }
 
-    /// The table options of a hint comment, if one comes next.
-    pub(super) fn hints(&mut self) -> Result<Options> {
+    /// The options of the hint `wanted`, if a hint comment comes next.
+    pub(super) fn hints(&mut self, wanted: &str) -> Result<Options> {
         let (position, text, mut options) = (
             self.position(),
             self.take(Class::Hint).unwrap_or_default(),
             Options::default(),
         );
         let mut hint = |parser: &mut Self| match parser.name()?.text.to_uppercase().as_str() {
-            "OPTIONS" => parser.options().map(|parsed| {
+            name if name == wanted => parser.options().map(|parsed| {
                 parsed
                     .iter()
                     .for_each(|(key, value)| options.set(key, value))
             }),
             name if TUNING_HINTS.contains(&name) => parser.names().map(drop),
-            name => fail(position, format!("the hint {name} is not supported")),
+            name => fail(position, format!("the hint {name} is not supported here")),
         };
         let parsed = statements(&text).and_then(|parsers| {
             parsers
@@ -167,7 +190,7 @@ impl Parser {
     }
 
     fn joins(&mut self) -> Result<Vec<Joined>> {
-        let (mut items, mut kind) = (Vec::new(), JoinKind::Inner);
+        let (mut items, mut kind, mut is_natural) = (Vec::new(), JoinKind::Inner, false);
         loop {
             let (position, table) = (self.position(), self.table_ref()?);
             let (as_of, alias, columns) = (
@@ -175,7 +198,7 @@ impl Parser {
                 self.alias()?,
                 self.names()?,
             );
-            self.refuse(&["MATCH_RECOGNIZE", "NATURAL"])?;
+            self.refuse(&["MATCH_RECOGNIZE"])?;
             let (on, using) = if items.is_empty() {
                 (None, None)
             } else {
@@ -192,8 +215,11 @@ impl Parser {
                 columns,
                 on,
                 using: using.unwrap_or_default(),
+                is_natural,
+                ttl_ms: None,
                 position,
             });
+            is_natural = self.eat("NATURAL");
             kind = match self.eat_any(&[
                 ",",
                 "JOIN",
@@ -203,6 +229,7 @@ impl Parser {
                 "RIGHT",
                 "FULL",
             ]) {
+                None if is_natural => return self.expected("JOIN"),
                 None => return Ok(items),
                 Some("LEFT") => JoinKind::Left,
                 Some("RIGHT") => JoinKind::Right,
@@ -223,8 +250,13 @@ impl Parser {
                 self.eat("WITH ORDINALITY"),
             ));
         }
-        self.refuse(&["LATERAL"])?;
-        if self.eat("TABLE") {
+        if self.is("LATERAL (") && self.eat("LATERAL") {
+            return self.subquery().map(TableRef::Lateral);
+        }
+        if self.is("(") && !self.opens_query() {
+            self.nested(|parser| parser.parenthesized(Self::joins))
+                .map(TableRef::Joins)
+        } else if self.eat_any(&["TABLE", "LATERAL TABLE"]).is_some() {
             self.parenthesized(Self::window_function)
         } else if self.is_name() && self.is("_ (") {
             self.window_function()
@@ -233,11 +265,22 @@ impl Parser {
         }
     }
 
+    /// Whether a query follows the opening parentheses.
+    fn opens_query(&mut self) -> bool {
+        let start = self.at;
+        while self.is("( (") {
+            self.at += 1;
+        }
+        let found = self.is_subquery();
+        self.at = start;
+        found
+    }
+
     fn table_or_query(&mut self) -> Result<TableRef> {
         Ok(if self.is("(") {
             TableRef::Query(self.subquery()?)
         } else {
-            TableRef::Named(self.table_name()?, self.hints()?)
+            TableRef::Named(self.table_name()?, self.hints("OPTIONS")?)
         })
     }
 

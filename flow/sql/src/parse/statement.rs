@@ -3,7 +3,10 @@
 use flow_model::Options;
 
 use super::Parser;
-use crate::ast::{ColumnDefinition, Like, Name, Object, Statement, TableDefinition};
+use crate::ast::{
+    Change, ColumnDefinition, Like, Name, Namespace, NamespaceAction, Object, Statement,
+    TableDefinition,
+};
 use crate::{Result, fail};
 
 impl Parser {
@@ -11,22 +14,23 @@ impl Parser {
         self.eat_any(&["EXECUTE STATEMENT SET BEGIN", "EXECUTE"]);
         self.refuse(&[
             "INSERT OVERWRITE",
-            "CREATE CATALOG",
-            "CREATE DATABASE",
             "CREATE MATERIALIZED TABLE",
             "CREATE OR REPLACE",
             "CREATE MODEL",
-            "ADD JAR",
-            "ALTER",
-            "USE",
             "LOAD MODULE",
+            "USE MODULES",
             "UPDATE",
             "DELETE",
             "CALL",
         ])?;
+        if let Some(statement) = self.namespace_statement()? {
+            return self.finish().map(|()| statement);
+        }
         let statement = match self.eat_any(&[
             "CREATE",
             "DROP",
+            "ALTER",
+            "ADD JAR",
             "INSERT INTO",
             "SET",
             "RESET",
@@ -46,12 +50,27 @@ impl Parser {
                     name: self.table_name()?,
                 }
             }
+            Some("ALTER") => Statement::Alter {
+                if_exists: self.expect("TABLE").map(|()| self.eat("IF EXISTS"))?,
+                name: self.table_name()?,
+                change: self.change()?,
+            },
+            // Connectors are built in, and a function of the jar is refused where it is declared.
+            Some("ADD JAR") => self.string().map(|_| Statement::NoEffect)?,
             Some("INSERT INTO") => {
-                let (table, hints) = (self.table_name()?, self.hints()?);
-                self.refuse(&["PARTITION"])?;
+                let (table, hints) = (self.table_name()?, self.hints("OPTIONS")?);
+                let constant = |parser: &mut Self| {
+                    Ok((
+                        parser.name()?,
+                        parser.expect("=").and_then(|()| parser.term())?,
+                    ))
+                };
                 Statement::Insert {
                     table,
                     hints,
+                    partition: self
+                        .clause("PARTITION", |parser| parser.group(constant))?
+                        .unwrap_or_default(),
                     columns: if self.is_subquery() {
                         Vec::new()
                     } else {
@@ -81,16 +100,69 @@ impl Parser {
 
     pub(super) fn table_name(&mut self) -> Result<Name> {
         let mut name = self.name()?;
-        while self.eat(".") {
-            if !matches!(name.text.as_str(), "default_catalog" | "default_database") {
-                return fail(
-                    name.position,
-                    "catalogs and databases other than the default ones are not supported",
-                );
-            }
-            name = self.name()?;
+        while name.qualifiers.len() < 2 && self.eat(".") {
+            let last = self.name()?.text;
+            name.qualifiers
+                .push(std::mem::replace(&mut name.text, last));
         }
         Ok(name)
+    }
+
+    fn namespace_statement(&mut self) -> Result<Option<Statement>> {
+        let Some(words) = self.eat_any(&[
+            "CREATE CATALOG",
+            "CREATE DATABASE",
+            "DROP CATALOG",
+            "DROP DATABASE",
+            "USE CATALOG",
+            "USE",
+        ]) else {
+            return Ok(None);
+        };
+        let (verb, namespace) = match words.split_once(' ') {
+            Some((verb, "CATALOG")) => (verb, Namespace::Catalog),
+            other => (other.map_or(words, |(verb, _)| verb), Namespace::Database),
+        };
+        let is_lenient = self.eat_any(&["IF NOT EXISTS", "IF EXISTS"]).is_some();
+        let name = self.table_name()?;
+        self.clause("COMMENT", Self::string)?;
+        let action = match verb {
+            "CREATE" => NamespaceAction::Create {
+                if_missing: is_lenient,
+                options: self.clause("WITH", Self::options)?.unwrap_or_default(),
+            },
+            "DROP" => NamespaceAction::Drop {
+                if_exists: is_lenient,
+                cascade: self.eat_any(&["CASCADE", "RESTRICT"]) == Some("CASCADE"),
+            },
+            _ => NamespaceAction::Use,
+        };
+        Ok(Some(Statement::Namespace(namespace, name, action)))
+    }
+
+    fn change(&mut self) -> Result<Change> {
+        Ok(
+            match self.expect_any(&["RENAME TO", "SET", "RESET", "ADD", "MODIFY", "DROP"])? {
+                "RENAME TO" => Change::Rename(self.table_name()?),
+                "SET" => Change::Set(self.options()?),
+                "RESET" => Change::Reset(self.group(Self::string)?),
+                "DROP" if self.eat("WATERMARK") => Change::DropWatermark,
+                "DROP" if self.eat_any(&["PRIMARY KEY", "CONSTRAINT _"]).is_some() => {
+                    Change::DropPrimaryKey
+                }
+                "DROP" if self.is("(") => Change::DropColumns(self.names()?),
+                "DROP" => Change::DropColumns(vec![self.name()?]),
+                verb => {
+                    let mut parts = TableDefinition::default();
+                    if self.is("(") {
+                        self.group(|parser| parser.table_element(&mut parts))?;
+                    } else {
+                        self.table_element(&mut parts)?;
+                    }
+                    Change::Define(Box::new(parts), verb == "MODIFY")
+                }
+            },
+        )
     }
 
     pub(super) fn options(&mut self) -> Result<Options> {

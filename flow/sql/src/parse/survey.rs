@@ -4,20 +4,9 @@ use super::Parser;
 use crate::SqlError;
 use crate::ast::Name;
 
-/// Unsupported wherever they stand in a query.
-const UNSUPPORTED: &[&str] = &[
-    "INTERSECT",
-    "EXCEPT",
-    "MATCH_RECOGNIZE",
-    "NATURAL",
-    "EXISTS (",
-    "GROUPING SETS",
-    "CUBE (",
-    "ROLLUP (",
-];
 /// Words before a parenthesis that the grammar or the planner handles.
-const SYNTAX: &str = "ALL ANY CAST CUBE CUMULATE DESCRIPTOR DISTINCT EXISTS HOP LATERAL NOT ROLLUP \
-    ROW_NUMBER SESSION SOME TABLE TRY_CAST TUMBLE UNNEST VALUES";
+const SYNTAX: &str = "CAST CUBE CUMULATE DESCRIPTOR DISTINCT EXISTS GROUPING GROUPING_ID GROUP_ID HOP LATERAL NOT ROLLUP \
+    ROW_NUMBER SESSION TABLE TRY_CAST TUMBLE UNNEST VALUES";
 /// What an expression follows.
 const BEFORE_EXPRESSION: &str = "SELECT DISTINCT WHERE HAVING QUALIFY ON BY AND OR NOT CASE WHEN THEN ELSE ( [ , = <> != <= >= > + - * / % ||";
 
@@ -52,7 +41,7 @@ impl Parser {
             if parser.at < from {
                 return None;
             }
-            let clause = parser.refuse(UNSUPPORTED).err();
+            let clause = parser.refuse(&["MATCH_RECOGNIZE"]).err();
             // It has functions of its own.
             if parser.eat("MATCH_RECOGNIZE") {
                 parser.skip_parentheses();

@@ -4,16 +4,18 @@ use std::collections::BTreeMap;
 
 use flow_expr::{Expr, ExprKind};
 use flow_model::DataType;
-use flow_plan::{JoinKind, Position};
+use flow_plan::Position;
 
 use super::Planner;
 use super::graph::Named;
-use super::rewrite::{as_column, columns_of, conjuncts, replace};
+use super::rewrite::{as_column, columns_of, conjuncts, renumber, replace};
 use crate::ast::{Name, Term, TermKind, Window};
 use crate::{At, Result, fail};
 
 /// After `GROUP BY`, input columns are numbered from here until they are matched with a key.
 pub(super) const UNGROUPED: usize = 1 << 30;
+/// In a subquery, the columns of the enclosing query are numbered from here.
+pub(super) const OUTER: usize = 1 << 29;
 
 #[derive(Clone)]
 pub(super) struct Binding {
@@ -34,6 +36,12 @@ pub(super) struct Scope {
     pub(super) keys: Vec<Expr>,
     /// Aggregate calls and window bounds, by position and name.
     pub(super) computed: BTreeMap<(Position, String), Expr>,
+    /// The enclosing query, while `WHERE` is resolved.
+    pub(super) outer: Option<Box<Scope>>,
+    /// The conditions of `WHERE` that read the enclosing query. Its join with the subquery applies them.
+    pub(super) correlation: Vec<Expr>,
+    /// The node of an aggregate without `GROUP BY`.
+    pub(super) total: Option<usize>,
 }
 
 pub(super) fn bindings(table: Option<&Name>, items: Vec<Named>) -> Vec<Binding> {
@@ -91,15 +99,44 @@ impl Scope {
         })
     }
 
-    /// The table that a qualifier names.
+    /// The scope as a subquery sees it.
+    pub(super) fn as_outer(&self) -> Self {
+        let outer = |binding: &Binding| {
+            let expr = self.grouped(&binding.expr, Position::default()).ok()?;
+            Some(Binding {
+                expr: renumber(&expr, |column| OUTER + column),
+                ..binding.clone()
+            })
+        };
+        Self {
+            bindings: self.bindings.iter().filter_map(outer).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// The table that a qualifier names, with or without its catalog and database.
     fn table<'a>(&self, term: &'a Term) -> Option<&'a str> {
-        let TermKind::Name(name) = &term.kind else {
-            return None;
+        let name = match &term.kind {
+            TermKind::Name(name) => name,
+            TermKind::Member(name) if self.is_namespace(&term.args[0]) => name,
+            _ => return None,
         };
         self.visible(Some(name)).next().map(|_| name.as_str())
     }
 
-    fn find(&self, table: Option<&str>, name: &str) -> Result<Expr, String> {
+    fn is_namespace(&self, term: &Term) -> bool {
+        match &term.kind {
+            TermKind::Name(name) => {
+                self.table(term).is_none()
+                    && self.candidates(None, name).is_empty()
+                    && self.outer.iter().all(|outer| outer.is_namespace(term))
+            }
+            TermKind::Member(_) => self.is_namespace(&term.args[0]),
+            _ => false,
+        }
+    }
+
+    fn candidates(&self, table: Option<&str>, name: &str) -> Vec<Expr> {
         let mut found: Vec<_> = self
             .visible(table)
             .filter(|binding| binding.name == name)
@@ -113,6 +150,22 @@ impl Scope {
                     .filter(|field| field.0 == name)
                     .map(|field| field.1),
             );
+        }
+        found
+    }
+
+    /// `table.name`, if `qualifier` is a table here or in the enclosing query.
+    fn find_qualified(&self, qualifier: &Term, name: &str) -> Option<Result<Expr, String>> {
+        match self.table(qualifier) {
+            Some(table) => Some(self.find(Some(table), name)),
+            None => self.outer.as_ref()?.find_qualified(qualifier, name),
+        }
+    }
+
+    fn find(&self, table: Option<&str>, name: &str) -> Result<Expr, String> {
+        let mut found = self.candidates(table, name);
+        if let (None, Some(outer), true) = (table, &self.outer, found.is_empty()) {
+            found = outer.candidates(None, name);
         }
         match (found.pop(), found.is_empty()) {
             (Some(expr), true) => Ok(expr),
@@ -136,7 +189,7 @@ impl Scope {
         self.find(None, &name.text).at(name.position)
     }
 
-    fn grouped(&self, expr: &Expr, position: Position) -> Result<Expr> {
+    pub(super) fn grouped(&self, expr: &Expr, position: Position) -> Result<Expr> {
         let expr = replace(expr, &|expr| {
             Some(Expr::column(
                 self.keys.iter().position(|key| key == expr)?,
@@ -220,8 +273,8 @@ impl Planner<'_> {
         match kind {
             TermKind::Literal(literal) => Ok((**literal).clone()),
             TermKind::Name(name) => scope.find(None, name),
-            TermKind::Member(name) => match scope.table(&args[0]) {
-                Some(table) => scope.find(Some(table), name),
+            TermKind::Member(name) => match scope.find_qualified(&args[0], name) {
+                Some(found) => found,
                 None => {
                     let row = self.resolve(scope, &args[0])?;
                     fields(&row)
@@ -238,23 +291,11 @@ impl Planner<'_> {
                 to.length,
                 *or_null,
             ),
-            TermKind::Query(_) if !args.is_empty() => Err(
-                "IN with a subquery is supported only as a condition of WHERE, not under NOT or OR"
-                    .to_owned(),
-            ),
-            TermKind::Query(query) => {
-                let (rows, single) = (scope.rows(*position)?, self.query(query)?);
-                if self.width(single) != 1 || self.key_within(single, &[]).is_none() {
-                    return fail(
-                        *position,
-                        "a scalar subquery must be one aggregate without GROUP BY",
-                    );
-                }
-                let joined =
-                    *scope
-                        .node
-                        .insert(self.join([rows, single], JoinKind::Left, Vec::new()));
-                Ok(self.column(joined, self.width(rows)))
+            TermKind::Query(query) if args.is_empty() => {
+                return self.scalar(scope, query, *position);
+            }
+            TermKind::Query(query) | TermKind::Exists(query) => {
+                return self.test(scope, query, args.first(), *position);
             }
             TermKind::Call(call) => match (
                 &call.over,

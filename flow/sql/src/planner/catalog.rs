@@ -23,7 +23,11 @@ fn feature(column: &ColumnDefinition) -> Option<&'static str> {
 
 impl Planner<'_> {
     pub(crate) fn names(&self) -> Vec<String> {
-        self.catalog.keys().cloned().collect()
+        self.catalog.keys().map(ToString::to_string).collect()
+    }
+
+    pub(crate) fn is_declared(&self, name: &Name) -> bool {
+        self.catalog.contains_key(&self.namespaces.path(name))
     }
 
     pub(crate) fn describe(mut self, name: &Name) -> Result<Outcome> {
@@ -44,7 +48,7 @@ impl Planner<'_> {
                     .columns
                     .into_iter()
                     .zip(types)
-                    .map(|(column, declared)| Field::new(column.name, declared))
+                    .map(|(column, declared)| Field::new(column.name, declared.data_type))
                     .collect()
             }
         };
@@ -56,14 +60,15 @@ impl Planner<'_> {
     }
 
     pub(super) fn lookup(&self, name: &Name) -> Result<Entry> {
+        let path = self.namespaces.path(name);
         let local = self
             .with
             .iter()
-            .rfind(|(other, _)| *other == name.text)
+            .rfind(|(other, _)| *other == name.text && name.qualifiers.is_empty())
             .map(|(_, node)| Entry::View(*node));
         local
-            .or_else(|| self.catalog.get(&name.text).cloned())
-            .ok_or_else(|| format!("table or view `{}` does not exist", name.text))
+            .or_else(|| self.catalog.get(&path).cloned())
+            .ok_or_else(|| format!("table or view `{path}` does not exist"))
             .at(name.position)
     }
 
@@ -78,7 +83,8 @@ impl Planner<'_> {
     }
 
     pub(super) fn create(&mut self, name: &Name, if_missing: bool, object: Object) -> Result {
-        if self.catalog.contains_key(&name.text) {
+        let path = self.namespaces.new_path(name).at(name.position)?;
+        if self.catalog.contains_key(&path) {
             return if if_missing {
                 Ok(())
             } else {
@@ -95,7 +101,7 @@ impl Planner<'_> {
                 let node = self
                     .query(&query)
                     .and_then(|node| self.rename(node, &columns))?;
-                self.catalog.insert(name.text.clone(), Entry::View(node));
+                self.catalog.insert(path, Entry::View(node));
                 return Ok(());
             }
         };
@@ -110,12 +116,14 @@ impl Planner<'_> {
             let (name, declared) = (
                 Name {
                     text: column.name.clone(),
-                    ..*name
+                    qualifiers: Vec::new(),
+                    position: name.position,
                 },
                 Declared {
                     data_type: column.data_type.clone(),
                     length: None,
                     nullable: true,
+                    required_elements: 0,
                 },
             );
             filled.push(name.clone());
@@ -139,8 +147,7 @@ impl Planner<'_> {
                 format!("column `{}` is declared twice", twice.text),
             );
         }
-        self.catalog
-            .insert(name.text.clone(), Entry::Table(definition));
+        self.catalog.insert(path, Entry::Table(definition));
         rows.map_or(Ok(()), |rows| {
             self.insert(name, &Options::default(), &filled, rows)
         })
@@ -194,7 +201,7 @@ impl Planner<'_> {
         name: &Name,
         hints: &Options,
         write: bool,
-    ) -> Result<(Table, Vec<flow_model::DataType>)> {
+    ) -> Result<(Table, Vec<Declared>)> {
         let definition = self.definition(name)?;
         let options: Options = definition.options.iter().chain(hints.iter()).collect();
         let (mut columns, mut types) = (Vec::new(), Vec::new());
@@ -224,9 +231,10 @@ impl Planner<'_> {
                     name: name.text,
                     data_type,
                     nullable,
+                    required_elements: declared.required_elements,
                     metadata,
                 });
-                types.push(declared.data_type);
+                types.push(declared);
             }
         }
         let index = |key: &Name| {
@@ -251,7 +259,7 @@ impl Planner<'_> {
         );
         Ok((
             Table {
-                name: name.text.clone(),
+                name: self.namespaces.path(name).to_string(),
                 columns,
                 primary_key,
                 partition_keys,

@@ -5,21 +5,124 @@ use flow_model::DataType;
 use flow_plan::{JoinKind, Operator};
 
 use super::Planner;
-use super::bind::{Scope, bindings};
+use super::bind::{Binding, Scope, bindings};
 use super::graph::plain;
+use super::join::Request;
 use super::rewrite::renumber;
-use crate::ast::{Joined, TableRef};
+use crate::ast::{Joined, Name, Query, TableRef};
 use crate::{At, Result, fail};
+
+/// An item of `FROM`.
+struct Input {
+    node: usize,
+    /// Whether `node` has the columns of the items before it too.
+    is_joined: bool,
+    /// Over the join.
+    columns: Vec<Binding>,
+    conditions: Vec<Expr>,
+}
+
+/// The columns of a `NATURAL` join.
+fn common_names(left: &Scope, right: &Scope, item: &Joined) -> Vec<Name> {
+    let names = |scope: &Scope| -> Vec<_> {
+        let bare = scope
+            .bindings
+            .iter()
+            .filter(|binding| !binding.qualified_only);
+        bare.map(|binding| binding.name.clone()).collect()
+    };
+    let right = names(right);
+    let common = names(left).into_iter().filter(|name| right.contains(name));
+    common
+        .map(|text| Name {
+            text,
+            qualifiers: Vec::new(),
+            position: item.position,
+        })
+        .collect()
+}
 
 impl Planner<'_> {
     pub(super) fn joined(&mut self, items: &[Joined]) -> Result<Scope> {
         // The scope has no rows meanwhile, so that ON adds no columns.
         let (mut scope, mut rows) = (Scope::default(), None);
-        for item in items {
-            rows = Some(self.join_item(&mut scope, rows, item)?);
+        for (index, item) in items.iter().enumerate() {
+            let ttl_ms = [items[0].ttl_ms.filter(|_| index == 1), item.ttl_ms];
+            rows = Some(self.join_item(&mut scope, rows, item, ttl_ms)?);
         }
         scope.node = Some(rows.unwrap_or_else(|| self.single_row(Vec::new())));
         Ok(scope)
+    }
+
+    fn input(&mut self, scope: &mut Scope, left: Option<usize>, item: &Joined) -> Result<Input> {
+        let offset = left.map_or(0, |left| self.width(left));
+        let (node, mut columns) = match (&item.table, left) {
+            (TableRef::Unnest(term, ordinality), _) => {
+                let (collection, left) = (
+                    self.bind(scope, term)?,
+                    left.unwrap_or_else(|| self.single_row(Vec::new())),
+                );
+                let node = self
+                    .unnest(left, collection, item.kind == JoinKind::Left, *ordinality)
+                    .at(term.position)?;
+                let columns = bindings(None, self.identity(node).split_off(offset));
+                return Ok(Input {
+                    node,
+                    is_joined: true,
+                    columns,
+                    conditions: Vec::new(),
+                });
+            }
+            (TableRef::Lateral(query), Some(left)) => return self.lateral(scope, left, query),
+            (TableRef::Joins(items), _) => {
+                let inner = self.joined(items)?;
+                (inner.rows(item.position)?, inner.bindings)
+            }
+            (table, _) => {
+                let node = self.table(table, item.as_of.is_some())?;
+                (node, self.scope_of(node).bindings)
+            }
+        };
+        for column in &mut columns {
+            column.expr = renumber(&column.expr, |column| offset + column);
+        }
+        Ok(Input {
+            node,
+            is_joined: left.is_none(),
+            columns,
+            conditions: Vec::new(),
+        })
+    }
+
+    fn lateral(&mut self, scope: &Scope, left: usize, query: &Query) -> Result<Input> {
+        let (subquery, offset) = (
+            self.subquery(query, Some(scope.as_outer()))?,
+            self.width(left),
+        );
+        let mut columns = self.scope_of(subquery.node).bindings;
+        columns.truncate(subquery.width);
+        if subquery.empty_result.is_some() {
+            let (node, results) = self.append_results(left, &subquery).at(query.position)?;
+            columns
+                .iter_mut()
+                .zip(results)
+                .for_each(|(column, result)| column.expr = result);
+            return Ok(Input {
+                node,
+                is_joined: true,
+                columns,
+                conditions: Vec::new(),
+            });
+        }
+        for column in &mut columns {
+            column.expr = renumber(&column.expr, |column| offset + column);
+        }
+        Ok(Input {
+            node: subquery.node,
+            is_joined: false,
+            columns,
+            conditions: self.joined_conditions(left, &subquery.correlation),
+        })
     }
 
     fn join_item(
@@ -27,35 +130,22 @@ impl Planner<'_> {
         scope: &mut Scope,
         left: Option<usize>,
         item: &Joined,
+        ttl_ms: [Option<i64>; 2],
     ) -> Result<usize> {
-        let offset = left.map_or(0, |left| self.width(left));
-        let (right, mut columns) = if let TableRef::Unnest(term, ordinality) = &item.table {
-            let (collection, left) = (
-                self.bind(scope, term)?,
-                left.unwrap_or_else(|| self.single_row(Vec::new())),
-            );
-            let node = self
-                .unnest(left, collection, item.kind == JoinKind::Left, *ordinality)
-                .at(term.position)?;
-            (node, self.identity(node).split_off(offset))
-        } else {
-            let node = self.table(&item.table, item.as_of.is_some())?;
-            (
-                node,
-                self.identity(node)
-                    .into_iter()
-                    .map(|(name, expr)| (name, renumber(&expr, |column| offset + column)))
-                    .collect(),
-            )
-        };
+        let Input {
+            node: right,
+            is_joined,
+            mut columns,
+            mut conditions,
+        } = self.input(scope, left, item)?;
         match (
             &item.columns[..],
             &mut columns[..],
             &item.alias,
             &item.table,
         ) {
-            ([], [only], Some(alias), TableRef::Unnest(..)) if only.0 == "f0" => {
-                only.0.clone_from(&alias.text)
+            ([], [only], Some(alias), TableRef::Unnest(..)) if only.name == "f0" => {
+                only.name.clone_from(&alias.text)
             }
             ([], ..) => {}
             (names, columns, ..) if names.len() != columns.len() => {
@@ -67,18 +157,15 @@ impl Planner<'_> {
             (names, columns, ..) => columns
                 .iter_mut()
                 .zip(names)
-                .for_each(|(column, name)| column.0.clone_from(&name.text)),
+                .for_each(|(column, name)| column.name.clone_from(&name.text)),
         }
-        let table = item
-            .alias
-            .as_ref()
-            .or(if let TableRef::Named(name, _) = &item.table {
-                Some(name)
-            } else {
-                None
-            });
+        if let Some(table) = item.name() {
+            columns
+                .iter_mut()
+                .for_each(|column| column.table = Some(table.text.clone()));
+        }
         let own = Scope {
-            bindings: bindings(table, columns),
+            bindings: columns,
             ..Scope::default()
         };
         let as_of = item
@@ -86,8 +173,13 @@ impl Planner<'_> {
             .as_ref()
             .map(|term| self.bind(scope, term))
             .transpose()?;
-        let (mut conditions, mut merged) = (Vec::new(), Vec::new());
-        for name in &item.using {
+        let using = if item.is_natural {
+            common_names(scope, &own, item)
+        } else {
+            item.using.clone()
+        };
+        let mut merged = Vec::new();
+        for name in &using {
             let pair = vec![scope.named(name)?, own.named(name)?];
             merged.push((
                 name.text.clone(),
@@ -101,24 +193,33 @@ impl Planner<'_> {
         }
         scope.bindings.extend(own.bindings);
         scope.bindings.iter_mut().for_each(|binding| {
-            binding.qualified_only |= item.using.iter().any(|name| name.text == binding.name)
+            binding.qualified_only |= using.iter().any(|name| name.text == binding.name)
         });
         scope.bindings.splice(..0, bindings(None, merged));
         if let Some(on) = &item.on {
             conditions.extend(self.bind_condition(scope, on)?);
         }
-        match (&item.table, left, as_of) {
-            (TableRef::Unnest(..), ..)
-                if item.kind.keeps(1) || (item.kind.keeps(0) && !conditions.is_empty()) =>
-            {
-                Err("an outer join with UNNEST must be LEFT JOIN … ON TRUE".to_owned())
+        match (left.filter(|_| !is_joined), as_of) {
+            (None, _) if item.kind.keeps(1) || (item.kind.keeps(0) && !conditions.is_empty()) => {
+                Err(
+                    "an outer join with UNNEST or a LATERAL aggregate must be LEFT JOIN … ON TRUE"
+                        .to_owned(),
+                )
             }
-            (TableRef::Unnest(..), _, None) | (_, None, None) => Ok(self.filter(right, conditions)),
-            (TableRef::Unnest(..), ..) | (_, None, Some(_)) => Err(
+            (None, None) => Ok(self.filter(right, conditions)),
+            (None, Some(_)) => Err(
                 "FOR SYSTEM_TIME AS OF is supported only on the right table of a join".to_owned(),
             ),
-            (_, Some(left), None) => Ok(self.join([left, right], item.kind, conditions)),
-            (_, Some(left), Some(time)) => {
+            _ if item.kind.keeps(1) && matches!(item.table, TableRef::Lateral(_)) => {
+                Err("LATERAL takes an INNER or LEFT join".to_owned())
+            }
+            (Some(left), None) => Ok(self.join(Request {
+                inputs: [left, right],
+                kind: item.kind,
+                conditions,
+                ttl_ms,
+            })),
+            (Some(left), Some(time)) => {
                 self.temporal_join([left, right], item.kind, conditions, &time)
             }
         }
@@ -128,8 +229,10 @@ impl Planner<'_> {
     fn table(&mut self, table: &TableRef, versioned: bool) -> Result<usize> {
         match table {
             TableRef::Named(name, hints) => self.scan(name, hints, versioned),
-            TableRef::Query(query) => self.query(query),
-            TableRef::Unnest(term, _) => fail(term.position, "UNNEST is not allowed here"),
+            TableRef::Query(query) | TableRef::Lateral(query) => self.query(query),
+            TableRef::Unnest(..) | TableRef::Joins(_) => {
+                unreachable!("a window function takes a table or a query")
+            }
             TableRef::Windows {
                 function,
                 input,

@@ -1,6 +1,6 @@
 //! Adds nodes, and derives their columns, keys and time attributes.
 
-use flow_expr::Expr;
+use flow_expr::{Expr, ExprKind};
 use flow_model::DataType;
 use flow_plan::{Attribute, Clock, Keyed, Node, Operator, Role, Time};
 
@@ -16,6 +16,7 @@ pub(super) fn plain(name: impl Into<String>, data_type: DataType) -> Attribute {
         name: name.into(),
         data_type,
         role: Role::Plain,
+        length: None,
     }
 }
 
@@ -30,11 +31,43 @@ pub(super) fn leaf(operator: Operator, columns: Vec<Attribute>) -> Node {
     }
 }
 
+/// The length in Flink's type of a string, where it follows from declared lengths.
+fn length_of(expr: &Expr, columns: &[Attribute]) -> Option<usize> {
+    match (&expr.kind, parts(expr)) {
+        _ if expr.data_type != DataType::String && expr.data_type != DataType::Bytes => None,
+        (ExprKind::Column(index), _) => columns[*index].length,
+        (ExprKind::Literal(value), _) => {
+            Some(value.as_str().chars().count()).filter(|_| expr.data_type == DataType::String)
+        }
+        (_, ("UPPER" | "LOWER" | "CASE" | "IF" | "COALESCE" | "IFNULL" | "NULLIF", args)) => args
+            .iter()
+            .filter(|arg| arg.data_type == expr.data_type)
+            .try_fold(0, |longest, arg| {
+                Some(length_of(arg, columns)?.max(longest))
+            }),
+        _ => None,
+    }
+}
+
+/// The integer column that an expression casts to a wider type, which keeps its values apart.
+fn widened_column(expr: &Expr) -> Option<usize> {
+    let ("CAST", [from]) = parts(expr) else {
+        return None;
+    };
+    let types = [&from.data_type, &expr.data_type];
+    as_column(from).filter(|_| {
+        types.iter().all(|side| side.is_integer()) && types[0].digits() <= types[1].digits()
+    })
+}
+
 /// Rows that an operator may hold for any time say nothing about the watermark.
 pub(super) fn forget_time(node: &mut Node) {
-    node.columns
-        .iter_mut()
-        .for_each(|column| column.role = Role::Plain);
+    for column in &mut node.columns {
+        column.role = match column.role {
+            Role::Time(clock) | Role::FormerTime(clock) => Role::FormerTime(clock),
+            _ => Role::Plain,
+        };
+    }
 }
 
 impl Planner<'_> {
@@ -110,6 +143,7 @@ impl Planner<'_> {
             .iter()
             .map(|(name, expr)| Attribute {
                 role: role(expr),
+                length: length_of(expr, &below.columns),
                 ..plain(name, expr.data_type.clone())
             })
             .collect();
@@ -118,6 +152,11 @@ impl Planner<'_> {
             exprs
                 .iter()
                 .position(|expr| as_column(expr) == Some(*column))
+                .or_else(|| {
+                    exprs
+                        .iter()
+                        .position(|expr| widened_column(expr) == Some(*column))
+                })
         };
         let unique_keys = below
             .unique_keys
@@ -227,19 +266,9 @@ impl Planner<'_> {
         }
     }
 
-    /// Conditions become part of an inner join or the limit of a rank where they can.
-    pub(super) fn filter(&mut self, mut input: usize, mut conditions: Vec<Expr>) -> usize {
-        if let Some((inputs, earlier)) = self
-            .inner_joins
-            .get(&input)
-            .filter(|_| !conditions.is_empty())
-        {
-            return self.join(
-                *inputs,
-                flow_plan::JoinKind::Inner,
-                [earlier.clone(), conditions].concat(),
-            );
-        }
+    /// Conditions become part of a join or the limit of a rank where they can.
+    pub(super) fn filter(&mut self, input: usize, mut conditions: Vec<Expr>) -> usize {
+        let mut input = self.absorb_into_join(input, &mut conditions);
         conditions.retain(|condition| !self.absorb_into_rank(&mut input, condition));
         all_of(conditions).map_or(input, |condition| {
             self.add(self.after(input, Operator::Filter(condition)))

@@ -2,16 +2,19 @@
 
 use flow_expr::Expr;
 use flow_model::DataType;
-use flow_plan::{AGGREGATES, Aggregate, Keyed, Position, Reducer, Role};
+use flow_plan::{AGGREGATES, Aggregate, Keyed, Operator, Position, Reducer, Role};
 
 use super::Planner;
-use super::bind::{Scope, UNGROUPED};
+use super::bind::{OUTER, Scope, UNGROUPED};
 use super::graph::{Named, forget_time, plain};
-use super::rewrite::{all_of, null, renumber};
+use super::grouping_sets::grouping;
+use super::rewrite::{all_of, as_column, null, parts, renumber, truth};
+use super::subquery::correlation_keys;
 use crate::ast::{Order, Select, Term, TermKind, Window};
 use crate::{At, Result, fail};
 
 const GROUP_WINDOWS: &[&str] = &["TUMBLE", "HOP", "SESSION"];
+const GROUPINGS: &[&str] = &["GROUPING", "GROUPING_ID", "GROUP_ID"];
 
 pub(super) fn reducer(term: &Term) -> Option<Reducer> {
     AGGREGATES
@@ -39,7 +42,8 @@ fn window_bound(term: &Term) -> Option<(&str, usize)> {
 fn collect<'t>(term: &'t Term, found: &mut Vec<&'t Term>) {
     if let TermKind::Call(call) = &term.kind {
         match &call.over {
-            None if reducer(term).is_some_and(|reducer| reducer != Reducer::Lag)
+            None if reducer(term).is_some_and(|reducer| !reducer.needs_over())
+                || GROUPINGS.contains(&term.function())
                 || window_bound(term).is_some() =>
             {
                 return found.push(term);
@@ -54,6 +58,27 @@ fn collect<'t>(term: &'t Term, found: &mut Vec<&'t Term>) {
         }
     }
     term.args.iter().for_each(|arg| collect(arg, found));
+}
+
+/// The arguments of `JSON_ARRAYAGG` as an element's text, and those of `JSON_OBJECTAGG` as a key and a member's text.
+/// The text is NULL if it is left out.
+fn json_arguments(args: &[Expr]) -> Result<Vec<Expr>, String> {
+    let text = |text: &str| Expr::literal(text.into(), DataType::String);
+    let json = |value: &Expr| match parts(value).0 {
+        "JSON_OBJECT" | "JSON_ARRAY" => Ok(value.clone()),
+        _ => flow_expr::call("JSON_STRING", vec![value.clone()]),
+    };
+    let [on_null, keys @ .., value] = args else {
+        return Ok(Vec::new());
+    };
+    let mut member = json(value)?;
+    if *on_null == text("NULL") {
+        member = flow_expr::call("COALESCE", vec![member, text("null")])?;
+    }
+    if let [key] = keys {
+        member = flow_expr::call("CONCAT", vec![json(key)?, text(":"), member])?;
+    }
+    Ok([keys, &[member]].concat())
 }
 
 impl Planner<'_> {
@@ -79,17 +104,24 @@ impl Planner<'_> {
         }
         let mut input = scope.rows(position)?;
         scope.node = None;
-        let keys = select.group.iter().flatten().flat_map(|key| {
+        let written = select.group.iter().flatten().flat_map(|key| {
             if key.function() == "ROW" {
                 &key.args[..]
             } else {
                 std::slice::from_ref(key)
             }
         });
-        let (windows, keys): (Vec<_>, Vec<_>) =
-            keys.partition(|key| GROUP_WINDOWS.contains(&key.function()));
-        let mut keys = self.bind_all(scope, keys)?;
-        if let [.., window] = windows[..] {
+        let (windows, written): (Vec<_>, Vec<_>) = written
+            .cloned()
+            .partition(|key| GROUP_WINDOWS.contains(&key.function()));
+        let (written, mut items) = (Term::call("ROW", written, position), Vec::new());
+        if let [.., window] = &windows[..] {
+            let mut partition = Vec::new();
+            self.sets(scope, &written, input, &mut partition)?;
+            let partition = partition.into_iter().map(|(_, key)| key);
+            let partition = partition
+                .chain(correlation_keys(&scope.correlation, position)?)
+                .collect();
             let (time, intervals) = window
                 .args
                 .split_first()
@@ -97,27 +129,37 @@ impl Planner<'_> {
                 .ok_or("GROUP BY takes one window, with a time attribute")
                 .at(window.position)?;
             let time = self.bind(scope, time)?;
+            if let Some(column) = as_column(&time)
+                && let Role::FormerTime(clock) = self.node(input).columns[column].role
+            {
+                let mut restored = self.projection(input, self.identity(input));
+                restored.columns[column].role = Role::Time(clock);
+                input = self.add(restored);
+            }
             input = self
-                .windows(input, window.function(), keys.clone(), time, intervals)
+                .windows(input, window.function(), partition, time, intervals)
                 .at(window.position)?;
-            keys.splice(
-                ..0,
-                (self.width(input) - 3..self.width(input)).map(|column| self.column(input, column)),
-            );
+            items = self.identity(input).split_off(self.width(input) - 3);
         }
-        let (mut items, mut calls, mut results) = (Vec::new(), Vec::new(), Vec::new());
-        keys.into_iter()
-            .for_each(|key| _ = self.place(input, &mut items, key));
-        let keys: Vec<_> = items
-            .iter()
-            .map(|(_, key)| renumber(key, |column| UNGROUPED + column))
-            .collect();
+        let is_total = items.is_empty() && written.args.is_empty();
+        for key in correlation_keys(&scope.correlation, position)? {
+            self.place(input, &mut items, key);
+        }
+        let common = (0..items.len()).collect();
+        let sets = self.sets(scope, &written, input, &mut items)?;
+        let sets: super::grouping_sets::Sets = sets.iter().map(|set| set | &common).collect();
+        let keys = items.clone();
+        if sets.len() > 1 {
+            // Arguments must not share the columns of keys, which some sets leave out.
+            items = vec![(String::new(), Expr::column(UNGROUPED, DataType::Null)); keys.len() + 1];
+        }
+        let (key_count, mut calls, mut results) = (items.len(), Vec::new(), Vec::new());
         for term in &terms {
             results.push(match window_bound(term) {
                 Some((function, bound))
                     if windows.iter().any(|window| window.function() == function) =>
                 {
-                    bound
+                    Expr::column(bound, keys[bound].1.data_type.clone())
                 }
                 Some((function, _)) => {
                     return fail(
@@ -125,26 +167,47 @@ impl Planner<'_> {
                         format!("{} needs {function} in GROUP BY", term.function()),
                     );
                 }
+                None if GROUPINGS.contains(&term.function()) => {
+                    let arguments = self.bind_all(scope, &term.args)?;
+                    let index = |argument| keys.iter().position(|(_, key)| key == argument);
+                    let arguments: Option<Vec<_>> = arguments.iter().map(index).collect();
+                    let arguments = arguments
+                        .ok_or("GROUPING takes expressions of GROUP BY")
+                        .at(term.position)?;
+                    grouping(
+                        &sets,
+                        &Expr::column(keys.len(), DataType::BigInt),
+                        &arguments,
+                    )
+                    .at(term.position)?
+                }
                 None => {
                     let call = self.aggregate_call(scope, term, input, &mut items)?;
-                    keys.len()
-                        + calls
-                            .iter()
-                            .position(|other| *other == call)
-                            .unwrap_or_else(|| {
-                                calls.push(call);
-                                calls.len() - 1
-                            })
+                    let index = calls
+                        .iter()
+                        .position(|other| *other == call)
+                        .unwrap_or_else(|| {
+                            calls.push(call);
+                            calls.len() - 1
+                        });
+                    Expr::column(key_count + index, calls[index].data_type.clone())
                 }
             });
         }
-        let input = if keys.is_empty() && self.plan.settings.batch {
+        let input = if sets.len() > 1 {
+            self.copy_into_sets(input, &sets, &keys, &items[key_count..], &written)?
+        } else if keys.is_empty() && self.plan.settings.batch {
             self.with_ignored_row(input, items, &mut calls)
                 .at(position)?
         } else {
             self.project(input, items)
         };
-        let mut node = self.aggregate(input, keys.len(), calls);
+        let ttl_ms = if let [only] = &select.from[..] {
+            only.ttl_ms
+        } else {
+            None
+        };
+        let mut node = self.aggregate(input, key_count, calls, ttl_ms);
         if !windows.is_empty() {
             // In Flink the bounds of a group window are ordinary timestamps.
             let mut bounds = self.projection(node, self.identity(node));
@@ -156,17 +219,28 @@ impl Planner<'_> {
         scope.computed = terms
             .iter()
             .zip(results)
-            .map(|(term, column)| {
-                (
-                    (term.position, term.function().to_owned()),
-                    self.column(node, column),
-                )
-            })
+            .map(|(term, result)| ((term.position, term.function().to_owned()), result))
             .collect();
-        scope.bindings.iter_mut().for_each(|binding| {
-            binding.expr = renumber(&binding.expr, |column| UNGROUPED + column)
-        });
-        (scope.node, scope.keys) = (Some(node), keys);
+        let ungrouped = |expr: &Expr| {
+            renumber(expr, |column| {
+                if column < OUTER {
+                    UNGROUPED + column
+                } else {
+                    column
+                }
+            })
+        };
+        scope
+            .bindings
+            .iter_mut()
+            .for_each(|binding| binding.expr = ungrouped(&binding.expr));
+        scope.keys = keys.iter().map(|(_, key)| ungrouped(key)).collect();
+        scope.correlation = scope
+            .correlation
+            .iter()
+            .map(|condition| scope.grouped(&ungrouped(condition), position))
+            .collect::<Result<_>>()?;
+        (scope.node, scope.total) = (Some(node), is_total.then_some(node));
         Ok(())
     }
 
@@ -177,11 +251,7 @@ impl Planner<'_> {
         mut items: Vec<Named>,
         calls: &mut [Aggregate],
     ) -> Result<usize, String> {
-        let is_real = self.place(
-            input,
-            &mut items,
-            Expr::literal(true.into(), DataType::Boolean),
-        );
+        let is_real = self.place(input, &mut items, truth(true));
         calls
             .iter_mut()
             .for_each(|call| _ = call.filter.get_or_insert(is_real));
@@ -216,7 +286,10 @@ impl Planner<'_> {
                 .iter()
                 .filter(|arg| !matches!((reducer, &arg.kind), (Reducer::Count, TermKind::Star))),
         )?;
-        if let (Reducer::Lag, [value, _, default]) = (reducer, &mut args[..]) {
+        if matches!(reducer, Reducer::JsonArrayAgg | Reducer::JsonObjectAgg) {
+            args = json_arguments(&args).at(term.position)?;
+        }
+        if let (Reducer::Lag | Reducer::Lead, [value, _, default]) = (reducer, &mut args[..]) {
             *default =
                 flow_expr::cast(default.clone(), &value.data_type, None, false).at(term.position)?;
         }
@@ -255,12 +328,24 @@ impl Planner<'_> {
     }
 
     /// Groups by the first `key_count` columns.
-    fn aggregate(&mut self, input: usize, key_count: usize, calls: Vec<Aggregate>) -> usize {
+    pub(super) fn aggregate(
+        &mut self,
+        input: usize,
+        key_count: usize,
+        calls: Vec<Aggregate>,
+        hint_ms: Option<i64>,
+    ) -> usize {
         let keys: Vec<_> = (0..key_count).collect();
         let window = self.window_of(input, &keys);
         let results: Vec<_> = calls
             .iter()
-            .map(|call| plain(format!("{:?}", call.reducer), call.data_type.clone()))
+            .map(|call| {
+                let mut result = plain(format!("{:?}", call.reducer), call.data_type.clone());
+                if matches!(call.reducer, Reducer::Min | Reducer::Max) {
+                    result.length = self.node(input).columns[call.arguments[0]].length;
+                }
+                result
+            })
             .collect();
         let mut node = self.keyed(
             &[input],
@@ -269,13 +354,14 @@ impl Planner<'_> {
         );
         node.columns.splice(key_count.., results);
         (node.updates, node.unique_keys) = (window.is_none(), vec![keys]);
-        if node.updates {
+        if let (None, Operator::Keyed { ttl_ms, .. }) = (window, &mut node.operator) {
+            *ttl_ms = self.hinted(hint_ms);
             forget_time(&mut node);
         }
         self.add(node)
     }
 
     pub(super) fn distinct(&mut self, input: usize) -> usize {
-        self.aggregate(input, self.width(input), Vec::new())
+        self.aggregate(input, self.width(input), Vec::new(), None)
     }
 }

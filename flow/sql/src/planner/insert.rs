@@ -1,14 +1,59 @@
 //! Writing a table.
 
 use flow_model::{Changelog, Options};
-use flow_plan::{Column, Keyed, Node, Operator, Position, Rank, Sink, Table};
+use flow_plan::{Column, Keyed, Operator, Position, Sink, Table};
 
 use super::Planner;
+use super::bind::Scope;
 use super::rewrite::null;
-use crate::ast::Name;
+use crate::ast::{Name, Term};
 use crate::{At, Result, fail};
 
 impl Planner<'_> {
+    /// Adds the constants of `PARTITION (…)` to the listed columns and to the rows.
+    pub(super) fn with_partition(
+        &mut self,
+        name: &Name,
+        partition: Vec<(Name, Term)>,
+        mut listed: Vec<Name>,
+        input: usize,
+    ) -> Result<(Vec<Name>, usize)> {
+        if partition.is_empty() {
+            return Ok((listed, input));
+        }
+        let (table, _) = self.stored(name, &Options::default(), true)?;
+        if listed.is_empty() {
+            let dynamic = table
+                .columns
+                .iter()
+                .filter(|column| partition.iter().all(|(key, _)| key.text != column.name));
+            listed.extend(dynamic.map(|column| Name {
+                text: column.name.clone(),
+                ..name.clone()
+            }));
+        }
+        let mut items = self.identity(input);
+        for (key, term) in partition {
+            let mut columns = table
+                .partition_keys
+                .iter()
+                .map(|index| &table.columns[*index]);
+            let Some(column) = columns.find(|column| column.name == key.text) else {
+                return fail(
+                    key.position,
+                    format!("`{}` is not a partition column", key.text),
+                );
+            };
+            let value = self.bind(&mut Scope::default(), &term)?;
+            items.push((
+                key.text.clone(),
+                flow_expr::cast(value, &column.data_type, None, false).at(term.position)?,
+            ));
+            listed.push(key);
+        }
+        Ok((listed, self.project(input, items)))
+    }
+
     pub(super) fn insert(
         &mut self,
         name: &Name,
@@ -51,12 +96,25 @@ impl Planner<'_> {
             } else {
                 listed.iter().position(|name| name.text == column.name)
             };
+            let to = &declared.data_type;
             let value = flow_expr::assign(
-                from.map_or_else(|| null(declared), |from| self.column(input, from)),
-                declared,
+                from.map_or_else(|| null(to), |from| self.column(input, from)),
+                to,
             );
-            let value =
-                value.and_then(|value| flow_expr::cast(value, &column.data_type, None, false));
+            // Flink casts unless the declared lengths say that the value fits, whatever its real length.
+            let own = from.and_then(|from| self.node(input).columns[from].length);
+            let length = declared.length.filter(|(length, is_fixed)| {
+                self.plan.settings.enforces_lengths
+                    || own.is_none_or(|own| own > *length || (*is_fixed && own < *length))
+            });
+            let value = value.and_then(|value| {
+                flow_expr::cast(
+                    value,
+                    &column.data_type,
+                    length.filter(|_| column.data_type == *to),
+                    false,
+                )
+            });
             items.push((
                 column.name.clone(),
                 value
@@ -75,6 +133,7 @@ impl Planner<'_> {
             name: column.name.clone(),
             data_type: column.data_type.clone(),
             nullable: true,
+            required_elements: 0,
             metadata: None,
         });
         let options = [("connector", "print")].into_iter().collect();
@@ -96,27 +155,7 @@ impl Planner<'_> {
         is_query: bool,
         position: Position,
     ) -> Result {
-        let is_unlimited = |node: &Node| {
-            matches!(
-                node.operator,
-                Operator::Keyed {
-                    logic: Keyed::Rank(Rank { limit: None, .. }),
-                    ..
-                }
-            )
-        };
-        if self
-            .plan
-            .nodes
-            .iter()
-            .zip(self.plan.reachable(|node| node == input))
-            .any(|(node, used)| used && is_unlimited(node))
-        {
-            return fail(
-                position,
-                "ROW_NUMBER() needs an upper bound, such as WHERE row_num <= 10, in the query that reads it",
-            );
-        }
+        self.check_order(input, position)?;
         let accepts = self.connectors.sink(&table).at(table.position)?;
         if self.plan.settings.batch && self.node(input).updates {
             input = self.sort(input, Vec::new(), None, Vec::new());
@@ -152,12 +191,41 @@ impl Planner<'_> {
             }
             Changelog::Upsert | Changelog::Retract => {}
         }
+        let input = self.expiring(input);
         self.add(self.after(input, Operator::Sink(self.plan.sinks.len())));
         self.plan.sinks.push(Sink {
             table,
             changelog: accepts,
             is_query,
         });
+        Ok(())
+    }
+
+    /// All statements start together, so a bounded read would miss what an earlier one writes.
+    fn check_order(&self, input: usize, position: Position) -> Result {
+        let feeding = self
+            .plan
+            .nodes
+            .iter()
+            .zip(self.plan.reachable(|node| node == input));
+        for (node, feeds) in feeding {
+            if let (Operator::Source(source, _), true) = (&node.operator, feeds)
+                && let table = &self.plan.sources[*source].table
+                && self
+                    .plan
+                    .sinks
+                    .iter()
+                    .any(|sink| self.connectors.misses_writes(table, &sink.table))
+            {
+                return fail(
+                    position,
+                    format!(
+                        "`{}` is bounded, and an earlier statement writes to it; all statements run at the same time, so run this one as a second script",
+                        table.name
+                    ),
+                );
+            }
+        }
         Ok(())
     }
 

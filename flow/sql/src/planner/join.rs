@@ -1,6 +1,6 @@
 //! Chooses between regular, interval, window and temporal joins.
 
-use flow_expr::Expr;
+use flow_expr::{Expr, ExprKind};
 use flow_model::DataType;
 use flow_plan::{Clock, Join, JoinKind, Keyed, Node, Role, Time};
 
@@ -60,6 +60,58 @@ fn shifted_column(expr: &Expr) -> Option<(usize, i64)> {
     ))
 }
 
+/// Whether an expression is NULL if all columns of that side are.
+fn is_null_without(expr: &Expr, side: usize, left_width: usize) -> bool {
+    let inherits = |expr| is_null_without(expr, side, left_width);
+    match (&expr.kind, parts(expr)) {
+        (ExprKind::Column(_), _) => side_of(expr, left_width) == Some(side),
+        (ExprKind::Field(row, _), _) => inherits(row),
+        (_, ("IN", [value, ..])) => inherits(value),
+        (
+            _,
+            (
+                "=" | "<>" | "<" | "<=" | ">" | ">=" | "+" | "-" | "*" | "/" | "NOT" | "LIKE"
+                | "CAST",
+                args,
+            ),
+        ) => args.iter().any(inherits),
+        _ => false,
+    }
+}
+
+/// Whether a condition drops the rows that an outer join has filled with NULL for that side.
+fn needs_side(condition: &Expr, side: usize, left_width: usize) -> bool {
+    match parts(condition) {
+        ("NOT", [inner]) if parts(inner).0 == "IS NULL" => {
+            is_null_without(&parts(inner).1[0], side, left_width)
+        }
+        ("AND", args) => args.iter().any(|arg| needs_side(arg, side, left_width)),
+        ("OR", args) => args.iter().all(|arg| needs_side(arg, side, left_width)),
+        _ => is_null_without(condition, side, left_width),
+    }
+}
+
+/// A join as it is written. The conditions and the result have the left and then the right columns.
+#[derive(Clone)]
+pub(super) struct Request {
+    pub(super) inputs: [usize; 2],
+    pub(super) kind: JoinKind,
+    pub(super) conditions: Vec<Expr>,
+    /// What `STATE_TTL` says of each input.
+    pub(super) ttl_ms: [Option<i64>; 2],
+}
+
+impl Request {
+    pub(super) fn new(inputs: [usize; 2], kind: JoinKind, conditions: Vec<Expr>) -> Self {
+        Self {
+            inputs,
+            kind,
+            conditions,
+            ttl_ms: [None; 2],
+        }
+    }
+}
+
 /// Inputs that have their keys as columns.
 struct Prepared {
     inputs: [usize; 2],
@@ -70,33 +122,59 @@ struct Prepared {
 }
 
 impl Planner<'_> {
-    /// The conditions and the result have the left and then the right columns.
-    pub(super) fn join(
-        &mut self,
-        mut inputs: [usize; 2],
-        kind: JoinKind,
-        mut conditions: Vec<Expr>,
-    ) -> usize {
+    /// Moves the conditions that concern one input alone before the join.
+    fn filter_side(&mut self, inputs: &mut [usize; 2], side: usize, conditions: &mut Vec<Expr>) {
         let width = self.width(inputs[0]);
-        for side in (0..2).filter(|side| !kind.keeps(*side)) {
-            let own =
-                conditions.extract_if(.., |condition| side_of(condition, width) == Some(side));
-            inputs[side] = self.filter(
-                inputs[side],
-                own.map(|condition| renumber(&condition, |column| column - side * width))
-                    .collect(),
-            );
+        let own = conditions.extract_if(.., |condition| side_of(condition, width) == Some(side));
+        let own = own.map(|condition| renumber(&condition, |column| column - side * width));
+        inputs[side] = self.filter(inputs[side], own.collect());
+    }
+
+    /// If `node` is a join, makes it anew with the conditions on its result that it can take.
+    pub(super) fn absorb_into_join(&mut self, node: usize, conditions: &mut Vec<Expr>) -> usize {
+        let Some(mut request) = self
+            .joins
+            .get(&node)
+            .filter(|_| !conditions.is_empty())
+            .cloned()
+        else {
+            return node;
+        };
+        let width = self.width(request.inputs[0]);
+        let keeps = [0, 1].map(|side| {
+            request.kind.keeps(side)
+                && !conditions
+                    .iter()
+                    .any(|condition| needs_side(condition, 1 - side, width))
+        });
+        request.kind = match keeps {
+            [false, false] => JoinKind::Inner,
+            [true, false] => JoinKind::Left,
+            [false, true] => JoinKind::Right,
+            [true, true] => return node,
+        };
+        match keeps.iter().position(|keeps| *keeps) {
+            Some(side) => self.filter_side(&mut request.inputs, side, conditions),
+            None => request.conditions.append(conditions),
         }
-        let (original, appends) = (
-            (inputs, conditions.clone()),
-            inputs.iter().all(|input| !self.node(*input).updates),
-        );
-        let interval = if appends {
+        self.join(request)
+    }
+
+    /// The result of a semi or anti join has only the left columns.
+    pub(super) fn join(&mut self, mut request: Request) -> usize {
+        let kind = request.kind;
+        for side in (0..2).filter(|side| !kind.keeps(*side)) {
+            self.filter_side(&mut request.inputs, side, &mut request.conditions);
+        }
+        let (inputs, mut conditions) = (request.inputs, request.conditions.clone());
+        let appends = inputs.iter().all(|input| !self.node(*input).updates);
+        let interval = if appends && kind.pairs() {
             self.take_interval(inputs, &mut conditions)
         } else {
             None
         };
-        let prepared = self.prepare(inputs, kind, conditions, |_| true);
+        let mut prepared = self.prepare(inputs, kind, conditions, |_| true);
+        prepared.join.ttl_ms = request.ttl_ms.map(|ttl| self.hinted(ttl));
         let (join, windows) = (
             prepared.join.clone(),
             [0, 1].map(|side| self.window_of(prepared.inputs[side], &prepared.keys[side])),
@@ -111,9 +189,10 @@ impl Planner<'_> {
             _ => self.regular_join(&prepared, appends),
         };
         let node = self.without_keys(node, &prepared);
-        if kind == JoinKind::Inner {
-            self.inner_joins.insert(node, original);
+        if !kind.pairs() {
+            return self.truncate(node, prepared.visible[0]);
         }
+        self.joins.insert(node, request);
         node
     }
 
@@ -123,7 +202,12 @@ impl Planner<'_> {
         } = prepared;
         let mut node = self.join_node(prepared, Keyed::Join(join.clone()));
         forget_time(&mut node);
-        node.updates = !appends || join.kind != JoinKind::Inner;
+        node.updates = !appends || !matches!(join.kind, JoinKind::Inner | JoinKind::Semi);
+        if !join.kind.pairs() {
+            node.unique_keys
+                .clone_from(&self.node(inputs[0]).unique_keys);
+            return node;
+        }
         // A side's keys stay unique if its rows have at most one partner and are never replaced by NULL.
         for side in (0..2).filter(|side| {
             !join.kind.keeps(1 - side)
@@ -283,6 +367,7 @@ impl Planner<'_> {
                 kind,
                 condition,
                 widths,
+                ttl_ms: [None; 2],
             },
         }
     }

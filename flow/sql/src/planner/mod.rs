@@ -1,23 +1,29 @@
 //! Resolves names and builds operators, statement by statement. A relation is the index of its node.
 
+mod alter;
 mod bind;
 mod catalog;
 mod from;
 mod graph;
 mod group;
+mod grouping_sets;
 mod insert;
 mod join;
+mod namespace;
 mod over;
 mod rewrite;
 mod scan;
 mod select;
+mod set_operations;
 mod settings;
+mod subquery;
+mod ttl;
 mod windows;
 
 use std::collections::BTreeMap;
 
 use flow_model::Zone;
-use flow_plan::{Keyed, Operator, Plan, Position};
+use flow_plan::{Operator, Plan, Position, Windows};
 
 use crate::ast::Statement;
 use crate::{At, Connectors, Result, fail};
@@ -27,11 +33,14 @@ pub(crate) struct Planner<'a> {
     connectors: &'a dyn Connectors,
     default_zone: Zone,
     plan: Plan,
-    catalog: BTreeMap<String, catalog::Entry>,
+    namespaces: namespace::Namespaces,
+    catalog: BTreeMap<namespace::Path, catalog::Entry>,
     /// The `WITH` clauses in scope, innermost last.
     with: Vec<(String, usize)>,
-    /// Inputs and conditions of inner joins, to which `WHERE` may add.
-    inner_joins: BTreeMap<usize, ([usize; 2], Vec<flow_expr::Expr>)>,
+    /// What each join was made of, so that `WHERE` can make it anew.
+    joins: BTreeMap<usize, join::Request>,
+    /// Where each window function is written.
+    window_positions: Vec<(Windows, Position)>,
     /// Input, partition and order of each `ROW_NUMBER` that `WHERE` may still limit.
     row_numbers: BTreeMap<usize, (usize, Vec<usize>, Vec<flow_plan::SortKey>)>,
 }
@@ -52,7 +61,9 @@ impl<'a> Planner<'a> {
             plan,
             catalog: BTreeMap::new(),
             with: Vec::new(),
-            inner_joins: BTreeMap::new(),
+            namespaces: Default::default(),
+            joins: BTreeMap::new(),
+            window_positions: Vec::new(),
             row_numbers: BTreeMap::new(),
         }
     }
@@ -66,20 +77,32 @@ impl<'a> Planner<'a> {
                 object,
             } => self.create(&name, if_missing, object),
             Statement::Drop { name, if_exists } => {
-                if self.catalog.remove(&name.text).is_some() || if_exists {
+                if self.catalog.remove(&self.namespaces.path(&name)).is_some() || if_exists {
                     Ok(())
                 } else {
                     self.lookup(&name).map(drop)
                 }
             }
+            Statement::Alter {
+                name,
+                if_exists: true,
+                ..
+            } if !self.is_declared(&name) => Ok(()),
+            Statement::Alter { name, change, .. } => self.alter(&name, change),
+            Statement::Namespace(namespace, name, action) => {
+                self.manage(namespace, &name, action).at(name.position)
+            }
             Statement::Insert {
                 table,
                 hints,
+                partition,
                 columns,
                 query,
-            } => self
-                .query(&query)
-                .and_then(|node| self.insert(&table, &hints, &columns, node)),
+            } => {
+                let node = self.query(&query)?;
+                let (columns, node) = self.with_partition(&table, partition, columns, node)?;
+                self.insert(&table, &hints, &columns, node)
+            }
             Statement::Query(query) => self
                 .query(&query)
                 .and_then(|node| self.print(node, position)),
@@ -98,35 +121,18 @@ impl<'a> Planner<'a> {
         }
         for node in &mut plan.nodes {
             match &mut node.operator {
-                // In a batch no row is late and no state expires.
+                // In a batch no row is late.
                 Operator::Source(_, watermark) if plan.settings.batch => *watermark = None,
+                // A hint of zero has kept the script's setting out.
                 Operator::Keyed {
-                    keys,
-                    logic,
-                    ttl_ms,
-                } if !plan.settings.batch && expires(logic, &keys[0]) => {
-                    *ttl_ms = plan.settings.state_ttl_ms
-                }
+                    ttl_ms: ttl @ Some(0),
+                    ..
+                } => *ttl = None,
                 _ => {}
             }
         }
         plan.prune();
+        windows::check_overlap(&plan, &self.window_positions)?;
         Ok(plan)
-    }
-}
-
-/// The time to live applies to state that time does not clean up anyway.
-fn expires(logic: &Keyed, keys: &[usize]) -> bool {
-    match logic {
-        Keyed::Aggregate(_, window) => window.is_none(),
-        // A plain LIMIT, which also guards constant rows, must not start over.
-        Keyed::Rank(rank) => rank.window.is_none() && !(keys.is_empty() && rank.order.is_empty()),
-        Keyed::Over(_, frame, _) => !matches!(frame, flow_plan::Frame::Range(Some(_))),
-        Keyed::Join(_) | Keyed::Normalize | Keyed::Materialize => true,
-        Keyed::Sessions(..)
-        | Keyed::MergedWindows(_)
-        | Keyed::IntervalJoin(..)
-        | Keyed::TemporalJoin(..)
-        | Keyed::Sort(..) => false,
     }
 }

@@ -1,8 +1,10 @@
-//! `OVER`: running aggregates, and `ROW_NUMBER` as top-N or deduplication.
+//! `OVER`: running aggregates and ranks, and `ROW_NUMBER` as top-N or deduplication.
 
 use flow_expr::Expr;
 use flow_model::DataType;
-use flow_plan::{Aggregate, Clock, Frame, Keyed, Operator, Rank, Reducer, SortKey};
+use flow_plan::{
+    Aggregate, Clock, Frame, Keyed, Operator, Rank, Reducer, Role, SortKey, SortedOver,
+};
 
 use super::Planner;
 use super::bind::Scope;
@@ -59,6 +61,12 @@ impl Planner<'_> {
         else {
             return fail(term.position, "the window is not defined");
         };
+        if !scope.correlation.is_empty() {
+            return fail(
+                term.position,
+                "OVER is not supported in a correlated subquery",
+            );
+        }
         let input = scope.rows(term.position)?;
         scope.node = None;
         let exprs = self.bind_all(
@@ -73,22 +81,27 @@ impl Planner<'_> {
             .map(|expr| self.place(input, &mut items, expr))
             .collect();
         let order = sort_keys(&order, &keys.split_off(partition.len()));
-        let call = (term.function() != "ROW_NUMBER")
-            .then(|| self.aggregate_call(scope, term, input, &mut items))
-            .transpose()?;
-        let input = self.project(input, items);
-        let node = match call {
-            None => self.rank(input, keys, order, None),
-            Some(call) => {
-                let frame = if call.reducer == Reducer::Lag {
-                    Frame::Rows(None)
-                } else {
-                    frame.unwrap_or(Frame::Range(None))
-                };
-                self.running(input, keys, &order, frame, call)
-                    .at(term.position)?
-            }
+        let is_row_number = term.function() == "ROW_NUMBER";
+        let mut call = if is_row_number {
+            Aggregate::new(Reducer::Count, Vec::new(), DataType::BigInt)
+        } else {
+            self.aggregate_call(scope, term, input, &mut items)?
         };
+        if matches!(call.reducer, Reducer::Rank | Reducer::DenseRank) {
+            call.arguments = order.iter().map(|key| key.column).collect();
+        }
+        let frame = if is_row_number || call.reducer.needs_over() {
+            Frame::Rows(None)
+        } else {
+            frame.unwrap_or(Frame::Range(None))
+        };
+        let input = self.project(input, items);
+        let node = self
+            .running(input, keys.clone(), &order, frame, call)
+            .at(term.position)?;
+        if is_row_number {
+            self.row_numbers.insert(node, (input, keys, order));
+        }
         scope.node = Some(node);
         Ok(self.column(node, self.width(node) - 1))
     }
@@ -101,36 +114,40 @@ impl Planner<'_> {
         frame: Frame,
         call: Aggregate,
     ) -> Result<usize, String> {
-        let [
-            SortKey {
-                column,
-                descending: false,
-                ..
-            },
-        ] = order
-        else {
-            return Err("OVER must be ordered by one ascending time attribute".to_owned());
+        let is_batch = self.plan.settings.batch;
+        let time = match order {
+            [SortKey { column, descending: false, .. }] if !self.node(input).updates => self.time(input, *column),
+            _ => Err("a RANGE of an interval needs input without updates, ordered by one ascending time attribute".to_owned()),
         };
-        if self.node(input).updates {
-            return Err("OVER is not supported on input with updates".to_owned());
-        }
         let result = plain(format!("{:?}", call.reducer), call.data_type.clone());
-        let mut node = self.keyed(
-            &[input],
-            vec![keys],
-            Keyed::Over(self.time(input, *column)?, frame, vec![call]),
-        );
+        let looks_ahead = frame == Frame::Whole || call.reducer == Reducer::Lead;
+        let mut node = if matches!(frame, Frame::Range(Some(_)))
+            || (time.is_ok() && !is_batch && !looks_ahead)
+        {
+            self.keyed(&[input], vec![keys], Keyed::Over(time?, frame, vec![call]))
+        } else {
+            let over = SortedOver {
+                order: order.to_vec(),
+                frame,
+                call,
+                is_batch,
+            };
+            let mut node = self.keyed(&[input], vec![keys], Keyed::SortedOver(over));
+            node.updates = !is_batch;
+            forget_time(&mut node);
+            node
+        };
         node.columns.push(result);
         Ok(self.add(node))
     }
 
-    /// Appends the row number. Without a limit, the node waits for [`Self::absorb_into_rank`].
+    /// Keeps the first rows of each key, and appends the row number.
     pub(super) fn rank(
         &mut self,
         mut input: usize,
         keys: Vec<usize>,
         mut order: Vec<SortKey>,
-        limit: Option<usize>,
+        limit: usize,
     ) -> usize {
         let (window, retracts) = (self.window_of(input, &keys), self.node(input).updates);
         let time = if let [only] = order[..] {
@@ -138,28 +155,13 @@ impl Planner<'_> {
         } else {
             None
         };
-        let latest_first = time.is_some() && order[0].descending && limit == Some(1);
+        let latest_first = time.is_some() && order[0].descending && limit == 1;
         match (time, limit) {
-            (_, None) => {
-                let count = Aggregate {
-                    reducer: Reducer::Count,
-                    arguments: Vec::new(),
-                    distinct: false,
-                    filter: None,
-                    scale: 0,
-                    data_type: DataType::BigInt,
-                };
-                if let Ok(node) =
-                    self.running(input, keys.clone(), &order, Frame::Rows(None), count)
-                {
-                    self.row_numbers.insert(node, (input, keys, order));
-                    return node;
-                }
-            }
-            (Some(time), Some(1)) if time.clock == Clock::Processing => order.clear(),
+            (Some(time), 1) if time.clock == Clock::Processing => order.clear(),
             // The first row by event time is final once the watermark has passed it.
-            (Some(time), Some(1)) if !latest_first && !retracts && window.is_none() => {
-                input = self.sort(input, keys.clone(), Some(time), std::mem::take(&mut order))
+            (Some(time), 1) if !latest_first && !retracts && window.is_none() => {
+                order.clear();
+                input = self.sort(input, keys.clone(), Some(time), Vec::new());
             }
             _ => {}
         }
@@ -168,7 +170,7 @@ impl Planner<'_> {
             &[input],
             vec![keys.clone()],
             Keyed::Rank(Rank {
-                order: order.clone(),
+                order,
                 latest_first,
                 limit,
                 numbered: true,
@@ -178,19 +180,18 @@ impl Planner<'_> {
         node.unique_keys = vec![
             keys.iter()
                 .copied()
-                .chain((limit != Some(1)).then_some(node.columns.len()))
+                .chain((limit != 1).then_some(node.columns.len()))
                 .collect(),
         ];
         node.columns.push(plain("ROW_NUMBER", DataType::BigInt));
         node.updates = updates;
-        if updates && (time.is_none() || limit != Some(1)) {
-            forget_time(&mut node);
+        // Flink keeps time attributes, so a window on the result ignores changes that come after its end.
+        for column in node.columns.iter_mut().filter(|column| {
+            updates && matches!(column.role, Role::WindowStart | Role::WindowEnd(_))
+        }) {
+            column.role = Role::Plain;
         }
-        let node = self.add(node);
-        if limit.is_none() {
-            self.row_numbers.insert(node, (input, keys, order));
-        }
-        node
+        self.add(node)
     }
 
     /// Limits the rank whose row number the condition bounds. Returns whether the condition is then redundant.
@@ -206,8 +207,7 @@ impl Planner<'_> {
 
     fn limited(&mut self, node: usize, column: usize, limit: usize) -> Option<usize> {
         if let Some((input, keys, order)) = self.row_numbers.get(&node).cloned() {
-            return (column == self.width(input))
-                .then(|| self.rank(input, keys, order, Some(limit)));
+            return (column == self.width(input)).then(|| self.rank(input, keys, order, limit));
         }
         let node = self.node(node).clone();
         match node.operator {

@@ -32,6 +32,10 @@ pub(super) fn null(data_type: &DataType) -> Expr {
     Expr::literal(Value::Null, data_type.clone())
 }
 
+pub(super) fn truth(value: bool) -> Expr {
+    Expr::literal(value.into(), DataType::Boolean)
+}
+
 pub(super) fn columns_of(expr: &Expr) -> Vec<usize> {
     as_column(expr)
         .into_iter()

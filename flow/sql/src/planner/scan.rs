@@ -2,7 +2,7 @@
 
 use flow_expr::Expr;
 use flow_model::{Changelog, Options};
-use flow_plan::{Keyed, Node, Operator, Role, Source};
+use flow_plan::{Attribute, Keyed, Node, Operator, Role, Source};
 
 use super::Planner;
 use super::bind::Scope;
@@ -20,6 +20,14 @@ impl Planner<'_> {
         let (definition, (table, types)) =
             (self.definition(name)?, self.stored(name, hints, false)?);
         let changelog = self.connectors.source(&table).at(table.position)?;
+        let normalizes = changelog == Changelog::Upsert
+            || (changelog == Changelog::Retract && self.plan.settings.duplicate_changes);
+        if normalizes && table.primary_key.is_empty() {
+            return fail(
+                table.position,
+                "with 'table.exec.source.cdc-events-duplicate', a table of changes needs a PRIMARY KEY",
+            );
+        }
         let declared = table
             .columns
             .iter()
@@ -30,7 +38,7 @@ impl Planner<'_> {
                     column.name.clone(),
                     flow_expr::cast(
                         Expr::column(index, column.data_type.clone()),
-                        to,
+                        &to.data_type,
                         None,
                         false,
                     )
@@ -68,7 +76,11 @@ impl Planner<'_> {
             table
                 .columns
                 .iter()
-                .map(|column| plain(&column.name, column.data_type.clone()))
+                .zip(&types)
+                .map(|(column, declared)| Attribute {
+                    length: declared.length.map(|(length, _)| length),
+                    ..plain(&column.name, column.data_type.clone())
+                })
                 .collect(),
         );
         let source = self
@@ -78,7 +90,10 @@ impl Planner<'_> {
             .position(|source| source.table == table)
             .unwrap_or(self.plan.sources.len());
         if source == self.plan.sources.len() {
+            let is_periodic = self.connectors.has_periodic_watermark(&table);
             self.plan.sources.push(Source {
+                watermark_interval_ms: is_periodic
+                    .then_some(self.plan.settings.watermark_interval_ms),
                 table,
                 needs: Vec::new(),
                 changelog,
@@ -91,7 +106,7 @@ impl Planner<'_> {
             unique_keys,
             ..leaf(Operator::Source(source, watermark), columns)
         });
-        if changelog == Changelog::Upsert && !versioned {
+        if normalizes && !versioned {
             let normalize = self.keyed(&[node], vec![key], Keyed::Normalize);
             node = self.add(normalize);
         }

@@ -2,20 +2,24 @@
 
 use flow_expr::Expr;
 use flow_model::DataType;
-use flow_plan::{Clock, JoinKind, Keyed, Node, Operator, Position, Role, SortKey, Time};
+use flow_plan::{Clock, Keyed, Node, Operator, Position, Role, SortKey, Time};
 
 use super::Planner;
 use super::bind::{Scope, bindings};
 use super::graph::{Named, leaf};
 use super::over::sort_keys;
-use super::rewrite::{renumber, unify};
+use super::rewrite::{truth, unify};
+use super::subquery::{Subquery, correlation_columns};
 use crate::ast::{Body, Order, Query, Select, Term, TermKind};
-use crate::{At, Result, fail};
+use crate::{At, Result};
 
 /// Gives each column the common type of all rows.
 fn unify_columns(mut rows: Vec<Vec<Expr>>) -> Result<Vec<Vec<Expr>>, String> {
     if rows.iter().any(|row| row.len() != rows[0].len()) {
-        return Err("the parts of UNION or VALUES differ in their number of columns".to_owned());
+        return Err(
+            "the parts of UNION, INTERSECT, EXCEPT or VALUES differ in their number of columns"
+                .to_owned(),
+        );
     }
     for index in 0..rows[0].len() {
         let column = unify(rows.iter().map(|row| row[index].clone()).collect())?;
@@ -38,14 +42,21 @@ fn result_column(items: &[Named], term: &Term) -> Option<usize> {
 
 impl Planner<'_> {
     pub(super) fn query(&mut self, query: &Query) -> Result<usize> {
-        let outer = self.with.len();
+        let Subquery { node, width, .. } = self.subquery(query, None)?;
+        Ok(self.truncate(node, width))
+    }
+
+    /// A query whose `WHERE` may read the columns of `outer`.
+    pub(super) fn subquery(&mut self, query: &Query, outer: Option<Scope>) -> Result<Subquery> {
+        let views = self.with.len();
         for (name, columns, inner) in &query.with {
             let node = self
                 .query(inner)
                 .and_then(|node| self.rename(node, columns))?;
             self.with.push((name.text.clone(), node));
         }
-        let (mut scope, mut items) = self.body(&query.body, &query.order, query.position)?;
+        let (mut scope, mut items) = self.body(&query.body, &query.order, query.position, outer)?;
+        let empty_result = self.empty_result(&scope, &items, query.position)?;
         let (width, mut columns) = (items.len(), Vec::new());
         for Order { term, .. } in &query.order {
             columns.push(match result_column(&items[..width], term) {
@@ -56,19 +67,27 @@ impl Planner<'_> {
                 }
             });
         }
-        self.with.truncate(outer);
-        let (mut node, order) = (
-            self.project(scope.rows(query.position)?, items),
-            sort_keys(&query.order, &columns),
-        );
+        self.with.truncate(views);
+        let rows = scope.rows(query.position)?;
+        let correlation = self.expose(&scope, rows, &mut items);
+        let (mut node, order) = (self.project(rows, items), sort_keys(&query.order, &columns));
         match query.limit {
-            Some(0) => {
-                node = self.filter(node, vec![Expr::literal(false.into(), DataType::Boolean)])
+            Some(0) => node = self.filter(node, vec![truth(false)]),
+            Some(limit) => {
+                let keys = correlation_columns(&correlation, query.position)?;
+                node = self.rank(node, keys, order.clone(), query.offset + limit);
+                if query.offset > 0 {
+                    let skipped = Expr::literal((query.offset as i64).into(), DataType::BigInt);
+                    let is_shown = flow_expr::call(
+                        ">",
+                        vec![self.column(node, self.width(node) - 1), skipped],
+                    );
+                    node = self.filter(node, vec![is_shown.at(query.position)?]);
+                }
             }
-            Some(limit) => node = self.rank(node, Vec::new(), order.clone(), Some(limit)),
             None => {}
         }
-        match order.first() {
+        match order.first().filter(|_| correlation.is_empty()) {
             Some(_) if self.plan.settings.batch => node = self.sort(node, Vec::new(), None, order),
             Some(first) if query.limit.is_none() => {
                 let time = self
@@ -82,7 +101,12 @@ impl Planner<'_> {
             }
             _ => {}
         }
-        Ok(self.truncate(node, width))
+        Ok(Subquery {
+            node,
+            width,
+            correlation,
+            empty_result,
+        })
     }
 
     pub(super) fn sort(
@@ -112,15 +136,36 @@ impl Planner<'_> {
         body: &Body,
         order: &[Order],
         position: Position,
+        outer: Option<Scope>,
     ) -> Result<(Scope, Vec<Named>)> {
         let node = match body {
             Body::Select(select) if !select.distinct => {
-                return self.select(select, order, position);
+                return self.select(select, order, position, outer);
             }
             Body::Select(select) => {
-                let (scope, items) = self.select(select, &[], position)?;
-                let node = self.project(scope.rows(position)?, items);
-                self.distinct(node)
+                let (scope, mut items) = self.select(select, &[], position, outer)?;
+                if scope.total.is_some() {
+                    return Ok((scope, items));
+                }
+                let (rows, width) = (scope.rows(position)?, items.len());
+                let correlation = self.expose(&scope, rows, &mut items);
+                correlation_columns(&correlation, position)?;
+                let node = self.project(rows, items);
+                let node = self.distinct(node);
+                return Ok((
+                    Scope {
+                        correlation,
+                        ..self.scope_of(node)
+                    },
+                    self.identity(node)[..width].to_vec(),
+                ));
+            }
+            Body::Compare(operator, parts, all) => {
+                let inputs = [
+                    self.part(&parts[0], position)?,
+                    self.part(&parts[1], position)?,
+                ];
+                self.compare(operator, inputs, *all).at(position)?
             }
             Body::Nested(query) => self.query(query)?,
             Body::Values(rows) => {
@@ -131,16 +176,20 @@ impl Planner<'_> {
                 self.values(rows).at(position)?
             }
             Body::Union(parts, all) => {
-                let mut inputs = Vec::new();
-                for part in parts {
-                    let (scope, items) = self.body(part, &[], position)?;
-                    inputs.push(self.project(scope.rows(position)?, items));
-                }
+                let inputs = parts
+                    .iter()
+                    .map(|part| self.part(part, position))
+                    .collect::<Result<Vec<_>>>()?;
                 let union = self.union(&inputs).at(position)?;
                 if *all { union } else { self.distinct(union) }
             }
         };
         Ok((self.scope_of(node), self.identity(node)))
+    }
+
+    fn part(&mut self, body: &Body, position: Position) -> Result<usize> {
+        let (scope, items) = self.body(body, &[], position, None)?;
+        Ok(self.project(scope.rows(position)?, items))
     }
 
     /// One row of constants, emitted once in the life of a job. They name its columns, so that other constants are other state.
@@ -153,7 +202,7 @@ impl Planner<'_> {
                 .map(|expr| (expr.to_string(), expr))
                 .collect(),
         );
-        let first = self.rank(row, Vec::new(), Vec::new(), Some(1));
+        let first = self.rank(row, Vec::new(), Vec::new(), 1);
         self.truncate(first, width)
     }
 
@@ -192,11 +241,15 @@ impl Planner<'_> {
         let mut node = leaf(Operator::Union, self.node(inputs[0]).columns.clone());
         for input in inputs.iter().map(|input| self.node(*input)) {
             node.updates |= input.updates;
-            node.columns
-                .iter_mut()
-                .zip(&input.columns)
-                .filter(|(own, other)| own.role != other.role)
-                .for_each(|(own, _)| own.role = Role::Plain);
+            for (own, other) in node.columns.iter_mut().zip(&input.columns) {
+                own.length = own
+                    .length
+                    .zip(other.length)
+                    .map(|(own, other)| own.max(other));
+                if own.role != other.role {
+                    own.role = Role::Plain;
+                }
+            }
         }
         Ok(self.add(Node { inputs, ..node }))
     }
@@ -206,10 +259,13 @@ impl Planner<'_> {
         select: &Select,
         order: &[Order],
         position: Position,
+        outer: Option<Scope>,
     ) -> Result<(Scope, Vec<Named>)> {
         let mut scope = self.joined(&select.from)?;
         scope.windows.clone_from(&select.windows);
+        scope.outer = outer.map(Box::new);
         self.restrict(&mut scope, select.filter.as_ref())?;
+        scope.outer = None;
         self.group(&mut scope, select, order, position)?;
         self.restrict(&mut scope, select.having.as_ref())?;
         let mut items = Vec::new();
@@ -241,41 +297,5 @@ impl Planner<'_> {
         scope.bindings.extend(bindings(None, aliases));
         self.restrict(&mut scope, select.qualify.as_ref())?;
         Ok((scope, items))
-    }
-
-    /// Applies `WHERE`, `HAVING` or `QUALIFY`.
-    fn restrict(&mut self, scope: &mut Scope, condition: Option<&Term>) -> Result {
-        let Some(condition) = condition else {
-            return Ok(());
-        };
-        let mut conditions = Vec::new();
-        for term in if condition.function() == "AND" {
-            &condition.args[..]
-        } else {
-            std::slice::from_ref(condition)
-        } {
-            let (TermKind::Query(query), [value]) = (&term.kind, &term.args[..]) else {
-                conditions.extend(self.bind_condition(scope, term)?);
-                continue;
-            };
-            let (value, candidates) = (self.bind(scope, value)?, self.query(query)?);
-            if self.width(candidates) != 1 {
-                return fail(query.position, "the subquery of IN must have one column");
-            }
-            let (rows, candidates) = (scope.rows(term.position)?, self.distinct(candidates));
-            conditions.push(
-                flow_expr::call(
-                    "=",
-                    vec![
-                        value,
-                        renumber(&self.column(candidates, 0), |_| self.width(rows)),
-                    ],
-                )
-                .at(term.position)?,
-            );
-            scope.node = Some(self.join([rows, candidates], JoinKind::Inner, Vec::new()));
-        }
-        scope.node = Some(self.filter(scope.rows(condition.position)?, conditions));
-        Ok(())
     }
 }

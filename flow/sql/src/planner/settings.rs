@@ -7,6 +7,8 @@ use flow_plan::Settings;
 
 use super::Planner;
 
+const WATERMARK_INTERVAL_MS: i64 = 200;
+
 /// Prefixes of settings that tune Flink's runtime, and of the worker's own.
 const WITHOUT_EFFECT: &[&str] = &[
     "thalweg.",
@@ -14,6 +16,31 @@ const WITHOUT_EFFECT: &[&str] = &[
     "execution.buffer-timeout",
     "execution.target",
     "execution.attached",
+    "execution.result-mode",
+    "execution.batch.",
+    "execution.shutdown-on-",
+    "classloader.",
+    "cluster.",
+    "env.",
+    "heartbeat.",
+    "high-availability",
+    "akka.",
+    "pekko.",
+    "slot.",
+    "slotmanager.",
+    "web.",
+    "fs.",
+    "s3.",
+    "pipeline.jars",
+    "pipeline.classpaths",
+    "pipeline.auto-generate-uids",
+    "pipeline.generic-types",
+    "table.exec.async-lookup.",
+    "table.exec.async-state.",
+    "table.exec.deduplicate.",
+    "table.exec.sort.",
+    "table.exec.spill-compression.",
+    "table.exec.uid.",
     "state.",
     "restart-strategy",
     "sql-client.",
@@ -26,7 +53,6 @@ const WITHOUT_EFFECT: &[&str] = &[
     "pipeline.object-reuse",
     "pipeline.operator-chaining",
     "pipeline.max-parallelism",
-    "pipeline.auto-watermark-interval",
     "table.optimizer.",
     "table.exec.mini-batch.",
     "table.exec.resource.",
@@ -43,8 +69,6 @@ const WITHOUT_EFFECT: &[&str] = &[
 const FIXED: &[(&str, &str)] = &[
     ("table.sql-dialect", "default"),
     ("table.exec.legacy-cast-behaviour", "DISABLED"),
-    ("table.exec.sink.type-length-enforcer", "IGNORE"),
-    ("table.exec.source.cdc-events-duplicate", "false"),
 ];
 
 pub(super) fn interpret(
@@ -76,9 +100,17 @@ pub(super) fn interpret(
             })
             .transpose()?,
         idle_timeout_ms: duration("table.exec.source.idle-timeout")?,
+        watermark_interval_ms: options
+            .get("pipeline.auto-watermark-interval")
+            .map_or(Ok(WATERMARK_INTERVAL_MS), parse_duration_ms)?,
         state_ttl_ms: duration("table.exec.state.ttl")?,
         drop_nulls: options.choice("table.exec.sink.not-null-enforcer", &["ERROR", "DROP"])?
             == "DROP",
+        enforces_lengths: options.choice(
+            "table.exec.sink.type-length-enforcer",
+            &["IGNORE", "TRIM_PAD"],
+        )? == "TRIM_PAD",
+        duplicate_changes: options.flag("table.exec.source.cdc-events-duplicate", false)?,
         all,
     };
     FIXED
@@ -99,14 +131,8 @@ impl Planner<'_> {
         all.remove(&key);
         all.extend(value.map(|value| (key.clone(), value)));
         let settings = interpret(all, self.default_zone)?;
-        let job_wide = |settings: &Settings| {
-            (
-                settings.zone,
-                settings.batch,
-                settings.idle_timeout_ms,
-                settings.state_ttl_ms,
-            )
-        };
+        let job_wide =
+            |settings: &Settings| (settings.zone, settings.batch, settings.idle_timeout_ms);
         if !self.plan.sinks.is_empty() && job_wide(&settings) != job_wide(&self.plan.settings) {
             return Err(format!(
                 "'{key}' applies to the whole script: set it before the first INSERT or SELECT"

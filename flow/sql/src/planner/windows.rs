@@ -2,13 +2,31 @@
 
 use flow_expr::Expr;
 use flow_model::DataType;
-use flow_plan::{Attribute, Keyed, Operator, Role, Windows};
+use flow_plan::{Attribute, Keyed, Operator, Plan, Position, Role, Windows};
 
 use super::Planner;
+use super::graph::plain;
 use crate::ast::Term;
 
-/// A row is copied into each of its windows: enough for a day that slides by the minute.
+/// Unless the windows merge partial results, a row is copied into each: enough for a day that slides by the minute.
 const WINDOWS_PER_ROW_MAX: i64 = 1_440;
+
+/// Runs after windows were merged.
+pub(super) fn check_overlap(plan: &Plan, positions: &[(Windows, Position)]) -> crate::Result {
+    for (windows, position) in positions {
+        let count = windows.size / windows.step;
+        let is_copied = |node: &flow_plan::Node| matches!(&node.operator, Operator::Windows(_, other) if other == windows);
+        if count > WINDOWS_PER_ROW_MAX && plan.nodes.iter().any(is_copied) {
+            return crate::fail(
+                *position,
+                format!(
+                    "a row would be copied into {count} windows; more than {WINDOWS_PER_ROW_MAX} need a GROUP BY on the window, and HOP then takes only COUNT, SUM, AVG, MIN and MAX without DISTINCT"
+                ),
+            );
+        }
+    }
+    Ok(())
+}
 
 impl Planner<'_> {
     /// Appends `window_start`, `window_end` and `window_time`.
@@ -20,7 +38,13 @@ impl Planner<'_> {
         time: Expr,
         intervals: &[Term],
     ) -> Result<usize, String> {
-        let time_type = time.data_type.clone();
+        let (time_type, position) = (
+            time.data_type.clone(),
+            intervals
+                .first()
+                .map(|term| term.position)
+                .unwrap_or_default(),
+        );
         partition.push(time);
         let (input, mut keys) = self.extend(input, partition);
         let time = self.time(input, keys.pop().expect("the time was pushed"))?;
@@ -49,25 +73,17 @@ impl Planner<'_> {
             _ if cumulative && size % step != 0 => {
                 return Err("the size of CUMULATE must be a multiple of its step".to_owned());
             }
-            _ if size / step > WINDOWS_PER_ROW_MAX => {
-                return Err(format!(
-                    "a row would be in {} windows; the limit is {WINDOWS_PER_ROW_MAX}",
-                    size / step
-                ));
-            }
             "SESSION" => self.keyed(&[input], vec![keys], Keyed::Sessions(time, size)),
-            _ => self.after(
-                input,
-                Operator::Windows(
-                    time,
-                    Windows {
-                        size,
-                        step,
-                        offset: offset.iter().sum(),
-                        cumulative,
-                    },
-                ),
-            ),
+            _ => {
+                let windows = Windows {
+                    size,
+                    step,
+                    offset: offset.iter().sum(),
+                    cumulative,
+                };
+                self.window_positions.push((windows, position));
+                self.after(input, Operator::Windows(time, windows))
+            }
         };
         node.unique_keys.clear();
         let bounds = [
@@ -86,9 +102,8 @@ impl Planner<'_> {
             .for_each(|column| column.role = Role::Plain);
         node.columns
             .extend(bounds.map(|(name, data_type, role)| Attribute {
-                name: name.to_owned(),
-                data_type,
                 role,
+                ..plain(name, data_type)
             }));
         Ok(self.add(node))
     }

@@ -9,8 +9,8 @@ mod print;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use flow_model::{Changelog, DataType, Field, Options, Row, Zone};
-use flow_plan::{Column, Plan, Table};
+use flow_model::{Changelog, DataType, Options, Row, Zone};
+use flow_plan::{Plan, Table};
 use tokio::runtime::Handle;
 
 use crate::Result;
@@ -96,6 +96,8 @@ pub trait Source {
 pub trait Sink {
     /// Takes rows of the current epoch.
     fn write(&mut self, rows: Vec<Row>) -> Result<()>;
+    /// Says up to which event time it has all rows; `i64::MAX` at the end of input.
+    fn advance(&mut self, _watermark: i64) {}
     /// Adds what must be committed to an epoch.
     fn flush(&mut self, _epoch: &mut Epoch) -> Result<()> {
         Ok(())
@@ -181,21 +183,42 @@ impl flow_sql::Connectors for BuiltIn {
 
     fn metadata(&self, options: &Options, key: &str, write: bool) -> Result<DataType, String> {
         match Connector::of(options)? {
-            Connector::Kafka | Connector::UpsertKafka => {
-                kafka::Metadata::parse(key)?.data_type(write)
-            }
+            Connector::Kafka | Connector::UpsertKafka => kafka::metadata_type(options, key, write),
             Connector::Filesystem => filesystem::Metadata::parse(key)?.data_type(write),
             Connector::Datagen | Connector::Print | Connector::Blackhole => {
                 Err("this connector has no metadata columns".to_owned())
             }
         }
     }
+
+    fn has_periodic_watermark(&self, table: &Table) -> bool {
+        // For other connectors, Flink assigns watermarks in an operator that looks at each row.
+        matches!(
+            Connector::of(&table.options),
+            Ok(Connector::Kafka | Connector::UpsertKafka)
+        ) && emit_strategy(&table.options) == Ok("on-periodic")
+    }
+
+    fn misses_writes(&self, source: &Table, sink: &Table) -> bool {
+        match [source, sink].map(|table| Connector::of(&table.options)) {
+            [Ok(Connector::Filesystem), Ok(Connector::Filesystem)] => {
+                matches!([source, sink].map(filesystem::FileTable::parse), [Ok(source), Ok(sink)] if source.misses_writes(&sink))
+            }
+            _ => {
+                matches!([source, sink].map(kafka::KafkaTable::parse), [Ok(source), Ok(sink)] if source.misses_writes(&sink))
+            }
+        }
+    }
+}
+
+fn emit_strategy(options: &Options) -> Result<&'static str, String> {
+    options.choice("scan.watermark.emit.strategy", &["on-periodic", "on-event"])
 }
 
 fn check_remaining_options(options: &Options) -> Result<(), String> {
     idle_timeout(options)?;
-    // Watermarks always advance with each row, and partitions are always read in event-time order.
-    options.choice("scan.watermark.emit.strategy", &["on-event", "on-periodic"])?;
+    emit_strategy(options)?;
+    // Partitions are always read in event-time order.
     options.accept(&[
         "scan.parallelism",
         "sink.parallelism",
@@ -303,14 +326,6 @@ fn unique_names(names: impl Iterator<Item = String>) -> Vec<String> {
             }
         })
         .collect()
-}
-
-fn field(column: &Column) -> Field {
-    Field {
-        name: column.name.clone(),
-        data_type: column.data_type.clone(),
-        nullable: column.nullable,
-    }
 }
 
 /// The indexes of the columns that are not metadata.

@@ -184,6 +184,9 @@ impl Pipeline {
     fn end_epoch(&mut self, is_last: bool) -> Result<()> {
         let changes = self.engine.finish_epoch(clock::now_ms())?;
         self.outputs.drain(&mut self.engine, &mut self.load)?;
+        for (index, (_, sink)) in self.outputs.sinks.iter_mut().enumerate() {
+            sink.advance(self.engine.sink_watermark(index));
+        }
         let mut epoch = Epoch {
             changes: Some(changes),
             is_last,

@@ -72,6 +72,7 @@ impl JobTable {
                 name: String::new(),
                 data_type,
                 nullable: true,
+                required_elements: 0,
                 metadata: Some(key.to_owned()),
             }));
             format = TableFormat::parse(&table)?;
@@ -82,11 +83,7 @@ impl JobTable {
                 (0..table.columns.len()).filter(|index| table.columns[*index].metadata.is_none()),
             );
         }
-        let fields = table.columns.into_iter().take(width).map(|column| Field {
-            name: column.name,
-            data_type: column.data_type,
-            nullable: column.nullable,
-        });
+        let fields = table.columns.iter().take(width).map(|column| column.field());
         Ok(Self {
             records,
             store,

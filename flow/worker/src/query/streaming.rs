@@ -95,7 +95,7 @@ fn limit(plan: &Plan, node: &Node) -> Option<usize> {
                     ..
                 }),
             ttl_ms: None,
-        } if keys[0].is_empty() => *limit,
+        } if keys[0].is_empty() => Some(*limit),
         _ => None,
     }
 }

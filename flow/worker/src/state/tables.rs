@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use flow_model::DataType;
+use flow_model::Field;
 use flow_plan::{Column, Plan, Position, Table};
 use serde::{Deserialize, Serialize};
 
@@ -59,7 +59,11 @@ impl PublishedTable {
     fn of(table: &Table) -> Self {
         let columns = table.columns.iter().map(|column| PublishedColumn {
             name: column.name.clone(),
-            data_type: sql(&column.data_type),
+            data_type: Field {
+                nullable: true,
+                ..column.field()
+            }
+            .type_sql(),
             nullable: column.nullable,
             metadata: column.metadata.clone(),
         });
@@ -84,12 +88,15 @@ impl PublishedTable {
     /// The table as the job declared it.
     pub fn to_table(&self, name: &str) -> Result<Table, String> {
         let columns = self.columns.iter().map(|column| {
-            Ok(Column {
-                name: column.name.clone(),
-                data_type: flow_sql::data_type(&column.data_type).map_err(|error| error.message)?,
-                nullable: column.nullable,
-                metadata: column.metadata.clone(),
-            })
+            let field =
+                flow_sql::field(&column.name, &column.data_type).map_err(|error| error.message)?;
+            Ok(Column::new(
+                Field {
+                    nullable: column.nullable,
+                    ..field
+                },
+                column.metadata.clone(),
+            ))
         });
         let index = |key: &String| {
             self.columns
@@ -109,26 +116,5 @@ impl PublishedTable {
             options: self.options.iter().collect(),
             position: Position::default(),
         })
-    }
-}
-
-/// Unlike `Display`, keeps the nullability of fields, on which Avro's encoding depends.
-fn sql(data_type: &DataType) -> String {
-    match data_type {
-        DataType::Array(element) => format!("ARRAY<{}>", sql(element)),
-        DataType::Multiset(element) => format!("MULTISET<{}>", sql(element)),
-        DataType::Map(key, value) => format!("MAP<{}, {}>", sql(key), sql(value)),
-        DataType::Row(fields) => {
-            let fields = fields.iter().map(|field| {
-                let constraint = if field.nullable { "" } else { " NOT NULL" };
-                format!(
-                    "`{}` {}{constraint}",
-                    field.name.replace('`', "``"),
-                    sql(&field.data_type)
-                )
-            });
-            format!("ROW<{}>", fields.collect::<Vec<_>>().join(", "))
-        }
-        scalar => scalar.to_string(),
     }
 }

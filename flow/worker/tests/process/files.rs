@@ -6,7 +6,7 @@ use apache_avro::types::Value;
 use apache_avro::{Codec, Schema, Writer};
 use walkdir::WalkDir;
 
-use crate::broker::Broker;
+use crate::broker::{Broker, EARLIEST};
 use crate::harness::{Workspace, wait_until};
 
 fn table(name: &str, partitioning: &str, format: &str) -> String {
@@ -54,6 +54,14 @@ fn written_files_are_read_back() {
         workspace.write("src/c.json", "{\"k\":\"c\",\"v\":3}\n\n{broken\n");
         workspace.run().fails_with("c.json line 3: ");
     }
+}
+
+#[test]
+fn a_bounded_read_of_what_the_script_writes_is_refused() {
+    let script = table("t", "", "json") + "INSERT INTO t VALUES ('a', 1);\nSELECT * FROM t;";
+    Workspace::new(&script)
+        .run()
+        .fails_with("job.sql:3:1: `t` is bounded, and an earlier statement writes to it");
 }
 
 #[test]
@@ -116,6 +124,54 @@ fn files_are_copied_exactly_once_across_kills() {
             .to_string_lossy()
             .starts_with("part-")
     }));
+}
+
+#[test]
+fn a_partition_gets_its_success_file_when_the_watermark_has_passed_it() {
+    let broker = Broker::start();
+    let columns = "k STRING, v BIGINT, ts AS TO_TIMESTAMP(k), WATERMARK FOR ts AS ts";
+    let commit = "'sink.partition-commit.trigger' = 'partition-time', 'sink.partition-commit.delay' = '1 h',
+        'sink.partition-commit.policy.kind' = 'success-file', 'partition.time-extractor.timestamp-pattern' = '$k:00:00', 'format'";
+    let sink = table("dst", " PARTITIONED BY (k)", "csv").replace("'format'", commit);
+    let insert = "INSERT INTO dst SELECT DATE_FORMAT(ts, 'yyyy-MM-dd HH'), v FROM src;";
+    let workspace = Workspace::new(&(broker.table("src", columns, EARLIEST) + &sink + insert));
+    let is_complete = |hour: i64| {
+        workspace
+            .path(&format!("dst/k=2024-01-31 {hour}/_SUCCESS"))
+            .exists()
+    };
+    let send = |time: &str, v: i64| {
+        broker.produce(
+            "src",
+            &[&format!(r#"{{"k":"2024-01-31 {time}:00","v":{v}}}"#)],
+        )
+    };
+    send("10:10", 1);
+    send("11:00", 2);
+    let job = workspace.run();
+    wait_until("both rows are written", || {
+        contents(&workspace, "dst").lines().count() == 2
+    });
+    job.signal("INT");
+    job.succeeds();
+    assert!(!is_complete(10));
+
+    send("11:01", 3);
+    let _job = workspace.run();
+    wait_until("the first hour is complete", || is_complete(10));
+    assert!(!is_complete(11));
+    send("12:30", 4);
+    wait_until("the second hour is complete", || is_complete(11));
+    assert_eq!(
+        sorted(&contents(&workspace, "dst/k=2024-01-31 11")),
+        ["2", "3"]
+    );
+    let names = workspace.path("dst/k=2024-01-31 11").read_dir().unwrap();
+    assert!(
+        names
+            .flatten()
+            .all(|entry| !entry.file_name().to_string_lossy().starts_with('.'))
+    );
 }
 
 #[test]

@@ -38,6 +38,14 @@ fn final_table(changes: &str) -> Vec<String> {
     rows
 }
 
+/// Lines that keep their order in a comparison.
+fn numbered(text: &str) -> Vec<String> {
+    (1..)
+        .zip(text.lines())
+        .map(|(number, line)| format!("{number}: {line}"))
+        .collect()
+}
+
 /// The result in the form of a recording, and the standard error.
 fn run(root: &Path, case: &Path) -> (Vec<String>, String) {
     let script = [&root.join("prelude.sql"), case].map(|path| fs::read_to_string(path).unwrap());
@@ -50,6 +58,16 @@ fn run(root: &Path, case: &Path) -> (Vec<String>, String) {
     }
     let mut process = workspace.run();
     let mut rows = match process.exit_code() {
+        Some(0)
+            if case
+                .file_name()
+                .unwrap()
+                .to_str()
+                .unwrap()
+                .starts_with("changes_") =>
+        {
+            numbered(&process.stdout())
+        }
         Some(0) => final_table(&process.stdout()),
         Some(1) => vec!["FAILED".to_owned()],
         code => vec![format!("crashed with exit code {code:?}")],

@@ -326,3 +326,29 @@ fn a_tombstone_without_an_event_time_deletes_the_latest_version_of_a_temporal_ta
         "+I[2, 1]\n+I[7, null]\n+I[9, 8]\n"
     );
 }
+
+#[test]
+fn debezium_envelopes_are_metadata_columns() {
+    let broker = Broker::start();
+    broker.produce("src", &[
+        r#"{"schema":{"type":"struct"},"payload":{"before":{"v":1},"after":{"v":2},"op":"u","ts_ms":1500,"source":{"db":"shop","table":"t","ts_ms":1000,"lsn":7}}}"#,
+        r#"{"schema":null,"payload":{"after":{"v":3},"op":"c"}}"#,
+    ]);
+    let columns = "changed TIMESTAMP(3) METADATA FROM 'value.source.timestamp' VIRTUAL, o BIGINT METADATA FROM 'offset' VIRTUAL,
+        db STRING METADATA FROM 'value.source.database' VIRTUAL, v BIGINT, `value.source.table` STRING METADATA VIRTUAL,
+        space STRING METADATA FROM 'value.source.schema' VIRTUAL, read_at TIMESTAMP_LTZ(3) METADATA FROM 'value.ingestion-timestamp' VIRTUAL,
+        properties MAP<STRING, STRING> METADATA FROM 'value.source.properties' VIRTUAL, s STRING METADATA FROM 'value.schema' VIRTUAL";
+    let options = format!("{EARLIEST}{BOUNDED}, 'value.debezium-json.schema-include' = 'true'");
+    let source = broker
+        .table("src", columns, &options)
+        .replace("'json'", "'debezium-json'");
+    let rest = r#"t, null, 1970-01-01T00:00:01.500Z, {lsn=7, db=shop, ts_ms=1000, table=t}, {"type":"struct"}]"#;
+    assert_eq!(
+        Workspace::new(&(source + "SELECT * FROM src;"))
+            .run()
+            .succeeds(),
+        format!(
+            "-U[1970-01-01T00:00:01, 0, shop, 1, {rest}\n+U[1970-01-01T00:00:01, 0, shop, 2, {rest}\n+I[null, 1, null, 3, null, null, null, null, null]\n"
+        )
+    );
+}

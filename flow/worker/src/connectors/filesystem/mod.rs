@@ -1,5 +1,6 @@
 //! The `filesystem` connector, for local files.
 
+mod commit;
 mod partition;
 mod records;
 mod sink;
@@ -17,8 +18,9 @@ pub(super) use sink::FileSink;
 pub(crate) use sink::publish;
 pub(super) use source::FileSource;
 
-use super::{TypedOptions, field, metadata_columns, physical_columns};
+use super::{TypedOptions, metadata_columns, physical_columns};
 use crate::size::parse_bytes;
+use commit::CommitPolicy;
 use partition::Partitioning;
 use records::Framing;
 
@@ -63,6 +65,7 @@ pub(super) struct FileTable {
     /// The columns that are stored inside the files.
     columns: Vec<usize>,
     partitioning: Partitioning,
+    commit: Option<CommitPolicy>,
     metadata: Vec<(usize, Metadata)>,
     width: usize,
     monitor_interval: Option<Duration>,
@@ -79,6 +82,8 @@ impl FileTable {
             "source.report-statistics",
             "sink.shuffle-by-partition.enable",
             "sink.rolling-policy.check-interval",
+            "auto-compaction",
+            "compaction.file-size",
         ]);
         let columns: Vec<usize> = physical_columns(table)
             .filter(|column| !table.partition_keys.contains(column))
@@ -90,7 +95,7 @@ impl FileTable {
             options,
             columns
                 .iter()
-                .map(|column| field(&table.columns[*column]))
+                .map(|column| table.columns[*column].field())
                 .collect(),
         )?
         .for_files();
@@ -98,10 +103,11 @@ impl FileTable {
             |key| Ok::<_, String>(options.duration(key)?.unwrap_or(Duration::from_mins(30)));
         Ok(Self {
             path: local_path(options.required("path")?)?,
-            framing: Framing::parse(name, &format, options)?,
+            framing: Framing::new(name, &format, options),
             format,
             columns,
             partitioning: Partitioning::parse(table)?,
+            commit: CommitPolicy::parse(options)?.filter(|_| !table.partition_keys.is_empty()),
             metadata: metadata_columns(table, Metadata::parse)?,
             width: table.columns.len(),
             monitor_interval: options.duration("source.monitor-interval")?,
@@ -114,6 +120,11 @@ impl FileTable {
             rollover_interval: rolling("sink.rolling-policy.rollover-interval")?,
             inactivity_interval: rolling("sink.rolling-policy.inactivity-interval")?,
         })
+    }
+
+    pub(super) fn misses_writes(&self, sink: &Self) -> bool {
+        self.monitor_interval.is_none()
+            && (sink.path.starts_with(&self.path) || self.path.starts_with(&sink.path))
     }
 
     pub(super) fn changelog(&self) -> Changelog {

@@ -1,5 +1,6 @@
 //! Columns whose values are directory names, as in `day=2026-11-22/`.
 
+use std::borrow::Cow;
 use std::path::Path;
 
 use flow_model::time::{self, Fraction};
@@ -76,7 +77,6 @@ impl Partitioning {
 
     /// The columns and values that a file's directories give.
     pub(super) fn values(&self, file: &Path) -> Result<Vec<(usize, Value)>, String> {
-        let unescape = |text| percent_decode_str(text).decode_utf8_lossy();
         let value = |(column, name, data_type): &(usize, String, DataType)| {
             let mut directories = file
                 .iter()
@@ -105,6 +105,10 @@ impl Partitioning {
         };
         self.keys.iter().map(value).collect()
     }
+}
+
+pub(super) fn unescape(text: &str) -> Cow<'_, str> {
+    percent_decode_str(text).decode_utf8_lossy()
 }
 
 fn escape(text: &str, out: &mut String) {

@@ -7,7 +7,7 @@ use std::path::Path;
 use apache_avro::Schema;
 use apache_avro::writer::datum::GenericDatumWriter;
 use encoding_rs_io::DecodeReaderBytesBuilder;
-use flow_format::Format;
+use flow_format::{Csv, Format};
 use flow_model::Options;
 
 const RECORD_BYTES_MAX: usize = 64 << 20;
@@ -21,82 +21,23 @@ pub(super) enum Framing {
     /// Lines of text, without the blank ones.
     Text,
     /// As text, but quoted and escaped line breaks belong to the record.
-    Csv(Dialect),
+    Csv(Csv),
     /// An object container file, read with this schema.
     Avro(Box<Schema>),
 }
 
-#[derive(Clone, Copy)]
-pub(super) struct Dialect {
-    /// The last byte of the delimiter.
-    delimiter: u8,
-    quote: Option<u8>,
-    escape: Option<u8>,
-    has_comments: bool,
-}
-
-#[derive(Clone, Copy, PartialEq)]
-enum CsvState {
-    FieldStart,
-    Unquoted,
-    Quoted,
-}
-
-impl Dialect {
-    /// Scans one line, and returns the state to go on with if the record continues.
-    fn scan(self, mut state: CsvState, line: &[u8]) -> Option<CsvState> {
-        let mut bytes = line.iter().copied();
-        while let Some(byte) = bytes.next() {
-            state = match state {
-                // A doubled quote closes the field and opens it again.
-                CsvState::Quoted if Some(byte) == self.quote => CsvState::FieldStart,
-                CsvState::FieldStart if Some(byte) == self.quote => CsvState::Quoted,
-                _ if Some(byte) == self.escape => {
-                    let state = if state == CsvState::Quoted {
-                        state
-                    } else {
-                        CsvState::Unquoted
-                    };
-                    if bytes.next().is_none() {
-                        return Some(state);
-                    }
-                    state
-                }
-                CsvState::Quoted => state,
-                _ if byte == self.delimiter => CsvState::FieldStart,
-                _ => CsvState::Unquoted,
-            };
-        }
-        (state == CsvState::Quoted).then_some(state)
-    }
-}
-
 impl Framing {
-    pub(super) fn parse(name: &str, format: &Format, options: &Options) -> Result<Self, String> {
+    pub(super) fn new(name: &str, format: &Format, options: &Options) -> Self {
         if let Some(schema) = format.avro_schema() {
             // A file names its own codec, so readers do not depend on this option.
             options.get("avro.codec");
-            return Ok(Self::Avro(Box::new(schema.clone())));
+            return Self::Avro(Box::new(schema.clone()));
         }
-        let byte = |key| match options.get(key)? {
-            "\\t" => Some(b'\t'),
-            text => text
-                .strip_prefix("\\u")
-                .map_or(text.bytes().last(), |code| {
-                    u8::from_str_radix(code, 16).ok()
-                }),
-        };
-        Ok(match name {
-            "raw" => Self::Raw,
-            "csv" => Self::Csv(Dialect {
-                delimiter: byte("csv.field-delimiter").unwrap_or(b','),
-                quote: (!options.flag("csv.disable-quote-character", false)?)
-                    .then(|| byte("csv.quote-character").unwrap_or(b'"')),
-                escape: byte("csv.escape-character"),
-                has_comments: options.flag("csv.allow-comments", false)?,
-            }),
-            _ => Self::Text,
-        })
+        match format.csv() {
+            Some(csv) => Self::Csv(csv.clone()),
+            None if name == "raw" => Self::Raw,
+            None => Self::Text,
+        }
     }
 
     /// What the numbers of [`Records::next`] count.
@@ -112,7 +53,7 @@ impl Framing {
 type Input = BufReader<Box<dyn Read>>;
 
 pub(super) enum Records {
-    Lines(Lines),
+    Lines(Lines, Box<Framing>),
     Avro {
         reader: Box<apache_avro::Reader<'static, Input>>,
         schema: Box<Schema>,
@@ -154,18 +95,21 @@ impl Records {
                 schema: schema.clone(),
                 count: 0,
             },
-            _ => Self::Lines(Lines {
-                input,
-                framing: framing.clone(),
-                count: 0,
-            }),
+            _ => Self::Lines(
+                Lines {
+                    input,
+                    is_raw: matches!(framing, Framing::Raw),
+                    count: 0,
+                },
+                Box::new(framing.clone()),
+            ),
         })
     }
 
     /// Replaces `record` with the next one, and returns its number or that of its first line.
     pub(super) fn next(&mut self, record: &mut Vec<u8>) -> io::Result<Option<u64>> {
         match self {
-            Self::Lines(lines) => lines.next(record),
+            Self::Lines(lines, framing) => lines.next(framing, record),
             Self::Avro {
                 reader,
                 schema,
@@ -190,29 +134,25 @@ impl Records {
 
 pub(super) struct Lines {
     input: Input,
-    framing: Framing,
+    is_raw: bool,
     count: u64,
 }
 
 impl Lines {
-    fn next(&mut self, record: &mut Vec<u8>) -> io::Result<Option<u64>> {
+    fn next(&mut self, framing: &Framing, record: &mut Vec<u8>) -> io::Result<Option<u64>> {
         loop {
             record.clear();
             let Some(mut end) = self.append_line(record)? else {
                 return Ok(None);
             };
             let first = self.count;
-            match self.framing {
+            match framing {
                 Framing::Text if record.trim_ascii().is_empty() => continue,
-                Framing::Csv(dialect)
-                    if end == 0 || (dialect.has_comments && record[0] == b'#') =>
-                {
-                    continue;
-                }
-                Framing::Csv(dialect) => {
-                    let (mut start, mut state) = (0, CsvState::FieldStart);
-                    while let Some(open) = dialect.scan(state, &record[start..end]) {
-                        (start, state) = (record.len(), open);
+                Framing::Csv(csv) if end == 0 || csv.is_comment(record) => continue,
+                Framing::Csv(csv) => {
+                    let (mut start, mut is_last) = (0, csv.end_of_record());
+                    while !is_last(&record[start..]) {
+                        start = record.len();
                         end = self.append_line(record)?.ok_or_else(|| {
                             io::Error::other(format!("line {first}: a quote is never closed"))
                         })?;
@@ -228,11 +168,7 @@ impl Lines {
     /// Appends a line with its terminator, and returns where that begins. In text a lone CR also ends a line.
     fn append_line(&mut self, out: &mut Vec<u8>) -> io::Result<Option<usize>> {
         let start = out.len();
-        let terminator = if matches!(self.framing, Framing::Raw) {
-            b'\n'
-        } else {
-            b'\r'
-        };
+        let terminator = if self.is_raw { b'\n' } else { b'\r' };
         self.count += 1;
         loop {
             let buffer = self.input.fill_buf()?;
@@ -272,12 +208,19 @@ impl Lines {
 mod tests {
     use super::*;
 
-    const CSV: Framing = Framing::Csv(Dialect {
-        delimiter: b',',
-        quote: Some(b'"'),
-        escape: Some(b'\\'),
-        has_comments: true,
-    });
+    fn csv() -> Framing {
+        let options = [
+            ("csv.escape-character", "\\"),
+            ("csv.allow-comments", "true"),
+        ]
+        .into_iter()
+        .collect();
+        Framing::new(
+            "csv",
+            &Format::new("csv", "", &options, Vec::new()).unwrap(),
+            &options,
+        )
+    }
 
     fn split(bytes: &[u8], framing: &Framing) -> io::Result<Vec<String>> {
         let mut records = Records::new(Box::new(io::Cursor::new(bytes.to_vec())), framing)?;
@@ -294,12 +237,12 @@ mod tests {
         let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [text.as_bytes(), &utf16] {
             assert_eq!(
-                split(bytes, &CSV).unwrap(),
+                split(bytes, &csv()).unwrap(),
                 ["1:a,\"b\"\"\r\nc\"", "5:5\" disk,ä", "6:last"]
             );
         }
         assert_eq!(
-            split(b"a\n\"b\nc", &CSV).unwrap_err().to_string(),
+            split(b"a\n\"b\nc", &csv()).unwrap_err().to_string(),
             "line 2: a quote is never closed"
         );
     }
@@ -311,7 +254,7 @@ mod tests {
             let text: String = (0..rng.usize(..20))
                 .filter_map(|_| rng.choice(['x', ',', '"', '\\', '\r', '\n', ' ']))
                 .collect();
-            for framing in [CSV, Framing::Text, Framing::Raw] {
+            for framing in [csv(), Framing::Text, Framing::Raw] {
                 match split(text.as_bytes(), &framing) {
                     Ok(records) => assert_eq!(
                         records.concat().matches('x').count(),

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use walkdir::WalkDir;
 
 use super::FileTable;
+use super::commit::Pending;
 use super::records::Framing;
 use crate::connectors::{Context, Sink, gather};
 use crate::epoch::Epoch;
@@ -25,6 +26,7 @@ use crate::state::Checkpoints;
 use crate::{Error, Result, clock};
 
 const UNPUBLISHED: &str = "unpublished";
+const PENDING: &str = "pending partitions";
 
 /// A file that is not known to be published.
 #[derive(Clone, Serialize, Deserialize)]
@@ -58,6 +60,9 @@ pub(crate) struct FileSink {
     files: u64,
     /// Whether the checkpoint lists files that have been published since.
     is_checkpoint_stale: bool,
+    pending: Pending,
+    pending_key: Vec<u8>,
+    watermark: i64,
 }
 
 impl FileSink {
@@ -95,18 +100,56 @@ impl FileSink {
             writer_id,
             files: 0,
             is_checkpoint_stale: !unpublished.is_empty(),
+            pending: checkpoints.get(PENDING)?.unwrap_or_default(),
+            pending_key: checkpoints.key(PENDING),
+            watermark: i64::MIN,
         })
     }
 
-    fn open_bucket(&mut self, directory: &str) {
+    /// An empty file, by default with a name of its own.
+    fn new_file(&mut self, directory: &str, visible_name: Option<&str>) -> PartFile {
         let path = self.table.path.join(directory);
         let name = format!("part-{:032x}-{}", self.writer_id, self.files);
         self.files += 1;
-        let file = PartFile {
+        PartFile {
             hidden: path.join(format!("{}{}.{name}", self.hidden_prefix, self.generation)),
-            visible: path.join(name),
+            visible: path.join(visible_name.unwrap_or(&name)),
             bytes: 0,
+        }
+    }
+
+    /// Takes the partitions that are complete, each with its hidden success file.
+    fn complete_partitions(&mut self) -> Result<BTreeMap<String, PartFile>> {
+        let Some(policy) = &self.table.commit else {
+            return Ok(BTreeMap::new());
         };
+        let (now_ms, name) = (clock::now_ms(), policy.file_name.clone());
+        let due: Vec<_> = self
+            .pending
+            .extract_if(.., |_, start| policy.is_due(*start, now_ms, self.watermark))
+            .collect();
+        let mark = |(directory, _): (String, _)| {
+            let file = self.new_file(&directory, Some(&name));
+            let parent = self.table.path.join(&directory);
+            fs::create_dir_all(&parent)
+                .and_then(|()| File::create(&file.hidden))
+                .and_then(|_| File::open(&parent)?.sync_all())
+                .map_err(Error::file("write", &file.hidden))?;
+            Ok((directory, file))
+        };
+        due.into_iter().map(mark).collect()
+    }
+
+    fn open_bucket(&mut self, directory: &str) -> Result<()> {
+        if let Some(policy) = &self.table.commit
+            && !self.pending.contains_key(directory)
+        {
+            self.pending.insert(
+                directory.to_owned(),
+                policy.start_of(directory, clock::now_ms())?,
+            );
+        }
+        let file = self.new_file(directory, None);
         self.buckets.insert(
             directory.to_owned(),
             Bucket {
@@ -117,6 +160,7 @@ impl FileSink {
                 written: clock::now(),
             },
         );
+        Ok(())
     }
 }
 
@@ -129,7 +173,7 @@ impl Sink for FileSink {
                 .partitioning
                 .write_directory(&row, &mut directory);
             if !self.buckets.contains_key(&directory) {
-                self.open_bucket(&directory);
+                self.open_bucket(&directory)?;
             }
             let bucket = self
                 .buckets
@@ -149,7 +193,12 @@ impl Sink for FileSink {
         Ok(())
     }
 
+    fn advance(&mut self, watermark: i64) {
+        self.watermark = watermark;
+    }
+
     fn flush(&mut self, epoch: &mut Epoch) -> Result<()> {
+        let complete = self.complete_partitions()?;
         let table = &self.table;
         let mut has_changed = self.is_checkpoint_stale;
         for bucket in self
@@ -163,8 +212,9 @@ impl Sink for FileSink {
             has_changed = true;
         }
         self.buffered_bytes = 0;
-        let is_due = |_: &String, bucket: &mut Bucket| {
+        let is_due = |directory: &String, bucket: &mut Bucket| {
             epoch.is_last
+                || complete.contains_key(directory)
                 || bucket.file.bytes >= table.file_bytes_max
                 || bucket.opened.elapsed() >= table.rollover_interval
                 || bucket.written.elapsed() >= table.inactivity_interval
@@ -173,6 +223,7 @@ impl Sink for FileSink {
             .buckets
             .extract_if(.., is_due)
             .map(|(_, bucket)| bucket.file)
+            .chain(complete.values().cloned())
             .collect();
         self.is_checkpoint_stale = !closed.is_empty();
         if has_changed || !closed.is_empty() {
@@ -183,6 +234,9 @@ impl Sink for FileSink {
                 .chain(&closed)
                 .collect();
             epoch.checkpoint(self.key.clone(), &unpublished);
+            if table.commit.is_some() {
+                epoch.checkpoint(self.pending_key.clone(), &self.pending);
+            }
         }
         epoch
             .renames

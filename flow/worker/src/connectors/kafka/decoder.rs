@@ -36,6 +36,8 @@ pub(super) struct RecordDecoder {
     keys: Vec<Row>,
     value: Decoder,
     value_columns: Vec<usize>,
+    /// The columns of the metadata that the format appends to the value's fields.
+    appended_columns: Vec<usize>,
     metadata: Vec<(usize, Metadata)>,
     width: usize,
     is_upsert: bool,
@@ -60,11 +62,17 @@ impl RecordDecoder {
             keys: Vec::new(),
             value: decoder(&layout.value),
             value_columns: layout.value.columns.clone(),
+            appended_columns: layout
+                .metadata
+                .iter()
+                .filter(|(_, metadata)| *metadata == Metadata::Format)
+                .map(|(column, _)| *column)
+                .collect(),
             metadata: layout
                 .metadata
                 .iter()
                 .copied()
-                .filter(|(column, _)| needs[*column].any())
+                .filter(|(column, metadata)| needs[*column].any() && *metadata != Metadata::Format)
                 .collect(),
             width: layout.width,
             is_upsert: layout.is_upsert,
@@ -115,8 +123,14 @@ impl RecordDecoder {
                 .map_err(|cause| cause.to_string())?;
         }
         for row in &mut rows[first..] {
+            let appended = row
+                .values
+                .split_off(row.values.len().min(self.value_columns.len()));
             if row.values.len() != self.width {
                 spread(row, &self.value_columns, self.width);
+            }
+            for (column, value) in self.appended_columns.iter().zip(appended) {
+                row.values[*column] = value;
             }
             if self.is_upsert && !is_deletion {
                 row.kind = Kind::UpdateAfter;
@@ -153,6 +167,7 @@ fn metadata_value(
             TimestampType::CreateTime => "CreateTime".into(),
             TimestampType::LogAppendTime => "LogAppendTime".into(),
         },
+        Metadata::Format => unreachable!("the format appends it"),
         Metadata::Headers => {
             let entries = record.headers.map(|header| {
                 (

@@ -1,13 +1,13 @@
 //! Which columns a record's key, value and metadata hold.
 
 use flow_format::Format;
-use flow_model::{Changelog, DataType};
+use flow_model::{Changelog, DataType, Options};
 use flow_plan::Table;
 
-use crate::connectors::{field, metadata_columns, physical_columns};
+use crate::connectors::{metadata_columns, physical_columns};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Metadata {
+pub(super) enum Metadata {
     Topic,
     Partition,
     Offset,
@@ -15,7 +15,12 @@ pub(crate) enum Metadata {
     Timestamp,
     TimestampType,
     Headers,
+    /// A key of the value's format.
+    Format,
 }
+
+/// Precedes the metadata keys of the value's format.
+const FORMAT_PREFIX: &str = "value.";
 
 impl Metadata {
     const KEYS: [(&str, Self); 7] = [
@@ -28,7 +33,10 @@ impl Metadata {
         ("headers", Self::Headers),
     ];
 
-    pub(crate) fn parse(key: &str) -> Result<Self, String> {
+    fn parse(key: &str) -> Result<Self, String> {
+        if key.starts_with(FORMAT_PREFIX) {
+            return Ok(Self::Format);
+        }
         let found = Self::KEYS
             .iter()
             .find(|(name, _)| *name == key)
@@ -40,17 +48,31 @@ impl Metadata {
             )
         })
     }
+}
 
-    pub(crate) fn data_type(self, write: bool) -> Result<DataType, String> {
-        Ok(match self {
-            Self::Topic => DataType::String,
-            Self::Timestamp => DataType::TimestampLtz(3),
-            Self::Headers => DataType::map(DataType::String, DataType::Bytes),
-            _ if write => return Err("only 'topic', 'timestamp' and 'headers' can be written; declare the column VIRTUAL".to_owned()),
-            Self::Partition | Self::LeaderEpoch => DataType::Int,
-            Self::Offset => DataType::BigInt,
-            Self::TimestampType => DataType::String,
-        })
+pub(crate) fn metadata_type(options: &Options, key: &str, write: bool) -> Result<DataType, String> {
+    Ok(match Metadata::parse(key)? {
+        Metadata::Topic => DataType::String,
+        Metadata::Timestamp => DataType::TimestampLtz(3),
+        Metadata::Headers => DataType::map(DataType::String, DataType::Bytes),
+        _ if write => {
+            return Err("only 'topic', 'timestamp' and 'headers' can be written; declare the column VIRTUAL".to_owned());
+        }
+        Metadata::Partition | Metadata::LeaderEpoch => DataType::Int,
+        Metadata::Offset => DataType::BigInt,
+        Metadata::TimestampType => DataType::String,
+        Metadata::Format => {
+            Format::metadata_type(value_format(options)?.0, &key[FORMAT_PREFIX.len()..])?
+        }
+    })
+}
+
+/// Its name, and the prefix of its options.
+fn value_format(options: &Options) -> Result<(&str, &'static str), String> {
+    match (options.get("format"), options.get("value.format")) {
+        (Some(name), None) => Ok((name, "")),
+        (None, Some(name)) => Ok((name, "value.")),
+        _ => Err("exactly one of the options 'format' and 'value.format' is required".to_owned()),
     }
 }
 
@@ -80,27 +102,26 @@ impl Layout {
                 "'key.fields-prefix' requires 'value.fields-include' = 'EXCEPT_KEY'".to_owned(),
             );
         }
-        let (name, scope) = match (options.get("format"), options.get("value.format")) {
-            (Some(name), None) => (name, ""),
-            (None, Some(name)) => (name, "value."),
-            _ => {
-                return Err(
-                    "exactly one of the options 'format' and 'value.format' is required".to_owned(),
-                );
-            }
-        };
+        let (name, scope) = value_format(options)?;
         let columns: Vec<usize> = physical_columns(table)
             .filter(|index| includes_key || key.iter().all(|key| !key.columns.contains(index)))
             .collect();
-        let format = Format::new(
+        let mut format = Format::new(
             name,
             scope,
             options,
             columns
                 .iter()
-                .map(|index| field(&table.columns[*index]))
+                .map(|index| table.columns[*index].field())
                 .collect(),
         )?;
+        for key in table
+            .columns
+            .iter()
+            .filter_map(|column| column.metadata.as_ref()?.strip_prefix(FORMAT_PREFIX))
+        {
+            format.append_metadata(key)?;
+        }
         if is_upsert && format.changelog() != Changelog::Append {
             return Err(format!(
                 "'upsert-kafka' needs an insert-only value format, which '{name}' is not"
@@ -147,7 +168,7 @@ fn key_part(table: &Table, is_upsert: bool, prefix: &str) -> Result<Option<Part>
         };
     }
     let fields = columns.iter().map(|index| {
-        let mut field = field(&table.columns[*index]);
+        let mut field = table.columns[*index].field();
         let name = field
             .name
             .strip_prefix(prefix)

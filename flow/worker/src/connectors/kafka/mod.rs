@@ -16,7 +16,7 @@ use flow_plan::Table;
 use thalweg_client::{Client, parse_bootstrap};
 use thalweg_model::check_topic_name;
 
-pub(super) use layout::Metadata;
+pub(super) use layout::metadata_type;
 pub use rows::TableFormat;
 pub(super) use sink::KafkaSink;
 pub(super) use source::KafkaSource;
@@ -25,7 +25,7 @@ use super::{Connector, Context, TypedOptions};
 use crate::Result;
 use crate::cluster::ClusterConfig;
 use crate::epoch::Route;
-use layout::Layout;
+use layout::{Layout, Metadata};
 use scan::Scan;
 use writer::WriterOptions;
 
@@ -87,6 +87,16 @@ impl KafkaTable {
             return Err("a sink needs a single 'topic', or a 'topic' metadata column".to_owned());
         }
         self.changelog()
+    }
+
+    pub(super) fn misses_writes(&self, sink: &Self) -> bool {
+        self.scan.end == Some(scan::Bound::At(thalweg_client::OffsetAt::Latest))
+            && self.cluster.overlaps(&sink.cluster)
+            && sink
+                .scan
+                .topics
+                .single()
+                .is_some_and(|topic| self.scan.topics.contains(topic))
     }
 
     fn changelog(&self) -> Result<Changelog, String> {

@@ -1,0 +1,1 @@
+SELECT tier, COUNT(*), MAX(balance) FROM accounts GROUP BY tier;

@@ -1,0 +1,1 @@
+SELECT product, id FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY product ORDER BY ts DESC) AS n FROM orders) WHERE n = 1;

@@ -1,0 +1,1 @@
+SELECT customer, SUM(quantity) FROM orders GROUP BY customer HAVING SUM(quantity) < 8;

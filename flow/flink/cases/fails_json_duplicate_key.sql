@@ -1,0 +1,1 @@
+SELECT JSON_OBJECTAGG(product VALUE id) FROM orders;

@@ -1,0 +1,1 @@
+SELECT id, (SELECT rate FROM rates) FROM orders;

@@ -1,0 +1,1 @@
+SELECT v, ts FROM late ORDER BY ts;

@@ -1,0 +1,1 @@
+SELECT id, RANK() OVER (PARTITION BY product ORDER BY ts), DENSE_RANK() OVER (PARTITION BY product ORDER BY ts) FROM orders;
