@@ -460,7 +460,10 @@ fn what_would_cost_safety_is_not_ignored() {
             "advertised.listeners=PLAINTEXT://0.0.0.0:9092",
             "clients cannot connect to 0.0.0.0",
         ),
-        ("advertised.listeners=OTHER://h:9092", "no listener OTHER"),
+        (
+            "advertised.listeners=OTHER://h:9092",
+            "listener OTHER is not in listeners",
+        ),
         (
             "listeners=A://:1",
             "No security protocol defined for listener A",
