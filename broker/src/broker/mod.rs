@@ -254,9 +254,10 @@ fn announce(
         text.push_str(&format!("  metrics http://{address}/metrics\n"));
     }
     if let Some(address) = fluvio {
-        text.push_str(&format!(
-            "  fluvio {address}: fluvio profile add thalweg {address}\n"
-        ));
+        text.push_str(&match services.env.config.fluvio_certificates() {
+            Some(_) => format!("  fluvio {address} (SSL)\n"),
+            None => format!("  fluvio {address}: fluvio profile add thalweg {address}\n"),
+        });
     }
     text.push_str(&format!("  {} topics\n", image.topics().len()));
     let ready = services.env.clock.tick().0 / 1000;
