@@ -1,7 +1,7 @@
 //! Quotas, with Kafka's checks and words.
 
+use core::net::IpAddr;
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use thalweg_model::ErrorCode;
 
