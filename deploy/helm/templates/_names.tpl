@@ -1,0 +1,13 @@
+{{- /* A StatefulSet's name may have 52 characters. */ -}}
+{{- define "thalweg.name" -}}
+{{ .Release.Name | trunc 52 | trimSuffix "-" }}
+{{- end }}
+
+{{- define "thalweg.domain" -}}
+{{ include "thalweg.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- define "thalweg.labels" -}}
+app.kubernetes.io/name: thalweg
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}

@@ -1,0 +1,33 @@
+{{- $count := int .Values.replicas }}
+{{- $nodes := list }}
+{{- range until $count }}
+{{- $nodes = append $nodes (printf "%s-%d.%s:9093" (include "thalweg.name" $) . (include "thalweg.domain" $)) }}
+{{- end }}
+{{- $settings := dict
+  "process.roles" "broker,controller"
+  "log.dirs" "/var/lib/thalweg/data"
+  "listeners" "CLIENT://:9092,CONTROLLER://:9093"
+  "listener.security.protocol.map" (printf "CLIENT:%s,CONTROLLER:%s" .Values.clientProtocol .Values.controllerProtocol)
+  "controller.listener.names" "CONTROLLER"
+  "controller.quorum.bootstrap.servers" (join "," $nodes)
+  "default.replication.factor" (min $count 3)
+  "min.insync.replicas" (ternary 2 1 (ge $count 3))
+  "config.providers" "dir"
+  "config.providers.dir.class" "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
+  "thalweg.metrics.listener" "0.0.0.0:9644"
+}}
+{{- range $key, $value := .Values.config }}
+{{- $_ := set $settings $key $value }}
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "thalweg.name" . }}
+  labels: {{- include "thalweg.labels" . | nindent 4 }}
+data:
+  server.properties: |
+    {{- range $key, $value := $settings }}
+    {{- /* Helm would print a large number with an exponent. */}}
+    {{- $text := ternary (toString $value) (toJson $value) (kindIs "string" $value) }}
+    {{ $key }}={{ $text | replace "\\" "\\\\" | replace "\n" "\\n" }}
+    {{- end }}

@@ -1,0 +1,117 @@
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ include "thalweg.name" . }}
+  labels: {{- include "thalweg.labels" . | nindent 4 }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ include "thalweg.name" . }}-nodes
+  # No node is ready before a majority runs.
+  podManagementPolicy: Parallel
+  minReadySeconds: {{ .Values.minReadySeconds }}
+  selector:
+    matchLabels: {{- include "thalweg.labels" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "thalweg.labels" . | nindent 8 }}
+      annotations:
+        checksum/config: {{ include (print .Template.BasePath "/config.yaml") . | sha256sum }}
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+    spec:
+      # A service named kafka would set KAFKA_PORT, which is read as a setting.
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      terminationGracePeriodSeconds: 60
+      imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+      nodeSelector: {{ toJson .Values.nodeSelector }}
+      tolerations: {{ toJson .Values.tolerations }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      {{- if .Values.requireSeparateHosts }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- include "thalweg.labels" . | nindent 18 }}
+      {{- end }}
+      {{- if .Values.racks.enabled }}
+      topologySpreadConstraints:
+        - topologyKey: {{ .Values.racks.label }}
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {{- include "thalweg.labels" . | nindent 14 }}
+      {{- end }}
+      containers:
+        - name: thalweg
+          image: {{ printf "%s:%s" .Values.image.repository (toString .Values.image.tag) | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [/thalweg, start, --properties, /etc/thalweg/config/server.properties]
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: KAFKA_NODE_ID
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            - name: KAFKA_ADVERTISED_LISTENERS
+              value: CLIENT://$(POD_NAME).{{ include "thalweg.domain" . }}:9092,CONTROLLER://$(POD_NAME).{{ include "thalweg.domain" . }}:9093
+            {{- if .Values.racks.enabled }}
+            - name: KAFKA_BROKER_RACK
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ .Values.racks.label }}']"}}
+            {{- end }}
+          ports:
+            - {name: kafka, containerPort: 9092}
+            - {name: controller, containerPort: 9093}
+            - {name: metrics, containerPort: 9644}
+          # The listener opens when the data directory is recovered.
+          startupProbe:
+            httpGet: {path: /livez, port: metrics}
+            periodSeconds: 2
+            failureThreshold: 300
+          livenessProbe:
+            httpGet: {path: /livez, port: metrics}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          resources: {{ toJson .Values.resources }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/thalweg}
+            - {name: config, mountPath: /etc/thalweg/config, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+            {{- range $index, $name := .Values.secrets }}
+            - {name: secret-{{ $index }}, mountPath: /etc/thalweg/secrets/{{ $name }}, readOnly: true}
+            {{- end }}
+      volumes:
+        - name: config
+          configMap: {name: {{ include "thalweg.name" . }}}
+        - name: tmp
+          emptyDir: {}
+        {{- range $index, $name := .Values.secrets }}
+        - name: secret-{{ $index }}
+          secret: {secretName: {{ $name | quote }}, defaultMode: 0440}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ . | quote }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.persistence.size }}

@@ -1,0 +1,84 @@
+#!/usr/bin/env bash
+# Renders the Helm chart with SASL and racks, and runs its three containers as processes on loopback: deploy/test-chart.sh
+# It builds the broker unless THALWEG_BIN is set, and installs Helm with micromamba unless it is in PATH.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+cache="${XDG_CACHE_HOME:-$HOME/.cache}/thalweg/helm"
+PATH="$PATH:$cache/bin"
+if ! command -v helm >/dev/null; then
+    command -v micromamba >/dev/null || { echo "Install helm or micromamba, then run this again." >&2; exit 1; }
+    micromamba create --quiet --yes --prefix "$cache" --channel conda-forge kubernetes-helm
+fi
+[ -n "${THALWEG_BIN:-}" ] || cargo build --workspace --bin thalweg
+binary="$(realpath "${THALWEG_BIN:-${CARGO_TARGET_DIR:-target}/debug/thalweg}")"
+
+work="$(mktemp -d)"
+finish() {
+    [ $? -eq 0 ] || tail -n 20 "$work"/*.log >&2 || true
+    jobs -pr | xargs -r kill || true
+    wait
+    rm -rf "$work"
+}
+trap finish EXIT
+
+mkdir -p "$work/secrets/users"
+printf 'a password' >"$work/secrets/users/admin"
+cat >"$work/values.yaml" <<'VALUES'
+clientProtocol: SASL_PLAINTEXT
+controllerProtocol: SASL_PLAINTEXT
+racks: {enabled: true}
+secrets: [users]
+config:
+  log.retention.bytes: 107374182400
+  auto.create.topics.enable: false
+  sasl.enabled.mechanisms: PLAIN
+  sasl.mechanism.controller.protocol: PLAIN
+  listener.name.client.plain.sasl.jaas.config: >-
+    PlainLoginModule required user_admin="${dir:/etc/thalweg/secrets/users:admin}";
+  listener.name.controller.plain.sasl.jaas.config: >-
+    PlainLoginModule required username="admin" password="${dir:/etc/thalweg/secrets/users:admin}"
+    user_admin="${dir:/etc/thalweg/secrets/users:admin}";
+VALUES
+cat >"$work/client.properties" <<'CLIENT'
+security.protocol=SASL_PLAINTEXT
+sasl.mechanism=PLAIN
+sasl.jaas.config=PlainLoginModule required username="admin" password="a password";
+CLIENT
+helm lint --quiet --strict deploy/helm --values "$work/values.yaml"
+render() { helm template kafka deploy/helm --namespace test --values "$work/values.yaml" --show-only "templates/$1"; }
+
+# Pod N gets the address 127.0.42.1N and its own folder, and the ports move out of the way of a running broker.
+localize() {
+    sed -E "s/\\\$\(POD_NAME\)/kafka-$1/g; s/kafka-([0-9])\.kafka-nodes\.test\.svc\.cluster\.local/127.0.42.1\1/g
+        s#(://|0\.0\.0\.0):(9[0-9]{3})#\1127.0.42.1$1:\2#g; s/0\.0\.0\.0127/127/; s/:(9092|9093|9644)/:2\1/g
+        s#/var/lib/thalweg#$work/$1#; s#/etc/thalweg#$work#g"
+}
+start() {
+    render config.yaml | sed -n 's/^    \([^ ]*=\)/\1/p' | localize "$1" >"$work/$1.properties"
+    env -i KAFKA_NODE_ID="$1" KAFKA_BROKER_RACK="zone-$1" \
+        KAFKA_ADVERTISED_LISTENERS="$(render nodes.yaml | sed -n 's/^ *value: \(CLIENT:\)/\1/p' | localize "$1")" \
+        "$binary" start --properties "$work/$1.properties" >>"$work/$1.log" 2>&1 &
+    pids[$1]=$!
+}
+thalweg() { timeout 120 "$binary" -b 127.0.42.10:29092,127.0.42.11:29092 --command-config "$work/client.properties" "$@"; }
+probe() { curl --silent --fail --noproxy '*' --retry 30 --retry-delay 1 --retry-all-errors "http://127.0.42.1$1:29644/$2" >/dev/null; }
+
+pids=()
+for pod in 0 1 2; do start "$pod"; done
+for pod in 0 1 2; do probe "$pod" livez && probe "$pod" readyz; done
+thalweg topic create events
+thalweg cluster info | grep -q zone-2
+grep -qx 'log.retention.bytes=107374182400' "$work/0.properties"
+echo "ok: three pods form a cluster with racks and SASL"
+
+for pod in 2 1 0; do
+    kill "${pids[$pod]}"
+    wait "${pids[$pod]}"
+    echo "$pod" | thalweg produce events
+    start "$pod"
+    probe "$pod" readyz
+    thalweg cluster health --wait >/dev/null
+done
+[ "$(thalweg consume events --from-beginning | xargs)" = "2 1 0" ]
+echo "ok: rolling restart"
