@@ -1,4 +1,4 @@
-//! CreatePartitions: more partitions for topics that exist.
+//! CreatePartitions: adds partitions to topics.
 //!
 //! Versions: 0-3
 //! Behaviour: each topic grows or is refused by itself; the answer leaves when the new partitions are served.

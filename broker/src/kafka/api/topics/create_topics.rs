@@ -1,4 +1,4 @@
-//! CreateTopics: topics with their partitions, replicas and settings.
+//! CreateTopics: creates topics.
 //!
 //! Versions: 2-7
 //! Behaviour: each topic is created or refused by itself; the answer leaves when every new partition is served, so

@@ -1,4 +1,4 @@
-//! DeleteTopics: topics with their records, settings and committed offsets.
+//! DeleteTopics: deletes topics with their records, configs and committed offsets.
 //!
 //! Versions: 1-6
 //! Behaviour: each topic is deleted or refused by itself.
