@@ -212,7 +212,7 @@ impl flow_sql::Connectors for BuiltIn {
 }
 
 fn emit_strategy(options: &Options) -> Result<&'static str, String> {
-    options.choice("scan.watermark.emit.strategy", &["on-periodic", "on-event"])
+    options.choice("scan.watermark.emit.strategy", &["on-event", "on-periodic"])
 }
 
 fn check_remaining_options(options: &Options) -> Result<(), String> {
