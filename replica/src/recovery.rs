@@ -132,7 +132,11 @@ impl<D: Disk> Shard<D> {
             let replayed = match entry.kind {
                 EntryKind::Begin => recovery.begin(entry, &mut payloads, replaced),
                 _ if replaced => Ok(()),
-                _ => recovery.replay(entry, &mut payloads, now),
+                EntryKind::Append { .. }
+                | EntryKind::Truncate
+                | EntryKind::HardState { .. }
+                | EntryKind::Membership
+                | EntryKind::Checkpoint { .. } => recovery.replay(entry, &mut payloads, now),
             };
             if let Err(failure) = replayed {
                 let recovering = recovery.groups.remove(&entry.group);
