@@ -10,7 +10,6 @@ use crate::paths;
 
 /// The size limit of the edge build.
 const EDGE_BYTES_MAX: usize = 37_000_000;
-const DOWNLOAD_SECONDS_MAX: &str = "60";
 
 /// Entry point of the command. Prints the binary's path last, so that scripts can take it.
 pub(crate) fn run(args: &[String]) -> Result<()> {
@@ -19,13 +18,13 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         [flag] if flag == "--edge" => true,
         _ => bail!("usage: cargo xtask dist [--edge]"),
     };
-    let target = target();
+    let target = format!("{}-unknown-linux-musl", std::env::consts::ARCH);
+    rustup(&target)?;
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let status = Command::new(cargo)
-        .args(["rustc", "--profile", "dist", "--target", &target])
+        .args(["build", "--profile", "dist", "--target", &target])
         .args(["--package", "thalweg-broker", "--bin", "thalweg"])
         .args(is_edge.then_some("--no-default-features"))
-        .args(["--", "-C", "target-feature=+crt-static"])
         .current_dir(paths::workspace_root())
         .status()
         .context("cannot run cargo")?;
@@ -45,21 +44,22 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// musl if its standard library is installed or rustup can download it, and otherwise glibc, which is then linked statically.
-fn target() -> String {
-    let arch = std::env::consts::ARCH;
-    let musl = format!("{arch}-unknown-linux-musl");
-    let here = paths::workspace_root();
-    let libraries = ["--print", "target-libdir", "--target", &musl];
-    let is_installed =
-        output(here, "rustc", &libraries).is_ok_and(|folder| Path::new(folder.trim()).is_dir());
-    // Without a network, rustup waits for minutes.
-    let download = [DOWNLOAD_SECONDS_MAX, "rustup", "target", "add", &musl];
-    if is_installed || output(here, "timeout", &download).is_ok() {
-        return musl;
+/// Installs the standard library for the target. A cargo without rustup brings its own.
+fn rustup(target: &str) -> Result<()> {
+    match Command::new("rustup")
+        .args(["target", "add", target])
+        .status()
+    {
+        Ok(status) => {
+            ensure!(
+                status.success(),
+                "rustup target add {target} ended with {status}"
+            );
+            Ok(())
+        }
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error).context("cannot run rustup"),
     }
-    eprintln!("cannot install Rust's standard library for {musl}; linking glibc statically");
-    format!("{arch}-unknown-linux-gnu")
 }
 
 fn check(binary: &[u8], is_edge: bool) -> Result<()> {
