@@ -7,8 +7,10 @@ scripts/setup.sh build
 options=(--locked --path broker)
 for option in "$@"; do
     if [ "$option" = --edge ]; then
-        option=--no-default-features
+        # The profile of the shipped binary, for which the size limit holds.
+        options+=(--no-default-features --profile dist)
+    else
+        options+=("$option")
     fi
-    options+=("$option")
 done
 cargo install "${options[@]}"
