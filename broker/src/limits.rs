@@ -271,6 +271,9 @@ pub(crate) const DEPARTURE_TIME_MAX: Duration = Duration::from_millis(100);
 /// How often a node looks whether its moves are over: an election's time is nothing beside a move.
 pub(crate) const MOVES_LOOKED_AT: Duration = Duration::from_millis(100);
 
+/// How long a damaged replica waits for another to lead its partition before the operator is asked to restore it.
+pub(crate) const DAMAGE_REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// How often a node looks for partitions that have lost one of two replicas. It adds to their failover time.
 pub(crate) const TAKEOVER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -1,7 +1,7 @@
 //! A replica whose files are damaged is replaced like one on a lost disk.
 
 use thalweg_log::disk::Disk;
-use thalweg_model::Now;
+use thalweg_model::{Now, TopicPartition};
 use thalweg_replica::{OpenError, Shard, ShardConfig};
 
 use crate::Follower;
@@ -19,24 +19,36 @@ pub fn open<D: Disk>(disk: D, config: ShardConfig, now: Now) -> Result<Shard<D>,
     Shard::open_around_damage(disk, config, now, |of| of != METADATA_PARTITION)
 }
 
-/// Forgets the damaged replicas that the image has given up, and returns the report about the others.
-pub fn report<D: Disk>(shard: &mut Shard<D>, follower: &Follower) -> Option<Damaged> {
+/// Forgets the damaged replicas that the image has given up, and returns the report about those that can be replaced now.
+///
+/// Giving a replica up cannot be undone, so another one must have all committed records: it leads, or is the other of two and was
+/// not demoted. Otherwise the replica waits for an operator to restore its files.
+pub fn report<D: Disk>(
+    shard: &mut Shard<D>,
+    follower: &Follower,
+    is_led: impl Fn(TopicPartition) -> bool,
+) -> Option<Damaged> {
     if !follower.is_current() {
         return None;
     }
     let image = follower.image();
+    let mut replicas = Vec::new();
     let damaged = shard.damaged().map(|of| (of.partition, of.replica));
-    let (counted_on, given_up): (Vec<_>, Vec<_>) = damaged.partition(|&(partition, replica)| {
-        let mut replicas = image
-            .partition(partition)
-            .into_iter()
-            .flat_map(|of| &of.replicas);
-        replicas.any(|of| of.id == replica && !image.is_lost(of))
-    });
-    for (partition, replica) in given_up {
-        shard.forget_damaged(partition, replica);
+    for (id, replica) in damaged.collect::<Vec<_>>() {
+        let partition = image.partition(id).filter(|partition| {
+            let mut replicas = partition.replicas.iter();
+            replicas.any(|of| of.id == replica && !image.is_lost(of))
+        });
+        let Some(partition) = partition else {
+            shard.forget_damaged(id, replica);
+            continue;
+        };
+        let has_partner = partition.replicas.len() == 2
+            && partition.moving().is_none()
+            && partition.sole_voter.is_none_or(|of| of.replica != replica);
+        if replicas.len() < REPORTS_MAX && (has_partner || is_led(id)) {
+            replicas.push(DamagedReplica::from((id, replica)));
+        }
     }
-    let reported = counted_on.into_iter().take(REPORTS_MAX);
-    let replicas: Vec<_> = reported.map(DamagedReplica::from).collect();
     (!replicas.is_empty()).then_some(Damaged { replicas })
 }

@@ -80,9 +80,10 @@ pub fn hold<D: Disk>(
             }
         });
         let place = if let Some(own) = own {
-            let other = partition.sole_voter.filter(|of| of.replica != own.id);
-            if let Some(((group, _), other)) = known.zip(other) {
-                shard.supersede(group, other.term);
+            if let Some((group, _)) = known {
+                let other = partition.sole_voter.filter(|of| of.replica != own.id);
+                let other = other.filter(|_| partition.wanted().len() > 1);
+                shard.supersede(group, other.map(|of| of.term));
             }
             let spec = spec_of(topic, (index, partition), own, settings);
             let group = hold_one(shard, spec, now);

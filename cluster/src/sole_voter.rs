@@ -5,7 +5,7 @@
 use thalweg_log::disk::Disk;
 use thalweg_metadata::controller::SoleVoterRequest;
 use thalweg_metadata::image::{MetadataImage, PartitionImage, SoleVoter};
-use thalweg_model::{Now, Term};
+use thalweg_model::{Now, ReplicaId, Term};
 use thalweg_replica::{PairedReplica, Shard};
 
 use crate::Follower;
@@ -36,21 +36,29 @@ pub fn act<D: Disk>(shard: &mut Shard<D>, follower: &Follower, now: Now) -> Take
             continue;
         };
         let is_needed = must_take_over(&paired, partition, image);
-        match partition.sole_voter {
+        let request = match partition.sole_voter {
             Some(SoleVoter { replica, term })
                 if is_needed && replica == paired.replica && term > paired.term =>
             {
                 takeovers.started += usize::from(shard.take_over(paired.group, term));
+                None
             }
             // An unused grant keeps the other replica from getting one until a later term has begun.
             Some(SoleVoter { term, .. }) if paired.leads && !is_needed && term >= paired.term => {
                 shard.resign(paired.group, now);
+                None
             }
-            Some(_) | None => {
-                let request = request_of(&paired);
-                if is_needed && partitions.len() < REQUESTS_MAX && request.is_admissible(image) {
-                    partitions.push(SoleVoterWanted::from(&request));
-                }
+            _ if is_needed => Some(request_of(&paired, paired.replica, paired.term.0 + 1)),
+            // A sole voter that was stopped, and so has begun a further term, may have been backed up meanwhile.
+            _ => paired
+                .paired_in
+                .filter(|_| paired.leads)
+                .map(|term| request_of(&paired, SoleVoter::NONE, term.0 - 1)),
+        };
+        if let Some(request) = request.filter(|request| request.is_admissible(image)) {
+            shard.keep_awake(paired.group);
+            if partitions.len() < REQUESTS_MAX {
+                partitions.push(SoleVoterWanted::from(&request));
             }
         }
     }
@@ -69,12 +77,12 @@ fn must_take_over(
         || replicas.any(|of| paired.partners.contains(&of.id) && image.is_lost(of))
 }
 
-fn request_of(paired: &PairedReplica) -> SoleVoterRequest {
+fn request_of(paired: &PairedReplica, replica: ReplicaId, term: u64) -> SoleVoterRequest {
     SoleVoterRequest {
         partition: paired.partition,
         wanted: SoleVoter {
-            replica: paired.replica,
-            term: Term(paired.term.0 + 1),
+            replica,
+            term: Term(term),
         },
         committed_term: paired.committed_term,
     }

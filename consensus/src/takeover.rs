@@ -90,18 +90,25 @@ impl Group {
         self.takeover == Some(self.term()) && self.node.raft.state == StateRole::Leader
     }
 
-    /// Tells that another replica was allowed to take over in `term`.
-    pub fn supersede(&mut self, term: Term) {
-        self.superseded_in = Some(term);
+    /// The term of the entry that made the members what they are, if the log still has it.
+    #[must_use]
+    pub fn membership_term(&self) -> Option<Term> {
+        let term = self.node.raft.raft_log.term(self.membership_index.0);
+        term.ok().filter(|&term| term > 0).map(Term)
     }
 
-    /// Whether this replica is the only voter by a log that ends before another took over. That log is from a backup, and leading
-    /// with it would split the partition's history.
+    /// Tells up to which term this replica's time as the only voter, if it had one, is known to be over.
+    pub fn supersede(&mut self, term: Option<Term>) {
+        self.superseded_in = term;
+    }
+
+    /// Whether this replica is the only voter by a log of such a term. That log is from a backup, and leading with it would split the
+    /// partition's history.
     pub(crate) fn is_superseded(&self) -> bool {
         self.node.raft.state != StateRole::Leader
             && self
                 .superseded_in
-                .is_some_and(|term| self.committed_term() < term && self.is_alone())
+                .is_some_and(|term| self.committed_term() <= term && self.is_alone())
     }
 
     /// Commits what is durable here, and takes the next step once all of the log is applied.

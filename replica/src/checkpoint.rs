@@ -159,7 +159,7 @@ impl<D: Disk> Shard<D> {
             up_to,
             left,
             removed: self.removed.len(),
-            gave_up: false,
+            gave_up: self.damaged.values().any(|replica| replica.holds_journal),
         });
         self.checkpoint_part();
     }

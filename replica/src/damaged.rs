@@ -24,7 +24,9 @@ pub struct DamagedReplica {
     pub directory: String,
     /// What is wrong.
     pub cause: OpenError,
-    group: GroupId,
+    /// The journal has entries of it, and cannot be released until it is replaced: it would lack them once its files are restored.
+    pub holds_journal: bool,
+    pub(crate) group: GroupId,
 }
 
 /// Why one partition's log does not open.
@@ -78,6 +80,7 @@ pub(crate) fn leave_out(
             replica: stored.replica,
             directory: stored.directory,
             cause,
+            holds_journal: false,
             group,
         }),
         (Failure::Damage(cause), None) | (Failure::Other(cause), _) => Err(cause),

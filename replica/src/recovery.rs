@@ -165,7 +165,9 @@ impl<D: Disk> Shard<D> {
                 damaged.push(leave_out(group, Some(stored), failure, is_replaceable)?);
             }
         }
-        for replica in damaged {
+        let journaled: BTreeSet<_> = replay.entries.iter().map(|entry| entry.group).collect();
+        for mut replica in damaged {
+            replica.holds_journal = journaled.contains(&replica.group);
             opened.note_damaged(replica);
         }
         opened.clear_up().map_err(|source| OpenError::Io {

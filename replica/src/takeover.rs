@@ -28,6 +28,8 @@ pub struct PairedReplica {
     pub term: Term,
     /// The term of the last entry that it knows to be committed.
     pub committed_term: Term,
+    /// The term in which the two became the voters, if that is complete and in the log.
+    pub paired_in: Option<Term>,
 }
 
 impl<D: Disk> Shard<D> {
@@ -50,6 +52,9 @@ impl<D: Disk> Shard<D> {
                 leads: raft.role() == RaftRole::Leader,
                 term: raft.term(),
                 committed_term: raft.committed_term(),
+                paired_in: raft
+                    .membership_term()
+                    .filter(|_| raft.stored_membership().1.voters_outgoing.is_empty()),
             })
         })
     }
@@ -68,10 +73,17 @@ impl<D: Disk> Shard<D> {
         has_started
     }
 
-    /// Tells a replica, before [`Self::add`], that another one was allowed to take over in `term`.
-    pub fn supersede(&mut self, group: GroupId, term: Term) {
+    /// Tells a replica, before [`Self::add`], that it must not lead alone with a log that ends in or before `term`.
+    pub fn supersede(&mut self, group: GroupId, term: Option<Term>) {
         if let Some(replica) = self.replicas.get_mut(&group) {
             replica.group.supersede(term);
+        }
+    }
+
+    /// Keeps a group from becoming idle for now, so that [`Self::paired_replicas`] still lists it.
+    pub fn keep_awake(&mut self, group: GroupId) {
+        if let Some(replica) = self.replicas.get_mut(&group) {
+            replica.idle_ticks = 0;
         }
     }
 

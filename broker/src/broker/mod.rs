@@ -130,11 +130,7 @@ fn run(options: &StartOptions, clock: Clock) -> anyhow::Result<()> {
             )
         })?;
     for damaged in shard.damaged() {
-        tracing::error!(
-            "{}; the partition is copied anew from its other replicas, and what is left in {} can then be deleted",
-            damaged.cause,
-            data.path.join(&damaged.directory).display()
-        );
+        tracing::error!("{}; this replica is offline", damaged.cause);
     }
     thalweg_cluster::snapshot::check_start(&mut shard)?;
     crate::tiered::check_data_supported(&mut shard, config.node_id())?;

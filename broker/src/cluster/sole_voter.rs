@@ -4,6 +4,8 @@ use std::rc::Rc;
 
 use thalweg_cluster::message::Ask;
 use thalweg_cluster::sole_voter;
+use thalweg_metadata::image::SoleVoter;
+use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::timeout;
 
 use super::Cluster;
@@ -11,6 +13,7 @@ use crate::limits::TAKEOVER_CHECK_INTERVAL;
 
 /// Runs as long as the node does.
 pub(super) async fn keep_taking_over(cluster: Rc<Cluster>) {
+    let mut asking = None;
     loop {
         let image_changed = cluster.image_changed();
         let now = cluster.clock.now();
@@ -24,10 +27,26 @@ pub(super) async fn keep_taking_over(cluster: Rc<Cluster>) {
             );
             cluster.partitions.schedule_flush();
         }
+        // In a task of its own, because grants have to be used or voided while the controller is slow.
         if let Some(wanted) = takeovers.wanted
-            && let Err(error) = cluster.ask_controller(Ask::SoleVoters(wanted)).await
+            && asking.as_ref().is_none_or(JoinHandle::is_finished)
         {
-            tracing::warn!(%error, "partitions with one of two replicas down have no leader; retrying");
+            let cluster = Rc::clone(&cluster);
+            asking = Some(spawn_local(async move {
+                let partitions = wanted.partitions.iter();
+                let rejoined = partitions
+                    .filter(|of| of.replica == SoleVoter::NONE.0)
+                    .count();
+                match cluster.ask_controller(Ask::SoleVoters(wanted)).await {
+                    Ok(_) if rejoined > 0 => {
+                        tracing::info!("{rejoined} partitions have two voters again")
+                    }
+                    Ok(_) => {}
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot change the voters of partitions with two replicas; retrying")
+                    }
+                }
+            }));
         }
         let _changed_or_due = timeout(TAKEOVER_CHECK_INTERVAL, image_changed).await;
     }

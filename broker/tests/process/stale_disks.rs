@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
+use crate::commands::done;
 use crate::harness::becomes;
 use crate::moves::{Written, arrives, await_ready_with_isr, create_on, partition, reassign};
 use crate::restore_drill::copy;
@@ -107,5 +108,98 @@ fn a_replica_whose_folder_was_deleted_or_corrupted_is_replaced() {
         assert!(becomes(|| node.said().contains("Kafka Server started")));
         assert!(!node.said().contains("cannot be"), "{}", node.said());
         assert_eq!(trio.records(), written.values);
+    }
+}
+
+#[test]
+fn a_backup_of_a_sole_voter_does_not_lead_after_its_partner_has_rejoined() {
+    let (mut trio, mut written) = paired();
+    stop(&mut trio, 1);
+    written.write(&trio, 5);
+    let backup = back_up(&mut trio, 0);
+    trio.start_missing();
+    arrives(&trio, &[1, 2]);
+    written.write(&trio, 5);
+    let mut nodes = trio.running.iter().flatten().cycle();
+    assert!(becomes(|| nodes
+        .next()
+        .unwrap()
+        .said()
+        .contains("have two voters again")));
+    // The third node first: without a controller, neither replica takes over.
+    for node in [2, 0, 1] {
+        trio.kill(node);
+    }
+    restore(&trio, 0, backup);
+    trio.start_missing();
+    written.write(&trio, 5);
+    arrives(&trio, &[1, 2]);
+    assert_eq!(records_on(&trio, 1), written.values);
+}
+
+#[test]
+fn replicas_that_no_other_can_restore_work_again_once_their_files_are_back() {
+    let mut trio = Trio::start("controller.quorum.voters", |id| format!("{id}@"));
+    create_on(&trio, "t", &[1, 2, 3]);
+    let mut written = Written::new(&trio);
+    written.write(&trio, 5);
+    arrives(&trio, &[1, 2, 3]);
+    let folders = [0, 1].map(|node| {
+        stop(&mut trio, node);
+        let folder = trio.settings[node].0.join("t-0");
+        let aside = trio.settings[node].0.with_extension("aside");
+        fs::rename(&folder, &aside).unwrap();
+        (aside, folder)
+    });
+    stop(&mut trio, 2);
+    trio.start_missing();
+    create_on(&trio, "other", &[1, 2, 3]);
+    assert_eq!(partition(&trio).unwrap().leader_id, -1);
+    for (node, (aside, folder)) in folders.iter().enumerate() {
+        stop(&mut trio, node);
+        fs::rename(aside, folder).unwrap();
+    }
+    trio.start_missing();
+    written.write(&trio, 5);
+    arrives(&trio, &[1, 2, 3]);
+    assert_eq!(trio.records(), written.values);
+}
+
+#[test]
+fn compacted_replicas_are_not_taken_for_damaged() {
+    let mut trio = Trio::start("controller.quorum.voters", |id| format!("{id}@"));
+    for node in 0..3 {
+        stop(&mut trio, node);
+        trio.settings[node]
+            .2
+            .push("log.cleaner.backoff.ms=100".to_owned());
+    }
+    trio.start_missing();
+    let run = |trio: &Trio, line: &str, input: &[u8]| {
+        let words: Vec<_> = line.split(' ').collect();
+        done(trio.running[0].as_ref().unwrap(), &words, input)
+    };
+    run(
+        &trio,
+        "topic create t -r 3 -c cleanup.policy=compact -c segment.ms=1",
+        b"",
+    );
+    let are_compacted = becomes(|| {
+        run(&trio, "produce t -k key", b"old\n");
+        trio.settings.iter().all(|(data, ..)| {
+            let files = fs::read_dir(data.join("t-0")).into_iter().flatten();
+            files.flatten().any(|file| file.path().is_dir())
+        })
+    });
+    assert!(are_compacted);
+    run(&trio, "produce t -k key", b"new\n");
+    for node in 0..3 {
+        stop(&mut trio, node);
+    }
+    trio.start_missing();
+    await_ready_with_isr(&trio, 3);
+    assert!(run(&trio, "consume t --from-beginning", b"").ends_with("new\n"));
+    for node in trio.running.iter().flatten() {
+        assert!(!node.said().contains("cannot be opened"), "{}", node.said());
     }
 }

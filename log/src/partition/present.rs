@@ -23,21 +23,26 @@ impl<D: Disk> PartitionLog<D> {
         let Some(&(newest, bytes)) = written.first() else {
             return Ok(());
         };
-        let names: BTreeSet<_> = self
-            .home
-            .disk()
-            .list(self.home.dir())?
-            .into_iter()
-            .collect();
-        for (segment, _) in written {
-            let path = self.home.path(segment, FileKind::Log);
-            if !path
-                .file_name()
-                .is_some_and(|name| names.contains(Path::new(name)))
-            {
-                let what = format!("{} is missing", path.display());
-                return Err(io::Error::new(io::ErrorKind::NotFound, what));
+        // Compacted segments are in folders of their own.
+        let paths = written
+            .iter()
+            .map(|&(id, _)| self.home.path(id, FileKind::Log));
+        let mut missing: BTreeSet<_> = paths.collect();
+        let folders = missing.iter().filter_map(|path| path.parent());
+        for folder in folders.map(Path::to_path_buf).collect::<BTreeSet<_>>() {
+            match self.home.disk().list(&folder) {
+                Ok(names) => {
+                    for name in names {
+                        missing.remove(&folder.join(name));
+                    }
+                }
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
             }
+        }
+        if let Some(path) = missing.first() {
+            let what = format!("{} is missing", path.display());
+            return Err(io::Error::new(io::ErrorKind::NotFound, what));
         }
         let length = self.home.file(newest, FileKind::Log)?.len()?;
         if length < bytes {

@@ -11,7 +11,7 @@ use crate::record::{FeatureLevelSet, MetadataRecord, SoleVoterChosen};
 /// Set once every node can read [`MetadataRecord::SoleVoterChosen`].
 const FEATURE: &str = "thalweg.sole.voter";
 
-/// A replica that is part of every quorum of its partition asks to become the only voter.
+/// A replica that is part of every quorum of its partition asks to become the only voter, or reports that there is none any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SoleVoterRequest {
     /// The partition.
@@ -29,6 +29,11 @@ impl SoleVoterRequest {
         let Some(partition) = image.partition(self.partition) else {
             return false;
         };
+        if self.wanted.replica == SoleVoter::NONE {
+            return partition.sole_voter.is_some_and(|previous| {
+                previous.replica != SoleVoter::NONE && self.wanted.term > previous.term
+            });
+        }
         let mut replicas = partition.replicas.iter();
         // A committed entry of a later term follows all that the previous sole voter did in its term, the demotion included.
         let follows = |previous: SoleVoter| {

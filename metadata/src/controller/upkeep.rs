@@ -67,7 +67,8 @@ impl Controller<'_> {
         }
     }
 
-    /// Marks replicas as lost that their nodes cannot open, and gives their partitions new ones on the same brokers.
+    /// Marks replicas as lost that their nodes cannot open, and gives their partitions new ones on the same brokers. The last replica
+    /// that may have the records is never marked.
     #[must_use]
     pub fn replace_damaged(&self, damaged: &BTreeMap<TopicPartition, ReplicaId>) -> Outcome<()> {
         let records = damaged.iter().filter_map(|(&of, &id)| {
@@ -75,6 +76,11 @@ impl Controller<'_> {
             let mut replicas = partition.replicas.iter_mut();
             let replica = replicas.find(|of| of.id == id && !self.image.is_lost(of))?;
             replica.directory = LOST_DIRECTORY;
+            let mut settled = partition
+                .replicas
+                .iter()
+                .filter(|of| partition.settled().contains(of));
+            settled.find(|of| !self.image.is_lost(of))?;
             let same: Vec<_> = partition.wanted().iter().map(|of| of.broker).collect();
             let record = self.wanted_on(of, &partition, &same);
             Some(MetadataRecord::ReplicasWanted(record))

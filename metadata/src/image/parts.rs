@@ -128,6 +128,11 @@ pub struct SoleVoter {
     pub term: Term,
 }
 
+impl SoleVoter {
+    /// In place of a replica: both voted again in the term after this one.
+    pub const NONE: ReplicaId = ReplicaId(0);
+}
+
 impl PartitionImage {
     /// The brokers that hold a replica, the preferred leader first.
     pub fn brokers(&self) -> impl ExactSizeIterator<Item = BrokerId> {

@@ -531,9 +531,10 @@ impl Running {
         }
     }
 
+    /// Folders are deleted only while the other replicas are complete, so no table of leaders is needed here.
     fn report_damage(&mut self, now: Now) {
         if let (Some(member), Some(metadata)) = (&self.member, &self.metadata)
-            && let Some(damaged) = damage::report(&mut self.shard, &metadata.follower)
+            && let Some(damaged) = damage::report(&mut self.shard, &metadata.follower, |_| true)
             && !member.is_asking(|of| of == Purpose::Damaged)
         {
             self.ask(Purpose::Damaged, Some(Ask::Damaged(damaged)), now);

@@ -183,11 +183,7 @@ impl SimNode {
             journal: self.journal,
             manifest_bytes_min: 100_000,
         };
-        let opened = if self.lost_a_folder {
-            thalweg_cluster::damage::open(self.disk.clone(), config, now)
-        } else {
-            Shard::open(self.disk.clone(), config, now)
-        };
+        let opened = thalweg_cluster::damage::open(self.disk.clone(), config, now);
         let shard = match opened {
             Ok(shard) => shard,
             Err(_) if self.disk.is_off() || self.disk.may_be_full() => return Ok(false),
@@ -196,6 +192,10 @@ impl SimNode {
                 return Err(Violation::new("a node starts after any crash", seen));
             }
         };
+        if let Some(damaged) = shard.damaged().next().filter(|_| !self.lost_a_folder) {
+            let seen = format!("node {}: {}", self.id, damaged.cause);
+            return Err(Violation::new("a node starts after any crash", seen));
+        }
         self.life += 1;
         let home = self.home.clone();
         let member = home.map(|home| Member::new(self.id, home, random_uuid(&mut self.random)));
