@@ -58,6 +58,16 @@ fn a_minimum_isr_above_the_replication_factor_is_healthy() {
 }
 
 #[test]
+fn the_wait_for_health_includes_every_brokers_listener() {
+    let data = tempfile::tempdir().unwrap();
+    let closed = format!("127.0.0.1:{}", free_port());
+    let advertised = format!("advertised.listeners=PLAINTEXT://{closed}");
+    let broker = Broker::start_with(data.path(), &[&advertised]);
+    let expected = format!("broker 1: cannot reach {closed}");
+    fails(&broker, "cluster health --wait --timeout 3", &expected);
+}
+
+#[test]
 fn a_stalled_bootstrap_server_does_not_use_up_the_wait_for_health() {
     let (broker, _data) = single_node();
     let stalled = TcpListener::bind("127.0.0.1:0").unwrap();

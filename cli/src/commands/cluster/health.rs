@@ -57,7 +57,7 @@ async fn poll(
     let Session { client, out, .. } = session;
     let repeats = args.repeats();
     loop {
-        let report = match Report::collect(client).await {
+        let mut report = match Report::collect(client).await {
             Err(error)
                 if repeats
                     && (error.is_transient() || matches!(error, ClientError::Connect { .. })) =>
@@ -66,6 +66,9 @@ async fn poll(
             }
             result => result?,
         };
+        if args.wait && report.healthy {
+            report.check_listeners(client).await;
+        }
         if args.watch && last.as_ref() != Some(&report) {
             if out.format() == Format::Json {
                 out.json_line(&report)?;

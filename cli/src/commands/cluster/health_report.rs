@@ -81,6 +81,16 @@ impl Report {
         Ok(report)
     }
 
+    /// A starting broker is registered a moment before it accepts clients.
+    pub(super) async fn check_listeners(&mut self, client: &Client) {
+        for &id in &self.brokers_up {
+            if let Err(error) = client.broker(id).await {
+                self.reasons.push(format!("broker {id}: {error}"));
+                self.healthy = false;
+            }
+        }
+    }
+
     async fn check_brokers(
         &mut self,
         client: &Client,
