@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -155,7 +156,7 @@ const NOT_OURS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "Kubernetes tells them",
+        "Kubernetes exports them",
         &[
             "container_memory_usage_bytes",
             "container_cpu_usage_seconds_total",
@@ -208,11 +209,15 @@ fn under_load(look: impl FnOnce(&Broker, &mut Client)) {
                 assert_eq!(client.produce("orders", 0, records).unwrap().0, 0);
             }
         });
-        assert!(becomes(|| client.read_all("orders", 0).unwrap().len() > 20));
-        commit(&mut client, "billing", ("orders", 3));
-        look(&broker, &mut client);
+        // The writer has to stop after a failed assertion too, or the scope would never end.
+        let outcome = catch_unwind(AssertUnwindSafe(|| {
+            assert!(becomes(|| client.read_all("orders", 0).unwrap().len() > 20));
+            commit(&mut client, "billing", ("orders", 3));
+            look(&broker, &mut client);
+        }));
         is_over.store(true, Ordering::Relaxed);
         writer.join().unwrap();
+        outcome.unwrap_or_else(|panic| resume_unwind(panic));
     });
 }
 

@@ -121,6 +121,9 @@ fn nothing_acknowledged_is_lost_or_changed_by_kill_nine() {
         .collect();
     let mut ready_ms = Vec::new();
     for round in 0..rounds {
+        if round + 1 == rounds {
+            stabilize(port, &mut members);
+        }
         let pause = Duration::from_millis(20 + dice.roll(200));
         let (data, acked) = work_until_killed(broker, &mut members, round, pause, &recorder);
         for (place, value) in acked {
@@ -148,6 +151,22 @@ fn nothing_acknowledged_is_lost_or_changed_by_kill_nine() {
         ready_ms[ready_ms.len() - 1],
     );
     assert!(resumed > 0, "a group outlives the broker");
+}
+
+/// Runs the members until they share the partitions evenly. On a busy machine, every round may be too short for that.
+fn stabilize(port: u16, members: &mut [Member]) {
+    let share = usize::try_from(PARTITIONS).unwrap() / MEMBERS;
+    let have_share = &[const { AtomicBool::new(false) }; MEMBERS];
+    thread::scope(|scope| {
+        for (member, has_share) in members.iter_mut().zip(have_share) {
+            scope.spawn(move || {
+                member.take_part(port, |member| {
+                    has_share.store(member.assigned() == share, Ordering::Relaxed);
+                    have_share.iter().all(|has| has.load(Ordering::Relaxed))
+                });
+            });
+        }
+    });
 }
 
 /// The group reads the rest; how often members joined, and went on without joining again.

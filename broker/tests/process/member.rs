@@ -83,6 +83,11 @@ impl Member {
         self
     }
 
+    /// How many partitions it reads.
+    pub(crate) fn assigned(&self) -> usize {
+        self.positions.len()
+    }
+
     fn name(&self) -> GroupMember {
         GroupMember {
             group: self.group.to_owned(),
@@ -215,7 +220,6 @@ impl Member {
             self.leave_place(synced.error_code);
             return Ok(());
         }
-        self.has_joined = true;
         self.seen.joins += 1;
         let (group, topic) = (self.group, self.topic);
         let ask = || committed(client, group, topic, self.partitions);
@@ -224,6 +228,8 @@ impl Member {
             let position = committed.get(&number).copied().flatten().unwrap_or(0);
             self.positions.insert(number, position);
         }
+        // Only now: a member that lost the broker before it had its offsets would keep partitions that it never reads.
+        self.has_joined = true;
         Ok(())
     }
 
