@@ -89,8 +89,8 @@ pub(crate) fn check(thalweg: &Path) -> Result<()> {
         let said = import(thalweg, &from, &place.home.join("data"))?;
         ensure!(before == files(&from)?, "Kafka's own directory was changed");
         ensure!(
-            said.contains("quota of user carol is not imported: request_percentage"),
-            "what there is no quota of is said: {said}"
+            said.contains("quotas: 5") && !said.contains("is not imported: request_percentage"),
+            "quotas of every type are imported: {said}"
         );
         ensure!(
             said.contains("were torn") == (name == "crashed"),

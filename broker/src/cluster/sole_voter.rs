@@ -39,11 +39,11 @@ pub(super) async fn keep_taking_over(cluster: Rc<Cluster>) {
                     .count();
                 match cluster.ask_controller(Ask::SoleVoters(wanted)).await {
                     Ok(_) if rejoined > 0 => {
-                        tracing::info!("{rejoined} partitions have two voters again")
+                        tracing::info!("{rejoined} partitions have two voters again");
                     }
                     Ok(_) => {}
                     Err(error) => {
-                        tracing::warn!(%error, "cannot change the voters of partitions with two replicas; retrying")
+                        tracing::warn!(%error, "cannot change the voters of partitions with two replicas; retrying");
                     }
                 }
             }));

@@ -83,7 +83,11 @@ impl JobTable {
                 (0..table.columns.len()).filter(|index| table.columns[*index].metadata.is_none()),
             );
         }
-        let fields = table.columns.iter().take(width).map(|column| column.field());
+        let fields = table
+            .columns
+            .iter()
+            .take(width)
+            .map(|column| column.field());
         Ok(Self {
             records,
             store,
