@@ -294,8 +294,6 @@ public final class Witness {
         rules.stream().map(rule -> "rule " + rule).sorted().forEach(Witness::say);
         new TreeMap<>(admin.describeUserScramCredentials().all().get()).values().forEach(Witness::say);
         var quotas = admin.describeClientQuotas(ClientQuotaFilter.all()).entities().get();
-        // Of processor time there are none but in Kafka.
-        quotas.values().forEach(of -> of.remove("request_percentage"));
         quotas.values().removeIf(Map::isEmpty);
         quotas.entrySet().stream().map(of -> "quota " + new TreeMap<>(of.getKey().entries()) + " " + new TreeMap<>(of.getValue())).sorted()
                 .forEach(Witness::say);
