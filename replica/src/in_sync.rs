@@ -117,7 +117,9 @@ impl<D: Disk> Replica<D> {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
-        for (&id, _) in self.peers.iter().filter(|(_, at)| **at == node) {
+        // A leader's own progress is only noted when it writes, so forgetting it would stall commits.
+        let is_follower = |id: ReplicaId, at: BrokerId| at == node && id != self.spec.replica;
+        for (&id, _) in self.peers.iter().filter(|(id, at)| is_follower(**id, **at)) {
             self.group.forget_progress(id);
             leader.in_sync.followers.remove(&id);
         }

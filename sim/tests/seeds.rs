@@ -147,6 +147,18 @@ fn partitions_with_two_replicas_continue_with_one_and_lose_nothing() {
     );
 }
 
+/// A node heard its own heartbeats, and its leaders forgot their own progress.
+#[test]
+fn a_leader_keeps_its_own_progress_when_a_node_returns() {
+    for (nodes, seed) in [(3, 834), (3, 1196), (5, 26)] {
+        let outcome = passed(Plan {
+            workload: Workload::Pairs,
+            ..plan(seed, nodes)
+        });
+        assert!(outcome.simulated_us > 0, "seed {seed} runs");
+    }
+}
+
 /// Each of these once found something; nodes, seconds of work, seed.
 const FOUND: [(u64, u64, u64); 7] = [
     // A follower that was cut off came back when the leader had deleted the records that it lacked;
