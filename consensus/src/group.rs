@@ -99,6 +99,16 @@ pub struct ProposeError;
 #[error("the message does not fit the group: {0}")]
 pub struct StepError(String);
 
+impl StepError {
+    const DIVERGED: &str = "it conflicts with committed entries";
+
+    /// Whether this replica has committed entries that its leader lacks. No retry can help.
+    #[must_use]
+    pub fn is_divergence(&self) -> bool {
+        self.0 == Self::DIVERGED
+    }
+}
+
 /// One Raft group.
 pub struct Group {
     pub(crate) node: RawNode<GroupStorage>,
@@ -399,7 +409,7 @@ impl Group {
         }
         if message.0.msg_type == MessageType::MsgAppend && self.replaces_committed(&message) {
             // As above: this replica or the other one has lost what most of them had.
-            return Err(StepError("it conflicts with committed entries".to_owned()));
+            return Err(StepError(StepError::DIVERGED.to_owned()));
         }
         if self.gives_up(&message) {
             self.end_trust();
@@ -415,9 +425,13 @@ impl Group {
             message.0.log_term = term;
         }
         let (kind, term, commit) = (message.0.msg_type, message.0.term, message.0.commit);
+        let from = message.from();
         let result = self.node.step(message.0);
         if term == self.node.raft.term {
             self.compare_commit(kind, commit);
+            if kind == MessageType::MsgHeartbeatResponse {
+                self.end_probe(from);
+            }
         }
         self.fix_timeout();
         result.map_err(|error| StepError(error.to_string()))

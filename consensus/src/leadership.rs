@@ -47,6 +47,19 @@ impl Group {
         }
     }
 
+    /// Stops probing a replica that responds and has the whole log. The `raft` crate waits for it to acknowledge a new entry, which an
+    /// idle group never has.
+    pub(crate) fn end_probe(&mut self, replica: ReplicaId) {
+        let (last, leads) = (self.last_index().0, self.role() == Role::Leader);
+        if let Some(progress) = self.node.raft.mut_prs().get_mut(replica.0)
+            && leads
+            && progress.state == ProgressState::Probe
+            && progress.matched == last
+        {
+            progress.become_replicate();
+        }
+    }
+
     /// The leader forgets what a replica has acknowledged, and probes its log anew: its node may have restarted from a backup.
     pub fn forget_progress(&mut self, replica: ReplicaId) {
         let next = self.last_index().next().0;
