@@ -298,9 +298,9 @@ pub struct SoleVoterWanted {
     /// The term that it wants.
     #[prost(uint64, tag = "4")]
     pub term: u64,
-    /// The term of its last committed entry.
+    /// The term of its last durable entry.
     #[prost(uint64, tag = "5")]
-    pub committed_term: u64,
+    pub durable_term: u64,
 }
 
 impl From<&SoleVoterRequest> for SoleVoterWanted {
@@ -310,7 +310,7 @@ impl From<&SoleVoterRequest> for SoleVoterWanted {
             partition: request.partition.partition.0,
             replica: request.wanted.replica.0,
             term: request.wanted.term.0,
-            committed_term: request.committed_term.0,
+            durable_term: request.durable_term.0,
         }
     }
 }
@@ -327,7 +327,7 @@ impl SoleVoterWanted {
                 replica: ReplicaId(self.replica),
                 term: Term(self.term),
             },
-            committed_term: Term(self.committed_term),
+            durable_term: Term(self.durable_term),
         })
     }
 }

@@ -84,6 +84,6 @@ fn request_of(paired: &PairedReplica, replica: ReplicaId, term: u64) -> SoleVote
             replica,
             term: Term(term),
         },
-        committed_term: paired.committed_term,
+        durable_term: paired.durable_term,
     }
 }

@@ -47,6 +47,13 @@ impl Group {
         Term(term.unwrap_or(0))
     }
 
+    /// The term of the last entry that is durable here.
+    #[must_use]
+    pub fn durable_term(&self) -> Term {
+        let log = &self.node.raft.raft_log;
+        Term(log.term(log.persisted).unwrap_or(0))
+    }
+
     /// Whether this replica has had everything that was committed, at some time since the process started. Until then its log may
     /// be from an old backup.
     #[must_use]

@@ -26,8 +26,8 @@ pub struct PairedReplica {
     pub leads: bool,
     /// Its current term.
     pub term: Term,
-    /// The term of the last entry that it knows to be committed.
-    pub committed_term: Term,
+    /// The term of the last entry that it has durably.
+    pub durable_term: Term,
     /// The term in which the two became the voters, if that is complete and in the log.
     pub paired_in: Option<Term>,
 }
@@ -51,7 +51,7 @@ impl<D: Disk> Shard<D> {
                 has_been_current: raft.has_been_current(),
                 leads: raft.role() == RaftRole::Leader,
                 term: raft.term(),
-                committed_term: raft.committed_term(),
+                durable_term: raft.durable_term(),
                 paired_in: raft
                     .membership_term()
                     .filter(|_| raft.stored_membership().1.voters_outgoing.is_empty()),

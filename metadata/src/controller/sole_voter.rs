@@ -18,8 +18,8 @@ pub struct SoleVoterRequest {
     pub partition: TopicPartition,
     /// The replica, and the term that it wants for this.
     pub wanted: SoleVoter,
-    /// The term of the last entry that it knows to be committed.
-    pub committed_term: Term,
+    /// The term of the last entry that it has durably.
+    pub durable_term: Term,
 }
 
 impl SoleVoterRequest {
@@ -35,10 +35,10 @@ impl SoleVoterRequest {
             });
         }
         let mut replicas = partition.replicas.iter();
-        // A committed entry of a later term follows all that the previous sole voter did in its term, the demotion included.
+        // An entry of a later term follows all that the previous sole voter did in its term, the demotion included.
         let follows = |previous: SoleVoter| {
             self.wanted.term > previous.term
-                && (self.wanted.replica == previous.replica || self.committed_term > previous.term)
+                && (self.wanted.replica == previous.replica || self.durable_term > previous.term)
         };
         image.allows_sole_voters()
             && replicas.any(|of| of.id == self.wanted.replica && !image.is_lost(of))

@@ -35,6 +35,29 @@ fn a_leader_steps_down_if_its_followers_die_before_their_first_heartbeat() {
     cluster.until("it steps down", |cluster| cluster.leader(group).is_none());
 }
 
+/// The controller lets it continue alone by this term, and a power cut makes it forget what is committed.
+#[test]
+fn one_of_two_replicas_names_its_leaders_term_after_a_power_cut() {
+    let mut cluster = Cluster::new();
+    let add = |cluster: &mut Cluster, at: usize| {
+        let mut pair = spec(0, at, 1);
+        pair.voters.truncate(2);
+        cluster.nodes[at].shard.add(pair, now(cluster.ms))
+    };
+    let group = add(&mut cluster, 0);
+    add(&mut cluster, 1);
+    cluster.until("both are in sync", |cluster| {
+        let in_sync = cluster.nodes[0].shard.in_sync(group);
+        in_sync.is_some_and(|of| of.len() == 2)
+    });
+    let term = cluster.nodes[0].shard.log_end(group).unwrap().term;
+    cluster.kill(0, true);
+    cluster.restart(1);
+    add(&mut cluster, 1);
+    let paired = cluster.nodes[1].shard.paired_replicas().next().unwrap();
+    assert_eq!(paired.durable_term, term);
+}
+
 #[test]
 fn a_leader_that_is_gone_has_a_successor_soon() {
     // Also where nothing happened for long.
