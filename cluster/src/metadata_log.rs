@@ -41,9 +41,8 @@ fn config() -> LogConfig {
 /// The metadata log among the partitions that a node has on its disk.
 #[must_use]
 pub fn find<D: Disk>(shard: &Shard<D>) -> Option<(GroupId, PartitionSpec)> {
-    let mut all = shard.partitions();
-    let found = all.find(|(_, spec)| spec.topic_partition() == METADATA_PARTITION);
-    let (group, stored) = found?;
+    let (held, _) = shard.held(METADATA_PARTITION)?;
+    let (group, stored) = shard.partitions().find(|&(group, _)| group == held)?;
     let mut spec = stored.clone();
     spec.config = config();
     if defect::is_on(Defect::MetadataExpires) {
@@ -84,11 +83,32 @@ pub fn receive<D: Disk>(
     now: Now,
 ) {
     if partition == METADATA_PARTITION
-        && let Some((group, _)) = find(shard)
+        && let Some((group, _)) = shard.held(partition)
     {
         shard.know(group, &[(message.from(), from)]);
     }
     shard.receive(from, partition, message, now);
+}
+
+/// Whether the cluster has replaced this node's replica, which then never gets another record: the directory is a backup from before
+/// the node last joined, or the controller carried out a delayed join request. The node must set the replica aside and join again.
+#[must_use]
+pub fn is_replaced<D: Disk>(shard: &Shard<D>) -> bool {
+    shard.has_successor(METADATA_PARTITION)
+}
+
+/// Removes the replica that a node has restarted to give up, and earlier ones whose removal a crash has undone. Their files stay.
+pub fn set_aside<D: Disk>(shard: &mut Shard<D>, given_up: Option<ReplicaId>) {
+    let kept = shard.held(METADATA_PARTITION);
+    let kept = kept.filter(|&(_, replica)| Some(replica) != given_up);
+    let logs = shard.partitions().filter_map(|(group, spec)| {
+        let goes = kept.is_none_or(|(kept, _)| kept != group);
+        (spec.topic_partition() == METADATA_PARTITION && goes).then_some(group)
+    });
+    for group in logs.collect::<Vec<_>>() {
+        shard.preserve(group);
+        shard.remove(group);
+    }
 }
 
 /// Where a replica lives that sent a message about the metadata log: known to whoever lacks the record of it.

@@ -184,6 +184,10 @@ pub(crate) struct Replica<D: Disk> {
     pub(crate) group: Group,
     pub(crate) log: PartitionLog<D>,
     pub(crate) role: Role,
+    /// See [`crate::Shard::has_successor`].
+    pub(crate) has_successor: bool,
+    /// It has committed entries that a leader lacks, and that was reported.
+    pub(crate) has_diverged: bool,
     pub(crate) high_watermark: Offset,
     /// Log end at the last journal block of this replica that is durable.
     pub(crate) durable_end: Offset,
@@ -280,6 +284,8 @@ impl<D: Disk> Replica<D> {
             is_configured: false,
             unclean: None,
             is_preserved: false,
+            has_successor: false,
+            has_diverged: false,
             group,
             log,
             role: Role::Candidate,

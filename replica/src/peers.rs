@@ -31,9 +31,11 @@ impl<D: Disk> Shard<D> {
             self.early.keep(from, partition, message, now);
             return;
         };
-        let Some(replica) = self.replicas.get(&group) else {
+        let Some(replica) = self.replicas.get_mut(&group) else {
             return;
         };
+        replica.has_successor |= message.to() > replica.spec.replica;
+        let replica = &self.replicas[&group];
         let is_known = replica.peers.contains_key(&message.from());
         // Until the metadata is read, a founder that is no member may be one that an unclean election discarded.
         let may_be_discarded =
@@ -47,6 +49,14 @@ impl<D: Disk> Shard<D> {
             PeerMessage::FilePart(part) => self.take_part(group, part),
             PeerMessage::Rest(rest) => self.rest(group, rest),
         }
+    }
+
+    /// Whether other nodes have addressed a later replica of the partition on this node than the one that is here.
+    #[must_use]
+    pub fn has_successor(&self, partition: TopicPartition) -> bool {
+        let group = self.by_partition.get(&partition);
+        let replica = group.and_then(|group| self.replicas.get(group));
+        replica.is_some_and(|replica| replica.has_successor)
     }
 
     /// A message that this shard wanted to have sent did not leave: its receiver's connection is gone, or too much waits
@@ -89,8 +99,16 @@ impl<D: Disk> Shard<D> {
         };
         let wakes = message.wakes();
         if let Err(error) = replica.group.step(message) {
-            let notice = format!("rejected a Raft message for {}: {error}", replica.dir);
-            self.effects.push(Effect::Notice(notice));
+            let dir = &replica.dir;
+            if !error.is_divergence() {
+                let notice = format!("rejected a Raft message for {dir}: {error}");
+                self.effects.push(Effect::Notice(notice));
+            } else if !std::mem::replace(&mut replica.has_diverged, true) {
+                self.effects.push(Effect::Warning(format!(
+                    "{dir} has diverged from its leader, which lacks committed records: a node was restored from a backup. \
+                     Stop this node, keep its directory, and start it with an empty one"
+                )));
+            }
             return;
         }
         if wakes {

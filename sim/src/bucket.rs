@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use thalweg_log::partition::Tier;
 use thalweg_model::batch::StoredBatch;
-use thalweg_model::{BrokerId, LeaderEpoch, Offset, TopicPartition, Uuid};
+use thalweg_model::{BrokerId, LeaderEpoch, Offset, Tick, TopicPartition, Uuid};
 use thalweg_tiering::{List, checksum, names};
 
 use crate::call::{Fetched, Reply};
@@ -61,6 +61,10 @@ pub(crate) struct Bucket {
     checked: BTreeMap<TopicPartition, (LeaderEpoch, Option<(Tier, u64)>)>,
     /// Fetches that it served.
     pub(crate) reads: u64,
+    /// The furthest end of each partition's lists.
+    ends: BTreeMap<TopicPartition, Offset>,
+    /// When one of them last grew.
+    pub(crate) advanced_at: Tick,
 }
 
 /// Whether a topic's tiering is turned off and on, and its remote segments expire. All others keep their records.
@@ -69,6 +73,13 @@ pub(crate) fn is_volatile(topic: Uuid) -> bool {
 }
 
 impl Bucket {
+    pub(crate) fn note_uploaded(&mut self, partition: TopicPartition, end: Offset, now: Tick) {
+        let known = self.ends.entry(partition).or_default();
+        if end > *known {
+            (*known, self.advanced_at) = (end, now);
+        }
+    }
+
     pub(crate) fn put(&mut self, name: String, content: Content) {
         self.objects.insert(name, content);
     }

@@ -73,10 +73,11 @@ impl World {
     fn await_tidy_bucket(&mut self) -> Result<(), Violation> {
         // Uploads that failed before may still complete.
         self.until(self.schedule.now().0 + 2_000_000)?;
-        let end = self.schedule.now().0 + SETTLE_US;
+        let began = self.schedule.now();
         while let Some(seen) = self.bucket_differs() {
             self.until(self.schedule.now().0 + 30_000)?;
-            if self.schedule.now().0 > end {
+            // A backlog of thousands of segments takes its time.
+            if self.schedule.now().0 > began.max(self.bucket.advanced_at).0 + SETTLE_US {
                 return Err(Violation::new("uploads finish and no garbage stays", seen));
             }
         }

@@ -1,13 +1,13 @@
 //! Stale disks: a node is restarted from an older copy of its own.
 //!
-//! It has forgotten records that it acknowledged. As the manual demands, it returns only once the other replicas have them. Until it
+//! It has forgotten entries that it acknowledged. As the manual demands, it returns only once the other replicas have them. Until it
 //! has caught up, no other disk is lost and no reassignment starts. The copy is never from a time as the metadata log's only voter.
 
 use std::collections::BTreeMap;
 
-use thalweg_model::{BrokerId, Tick, TopicPartition};
+use thalweg_model::{BrokerId, LeaderEpoch, LogIndex, Term, Tick, TopicPartition};
 
-use crate::node::Crash;
+use crate::node::{Crash, SimNode};
 use crate::world::{Event, World};
 
 /// How long a node stays down for the others to catch up. After that it starts with its own disk.
@@ -19,8 +19,11 @@ pub(crate) struct Restore {
     node: BrokerId,
     /// None once it has the older disk.
     down_until: Option<Tick>,
-    /// The high watermark of each of its partitions, from the first leader that was seen in this stage.
-    goals: BTreeMap<TopicPartition, u64>,
+    /// The term that each of its replicas had reached. A leader of an earlier one may not know what the node has acknowledged.
+    terms: BTreeMap<TopicPartition, LeaderEpoch>,
+    /// The end offset and last entry of each of its partitions, from the first leader that was seen in this stage. The high watermark
+    /// would leave out records whose acknowledgements are still on their way.
+    goals: BTreeMap<TopicPartition, (u64, (Term, LogIndex))>,
 }
 
 impl World {
@@ -39,9 +42,11 @@ impl World {
         if !self.may_lose_disk(id) {
             return;
         }
+        let terms = self.node(id).terms();
         self.stop(id, Crash::Kill);
         self.restore = Some(Restore {
             node: id,
+            terms,
             down_until: Some(Tick(now.0 + DOWN_US_MAX)),
             goals: BTreeMap::new(),
         });
@@ -87,16 +92,20 @@ impl World {
             nodes.retain(|&node| !is_down || node != id);
             let leaders = self.nodes.iter().filter_map(|node| {
                 let (epoch, _) = node.in_sync_of(partition)?;
-                Some((epoch, node.high_watermark(partition)?))
+                Some((epoch, node.log_end(partition)?))
             });
-            let Some((_, mark)) = leaders.max() else {
+            let term = restore.terms.get(&partition).copied();
+            let Some((_, end)) = leaders.max().filter(|&(epoch, _)| Some(epoch) >= term) else {
                 is_reached = false;
                 continue;
             };
-            let goal = Some(*restore.goals.entry(partition).or_insert(mark));
+            let (offset, entry) = *restore.goals.entry(partition).or_insert(end);
+            let has_all = |node: &SimNode| {
+                node.high_watermark(partition) >= Some(offset)
+                    && (node.log_end(partition)).is_some_and(|(_, last)| last >= entry)
+            };
             is_reached &= !self.directory.unsettled().contains(&partition)
-                && (nodes.into_iter())
-                    .all(|node| self.node(node).high_watermark(partition) >= goal);
+                && nodes.into_iter().all(|node| has_all(self.node(node)));
         }
         is_reached
     }

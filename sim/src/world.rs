@@ -595,6 +595,10 @@ impl World {
                     }
                 }
                 Output::ImageChanged => self.image_changed(id)?,
+                Output::Restart => {
+                    self.trace.note(now, || format!("{id} restarts itself"));
+                    dies = true;
+                }
                 Output::Notice(text) => self.trace.note(now, || format!("{id} notes: {text}")),
                 Output::Answer {
                     client,
@@ -606,10 +610,12 @@ impl World {
                     self.respond(client, call, reply);
                 }
                 Output::Bucket(task, request) => self.ask_bucket(id, task, request)?,
-                Output::Uploaded(partition, end) if is_volatile(partition.topic) => {
-                    self.truth.deleting(partition, end.value());
+                Output::Uploaded(partition, end) => {
+                    self.bucket.note_uploaded(partition, end, now);
+                    if is_volatile(partition.topic) {
+                        self.truth.deleting(partition, end.value());
+                    }
                 }
-                Output::Uploaded(..) => {}
             }
         }
         if dies {

@@ -296,3 +296,26 @@ fn the_metadata_log_is_trimmed_under_faults() {
 fn an_assignment_that_commits_during_a_rebalance_is_not_handed_out() {
     assert_eq!(thalweg_sim::commit_assignment_late(), Ok(()));
 }
+
+fn production(seed: u64, nodes: u64) -> Outcome {
+    passed(Plan {
+        workload: Workload::Production,
+        seconds_max: Plan::WITHOUT_END,
+        ..plan(seed, nodes)
+    })
+}
+
+/// The controller carried out a join request that had timed out, after the node had joined with a later one.
+#[test]
+fn a_node_whose_replica_of_the_metadata_log_was_replaced_joins_again() {
+    for (seed, nodes) in [(3714, 4), (9144, 2)] {
+        let trace = production(seed, nodes).trace.text();
+        assert!(trace.contains("restarts itself"), "seed {seed} rejoins");
+    }
+}
+
+/// The leader of an idle partition kept probing a learner that had the whole log, and never promoted it.
+#[test]
+fn a_learner_that_is_probed_with_the_whole_log_is_promoted() {
+    assert!(production(6510, 4).acknowledged > 0);
+}

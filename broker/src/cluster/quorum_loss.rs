@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use thalweg_cluster::metadata_log::{self, METADATA_PARTITION};
 use thalweg_cluster::quorum_loss::{Verdict, judge};
-use thalweg_model::BrokerId;
+use thalweg_model::{BrokerId, ReplicaId};
 use thalweg_replica::LogEnd;
 use tokio::time::{Instant, sleep};
 
@@ -23,6 +23,9 @@ pub(super) async fn keep_watching(cluster: Rc<Cluster>) {
     let (mut led_at, mut logged) = (Instant::now(), String::new());
     let mut next_check = led_at;
     loop {
+        if (cluster.partitions).with_shard(|shard| metadata_log::is_replaced(shard)) {
+            cluster.rejoin("the cluster has replaced this node's copy of the metadata log");
+        }
         let has_controller = cluster.controller().is_some();
         if has_controller {
             led_at = Instant::now();
@@ -142,14 +145,9 @@ impl Cluster {
     pub(super) fn begin_rejoin(&self) {
         let given_up = Marker::Rejoin.read(self.config.data());
         self.has_rejoined.set(given_up.is_some());
-        self.partitions.with_shard(|shard| {
-            if let Some((group, spec)) = metadata_log::find(shard)
-                && given_up == Some(spec.replica.0.to_string())
-            {
-                shard.preserve(group);
-                shard.remove(group);
-            }
-        });
+        let given_up = given_up.and_then(|id| id.parse().ok()).map(ReplicaId);
+        self.partitions
+            .with_shard(|shard| metadata_log::set_aside(shard, given_up));
     }
 
     /// Updates the markers once the node is part of a cluster with a controller.

@@ -55,6 +55,25 @@ fn a_node_from_a_backup_catches_up_on_idle_partitions() {
 }
 
 #[test]
+fn a_backup_from_before_the_node_lost_its_disk_rejoins() {
+    let mut trio = Trio::start("controller.quorum.voters", |id| format!("{id}@"));
+    create_on(&trio, "t", &[1, 2, 3]);
+    let mut written = Written::new(&trio);
+    written.write(&trio, 5);
+    let backup = back_up(&mut trio, 2);
+    fs::remove_dir_all(&trio.settings[2].0).unwrap();
+    trio.start_missing();
+    written.write(&trio, 5);
+    arrives(&trio, &[1, 2, 3]);
+    stop(&mut trio, 2);
+    restore(&trio, 2, backup);
+    trio.start_missing();
+    written.write(&trio, 5);
+    arrives(&trio, &[1, 2, 3]);
+    assert_eq!(records_on(&trio, 3), written.values);
+}
+
+#[test]
 fn a_backup_of_a_sole_voter_does_not_lead_beside_its_successor() {
     let (mut trio, mut written) = paired();
     stop(&mut trio, 1);

@@ -66,6 +66,8 @@ pub(super) struct Home {
     pub(super) lag_ms_max: Option<u64>,
     /// The disk may hold replicas of topics whose deletion was trimmed from the metadata log.
     pub(super) was_restored: bool,
+    /// The replica of the metadata log that the node has restarted to give up.
+    pub(super) given_up: Option<ReplicaId>,
 }
 
 impl Home {
@@ -254,6 +256,8 @@ impl Running {
                 self.shard.set_lag_max(lag_ms_max);
             }
         }
+        let given_up = self.member.as_ref().and_then(|of| of.home.given_up);
+        metadata_log::set_aside(&mut self.shard, given_up);
         if let Some((_, spec)) = metadata_log::find(&self.shard) {
             self.enter(spec, now);
         }
@@ -278,6 +282,10 @@ impl Running {
         let Some(member) = &mut self.member else {
             return;
         };
+        if metadata_log::is_replaced(&self.shard) {
+            member.home.given_up = self.shard.held(METADATA_PARTITION).map(|(_, own)| own);
+            return self.outputs.push(Output::Restart);
+        }
         let asked = member.asked.len();
         member.asked.retain(|_, asked| asked.until > now.tick);
         if member.asked.len() < asked {
@@ -471,7 +479,10 @@ impl Running {
                     {
                         self.failed = Some(why);
                     }
-                    Some(Told::Elsewhere(_)) => member.look_elsewhere(),
+                    // Several requests may be answered so, and each would skip a node.
+                    Some(Told::Elsewhere(_)) if from == member.controller => {
+                        member.look_elsewhere();
+                    }
                     // What is not known to have happened is asked for again.
                     Some(_) | None => {}
                 }

@@ -18,7 +18,8 @@ use thalweg_log::journal::JournalOptions;
 use thalweg_log::{GroupId, LogConfig};
 use thalweg_metadata::record::Role;
 use thalweg_model::{
-    BrokerId, LeaderEpoch, Now, Offset, ReplicaId, Tick, Timestamp, TopicPartition, Uuid,
+    BrokerId, LeaderEpoch, LogIndex, Now, Offset, ReplicaId, Term, Tick, Timestamp, TopicPartition,
+    Uuid,
 };
 use thalweg_replica::{
     Effect, PartitionSpec, PeerMessage, ReplicaGauges, Shard, ShardConfig, Ticket, WaiterId,
@@ -62,6 +63,8 @@ pub(crate) enum Output {
     Word { to: BrokerId, word: Word },
     /// The node has read more of the metadata log.
     ImageChanged,
+    /// The process replaces itself.
+    Restart,
     /// Something that a person should know.
     Notice(String),
     /// A request for the bucket.
@@ -156,6 +159,7 @@ impl SimNode {
                 throttle: swarm.throttle,
                 lag_ms_max: swarm.production.then_some(crate::isr::LAG_MS_MAX),
                 was_restored: false,
+                given_up: None,
             }),
             id,
             life: 0,
@@ -354,11 +358,30 @@ impl SimNode {
 
     /// What the node's replica of a partition knows to be committed.
     pub(crate) fn high_watermark(&self, partition: TopicPartition) -> Option<u64> {
+        Some(self.served(partition)?.high_watermark)
+    }
+
+    /// The end offset and the last entry of the node's replica of a partition.
+    pub(crate) fn log_end(&self, partition: TopicPartition) -> Option<(u64, (Term, LogIndex))> {
+        let shard = &self.running.as_ref()?.shard;
+        let (group, _) = shard.held(partition)?;
+        Some((self.served(partition)?.log_end, shard.log_end(group)?.last))
+    }
+
+    fn served(&self, partition: TopicPartition) -> Option<ReplicaGauges> {
         let running = self.running.as_ref()?;
-        let gauges = running
-            .shard
-            .replica_gauges(*running.groups.get(&partition)?)?;
-        Some(gauges.high_watermark)
+        (running.shard).replica_gauges(*running.groups.get(&partition)?)
+    }
+
+    /// The current term of each of the node's replicas.
+    pub(crate) fn terms(&self) -> BTreeMap<TopicPartition, LeaderEpoch> {
+        let shards = self.running.iter().map(|running| &running.shard);
+        let terms = shards.flat_map(|shard| {
+            shard.partitions().filter_map(|(group, spec)| {
+                Some((spec.topic_partition(), shard.log_end(group)?.term.into()))
+            })
+        });
+        terms.collect()
     }
 
     /// The ISR of a partition that the node leads.
