@@ -1,6 +1,8 @@
 //! The phase of the process, and fatal errors that stop it.
 
 use std::cell::{Cell, OnceCell};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 
 use tokio::sync::Notify;
 
@@ -47,5 +49,17 @@ impl Lifecycle {
             }
             self.failed.notified().await;
         }
+    }
+}
+
+/// Returns only if it fails.
+pub(crate) fn exec_again() -> std::io::Error {
+    let mut args = std::env::args_os();
+    match std::env::current_exe() {
+        Ok(program) => Command::new(program)
+            .arg0(args.next().unwrap_or_default())
+            .args(args)
+            .exec(),
+        Err(error) => error,
     }
 }

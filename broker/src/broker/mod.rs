@@ -3,6 +3,7 @@
 mod listeners;
 mod log;
 mod services;
+mod storage;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -10,13 +11,9 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::rc::Rc;
 
-use anyhow::Context;
 use thalweg_cli::StartOptions;
 use thalweg_log::disk::RealDisk;
-use thalweg_log::journal::JournalOptions;
-use thalweg_log::limits::MANIFEST_BYTES_MIN;
-use thalweg_model::Uuid;
-use thalweg_replica::{Shard, ShardConfig};
+use thalweg_replica::Shard;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::LocalSet;
 
@@ -33,9 +30,7 @@ use crate::http;
 use crate::kafka::listener;
 use crate::lifecycle::Phase;
 use crate::limits::COLD_READERS_MAX;
-use crate::random::random_bytes;
 use crate::storage::data_dir::{DataDir, predates_class_check, refuse_foreign};
-use crate::storage::further;
 use crate::storage::owner::become_ordinary;
 
 /// Runs a node until it is told to stop or its storage fails.
@@ -89,47 +84,7 @@ fn run(options: &StartOptions, clock: Clock) -> anyhow::Result<()> {
         tracing::warn!("{notice}");
     }
     crate::recover::resume(config.data())?;
-    let fresh_id = Uuid::from_random(random_bytes()?);
-    let data = DataDir::open(
-        config.data(),
-        config.node_id(),
-        config.cluster_id(),
-        fresh_id,
-    )?;
-    let mut ids = Vec::new();
-    for _ in config.further_data() {
-        ids.push(Uuid::from_random(random_bytes()?));
-    }
-    let (disk, further) = further::open(&data, config.further_data(), ids)?;
-    for notice in &further.notices {
-        tracing::warn!("{notice}");
-    }
-    let shard_config = ShardConfig {
-        dir: data.path.clone(),
-        directory: data.id,
-        seed: u64::from_be_bytes(*random_bytes()?.first_chunk().expect("16 bytes hold 8")),
-        journal: JournalOptions::default(),
-        manifest_bytes_min: MANIFEST_BYTES_MIN,
-    };
-    anyhow::ensure!(
-        !data.path.join(crate::repair::UNFINISHED).exists(),
-        "a repair of {} was interrupted: stop all nodes and run `thalweg repair` again",
-        data.path.display()
-    );
-    let marker = data.path.join(crate::repair::ACLS_LOST);
-    anyhow::ensure!(
-        !(marker.exists() && config.access().is_some_and(|access| access.is_open())),
-        "the ACLs were lost before a repair, so allow.everyone.if.no.acl.found=true would open every topic: start with false, recreate the ACLs, then delete {}",
-        marker.display()
-    );
-    let mut shard =
-        thalweg_cluster::damage::open(disk, shard_config, clock.now()).with_context(|| {
-            format!(
-                "the data in {} cannot be opened as directory.id {} of meta.properties",
-                data.path.display(),
-                data.id
-            )
-        })?;
+    let (data, _further, mut shard) = storage::open(&config, &clock)?;
     for damaged in shard.damaged() {
         tracing::error!("{}; this replica is offline", damaged.cause);
     }

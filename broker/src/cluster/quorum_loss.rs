@@ -1,8 +1,6 @@
 //! Notices that the metadata quorum is lost, or that another node has recovered it, and restarts the process to act on it (ADR 0036).
 
 use std::collections::BTreeMap;
-use std::os::unix::process::CommandExt;
-use std::process::Command;
 use std::rc::Rc;
 
 use thalweg_cluster::metadata_log::{self, METADATA_PARTITION};
@@ -13,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Cluster;
 use super::enter::who_is_at;
+use crate::lifecycle::exec_again;
 use crate::limits::{QUORUM_LOSS_TIMEOUT, RECOVERY_CHECK_INTERVAL, UPKEEP_EVERY};
 use crate::partition::housekeeping::checkpoint;
 use crate::storage::data_dir::DataDirError;
@@ -170,17 +169,5 @@ impl Cluster {
             (false, Some(_)) => Marker::HadOtherVoters.remove(dir),
             (true, Some(_)) | (false, None) => Ok(()),
         }
-    }
-}
-
-/// Returns only if it fails.
-fn exec_again() -> std::io::Error {
-    let mut args = std::env::args_os();
-    match std::env::current_exe() {
-        Ok(program) => Command::new(program)
-            .arg0(args.next().unwrap_or_default())
-            .args(args)
-            .exec(),
-        Err(error) => error,
     }
 }

@@ -182,6 +182,14 @@ impl DataDir {
         self.node
     }
 
+    /// Gives the emptied directory a new id, in the same cluster.
+    pub(super) fn renew(&mut self, id: Uuid) -> Result<(), DataDirError> {
+        self.id = id;
+        let cluster_id = self.cluster_id.as_deref();
+        write_identity(&self.path, self.node, cluster_id, self.founding_id, id)
+            .map_err(|cause| failure(&self.path, cause))
+    }
+
     /// Remembers which cluster the directory belongs to: from then on its node founds no other.
     pub(crate) fn belong_to(&self, cluster_id: &str, founding: Uuid) -> Result<(), DataDirError> {
         if self.founding_id == Some(founding) && self.cluster_id.as_deref() == Some(cluster_id) {
@@ -264,6 +272,12 @@ pub(super) fn holds_data(path: &Path) -> bool {
     ["journal", "manifest"]
         .iter()
         .any(|name| path.join(name).exists())
+}
+
+/// Whether the directory's node has been part of a Thalweg cluster.
+pub(super) fn has_joined(path: &Path) -> bool {
+    let meta = fs::read_to_string(path.join(META));
+    meta.is_ok_and(|text| value(&text, "founding.id").is_some())
 }
 
 /// What an identity says of itself.

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::data_dir::holds_data;
+use super::data_dir::{has_joined, holds_data};
 use super::further::is_further;
 
 const KAFKA: &str = "Apache Kafka";
@@ -44,7 +44,7 @@ impl Found {
 
 /// Looks for data of another broker; a directory in which this one has written before is its own.
 pub(super) fn look(path: &Path) -> Option<Found> {
-    if holds_data(path) || is_further(path) {
+    if holds_data(path) || is_further(path) || has_joined(path) {
         return None;
     }
     let found = |product, what| Some(Found { product, what });
@@ -67,7 +67,7 @@ pub(super) fn look(path: &Path) -> Option<Found> {
 }
 
 /// Folders that hold the log of a partition, those of users' topics first.
-fn partitions(path: &Path) -> Vec<String> {
+pub(super) fn partitions(path: &Path) -> Vec<String> {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     let mut names: Vec<String> = entries
         .filter(|entry| holds_a_log(&entry.path()))
@@ -89,7 +89,7 @@ fn is_partition(name: &str) -> bool {
     is_marked || number.is_some_and(|number| number.parse::<u32>().is_ok())
 }
 
-fn holds_a_log(path: &Path) -> bool {
+pub(super) fn holds_a_log(path: &Path) -> bool {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     entries.into_iter().any(|entry| {
         let path = entry.path();

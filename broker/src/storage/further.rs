@@ -32,6 +32,12 @@ pub(super) fn is_further(path: &Path) -> bool {
     identity.is_ok_and(|text| value(&text, FIRST).is_some())
 }
 
+/// Whether this is a further directory of `data`.
+pub(super) fn belongs_to(path: &Path, data: &DataDir) -> bool {
+    let identity = fs::read_to_string(path.join(META));
+    identity.is_ok_and(|text| value(&text, FIRST) == Some(data.id.to_string()))
+}
+
 /// Takes the further directories into use.
 ///
 /// # Errors

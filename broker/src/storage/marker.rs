@@ -16,6 +16,8 @@ pub(crate) enum Marker {
     Rejoin,
     /// `thalweg recover` has not written all directories yet.
     RecoveryUnfinished,
+    /// The files of the directory whose id the file has are damaged, and are to be set aside.
+    SetAside,
 }
 
 impl Marker {
@@ -25,6 +27,7 @@ impl Marker {
             Self::Recover => "recover.pending",
             Self::Rejoin => "rejoin.pending",
             Self::RecoveryUnfinished => "recover.unfinished",
+            Self::SetAside => "set-aside.pending",
         })
     }
 

@@ -7,3 +7,4 @@ mod foreign;
 pub(crate) mod further;
 pub(crate) mod marker;
 pub(crate) mod owner;
+pub(crate) mod set_aside;

@@ -116,6 +116,40 @@ fn a_backup_from_before_a_partition_gained_replicas_does_not_lead_it() {
 }
 
 #[test]
+fn a_node_with_a_damaged_journal_or_manifest_keeps_its_files_and_rejoins() {
+    let mut trio = Trio::start("controller.quorum.voters", |id| format!("{id}@"));
+    create_on(&trio, "t", &[1, 2, 3]);
+    let mut written = Written::new(&trio);
+    let data = trio.settings[1].0.clone();
+    fs::write(data.join("own.pem"), "kept").unwrap();
+    let remove_journal = || fs::remove_dir_all(data.join("journal")).unwrap();
+    let remove_manifest = || fs::remove_file(data.join("manifest")).unwrap();
+    let damages: [&dyn Fn(); 4] = [
+        &remove_journal,
+        &remove_manifest,
+        &|| fs::write(data.join("manifest"), "damaged").unwrap(),
+        &|| {
+            remove_journal();
+            remove_manifest();
+        },
+    ];
+    for (earlier, damage) in damages.into_iter().enumerate() {
+        written.write(&trio, 5);
+        arrives(&trio, &[1, 2, 3]);
+        stop(&mut trio, 1);
+        damage();
+        trio.start_missing();
+        written.write(&trio, 5);
+        let folders = fs::read_dir(&data).unwrap().map(|of| of.unwrap().path());
+        let kept = folders.filter(|of| of.join("t-0").exists());
+        assert_eq!(kept.count(), earlier + 1);
+    }
+    arrives(&trio, &[1, 2, 3]);
+    assert_eq!(records_on(&trio, 2), written.values);
+    assert!(data.join("own.pem").exists());
+}
+
+#[test]
 fn a_replica_whose_folder_was_deleted_or_corrupted_is_replaced() {
     for (brokers, is_deleted) in [(&[1, 2, 3][..], true), (&[1, 2], false)] {
         let mut trio = Trio::start("controller.quorum.voters", |id| format!("{id}@"));

@@ -14,13 +14,18 @@ pub enum ManifestError {
         /// What the operating system said.
         source: io::Error,
     },
-    /// Something that was durable is damaged, or was written by a later version. Nothing was
-    /// changed.
+    /// Something that was durable is damaged. Nothing was changed.
     #[error("{file} is damaged at {position}")]
     Corrupt {
         /// The manifest.
         file: PathBuf,
         /// Where in it.
         position: u64,
+    },
+    /// An intact commit has records that this release does not know. Nothing was changed.
+    #[error("{file} was written by a later release")]
+    Unsupported {
+        /// The manifest.
+        file: PathBuf,
     },
 }

@@ -18,11 +18,6 @@ pub fn inspect<D: Disk>(disk: &D, dir: &Path) -> Result<(ManifestState, u64), Ma
         path: path.clone(),
         source,
     })?;
-    match load(&bytes) {
-        Ok(loaded) => Ok((loaded.state, loaded.sequence)),
-        Err(position) => Err(ManifestError::Corrupt {
-            file: path,
-            position,
-        }),
-    }
+    let loaded = load(&bytes, &path)?;
+    Ok((loaded.state, loaded.sequence))
 }

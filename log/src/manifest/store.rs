@@ -119,10 +119,7 @@ impl<D: Disk> Manifest<D> {
             source,
         };
         let bytes = read(&file).map_err(io_error)?;
-        let loaded = load(&bytes).map_err(|position| ManifestError::Corrupt {
-            file: path.clone(),
-            position,
-        })?;
+        let loaded = load(&bytes, &path)?;
         let mut manifest = Self {
             disk: disk.clone(),
             dir: dir.to_path_buf(),
@@ -282,8 +279,15 @@ pub(super) fn read<F: DiskFile>(file: &F) -> io::Result<Bytes> {
     Ok(bytes.into())
 }
 
-/// Reads all commits; the error is where the damage is.
-pub(super) fn load(file: &Bytes) -> Result<Loaded, u64> {
+/// Reads all commits of the manifest at `path`.
+pub(super) fn load(file: &Bytes, path: &Path) -> Result<Loaded, ManifestError> {
+    let corrupt = |at| ManifestError::Corrupt {
+        file: path.to_path_buf(),
+        position: place(at),
+    };
+    let unsupported = || ManifestError::Unsupported {
+        file: path.to_path_buf(),
+    };
     let mut records = Records::default();
     let mut last = None;
     let mut at = 0;
@@ -292,22 +296,22 @@ pub(super) fn load(file: &Bytes) -> Result<Loaded, u64> {
         // The next commit needs a number as well.
         let frame = frame::find(&file[at..], last).filter(|frame| frame.sequence < u64::MAX);
         let Some(frame) = frame else {
-            let last = last.ok_or_else(|| place(at))?;
+            let last = last.ok_or_else(|| corrupt(at))?;
             if frame::is_followed(&file[at..], last) {
-                return Err(place(at));
+                return Err(corrupt(at));
             }
             break;
         };
         checkpoint_before = records.checkpoint;
-        for record in Record::decode_all(frame.body, file).ok_or_else(|| place(at))? {
+        for record in Record::decode_all(frame.body, file).ok_or_else(unsupported)? {
             records.apply(record);
         }
         last = Some(frame.sequence);
         at += frame.bytes_of_all;
     }
     // A new file has its first commit before it has its name.
-    let sequence = last.ok_or(0_u64)?;
-    let state = records.state().ok_or(0_u64)?;
+    let sequence = last.ok_or_else(|| corrupt(0))?;
+    let state = records.state().ok_or_else(unsupported)?;
     Ok(Loaded {
         records,
         state,

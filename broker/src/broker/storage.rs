@@ -1,0 +1,81 @@
+//! Opens the log directories and the shard at a start.
+
+use anyhow::{Context, Result, anyhow, ensure};
+use thalweg_log::disk::RealDisk;
+use thalweg_log::journal::JournalOptions;
+use thalweg_log::limits::MANIFEST_BYTES_MIN;
+use thalweg_model::Uuid;
+use thalweg_replica::{Shard, ShardConfig};
+
+use crate::clock::Clock;
+use crate::config::BrokerConfig;
+use crate::lifecycle::exec_again;
+use crate::random::random_bytes;
+use crate::repair;
+use crate::storage::data_dir::DataDir;
+use crate::storage::further::{self, Further};
+use crate::storage::set_aside;
+
+/// The directories stay locked while the first two values live.
+pub(super) fn open(
+    config: &BrokerConfig,
+    clock: &Clock,
+) -> Result<(DataDir, Further, Shard<RealDisk>)> {
+    let fresh_id = || random_bytes().map(Uuid::from_random);
+    let (node, cluster_id) = (config.node_id(), config.cluster_id());
+    let mut data = DataDir::open(config.data(), node, cluster_id, fresh_id()?)?;
+    set_aside::resume(&mut data, config.further_data(), fresh_id()?)?;
+    let ids = config.further_data().iter().map(|_| fresh_id());
+    let ids = ids.collect::<Result<_, _>>()?;
+    let (disk, further) = further::open(&data, config.further_data(), ids)?;
+    for notice in &further.notices {
+        tracing::warn!("{notice}");
+    }
+    check_repair(config, &data)?;
+    let shard_config = ShardConfig {
+        dir: data.path.clone(),
+        directory: data.id,
+        seed: u64::from_be_bytes(*random_bytes()?.first_chunk().expect("16 bytes hold 8")),
+        journal: JournalOptions::default(),
+        manifest_bytes_min: MANIFEST_BYTES_MIN,
+    };
+    let can_rejoin = data.founding_id.is_some() && config.quorum().has_others(node);
+    let opened = if set_aside::lacks_manifest(&data.path, !can_rejoin) {
+        Err((anyhow!("its manifest is missing"), true))
+    } else {
+        thalweg_cluster::damage::open(disk, shard_config, clock.now()).map_err(|error| {
+            let is_damage = set_aside::is_damage(&error);
+            (error.into(), is_damage)
+        })
+    };
+    let (error, is_damage) = match opened {
+        Ok(shard) => return Ok((data, further, shard)),
+        Err(failure) => failure,
+    };
+    let error = error.context(format!(
+        "the data in {} cannot be opened as directory.id {} of meta.properties",
+        data.path.display(),
+        data.id
+    ));
+    if !is_damage || !can_rejoin {
+        return Err(error);
+    }
+    tracing::error!("{error:#}");
+    set_aside::request(&data)?;
+    Err(exec_again()).context("the node cannot restart itself")
+}
+
+fn check_repair(config: &BrokerConfig, data: &DataDir) -> Result<()> {
+    ensure!(
+        !data.path.join(repair::UNFINISHED).exists(),
+        "a repair of {} was interrupted: stop all nodes and run `thalweg repair` again",
+        data.path.display()
+    );
+    let marker = data.path.join(repair::ACLS_LOST);
+    ensure!(
+        !(marker.exists() && config.access().is_some_and(|access| access.is_open())),
+        "the ACLs were lost before a repair, so allow.everyone.if.no.acl.found=true would open every topic: start with false, recreate the ACLs, then delete {}",
+        marker.display()
+    );
+    Ok(())
+}
