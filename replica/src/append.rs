@@ -10,7 +10,9 @@ use thalweg_model::Offset;
 use thalweg_model::batch::{CheckedBatch, StoredBatch};
 use thalweg_model::defect::{self, Defect};
 
-use crate::limits::{COALESCE_BELOW_BYTES, COALESCED_ENTRY_BYTES_MAX, PENDING_BYTES_MAX};
+use crate::limits::{
+    COALESCE_BELOW_BYTES, COALESCED_ENTRY_BYTES_MAX, ENTRY_OFFSETS_MAX, PENDING_BYTES_MAX,
+};
 use crate::partition::{Leader, Pending, Role, Until, Waiting};
 use crate::{Acks, Appended, Effect, Shard, Ticket};
 
@@ -71,6 +73,9 @@ impl<D: Disk> Shard<D> {
             .ok_or(AppendError::UnknownPartition)?;
         if replica.serving().is_none() {
             return Err(AppendError::NotLeader);
+        }
+        if replica.is_mirror() {
+            return Err(AppendError::Write("the partition is a mirror".to_owned()));
         }
         let Role::Leader(leader) = &mut replica.role else {
             return Err(AppendError::NotLeader);
@@ -242,7 +247,12 @@ impl Leader {
             .map(|pending| &pending.batch)
             .take_while(|batch| {
                 bytes += batch.bytes().len();
-                batch.bytes().len() < COALESCE_BELOW_BYTES && bytes <= COALESCED_ENTRY_BYTES_MAX
+                let (header, base) = (batch.header(), first.header().first_offset());
+                let is_near = header.first_offset() == base
+                    || header.last_offset() - base < ENTRY_OFFSETS_MAX;
+                is_near
+                    && batch.bytes().len() < COALESCE_BELOW_BYTES
+                    && bytes <= COALESCED_ENTRY_BYTES_MAX
             })
             .cloned()
             .collect();

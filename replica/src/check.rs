@@ -3,9 +3,11 @@
 
 use thalweg_consensus::{Entry, EntryKind, Message};
 use thalweg_log::disk::Disk;
+use thalweg_log::limits::SEGMENT_OFFSETS_MAX;
 use thalweg_model::batch::{BatchHeader, StoredBatch, StoredBatchError};
 use thalweg_model::{LogIndex, Offset, Term};
 
+use crate::mirror::opens_mirror;
 use crate::partition::{Replica, Unwritten};
 
 /// Why a leader's entries are not taken.
@@ -34,12 +36,14 @@ impl<D: Disk> Replica<D> {
             return Ok(()); // Raft says where they have to begin.
         }
         let mut next = self.end_of(before);
+        let mut allows_gaps = self.allows_gaps();
         for entry in message.entries() {
             if entry.index == self.group.committed().next() {
                 next = self.end_of(self.group.committed());
             }
+            allows_gaps |= opens_mirror(&entry);
             if entry.kind == EntryKind::Data {
-                next = Some(check_entry(&entry, next)?);
+                next = Some(check_entry(&entry, next, allows_gaps)?);
             }
         }
         Ok(())
@@ -80,17 +84,24 @@ fn end_of_batches(entry: &Entry) -> Option<Offset> {
     end
 }
 
-/// The offset after an entry's batches, if they are whole and follow each other from `next` on.
-fn check_entry(entry: &Entry, mut next: Option<Offset>) -> Result<Offset, Unfit> {
+/// The offset after an entry's batches, if they are whole and follow each other from `next` on, in a mirror with gaps.
+fn check_entry(
+    entry: &Entry,
+    mut next: Option<Offset>,
+    allows_gaps: bool,
+) -> Result<Offset, Unfit> {
     let index = entry.index;
-    let mut rest = entry.data.clone();
+    let (mut rest, base) = (entry.data.clone(), next);
     loop {
         let batch = StoredBatch::split_first(&mut rest);
         let batch = batch.map_err(|error| Unfit::Batch(index, error))?;
         let header = batch.header();
         let found = header.first_offset();
+        let fits_segment =
+            base.is_none_or(|base| header.last_offset() - base <= SEGMENT_OFFSETS_MAX);
         if let Some(expected) = next
             && found != expected
+            && !(allows_gaps && found > expected && fits_segment)
         {
             return Err(Unfit::Offset {
                 index,

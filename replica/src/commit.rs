@@ -202,6 +202,7 @@ impl Leader {
             first_entry,
             serving: defect::is_on(Defect::ServesBeforeFirstCommit),
             next_offset: log.log_end(),
+            mirror_note: LogIndex(0),
             pending: VecDeque::new(),
             in_sync: Box::default(),
             deleting: VecDeque::new(),

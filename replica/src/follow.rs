@@ -10,6 +10,7 @@ use thalweg_model::{LeaderEpoch, LogIndex, Now, Offset};
 
 use crate::Effect;
 use crate::flush::{Arrival, Cargo, Filled, News, append_to_log, first_offset};
+use crate::mirror::apply_mirror_note;
 use crate::partition::{CutStep, Replica, Unwritten};
 
 /// Why an entry was not put into the log, which is as it was.
@@ -117,6 +118,7 @@ impl<D: Disk> Replica<D> {
             }
             self.log
                 .append_internal(entry.index, entry.term, entry.data.clone());
+            apply_mirror_note(&mut self.log);
             self.note_end(entry.index, 0);
             self.note_told(entry);
             return Ok(None);

@@ -30,6 +30,7 @@ mod members;
 mod message;
 mod message_bytes;
 mod minimum;
+mod mirror;
 mod pace;
 mod partition;
 mod peers;
@@ -60,6 +61,7 @@ pub use gauges::{Gauges, ReplicaGauges};
 pub use log_start::Deletion;
 pub use message::{FilePart, FileRequest, PeerMessage, Rest};
 pub use message_bytes::PeerMessageError;
+pub use mirror::{MirrorError, MirrorPhase, MirrorStatus, Mirrored};
 pub use partition::PartitionSpec;
 pub use progress::Progress;
 pub use read::{

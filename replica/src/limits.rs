@@ -147,3 +147,12 @@ pub const EARLY_MESSAGES_MAX: usize = 20_000;
 
 /// `replica.lag.time.max.ms` if nobody says otherwise.
 pub const LAG_MS_MAX: u64 = 30_000;
+
+/// Offsets from the first to the last record of a mirrored batch, and of small batches that share an entry.
+pub const ENTRY_OFFSETS_MAX: i64 = 1 << 29;
+
+/// Offsets that one entry may skip. With [`ENTRY_OFFSETS_MAX`] that fits the 31 bits of a segment's indexes.
+pub const MIRROR_GAP_MAX: u32 = 1 << 30;
+
+/// Offsets that a mirror may skip at once: 8,192 empty batches, and a segment for each.
+pub const MIRROR_JUMP_MAX: i64 = 1 << 43;

@@ -80,6 +80,8 @@ pub(crate) struct Leader {
     pub(crate) serving: bool,
     /// Offset of the next record to be accepted, behind all pending ones.
     pub(crate) next_offset: Offset,
+    /// The last entry that it proposed to open or promote a mirror.
+    pub(crate) mirror_note: LogIndex,
     /// Accepted, not yet proposed.
     pub(crate) pending: VecDeque<Pending>,
     /// Followers that are live and have what this leader has.

@@ -18,6 +18,7 @@ use crate::begin::{StoredBeginning, begin_in};
 use crate::damaged::{DamagedReplica, Failure, Identity, IsDispensable, is_damage, leave_out};
 use crate::flush::durable_form;
 use crate::limits::{BLOCKS_IN_FLIGHT_MAX, OPEN_FILES_MAX, WRITE_BEHIND_BYTES_MAX};
+use crate::mirror::apply_mirror_note;
 use crate::partition::Replica;
 use crate::saved::History;
 use crate::shard::Gone;
@@ -354,6 +355,7 @@ impl<D: Disk> Recovery<'_, D> {
                         OpenError::Recover { directory, cause },
                     ));
                 }
+                apply_mirror_note(&mut known.log);
                 self.waiting_bytes += known.log.waiting_bytes().saturating_sub(waited);
                 if self.waiting_bytes > most {
                     self.waiting_bytes -= known.log.waiting_bytes();

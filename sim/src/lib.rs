@@ -14,6 +14,7 @@ pub mod history;
 mod isr;
 mod late_assignment;
 mod members;
+mod mirror;
 mod nemesis;
 mod network;
 mod node;
@@ -38,6 +39,7 @@ mod workload;
 mod world;
 
 pub use late_assignment::commit_assignment_late;
+pub use mirror::{MirrorOutcome, mirror_and_promote};
 pub use power_loss::{PowerLoss, PowerLossOutcome, Progress, power_loss};
 pub use random::Random;
 pub use replacement::replace_replicas;

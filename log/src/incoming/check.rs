@@ -142,7 +142,8 @@ impl Expected {
             let batch = StoredBatch::split_first(&mut rest).map_err(|error| error.to_string())?;
             let header = batch.header();
             let (offset, epoch) = (header.first_offset(), header.leader_epoch);
-            if offset != self.offset || !record.term.has_epoch(epoch) {
+            // A mirror has gaps. The entry's checksum covers them.
+            if offset < self.offset || !record.term.has_epoch(epoch) {
                 return Err(format!(
                     "a batch is of offset {offset} and leader epoch {epoch}"
                 ));

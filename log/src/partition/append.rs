@@ -18,7 +18,7 @@ pub struct LogEntry<'a> {
     pub index: LogIndex,
     /// Its term.
     pub term: Term,
-    /// At least one batch; their offsets follow the log's end and each other.
+    /// At least one batch; their offsets follow the log's end and each other, in a mirror with gaps.
     pub batches: &'a [StoredBatch],
 }
 
@@ -144,6 +144,11 @@ impl<D: Disk> PartitionLog<D> {
         self.changed = true;
     }
 
+    /// Whether a batch with this first offset may come after one that ends before `next`.
+    pub(super) fn may_begin_at(&self, first: Offset, next: Offset) -> bool {
+        first == next || (first > next && self.mirroring.is_some())
+    }
+
     fn check_order(&self, entry: &LogEntry<'_>) {
         assert_eq!(
             entry.index,
@@ -154,10 +159,10 @@ impl<D: Disk> PartitionLog<D> {
         assert!(!entry.batches.is_empty(), "an entry has a batch");
         let mut next = self.next_offset;
         for batch in entry.batches {
-            assert_eq!(
-                batch.header().first_offset(),
-                next,
-                "batches follow each other by offset"
+            let first = batch.header().first_offset();
+            assert!(
+                self.may_begin_at(first, next),
+                "batches follow each other by offset: {first} after {next}"
             );
             next = batch.header().next_offset();
         }
@@ -174,9 +179,11 @@ impl<D: Disk> PartitionLog<D> {
         let active = self.segments.last_mut().expect("an append has a segment");
         for (at, batch) in entry.batches.iter().enumerate() {
             let header = batch.header();
+            let end_before = active.next_offset;
+            active.may_have_gaps |= header.first_offset() > end_before;
             active.note_batch(header, &self.config);
             if let Some(epoch) = LeaderEpoch::from_wire(header.leader_epoch) {
-                self.epochs.assign(epoch, header.first_offset());
+                self.epochs.assign(epoch, end_before);
             }
             let marker = markers.get(at).copied().flatten();
             if !self.producers_follow {

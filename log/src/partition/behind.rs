@@ -47,16 +47,16 @@ pub(super) struct WriteBehind {
 
 #[derive(Debug)]
 pub(super) struct Piece {
-    /// First offset of the batch.
+    /// The offset after the previous batch: a gap is read from the batch that follows it.
     pub(super) first: Offset,
     pub(super) bytes: Bytes,
 }
 
 impl WriteBehind {
-    fn push(&mut self, batch: &StoredBatch) {
+    fn push(&mut self, first: Offset, batch: &StoredBatch) {
         self.bytes += length(batch.bytes());
         self.pieces.push_back(Piece {
-            first: batch.header().first_offset(),
+            first,
             bytes: batch.bytes().clone(),
         });
     }
@@ -134,8 +134,10 @@ impl<D: Disk> PartitionLog<D> {
         when: WriteWhen,
     ) -> io::Result<()> {
         let (kept, pieces) = (self.behind.bytes, self.behind.pieces.len());
+        let mut first = self.next_offset;
         for batch in batches {
-            self.behind.push(batch);
+            self.behind.push(first, batch);
+            first = batch.header().next_offset();
         }
         let most = WAITING_MAX * u64::from(self.config.write_behind_bytes);
         let may_wait = when == WriteWhen::Later && !self.behind.failed;

@@ -196,6 +196,7 @@ impl<D: Disk> PartitionLog<D> {
             doomed: self.doomed.clone(),
             passes: self.passes.clone(),
             tier: self.tier_state(),
+            mirroring: self.mirroring,
         }
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use thalweg_model::{LeaderEpoch, LogIndex, Offset, Timestamp};
 
 use super::behind::WriteBehind;
-use super::{Doomed, EntryId, Pass, ProducerBase, Tier};
+use super::{Doomed, EntryId, Mirroring, Pass, ProducerBase, Tier};
 use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::epochs::{EpochEnd, LeaderEpochs};
@@ -27,6 +27,7 @@ pub struct PartitionLog<D: Disk> {
     /// The first offset whose record is here: above the log's start where older ones are kept elsewhere.
     pub(super) local_start: Offset,
     pub(super) tier: Option<Tier>,
+    pub(super) mirroring: Option<Mirroring>,
     pub(super) next_offset: Offset,
     pub(super) before: EntryId,
     pub(super) last: EntryId,

@@ -12,6 +12,7 @@ mod compact;
 mod entries;
 mod error;
 mod log;
+mod mirror;
 mod open;
 mod portable;
 mod present;
@@ -39,6 +40,7 @@ pub use compact::{
 pub use entries::{EntriesRead, EntryMeta, StoredEntry};
 pub use error::{AppendError, OpenError, ReadError, RecoverError};
 pub use log::{PartitionLog, SegmentInfo};
+pub use mirror::{Mirroring, Promotion};
 pub use read::{Extent, LogRead};
 pub use recover::{Recovered, RecoveredEntry};
 pub use removal::{LogRemoval, is_doomed};

@@ -55,6 +55,9 @@ impl<D: Disk> PartitionLog<D> {
 
     fn restore(home: LogHome<D>, config: LogConfig, state: &LogState) -> Self {
         let mut segments: Vec<_> = state.segments.iter().map(Segment::restore).collect();
+        for segment in &mut segments {
+            segment.may_have_gaps = state.mirroring.is_some_and(|of| of.covers(segment.base));
+        }
 
         // A log that was copied may end with one that was compacted, which takes no appends. Its file is made by the first.
         if let Some(last) = segments.last().filter(|last| last.compacted.is_some()) {
@@ -82,6 +85,7 @@ impl<D: Disk> PartitionLog<D> {
             },
             local_start: state.tier.map_or(state.log_start, |tier| tier.local_start),
             tier: state.tier.map(|state| state.tier),
+            mirroring: state.mirroring,
             next_offset: state.next_offset,
             before: state.before,
             last: state.last,

@@ -49,7 +49,9 @@ impl LogState {
         let begins = base <= local_start && local_start <= self.next_offset && all_of_it;
         let inside = |index| self.before.index < index && index <= self.last.index;
         let internal = self.internal.iter().all(|&(index, _)| inside(index));
+        let mirrored = self.mirroring.and_then(|of| of.up_to(self.last.index));
         known
+            && mirrored == self.mirroring
             && ends
             && begins
             && internal
@@ -118,6 +120,7 @@ impl<D: Disk> PartitionLog<D> {
                 local_start: state.local_start.min(at),
                 ..state
             }),
+            mirroring: self.mirroring.and_then(|of| of.up_to(last.index)),
             ..LogState::default()
         }))
     }

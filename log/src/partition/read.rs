@@ -12,7 +12,7 @@ use super::verify::Unverified;
 use super::{PartitionLog, ReadError};
 use crate::disk::Disk;
 use crate::index::EntryRecord;
-use crate::segment::{FileKind, Found, Segment};
+use crate::segment::{FileKind, Found, Order, Segment};
 
 /// A stretch of a file; it begins and ends at boundaries of batches.
 #[derive(Clone, Debug)]
@@ -183,17 +183,17 @@ impl<D: Disk> PartitionLog<D> {
             first: from.offset,
             next: to.offset,
             epochs: self.epochs.clone(),
-            stretches: self.stretches(segment, (from.position, to.position))?,
+            stretches: self.stretches(segment, (from.position, old))?,
         })))
     }
 
-    /// The stretches of a compacted segment that have a part of these bytes; none of another one.
+    /// The stretches, or entries, of a segment with gaps that have a part of these bytes; none of another one.
     fn stretches(
         &self,
         segment: &Segment,
         (from, to): (u64, u64),
     ) -> io::Result<Option<Vec<EntryRecord>>> {
-        if segment.compacted.is_none() {
+        if segment.order() == Order::Gapless {
             return Ok(None);
         }
         let sidecar = || self.home.file(segment.id(), FileKind::Entries);

@@ -83,7 +83,7 @@ impl<D: Disk> PartitionLog<D> {
         if !follows
             || entry
                 .base_offset
-                .is_some_and(|base| base != self.next_offset)
+                .is_some_and(|base| !self.may_begin_at(base, self.next_offset))
         {
             return Ok(Recovered::Stale);
         }

@@ -120,6 +120,7 @@ impl<D: Disk> PartitionLog<D> {
     fn reload_producers(&mut self) -> Result<(), OpenError> {
         let base = self.producer_base.clone();
         self.producers = self.read_base(&base)?;
+        let mut promotion = self.promoted_at().filter(|&at| at > base.at);
         let first = self.segment_of(base.at).unwrap_or(self.segments.len());
         for at in first..self.segments.len() {
             self.fill_snapshot(at, base.at)?;
@@ -135,6 +136,12 @@ impl<D: Disk> PartitionLog<D> {
                 if let Some(completed) = self.producers.append(&header, marker) {
                     self.note_aborted(at, &completed)?;
                 }
+                if promotion
+                    .take_if(|at| *at <= header.next_offset())
+                    .is_some()
+                {
+                    self.producers.forget_all();
+                }
             }
         }
         Ok(())
@@ -142,6 +149,8 @@ impl<D: Disk> PartitionLog<D> {
 
     fn read_base(&self, base: &ProducerBase) -> Result<ProducerStates, OpenError> {
         let states = match &base.inline {
+            // A snapshot at that offset may be from just before the promotion.
+            _ if self.promoted_at() == Some(base.at) => ProducerStates::default(),
             Some(bytes) if bytes.is_empty() => ProducerStates::default(),
             Some(bytes) => ProducerStates::from_snapshot(bytes)?,
             None => ProducerStates::from_snapshot(&self.read_snapshot(base.at)?)?,

@@ -35,12 +35,11 @@ impl<D: Disk> PartitionLog<D> {
         let Some(active) = self.segments.last() else {
             return Ok(());
         };
-        let (first, last) = span(entry.batches);
+        let (_, last) = span(entry.batches);
         let timestamp = first_timestamp(entry.batches);
         if active.is_full_for(length, last - active.base, &self.config)
             || active.is_old_for(timestamp, now.wall, &self.config)
         {
-            debug_assert_eq!(first, self.next_offset, "an entry begins at the log's end");
             self.begin_segment(Existing::Cut, now.wall)?;
         }
         Ok(())

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use thalweg_model::{LogIndex, Offset, Term, Timestamp};
 
-use super::TierState;
+use super::{Mirroring, TierState};
 use crate::epochs::EpochStart;
 use crate::index::EntryRecord;
 use crate::segment::{SegmentId, SegmentState};
@@ -84,4 +84,6 @@ pub struct LogState {
     pub passes: Vec<Pass>,
     /// What is kept elsewhere, if something is.
     pub tier: Option<TierState>,
+    /// When the log was a mirror, if it ever was.
+    pub mirroring: Option<Mirroring>,
 }

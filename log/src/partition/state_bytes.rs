@@ -5,7 +5,7 @@
 use bytes::{Buf, BufMut, Bytes};
 use thalweg_model::{LeaderEpoch, LogIndex, Offset, Term, Timestamp};
 
-use super::{Doomed, EntryId, LogState, Pass, ProducerBase, Tier, TierState};
+use super::{Doomed, EntryId, LogState, Mirroring, Pass, ProducerBase, Tier, TierState};
 use crate::epochs::EpochStart;
 use crate::index::{EntryRecord, FixedEntry};
 use crate::segment::{Compacted, SegmentId, SegmentState};
@@ -20,6 +20,8 @@ const VERSION: u8 = 1;
 const WITH_PASSES: u8 = 2;
 /// Followed by what is kept elsewhere, behind the passes.
 const WITH_TIER: u8 = 3;
+/// Data format 4: followed by [`Mirroring`], and then by a state of one of the other versions.
+const MIRRORED: u8 = 4;
 /// Stands where a segment says whether it has a snapshot, and is followed by what tells it from others.
 const COMPACTED: u8 = 2;
 /// Bytes of a segment that was not compacted.
@@ -28,6 +30,10 @@ const SEGMENT_BYTES: usize = 4 * 8 + 4 * 4 + 5 * 8 + 1;
 impl LogState {
     /// Appends the state's bytes to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        if let Some(mirroring) = self.mirroring {
+            out.put_u8(MIRRORED);
+            mirroring.encode(out);
+        }
         // An earlier release reads what was never compacted.
         out.put_u8(match (&self.tier, self.passes.is_empty()) {
             (Some(_), _) => WITH_TIER,
@@ -235,11 +241,15 @@ fn get_producers(rest: &mut Bytes) -> Option<ProducerBase> {
 }
 
 fn decode(rest: &mut Bytes) -> Option<LogState> {
-    let version = rest.try_get_u8().ok()?;
+    let (mirroring, version) = match rest.try_get_u8().ok()? {
+        MIRRORED => (Some(Mirroring::decode(rest)?), rest.try_get_u8().ok()?),
+        version => (None, version),
+    };
     if ![VERSION, WITH_PASSES, WITH_TIER].contains(&version) {
         return None;
     }
     Some(LogState {
+        mirroring,
         log_start: get_offset(rest)?,
         next_offset: get_offset(rest)?,
         before: get_entry_id(rest)?,

@@ -50,6 +50,7 @@ impl<D: Disk> PartitionLog<D> {
         self.last = EntryId { index, term };
         self.next_offset = cut.next_offset;
         self.internal.retain(|&noted, _| noted <= index);
+        self.mirroring = self.mirroring.and_then(|of| of.up_to(index));
         self.epochs.cut_end(self.next_offset);
         self.changed = true;
         self.choose_base(self.next_offset, base_is_gone);

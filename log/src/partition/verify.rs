@@ -28,7 +28,7 @@ pub(super) struct Unverified {
     /// Offset after its last batch.
     pub(super) next: Offset,
     pub(super) epochs: LeaderEpochs,
-    /// Of a compacted segment: what has a checksum of its own, as batches there do not follow each other.
+    /// Of a compacted or mirrored segment: what has a checksum of its own, as batches there do not follow each other.
     pub(super) stretches: Option<Vec<EntryRecord>>,
 }
 

@@ -245,6 +245,15 @@ impl ProducerStates {
         }
     }
 
+    /// Forgets every producer. Transactions stay unstable until their markers are committed.
+    pub(crate) fn forget_all(&mut self) {
+        *self = Self {
+            transactions: std::mem::take(&mut self.transactions),
+            changed: true,
+            ..Self::default()
+        };
+    }
+
     /// Puts a producer of a snapshot in place.
     pub(super) fn restore(&mut self, id: ProducerId, state: ProducerState) {
         if let Some(first) = state.txn_first {

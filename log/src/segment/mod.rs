@@ -91,6 +91,8 @@ pub(crate) struct Segment {
     /// If it was compacted: what tells it from others that replaced the same segments. Its offsets have gaps then, and
     /// its `entries` are stretches of it, with their checksums.
     pub(crate) compacted: Option<Compacted>,
+    /// It has batches of a mirror. Only the checksums of its entries vouch for their offsets.
+    pub(crate) may_have_gaps: bool,
 }
 
 impl Segment {
@@ -122,6 +124,7 @@ impl Segment {
             opened_bytes: 0,
             verified: Verified::default(),
             compacted: None,
+            may_have_gaps: false,
         }
     }
 
@@ -135,9 +138,10 @@ impl Segment {
 
     /// How its batches follow each other.
     pub(crate) fn order(&self) -> Order {
-        match self.compacted {
-            Some(_) => Order::WithGaps,
-            None => Order::Gapless,
+        if self.compacted.is_some() || self.may_have_gaps {
+            Order::WithGaps
+        } else {
+            Order::Gapless
         }
     }
 

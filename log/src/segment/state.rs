@@ -136,6 +136,7 @@ impl Segment {
             opened_bytes: state.bytes,
             verified: Verified::default(),
             compacted: state.compacted,
+            may_have_gaps: false,
         }
     }
 }

@@ -9,6 +9,7 @@ mod derived;
 mod filter;
 mod header;
 mod horizon;
+mod mirrored;
 mod recompress;
 mod records;
 mod stored;

@@ -5,7 +5,7 @@ mod io;
 mod member;
 mod metadata;
 mod scan;
-mod serve;
+pub(crate) mod serve;
 mod tiered;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -284,7 +284,7 @@ fn refusal(error: AccessError) -> Reply {
 }
 
 /// The batches of all pieces, checked as a client would.
-pub(super) fn batches(pieces: &[Piece<SimDisk>]) -> Result<Vec<StoredBatch>, String> {
+pub(crate) fn batches(pieces: &[Piece<SimDisk>]) -> Result<Vec<StoredBatch>, String> {
     let mut batches = Vec::new();
     for piece in pieces {
         let mut bytes = match piece {

@@ -18,6 +18,7 @@ use crate::disk::Disk;
 use crate::epochs::LeaderEpochs;
 use crate::index::AbortedTxn;
 use crate::limits::COMPACTION_READ_BYTES;
+use crate::partition::Mirroring;
 use crate::producers::Marker;
 use crate::segment::{Segment, SegmentId, SegmentState, folder_number};
 
@@ -67,6 +68,7 @@ pub struct Compaction<D: Disk> {
     pub(super) config: LogConfig,
     pub(super) settings: CompactionConfig,
     pub(super) epochs: LeaderEpochs,
+    pub(super) mirroring: Option<Mirroring>,
     /// Wall clock when the pass began.
     pub(super) now: Timestamp,
     /// Segments that are still to be written anew.
@@ -185,7 +187,11 @@ impl<D: Disk> Compaction<D> {
         let mut known = BTreeMap::new();
         let dirty = |segment: &&SegmentState| segment.next_offset > self.dirty_from;
         'all: for segment in self.sources.iter().filter(dirty) {
-            let mut source = Source::open(place, segment, (&self.epochs, &self.windows))?;
+            let mut source = Source::open(
+                place,
+                (segment, self.mirroring),
+                (&self.epochs, &self.windows),
+            )?;
             let mut all_known = segment.base >= self.dirty_from;
             while let Some((batch, _)) = source.next(pace)? {
                 self.counts.bytes_looked_at += length(&batch);
@@ -275,7 +281,11 @@ impl<D: Disk> Compaction<D> {
         let dir = self.dir.clone();
         let disk = self.disk.clone();
         let aborted = read_aborted((&disk, &dir), segment)?;
-        let mut source = Source::open((&disk, &dir), segment, (&epochs, &windows))?;
+        let mut source = Source::open(
+            (&disk, &dir),
+            (segment, self.mirroring),
+            (&epochs, &windows),
+        )?;
         while let Some((batch, ends_segment)) = source.next(pace)? {
             let kept = match self.filter(&batch, learned) {
                 Kept::Nothing if is_last && ends_segment => Kept::All,

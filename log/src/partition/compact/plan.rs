@@ -182,6 +182,7 @@ impl<D: Disk> PartitionLog<D> {
             config: self.config.clone(),
             settings,
             epochs: self.epochs.clone(),
+            mirroring: self.mirroring,
             now: now.wall,
             sources: self.segments[..count].iter().map(Segment::state).collect(),
             dirty_from,

@@ -13,6 +13,7 @@ use crate::disk::{DIRECT_ALIGNMENT, Disk, DiskFile, OpenMode};
 use crate::epochs::LeaderEpochs;
 use crate::index::{EntryFile, EntryRecord};
 use crate::limits::COMPACTION_READ_BYTES;
+use crate::partition::Mirroring;
 use crate::segment::{FileKind, SegmentState};
 
 /// The batches of one segment.
@@ -25,7 +26,7 @@ pub(super) struct Source<'a, F> {
     /// The same past the page cache: what is appended goes past it too, and consumers need the room.
     direct: F,
     windows: &'a Windows,
-    /// Of a compacted segment: its stretches, and which comes next.
+    /// Of a segment with gaps: its stretches or entries, and which comes next.
     stretches: Option<(EntryFile<EntryRecord>, F, u32)>,
     /// Where the next byte is that was not read.
     read_to: u64,
@@ -38,17 +39,21 @@ pub(super) struct Source<'a, F> {
 impl<'a, F: DiskFile> Source<'a, F> {
     pub(super) fn open<D: Disk<File = F>>(
         (disk, dir): (&D, &std::path::Path),
-        segment: &'a SegmentState,
+        (segment, mirroring): (&'a SegmentState, Option<Mirroring>),
         (epochs, windows): (&'a LeaderEpochs, &'a Windows),
     ) -> io::Result<Self> {
         let open = |kind| disk.open(&segment.id().path(dir, kind), OpenMode::Read);
         let path = segment.id().path(dir, FileKind::Log);
-        let stretches = match segment.compacted {
-            Some(_) if segment.entries > 0 => {
-                let records = EntryFile::saved(segment.entries);
-                Some((records, open(FileKind::Entries)?, 0))
-            }
-            Some(_) | None => None,
+        let has_gaps =
+            segment.compacted.is_some() || mirroring.is_some_and(|of| of.covers(segment.base));
+        let stretches = if has_gaps && segment.entries > 0 {
+            Some((
+                EntryFile::saved(segment.entries),
+                open(FileKind::Entries)?,
+                0,
+            ))
+        } else {
+            None
         };
         Ok(Self {
             segment,
@@ -91,7 +96,7 @@ impl<'a, F: DiskFile> Source<'a, F> {
             .map_err(|error| self.damaged(&error.to_string()))?;
         let header = batch.header();
         let first = header.first_offset();
-        let is_in_place = match self.segment.compacted {
+        let is_in_place = match self.stretches {
             Some(_) => first >= self.expected,
             None => first == self.expected,
         };
