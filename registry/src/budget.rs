@@ -3,18 +3,33 @@
 use crate::error::Checked;
 use crate::limits::{COMPARISON_DEPTH_MAX, COMPARISON_STEPS_MAX};
 
-#[derive(Default)]
 pub(crate) struct Budget {
     depth: usize,
     steps: usize,
+    steps_max: usize,
+}
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self::for_record(0)
+    }
 }
 
 impl Budget {
+    /// For a walk over a record of this size.
+    pub(crate) fn for_record(bytes: usize) -> Self {
+        Self {
+            depth: 0,
+            steps: 0,
+            steps_max: COMPARISON_STEPS_MAX + 8 * bytes,
+        }
+    }
+
     /// Goes down one level. After one failure, all calls fail.
     pub(crate) fn enter(&mut self) -> Checked {
         self.steps += 1;
         if self.depth >= COMPARISON_DEPTH_MAX {
-            self.steps += COMPARISON_STEPS_MAX;
+            self.steps = self.steps.max(self.steps_max + 1);
         }
         self.check()?;
         self.depth += 1;
@@ -37,9 +52,10 @@ impl Budget {
     }
 
     pub(crate) fn check(&self) -> Checked {
-        if self.steps > COMPARISON_STEPS_MAX {
+        if self.steps > self.steps_max {
             return Err(format!(
-                "too complex to check: more than {COMPARISON_DEPTH_MAX} levels or {COMPARISON_STEPS_MAX} steps"
+                "too complex to check: more than {COMPARISON_DEPTH_MAX} levels or {} steps",
+                self.steps_max
             ));
         }
         Ok(())

@@ -79,6 +79,17 @@ impl Json {
         self.get(key).and_then(Self::object).into_iter().flatten()
     }
 
+    /// The value as a message shows it.
+    pub(crate) fn excerpt(&self) -> String {
+        match self {
+            Self::Array(_) => "an array".to_owned(),
+            Self::Object(_) => "an object".to_owned(),
+            Self::String(text) => format!("\"{text:.60}\""),
+            Self::Number(digits) => format!("{digits:.60}"),
+            Self::Null | Self::Bool(_) => self.to_string(),
+        }
+    }
+
     pub(crate) fn sort_keys(&mut self) {
         if let Self::Object(entries) = self {
             entries.sort_keys();

@@ -10,6 +10,7 @@
 
 mod avro;
 mod budget;
+mod codec;
 mod deletion;
 mod error;
 mod format;
@@ -22,10 +23,16 @@ mod registration;
 mod schema;
 mod settings;
 mod state;
+mod uuid;
+mod varint;
+mod wire;
 
+pub use codec::Codec;
 pub use error::{Code, Error};
 pub use format::FORMATS;
+pub use protobuf::compile_protobuf;
 pub use record::Record;
 pub use registration::Submission;
 pub use schema::{Reference, Schema, Version, split_context};
 pub use state::{Outcome, Registry, Selector};
+pub use wire::{Choice, Framed, Part, SchemaId};

@@ -26,3 +26,12 @@ pub(crate) const COMPARISON_DEPTH_MAX: usize = 200;
 
 /// Pairs of types that one comparison visits.
 pub(crate) const COMPARISON_STEPS_MAX: usize = 1_000_000;
+
+/// Largest JSON text that is encoded: four times Kafka's default for a batch. Parsed, it takes up to fifty times as much.
+pub(crate) const RECORD_TEXT_BYTES_MAX: usize = 4 << 20;
+
+/// Largest result of encoding it; defaults can make it larger than the text.
+pub(crate) const ENCODED_BYTES_MAX: usize = 32 << 20;
+
+/// Highest precision of an Avro decimal, as in PostgreSQL.
+pub(crate) const DECIMAL_DIGITS_MAX: usize = 1_000;

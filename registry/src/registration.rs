@@ -40,7 +40,7 @@ struct Imports<'a> {
     bytes: usize,
 }
 
-fn invalid(why: impl std::fmt::Display) -> Error {
+pub(crate) fn invalid(why: impl std::fmt::Display) -> Error {
     Code::InvalidSchema.because(format!("Invalid schema: {why}"))
 }
 
@@ -91,7 +91,7 @@ impl Registry {
         Ok(imports.list)
     }
 
-    fn parse(&self, subject: &str, schema: &Schema, style: Style) -> Checked<Parsed> {
+    pub(crate) fn parse(&self, subject: &str, schema: &Schema, style: Style) -> Checked<Parsed> {
         Parsed::new(
             schema.format(),
             &schema.schema,

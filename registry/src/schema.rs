@@ -86,11 +86,7 @@ impl Schema {
         for more in self.metadata.iter().chain(&self.rule_set) {
             hash.update(more.to_string());
         }
-        let mut guid = format!("{:032x}", u128::from_be_bytes(hash.finalize().into()));
-        for at in [20, 16, 12, 8] {
-            guid.insert(at, '-');
-        }
-        guid
+        crate::uuid::show(hash.finalize().into())
     }
 }
 

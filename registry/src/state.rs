@@ -1,4 +1,4 @@
-//! The registry's contents. Only [`Registry::replay`] changes them.
+//! The registry's contents. In a broker, only [`Registry::replay`] changes them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -15,7 +15,7 @@ const TOKENS_MAX: usize = 4_096;
 type Places = BTreeSet<(String, i32)>;
 
 /// What the records of `_schemas` add up to.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Registry {
     subjects: BTreeMap<String, BTreeMap<i32, Version>>,
     /// By id and context.
@@ -153,7 +153,8 @@ impl Registry {
         *highest = id.max(*highest);
     }
 
-    fn insert(&mut self, version: Version) {
+    /// Adds a version, as to a client's copy of the schemas that it has fetched.
+    pub fn insert(&mut self, version: Version) {
         self.remove(&version.subject, version.version);
         self.note_id(id_key(&version).1, version.id);
         self.by_id
@@ -194,7 +195,8 @@ impl Registry {
             .flat_map(BTreeMap::values)
     }
 
-    pub(crate) fn at(&self, subject: &str, number: i32) -> Option<&Version> {
+    /// A version, even a soft-deleted one.
+    pub fn at(&self, subject: &str, number: i32) -> Option<&Version> {
         self.subjects.get(subject)?.get(&number)
     }
 

@@ -1,10 +1,16 @@
 //! Avro schemas. `apache-avro` is not used: it neither keeps the text that identifies a schema, nor applies aliases in its checks.
 
+mod decode;
+mod encode;
+mod logical;
 mod parse;
 mod resolution;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use indexmap::{IndexMap, IndexSet};
+
+use self::logical::Logical;
 use crate::json::Json;
 
 #[derive(Debug)]
@@ -17,7 +23,7 @@ pub(crate) struct Avro {
 
 #[derive(Debug)]
 enum Type {
-    Primitive(&'static str),
+    Primitive(&'static str, Logical),
     Array(Box<Type>),
     Map(Box<Type>),
     Union(Vec<Type>),
@@ -34,12 +40,12 @@ struct Named {
 
 #[derive(Debug)]
 enum Shape {
-    Record(BTreeMap<String, Field>),
+    Record(IndexMap<String, Field>),
     Enum {
-        symbols: BTreeSet<String>,
+        symbols: IndexSet<String>,
         has_default: bool,
     },
-    Fixed(u32),
+    Fixed(u32, Logical),
 }
 
 #[derive(Debug)]
@@ -49,10 +55,26 @@ struct Field {
     default: Option<Json>,
 }
 
+impl Avro {
+    /// The full name of the outermost type, if it is a named one.
+    pub(crate) fn record_name(&self) -> Option<&str> {
+        matches!(self.root, Type::Named(_)).then(|| self.root.name(&self.named))
+    }
+}
+
 impl Type {
+    fn is_null(&self) -> bool {
+        matches!(self, Self::Primitive("null", _))
+    }
+
+    /// Whether a union has several branches besides null.
+    fn is_choice(branches: &[Self]) -> bool {
+        branches.iter().filter(|it| !it.is_null()).nth(1).is_some()
+    }
+
     fn name<'a>(&self, named: &'a [Named]) -> &'a str {
         match self {
-            Self::Primitive(name) => name,
+            Self::Primitive(name, _) => name,
             Self::Array(_) => "array",
             Self::Map(_) => "map",
             Self::Union(_) => "union",

@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use indexmap::{IndexMap, IndexSet};
+
+use super::logical::Logical;
 use super::{Avro, Field, Named, Shape, Type, split};
 use crate::budget::Budget;
 use crate::error::Checked;
@@ -110,7 +113,7 @@ impl Parser {
             "array" => Type::Array(inner("items")?),
             "map" => Type::Map(inner("values")?),
             _ => match self.mention(kind, space)? {
-                (primitive @ Type::Primitive(_), _) => primitive,
+                (Type::Primitive(name, _), _) => Type::Primitive(name, Logical::of(json, name)),
                 named => return Ok(named),
             },
         };
@@ -142,7 +145,7 @@ impl Parser {
 
     fn mention(&self, name: &str, space: &str) -> Checked<(Type, Json)> {
         if let Some(primitive) = PRIMITIVES.into_iter().find(|it| *it == name) {
-            return Ok((Type::Primitive(primitive), name.into()));
+            return Ok((Type::Primitive(primitive, Logical::None), name.into()));
         }
         let index = self.indexes.get(&qualify(name, space));
         let &index = index.or_else(|| self.indexes.get(name)).ok_or_else(|| {
@@ -202,7 +205,7 @@ impl Parser {
         self.named.push(Named {
             full_name: full_name.clone(),
             aliases: aliases.iter().cloned().collect(),
-            shape: Shape::Fixed(0),
+            shape: Shape::Fixed(0, Logical::None),
         });
         let mut printed =
             Object::from([("type".into(), kind.into()), ("name".into(), name.into())]);
@@ -214,7 +217,10 @@ impl Parser {
             "enum" => enumeration(json, &mut printed),
             "fixed" => {
                 copy(json, "size", &mut printed);
-                let size = json.get("size").and_then(Json::number).map(Shape::Fixed);
+                let size = json
+                    .get("size")
+                    .and_then(Json::number)
+                    .map(|size| Shape::Fixed(size, Logical::of(json, kind)));
                 size.ok_or_else(|| "\"size\" is not a number of bytes".to_owned())
             }
             _ => self.record(json, space, &mut printed),
@@ -230,7 +236,7 @@ impl Parser {
 
     fn record(&mut self, json: &Json, space: &str, record: &mut Object) -> Checked<Shape> {
         let listed = required(json, "fields")?.array();
-        let (mut fields, mut all) = (BTreeMap::new(), Vec::new());
+        let (mut fields, mut all) = (IndexMap::new(), Vec::new());
         for field in listed.ok_or("\"fields\" is not an array")? {
             let name = name_of(field)?;
             check_name(name)?;
@@ -295,15 +301,15 @@ impl Parser {
         }
         let mut fits = |value: &Json, of: &Type| self.fits(value, of, budget);
         let verdict = match of {
-            Type::Primitive("null") => *value == Json::Null,
-            Type::Primitive("boolean") => matches!(value, Json::Bool(_)),
-            Type::Primitive("int") => value.number::<i32>().is_some(),
-            Type::Primitive("long") => value.number::<i64>().is_some(),
-            Type::Primitive("float" | "double") => {
+            Type::Primitive("null", _) => *value == Json::Null,
+            Type::Primitive("boolean", _) => matches!(value, Json::Bool(_)),
+            Type::Primitive("int", _) => value.number::<i32>().is_some(),
+            Type::Primitive("long", _) => value.number::<i64>().is_some(),
+            Type::Primitive("float" | "double", _) => {
                 value.number::<f64>().is_some()
                     || value.str().is_some_and(|it| it.parse::<f64>().is_ok())
             }
-            Type::Primitive(_) => value.str().is_some(),
+            Type::Primitive(..) => value.str().is_some(),
             Type::Array(of) => value
                 .array()
                 .is_some_and(|all| all.iter().all(|it| fits(it, of))),
@@ -320,7 +326,7 @@ impl Parser {
                         })
                 }
                 Shape::Enum { symbols, .. } => value.str().is_some_and(|it| symbols.contains(it)),
-                Shape::Fixed(_) => value.str().is_some(),
+                Shape::Fixed(..) => value.str().is_some(),
             },
         };
         budget.leave();
@@ -330,7 +336,7 @@ impl Parser {
 
 fn enumeration(json: &Json, printed: &mut Object) -> Checked<Shape> {
     required(json, "symbols")?;
-    let mut symbols = BTreeSet::new();
+    let mut symbols = IndexSet::new();
     for symbol in strings(json, "symbols")? {
         check_name(&symbol)?;
         if let Some(symbol) = symbols.replace(symbol) {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use indexmap::IndexMap;
+
 use super::{Avro, Field, Shape, Type, split};
 use crate::budget::Budget;
 use crate::error::Checked;
@@ -51,7 +53,7 @@ impl Resolution<'_> {
     /// Whether two types correspond, whatever they contain.
     fn matches(&self, reader: &Type, writer: &Type) -> bool {
         match (reader, writer) {
-            (Type::Primitive(reader), Type::Primitive(writer)) => {
+            (Type::Primitive(reader, _), Type::Primitive(writer, _)) => {
                 reader == writer
                     || matches!(
                         (*writer, *reader),
@@ -114,7 +116,7 @@ impl Resolution<'_> {
                 )),
                 _ => Ok(()),
             },
-            (Shape::Fixed(size), Shape::Fixed(written)) if size == written => Ok(()),
+            (Shape::Fixed(size, _), Shape::Fixed(written, _)) if size == written => Ok(()),
             _ => Err(format!("{name} has another kind or size than the writer's")),
         };
         self.seen
@@ -125,7 +127,7 @@ impl Resolution<'_> {
     fn field(
         &mut self,
         (name, field): (&String, &Field),
-        written: &BTreeMap<String, Field>,
+        written: &IndexMap<String, Field>,
     ) -> Checked {
         self.budget.spend(1 + field.aliases.len());
         let mut found = [name]

@@ -2,23 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use regex_lite::{Regex, RegexBuilder};
-
+use super::patterns::Patterns;
 use super::{JsonSchema, Node, keywords};
 use crate::budget::Budget;
 use crate::error::Checked;
 use crate::json::Json;
-
-/// Largest compiled pattern, and the steps that compiling one counts as.
-const PATTERN_BYTES_MAX: usize = 256 << 10;
-const PATTERN_STEPS: usize = 4_000;
 
 struct Inclusion<'a> {
     reader: &'a JsonSchema,
     writer: &'a JsonSchema,
     /// Verdicts by the addresses of two subschemas and a type. A pair that is still being compared counts as included.
     seen: BTreeMap<(*const Json, *const Json, &'a str), Checked>,
-    patterns: BTreeMap<&'a str, Option<Regex>>,
+    patterns: Patterns<'a>,
     budget: Budget,
 }
 
@@ -28,7 +23,7 @@ impl JsonSchema {
             reader: self,
             writer,
             seen: BTreeMap::new(),
-            patterns: BTreeMap::new(),
+            patterns: Patterns::default(),
             budget: Budget::default(),
         };
         let verdict = inclusion.all(self.root(), writer.root());
@@ -167,12 +162,7 @@ impl<'a> Inclusion<'a> {
                         // Ends the search; the comparison fails as too complex.
                         return true;
                     }
-                    let regex = self.patterns.entry(pattern.as_str()).or_insert_with(|| {
-                        self.budget.spend(PATTERN_STEPS);
-                        let mut builder = RegexBuilder::new(pattern);
-                        builder.size_limit(PATTERN_BYTES_MAX).build().ok()
-                    });
-                    regex.as_ref().is_some_and(|it| it.is_match(name))
+                    self.patterns.matches(pattern, name, &mut self.budget) == Some(true)
                 });
             found.map(|(_, json)| object.at(json))
         };

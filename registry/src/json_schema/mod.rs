@@ -2,6 +2,8 @@
 
 mod inclusion;
 mod keywords;
+mod patterns;
+mod validation;
 
 use std::collections::BTreeMap;
 

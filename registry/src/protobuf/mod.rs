@@ -2,6 +2,7 @@
 
 mod evolution;
 mod known;
+mod messages;
 mod print;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use protox::prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FileDescriptorProto, UninterpretedOption,
 };
 
+pub(crate) use self::messages::read_indexes;
 use crate::error::Checked;
 use crate::format::{Import, Style};
 use crate::limits::{NAME_BYTES_MAX, NESTING_MAX};
@@ -115,6 +117,16 @@ fn compile(text: &str, imports: &[Import<'_>]) -> Checked<Compiler> {
         .open_file(ROOT)
         .map_err(|error| format!("{error:?}"))?;
     Ok(compiler)
+}
+
+/// Compiles a schema outside a registry. `references` are the name and the source of each file that it imports, directly or not.
+pub fn compile_protobuf(
+    text: &str,
+    references: &[(String, String)],
+) -> Result<FileDescriptor, String> {
+    let imports = references.iter().map(|(name, text)| Import { name, text });
+    let pool = compile(text, &imports.collect::<Vec<_>>())?.descriptor_pool();
+    Ok(pool.get_file_by_name(ROOT).ok_or("the schema is empty")?)
 }
 
 /// The parser limits the nesting of messages, but not that of option values.

@@ -2,7 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
+mod codec;
 mod formats;
+mod hostile;
 mod lifecycle;
 mod mutations;
 

@@ -1,0 +1,251 @@
+//! JSON to Avro's binary encoding. Nothing is rounded or dropped, except the digits of a number that a float cannot hold.
+
+use indexmap::IndexMap;
+
+use super::logical::{Logical, parse_decimal};
+use super::{Avro, Field, Shape, Type, split};
+use crate::budget::Budget;
+use crate::error::Checked;
+use crate::json::Json;
+use crate::limits::ENCODED_BYTES_MAX;
+use crate::{uuid, varint};
+
+struct Encoder<'a> {
+    schema: &'a Avro,
+    out: Vec<u8>,
+    budget: Budget,
+    /// Whether a field's default is being written, in which logical types have the form of their underlying types.
+    is_default: bool,
+}
+
+impl Avro {
+    pub(crate) fn encode(&self, value: &Json, budget: Budget) -> Checked<Vec<u8>> {
+        let mut encoder = Encoder {
+            schema: self,
+            out: Vec::new(),
+            budget,
+            is_default: false,
+        };
+        let written = encoder.value(value, &self.root);
+        encoder.budget.check().and(written)?;
+        Ok(encoder.out)
+    }
+}
+
+fn expected(what: &str, found: &Json) -> String {
+    format!("expected {what}, found {}", found.excerpt())
+}
+
+/// A finite number, or a string that names one that JSON lacks.
+fn float<T: std::str::FromStr + Copy + Into<f64>>(value: &Json) -> Option<T> {
+    match value.str() {
+        Some(name @ ("NaN" | "Infinity" | "-Infinity")) => name.parse().ok(),
+        _ => value.number::<T>().filter(|it| (*it).into().is_finite()),
+    }
+}
+
+impl Encoder<'_> {
+    fn value(&mut self, value: &Json, of: &Type) -> Checked {
+        if self.out.len() > ENCODED_BYTES_MAX {
+            return Err(format!("the encoding exceeds {ENCODED_BYTES_MAX} bytes"));
+        }
+        self.budget.enter()?;
+        self.budget.spend(value.str().map_or(0, |it| it.len() / 32));
+        let written = match of {
+            Type::Primitive(name, logical) => self.primitive(value, name, *logical),
+            Type::Array(of) => self.array(value, of),
+            Type::Map(of) => self.map(value, of),
+            Type::Union(branches) => self.union(value, branches),
+            Type::Named(index) => self.named(value, *index),
+        };
+        self.budget.leave();
+        written
+    }
+
+    fn count(&mut self, count: usize) {
+        varint::write(i64::try_from(count).unwrap_or(i64::MAX), &mut self.out);
+    }
+
+    fn sized(&mut self, bytes: &[u8]) {
+        self.count(bytes.len());
+        self.out.extend(bytes);
+    }
+
+    fn primitive(&mut self, value: &Json, name: &str, logical: Logical) -> Checked {
+        let wrong = || expected(&format!("{name}{}", logical.example()), value);
+        match (name, value) {
+            ("null", Json::Null) => {}
+            ("boolean", Json::Bool(flag)) => self.out.push((*flag).into()),
+            ("int" | "long", _) => {
+                let number = value
+                    .number()
+                    .or_else(|| logical.parse_number(value.str()?));
+                let number = number.filter(|it| name == "long" || i32::try_from(*it).is_ok());
+                varint::write(number.ok_or_else(wrong)?, &mut self.out);
+            }
+            ("float", _) => self
+                .out
+                .extend(float::<f32>(value).ok_or_else(wrong)?.to_le_bytes()),
+            ("double", _) => self
+                .out
+                .extend(float::<f64>(value).ok_or_else(wrong)?.to_le_bytes()),
+            ("string", Json::String(text)) => self.sized(text.as_bytes()),
+            ("bytes", _) => self.sized(&self.binary(value, logical, None)?),
+            _ => return Err(wrong()),
+        }
+        Ok(())
+    }
+
+    fn binary(&self, value: &Json, logical: Logical, size: Option<usize>) -> Checked<Vec<u8>> {
+        let text = value.str();
+        if let (Logical::Decimal { precision, scale }, false) = (logical, self.is_default) {
+            let digits = text.map(str::to_owned).or_else(|| value.number());
+            let bytes = digits.and_then(|it| parse_decimal(&it, (precision, scale), size));
+            return bytes.ok_or_else(|| expected(&format!("decimal({precision}, {scale})"), value));
+        }
+        if logical == Logical::Uuid && !self.is_default {
+            let bytes = text.and_then(uuid::parse).map(Vec::from);
+            return bytes.ok_or_else(|| expected("a UUID", value));
+        }
+        let bytes = text.and_then(|it| {
+            it.chars()
+                .map(|it| u8::try_from(it).ok())
+                .collect::<Option<Vec<_>>>()
+        });
+        bytes
+            .filter(|it| size.is_none_or(|size| size == it.len()))
+            .ok_or_else(|| {
+                let count = size.map(|it| format!("{it} ")).unwrap_or_default();
+                expected(
+                    &format!("{count}bytes as a string of the characters 0 to 255"),
+                    value,
+                )
+            })
+    }
+
+    fn array(&mut self, value: &Json, of: &Type) -> Checked {
+        let items = value.array().ok_or_else(|| expected("an array", value))?;
+        self.count(items.len());
+        for (at, item) in items.iter().enumerate() {
+            self.value(item, of)
+                .map_err(|why| format!("[{at}]: {why}"))?;
+        }
+        self.out.extend(items.first().map(|_| 0));
+        Ok(())
+    }
+
+    fn map(&mut self, value: &Json, of: &Type) -> Checked {
+        let entries = value.object().ok_or_else(|| expected("an object", value))?;
+        self.count(entries.len());
+        for (key, item) in entries {
+            self.budget.spend(key.len() / 32);
+            self.sized(key.as_bytes());
+            self.value(item, of)
+                .map_err(|why| format!("{key:.100}: {why}"))?;
+        }
+        self.out.extend(entries.first().map(|_| 0));
+        Ok(())
+    }
+
+    fn named(&mut self, value: &Json, index: usize) -> Checked {
+        let named = &self.schema.named[index];
+        match &named.shape {
+            Shape::Record(fields) => return self.record(value, &named.full_name, fields),
+            Shape::Enum { symbols, .. } => {
+                let at = value.str().and_then(|it| symbols.get_index_of(it));
+                self.count(
+                    at.ok_or_else(|| expected(&format!("a symbol of {}", named.full_name), value))?,
+                );
+            }
+            Shape::Fixed(size, logical) => {
+                let bytes = self.binary(value, *logical, Some(*size as usize))?;
+                self.out.extend(bytes);
+            }
+        }
+        Ok(())
+    }
+
+    fn record(&mut self, value: &Json, name: &str, fields: &IndexMap<String, Field>) -> Checked {
+        let given = value
+            .object()
+            .ok_or_else(|| expected(&format!("an object for {name}"), value))?;
+        self.budget.spend(given.len());
+        if let Some(unknown) = given.keys().find(|it| !fields.contains_key(*it)) {
+            return Err(format!("{name} has no field '{unknown:.100}'"));
+        }
+        for (name, field) in fields {
+            self.budget.spend(name.len() / 32);
+            let own = given.get(name);
+            // A missing field is null if its type allows that.
+            let is_nullable =
+                matches!(&field.of, Type::Union(all) if all.iter().any(Type::is_null));
+            let value = own
+                .or(field.default.as_ref())
+                .or_else(|| is_nullable.then_some(&Json::Null));
+            let value = value.ok_or_else(|| format!("the field '{name:.100}' is missing"))?;
+            let outer = self.is_default;
+            self.is_default |= own.is_none();
+            let written = self.value(value, &field.of);
+            self.is_default = outer;
+            written.map_err(|why| format!("{name:.100}: {why}"))?;
+        }
+        Ok(())
+    }
+
+    /// Accepts the bare value, and Avro's `{"branch": value}`. The form that decoding writes is tried first.
+    fn union(&mut self, value: &Json, branches: &[Type]) -> Checked {
+        self.budget.spend(branches.len());
+        let named = &self.schema.named;
+        let bare = branches
+            .iter()
+            .enumerate()
+            .filter(|it| it.1.is_null() == (*value == Json::Null));
+        let mut attempts: Vec<_> = bare.map(|(at, _)| (at, value)).collect();
+        if !self.is_default {
+            // A branch that keeps the value exactly comes before one that would convert it.
+            attempts.sort_by_key(|(at, _)| {
+                let name = branches[*at].name(named);
+                ["bytes", "double", "float"]
+                    .iter()
+                    .position(|it| *it == name)
+            });
+        }
+        if let Some((key, inner)) = value
+            .object()
+            .filter(|it| it.len() == 1)
+            .and_then(IndexMap::first)
+        {
+            let exact = branches.iter().position(|it| it.name(named) == key);
+            let at = exact.or_else(|| {
+                branches
+                    .iter()
+                    .position(|it| split(it.name(named)).1 == key)
+            });
+            let rank = if Type::is_choice(branches) {
+                0
+            } else {
+                attempts.len()
+            };
+            attempts.splice(rank..rank, at.map(|at| (at, inner)));
+        }
+        let (start, is_only) = (self.out.len(), attempts.len() == 1);
+        let mut reasons = Vec::new();
+        for (at, value) in attempts {
+            self.count(at);
+            match self.value(value, &branches[at]) {
+                Ok(()) => return Ok(()),
+                Err(why) if is_only => return Err(why),
+                Err(why) if reasons.len() < 3 => reasons.push(format!("{why:.200}")),
+                Err(_) => {}
+            }
+            self.out.truncate(start);
+        }
+        if reasons.is_empty() {
+            return Err(format!("the union does not allow {}", value.excerpt()));
+        }
+        Err(format!(
+            "no branch of the union fits ({})",
+            reasons.join("; ")
+        ))
+    }
+}

@@ -1,0 +1,119 @@
+//! Keys and values as JSON, and in the binary form of Confluent's serializers.
+
+use serde::de::IgnoredAny;
+
+use crate::budget::Budget;
+use crate::error::{Checked, Result};
+use crate::format::{Parsed, Style};
+use crate::json::Json;
+use crate::limits::RECORD_TEXT_BYTES_MAX;
+use crate::registration::invalid;
+use crate::schema::Version;
+use crate::state::Registry;
+use crate::wire::{Framed, SchemaId};
+
+/// Encodes and decodes with one schema.
+#[derive(Debug)]
+pub struct Codec {
+    id: i32,
+    parsed: Parsed,
+    /// The Protobuf message that is encoded.
+    indexes: Vec<usize>,
+}
+
+impl Registry {
+    /// The codec of a version, whose references must be in this registry.
+    pub fn codec(&self, version: &Version) -> Result<Codec> {
+        let parsed = self.parse(&version.subject, &version.schema, Style::default());
+        Ok(Codec {
+            id: version.id,
+            parsed: parsed.map_err(invalid)?,
+            indexes: vec![0],
+        })
+    }
+
+    /// The versions that a record of this subject can mean.
+    pub fn with_schema_id(&self, schema: SchemaId, subject: &str) -> Vec<&Version> {
+        match schema {
+            SchemaId::Id(id) => self.with_id(id, subject),
+            SchemaId::Guid(_) => self.with_guid(&schema.to_string()),
+        }
+    }
+}
+
+impl Codec {
+    /// The schema's id.
+    pub fn id(&self) -> i32 {
+        self.id
+    }
+
+    /// Encodes this Protobuf message, and not the first one.
+    pub fn select_message(&mut self, name: &str) -> Checked {
+        let Parsed::Protobuf(file) = &self.parsed else {
+            return Err(format!(
+                "schema {} is not Protobuf, so it has no messages",
+                self.id
+            ));
+        };
+        self.indexes = file.indexes_of(name)?;
+        Ok(())
+    }
+
+    /// The names that the record name strategies use; for Protobuf, each with the indexes of its message.
+    pub fn record_names(&self) -> Vec<(Option<Vec<usize>>, String)> {
+        let name = match &self.parsed {
+            Parsed::Avro(it) => it.record_name(),
+            Parsed::Json(it) => it.title(),
+            Parsed::Protobuf(it) => {
+                return it
+                    .messages()
+                    .map(|(path, it)| (Some(path), it.full_name().to_owned()))
+                    .collect();
+            }
+        };
+        Vec::from_iter(name.map(|it| (None, it.to_owned())))
+    }
+
+    /// The id and the encoding of a JSON text. A text that does not fit is tried as a string, so that strings need no quotes.
+    pub fn encode(&self, text: &[u8]) -> Checked<Vec<u8>> {
+        if text.len() > RECORD_TEXT_BYTES_MAX {
+            return Err(format!("it exceeds {RECORD_TEXT_BYTES_MAX} bytes"));
+        }
+        let text = str::from_utf8(text).map_err(|_invalid| "it is not UTF-8")?;
+        let payload = self
+            .payload(text.trim_start_matches('\u{feff}'))
+            .or_else(|why| {
+                // Where strings are one choice of several, a faulty object must not be stored as one.
+                if text.trim_start().starts_with(['{', '[', '"']) {
+                    return Err(why);
+                }
+                self.payload(&Json::from(text).to_string())
+                    .map_err(|_either| why)
+            });
+        Ok([&[0][..], &self.id.to_be_bytes(), &payload?].concat())
+    }
+
+    fn payload(&self, text: &str) -> Checked<Vec<u8>> {
+        let (value, budget) = (Json::parse(text)?, Budget::for_record(text.len()));
+        match &self.parsed {
+            Parsed::Avro(it) => it.encode(&value, budget),
+            Parsed::Protobuf(it) => it.encode(&self.indexes, text),
+            Parsed::Json(it) => it
+                .validate(&value, budget)
+                .map(|()| value.to_string().into_bytes()),
+        }
+    }
+
+    /// A key or a value as JSON.
+    pub fn decode(&self, framed: &Framed<'_>) -> Checked<Vec<u8>> {
+        let [_, data] = framed.payload;
+        match &self.parsed {
+            Parsed::Avro(it) => it.decode(data),
+            Parsed::Protobuf(it) => it.decode(&framed.payload.concat()),
+            Parsed::Json(_) => match serde_json::from_slice::<IgnoredAny>(data) {
+                Ok(_) => Ok(data.to_vec()),
+                Err(error) => Err(format!("not JSON: {error}")),
+            },
+        }
+    }
+}

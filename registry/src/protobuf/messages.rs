@@ -1,0 +1,149 @@
+//! Messages as JSON, in Protobuf's own mapping, and the message indexes that precede them in a record.
+
+use std::io;
+
+use protox::prost::Message;
+use protox::prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage, SerializeOptions};
+use serde_json::ser::Formatter;
+
+use super::Protobuf;
+use crate::error::Checked;
+use crate::limits::NESTING_MAX;
+use crate::varint;
+
+/// Splits the message indexes off a payload: the position of the message in the file, and in each message around it.
+pub(crate) fn read_indexes(input: &mut &[u8]) -> Checked<Vec<usize>> {
+    let mut next = || {
+        let index = varint::read(input)
+            .ok()
+            .and_then(|it| usize::try_from(it).ok());
+        index.ok_or_else(|| "the message indexes are invalid".to_owned())
+    };
+    match next()? {
+        0 => Ok(vec![0]),
+        count @ ..=NESTING_MAX => (0..count).map(|_| next()).collect(),
+        count => Err(format!("{count} message indexes are too many")),
+    }
+}
+
+fn write_indexes(indexes: &[usize], out: &mut Vec<u8>) {
+    let listed = if indexes == [0] { &[] } else { indexes };
+    for &number in [listed.len()].iter().chain(listed) {
+        varint::write(i64::try_from(number).unwrap_or(i64::MAX), out);
+    }
+}
+
+/// Readers of proto2 refuse a message that lacks a required field.
+fn check_required(message: &DynamicMessage) -> Checked {
+    let descriptor = message.descriptor();
+    if let Some(missing) = descriptor
+        .fields()
+        .find(|it| it.is_required() && !message.has_field(it))
+    {
+        return Err(format!(
+            "the required field '{}' is missing",
+            missing.full_name()
+        ));
+    }
+    let values = message.fields().flat_map(|(_, value)| {
+        let mapped = value.as_map().into_iter().flat_map(|it| it.values());
+        value
+            .as_list()
+            .unwrap_or_default()
+            .iter()
+            .chain(mapped)
+            .chain([value])
+    });
+    values
+        .filter_map(|it| it.as_message())
+        .try_for_each(check_required)
+}
+
+/// Limits the depth of the output. Each `Any` starts the decoder's own count anew.
+struct Shallow(usize);
+
+impl Formatter for Shallow {
+    fn begin_object<W: ?Sized + io::Write>(&mut self, writer: &mut W) -> io::Result<()> {
+        self.0 += 1;
+        if self.0 > NESTING_MAX {
+            return Err(io::Error::other(format!(
+                "nested deeper than {NESTING_MAX} levels"
+            )));
+        }
+        writer.write_all(b"{")
+    }
+
+    fn end_object<W: ?Sized + io::Write>(&mut self, writer: &mut W) -> io::Result<()> {
+        self.0 -= 1;
+        writer.write_all(b"}")
+    }
+}
+
+impl Protobuf {
+    /// All messages of the file, with their indexes.
+    pub(crate) fn messages(&self) -> impl Iterator<Item = (Vec<usize>, MessageDescriptor)> {
+        let mut left: Vec<_> = (0..).map(|at| vec![at]).zip(self.file.messages()).collect();
+        std::iter::from_fn(move || {
+            let (path, message) = left.pop()?;
+            left.extend(
+                (0..)
+                    .map(|at| [&path[..], &[at]].concat())
+                    .zip(message.child_messages()),
+            );
+            Some((path, message))
+        })
+    }
+
+    fn message(&self, indexes: &[usize]) -> Checked<MessageDescriptor> {
+        let found = indexes.split_first().and_then(|(first, rest)| {
+            let outer = self.file.messages().nth(*first)?;
+            rest.iter()
+                .try_fold(outer, |it, at| it.child_messages().nth(*at))
+        });
+        found.ok_or_else(|| format!("the schema has no message with the indexes {indexes:?}"))
+    }
+
+    /// The indexes of the message with this full name, or else of the only one whose name ends so.
+    pub(crate) fn indexes_of(&self, name: &str) -> Checked<Vec<usize>> {
+        let (name, mut found) = (name.trim_start_matches('.'), Vec::new());
+        for (path, message) in self.messages() {
+            match message.full_name().strip_suffix(name) {
+                Some("") => return Ok(path),
+                Some(prefix) if prefix.ends_with('.') => found.push(path),
+                _ => {}
+            }
+        }
+        match (found.pop(), found.is_empty()) {
+            (Some(path), true) => Ok(path),
+            (Some(_), false) => Err(format!(
+                "several messages are named '{name}'; use the full name"
+            )),
+            (None, _) => Err(format!("the schema has no message '{name}'")),
+        }
+    }
+
+    pub(crate) fn encode(&self, indexes: &[usize], json: &str) -> Checked<Vec<u8>> {
+        let mut reader = serde_json::Deserializer::from_str(json);
+        let message = DynamicMessage::deserialize(self.message(indexes)?, &mut reader);
+        let message = message.map_err(|error| error.to_string())?;
+        check_required(&message)?;
+        let mut out = Vec::new();
+        write_indexes(indexes, &mut out);
+        out.extend(message.encode_to_vec());
+        Ok(out)
+    }
+
+    pub(crate) fn decode(&self, mut input: &[u8]) -> Checked<Vec<u8>> {
+        let descriptor = self.message(&read_indexes(&mut input)?)?;
+        let message =
+            DynamicMessage::decode(descriptor, input).map_err(|error| error.to_string())?;
+        let options = SerializeOptions::new()
+            .stringify_64_bit_integers(false)
+            .use_proto_field_name(true)
+            .skip_default_fields(false);
+        let mut writer = serde_json::Serializer::with_formatter(Vec::new(), Shallow(0));
+        let written = message.serialize_with_options(&mut writer, &options);
+        written.map_err(|error| format!("{}: {error}", message.descriptor().name()))?;
+        Ok(writer.into_inner())
+    }
+}
