@@ -23,6 +23,7 @@ check_python() {
     [ -d "$cache/venv" ] || python3 -m venv "$cache/venv"
     "$cache/venv/bin/pip" install --quiet -r "$sources/python/requirements.txt"
     "$cache/venv/bin/python" "$sources/python/clients.py" "$url"
+    "$cache/venv/bin/python" "$sources/python/command_line.py" "$url" "127.0.0.1:$port" "$binary"
     "$cache/venv/bin/ruff" check --quiet --no-cache "$sources/python"
     "$cache/venv/bin/mypy" --strict --follow-imports skip --cache-dir "$cache/mypy" "$sources/python"
 }

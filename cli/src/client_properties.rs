@@ -40,9 +40,16 @@ pub(crate) fn printable(key: &str) -> &str {
 /// A warning, if no command uses this property.
 pub(crate) fn warning(key: &str) -> Option<String> {
     let is_used = [BOOTSTRAP_SERVERS, "security.protocol"].contains(&key)
-        || ["ssl.", "sasl.", "enable.ssl."]
-            .iter()
-            .any(|prefix| key.starts_with(prefix));
+        || [
+            "ssl.",
+            "sasl.",
+            "enable.ssl.",
+            "schema.registry.",
+            "basic.auth.",
+            "bearer.auth.",
+        ]
+        .iter()
+        .any(|prefix| key.starts_with(prefix));
     (!is_used).then(|| {
         format!(
             "warning: ignoring the property '{}'; commands use {BOOTSTRAP_SERVERS}, security.protocol, ssl.* and sasl.*",

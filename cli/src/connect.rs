@@ -68,6 +68,8 @@ fn read(path: Option<&str>) -> Result<Vec<(String, String)>, Failure> {
 pub(crate) struct Target {
     pub(crate) addresses: Vec<Address>,
     pub(crate) security: Security,
+    /// All client properties; later ones override earlier ones.
+    pub(crate) properties: Vec<(String, String)>,
     pub(crate) profile: Option<String>,
     /// The options that make a suggested command reach this cluster, if it needs any.
     pub(crate) options: Option<String>,
@@ -109,11 +111,13 @@ impl ConnectArgs {
             .into_iter()
             .filter_map(|(name, value)| Some(format!("{name} {}", value?)))
             .reduce(|a, b| format!("{a} {b}"));
-        let security = Security::of(&[defaults, file, settings].concat())
+        let properties = [defaults, file, settings].concat();
+        let security = Security::of(&properties)
             .map_err(|why| with_profile(Failure::new("invalid client properties").why(why)))?;
         Ok(Target {
             addresses,
             security,
+            properties,
             profile: profile.map(|profile| profile.name),
             options,
         })

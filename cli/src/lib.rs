@@ -23,6 +23,7 @@ mod page;
 mod profile;
 mod properties;
 mod record;
+mod registry;
 mod repair;
 mod session;
 mod source;

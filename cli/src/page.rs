@@ -49,7 +49,7 @@ properties as the current profile. A command uses the first row that applies:
 
 `-X KEY=VALUE` overrides a client property. Commands use `bootstrap.servers`, `security.protocol`, `ssl.*` and `sasl.*`, with the names of the
 Java client or librdkafka. The bootstrap servers are the first of: `-b`, `-X bootstrap.servers`, `THALWEG_BOOTSTRAP` (not with `--profile`), the
-client properties, `127.0.0.1:9092`.
+client properties, `127.0.0.1:9092`. The schema registry has [properties of its own](schema-registry.md#command-line).
 
 The emulated Kafka tools ignore profiles, and the stream processor uses one only as
 `thalweg --profile NAME flow`.

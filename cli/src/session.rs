@@ -10,6 +10,7 @@ use crate::commands::{self, Remote};
 use crate::connect::ConnectArgs;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::registry::RegistrySettings;
 use crate::trial::Try;
 
 /// What every command has: the cluster, and somewhere to write.
@@ -20,6 +21,8 @@ pub(crate) struct Session {
     pub(crate) out: Output,
     /// The value of `--timeout`.
     pub(crate) timeout: Duration,
+    /// How to reach the schema registry.
+    pub(crate) registry: RegistrySettings,
     /// Runs SmartModules.
     pub(crate) try_module: Try,
 }
@@ -40,11 +43,17 @@ pub(crate) fn run(connect: &ConnectArgs, command: Remote, try_module: Try) -> Ex
         }
     };
     let request_timeout = command.request_timeout(connect.timeout);
+    let registry = RegistrySettings {
+        brokers: target.addresses.clone(),
+        properties: target.properties,
+        timeout: connect.timeout,
+    };
     let client = Client::new(target.addresses, request_timeout, target.security);
     let mut session = Session {
         client: Arc::new(client),
         out: out.for_cluster(target.options, target.profile),
         timeout: connect.timeout,
+        registry,
         try_module,
     };
     let outcome = block_on(commands::execute(&mut session, command));

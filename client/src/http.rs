@@ -6,9 +6,10 @@ use std::error::Error;
 use std::io;
 use std::sync::Arc;
 
+pub use reqwest::Method;
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use reqwest::redirect::Policy;
-use reqwest::{Client, ClientBuilder, Method, RequestBuilder, Url};
+use reqwest::{Client, ClientBuilder, RequestBuilder, Url};
 use rustls::ClientConfig;
 use thalweg_credentials::tls::trusting_nothing;
 
@@ -81,7 +82,7 @@ pub fn root_cause(error: &(dyn Error + 'static)) -> String {
     error.source().map_or_else(|| error.to_string(), root_cause)
 }
 
-fn parse_url(text: &str) -> Result<Url, UrlError> {
+pub(crate) fn parse_url(text: &str) -> Result<Url, UrlError> {
     let text = text.trim();
     let (scheme, rest) = text.split_once("://").ok_or(UrlError::Scheme)?;
     if !matches!(&*scheme.to_ascii_lowercase(), "http" | "https") {

@@ -21,9 +21,18 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
     ("tiering", &["model", "log", "replica"]),
     ("dataflow", &["model", "smartmodule-host"]),
     ("client", &["model", "wire", "credentials"]),
+    ("link", &["model", "wire", "metadata", "client"]),
     (
         "cli",
-        &["model", "wire", "credentials", "client", "smartmodule-host"],
+        &[
+            "model",
+            "wire",
+            "credentials",
+            "client",
+            "link",
+            "registry",
+            "smartmodule-host",
+        ],
     ),
     ("api", &["model", "wire", "metadata", "registry", "client"]),
     (
@@ -42,6 +51,8 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "cluster",
             "tiering",
             "dataflow",
+            "client",
+            "link",
             "cli",
         ],
     ),
@@ -69,6 +80,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "metadata",
             "cluster",
             "credentials",
+            "registry",
             "cli",
         ],
     ),
@@ -77,8 +89,9 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
     ("xtask", &[]),
 ];
 
-/// Edges that tests alone may have: histories of real processes are checked as those of the simulator are.
-pub(crate) const TEST_EDGES: &[(&str, &str)] = &[("broker", "sim")];
+/// Edges that tests alone may have: histories of real processes are checked as those of the simulator are, and the client stands in for
+/// a worker.
+pub(crate) const TEST_EDGES: &[(&str, &str)] = &[("broker", "client"), ("broker", "sim")];
 
 /// Crates from outside that only some of ours may depend on, tests included.
 pub(crate) const RESTRICTED: &[(&str, &[&str])] = &[
@@ -116,7 +129,7 @@ pub(crate) const BROKER_LAYERS: &[&[&str]] = &[
     &["net", "peers", "storage"],
     &["partition"],
     &["cluster"],
-    &["coordinators", "tiered", "transform"],
+    &["coordinators", "links", "telemetry", "tiered", "transform"],
     &["records"],
     &["shares"],
     &["kafka"],

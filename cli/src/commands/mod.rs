@@ -7,9 +7,11 @@ mod config;
 pub(crate) mod consume;
 pub(crate) mod group;
 pub(crate) mod interrupt;
+mod link;
 pub(crate) mod produce;
 mod quantity;
 mod quota;
+mod schema;
 mod settings;
 mod smartmodule;
 mod topic;
@@ -36,8 +38,12 @@ pub(crate) enum Remote {
     Group(group::GroupArgs),
     /// Check cluster health, reassign partitions and decommission brokers
     Cluster(cluster::ClusterArgs),
+    /// Mirror another Kafka or Thalweg cluster with the same offsets, and cut over to this one
+    Link(Box<link::LinkArgs>),
     /// Describe and alter topic and broker configs
     Config(config::ConfigArgs),
+    /// Manage the schemas of the schema registry
+    Schema(schema::SchemaArgs),
     /// Manage SASL/SCRAM users
     User(user::UserArgs),
     /// Manage ACLs
@@ -72,7 +78,9 @@ pub(crate) async fn execute(session: &mut Session, command: Remote) -> Result<()
         Remote::Consume(args) => Box::pin(consume::execute(session, *args)).await,
         Remote::Group(args) => Box::pin(group::execute(session, args)).await,
         Remote::Cluster(args) => Box::pin(cluster::execute(session, args)).await,
+        Remote::Link(args) => Box::pin(link::execute(session, *args)).await,
         Remote::Config(args) => Box::pin(config::execute(session, args)).await,
+        Remote::Schema(args) => Box::pin(schema::execute(session, args)).await,
         Remote::User(args) => Box::pin(user::execute(session, args)).await,
         Remote::Quota(args) => Box::pin(quota::execute(session, args)).await,
         Remote::Transaction(args) => Box::pin(transaction::execute(session, args)).await,

@@ -233,6 +233,7 @@ fn ask(call: Call, known: &[Known], work: impl AsyncFnOnce(&mut Work) -> Result<
                 client: client.into(),
                 out,
                 timeout: ANSWER,
+                registry: crate::registry::RegistrySettings::default(),
                 try_module: crate::trial::no_modules,
             },
             options,

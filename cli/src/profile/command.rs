@@ -190,7 +190,9 @@ fn from_options(connect: &ConnectArgs) -> Result<Vec<(String, String)>, Failure>
 }
 
 fn is_location(key: &str) -> bool {
-    key.starts_with("ssl.") && (key.ends_with(".location") || key.ends_with(".file"))
+    key.trim_start_matches("schema.registry.")
+        .starts_with("ssl.")
+        && (key.ends_with(".location") || key.ends_with(".file"))
 }
 
 fn save(

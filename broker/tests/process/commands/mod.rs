@@ -6,6 +6,7 @@ mod escaping;
 mod files;
 mod profiles;
 mod prompt;
+mod schemas;
 
 use std::io::Write;
 use std::process::{Command, Stdio};

@@ -65,7 +65,7 @@ pub(super) async fn run(
                     Err(failure) => return Err(failure),
                 };
                 let before = printer.printed();
-                reader.print(&arrived, out, printer)?;
+                reader.print(&arrived, out, printer).await?;
                 progress.add(printer.printed() - before);
             }
             partitions = added.next() => reader.add(partitions),

@@ -142,7 +142,7 @@ impl Reading<'_> {
         tokio::select! {
             arrived = reader.next( self.out) => {
                 let before = self.printer.printed();
-                reader.print(&arrived?, self.out, &mut self.printer)?;
+                reader.print(&arrived?, self.out, &mut self.printer).await?;
                 if self.printer.printed() > before {
                     self.last = Instant::now();
                 }

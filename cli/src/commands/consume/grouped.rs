@@ -89,9 +89,14 @@ pub(super) async fn run(
             reader: Reader::new(client, plan.committed, positions),
             committed: Offsets::new(),
         };
-        match generation.run(&mut member, printer, &mut interrupt).await? {
-            Ended::Rebalance => {}
-            Ended::Enough => break,
+        match generation.run(&mut member, printer, &mut interrupt).await {
+            Ok(Ended::Rebalance) => {}
+            Ok(Ended::Enough) => break,
+            Err(failure) => {
+                // The next member need not wait for the session timeout. The brokers may be what has failed.
+                drop(tokio::time::timeout(HEARTBEAT_EVERY, member.leave()).await);
+                return Err(failure);
+            }
         }
     }
     if let Err(error) = member.leave().await {
@@ -130,7 +135,7 @@ impl Generation<'_> {
         while !printer.is_full() {
             let pulse = tokio::select! {
                 arrived = self.reader.next( self.out) => {
-                    self.reader.print(&arrived?, self.out, printer)?;
+                    self.reader.print(&arrived?, self.out, printer).await?;
                     Pulse::Member
                 }
                 _ = heartbeats.tick() => member.heartbeat().await?,

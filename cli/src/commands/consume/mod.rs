@@ -17,6 +17,7 @@ use clap::{Args, ValueEnum};
 
 use crate::failure::Failure;
 use crate::record::PrintPattern;
+use crate::registry::DecodeArgs;
 use crate::session::Session;
 use crate::source::Delimiter;
 use crate::time_text::{TimeSpec, parse_time};
@@ -43,6 +44,7 @@ Examples:
   thalweg consume greetings --offset -10 -f '%p@%o %k: %v\\n'
   thalweg consume greetings --since 7d --until 1d -o json
   thalweg consume greetings --group readers -n 100
+  thalweg consume orders --from-beginning --decode
   thalweg consume orders refunds --smartmodule filter-json -e field=country -e equals=DE")]
 pub(crate) struct ConsumeArgs {
     /// Topic names; with several, each line of text starts with the topic and a tab
@@ -99,6 +101,8 @@ pub(crate) struct ConsumeArgs {
     spreadsheet_safe: bool,
     #[command(flatten)]
     transform: TransformArgs,
+    #[command(flatten)]
+    schemas: DecodeArgs,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -120,6 +124,7 @@ pub(crate) async fn execute(session: &mut Session, mut args: ConsumeArgs) -> Res
     }
     args.topics.sort();
     args.topics.dedup();
+    printer.set_decoder(args.schemas.load(&session.registry)?);
     printer.set_transform(Transform::load(&session.client, &args.transform).await?);
     match &args.group {
         Some(group) => {

@@ -9,6 +9,7 @@ use crate::failure::Failure;
 use crate::kafka_tools::KafkaFormat;
 use crate::output::{Output, counted};
 use crate::record::{CsvWriter, JsonRecord, Place, PrintPattern};
+use crate::registry::Decoder;
 use crate::source::Delimiter;
 
 /// Writes records until there are enough.
@@ -20,6 +21,8 @@ pub(super) struct Printer {
     table: CsvWriter,
     escapes_formulas: bool,
     shows_topics: bool,
+    decoder: Option<Decoder>,
+    undecodable: u64,
     transform: Option<Transform>,
     /// Records that the SmartModule rejected.
     rejected: u64,
@@ -45,6 +48,8 @@ impl Printer {
             table: CsvWriter(delimiter.unwrap_or(Delimiter::COMMA)),
             escapes_formulas: false,
             shows_topics: false,
+            decoder: None,
+            undecodable: 0,
             transform: None,
             rejected: 0,
             left: count,
@@ -67,12 +72,21 @@ impl Printer {
         self.shows_topics = true;
     }
 
+    pub(super) fn set_decoder(&mut self, decoder: Option<Decoder>) {
+        self.decoder = decoder;
+    }
+
     pub(super) fn set_transform(&mut self, transform: Option<Transform>) {
         self.transform = transform;
     }
 
     /// Fails if records were skipped.
     pub(super) fn finish(self) -> Result<(), Failure> {
+        if self.undecodable > 0 {
+            let count = counted(self.undecodable, "record");
+            return Err(Failure::new(format!("{count} could not be decoded"))
+                .fix("read them without --decode"));
+        }
         match self.rejected {
             0 => Ok(()),
             count => Err(Failure::new(format!(
@@ -139,7 +153,48 @@ impl Printer {
     }
 
     /// Writes consecutive records until the count is reached. Returns the offset after the last one that was written completely.
-    pub(super) fn print_all(
+    pub(super) async fn print_all(
+        &mut self,
+        out: &mut Output,
+        partition: &TopicPartition,
+        records: &[Record<'_>],
+    ) -> Result<Option<i64>, Failure> {
+        if self.decoder.is_none() {
+            return self.print_plain(out, partition, records);
+        }
+        let mut next = None;
+        for record in records {
+            let is_full = self.is_full();
+            let Some(decoder) = self.decoder.as_mut().filter(|_| !is_full) else {
+                break;
+            };
+            match decoder.decode(&partition.topic, record).await? {
+                Ok([key, value]) => {
+                    let (key, value) = (
+                        key.as_deref().or(record.key),
+                        value.as_deref().or(record.value),
+                    );
+                    let plain = Record {
+                        key,
+                        value,
+                        ..*record
+                    };
+                    next = self.print_plain(out, partition, &[plain])?.or(next);
+                }
+                Err(why) => {
+                    self.undecodable += 1;
+                    out.notice(format!(
+                        "skipped offset {} of {partition}: {why}",
+                        record.offset
+                    ));
+                    next = Some(record.offset.next().value());
+                }
+            }
+        }
+        Ok(next)
+    }
+
+    fn print_plain(
         &mut self,
         out: &mut Output,
         partition: &TopicPartition,

@@ -113,7 +113,7 @@ impl Reader {
     }
 
     /// Prints records until the printer has reached its count.
-    pub(super) fn print(
+    pub(super) async fn print(
         &mut self,
         responses: &[Fetched],
         out: &mut Output,
@@ -121,7 +121,8 @@ impl Reader {
     ) -> Result<(), Failure> {
         for fetched in responses {
             for batch in &fetched.batches {
-                self.print_batch(&fetched.partition, batch, out, printer)?;
+                self.print_batch(&fetched.partition, batch, out, printer)
+                    .await?;
                 if printer.is_full() {
                     return Ok(out.flush()?);
                 }
@@ -134,7 +135,7 @@ impl Reader {
         Ok(out.flush()?)
     }
 
-    fn print_batch(
+    async fn print_batch(
         &mut self,
         partition: &TopicPartition,
         batch: &StoredBatch,
@@ -152,7 +153,7 @@ impl Reader {
         let wanted: Vec<_> = intact
             .filter(|record| self.positions.wants(partition, record))
             .collect();
-        if let Some(next) = printer.print_all(out, partition, &wanted)? {
+        if let Some(next) = printer.print_all(out, partition, &wanted).await? {
             self.positions.advance(partition, next);
         }
         match damage {

@@ -8,6 +8,7 @@ use super::source::{Arriving, Source};
 use crate::failure::Failure;
 use crate::limits::{LINES_AHEAD_MAX, ROUND_BYTES_MAX};
 use crate::record::Draft;
+use crate::registry::Encoder;
 
 /// What every record gets besides what its line says.
 #[derive(Clone, Debug, Default)]
@@ -41,6 +42,7 @@ pub(super) struct Input {
     failed: Option<Failure>,
     notes: Vec<String>,
     ended: bool,
+    encoder: Option<Encoder>,
 }
 
 /// Whether a person types the lines.
@@ -66,7 +68,13 @@ impl Input {
             failed: None,
             notes: Vec::new(),
             ended: false,
+            encoder: None,
         }
+    }
+
+    /// A record that does not match its schema ends the input, as a malformed line does.
+    pub(super) fn encoded_by(self, encoder: Option<Encoder>) -> Self {
+        Self { encoder, ..self }
     }
 
     /// Reads on a thread of its own: standard input cannot be waited for in any other way.
@@ -113,10 +121,16 @@ impl Input {
                 }
             };
             let failure = match arrived {
-                Some(Arriving::Record(draft)) => {
-                    bytes += draft.byte_len();
-                    round.push(draft);
-                    continue;
+                Some(Arriving::Record(mut draft)) => {
+                    if let Some(Err(failure)) =
+                        self.encoder.as_mut().map(|it| it.encode(&mut draft))
+                    {
+                        failure
+                    } else {
+                        bytes += draft.byte_len();
+                        round.push(draft);
+                        continue;
+                    }
                 }
                 Some(Arriving::Note(note)) => {
                     self.notes.push(note);

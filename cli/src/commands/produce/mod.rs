@@ -18,6 +18,7 @@ use crate::failure::Failure;
 use crate::key_value::key_value;
 use crate::output::{Output, Progress, counted};
 use crate::record::{Draft, JsonDraft};
+use crate::registry::{EncodeArgs, Encoder};
 use crate::session::Session;
 
 pub use parsing::{InputParser, ParsedInput, ParsedRecord};
@@ -39,6 +40,7 @@ Examples:
   thalweg produce users --key-separator : < users.txt
   thalweg produce events --key-field id < events.jsonl
   thalweg produce customers --csv --key-field id --file customers.csv
+  thalweg produce orders --value-schema topic < orders.jsonl
   thalweg consume a --from-beginning -o json | thalweg produce b --json")]
 pub(crate) struct ProduceArgs {
     /// Topic name; the topic is created if the broker has auto.create.topics.enable
@@ -76,6 +78,8 @@ pub(crate) struct ProduceArgs {
     output: Report,
     #[command(flatten)]
     input: InputArgs,
+    #[command(flatten)]
+    schemas: EncodeArgs,
 }
 
 impl ProduceArgs {
@@ -136,8 +140,9 @@ pub(crate) async fn execute(session: &mut Session, args: ProduceArgs) -> Result<
     thalweg_model::check_topic_name(&args.topic)
         .map_err(|wrong| Failure::new("invalid topic name").why(wrong.to_string()))?;
     args.input.check()?;
+    let encoder = args.schemas.load(&session.registry, &args.topic).await?;
     if args.dry_run {
-        return show(&mut session.out, &args).await;
+        return show(&mut session.out, input(&args, encoder)).await;
     }
     let Session { client, out, .. } = session;
     let similar = similar_topic(client, &args.topic).await?;
@@ -154,7 +159,7 @@ pub(crate) async fn execute(session: &mut Session, args: ProduceArgs) -> Result<
     }
     let quiet = interactive || args.value.is_some() || args.output == Report::Json;
     let progress = Progress::start(out, "produced", quiet);
-    let mut input = input(&args);
+    let mut input = input(&args, encoder);
     let mut totals = Totals::default();
     let mut interrupt = Interrupt::listen()?;
     let outcome = loop {
@@ -213,19 +218,20 @@ fn options(args: &ProduceArgs) -> sender::Options {
     }
 }
 
-fn input(args: &ProduceArgs) -> Input {
+fn input(args: &ProduceArgs, encoder: Option<Encoder>) -> Input {
     let shape = Shape {
         key: args.key.clone().map(String::into_bytes),
         headers: args.headers.clone(),
         tombstones: args.tombstones,
     };
-    match &args.value {
+    let input = match &args.value {
         Some(value) => Input::one(shape.finish(Draft {
             value: Some(value.clone().into_bytes()),
             ..Draft::default()
         })),
         None => Input::read(args.input.clone().source(), shape),
-    }
+    };
+    input.encoded_by(encoder)
 }
 
 /// Says that a signal came while so many records were on their way.
@@ -242,8 +248,7 @@ fn early_end(under_way: usize) -> Failure {
 }
 
 /// Shows what would be written.
-async fn show(out: &mut Output, args: &ProduceArgs) -> Result<(), Failure> {
-    let mut input = input(args);
+async fn show(out: &mut Output, mut input: Input) -> Result<(), Failure> {
     loop {
         let round = input.next_round().await;
         input.notes().for_each(|note| out.notice(note));

@@ -1,0 +1,246 @@
+//! Encodes and decodes records with schemas that are fetched once.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use thalweg_model::batch::Record;
+use thalweg_registry::{Choice, Codec, Part, Registry, SchemaId, Selector, Version};
+
+use super::Plain;
+use crate::client::http::Method;
+use crate::client::{RegistryClient, RegistryError};
+use crate::failure::Failure;
+use crate::record::Draft;
+
+const PARTS: [Part; 2] = [Part::Key, Part::Value];
+
+/// Schemas that are fetched for one codec; the registry allows fewer references.
+const FETCHED_MAX: usize = 1_000;
+
+/// Codecs that a consumer keeps.
+const CODECS_MAX: usize = 1_000;
+
+/// A failure that concerns one schema, and not the registry.
+fn unusable(why: impl std::fmt::Display) -> RegistryError {
+    RegistryError {
+        status: Some(422),
+        message: why.to_string(),
+    }
+}
+
+/// Only Thalweg answers for an id with a whole version.
+fn version_of(mut response: Value, subject: &str, id: i32) -> Result<Version, RegistryError> {
+    if let Some(fields) = response.as_object_mut() {
+        for (key, value) in [
+            ("subject", subject.into()),
+            ("version", 0.into()),
+            ("id", id.into()),
+        ] {
+            fields.entry(key).or_insert(value);
+        }
+    }
+    serde_json::from_value(response)
+        .map_err(|error| format!("the response is not a schema: {error}").into())
+}
+
+async fn by_id(
+    client: &RegistryClient,
+    schema: SchemaId,
+    subject: &str,
+) -> Result<Version, RegistryError> {
+    let (kind, id) = match schema {
+        SchemaId::Id(id) => ("ids", id),
+        SchemaId::Guid(_) => ("guids", 0),
+    };
+    let (path, query) = (
+        ["schemas", kind, &schema.to_string()],
+        [("subject", subject)],
+    );
+    version_of(
+        client.send(Method::GET, &path, &query, None).await?,
+        subject,
+        id,
+    )
+}
+
+async fn by_subject(
+    client: &RegistryClient,
+    subject: &str,
+    which: Selector,
+) -> Result<Version, RegistryError> {
+    let (version, query) = match which {
+        Selector::Latest => ("latest".to_owned(), &[][..]),
+        Selector::Number(number) => (number.to_string(), &[("deleted", "true")][..]),
+    };
+    let path = ["subjects", subject, "versions", &version];
+    version_of(
+        client.send(Method::GET, &path, query, None).await?,
+        subject,
+        0,
+    )
+}
+
+/// Fetches the references, and compiles the schema.
+async fn codec(client: &RegistryClient, root: Version) -> Result<Codec, RegistryError> {
+    let (mut known, mut left) = (Registry::default(), vec![root.clone()]);
+    while let Some(version) = left.pop() {
+        for reference in &version.schema.references {
+            let subject = reference.subject_from(&version.subject);
+            if known.at(&subject, reference.version).is_none() {
+                if known.all().count() >= FETCHED_MAX {
+                    return Err(unusable(format!(
+                        "it has more than {FETCHED_MAX} references"
+                    )));
+                }
+                let found =
+                    by_subject(client, &subject, Selector::Number(reference.version)).await?;
+                let found = Version {
+                    subject,
+                    version: reference.version,
+                    ..found
+                };
+                known.insert(found.clone());
+                left.push(found);
+            }
+        }
+    }
+    known.codec(&root).map_err(unusable)
+}
+
+/// Turns JSON keys and values into those of Confluent's serializers.
+#[derive(Debug)]
+pub(crate) struct Encoder {
+    codecs: Vec<(Part, Codec)>,
+    records: u64,
+}
+
+impl Encoder {
+    /// `wanted` has the schema and the Protobuf message of keys, and of values.
+    pub(super) async fn load(
+        client: RegistryClient,
+        topic: &str,
+        wanted: [Option<(&str, Option<&str>)>; 2],
+    ) -> Result<Self, Failure> {
+        let mut codecs = Vec::new();
+        for (part, wanted) in PARTS.into_iter().zip(wanted) {
+            let Some((schema, message)) = wanted else {
+                continue;
+            };
+            let invalid = |why| {
+                Failure::new(format!("cannot use --{}-schema {schema}", part.name())).why(why)
+            };
+            let own = part.subject(topic);
+            let version = match schema
+                .parse::<Choice>()
+                .map_err(|error| invalid(error.message))?
+            {
+                Choice::Topic => by_subject(&client, &own, Selector::Latest).await,
+                Choice::Id(id) => by_id(&client, SchemaId::Id(id), &own).await,
+                Choice::Version(subject, which) => by_subject(&client, &subject, which).await,
+            };
+            let version = version.map_err(|error| match error.status {
+                Some(404) => invalid(error.message).fix("`thalweg schema list` shows the subjects"),
+                _ => error.into(),
+            });
+            let mut codec = codec(&client, version?).await?;
+            message
+                .map(|name| codec.select_message(name))
+                .transpose()
+                .map_err(invalid)?;
+            codecs.push((part, codec));
+        }
+        Ok(Self { codecs, records: 0 })
+    }
+
+    /// Encodes the next record. Null stays null.
+    pub(crate) fn encode(&mut self, draft: &mut Draft) -> Result<(), Failure> {
+        self.records += 1;
+        for (part, codec) in &self.codecs {
+            // Deserializers prefer the header, which a copied record may bring along.
+            draft.headers.retain(|(name, _)| name != part.header());
+            let data = part.of(&mut draft.key, &mut draft.value);
+            *data = data
+                .as_deref()
+                .map(|it| codec.encode(it))
+                .transpose()
+                .map_err(|why| {
+                    let (number, part, id) = (self.records, part.name(), codec.id());
+                    Failure::new(format!(
+                        "record {number}: the {part} does not match schema {id}"
+                    ))
+                    .why(why)
+                })?;
+        }
+        Ok(())
+    }
+}
+
+/// Turns keys and values into JSON.
+#[derive(Debug)]
+pub(crate) struct Decoder {
+    client: RegistryClient,
+    /// Whether keys are decoded, and values.
+    parts: [bool; 2],
+    /// By id and subject, because an id may be found in the context of that subject.
+    codecs: BTreeMap<(SchemaId, String), Result<Codec, String>>,
+}
+
+impl Decoder {
+    pub(super) fn new(client: RegistryClient, parts: [bool; 2]) -> Result<Self, Failure> {
+        let codecs = BTreeMap::new();
+        Ok(Self {
+            client,
+            parts,
+            codecs,
+        })
+    }
+
+    /// Fails if the registry cannot be asked, because the record may be sound.
+    pub(crate) async fn decode(
+        &mut self,
+        topic: &str,
+        record: &Record<'_>,
+    ) -> Result<Plain, Failure> {
+        let mut plain = [None, None];
+        for (at, data) in [record.key, record.value].into_iter().enumerate() {
+            let Some(data) = data.filter(|_| self.parts[at]) else {
+                continue;
+            };
+            let part = PARTS[at];
+            let decoded = match part.split(data, record.headers.map(|it| (it.key, it.value))) {
+                Ok(framed) => {
+                    let codec = self.codec((framed.schema, part.subject(topic))).await?;
+                    let decoded = codec
+                        .as_ref()
+                        .map_err(String::clone)
+                        .and_then(|it| it.decode(&framed));
+                    decoded.map_err(|why| format!("schema {}: {why}", framed.schema))
+                }
+                Err(why) => Err(why),
+            };
+            match decoded {
+                Ok(json) => plain[at] = Some(json),
+                Err(why) => return Ok(Err(format!("cannot decode the {}: {why}", part.name()))),
+            }
+        }
+        Ok(Ok(plain))
+    }
+
+    async fn codec(&mut self, key: (SchemaId, String)) -> Result<&Result<Codec, String>, Failure> {
+        // An id that was unknown may have been registered since, so it is asked for again.
+        if !self.codecs.get(&key).is_some_and(Result::is_ok) {
+            let fetch =
+                async { codec(&self.client, by_id(&self.client, key.0, &key.1).await?).await };
+            let fetched = match Box::pin(fetch).await {
+                Ok(codec) => Ok(codec),
+                Err(error) if matches!(error.status, Some(404 | 422)) => Err(error.message),
+                Err(error) => return Err(error.into()),
+            };
+            if self.codecs.len() >= CODECS_MAX {
+                self.codecs.clear();
+            }
+            self.codecs.insert(key.clone(), fetched);
+        }
+        Ok(&self.codecs[&key])
+    }
+}

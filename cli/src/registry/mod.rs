@@ -1,0 +1,145 @@
+//! The schema registry of a cluster, and records that are encoded with its schemas.
+
+#[cfg(feature = "schemas")]
+mod coding;
+#[cfg(not(feature = "schemas"))]
+#[path = "no_coding.rs"]
+mod coding;
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+
+pub(crate) use self::coding::{Decoder, Encoder};
+use crate::client::{Address, DEFAULT_PORT, RegistryClient, RegistryError};
+use crate::failure::Failure;
+use crate::properties::last;
+
+/// The port of a broker's HTTP listener, unless it is configured.
+const DEFAULT_HTTP_PORT: u16 = 9644;
+
+/// The option that names a registry.
+#[derive(Args, Debug)]
+pub(crate) struct RegistryArgs {
+    /// Schema registry URL [default: the property schema.registry.url, else port 9644 of a bootstrap server on port 9092]
+    #[arg(long, value_name = "URL", global = true)]
+    registry: Option<String>,
+}
+
+/// What the connection options say about the registry.
+#[derive(Default)]
+pub(crate) struct RegistrySettings {
+    pub(crate) brokers: Vec<Address>,
+    pub(crate) properties: Vec<(String, String)>,
+    pub(crate) timeout: Duration,
+}
+
+impl RegistrySettings {
+    pub(crate) fn client(&self, args: &RegistryArgs) -> Result<RegistryClient, Failure> {
+        // Beside a broker on another port, the default HTTP port may belong to another cluster.
+        let beside = self.brokers.iter().find(|it| it.port == DEFAULT_PORT);
+        let beside = beside.map(|it| Address {
+            port: DEFAULT_HTTP_PORT,
+            ..it.clone()
+        });
+        let default = beside.map(|address| format!("http://{address}"));
+        let url = args
+            .registry
+            .as_deref()
+            .or_else(|| last(&self.properties, "schema.registry.url"));
+        let url = url.or(default.as_deref()).ok_or_else(|| {
+            Failure::new("the URL of the schema registry is not known").fix(SET_URL)
+        })?;
+        RegistryClient::new(url, &self.properties, &self.brokers, self.timeout)
+            .map_err(|why| Failure::new("invalid schema registry settings").why(why))
+    }
+}
+
+const SET_URL: &str =
+    "pass --registry URL with a broker's HTTP listener, or set the property schema.registry.url";
+
+impl From<RegistryError> for Failure {
+    fn from(error: RegistryError) -> Self {
+        match error.status {
+            None => Self::new("cannot use the schema registry").why(error.message).fix(SET_URL),
+            Some(401) => Self::new(error.message).fix(
+                "set the property basic.auth.user.info=USER:PASSWORD; SASL credentials are sent only to a bootstrap server's host, over HTTPS or loopback",
+            ),
+            Some(_) => Self::new(error.message),
+        }
+    }
+}
+
+/// The options of `thalweg produce` that choose schemas.
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Schemas")]
+pub(crate) struct EncodeArgs {
+    /// Encode JSON values with a schema: `topic` for the latest of TOPIC-value, an id, or SUBJECT[@VERSION]
+    #[arg(long, value_name = "SCHEMA")]
+    value_schema: Option<String>,
+    /// Encode keys likewise; `topic` is the latest of TOPIC-key
+    #[arg(long, value_name = "SCHEMA")]
+    key_schema: Option<String>,
+    /// Protobuf message of the values [default: the first]
+    #[arg(long, value_name = "NAME", requires = "value_schema")]
+    value_message: Option<String>,
+    /// Protobuf message of the keys [default: the first]
+    #[arg(long, value_name = "NAME", requires = "key_schema")]
+    key_message: Option<String>,
+    #[command(flatten)]
+    registry: RegistryArgs,
+}
+
+/// The options of `thalweg consume` for decoding.
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Schemas")]
+pub(crate) struct DecodeArgs {
+    /// Decode Avro, Protobuf and JSON Schema to JSON: values, or with --decode=key,value also keys
+    #[arg(long, value_name = "PARTS", value_enum, value_delimiter = ',', num_args = 0..=1,
+          require_equals = true, default_missing_value = "value")]
+    decode: Vec<Decoded>,
+    #[command(flatten)]
+    registry: RegistryArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Decoded {
+    Key,
+    Value,
+}
+
+/// A record's key and value, each none if it stays as it is; or why one of them cannot be decoded.
+pub(crate) type Plain = Result<[Option<Vec<u8>>; 2], String>;
+
+impl EncodeArgs {
+    pub(crate) async fn load(
+        &self,
+        settings: &RegistrySettings,
+        topic: &str,
+    ) -> Result<Option<Encoder>, Failure> {
+        if self.key_schema.is_none() && self.value_schema.is_none() {
+            return Ok(None);
+        }
+        let wanted = [
+            (&self.key_schema, &self.key_message),
+            (&self.value_schema, &self.value_message),
+        ];
+        let wanted = wanted.map(|(schema, message)| Some((schema.as_deref()?, message.as_deref())));
+        Box::pin(Encoder::load(
+            settings.client(&self.registry)?,
+            topic,
+            wanted,
+        ))
+        .await
+        .map(Some)
+    }
+}
+
+impl DecodeArgs {
+    pub(crate) fn load(&self, settings: &RegistrySettings) -> Result<Option<Decoder>, Failure> {
+        let parts = [Decoded::Key, Decoded::Value].map(|it| self.decode.contains(&it));
+        (!self.decode.is_empty())
+            .then(|| Decoder::new(settings.client(&self.registry)?, parts))
+            .transpose()
+    }
+}

@@ -1,0 +1,45 @@
+//! The edge build has no codecs.
+
+use std::future::{Ready, ready};
+
+use thalweg_model::batch::Record;
+
+use super::Plain;
+use crate::client::RegistryClient;
+use crate::failure::Failure;
+use crate::record::Draft;
+
+#[derive(Debug)]
+pub(crate) enum Encoder {}
+
+#[derive(Debug)]
+pub(crate) enum Decoder {}
+
+fn missing() -> Failure {
+    Failure::new("the edge build cannot encode or decode records with schemas")
+        .fix("use the full build")
+}
+
+impl Encoder {
+    pub(super) fn load(
+        _: RegistryClient,
+        _: &str,
+        _: [Option<(&str, Option<&str>)>; 2],
+    ) -> Ready<Result<Self, Failure>> {
+        ready(Err(missing()))
+    }
+
+    pub(crate) fn encode(&mut self, _: &mut Draft) -> Result<(), Failure> {
+        match *self {}
+    }
+}
+
+impl Decoder {
+    pub(super) fn new(_: RegistryClient, _: [bool; 2]) -> Result<Self, Failure> {
+        Err(missing())
+    }
+
+    pub(crate) fn decode(&mut self, _: &str, _: &Record<'_>) -> Ready<Result<Plain, Failure>> {
+        match *self {}
+    }
+}

@@ -1,0 +1,248 @@
+//! Requests to a schema registry, configured with the properties of Confluent's clients.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use base64ct::{Base64, Encoding};
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Method, Url};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::http::{client_builder, parse_url, root_cause};
+use crate::security::Login;
+use crate::{Address, Security};
+
+/// The prefix of the registry's own properties.
+const PREFIX: &str = "schema.registry.";
+
+/// Largest response: a list of all subjects, or of their latest schemas.
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
+
+enum Credentials {
+    None,
+    Header(String),
+    Sasl(Login),
+}
+
+/// A schema registry.
+pub struct RegistryClient {
+    /// Tried in turn until one connects.
+    urls: Vec<Url>,
+    http: reqwest::Client,
+    credentials: Credentials,
+}
+
+impl std::fmt::Debug for RegistryClient {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_list()
+            .entries(self.urls.iter().map(Url::as_str))
+            .finish()
+    }
+}
+
+/// Why a request failed.
+#[derive(Debug, Deserialize, thiserror::Error)]
+#[error("{message}")]
+pub struct RegistryError {
+    /// The HTTP status; none if there was no response of a registry.
+    #[serde(skip)]
+    pub status: Option<u16>,
+    /// The cause.
+    pub message: String,
+}
+
+impl From<String> for RegistryError {
+    fn from(message: String) -> Self {
+        Self {
+            status: None,
+            message,
+        }
+    }
+}
+
+fn host(url: &Url) -> &str {
+    url.host_str().unwrap_or_default().trim_matches(['[', ']'])
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|it| it.is_loopback())
+}
+
+fn basic(pair: &str) -> String {
+    format!("Basic {}", Base64::encode_string(pair.as_bytes()))
+}
+
+impl RegistryClient {
+    /// A client of the registry at these comma-separated URLs. A property with the prefix `schema.registry.` overrides the one without.
+    ///
+    /// Without credentials of its own, the registry gets those of SASL only if it is on a broker's host, over HTTPS or loopback.
+    pub fn new(
+        urls: &str,
+        properties: &[(String, String)],
+        brokers: &[Address],
+        timeout: Duration,
+    ) -> Result<Self, String> {
+        let urls = urls
+            .split(',')
+            .map(parse_url)
+            .collect::<Result<Vec<_>, _>>();
+        let urls = urls.map_err(|error| error.to_string())?;
+        let own = properties
+            .iter()
+            .filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?.to_owned(), value.clone())));
+        let mut all: Vec<_> = properties.iter().cloned().chain(own).collect();
+        let get = |key: &str| all.iter().rfind(|it| it.0 == key).map(|it| it.1.trim());
+        let is_trusted = |url: &Url| {
+            let is_broker = |it: &Address| {
+                it.host.eq_ignore_ascii_case(host(url))
+                    || (is_loopback(&it.host) && is_loopback(host(url)))
+            };
+            brokers.iter().any(is_broker) && (url.scheme() == "https" || is_loopback(host(url)))
+        };
+        let inherits = get("basic.auth.credentials.source") == Some("SASL_INHERIT")
+            || urls.iter().all(is_trusted);
+        let credentials = match (get("basic.auth.user.info"), get("bearer.auth.token")) {
+            (Some(pair), _) => Credentials::Header(basic(pair)),
+            (None, Some(token)) => Credentials::Header(format!("Bearer {token}")),
+            (None, None) if inherits => Security::of(properties)?
+                .login
+                .map_or(Credentials::None, Credentials::Sasl),
+            (None, None) => Credentials::None,
+        };
+        let has_tls = urls.iter().any(|url| url.scheme() == "https");
+        let protocol = if has_tls { "SSL" } else { "PLAINTEXT" };
+        all.push(("security.protocol".to_owned(), protocol.to_owned()));
+        let mut builder = client_builder(Security::of(&all)?.tls.as_deref()).timeout(timeout);
+        if urls.iter().any(|url| is_loopback(host(url))) {
+            builder = builder.no_proxy();
+        }
+        let http = builder.build().map_err(|error| root_cause(&error))?;
+        Ok(Self {
+            urls,
+            http,
+            credentials,
+        })
+    }
+
+    /// Sends a request to the path with these segments, which are escaped, and returns the JSON of a successful response.
+    pub async fn send(
+        &self,
+        method: Method,
+        path: &[&str],
+        query: &[(&str, &str)],
+        body: Option<&Value>,
+    ) -> Result<Value, RegistryError> {
+        // A URL cannot hold these as segments, and would lead to another route.
+        if let Some(name) = path.iter().find(|it| matches!(**it, "" | "." | "..")) {
+            return Err(format!("'{name}' cannot be the name of a subject").into());
+        }
+        let authorization = match &self.credentials {
+            Credentials::None => None,
+            Credentials::Header(value) => Some(value.clone()),
+            Credentials::Sasl(Login::Password { name, password, .. }) => {
+                Some(basic(&format!("{name}:{password}")))
+            }
+            Credentials::Sasl(Login::Token(source)) => {
+                Some(format!("Bearer {}", source.token().await?))
+            }
+        };
+        let mut failures = Vec::new();
+        for base in &self.urls {
+            let mut url = base.clone();
+            if let Ok(mut segments) = url.path_segments_mut() {
+                segments.pop_if_empty().extend(path);
+            }
+            if !query.is_empty() {
+                url.query_pairs_mut().extend_pairs(query);
+            }
+            let mut request = self.http.request(method.clone(), url);
+            if let Some(value) = &authorization {
+                request = request.header("authorization", value);
+            }
+            if let Some(body) = body {
+                request = request
+                    .header(CONTENT_TYPE, "application/vnd.schemaregistry.v1+json")
+                    .body(body.to_string());
+            }
+            match request.send().await {
+                Ok(response) => return read(base, response).await,
+                Err(error) => {
+                    failures.push(format!("{base}: {}", root_cause(&error)));
+                    if !error.is_connect() {
+                        break;
+                    }
+                }
+            }
+        }
+        Err(failures.join("; ").into())
+    }
+}
+
+async fn read(base: &Url, mut response: reqwest::Response) -> Result<Value, RegistryError> {
+    let (status, mut body) = (response.status(), Vec::new());
+    let broken = |error: reqwest::Error| format!("{base}: {}", root_cause(&error));
+    while let Some(chunk) = response.chunk().await.map_err(broken)? {
+        if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
+            return Err(format!("{base}: the response exceeds {RESPONSE_BYTES_MAX} bytes").into());
+        }
+        body.extend_from_slice(&chunk);
+    }
+    let foreign = |_| {
+        format!(
+            "{base}: the response (status {}) is not that of a schema registry",
+            status.as_u16()
+        )
+    };
+    if status.is_success() {
+        return Ok(serde_json::from_slice(&body).map_err(foreign)?);
+    }
+    Err(RegistryError {
+        status: Some(status.as_u16()),
+        ..serde_json::from_slice(&body).map_err(foreign)?
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sasl_credentials_go_only_to_a_broker_and_never_in_clear_over_a_network() {
+        let inherits = |url, brokers, more: &[(&str, &str)]| {
+            let sasl = [
+                ("security.protocol", "SASL_PLAINTEXT"),
+                ("sasl.mechanism", "PLAIN"),
+                ("sasl.username", "a"),
+                ("sasl.password", "b"),
+            ];
+            let properties: Vec<_> = sasl
+                .iter()
+                .chain(more)
+                .map(|it| (it.0.to_owned(), it.1.to_owned()))
+                .collect();
+            let brokers = crate::parse_bootstrap(brokers).unwrap();
+            let client = RegistryClient::new(url, &properties, &brokers, Duration::MAX);
+            matches!(client.unwrap().credentials, Credentials::Sasl(_))
+        };
+        assert!(inherits("http://localhost:1", "127.0.0.1:2", &[]));
+        assert!(inherits("https://a.example", "a.example:2", &[]));
+        assert!(!inherits("http://a.example", "a.example:2", &[]));
+        assert!(!inherits("https://b.example", "a.example:2", &[]));
+        assert!(!inherits(
+            "https://a.example,https://b.example",
+            "a.example:2",
+            &[]
+        ));
+        assert!(inherits(
+            "http://b.example",
+            "a.example:2",
+            &[("basic.auth.credentials.source", "SASL_INHERIT")]
+        ));
+        assert!(!inherits(
+            "http://[::1]:1",
+            "[::1]:2",
+            &[("schema.registry.basic.auth.user.info", "c:d")]
+        ));
+    }
+}
