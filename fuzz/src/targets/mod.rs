@@ -10,6 +10,7 @@
 //! - a copy of another replica's segment: what the simulated disk keeps of it;
 //! - whatever opens a journal: buffers of its chunks, whatever is in them;
 //! - files for `produce`: buffers of the decoder, and cells and fields that become records with names of their own;
+//! - schemas and their records: compiled patterns and descriptors;
 //! - settings: an entry or an element of two bytes becomes a struct of some 50 with texts of its own, and a complaint names key, origin,
 //!   reason and remedy.
 
@@ -24,6 +25,7 @@ mod peers;
 mod produce_inputs;
 mod protocol;
 mod records;
+mod schemas;
 mod sequences;
 mod settings;
 
@@ -71,6 +73,8 @@ pub const ALL: &[Target] = &[
     settings::CHANGES,
     credentials::LOGINS,
     credentials::KEYSTORES,
+    schemas::SCHEMAS,
+    schemas::RECORDS,
     sequences::SEQUENCES,
 ];
 
