@@ -9,24 +9,28 @@ use thalweg_client::Client;
 use crate::error::{ApiError, ApiResult};
 use crate::guard::Guard;
 use crate::limits::REQUEST_TIMEOUT;
-use crate::{Credentials, Identity};
+use crate::{Connection, Credentials, Identity, Node};
 
 /// Handlers take this as an argument.
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(crate) guard: Arc<Guard>,
     pub(crate) identity: Identity,
+    pub(crate) connection: Connection,
     pub(crate) credentials: Option<Credentials>,
     /// The token of the session that holds the credentials.
     pub(crate) session: Option<String>,
 }
 
+pub(crate) fn client_of(node: Arc<dyn Node>, identity: Identity) -> Arc<Client> {
+    let connect = move |broker| node.connect(&identity, broker);
+    Arc::new(Client::in_process(connect, REQUEST_TIMEOUT).named("thalweg-http"))
+}
+
 impl Caller {
     /// A client with the caller's rights and quotas. It is cheap, and caches metadata, so each request makes its own.
     pub(crate) fn client(&self) -> Arc<Client> {
-        let (node, identity) = (Arc::clone(&self.guard.node), self.identity.clone());
-        let connect = move |broker| node.connect(&identity, broker);
-        Arc::new(Client::in_process(connect, REQUEST_TIMEOUT).named("thalweg-http"))
+        client_of(Arc::clone(&self.guard.node), self.identity.clone())
     }
 
     /// Fails once the credentials or the session have ended. For responses that last.
@@ -39,7 +43,7 @@ impl Caller {
             _ if is_signed_out => Err(ApiError::new(401, "the session has ended")),
             Some(credentials) => self
                 .guard
-                .verify(credentials, self.identity.address)
+                .verify(credentials, &self.connection)
                 .await
                 .map(drop),
             None => Ok(()),

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use crate::error::{ApiError, ApiResult};
+use crate::offload::offload_large;
 
 /// The parameters in the query string.
 #[derive(Debug)]
@@ -28,17 +29,18 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
     }
 }
 
-impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
+impl<T: DeserializeOwned + Send + 'static, S: Send + Sync> FromRequest<S> for Body<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, state: &S) -> ApiResult<Self> {
         let bytes = Bytes::from_request(request, state).await;
         let bytes = bytes
             .map_err(|error| ApiError::new(error.status().as_u16().into(), error.body_text()))?;
-        let parsed = serde_json::from_str(&text(&bytes)?);
-        Ok(Self(parsed.map_err(|error| {
-            ApiError::invalid(format!("invalid JSON body: {error}"))
-        })?))
+        offload_large(bytes.len(), move || {
+            let parsed = serde_json::from_str(&text(&bytes)?).map(Self);
+            parsed.map_err(|error| ApiError::invalid(format!("invalid JSON body: {error}")))
+        })
+        .await
     }
 }
 

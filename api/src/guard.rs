@@ -1,10 +1,10 @@
 //! What every request passes: the origin check, authentication, and the memory limit for bodies.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::body::{Body, HttpBody, to_bytes};
+use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, header};
@@ -12,15 +12,14 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64ct::{Base64, Encoding};
 use ring::digest::{SHA256, digest};
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
-use crate::limits::{
-    BODIES_BYTES_MAX, BODY_BYTES_MAX, CREDENTIALS_TTL, REQUEST_TIMEOUT, SESSION_TTL,
-};
+use crate::limits::{CREDENTIALS_TTL, REQUEST_TIMEOUT, SESSION_TTL};
+use crate::registry::Store;
 use crate::session::{self, Expiring};
+use crate::uploads::Uploads;
 use crate::{Connection, Credentials, Identity, Node, Policy};
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
@@ -34,17 +33,19 @@ pub(crate) struct Guard {
     pub(crate) sessions: Expiring<Credentials>,
     /// Principals by the hash of their credentials: checking a SCRAM password takes milliseconds.
     verified: Expiring<Arc<str>>,
-    body_bytes: Semaphore,
+    uploads: Uploads,
+    pub(crate) schemas: Arc<Store>,
 }
 
 impl Guard {
-    pub(crate) fn new(node: Arc<dyn Node>, policy: Policy) -> Self {
+    pub(crate) fn new(schemas: Arc<Store>, policy: Policy) -> Self {
         Self {
-            node,
+            node: Arc::clone(&schemas.node),
             policy,
             sessions: Expiring::new(SESSION_TTL),
             verified: Expiring::new(CREDENTIALS_TTL),
-            body_bytes: Semaphore::new(BODIES_BYTES_MAX),
+            uploads: Uploads::new(),
+            schemas,
         }
     }
 
@@ -52,17 +53,24 @@ impl Guard {
     pub(crate) async fn verify(
         &self,
         credentials: &Credentials,
-        from: SocketAddr,
+        connection: &Connection,
     ) -> ApiResult<Arc<str>> {
         let text = match credentials {
             Credentials::Password(name, password) => format!("{} {name}{password}", name.len()),
             Credentials::Token(token) => format!("token {token}"),
         };
+        let has_certificate = connection.principal.is_some();
+        let text = format!("{has_certificate} {text}");
         let key = Base64::encode_string(digest(&SHA256, text.as_bytes()).as_ref());
         if let Some(principal) = self.verified.get(&key) {
             return Ok(principal);
         }
-        let principal = self.node.authenticate(credentials.clone(), from).await;
+        let (given, from) = (credentials.clone(), connection.address);
+        let principal = if has_certificate {
+            self.node.authenticate_with_certificate(given, from).await
+        } else {
+            self.node.authenticate(given, from).await
+        };
         let principal = principal
             .ok_or_else(|| ApiError::new(401, "authentication failed: invalid credentials"))?;
         self.verified.insert(key, Arc::clone(&principal));
@@ -85,7 +93,7 @@ impl Guard {
                 .unzip(),
         };
         let principal = match (&credentials, &connection.principal) {
-            (Some(credentials), _) => self.verify(credentials, connection.address).await?,
+            (Some(credentials), _) => self.verify(credentials, connection).await?,
             (None, Some(principal)) => Arc::clone(principal),
             (None, None) => self.anonymous(connection)?,
         };
@@ -99,6 +107,7 @@ impl Guard {
                 principal: Some(principal),
                 address: connection.address,
             },
+            connection: connection.clone(),
             credentials,
             session,
         })
@@ -212,21 +221,16 @@ pub(crate) async fn admit(
             )];
             (is_challenged.then_some(challenge), error).into_response()
         })?;
+    let principal = caller.identity.principal.clone();
     parts.extensions.insert(caller);
-    let too_large =
-        || ApiError::new(413, format!("the body exceeds {BODY_BYTES_MAX} bytes")).into_response();
-    let length = body.size_hint().upper().unwrap_or(BODY_BYTES_MAX as u64);
-    let length = u32::try_from(length)
-        .ok()
-        .filter(|&length| length as usize <= BODY_BYTES_MAX);
-    let length = length.ok_or_else(too_large)?;
-    let read = timeout(REQUEST_TIMEOUT, async {
-        let permit = guard.body_bytes.acquire_many(length).await;
-        (permit, to_bytes(body, BODY_BYTES_MAX).await)
-    });
-    let timed_out = |_| ApiError::new(408, "the body did not arrive in time").into_response();
-    let (_permit, bytes) = read.await.map_err(timed_out)?;
-    let mut request = Request::from_parts(parts, Body::from(bytes.map_err(|_long| too_large())?));
+    let client = || match principal.as_deref() {
+        None | Some(ANONYMOUS) => connection.address.ip().to_canonical().to_string(),
+        Some(principal) => principal.to_owned(),
+    };
+    let read = timeout(REQUEST_TIMEOUT, guard.uploads.read(body, client)).await;
+    let read = read.unwrap_or_else(|_| Err(ApiError::new(408, "the body did not arrive in time")));
+    let (bytes, _charge) = read.map_err(IntoResponse::into_response)?;
+    let mut request = Request::from_parts(parts, Body::from(bytes));
     DefaultBodyLimit::disable().apply(&mut request);
     Ok(next.run(request).await)
 }

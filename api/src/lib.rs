@@ -4,26 +4,32 @@
 //! enforced in one place (ADR 0037). They run on the HTTP thread.
 
 mod admin;
+mod audit;
 mod caller;
 mod console;
 mod error;
 mod extract;
 mod guard;
+mod jobs;
 mod limits;
 mod node;
+mod offload;
 mod records;
 mod registry;
 mod session;
+mod uploads;
 
 use std::sync::Arc;
 
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::get;
 use axum::{Json, Router};
 use utoipa::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 
+pub use audit::{Audited, RegistryChange};
 pub use node::{Connection, Credentials, Identity, Node, Policy};
+pub use registry::{Inspection, Schemas};
 
 use crate::error::ApiError;
 use crate::guard::Guard;
@@ -40,18 +46,24 @@ fn documented() -> OpenApiRouter {
     OpenApiRouter::new()
         .merge(records::routes())
         .merge(admin::routes())
+        .merge(jobs::routes())
 }
 
 /// All routes. Each request must carry a [`Connection`] as an extension.
 pub fn router(node: Arc<dyn Node>, policy: Policy) -> Router {
-    let guard = Arc::new(Guard::new(node, policy));
+    router_with(&Schemas::new(node), policy)
+}
+
+/// As [`router`], with a registry that also validates the broker's records.
+pub fn router_with(schemas: &Schemas, policy: Policy) -> Router {
+    let guard = Arc::new(Guard::new(Arc::clone(&schemas.store), policy));
     let versioned =
         |routes| OpenApiRouter::with_openapi(Document::openapi()).nest("/api/v1", routes);
     let (api, mut document) = versioned(documented()).split_for_parts();
     let (sessions, more) = versioned(session::routes(&guard)).split_for_parts();
     document.merge(more);
     api.merge(records::rest_proxy())
-        .merge(registry::routes())
+        .merge(registry::routes(Arc::clone(&schemas.store)).route_layer(from_fn(audit::registry)))
         .route(
             "/api/v1/openapi.json",
             get(move || async move { Json(document) }),

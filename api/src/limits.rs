@@ -5,8 +5,22 @@ use std::time::Duration;
 /// Largest request body.
 pub(crate) const BODY_BYTES_MAX: usize = 16 << 20;
 
-/// Bytes of all request bodies that are in memory together; further requests wait.
-pub(crate) const BODIES_BYTES_MAX: usize = 64 << 20;
+/// Bytes of request bodies in memory, of all clients and of one. One body may exceed each pool, so the totals are 64 and 24 MiB.
+pub(crate) const NODE_POOL_BYTES: usize = 48 << 20;
+pub(crate) const CLIENT_POOL_BYTES: usize = 8 << 20;
+
+/// A body of this size never waits. The limit on connections bounds their total.
+pub(crate) const FREE_BODY_BYTES: usize = 64 << 10;
+
+/// Size of a batch, decompressed, that can be read. A search also looks at its clock after so many bytes.
+pub(crate) const PLAIN_BYTES_MAX: usize = 64 << 20;
+
+/// Requests that parse or compare schemas at once. The HTTP thread has more helper threads than this.
+pub(crate) const SCHEMA_WORKERS: usize = 2;
+
+/// Bytes of a request's keys and values once they are encoded with schemas, and the time that this may take.
+pub(crate) const ENCODED_BYTES_MAX: usize = 32 << 20;
+pub(crate) const ENCODING_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// How long a request body may take to arrive, and a Kafka request to be answered.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -25,6 +39,12 @@ pub(crate) const SIGN_IN_BYTES_MAX: usize = 4 << 10;
 
 /// Largest body of a request to the schema registry: a schema of 1 MiB, escaped.
 pub(crate) const REGISTRY_BODY_BYTES_MAX: usize = 2 << 20;
+
+/// Largest text of a query or a job.
+pub(crate) const SQL_BYTES_MAX: usize = 1 << 20;
+
+/// Queries and deployments of one node that are with workers. Each holds up to two messages of 16 MiB.
+pub(crate) const SQL_REQUESTS_MAX: usize = 16;
 
 /// Records in one request or response.
 pub(crate) const RECORDS_MAX: usize = 100_000;

@@ -8,12 +8,18 @@ use thalweg_metadata::MetadataImage;
 use thalweg_model::acl::{Operation, ResourceType};
 use tokio::io::DuplexStream;
 
+use crate::Audited;
+
 /// The broker.
 pub trait Node: Send + Sync {
     /// This node's id.
     fn id(&self) -> i32;
     /// The current metadata; none while the node does not serve.
     fn image(&self) -> Option<MetadataImage>;
+    /// Whether this node is in contact with another, which may be a dedicated controller.
+    fn is_live(&self, node: i32) -> BoxFuture<'static, bool>;
+    /// A topic's `min.insync.replicas`.
+    fn min_in_sync(&self, image: &MetadataImage, topic: &str) -> usize;
     /// A Kafka connection to a broker, or to this one, that is authenticated as the caller.
     fn connect(&self, caller: &Identity, broker: Option<i32>) -> DuplexStream;
     /// Whether the ACLs allow the caller an operation.
@@ -23,12 +29,22 @@ pub trait Node: Send + Sync {
         operation: Operation,
         resource: (ResourceType, &str),
     ) -> bool;
+    /// Records an event in the audit topic, if there is one.
+    fn audit(&self, caller: &Identity, event: Audited);
     /// The principal that these credentials prove; none after the usual delay if they are wrong.
     fn authenticate(
         &self,
         credentials: Credentials,
         from: SocketAddr,
     ) -> BoxFuture<'static, Option<Arc<str>>>;
+    /// As [`Node::authenticate`], for a client that has also presented a trusted certificate.
+    fn authenticate_with_certificate(
+        &self,
+        credentials: Credentials,
+        from: SocketAddr,
+    ) -> BoxFuture<'static, Option<Arc<str>>> {
+        self.authenticate(credentials, from)
+    }
 }
 
 /// Who sends a request.

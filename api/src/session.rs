@@ -127,10 +127,7 @@ async fn sign_in(
     Body(user): Body<SignIn>,
 ) -> ApiResult<impl IntoResponse> {
     let credentials = Credentials::Password(user.username, user.password);
-    let principal = guard
-        .verify(&credentials, connection.address)
-        .await?
-        .to_string();
+    let principal = guard.verify(&credentials, &connection).await?.to_string();
     let mut random = [0; 32];
     getrandom::fill(&mut random).map_err(|error| ApiError::new(500, error.to_string()))?;
     let token = Base64UrlUnpadded::encode_string(&random);

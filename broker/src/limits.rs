@@ -104,6 +104,12 @@ pub(crate) const HANDSHAKE_THREADS: usize = 2;
 /// Clients that may wait for them: as many as may wait to be accepted.
 pub(crate) const HANDSHAKES_WAITING_MAX: usize = 10_000;
 
+/// Decompressed size of a batch whose schema ids are checked on the shard thread, and of one that can be checked at all.
+#[cfg(feature = "http-api")]
+pub(crate) const SCHEMA_BATCH_BYTES_INLINE: usize = 8 << 20;
+#[cfg(feature = "http-api")]
+pub(crate) const SCHEMA_BATCH_BYTES_MAX: usize = 256 << 20;
+
 /// Threads that wait for cold reads: enough to keep a disk busy.
 pub(crate) const COLD_READERS_MAX: usize = 8;
 
@@ -346,3 +352,33 @@ pub(crate) const TIER_AGREEMENT_LOOK: Duration = Duration::from_millis(5);
 
 /// How often the log says that the bucket does not do what it should.
 pub(crate) const TIER_TROUBLE_PAUSE: Duration = Duration::from_secs(60);
+
+/// How often a link copies topics, configs, ACLs, quotas and group offsets.
+pub(crate) const LINK_SYNC_EVERY: Duration = Duration::from_secs(5);
+
+/// How long a link's source may take for an admin request. A client's request must be answered within [`CONTROLLER_AWAITED`].
+pub(crate) const LINK_SOURCE_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// How long it may take for a fetch of 8 MiB.
+pub(crate) const LINK_FETCH_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a link waits for new records, and after an error.
+pub(crate) const LINK_PAUSE: Duration = Duration::from_millis(500);
+
+/// How often a link looks at an entry that opens or promotes a mirror.
+pub(crate) const LINK_POLL: Duration = Duration::from_millis(25);
+
+/// How long the controller waits for the progress of a node, and for the source's end offsets in a status.
+pub(crate) const LINK_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a source must not grow before a promotion.
+pub(crate) const LINK_QUIET: Duration = Duration::from_secs(1);
+
+/// How long a link's request may take in all, below [`CONTROLLER_AWAITED`].
+pub(crate) const LINK_REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// Topics that one metadata batch creates or changes for a link.
+pub(crate) const LINK_TOPICS_AT_ONCE: usize = 50;
+
+/// Notices in one response about a link.
+pub(crate) const LINK_NOTICES_MAX: usize = 100;

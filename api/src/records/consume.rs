@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::ws::{Message, WebSocket};
 use axum::extract::{Path, WebSocketUpgrade};
-use axum::response::Response;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
 use futures_util::{SinkExt, StreamExt};
-use serde::Serialize;
 use tokio::time::Instant;
 
 use super::reader::{Page, Reader, Selection};
@@ -26,10 +25,13 @@ pub(super) async fn poll(
     caller: Caller,
     Path(topic): Path<String>,
     Query(selection): Query<Selection>,
-) -> ApiResult<Json<Page>> {
+) -> ApiResult<impl IntoResponse> {
     let wait = Duration::from_millis(selection.wait.unwrap_or(0)).min(WAIT_MAX);
     let mut reader = Reader::open(caller.client(), &topic, &selection).await?;
-    Ok(Json(reader.page(wait).await?))
+    Ok((
+        [(header::CONTENT_TYPE, "application/json")],
+        reader.page(wait).await?,
+    ))
 }
 
 /// Streams committed records over a WebSocket, as fast as the client takes them.
@@ -53,16 +55,12 @@ pub(super) async fn stream(
     Ok(upgrade.on_upgrade(|socket| serve(socket, caller, reader, first)))
 }
 
-fn message(value: &impl Serialize) -> Message {
-    Message::text(serde_json::to_string(value).unwrap_or_default())
-}
-
-async fn serve(socket: WebSocket, caller: Caller, mut reader: Reader, first: Page) {
+async fn serve(socket: WebSocket, caller: Caller, mut reader: Reader, first: String) {
     let (mut outgoing, mut incoming) = socket.split();
     let send = async {
         let (mut page, mut checked) = (first, Instant::now());
         loop {
-            outgoing.send(message(&page)).await?;
+            outgoing.send(Message::text(page)).await?;
             let next = async {
                 if checked.elapsed() >= CREDENTIALS_TTL {
                     checked = Instant::now();
@@ -74,7 +72,9 @@ async fn serve(socket: WebSocket, caller: Caller, mut reader: Reader, first: Pag
             match next.await {
                 Ok(next) => page = next,
                 Err(error) => {
-                    outgoing.send(message(&error)).await?;
+                    outgoing
+                        .send(Message::text(serde_json::json!(error).to_string()))
+                        .await?;
                     return outgoing.close().await;
                 }
             }

@@ -1,11 +1,13 @@
 //! Records over HTTP: produce, long poll and WebSocket.
 
+mod capped;
 mod consume;
 mod cursor;
 mod produce;
 mod reader;
 mod rest_proxy;
 mod shape;
+mod sieve;
 mod writer;
 
 use axum::Router;

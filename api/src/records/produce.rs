@@ -6,14 +6,19 @@ use axum::http::{HeaderMap, StatusCode, header};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use thalweg_registry::{Codec, Part};
+use tokio::time::Instant;
 use utoipa::ToSchema;
 
+use super::capped::Capped;
 use super::shape::NewRecord;
 use super::writer::{Draft, Written, too_many, write};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::extract::{Query, text};
-use crate::limits::{BODY_BYTES_MAX, RECORDS_MAX};
+use crate::limits::{BODY_BYTES_MAX, ENCODED_BYTES_MAX, ENCODING_TIME_MAX, RECORDS_MAX};
+use crate::offload::offload_large;
+use crate::registry::{Encoding, Wanted};
 
 #[derive(Deserialize, utoipa::IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -26,6 +31,83 @@ pub(super) struct Defaults {
     key: Option<String>,
     /// The partition of records that name none.
     partition: Option<i32>,
+    /// Encode the values, which are JSON, with a schema: `topic` for the latest of `TOPIC-value`, an id, or `SUBJECT@VERSION`.
+    value_schema: Option<String>,
+    /// The same for keys.
+    key_schema: Option<String>,
+    /// The Protobuf message of the values; by default the first.
+    value_message: Option<String>,
+    /// The same for keys.
+    key_message: Option<String>,
+}
+
+impl Defaults {
+    fn schemas(&self) -> ApiResult<Vec<Wanted>> {
+        let given = [
+            (Part::Key, &self.key_schema, &self.key_message),
+            (Part::Value, &self.value_schema, &self.value_message),
+        ];
+        let wanted = given
+            .into_iter()
+            .filter(|it| it.1.is_some() || it.2.is_some());
+        let wanted = wanted.map(|(part, schema, message)| {
+            let missing =
+                || ApiError::invalid(format!("{0}_message needs {0}_schema", part.name()));
+            Ok(Wanted {
+                part,
+                schema: schema.clone().ok_or_else(missing)?,
+                message: message.clone(),
+            })
+        });
+        wanted.collect()
+    }
+
+    fn complete(&self, mut drafts: Vec<Draft>) -> ApiResult<Vec<Draft>> {
+        let keyless = drafts.iter().filter(|of| of.key.is_none()).count();
+        if keyless.saturating_mul(self.key.as_ref().map_or(0, String::len)) > BODY_BYTES_MAX {
+            let why = format!("the keys of the records exceed {BODY_BYTES_MAX} bytes");
+            return Err(ApiError::new(413, why));
+        }
+        for draft in &mut drafts {
+            draft.partition = draft.partition.or(self.partition);
+            draft.key = draft
+                .key
+                .take()
+                .or_else(|| self.key.clone().map(String::into_bytes));
+        }
+        Ok(drafts)
+    }
+}
+
+/// Replaces JSON keys and values with their encodings. Null stays null.
+fn encode(mut drafts: Vec<Draft>, codecs: &[(Part, Codec)]) -> ApiResult<Vec<Draft>> {
+    let (begun, mut bytes) = (Instant::now(), 0);
+    for (draft, number) in drafts.iter_mut().zip(1..) {
+        for (part, codec) in codecs {
+            // Deserializers prefer the header, which a copied record may bring along.
+            draft
+                .headers
+                .retain(|(name, _)| name.as_bytes() != part.header());
+            let Some(data) = part.of(&mut draft.key, &mut draft.value) else {
+                continue;
+            };
+            *data = codec.encode(data).map_err(|why| {
+                let (part, id) = (part.name(), codec.id());
+                ApiError::new(
+                    422,
+                    format!("record {number}: the {part} does not match schema {id}: {why}"),
+                )
+            })?;
+            bytes += data.len();
+        }
+        if bytes > ENCODED_BYTES_MAX || begun.elapsed() > ENCODING_TIME_MAX {
+            let why = format!(
+                "encoding exceeds {ENCODED_BYTES_MAX} bytes or {ENCODING_TIME_MAX:?}: send fewer records"
+            );
+            return Err(ApiError::new(413, why));
+        }
+    }
+    Ok(drafts)
 }
 
 #[derive(Serialize, ToSchema)]
@@ -50,18 +132,18 @@ pub(super) async fn produce(
     headers: HeaderMap,
     body: Bytes,
 ) -> ApiResult<(StatusCode, Json<Produced>)> {
-    let mut drafts = parse(&media_type(&headers), &body, defaults.raw)?;
-    let keyless = drafts.iter().filter(|of| of.key.is_none()).count();
-    if keyless.saturating_mul(defaults.key.as_ref().map_or(0, String::len)) > BODY_BYTES_MAX {
-        let why = format!("the keys of the records exceed {BODY_BYTES_MAX} bytes");
-        return Err(ApiError::new(413, why));
-    }
-    for draft in &mut drafts {
-        draft.partition = draft.partition.or(defaults.partition);
-        draft.key = draft
-            .key
-            .take()
-            .or_else(|| defaults.key.clone().map(String::into_bytes));
+    let (media_type, wanted) = (media_type(&headers), defaults.schemas()?);
+    let size = body.len();
+    let prepare = move || defaults.complete(parse(&media_type, &body, defaults.raw)?);
+    let mut drafts = offload_large(size, prepare).await?;
+    if !wanted.is_empty() {
+        let encoding = Encoding {
+            topic: topic.clone(),
+            wanted,
+        };
+        drafts = encoding
+            .apply(&caller, |codecs| encode(drafts, codecs))
+            .await?;
     }
     let offsets = write(&caller.client(), &topic, &drafts).await?;
     let failed = offsets.iter().find(|of| of.error.is_some());
@@ -103,12 +185,8 @@ fn parse(media_type: &str, body: &[u8], is_raw: bool) -> ApiResult<Vec<Draft>> {
             .take(RECORDS_MAX + 1)
             .collect()
     } else if text.trim_start().starts_with('[') {
-        let items: Vec<&RawValue> = serde_json::from_str(&text).map_err(invalid)?;
-        items
-            .into_iter()
-            .take(RECORDS_MAX + 1)
-            .map(RawValue::get)
-            .collect()
+        let items: Capped<&RawValue> = serde_json::from_str(&text).map_err(invalid)?;
+        items.0?.into_iter().map(RawValue::get).collect()
     } else {
         vec![&text]
     };

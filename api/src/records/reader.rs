@@ -1,7 +1,6 @@
 //! Reads committed records of a topic, a page at a time.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,31 +10,15 @@ use thalweg_client::{
     Client, FetchError, Fetched, Fetcher, FetcherConfig, OffsetAt, TopicPartition,
 };
 use thalweg_model::Timestamp;
-use thalweg_model::batch::{HEADER_BYTES, Record, StoredBatch};
 use tokio::time::{Instant, timeout_at};
 use utoipa::{IntoParams, ToSchema};
 
 use super::cursor::Cursor;
 use super::shape::StoredRecord;
+use super::sieve::{Picked, Sieve};
 use crate::error::{ApiError, ApiResult};
-use crate::limits::{PAGE_BYTES_MAX, RECORDS_MAX, SEARCH_TIME_MAX};
-
-/// Decompressed bytes that are taken from one partition's response.
-const PLAIN_BYTES_MAX: u64 = 64 << 20;
-
-/// How many of the first batches stay within [`PLAIN_BYTES_MAX`]. Damage is reported when they are read.
-fn fitting(batches: &[StoredBatch]) -> usize {
-    let mut total = 0;
-    let fits = |batch: &&StoredBatch| {
-        let codec = batch.header().attributes.compression();
-        if let Some(Ok(plain)) = codec.map(|of| of.reader(&batch.bytes()[HEADER_BYTES..])) {
-            let mut plain = plain.take(PLAIN_BYTES_MAX + 1 - total);
-            total += io::copy(&mut plain, &mut io::sink()).unwrap_or(0);
-        }
-        total <= PLAIN_BYTES_MAX
-    };
-    batches.iter().take_while(fits).count()
-}
+use crate::limits::{RECORDS_MAX, SEARCH_TIME_MAX};
+use crate::offload::{offload, offload_large};
 
 /// What to read. At most one of `cursor`, `offset`, `time` and `group` says where to start; by default at the beginning.
 #[derive(Deserialize, IntoParams)]
@@ -78,9 +61,7 @@ pub(super) struct Reader {
     cursor: Cursor,
     /// The end offsets that are known.
     ends: BTreeMap<i32, i64>,
-    search: Option<Finder<'static>>,
-    limit: usize,
-    truncate: usize,
+    sieve: Arc<Sieve>,
 }
 
 impl Reader {
@@ -106,12 +87,14 @@ impl Reader {
             client,
             topic: topic.into(),
             ends: BTreeMap::new(),
-            search: selection
-                .search
-                .as_ref()
-                .map(|text| Finder::new(text).into_owned()),
-            limit,
-            truncate: selection.truncate.unwrap_or(usize::MAX),
+            sieve: Arc::new(Sieve {
+                search: selection
+                    .search
+                    .as_ref()
+                    .map(|text| Finder::new(text).into_owned()),
+                limit,
+                truncate: selection.truncate.unwrap_or(usize::MAX),
+            }),
         };
         for (partition, offset) in reader.cursor.next.clone() {
             reader.seek(partition, offset);
@@ -159,12 +142,12 @@ impl Reader {
         next.all(|(partition, next)| self.ends.get(partition).is_some_and(|end| next >= end))
     }
 
-    /// The next records. At the end of the topic, waits so long for the first.
-    pub(super) async fn page(&mut self, wait: Duration) -> ApiResult<Page> {
+    /// The next [`Page`], as JSON. At the end of the topic, waits so long for the first.
+    pub(super) async fn page(&mut self, wait: Duration) -> ApiResult<String> {
         let begun = Instant::now();
-        let (mut records, mut bytes) = (Vec::new(), 0);
-        while records.len() < self.limit && bytes < PAGE_BYTES_MAX {
-            let limit = match (self.is_at_end(), records.is_empty()) {
+        let mut picked = Picked::default();
+        while !self.sieve.is_full(&picked) {
+            let limit = match (self.is_at_end(), picked.records.is_empty()) {
                 (true, false) => break,
                 (true, true) => wait,
                 (false, _) => SEARCH_TIME_MAX,
@@ -178,74 +161,43 @@ impl Reader {
             };
             let polled = match polled {
                 // The cursor is behind these records, and the next call meets the error again.
-                Err(_) if !records.is_empty() => break,
+                Err(_) if !picked.records.is_empty() => break,
                 polled => polled?,
             };
-            let mut with_records = polled.iter().filter(|of| !of.batches.is_empty()).count();
-            for fetched in &polled {
-                // A share for each, so that a busy partition does not starve the others.
-                let share = (self.limit - records.len()).div_ceil(with_records.max(1));
-                with_records -= usize::from(!fetched.batches.is_empty());
-                self.take(fetched, share, (&mut records, &mut bytes))?;
-            }
+            picked = self.take(polled, picked).await?;
         }
-        Ok(Page {
-            records,
+        let page = Page {
+            records: picked.records,
             cursor: self.cursor.to_string(),
             end: self.is_at_end(),
-        })
-    }
-
-    fn take(
-        &mut self,
-        fetched: &Fetched,
-        share: usize,
-        (records, bytes): (&mut Vec<StoredRecord>, &mut usize),
-    ) -> ApiResult<()> {
-        let (partition, most) = (fetched.partition.partition, records.len() + share);
-        let (batches, rest) = fetched.batches.split_at(fitting(&fetched.batches));
-        let postponed = rest.first().map(|of| of.header().base_offset);
-        if let Some(offset) = postponed.filter(|_| batches.is_empty()) {
-            let why = format!(
-                "the batch at offset {offset} of partition {partition} exceeds {PLAIN_BYTES_MAX} bytes: read it with a Kafka client"
-            );
-            return Err(ApiError::new(413, why));
-        }
-        let fetched = &Fetched {
-            partition: fetched.partition.clone(),
-            batches: batches.to_vec(),
-            ..*fetched
         };
-        let mut first_left = None;
-        fetched.for_each(|record| {
-            if first_left.is_none() && self.matches(&record) {
-                if records.len() < most && *bytes < PAGE_BYTES_MAX {
-                    let stored = StoredRecord::of(partition, &record, self.truncate);
-                    *bytes += stored.size();
-                    records.push(stored);
-                } else {
-                    first_left = Some(record.offset.value());
-                }
-            }
-            Ok::<_, FetchError>(())
-        })?;
-        self.ends.insert(partition, fetched.end_offset);
-        self.cursor.next.insert(partition, fetched.next_offset);
-        if let Some(offset) = first_left.or(postponed) {
-            self.seek(partition, offset);
-        }
-        Ok(())
+        let to_json = move || {
+            serde_json::to_string(&page).map_err(|error| ApiError::new(500, error.to_string()))
+        };
+        offload_large(picked.bytes, to_json).await
     }
 
-    fn matches(&self, record: &Record<'_>) -> bool {
-        self.search.as_ref().is_none_or(|finder| {
-            let headers = record.headers.flat_map(|of| [Some(of.key), of.value]);
-            let mut fields = [record.key, record.value]
-                .into_iter()
-                .chain(headers)
-                .flatten();
-            fields.any(|bytes| finder.find(bytes).is_some())
-        })
+    /// Adds the records of a response, and moves the cursor behind them.
+    async fn take(&mut self, polled: Vec<Fetched>, mut picked: Picked) -> ApiResult<Picked> {
+        let (sieve, is_empty) = (
+            Arc::clone(&self.sieve),
+            polled.iter().all(|of| of.batches.is_empty()),
+        );
+        let sift = move || Ok((sieve.sift(&polled, &mut picked)?, polled, picked));
+        let (left, polled, picked) = if is_empty {
+            sift()?
+        } else {
+            offload(sift).await?
+        };
+        for (fetched, left) in polled.iter().zip(left) {
+            let partition = fetched.partition.partition;
+            self.ends.insert(partition, fetched.end_offset);
+            self.cursor.next.insert(partition, fetched.next_offset);
+            if let Some(offset) = left {
+                self.seek(partition, offset);
+            }
+        }
+        Ok(picked)
     }
 }
 

@@ -7,17 +7,18 @@ use axum::response::IntoResponse;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use super::capped::Capped;
 use super::produce::media_type;
 use super::shape::from_base64;
-use super::writer::{Draft, Written, too_many, write};
+use super::writer::{Draft, Written, write};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::extract::Body;
-use crate::limits::RECORDS_MAX;
+use crate::offload::offload;
 
 #[derive(Deserialize)]
 pub(super) struct Request {
-    records: Vec<Record>,
+    records: Capped<Record>,
 }
 
 #[derive(Deserialize)]
@@ -44,9 +45,7 @@ pub(super) async fn produce(
     headers: HeaderMap,
     Body(request): Body<Request>,
 ) -> ApiResult<impl IntoResponse> {
-    if request.records.len() > RECORDS_MAX {
-        return Err(too_many());
-    }
+    let records = request.records.0?;
     let is_json = match media_type(&headers).as_str() {
         "application/vnd.kafka.json.v2+json" => true,
         "application/vnd.kafka.binary.v2+json" | "application/vnd.kafka.v2+json" => false,
@@ -57,7 +56,7 @@ pub(super) async fn produce(
         }
     };
     let bytes =
-        |json: Box<RawValue>| {
+        move |json: Box<RawValue>| {
             if is_json {
                 return Ok(json.get().as_bytes().to_vec());
             }
@@ -66,7 +65,7 @@ pub(super) async fn produce(
                 ApiError::new(422, "binary keys and values are Base64 strings")
             })?)
         };
-    let drafts = request.records.into_iter().map(|record| {
+    let drafts = records.into_iter().map(move |record| {
         Ok(Draft {
             key: record.key.map(bytes).transpose()?,
             value: record.value.map(bytes).transpose()?,
@@ -74,7 +73,7 @@ pub(super) async fn produce(
             ..Draft::default()
         })
     });
-    let drafts = drafts.collect::<ApiResult<Vec<_>>>()?;
+    let drafts = offload(|| drafts.collect::<ApiResult<Vec<_>>>()).await?;
     let mut offsets = write(&caller.client(), &topic, &drafts).await?;
     if let Some(denied) = offsets.iter().find(|of| of.error_code == Some(403)) {
         return Err(ApiError::new(

@@ -1,11 +1,13 @@
 //! The routes of Confluent's Schema Registry. The rules are in the crate `registry`; here are the topic, the ACLs and HTTP.
 
 mod access;
+mod encoding;
 mod request;
 mod schemas;
 mod settings;
 mod store;
 mod subjects;
+mod validation;
 
 use std::sync::Arc;
 
@@ -15,12 +17,15 @@ use axum::middleware::map_response;
 use axum::response::Response;
 use axum::routing::{get, post};
 
+pub(crate) use self::encoding::{Encoding, Wanted};
+pub(crate) use self::store::Store;
+pub use self::validation::{Inspection, Schemas};
 use crate::error::ApiError;
 
-type Store = axum::extract::State<Arc<store::Store>>;
+type Shared = axum::extract::State<Arc<Store>>;
 type Reply = crate::error::ApiResult<axum::Json<serde_json::Value>>;
 
-pub(crate) fn routes() -> Router {
+pub(crate) fn routes(store: Arc<Store>) -> Router {
     let config = get(settings::config)
         .put(settings::set_config)
         .delete(settings::delete_config);
@@ -77,7 +82,7 @@ pub(crate) fn routes() -> Router {
                 .insert(header::CONTENT_TYPE, media_type);
             response
         }))
-        .with_state(Arc::default())
+        .with_state(store)
 }
 
 impl From<thalweg_registry::Error> for ApiError {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
+use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -15,6 +16,7 @@ use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::extract::{Query, text};
 use crate::limits::REGISTRY_BODY_BYTES_MAX;
+use crate::offload::offload_large;
 
 #[derive(Clone)]
 pub(super) struct Call {
@@ -98,15 +100,18 @@ impl Call {
     }
 }
 
-pub(super) fn body<T: DeserializeOwned>(bytes: &[u8]) -> ApiResult<T> {
+pub(super) async fn body<T: DeserializeOwned + Send + 'static>(bytes: Bytes) -> ApiResult<T> {
     if bytes.len() > REGISTRY_BODY_BYTES_MAX {
         return Err(ApiError::new(
             413,
             format!("the body exceeds {REGISTRY_BODY_BYTES_MAX} bytes"),
         ));
     }
-    serde_json::from_str(&text(bytes)?)
-        .map_err(|error| ApiError::new(422, format!("invalid JSON body: {error}")))
+    offload_large(bytes.len(), move || {
+        serde_json::from_str(&text(&bytes)?)
+            .map_err(|error| ApiError::new(422, format!("invalid JSON body: {error}")))
+    })
+    .await
 }
 
 /// A version as responses have it.

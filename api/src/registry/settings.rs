@@ -6,11 +6,11 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 use super::request::{Call, body};
-use super::{Reply, Store, access};
+use super::{Reply, Shared, access};
 
-pub(super) async fn config(State(store): Store, call: Call) -> Reply {
+pub(super) async fn config(State(store): Shared, call: Call) -> Reply {
     access::require_to_see_settings(&call.caller, &call.subject)?;
-    let state = store.current(&call.caller).await?;
+    let state = store.current().await?;
     Ok(Json(
         state
             .registry
@@ -18,9 +18,9 @@ pub(super) async fn config(State(store): Store, call: Call) -> Reply {
     ))
 }
 
-pub(super) async fn set_config(State(store): Store, call: Call, bytes: Bytes) -> Reply {
+pub(super) async fn set_config(State(store): Shared, call: Call, bytes: Bytes) -> Reply {
     access::require_to_configure(&call.caller, &call.subject)?;
-    let changes: Map<String, Value> = body(&bytes)?;
+    let changes: Map<String, Value> = body(bytes).await?;
     store
         .change(&call, move |it, call| {
             it.set_config(&call.subject, &changes)
@@ -29,7 +29,7 @@ pub(super) async fn set_config(State(store): Store, call: Call, bytes: Bytes) ->
         .map(Json)
 }
 
-pub(super) async fn delete_config(State(store): Store, call: Call) -> Reply {
+pub(super) async fn delete_config(State(store): Shared, call: Call) -> Reply {
     access::require_to_configure(&call.caller, &call.subject)?;
     store
         .change(&call, |it, call| it.delete_config(&call.subject))
@@ -37,9 +37,9 @@ pub(super) async fn delete_config(State(store): Store, call: Call) -> Reply {
         .map(Json)
 }
 
-pub(super) async fn mode(State(store): Store, call: Call) -> Reply {
+pub(super) async fn mode(State(store): Shared, call: Call) -> Reply {
     access::require_to_see_settings(&call.caller, &call.subject)?;
-    let state = store.current(&call.caller).await?;
+    let state = store.current().await?;
     Ok(Json(
         state
             .registry
@@ -47,9 +47,9 @@ pub(super) async fn mode(State(store): Store, call: Call) -> Reply {
     ))
 }
 
-pub(super) async fn set_mode(State(store): Store, call: Call, bytes: Bytes) -> Reply {
+pub(super) async fn set_mode(State(store): Shared, call: Call, bytes: Bytes) -> Reply {
     access::require_to_configure(&call.caller, &call.subject)?;
-    let mode = body::<Value>(&bytes)?["mode"]
+    let mode = body::<Value>(bytes).await?["mode"]
         .as_str()
         .map(str::to_ascii_uppercase);
     if mode.as_deref() == Some("IMPORT") {
@@ -64,7 +64,7 @@ pub(super) async fn set_mode(State(store): Store, call: Call, bytes: Bytes) -> R
         .map(Json)
 }
 
-pub(super) async fn delete_mode(State(store): Store, call: Call) -> Reply {
+pub(super) async fn delete_mode(State(store): Shared, call: Call) -> Reply {
     access::require_to_configure(&call.caller, &call.subject)?;
     store
         .change(&call, |it, call| it.delete_mode(&call.subject))

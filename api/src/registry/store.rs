@@ -1,23 +1,27 @@
 //! This node's copy of the registry. It reads `_schemas` when a request needs it, and appends only to the state that it has read (ADR 0038).
 
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_client::{
-    Client, FetchError, Fetcher, FetcherConfig, NewTopic, OffsetAt, Topic, TopicPartition,
+    Client, FetchError, Fetched, Fetcher, FetcherConfig, NewTopic, OffsetAt, Topic, TopicPartition,
 };
 use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord, ProducerStamp};
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, Uuid};
 use thalweg_registry::{Error, Outcome, Record, Registry};
-use tokio::sync::{Mutex, RwLock, RwLockReadGuard};
-use tokio::task::spawn_blocking;
+use thalweg_wire::messages::CreateTopicsRequest;
+use thalweg_wire::messages::create_topics_request::CreatableTopic;
+use tokio::sync::{Mutex, RwLock, RwLockReadGuard, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::request::Call;
-use crate::caller::Caller;
+use crate::caller::client_of;
 use crate::error::{ApiError, ApiResult};
-use crate::limits::REQUEST_TIMEOUT;
+use crate::limits::{REQUEST_TIMEOUT, SCHEMA_WORKERS};
+use crate::offload::offload;
 use crate::records::{now_ms, send};
+use crate::{Identity, Node};
 
 const TOPIC: &str = "_schemas";
 
@@ -30,18 +34,20 @@ const IDLE_MAX: Duration = Duration::from_secs(600);
 /// The pause after a write whose fate is unknown.
 const BACKOFF: Duration = Duration::from_millis(100);
 
-#[derive(Default)]
-pub(super) struct Store {
+pub(crate) struct Store {
+    pub(crate) node: Arc<dyn Node>,
     state: Arc<RwLock<Replayed>>,
     /// Held while the topic is read.
     reading: Mutex<Option<Arc<Client>>>,
     /// Held during a change, so that this node's requests do not conflict with each other.
     writing: Mutex<()>,
+    workers: Arc<Semaphore>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Replayed {
-    pub(super) registry: Registry,
+    /// Slow work takes a reference and releases the lock; a replay meanwhile changes a copy.
+    pub(super) registry: Arc<Registry>,
     topic: Option<Uuid>,
     next_offset: i64,
     /// When records were last read, or found to be absent.
@@ -54,13 +60,21 @@ impl Replayed {
     pub(super) fn is_newer_than(&self, age: Duration) -> bool {
         self.complete_at.is_some_and(|at| at.elapsed() < age)
     }
-}
 
-/// A client with the broker's own rights.
-fn own_client(caller: &Caller) -> Arc<Client> {
-    let mut own = caller.clone();
-    own.identity.principal = None;
-    own.client()
+    fn replay(&mut self, fetched: &Fetched) -> Result<(), FetchError> {
+        let registry = Arc::make_mut(&mut self.registry);
+        fetched.for_each(|record| {
+            let offset = record.offset.value();
+            if let Err(error) =
+                registry.replay(offset, record.key.unwrap_or_default(), record.value)
+            {
+                tracing::warn!(offset, %error, "skipping a record of {TOPIC}");
+            }
+            Ok::<_, FetchError>(())
+        })?;
+        self.next_offset = fetched.next_offset;
+        Ok(())
+    }
 }
 
 fn failed(cause: impl std::fmt::Display) -> ApiError {
@@ -75,20 +89,66 @@ async fn in_time<T>(work: impl Future<Output = ApiResult<T>>) -> ApiResult<T> {
 }
 
 impl Store {
+    pub(super) fn new(node: Arc<dyn Node>) -> Self {
+        Self {
+            node,
+            state: Arc::default(),
+            reading: Mutex::default(),
+            writing: Mutex::default(),
+            workers: Arc::new(Semaphore::new(SCHEMA_WORKERS)),
+        }
+    }
+
+    /// A client with the broker's own rights.
+    fn client(&self) -> Arc<Client> {
+        let identity = Identity {
+            principal: None,
+            address: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
+        };
+        client_of(Arc::clone(&self.node), identity)
+    }
+
+    fn topic_id(&self) -> Option<Uuid> {
+        Some(self.node.image()?.topic(TOPIC)?.id)
+    }
+
+    /// As [`Self::catch_up`], also if this node has not yet heard that the first write has created the topic.
+    pub(super) async fn catch_up_strictly(&self) -> ApiResult<()> {
+        if self.topic_id().is_none() {
+            let request = CreateTopicsRequest {
+                topics: vec![CreatableTopic {
+                    name: TOPIC.into(),
+                    num_partitions: 1,
+                    replication_factor: 1,
+                    ..CreatableTopic::default()
+                }],
+                validate_only: true,
+                ..CreateTopicsRequest::default()
+            };
+            let client = self.client();
+            let response = client.any().await?.send(&request).await?;
+            let code = response.topics.first().map_or(0, |it| it.error_code);
+            if code != ErrorCode::TopicAlreadyExists.code() {
+                thalweg_client::check(code, TOPIC)?;
+            }
+            while code != 0 && self.topic_id().is_none() {
+                sleep(BACKOFF).await;
+            }
+        }
+        self.catch_up().await
+    }
+
     pub(super) async fn cached(&self) -> RwLockReadGuard<'_, Replayed> {
         self.state.read().await
     }
 
     /// The state with everything that was committed before this call.
-    pub(super) async fn current(
-        &self,
-        caller: &Caller,
-    ) -> ApiResult<RwLockReadGuard<'_, Replayed>> {
-        self.catch_up(caller).await?;
+    pub(super) async fn current(&self) -> ApiResult<RwLockReadGuard<'_, Replayed>> {
+        self.catch_up().await?;
         Ok(self.cached().await)
     }
 
-    pub(super) async fn catch_up(&self, caller: &Caller) -> ApiResult<()> {
+    pub(super) async fn catch_up(&self) -> ApiResult<()> {
         let asked = Instant::now();
         in_time(async {
             let mut kept = self.reading.lock().await;
@@ -96,18 +156,17 @@ impl Store {
                 return Ok(());
             }
             // A client that fails or is interrupted is not used again.
-            let client = kept.take().unwrap_or_else(|| own_client(caller));
-            let image = caller.guard.node.image();
-            self.read(&client, image.and_then(|it| Some(it.topic(TOPIC)?.id)))
+            let client = kept.take().unwrap_or_else(|| self.client());
+            self.read(&client, self.topic_id())
                 .await
-                .map_err(failed)?;
+                .map_err(|error| failed(error.message))?;
             *kept = Some(client);
             Ok(())
         })
         .await
     }
 
-    async fn read(&self, client: &Arc<Client>, topic: Option<Uuid>) -> Result<(), FetchError> {
+    async fn read(&self, client: &Arc<Client>, topic: Option<Uuid>) -> ApiResult<()> {
         let begun = Instant::now();
         let offset = async |at| {
             let found = client.list_offsets(TOPIC, &[0], at).await?;
@@ -143,20 +202,9 @@ impl Store {
             fetcher.seek(TopicPartition::new(TOPIC, 0), start);
             while next < end {
                 for fetched in fetcher.poll().await? {
-                    let mut state = self.state.write().await;
-                    fetched.for_each(|record| {
-                        let offset = record.offset.value();
-                        if let Err(error) = state.registry.replay(
-                            offset,
-                            record.key.unwrap_or_default(),
-                            record.value,
-                        ) {
-                            tracing::warn!(offset, %error, "skipping a record of {TOPIC}");
-                        }
-                        Ok::<_, FetchError>(())
-                    })?;
+                    let mut state = Arc::clone(&self.state).write_owned().await;
                     next = fetched.next_offset;
-                    state.next_offset = next;
+                    offload(move || Ok(state.replay(&fetched)?)).await?;
                 }
             }
         }
@@ -164,14 +212,12 @@ impl Store {
         Ok(())
     }
 
-    /// Parses and compares schemas beside the HTTP thread.
+    /// Parses and compares schemas beside the HTTP thread, without holding the lock.
     pub(super) async fn compute<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Replayed) -> ApiResult<T> + Send + 'static,
     ) -> ApiResult<T> {
-        let state = Arc::clone(&self.state).read_owned().await;
-        let done = spawn_blocking(move || work(&state)).await;
-        done.map_err(|error| ApiError::new(500, error.to_string()))?
+        compute(&self.state, &self.workers, work).await
     }
 
     /// Decides on the current state and writes the result; again if another node has written in between.
@@ -180,13 +226,13 @@ impl Store {
         call: &Call,
         decide: impl Fn(&Registry, &Call) -> Result<Outcome<T>, Error> + Send + Sync + 'static,
     ) -> ApiResult<T> {
-        let (decide, client) = (Arc::new(decide), own_client(&call.caller));
+        let (decide, client) = (Arc::new(decide), self.client());
         in_time(async {
             let _turn = self.writing.lock().await;
             // An attempt that seemed to fail may still be committed.
             let mut attempts: Vec<(String, T)> = Vec::new();
             loop {
-                self.catch_up(&call.caller).await?;
+                self.catch_up().await?;
                 let (decide, own_call) = (Arc::clone(&decide), call.clone());
                 let tokens: Vec<_> = attempts.iter().map(|it| it.0.clone()).collect();
                 let token = format!("{:016x}", getrandom::u64().map_err(failed)?);
@@ -222,7 +268,7 @@ impl Store {
                         batch,
                         attempt,
                     } => {
-                        let current = usable_topic(&client, &call.caller).await?;
+                        let current = usable_topic(&client, &*self.node).await?;
                         if topic == Some(current.id) {
                             attempts.push(attempt);
                             append(&client, &current, batch).await?;
@@ -233,6 +279,20 @@ impl Store {
         })
         .await
     }
+}
+
+async fn compute<T: Send + 'static>(
+    state: &RwLock<Replayed>,
+    workers: &Arc<Semaphore>,
+    work: impl FnOnce(&Replayed) -> ApiResult<T> + Send + 'static,
+) -> ApiResult<T> {
+    let turn = Arc::clone(workers).acquire_owned().await;
+    let snapshot = state.read().await.clone();
+    offload(move || {
+        let _turn = turn;
+        work(&snapshot)
+    })
+    .await
 }
 
 enum Step<T> {
@@ -246,8 +306,15 @@ enum Step<T> {
 }
 
 /// Creates the topic if it is missing, and refuses one that would lose schemas.
-async fn usable_topic(client: &Client, caller: &Caller) -> ApiResult<Arc<Topic>> {
-    let brokers = caller.guard.node.image().map_or(1, |it| it.brokers().len());
+async fn usable_topic(client: &Client, node: &dyn Node) -> ApiResult<Arc<Topic>> {
+    if let Some(image) = node.image()
+        && let Some(mirror) = image.topic(TOPIC).and_then(|topic| image.mirror(topic.id))
+    {
+        let link = &mirror.link;
+        let why = format!("The registry is read-only until link '{link}' promotes {TOPIC}");
+        return Err(ApiError::new(42205, why));
+    }
+    let brokers = node.image().map_or(1, |it| it.brokers().len());
     let wanted = NewTopic {
         name: TOPIC,
         partitions: Some(1),
@@ -306,4 +373,26 @@ async fn append(client: &Client, topic: &Topic, batch: bytes::Bytes) -> ApiResul
         Err(error) => return Err(failed(error)),
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_check_holds_no_lock() {
+        let (state, workers) = (RwLock::<Replayed>::default(), Arc::new(Semaphore::new(1)));
+        let (release, released) = mpsc::channel::<()>();
+        let mut check = Box::pin(compute(&state, &workers, move |_| {
+            Ok(released.recv().is_ok())
+        }));
+        assert!(check.as_mut().now_or_never().is_none());
+        assert!(state.try_write().is_ok());
+        release.send(()).unwrap();
+        assert!(check.await.unwrap());
+    }
 }

@@ -11,11 +11,11 @@ use thalweg_registry::{Submission, Version, split_context};
 
 use super::request::{Call, body, describe};
 use super::schemas::formatted;
-use super::{Reply, Store, access};
+use super::{Reply, Shared, access};
 use crate::error::ApiResult;
 
-pub(super) async fn list(State(store): Store, call: Call) -> Reply {
-    let state = store.current(&call.caller).await?;
+pub(super) async fn list(State(store): Shared, call: Call) -> Reply {
+    let state = store.current().await?;
     let listed = state.registry.all().filter(|it| call.lists(it));
     let mut names: BTreeSet<_> = listed.map(|it| &it.subject).collect();
     if call.flag("deletedOnly") {
@@ -24,8 +24,8 @@ pub(super) async fn list(State(store): Store, call: Call) -> Reply {
     call.page(names)
 }
 
-pub(super) async fn contexts(State(store): Store, call: Call) -> Reply {
-    let state = store.current(&call.caller).await?;
+pub(super) async fn contexts(State(store): Shared, call: Call) -> Reply {
+    let state = store.current().await?;
     let listed = state.registry.all().filter(|it| call.lists(it));
     let named = listed.map(|it| split_context(&it.subject).0.trim_matches(':'));
     call.page(
@@ -36,9 +36,9 @@ pub(super) async fn contexts(State(store): Store, call: Call) -> Reply {
     )
 }
 
-pub(super) async fn versions(State(store): Store, call: Call) -> Reply {
+pub(super) async fn versions(State(store): Shared, call: Call) -> Reply {
     access::require(&call.caller, Describe, &call.subject)?;
-    let state = store.current(&call.caller).await?;
+    let state = store.current().await?;
     let with_deleted = call.flag("deleted") || call.flag("deletedOnly");
     let all = state.registry.versions(&call.subject, with_deleted)?;
     call.page(
@@ -48,10 +48,10 @@ pub(super) async fn versions(State(store): Store, call: Call) -> Reply {
     )
 }
 
-async fn find(State(store): &Store, call: &Call) -> ApiResult<Version> {
+async fn find(State(store): &Shared, call: &Call) -> ApiResult<Version> {
     access::require(&call.caller, Describe, &call.subject)?;
     let which = call.selector()?;
-    let state = store.current(&call.caller).await?;
+    let state = store.current().await?;
     let version = state
         .registry
         .version(&call.subject, which, call.flag("deleted"))?
@@ -60,15 +60,15 @@ async fn find(State(store): &Store, call: &Call) -> ApiResult<Version> {
     formatted(store, call, version).await
 }
 
-pub(super) async fn version(store: Store, call: Call) -> Reply {
+pub(super) async fn version(store: Shared, call: Call) -> Reply {
     Ok(Json(describe(&find(&store, &call).await?)))
 }
 
-pub(super) async fn text(store: Store, call: Call) -> ApiResult<String> {
+pub(super) async fn text(store: Shared, call: Call) -> ApiResult<String> {
     Ok(find(&store, &call).await?.schema.schema)
 }
 
-pub(super) async fn referrers(store: Store, call: Call) -> Reply {
+pub(super) async fn referrers(store: Shared, call: Call) -> Reply {
     let numbers = [find(&store, &call).await?.version];
     let state = store.cached().await;
     let listed = state
@@ -78,21 +78,21 @@ pub(super) async fn referrers(store: Store, call: Call) -> Reply {
     call.page(listed.map(|it| it.id).collect::<BTreeSet<_>>())
 }
 
-fn submission(call: &Call, operation: Operation, bytes: &[u8]) -> ApiResult<Submission> {
+async fn submission(call: &Call, operation: Operation, bytes: Bytes) -> ApiResult<Submission> {
     access::require(&call.caller, operation, &call.subject)?;
-    let given: Submission = body(bytes)?;
+    let given: Submission = body(bytes).await?;
     access::require_references(&call.caller, &call.subject, &given.schema)?;
     Ok(given)
 }
 
-pub(super) async fn lookup(State(store): Store, call: Call, bytes: Bytes) -> Reply {
-    let given = submission(&call, Describe, &bytes)?.schema;
+pub(super) async fn lookup(State(store): Shared, call: Call, bytes: Bytes) -> Reply {
+    let given = submission(&call, Describe, bytes).await?.schema;
     let (subject, normalize, deleted) = (
         call.subject.clone(),
         call.flag("normalize"),
         call.flag("deleted"),
     );
-    store.catch_up(&call.caller).await?;
+    store.catch_up().await?;
     let found = store.compute(move |state| {
         Ok(state
             .registry
@@ -104,12 +104,12 @@ pub(super) async fn lookup(State(store): Store, call: Call, bytes: Bytes) -> Rep
     )))
 }
 
-pub(super) async fn check(State(store): Store, call: Call, bytes: Bytes) -> Reply {
-    let given = submission(&call, Describe, &bytes)?.schema;
+pub(super) async fn check(State(store): Shared, call: Call, bytes: Bytes) -> Reply {
+    let given = submission(&call, Describe, bytes).await?.schema;
     let against = (!call.get("version").is_empty())
         .then(|| call.selector())
         .transpose()?;
-    store.catch_up(&call.caller).await?;
+    store.catch_up().await?;
     let subject = call.subject.clone();
     let messages = store
         .compute(move |state| Ok(state.registry.check(&subject, &given, against)?))
@@ -121,8 +121,8 @@ pub(super) async fn check(State(store): Store, call: Call, bytes: Bytes) -> Repl
     Ok(Json(reply))
 }
 
-pub(super) async fn register(State(store): Store, call: Call, bytes: Bytes) -> Reply {
-    let given = submission(&call, Write, &bytes)?;
+pub(super) async fn register(State(store): Shared, call: Call, bytes: Bytes) -> Reply {
+    let given = submission(&call, Write, bytes).await?;
     let version = store
         .change(&call, move |it, call| {
             it.register(&call.subject, &given, call.flag("normalize"))
@@ -131,7 +131,7 @@ pub(super) async fn register(State(store): Store, call: Call, bytes: Bytes) -> R
     Ok(Json(describe(&formatted(&store, &call, version).await?)))
 }
 
-pub(super) async fn delete(State(store): Store, call: Call) -> Reply {
+pub(super) async fn delete(State(store): Shared, call: Call) -> Reply {
     access::require(&call.caller, Delete, &call.subject)?;
     let deleted = store.change(&call, |it, call| {
         it.delete_subject(&call.subject, call.flag("permanent"))
@@ -139,7 +139,7 @@ pub(super) async fn delete(State(store): Store, call: Call) -> Reply {
     Ok(Json(deleted.await?.into()))
 }
 
-pub(super) async fn delete_version(State(store): Store, call: Call) -> Reply {
+pub(super) async fn delete_version(State(store): Shared, call: Call) -> Reply {
     access::require(&call.caller, Delete, &call.subject)?;
     let which = call.selector()?;
     let deleted = store.change(&call, move |it, call| {

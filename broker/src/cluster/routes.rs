@@ -2,10 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use thalweg_cluster::holdings::Place;
 use thalweg_log::GroupId;
-use thalweg_metadata::config::{RecordValidation, TimestampType, TopicCompression, TopicConfig};
+use thalweg_metadata::config::{
+    RecordValidation, SubjectStrategy, TimestampType, TopicCompression, TopicConfig,
+};
+use thalweg_metadata::record::MirrorSet;
 use thalweg_model::compression::{Compression, Level};
 use thalweg_model::{ErrorCode, Timestamp, Uuid};
 
@@ -22,6 +26,8 @@ pub(crate) struct TopicRoute {
     pub(crate) rules: TopicRules,
     /// The topic whose records it shows, if it is a view.
     pub(crate) view_of: Option<Uuid>,
+    /// Set until a link's topic is promoted; it takes no writes meanwhile.
+    pub(crate) mirror: Option<Arc<MirrorSet>>,
     pub(crate) traffic: Rc<Traffic>,
 }
 
@@ -35,6 +41,8 @@ pub(crate) struct TopicRules {
     pub(crate) segment_bytes: usize,
     /// Every record needs a key.
     pub(crate) compacted: bool,
+    /// `delete.retention.ms`, if it is compacted.
+    pub(crate) tombstone_life_ms: Option<u64>,
     /// Old records may be deleted.
     pub(crate) deletable: bool,
     /// The broker stamps records.
@@ -44,6 +52,8 @@ pub(crate) struct TopicRules {
     pub(crate) compression_level: Level,
     /// How much of a compressed batch is looked at.
     pub(crate) validation: RecordValidation,
+    /// Which schemas keys may have, and values; none for any bytes.
+    pub(crate) schemas: [Option<SubjectStrategy>; 2],
     timestamp_before_ms_max: Option<u64>,
     timestamp_after_ms_max: Option<u64>,
 }
@@ -83,6 +93,7 @@ impl TopicRules {
             max_plain_record_bytes: config.max_plain_record_bytes.into(),
             segment_bytes: usize::try_from(config.segment_bytes).expect("32 bits fit an address"),
             compacted: config.cleanup.compact,
+            tombstone_life_ms: config.cleanup.compact.then_some(config.delete_retention_ms),
             deletable: config.cleanup.delete,
             log_append_time: config.timestamp_type == TimestampType::LogAppendTime,
             compression: match config.compression {
@@ -91,9 +102,14 @@ impl TopicRules {
             },
             compression_level: config.compression_level,
             validation: config.record_validation,
+            schemas: config.schema_validation,
             timestamp_before_ms_max: config.timestamp_before_max_ms,
             timestamp_after_ms_max: config.timestamp_after_max_ms,
         }
+    }
+
+    pub(crate) fn has_schemas(&self) -> bool {
+        self.schemas != [None; 2]
     }
 
     /// Whether a producer's timestamp is near enough to the broker's clock. Records without one are.

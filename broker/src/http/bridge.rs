@@ -7,40 +7,52 @@ use std::sync::Arc;
 use axum::Router;
 use bytes::BytesMut;
 use futures_util::future::BoxFuture;
-use thalweg_api::{Credentials, Identity, Node, Policy};
+use thalweg_api::{Audited, Credentials, Identity, Node, Policy, Schemas};
 use thalweg_metadata::MetadataImage;
 use thalweg_metadata::acl::Asker;
+use thalweg_metadata::config::{ConfigLayers, StaticConfigs};
 use thalweg_model::BrokerId;
 use thalweg_model::acl::{Operation, ResourceType};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::spawn_local;
 use tokio::time::{sleep, sleep_until};
 
-use super::Exporter;
+use super::{Exporter, LISTENER};
 use crate::config::BrokerConfig;
 use crate::kafka::local::LocalClient;
 use crate::limits::CONTROLLER_AWAITED;
-use crate::security::passwords::{bearer_of, is_password};
-use crate::security::{Access, INTERNAL, Login};
+use crate::security::passwords::Accounts;
+use crate::security::{ANONYMOUS, Access, INTERNAL, Login};
+use crate::telemetry::audit::Actor;
 
 /// Bytes in flight in each direction of a connection. The buffer grows as it is needed.
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// What the API needs from the shard thread. The limit on HTTP connections bounds how many wait.
 enum Job {
+    Audit(Identity, Audited),
+    IsLive(BrokerId, oneshot::Sender<bool>),
     Connect(Identity, Option<i32>, DuplexStream),
-    Authenticate(Credentials, SocketAddr, oneshot::Sender<Option<Arc<str>>>),
+    Authenticate(Attempt, oneshot::Sender<Option<Arc<str>>>),
+}
+
+struct Attempt {
+    credentials: Credentials,
+    from: SocketAddr,
+    has_certificate: bool,
 }
 
 struct Bridge {
     id: BrokerId,
+    start: StaticConfigs,
     access: Option<Access>,
+    has_audit: bool,
     image: watch::Receiver<Option<MetadataImage>>,
     jobs: mpsc::UnboundedSender<Job>,
 }
 
-fn principal(caller: &Identity) -> &str {
+pub(super) fn principal(caller: &Identity) -> &str {
     caller.principal.as_deref().unwrap_or(INTERNAL)
 }
 
@@ -51,6 +63,17 @@ impl Node for Bridge {
 
     fn image(&self) -> Option<MetadataImage> {
         self.image.borrow().clone()
+    }
+
+    fn is_live(&self, node: i32) -> BoxFuture<'static, bool> {
+        let (sender, is_live) = oneshot::channel();
+        drop(self.jobs.send(Job::IsLive(BrokerId(node), sender)));
+        Box::pin(async { is_live.await.unwrap_or(false) })
+    }
+
+    fn min_in_sync(&self, image: &MetadataImage, topic: &str) -> usize {
+        let layers = ConfigLayers::new(image, self.id, &self.start);
+        layers.topic_config(topic).min_insync_replicas as usize
     }
 
     fn connect(&self, caller: &Identity, broker: Option<i32>) -> DuplexStream {
@@ -79,13 +102,41 @@ impl Node for Bridge {
         })
     }
 
+    fn audit(&self, caller: &Identity, event: Audited) {
+        if self.has_audit {
+            drop(self.jobs.send(Job::Audit(caller.clone(), event)));
+        }
+    }
+
     fn authenticate(
         &self,
         credentials: Credentials,
         from: SocketAddr,
     ) -> BoxFuture<'static, Option<Arc<str>>> {
+        self.attempt(Attempt {
+            credentials,
+            from,
+            has_certificate: false,
+        })
+    }
+
+    fn authenticate_with_certificate(
+        &self,
+        credentials: Credentials,
+        from: SocketAddr,
+    ) -> BoxFuture<'static, Option<Arc<str>>> {
+        self.attempt(Attempt {
+            credentials,
+            from,
+            has_certificate: true,
+        })
+    }
+}
+
+impl Bridge {
+    fn attempt(&self, attempt: Attempt) -> BoxFuture<'static, Option<Arc<str>>> {
         let (sender, principal) = oneshot::channel();
-        drop(self.jobs.send(Job::Authenticate(credentials, from, sender)));
+        drop(self.jobs.send(Job::Authenticate(attempt, sender)));
         Box::pin(async { principal.await.ok().flatten() })
     }
 }
@@ -124,10 +175,19 @@ pub(super) fn start(
     let (jobs, mut queue) = mpsc::unbounded_channel();
     let bridge = Bridge {
         id: config.node_id(),
+        start: config.static_configs().clone(),
         access: config.access().cloned(),
+        has_audit: services.telemetry.audit.is_some(),
         image,
         jobs,
     };
+    let schemas = Schemas::new(Arc::new(bridge));
+    services
+        .kafka
+        .writer
+        .schemas
+        .get_or_init(|| schemas.clone());
+    let derivations = Rc::new(Mutex::new(()));
     let (services, policy) = (Rc::clone(services), policy(config));
     let cluster = Rc::clone(&services.cluster);
     spawn_local(async move {
@@ -143,6 +203,14 @@ pub(super) fn start(
         while let Some(job) = queue.recv().await {
             let services = Rc::clone(&services);
             match job {
+                Job::Audit(caller, event) => {
+                    if let Some(audit) = &services.telemetry.audit {
+                        super::audit::record(audit, &caller, event);
+                    }
+                }
+                Job::IsLive(node, sender) => {
+                    sender.send(services.cluster.is_live(node)).ok();
+                }
                 Job::Connect(caller, broker, stream) => {
                     let login = Login::known(principal(&caller));
                     let client = LocalClient::new(
@@ -154,15 +222,16 @@ pub(super) fn start(
                     );
                     spawn_local(serve(client, broker.map(BrokerId), stream));
                 }
-                Job::Authenticate(credentials, from, sender) => {
+                Job::Authenticate(attempt, sender) => {
+                    let derivations = Rc::clone(&derivations);
                     spawn_local(async move {
-                        sender.send(authenticate(&services, credentials, from).await)
+                        sender.send(authenticate(&services, attempt, &derivations).await)
                     });
                 }
             }
         }
     });
-    Some(move || thalweg_api::router(Arc::new(bridge), policy))
+    Some(move || thalweg_api::router_with(&schemas, policy))
 }
 
 /// Answers one request at a time until the connection ends.
@@ -185,23 +254,46 @@ async fn serve(
 
 async fn authenticate(
     services: &Exporter,
-    credentials: Credentials,
-    from: SocketAddr,
+    Attempt {
+        credentials,
+        from,
+        has_certificate,
+    }: Attempt,
+    derivations: &Mutex<()>,
 ) -> Option<Arc<str>> {
     let config = &services.config;
     let guards = config
         .listeners()
         .iter()
         .filter_map(|of| config.guard(&of.bound.name));
-    let rules: Vec<_> = guards.filter_map(|of| of.rules.as_deref()).collect();
-    let name = match credentials {
-        Credentials::Password(name, password) => {
-            is_password(&rules, &services.cluster.image(), (&name, password))
-                .await
-                .then_some(name)
-        }
-        Credentials::Token(token) => bearer_of(&rules, &token, services.clock.now().wall.0).await,
+    let accounts = Accounts::new(guards, has_certificate);
+    let (mechanism, claimed) = match &credentials {
+        Credentials::Password(name, _) => ("Basic", Some(name.clone())),
+        Credentials::Token(_) => ("Bearer", None),
     };
+    let name = match credentials {
+        Credentials::Password(name, password) => accounts
+            .is_password(&services.cluster.image(), (&name, password), derivations)
+            .await
+            .then_some(name),
+        Credentials::Token(token) => {
+            accounts
+                .bearer_of(&token, services.clock.now().wall.0)
+                .await
+        }
+    };
+    if let Some(audit) = &services.telemetry.audit {
+        let principal = claimed
+            .as_ref()
+            .or(name.as_ref())
+            .map(|name| format!("User:{name}"));
+        let actor = Actor::new(principal.as_deref().unwrap_or(ANONYMOUS), from, LISTENER);
+        audit.login(
+            actor,
+            mechanism,
+            name.is_none().then_some("invalid credentials"),
+        );
+    }
     if name.is_none() {
         tracing::warn!(peer = %from, "HTTP authentication failed");
         sleep(config.failed_login_delay()).await;

@@ -59,7 +59,8 @@ pub(super) fn start(
     let run = move || -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
-            .max_blocking_threads(2)
+            .max_blocking_threads(4)
+            .thread_name("http-worker")
             .build()?;
         runtime.block_on(async {
             let router = router();
@@ -123,10 +124,23 @@ async fn serve_tls(
 ) -> io::Result<()> {
     let config = query(queries, Query::Tls).await.flatten();
     let handshake = TlsAcceptor::from(config.ok_or(io::ErrorKind::BrokenPipe)?).accept(stream);
-    let stream = Box::pin(timeout(HTTP_STALL_MAX, handshake)).await??;
+    let stream = Box::pin(timeout(HTTP_STALL_MAX, handshake)).await?;
+    if let Err(error) = &stream
+        && error.kind() == io::ErrorKind::InvalidData
+    {
+        drop(
+            queries
+                .send(Query::Refused(ends.1, error.to_string()))
+                .await,
+        );
+    }
+    let stream = stream?;
     let mut name = None;
     if let Some([certificate, ..]) = stream.get_ref().1.peer_certificates() {
-        let named = query(queries, |sender| Query::Name(certificate.to_vec(), sender)).await;
+        let named = query(queries, |sender| {
+            Query::Name(certificate.to_vec(), ends.1, sender)
+        })
+        .await;
         name = Some(
             named
                 .flatten()

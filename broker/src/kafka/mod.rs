@@ -2,12 +2,14 @@
 
 mod answer;
 mod api;
+mod audit;
 mod client;
 mod dispatch;
 pub(crate) mod forward;
 pub(crate) mod listener;
 pub(crate) mod local;
 mod mutation_quota;
+mod own_client;
 mod pipeline;
 mod request_quota;
 pub(crate) mod rights;
@@ -19,11 +21,13 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use self::api::records::fetch::session::Sessions;
+use self::api::telemetry::instances::Instances;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::config::BrokerConfig;
 use crate::coordinators::Coordinators;
 use crate::environment::Environment;
+use crate::links::Links;
 use crate::metrics::Metrics;
 use crate::net::Network;
 use crate::partition::Partitions;
@@ -32,6 +36,7 @@ use crate::records::read::Reader;
 use crate::records::write::Writer;
 use crate::security::Quotas;
 use crate::shares::Shares;
+use crate::telemetry::Telemetry;
 use crate::transform::Transforms;
 
 /// The services that the handlers call.
@@ -46,6 +51,8 @@ pub(crate) struct Backend<'a> {
     pub(crate) reader: &'a Rc<Reader>,
     pub(crate) writer: &'a Rc<Writer>,
     pub(crate) shares: &'a Rc<Shares>,
+    pub(crate) links: &'a Rc<Links>,
+    pub(crate) telemetry: &'a Rc<Telemetry>,
 }
 
 /// What the handlers of all Kafka listeners share.
@@ -61,8 +68,11 @@ pub(crate) struct KafkaApi {
     coordinators: Rc<Coordinators>,
     transforms: Rc<Transforms>,
     reader: Rc<Reader>,
-    writer: Rc<Writer>,
+    pub(crate) writer: Rc<Writer>,
     shares: Rc<Shares>,
+    links: Rc<Links>,
+    telemetry: Rc<Telemetry>,
+    client_instances: RefCell<Instances>,
     fetch_sessions: RefCell<Sessions>,
     quotas: Quotas,
     awaited_commits: stalled_producer::AwaitedCommits,
@@ -86,6 +96,9 @@ impl KafkaApi {
             reader: Rc::clone(backend.reader),
             writer: Rc::clone(backend.writer),
             shares: Rc::clone(backend.shares),
+            links: Rc::clone(backend.links),
+            telemetry: Rc::clone(backend.telemetry),
+            client_instances: RefCell::default(),
             fetch_sessions: RefCell::default(),
             quotas: Quotas::new(clients, controller),
             awaited_commits: stalled_producer::AwaitedCommits::default(),

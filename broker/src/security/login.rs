@@ -97,6 +97,11 @@ impl Rules {
     pub(crate) fn tokens(&self) -> Option<&Rc<Tokens>> {
         self.tokens.as_ref()
     }
+
+    #[cfg(feature = "http-api")]
+    pub(super) fn offers(&self, mechanism: Mechanism) -> bool {
+        self.mechanisms.iter().any(|it| it.0 == mechanism)
+    }
 }
 
 /// The names and passwords in the `user_NAME` options.
@@ -227,6 +232,8 @@ pub(crate) struct Login {
     session: Cell<Option<(Tick, Duration)>>,
     /// Who it was before it began to log in again, and when that was.
     before: RefCell<Option<(Known, Tick)>>,
+    /// The mechanism of the latest attempt, and the user that the client has named in it.
+    attempt: RefCell<Option<(Mechanism, Option<Rc<str>>)>>,
 }
 
 /// Why a request about the login is not followed.
@@ -342,9 +349,20 @@ impl Login {
             *before = Some((known, now));
         }
         self.session.set(None);
+        self.attempt.replace(Some((mechanism, None)));
         self.state.replace(State::Chosen(mechanism));
         self.is_bare.set(is_bare);
         Ok(())
+    }
+
+    /// The mechanism of the latest attempt, and the principal that the client claimed in it.
+    pub(crate) fn attempt(&self) -> Option<(Mechanism, Option<Rc<str>>)> {
+        self.attempt.borrow().clone()
+    }
+
+    /// Whether the client's token was rejected, which it has yet to acknowledge.
+    pub(crate) fn is_token_rejected(&self) -> bool {
+        matches!(*self.state.borrow(), State::Told)
     }
 
     /// Whether a message is awaited.
@@ -402,9 +420,14 @@ impl Login {
         users: &impl Users,
     ) -> Result<(State, Vec<u8>), SaslError> {
         let rules = self.rules.as_ref().ok_or(SaslError::Credentials)?;
+        let claim = |name: &str| {
+            self.attempt
+                .replace(Some((mechanism, Some(principal(name)))))
+        };
         match mechanism {
             Mechanism::Plain => {
                 let said = Plain::read(message)?;
+                claim(&said.name);
                 let known = rules.plain.get(&said.name);
                 // An unknown name takes as long as a wrong password.
                 let known = known.map_or("", String::as_str).as_bytes();
@@ -416,6 +439,7 @@ impl Login {
             }
             Mechanism::ScramSha256 | Mechanism::ScramSha512 => {
                 let first = ScramFirst::read(message)?;
+                claim(&first.name);
                 let (keys, delegate) = if first.is_token {
                     let found = users.delegate(mechanism, &first.name);
                     let (keys, delegate) = found.ok_or(SaslError::Credentials)?;

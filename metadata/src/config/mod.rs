@@ -36,6 +36,8 @@ pub use tiered_rules::{
     Tiering, check_joining_bucket, check_tiering_change, tiered_topic,
     tiered_topic as topic_for_one_node,
 };
-pub use topic::{Cleanup, RecordValidation, TimestampType, TopicCompression, TopicConfig};
+pub use topic::{
+    Cleanup, RecordValidation, SubjectStrategy, TimestampType, TopicCompression, TopicConfig,
+};
 pub use topic_rules::check_topic;
 pub use value::ConfigValue;

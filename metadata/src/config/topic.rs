@@ -47,6 +47,17 @@ pub enum RecordValidation {
     Header,
 }
 
+/// Under which subject the schema of a key or a value must be registered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SubjectStrategy {
+    /// `TOPIC-key` or `TOPIC-value`.
+    TopicName,
+    /// The full name of the record type.
+    RecordName,
+    /// The topic, a hyphen and that name.
+    TopicRecordName,
+}
+
 /// The settings of a topic, each from its strongest layer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicConfig {
@@ -92,6 +103,8 @@ pub struct TopicConfig {
     pub retention_bytes: Option<u64>,
     /// `retention.ms`; `None` keeps records for ever.
     pub retention_ms: Option<u64>,
+    /// For keys and for values: the subject name strategy, if `confluent.key.schema.validation` or its twin is on.
+    pub schema_validation: [Option<SubjectStrategy>; 2],
     /// `segment.bytes`.
     pub segment_bytes: u32,
     /// `segment.index.bytes`.
@@ -141,6 +154,17 @@ impl ConfigLayers<'_> {
             record_validation: values.record_validation(),
             retention_bytes: values.bounded("retention.bytes"),
             retention_ms: values.bounded("retention.ms"),
+            schema_validation: [
+                [
+                    "confluent.key.schema.validation",
+                    "confluent.key.subject.name.strategy",
+                ],
+                [
+                    "confluent.value.schema.validation",
+                    "confluent.value.subject.name.strategy",
+                ],
+            ]
+            .map(|names| values.schema_validation(names)),
             segment_bytes: values.segment_bytes(),
             segment_index_bytes: values.int("segment.index.bytes"),
             segment_jitter_ms: values.unsigned("segment.jitter.ms"),
@@ -275,6 +299,15 @@ impl Values<'_> {
             "LogAppendTime" => TimestampType::LogAppendTime,
             _ => TimestampType::CreateTime,
         }
+    }
+
+    fn schema_validation(&self, [switch, strategy]: [&str; 2]) -> Option<SubjectStrategy> {
+        let is_on = self.own.contains_key(switch) && self.flag(switch);
+        is_on.then(|| match self.get(strategy).to_string().rsplit('.').next() {
+            Some("RecordNameStrategy") => SubjectStrategy::RecordName,
+            Some("TopicRecordNameStrategy") => SubjectStrategy::TopicRecordName,
+            _ => SubjectStrategy::TopicName,
+        })
     }
 
     fn record_validation(&self) -> RecordValidation {

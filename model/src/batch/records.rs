@@ -31,6 +31,15 @@ pub struct Unpacked {
 
 impl Unpacked {
     pub(super) fn new(header: &BatchHeader, payload: Bytes) -> Result<Self, RecordError> {
+        let limit = usize::try_from(PLAIN_BATCH_BYTES_MAX).unwrap_or(usize::MAX);
+        Self::within(header, payload, limit)
+    }
+
+    /// The records in the bytes that follow a header.
+    ///
+    /// # Errors
+    /// The codec does not exist, or its data is damaged or grows beyond `limit` bytes.
+    pub fn within(header: &BatchHeader, payload: Bytes, limit: usize) -> Result<Self, RecordError> {
         let compression = header
             .attributes
             .compression()
@@ -38,7 +47,6 @@ impl Unpacked {
         let plain = match compression {
             Compression::None => payload,
             Compression::Gzip | Compression::Snappy | Compression::Lz4 | Compression::Zstd => {
-                let limit = usize::try_from(PLAIN_BATCH_BYTES_MAX).unwrap_or(usize::MAX);
                 Bytes::from(compression.decompress(&payload, limit)?)
             }
         };

@@ -48,6 +48,8 @@ If only the variable `KAFKA_ADVERTISED_LISTENERS` is set, the node listens on it
 ";
 
 const VALIDATION: &str = "
+Confluent's `confluent.value.schema.validation` and its relatives [validate schemas](schema-registry.md#validation).
+
 `record.validation` is specific to Thalweg. With `full`, compressed batches are decompressed and every record is validated, as in Kafka. `header` validates only
 the header and CRC, which saves about half of the CPU time. A faulty or malicious producer can then store an unreadable batch, which stops consumers until they
 seek past it; ListOffsets uses that batch's base offset and maximum timestamp. Validation is always full for uncompressed batches, compacted topics,

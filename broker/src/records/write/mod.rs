@@ -13,6 +13,8 @@ mod look_back;
 mod overtaken;
 mod plan;
 mod rejection;
+#[cfg_attr(not(feature = "http-api"), path = "no_schemas.rs")]
+mod schemas;
 mod sequences;
 mod state;
 mod transaction;
@@ -61,6 +63,9 @@ pub(crate) struct Writer {
     refusals: RefCell<Refusals>,
     /// Held while a very large batch is validated.
     long_batches: Mutex<()>,
+    /// Set at the start; the registry is a client of the layers above.
+    #[cfg(feature = "http-api")]
+    pub(crate) schemas: std::cell::OnceCell<thalweg_api::Schemas>,
 }
 
 /// A client's batches, at most one for each partition.
@@ -116,6 +121,8 @@ impl Writer {
             lanes: Lanes::default(),
             refusals: RefCell::default(),
             long_batches: Mutex::new(()),
+            #[cfg(feature = "http-api")]
+            schemas: std::cell::OnceCell::new(),
         })
     }
 
@@ -130,7 +137,7 @@ impl Writer {
 
     /// Validates and appends the batches of a request.
     pub(crate) fn write(self: &Rc<Self>, mut request: WriteRequest) -> Submitted {
-        let long = long::take(self, &mut request.produce, request.version);
+        let long = long::take(self, &mut request);
         if !long.is_empty() {
             let writer = Rc::clone(self);
             return self.defer(async move {

@@ -71,4 +71,55 @@ fn lists_and_references_reveal_no_other_subject() {
     let referring =
         r#"{"schema":"\"int\"","references":[{"name":"n","subject":"secret","version":1}]}"#;
     ask("alice:pw", "POST /subjects/open/versions", referring).assert(403, "Describe");
+    ask(
+        "admin:pw",
+        "POST /subjects/secret/versions",
+        &INT.replace("int", "long"),
+    )
+    .ok();
+    for schema in ["secret", "2"] {
+        let route = format!("POST /api/v1/topics/open/records?value_schema={schema}");
+        ask("alice:pw", &route, r#"{"value":1}"#).assert(403, "Describe");
+    }
+}
+
+/// These routes are not in the OpenAPI document, so their paths come from the source, and their methods from the server.
+#[test]
+fn every_route_has_a_row() {
+    let node = Secured::start(&[]);
+    let source = include_str!("../../../../api/src/registry/mod.rs");
+    let paths: Vec<_> = source
+        .split('"')
+        .skip(1)
+        .filter(|it| it.starts_with('/'))
+        .collect();
+    assert_eq!(paths.len(), source.matches(".route(").count());
+    for path in paths {
+        let head = send(
+            &node.broker,
+            &format!("OPTIONS {path}"),
+            "",
+            &["-u", "admin:pw"],
+        )
+        .head;
+        let allowed = head
+            .lines()
+            .find_map(|it| it.strip_prefix("Allow: "))
+            .unwrap();
+        let wanted: Vec<_> = path.trim_end_matches('/').split('/').collect();
+        for method in allowed.split(',').filter(|it| *it != "HEAD") {
+            let is_listed = ROWS
+                .iter()
+                .filter_map(|row| row.0.strip_prefix(method))
+                .any(|own| {
+                    let own: Vec<_> = own.trim().trim_end_matches('/').split('/').collect();
+                    own.len() == wanted.len()
+                        && own
+                            .iter()
+                            .zip(&wanted)
+                            .all(|(a, b)| a == b || b.starts_with('{'))
+                });
+            assert!(is_listed, "{method} {path} has no row");
+        }
+    }
 }

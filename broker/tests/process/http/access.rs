@@ -116,3 +116,42 @@ fn other_origins_can_neither_read_nor_write() {
         "{read:?}"
     );
 }
+
+#[test]
+fn passwords_of_a_listener_that_requires_certificates_count_only_with_one() {
+    let (data, port) = (tempdir().unwrap(), free_port());
+    let mut settings = presenting("ip-san");
+    settings.extend(
+        [
+            &format!("thalweg.http.listeners=https://127.0.0.1:{port}"),
+            "listener.name.http.ssl.client.auth=requested",
+            "listener.name.sasl_ssl.ssl.client.auth=required",
+            "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+            "listener.name.sasl_ssl.plain.sasl.jaas.config=PlainLoginModule required user_bob=pw;",
+        ]
+        .map(str::to_owned),
+    );
+    let (broker, _) = secure::start(data.path(), "SASL_SSL", &borrowed(&settings));
+    done(&broker, &["user", "set", "alice"], b"pw\n");
+    let [ca, certificate, key] =
+        ["ca.pem", "no-san.pem", "leaf.key"].map(|name| file(name).display().to_string());
+    let https = format!("https://127.0.0.1:{port}{SESSION}");
+    for name in ["alice", "bob"] {
+        let user = format!("{name}:pw");
+        let options = [
+            "-u",
+            &user,
+            "--cacert",
+            &ca,
+            "--cert",
+            &certificate,
+            "--key",
+            &key,
+        ];
+        curl(&https, &options, None).assert(200, &format!("User:{name}"));
+        curl(&https, &options[..4], None).assert(401, "invalid credentials");
+        curl(&url(&broker, SESSION), &options[..2], None).assert(401, "invalid credentials");
+        let sign_in = format!(r#"{{"username":"{name}","password":"pw"}}"#);
+        send(&broker, "POST /api/v1/session", &sign_in, &[]).assert(401, "invalid credentials");
+    }
+}

@@ -1,9 +1,50 @@
 //! The admin API and the console's files.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{get, send};
 use crate::commands::single_node;
+use crate::harness::becomes;
+use crate::moves::{any, create_on};
+use crate::trio::{BROKER, COMBINED, CONTROLLER, Trio};
+
+#[test]
+fn health_counts_dedicated_controllers_and_the_minimum_in_sync() {
+    let roles = [BROKER, BROKER, CONTROLLER, CONTROLLER, CONTROLLER];
+    let mut nodes = Trio::with_roles(&roles, "controller.quorum.voters", |id| format!("{id}@"));
+    nodes.start_missing();
+    for name in ["lenient", "strict"] {
+        create_on(&nodes, name, &[1, 2]);
+    }
+    assert_eq!(
+        any(&nodes).set((2, "strict"), "min.insync.replicas", "2"),
+        0
+    );
+    let awaits = |nodes: &Trio, expected| {
+        let mut found = json!(null);
+        let is_so = becomes(|| {
+            let cluster = get(nodes.node(0), "/api/v1/cluster").ok();
+            let controllers = cluster["controllers"].as_array().unwrap().iter();
+            let up: Vec<_> = controllers
+                .filter(|of| of["up"] == true)
+                .map(|of| &of["id"])
+                .collect();
+            found = json!([
+                cluster["healthy"],
+                up,
+                cluster["under_replicated_partitions"],
+                cluster["under_min_in_sync_partitions"]
+            ]);
+            found == expected
+        });
+        assert!(is_so, "{found}");
+    };
+    awaits(&nodes, json!([true, [3, 4, 5], 0, 0]));
+    nodes.kill(4);
+    awaits(&nodes, json!([false, [3, 4], 0, 0]));
+    nodes.kill(1);
+    awaits(&nodes, json!([false, [3, 4], 2, 1]));
+}
 
 #[test]
 fn topics_and_groups_are_administered() {
@@ -23,6 +64,7 @@ fn topics_and_groups_are_administered() {
         json!([page["total"], topic["name"], topic["records"]]),
         json!([2, "ab", 3])
     );
+    ask("GET /cluster/offsets", "").assert(200, r#"{"a":0,"ab":3,"b":0}"#);
     ask("GET /topics?limit=0", "").assert(400, "limit");
     ask("GET /cluster", "").assert(200, r#""healthy":true"#);
 
@@ -63,4 +105,69 @@ fn topics_and_groups_are_administered() {
     let page = get(&broker, "/ui/");
     page.assert(200, "console.js");
     assert!(page.head.contains("script-src 'self';"), "{page:?}");
+}
+
+#[test]
+fn any_of_three_nodes_administers_the_cluster() {
+    let mut nodes = Trio::start_roles(&[COMBINED; 3]);
+    let ask = |nodes: &Trio, node, request: &str, body: &str| {
+        send(
+            nodes.node(node),
+            &request.replacen(' ', " /api/v1", 1),
+            body,
+            &[],
+        )
+    };
+    let shows = |nodes: &Trio, node, path: &str, text: &str| {
+        let shown = || ask(nodes, node, &format!("GET {path}"), "");
+        assert!(
+            becomes(|| shown().body.contains(text)),
+            "{path}: {:?}",
+            shown()
+        );
+    };
+    nodes.await_leader();
+    // Each node makes changes, so two of them forward to the controller, and the next node shows them.
+    for (node, next) in [(0, 1), (1, 2), (2, 0)] {
+        let (name, topic) = (format!("n{node}"), format!("/topics/n{node}"));
+        let change =
+            |request: &str, body: Value| ask(&nodes, node, request, &body.to_string()).ok();
+        change(
+            "POST /topics",
+            json!({"name": name, "partitions": 3, "replication_factor": 3}),
+        );
+        let records = [0, 1, 2].map(|partition| json!({"value": 1, "partition": partition}));
+        change(&format!("POST {topic}/records"), json!(records));
+        shows(
+            &nodes,
+            next,
+            &format!("/topics?search={name}"),
+            r#""records":3"#,
+        );
+        change(
+            &format!("PATCH {topic}/configs"),
+            json!({"retention.ms": 7_654_321}),
+        );
+        shows(&nodes, next, &format!("{topic}/configs"), "7654321");
+        change(
+            &format!("POST /groups/{name}/reset"),
+            json!({"to": "earliest", "topic": name}),
+        );
+        shows(
+            &nodes,
+            next,
+            &format!("/groups?search={name}"),
+            r#""lag":3"#,
+        );
+        change(&format!("PUT /users/{name}"), json!({"password": "pw"}));
+        shows(&nodes, next, "/users", &name);
+        ask(&nodes, next, &format!("DELETE /groups/{name}"), "").ok();
+    }
+    shows(&nodes, 0, "/cluster", r#""healthy":true"#);
+    nodes.kill(2);
+    shows(&nodes, 0, "/cluster", r#""healthy":false"#);
+    shows(&nodes, 1, "/topics?search=n2", r#""records":3"#);
+    nodes.await_leader();
+    ask(&nodes, 1, "DELETE /topics/n2", "").ok();
+    shows(&nodes, 0, "/topics?search=n", r#""total":2"#);
 }

@@ -2,8 +2,10 @@
 
 mod access;
 mod admin;
+mod limits;
 mod records;
 mod registry;
+mod validation;
 
 use std::io::Write;
 use std::process::{Command, Stdio};

@@ -1,0 +1,113 @@
+//! Decompresses fetched batches, once each, and picks the records of a page.
+
+use memchr::memmem::Finder;
+use thalweg_client::{FetchError, Fetched};
+use thalweg_model::batch::{HEADER_BYTES, Record, RecordError, StoredBatch, Unpacked};
+use thalweg_model::compression::CompressionError;
+
+use super::shape::StoredRecord;
+use crate::error::{ApiError, ApiResult};
+use crate::limits::{PAGE_BYTES_MAX, PLAIN_BYTES_MAX};
+
+/// Which records are wanted, and how many.
+pub(super) struct Sieve {
+    pub(super) search: Option<Finder<'static>>,
+    pub(super) limit: usize,
+    pub(super) truncate: usize,
+}
+
+/// The records of a page so far.
+#[derive(Default)]
+pub(super) struct Picked {
+    pub(super) records: Vec<StoredRecord>,
+    pub(super) bytes: usize,
+    /// Whether a batch that cannot be read follows. The next page reports it.
+    is_cut: bool,
+    /// Bytes that were decompressed for the current response.
+    plain_bytes: usize,
+}
+
+impl Sieve {
+    pub(super) fn is_full(&self, picked: &Picked) -> bool {
+        picked.is_cut || picked.records.len() >= self.limit || picked.bytes >= PAGE_BYTES_MAX
+    }
+
+    /// Adds the records of a response. Returns for each partition the first offset that is left, if there is one.
+    pub(super) fn sift(
+        &self,
+        polled: &[Fetched],
+        picked: &mut Picked,
+    ) -> ApiResult<Vec<Option<i64>>> {
+        picked.plain_bytes = 0;
+        let mut with_records = polled.iter().filter(|of| !of.batches.is_empty()).count();
+        let partitions = polled.iter().map(|fetched| {
+            // A share for each, so that a busy partition does not starve the others.
+            let share = (self.limit - picked.records.len()).div_ceil(with_records.max(1));
+            with_records -= usize::from(!fetched.batches.is_empty());
+            self.take(fetched, picked.records.len() + share, picked)
+        });
+        partitions.collect()
+    }
+
+    fn take(&self, fetched: &Fetched, most: usize, picked: &mut Picked) -> ApiResult<Option<i64>> {
+        let is_full = |picked: &Picked| picked.records.len() >= most || self.is_full(picked);
+        for batch in &fetched.batches {
+            let start = Some(batch.header().base_offset.max(fetched.offset));
+            if is_full(picked) || picked.plain_bytes >= PLAIN_BYTES_MAX {
+                return Ok(start);
+            }
+            let unpacked = match Unpacked::within(
+                batch.header(),
+                batch.bytes().slice(HEADER_BYTES..),
+                PLAIN_BYTES_MAX,
+            ) {
+                Ok(unpacked) => unpacked,
+                Err(error) if picked.records.is_empty() => {
+                    return Err(unreadable(fetched, batch, &error));
+                }
+                Err(_) => {
+                    picked.is_cut = true;
+                    return Ok(start);
+                }
+            };
+            picked.plain_bytes += unpacked.plain().len();
+            for record in unpacked.records() {
+                let record = record.map_err(|error| unreadable(fetched, batch, &error))?;
+                if record.offset.value() < fetched.offset || !self.matches(&record) {
+                    continue;
+                } else if is_full(picked) {
+                    return Ok(Some(record.offset.value()));
+                }
+                let stored = StoredRecord::of(fetched.partition.partition, &record, self.truncate);
+                picked.bytes += stored.size();
+                picked.records.push(stored);
+            }
+        }
+        Ok(None)
+    }
+
+    fn matches(&self, record: &Record<'_>) -> bool {
+        self.search.as_ref().is_none_or(|finder| {
+            let headers = record.headers.flat_map(|of| [Some(of.key), of.value]);
+            let mut fields = [record.key, record.value]
+                .into_iter()
+                .chain(headers)
+                .flatten();
+            fields.any(|bytes| finder.find(bytes).is_some())
+        })
+    }
+}
+
+fn unreadable(fetched: &Fetched, batch: &StoredBatch, error: &RecordError) -> ApiError {
+    let (partition, offset) = (fetched.partition.partition, batch.header().base_offset);
+    if matches!(
+        error,
+        RecordError::Compression(CompressionError::TooLarge { .. })
+    ) {
+        let why = format!(
+            "the batch at offset {offset} of partition {partition} exceeds {PLAIN_BYTES_MAX} bytes: read it with a Kafka client"
+        );
+        return ApiError::new(413, why);
+    }
+    FetchError::Corrupt(fetched.partition.clone(), offset, error.to_string()).into()
+}

@@ -1,0 +1,70 @@
+//! `confluent.key.schema.validation` and `confluent.value.schema.validation`: records must name registered schemas.
+
+use bytes::Bytes;
+use thalweg_model::ErrorCode;
+use thalweg_model::batch::{RecordError, Unpacked};
+use thalweg_model::compression::CompressionError;
+use tokio::task::spawn_blocking;
+
+use super::Writer;
+use super::rejection::Rejection;
+use super::validate::Accepted;
+use crate::cluster::TopicRoute;
+use crate::limits::{SCHEMA_BATCH_BYTES_INLINE, SCHEMA_BATCH_BYTES_MAX};
+
+/// Clients of all versions retry after this code.
+fn unavailable(why: impl std::fmt::Display) -> Rejection {
+    Rejection::text(
+        ErrorCode::NotEnoughReplicas,
+        format!("cannot validate the schemas: {why}"),
+    )
+}
+
+/// The decompressed records are not kept while the registry is asked, which is rare.
+pub(super) async fn check(
+    writer: &Writer,
+    route: &TopicRoute,
+    accepted: Accepted,
+) -> Result<Accepted, Rejection> {
+    let schemas = writer
+        .schemas
+        .get()
+        .ok_or_else(|| unavailable("the node is starting"))?;
+    let mut inspection = schemas.inspect(&route.name, route.rules.schemas);
+    let (header, payload) = (
+        *accepted.batch.header(),
+        Bytes::copy_from_slice(accepted.batch.payload()),
+    );
+    let faults = loop {
+        let found = match Unpacked::within(&header, payload.clone(), SCHEMA_BATCH_BYTES_INLINE) {
+            Err(RecordError::Compression(CompressionError::TooLarge { .. })) => {
+                let (_turn, payload) = (writer.long_batches.lock().await, payload.clone());
+                let look = spawn_blocking(move || {
+                    let batch = Unpacked::within(&header, payload, SCHEMA_BATCH_BYTES_MAX);
+                    (batch.map(|it| inspection.faults(&it)), inspection)
+                });
+                let found;
+                (found, inspection) = look.await.map_err(unavailable)?;
+                found
+            }
+            batch => batch.map(|it| inspection.faults(&it)),
+        };
+        match found.map_err(|error| Rejection::text(ErrorCode::InvalidRecord, error.to_string()))? {
+            Some(faults) => break faults,
+            None => inspection.look_up().await.map_err(unavailable)?,
+        }
+    };
+    let Some((index, why)) = faults.first() else {
+        return Ok(accepted);
+    };
+    Err(Rejection {
+        error: ErrorCode::InvalidRecord,
+        text: Some(format!(
+            "schema validation failed for record {index} of the batch: {why}"
+        )),
+        records: faults
+            .into_iter()
+            .map(|(index, why)| (index, Some(why)))
+            .collect(),
+    })
+}
