@@ -145,6 +145,9 @@ pub const EARLY_MS_MAX: u64 = 1_000;
 /// Such messages in all, of some 100 bytes: votes for as many new partitions.
 pub const EARLY_MESSAGES_MAX: usize = 20_000;
 
+/// Names for a partition's directory that are skipped because the disk cannot tell whether they exist.
+pub const LOOKUP_ERRORS_MAX: u32 = 64;
+
 /// `replica.lag.time.max.ms` if nobody says otherwise.
 pub const LAG_MS_MAX: u64 = 30_000;
 

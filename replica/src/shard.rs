@@ -20,7 +20,7 @@ use crate::copy::waiting_name;
 use crate::damaged::DamagedReplica;
 use crate::early::Early;
 use crate::flush::InFlight;
-use crate::limits::{LAG_MS_MAX, TAIL_BYTES_MAX, WAITERS_MAX};
+use crate::limits::{LOOKUP_ERRORS_MAX, LAG_MS_MAX, TAIL_BYTES_MAX, WAITERS_MAX};
 use crate::links::Links;
 use crate::pace::Pace;
 use crate::partition::{PartitionSpec, Replica, Role, Unwritten};
@@ -268,18 +268,24 @@ impl<D: Disk> Shard<D> {
             // A replica that was removed and another one of the same topic before it.
             _ => format!("{plain}.{}.{number}", spec.topic),
         });
+        let mut errors = 0;
         let dir = std::iter::once(plain.clone())
             .chain(others)
-            .find(|dir| !self.is_in_use(dir))
+            .find(|dir| !self.is_in_use(dir, &mut errors))
             .expect("there are more names than directories");
         self.dirs_in_use.insert(dir.clone());
         dir
     }
 
-    fn is_in_use(&self, dir: &str) -> bool {
-        let is_there = || match self.disk.list(&self.config.dir.join(dir)) {
+    /// A name that cannot be looked up counts as used, unless the disk fails for all of them. The first write then reports that.
+    fn is_in_use(&self, dir: &str, errors: &mut u32) -> bool {
+        let mut is_there = || match self.disk.list(&self.config.dir.join(dir)) {
             Ok(_) => true,
-            Err(error) => error.kind() != io::ErrorKind::NotFound,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => false,
+            Err(_) => {
+                *errors += 1;
+                *errors <= LOOKUP_ERRORS_MAX
+            }
         };
         let is_known = |name| self.dirs_in_use.contains(name);
         is_known(dir) || is_known(&waiting_name(dir)) || is_there()

@@ -36,6 +36,17 @@ fn nothing_is_acknowledged_or_readable_before_its_block_is_durable() {
 }
 
 #[test]
+fn a_partition_is_added_without_hanging_while_the_disk_fails_every_lookup() {
+    let disk = SimDisk::new(1);
+    let mut node = Node::new(disk.clone());
+    disk.cut_power_after(0);
+    assert!(disk.create_dir_all(Path::new("/data/other")).is_err());
+    assert!(disk.is_off());
+    let group = node.shard.add(spec("orders"), NOW);
+    assert!(node.shard.partition_of(group).is_some());
+}
+
+#[test]
 fn appends_of_many_partitions_share_one_block() {
     let mut node = Node::new(SimDisk::new(1));
     let groups: Vec<_> = (0..20).map(|n| node.add(&format!("topic{n}"))).collect();
