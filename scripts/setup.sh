@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Installs what is missing: `setup.sh build` what the broker needs, `setup.sh image` what its container images need,
 # `setup.sh test` what tests need, `setup.sh s3` what test-s3.sh needs, `setup.sh flow` what thalweg-flow needs,
-# `setup.sh upgrade` what test-upgrade.sh needs, `setup.sh flow-test` the clients that its tests use,
+# `setup.sh upgrade` what test-upgrade.sh needs, `setup.sh link` what test-link.sh needs,
+# `setup.sh flow-test` the clients that its tests use,
 # `setup.sh postgres` a PostgreSQL server, `setup.sh mqtt` Mosquitto,
 # `setup.sh console` Node.js, `setup.sh browser` Chromium,
-# `setup.sh registry` what test-registry.sh needs,
+# `setup.sh registry` what test-registry.sh needs, `setup.sh telemetry` what test-telemetry.sh needs,
 # `setup.sh connectors` all servers that the tests of connectors start.
 set -euo pipefail
 
@@ -21,9 +22,10 @@ case "${1:-test}" in
     image) needs+=("${image_needs[@]}") ;;
     test) needs+=("${test_needs[@]}" curl:curl) ;;
     s3) needs+=(curl:curl openssl:openssl python3:python3) ;;
-    upgrade) needs+=(openssl:openssl python3:python3 javac:openjdk-17-jdk-headless mvn:maven) ;;
-    registry)
-        needs+=(curl:curl python3:python3 javac:openjdk-17-jdk-headless mvn:maven go:golang-go npm:npm)
+    upgrade | link) needs+=(openssl:openssl python3:python3 javac:openjdk-17-jdk-headless mvn:maven) ;;
+    registry | telemetry)
+        needs+=(curl:curl openssl:openssl python3:python3 javac:openjdk-17-jdk-headless mvn:maven go:golang-go)
+        [ "$1" = telemetry ] || needs+=(npm:npm)
         python3 -c 'import ensurepip' 2>/dev/null || needs+=(python3-venv:python3-venv)
         ;;
     flow) needs+=(pkg-config:pkg-config) ;;
@@ -38,7 +40,7 @@ case "${1:-test}" in
         needs+=(mosquitto:mosquitto mosquitto_pub:mosquitto-clients nats-server:nats-server)
         ;;
     *)
-        echo "usage: $0 [build|console|browser|image|test|s3|upgrade|registry|flow|flow-test|postgres|mqtt|connectors]" >&2
+        echo "usage: $0 [build|console|browser|image|test|s3|upgrade|link|registry|telemetry|flow|flow-test|postgres|mqtt|connectors]" >&2
         exit 2
         ;;
 esac
@@ -107,6 +109,8 @@ fi
 if [ "${1:-}" = connectors ]; then
     from_conda minio minio-server
     from_conda duckdb libduckdb duckdb-cli
+fi
+if [ "${1:-}" = connectors ] || [ "${1:-}" = telemetry ]; then
     # The directory and its stamp are those of xtask.
     pom="$(dirname "$0")/../xtask/reference-kafka/pom.xml"
     kafka="$cache/reference-kafka-$(sed -n 's|.*<kafka.version>\(.*\)</.*|\1|p' "$pom")"

@@ -15,6 +15,7 @@ mod import;
 mod kafka;
 mod lifecycle;
 mod limits;
+mod links;
 mod metrics;
 mod net;
 mod partition;
@@ -26,6 +27,7 @@ mod repair;
 mod security;
 mod shares;
 mod storage;
+mod telemetry;
 mod tiered;
 mod transform;
 

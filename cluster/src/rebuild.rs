@@ -8,7 +8,9 @@ use thalweg_metadata::image::{MetadataDelta, MetadataImage, ReplayError};
 use thalweg_metadata::record::{
     ConfigSet, PartitionPlaced, Replica, ReplicasSettled, TopicCreated,
 };
-use thalweg_model::{PartitionIndex, ReplicaId, Uuid, is_internal_topic};
+use thalweg_model::{
+    AUDIT_TOPIC, METRICS_TOPIC, PartitionIndex, ReplicaId, Uuid, is_internal_topic,
+};
 use thalweg_replica::PartitionSpec;
 
 /// A replica on a node's disk.
@@ -94,7 +96,8 @@ pub fn image(
                 place(&held, &mut records);
             }
         }
-        let is_compacted = is_internal_topic(&name) && name != "__share_group_state";
+        let is_compacted = is_internal_topic(&name)
+            && !["__share_group_state", AUDIT_TOPIC, METRICS_TOPIC].contains(&&*name);
         let mut configs = vec![
             ("retention.ms", "-1"),
             ("retention.bytes", "-1"),

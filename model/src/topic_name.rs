@@ -48,6 +48,12 @@ pub const SMARTMODULES_TOPIC: &str = "__smartmodules";
 /// The topic that holds the state of `produce.transforms`.
 pub const TRANSFORM_STATE_TOPIC: &str = "__transform_state";
 
+/// The topic that holds audit events.
+pub const AUDIT_TOPIC: &str = "__thalweg_audit";
+
+/// The topic that holds the metrics of nodes and clients.
+pub const METRICS_TOPIC: &str = "__thalweg_metrics";
+
 /// Whether clients may not write to the topic directly: the brokers' own logs.
 #[must_use]
 pub fn is_internal_topic(name: &str) -> bool {
@@ -58,6 +64,8 @@ pub fn is_internal_topic(name: &str) -> bool {
             | "__share_group_state"
             | SMARTMODULES_TOPIC
             | TRANSFORM_STATE_TOPIC
+            | AUDIT_TOPIC
+            | METRICS_TOPIC
     )
 }
 

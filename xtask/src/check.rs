@@ -51,7 +51,11 @@ const FULL_STEPS: &[Step] = &[
     ("browser", |_| script("scripts/console.sh", &["test"], &[])),
     ("s3", |_| script("scripts/test-s3.sh", &[], &[])),
     ("upgrade", |_| script("scripts/test-upgrade.sh", &[], &[])),
+    ("link", |_| script("scripts/test-link.sh", &[], &[])),
     ("registry", |_| script("scripts/test-registry.sh", &[], &[])),
+    ("telemetry", |_| {
+        script("scripts/test-telemetry.sh", &[], &[])
+    }),
     ("chart", |_| script("deploy/test-chart.sh", &[], &[])),
     // Last, because it replaces the broker's binary.
     ("edge", |_| {

@@ -54,11 +54,7 @@ pub(super) async fn set(
 ) -> ApiResult<StatusCode> {
     // The broker checks this too, but only after the password is hashed, which takes milliseconds.
     let cluster = (ResourceType::Cluster, "kafka-cluster");
-    if !caller
-        .guard
-        .node
-        .allows(&caller.identity, Operation::Alter, cluster)
-    {
+    if !caller.is_authorized(Operation::Alter, cluster) {
         return Err(ApiError::new(
             403,
             "setting a password needs ALTER on the cluster",

@@ -18,11 +18,7 @@ fn require_on(
     operation: Operation,
     resource: (ResourceType, &str),
 ) -> ApiResult<()> {
-    if caller
-        .guard
-        .node
-        .allows(&caller.identity, operation, resource)
-    {
+    if caller.is_authorized(operation, resource) {
         return Ok(());
     }
     let (kind, name) = resource;

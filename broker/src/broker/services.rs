@@ -18,9 +18,10 @@ use crate::config::BrokerConfig;
 use crate::coordinators::Coordinators;
 use crate::environment::Environment;
 use crate::fluvio::FluvioApi;
-use crate::http::Exporter;
+use crate::http::{Exporter, push_metrics};
 use crate::kafka::{Backend, KafkaApi, forward};
 use crate::limits::PEER_HEAD_BYTES_MAX;
+use crate::links::Links;
 use crate::net::Network;
 use crate::partition::{Partitions, housekeeping};
 use crate::peers::{ClusterName, Identity, Peers, Transport, protected};
@@ -30,6 +31,7 @@ use crate::records::write::Writer;
 use crate::security::{key_sets, watch_certificates};
 use crate::shares::Shares;
 use crate::storage::data_dir::DataDir;
+use crate::telemetry::Telemetry;
 use crate::tiered::Tiered;
 use crate::transform::Transforms;
 
@@ -39,10 +41,12 @@ pub(super) struct Services {
     network: Rc<Network>,
     partitions: Rc<Partitions>,
     coordinators: Rc<Coordinators>,
+    telemetry: Rc<Telemetry>,
     tiered: Rc<Tiered>,
     transforms: Rc<Transforms>,
     writer: Rc<Writer>,
     shares: Rc<Shares>,
+    links: Rc<Links>,
     pub(super) peers: Rc<Peers>,
     pub(super) cluster: Rc<Cluster>,
     pub(super) kafka: Rc<KafkaApi>,
@@ -73,6 +77,8 @@ impl Services {
             &reader,
         );
         let shares = Shares::new(&env, &peers, &partitions, &cluster, &coordinators, &reader);
+        let telemetry = Telemetry::new(&env, &cluster).map_err(anyhow::Error::msg)?;
+        let links = Links::new(&env, &peers, &partitions, &cluster);
         let backend = Backend {
             network: &network,
             peers: &peers,
@@ -83,6 +89,8 @@ impl Services {
             reader: &reader,
             writer: &writer,
             shares: &shares,
+            links: &links,
+            telemetry: &telemetry,
         };
         let kafka = KafkaApi::new(&env, backend);
         let services = Rc::new(Self {
@@ -92,10 +100,12 @@ impl Services {
             partitions,
             cluster,
             coordinators,
+            telemetry,
             tiered,
             transforms,
             writer,
             shares,
+            links,
             kafka,
         });
         services.cluster.set_hooks(Rc::<Self>::downgrade(&services));
@@ -110,6 +120,8 @@ impl Services {
         self.writer.start();
         self.shares.start();
         self.kafka.start();
+        self.links.start(self.kafka.own_client("thalweg-link"));
+        spawn_local(push_metrics(self.exporter()));
         let (config, cluster) = (Rc::clone(&self.env.config), Rc::clone(&self.cluster));
         self.partitions
             .start_housekeeping(Rc::clone(data), move || config.compaction(&cluster.image()));
@@ -122,11 +134,14 @@ impl Services {
 
     /// Transfers leadership, closes connections and writes a checkpoint, so that the next start replays nothing.
     pub(super) async fn shut_down(&self) {
+        self.telemetry.flush().await;
         let transferred = self.cluster.transfer_leadership().await;
         self.network
             .departure()
             .send_clients_away(transferred)
             .await;
+        // Clients were still served during the transfer.
+        self.telemetry.flush().await;
         // Replication traffic would keep the journal busy.
         self.peers.leave();
         housekeeping::settle(&self.partitions).await;
@@ -143,6 +158,7 @@ impl Services {
             cluster: Rc::clone(&self.cluster),
             coordinators: Rc::clone(&self.coordinators),
             tiered: Rc::clone(&self.tiered),
+            telemetry: Rc::clone(&self.telemetry),
             kafka: Rc::clone(&self.kafka),
         }
     }

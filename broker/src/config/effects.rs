@@ -123,6 +123,7 @@ const EFFECTIVE: &[&str] = &[
     "ssl.truststore.location",
     "ssl.truststore.password",
     "ssl.truststore.type",
+    "telemetry.max.bytes",
     "transaction.max.timeout.ms",
     "transaction.remove.expired.transaction.cleanup.interval.ms",
     "transaction.state.log.min.isr",

@@ -50,8 +50,9 @@ use thalweg_metadata::record::Role;
 use thalweg_metadata::start::encoding::decode;
 use thalweg_metadata::start::{
     DATA_DEFAULT, FLUVIO_DOORS, FirstTopic, FluvioListeners, HttpSettings, METRICS_LISTENER,
-    MetricsListener, Origin, QuorumSettings, Seed, Settings, TieredSettings, across, first_topics,
-    fluvio_listeners, http_settings, metrics_listener, quorum_settings, role, tiered_settings,
+    MetricsListener, Origin, QuorumSettings, Seed, Settings, TelemetrySettings, TieredSettings,
+    across, first_topics, fluvio_listeners, http_settings, metrics_listener, quorum_settings, role,
+    telemetry_settings, tiered_settings,
 };
 use thalweg_model::BrokerId;
 
@@ -89,6 +90,7 @@ pub(crate) struct BrokerConfig {
     further_data: Vec<PathBuf>,
     cluster_id: Option<String>,
     tiered: Option<TieredSettings>,
+    telemetry: TelemetrySettings,
     first_topics: Vec<FirstTopic>,
     initial_users: Vec<InitialUser>,
     awaited: &'static [&'static str],
@@ -248,6 +250,10 @@ impl BrokerConfig {
             problems.extend(found);
             None
         });
+        let telemetry = telemetry_settings(&settings).unwrap_or_else(|problem| {
+            problems.push(problem);
+            TelemetrySettings::default()
+        });
         let without_zookeeper = zookeeper::check(&settings).unwrap_or_else(|problem| {
             problems.push(problem);
             None
@@ -299,6 +305,7 @@ impl BrokerConfig {
             further_data,
             cluster_id,
             tiered,
+            telemetry,
             first_topics,
             initial_users: Vec::new(),
             awaited: &[],
@@ -438,6 +445,16 @@ impl BrokerConfig {
     /// Where metrics are fetched; none if they are not.
     pub(crate) fn metrics(&self) -> Option<&MetricsListener> {
         self.metrics.as_ref()
+    }
+
+    /// The settings of the audit topic, the metrics topic and the OTLP export.
+    pub(crate) fn telemetry(&self) -> &TelemetrySettings {
+        &self.telemetry
+    }
+
+    /// `telemetry.max.bytes`: the largest push of client metrics.
+    pub(crate) fn telemetry_max_bytes(&self) -> usize {
+        self.unsigned("telemetry.max.bytes")
     }
 
     /// The `thalweg.http.*` settings.

@@ -3,6 +3,8 @@
 //! The server has its own thread, because its handlers must be `Send` and the services are not. It sends them [`Query`]s.
 
 #[cfg(feature = "http-api")]
+mod audit;
+#[cfg(feature = "http-api")]
 mod bridge;
 mod exporter;
 mod routes;
@@ -19,11 +21,14 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_local;
 
 use self::exporter::Body;
-pub(crate) use self::exporter::Exporter;
+pub(crate) use self::exporter::{Exporter, push_metrics};
 use self::server::Socket;
 use crate::config::BrokerConfig;
 use crate::limits::METRICS_REQUESTS_MAX;
 use crate::security::Certificates;
+
+/// The name of the HTTP listeners in audit events.
+const LISTENER: &str = "HTTP";
 
 /// What a handler needs from the shard thread.
 #[derive(Debug)]
@@ -35,8 +40,10 @@ enum Query {
     Ready(oneshot::Sender<Option<String>>),
     /// The current certificate for HTTPS.
     Tls(oneshot::Sender<Option<Arc<ServerConfig>>>),
+    /// A TLS handshake with this client failed, for this reason.
+    Refused(SocketAddr, String),
     /// The name of the client with this certificate.
-    Name(Vec<u8>, oneshot::Sender<Option<String>>),
+    Name(Vec<u8>, SocketAddr, oneshot::Sender<Option<String>>),
 }
 
 /// The listeners that run.
@@ -123,14 +130,31 @@ pub(crate) fn start(exporter: Exporter) -> anyhow::Result<Http> {
 
 async fn respond(exporter: Rc<Exporter>, query: Query) {
     let certificates = exporter.config.http_certificates();
+    let audit = |address, result: Result<&str, &str>| {
+        if let Some(audit) = &exporter.telemetry.audit {
+            audit.handshake((address, LISTENER), result);
+        }
+    };
     let is_delivered = match query {
         Query::Metrics(mut body) => exporter::write(&exporter, &mut body).await.is_ok(),
         Query::Live(sender) => sender.send(()).is_ok(),
         Query::Ready(sender) => sender.send(exporter.cluster.why_not_ready().await).is_ok(),
         Query::Tls(sender) => sender.send(certificates.map(Certificates::current)).is_ok(),
-        Query::Name(certificate, sender) => sender
-            .send(certificates.and_then(|of| of.name(&certificate)))
-            .is_ok(),
+        Query::Refused(address, why) => {
+            audit(address, Err(&why));
+            true
+        }
+        Query::Name(certificate, address, sender) => {
+            let name = certificates.and_then(|of| of.name(&certificate));
+            let principal = name.as_ref().map(|name| format!("User:{name}"));
+            audit(
+                address,
+                principal
+                    .as_deref()
+                    .ok_or("no mapping rule names the certificate"),
+            );
+            sender.send(name).is_ok()
+        }
     };
     if !is_delivered {
         tracing::debug!("an HTTP client disconnected before its response");

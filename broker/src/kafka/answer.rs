@@ -12,9 +12,12 @@ use tokio::time::Instant;
 
 use super::KafkaApi;
 use super::api::permission::{self, Authorization, Authorize};
+use super::audit::denials::{Denials, Witness};
 pub(super) use super::client::Client;
+use super::rights::Rights;
 use crate::net::piece::Piece;
 use crate::records::write::Order;
+use crate::telemetry::audit::Actor;
 
 /// A finished answer.
 #[derive(Debug)]
@@ -56,6 +59,34 @@ pub(crate) struct Caller {
     pub(crate) peer: Rc<Client>,
     pub(crate) version: i16,
     pub(crate) client_id: Option<thalweg_wire::Str>,
+    /// The failed ACL checks of the request, if there is an audit.
+    denials: Option<Rc<Denials>>,
+}
+
+impl Caller {
+    /// What the client may do; nothing if that is everything.
+    pub(crate) fn rights(&self) -> Option<Rights> {
+        let rights = Rights::of(&self.kafka, &self.peer, self.version)?;
+        Some(rights.witnessed(self.denials.clone().map(Witness::Deferred)))
+    }
+
+    /// The client in audit events.
+    pub(crate) fn actor(&self) -> Actor {
+        self.peer.actor().with_client_id(self.client_id.as_deref())
+    }
+
+    /// `is_refused` says that authorization has refused the whole request.
+    fn respond<R: Response>(
+        &self,
+        response: &R,
+        header: &RequestHeader,
+        is_refused: bool,
+    ) -> Answer {
+        if let Some(denials) = &self.denials {
+            denials.settle(response, is_refused);
+        }
+        Answer::response(&self.kafka, response, header)
+    }
 }
 
 impl Answer {
@@ -99,6 +130,21 @@ impl Reply {
         Self::Later(Box::pin(future))
     }
 
+    /// Shows the answer to `inspect` when it is there.
+    pub(super) fn inspect(self, inspect: impl FnOnce(&Answer) + 'static) -> Self {
+        let inspected = |answer| {
+            inspect(&answer);
+            answer
+        };
+        match self {
+            Self::Now(answer) => Self::Now(inspected(answer)),
+            Self::Later(answer) => Self::later(async { inspected(answer.await) }),
+            Self::Ordering(order, answer) => {
+                Self::Ordering(order, Box::pin(async { inspected(answer.await) }))
+            }
+        }
+    }
+
     /// Bytes of a finished answer that are in memory.
     pub(crate) fn memory(&self) -> usize {
         match self {
@@ -122,16 +168,15 @@ impl Call {
         let request = R::from_bytes(&body.freeze(), version)
             .map_err(|error| Answer::Close(format!("malformed {} request: {error}", R::NAME)))?;
         let client_id = header.client_id.clone();
-        Ok((
-            request,
-            Caller {
-                kafka,
-                peer,
-                version,
-                client_id,
-            },
-            header,
-        ))
+        let mut caller = Caller {
+            kafka,
+            peer,
+            version,
+            client_id,
+            denials: None,
+        };
+        caller.denials = Denials::of(&caller);
+        Ok((request, caller, header))
     }
 
     /// Answers at once.
@@ -148,9 +193,11 @@ impl Call {
                         complete(&mut response);
                         response
                     }
-                    Authorization::Denied(response) => response,
+                    Authorization::Denied(response) => {
+                        return Reply::Now(caller.respond(&response, &header, true));
+                    }
                 };
-                Answer::response(&caller.kafka, &response, &header)
+                caller.respond(&response, &header, false)
             }
             Err(answer) => answer,
         })
@@ -164,21 +211,20 @@ impl Call {
     {
         match self.decode::<R>() {
             Ok((mut request, caller, header)) => {
-                let kafka = Rc::clone(&caller.kafka);
                 let complete = match permission::authorize(&mut request, &caller) {
                     Authorization::Granted => None,
                     Authorization::Partial(complete) => Some(complete),
                     Authorization::Denied(response) => {
-                        return Reply::Now(Answer::response(&kafka, &response, &header));
+                        return Reply::Now(caller.respond(&response, &header, true));
                     }
                 };
-                let future = handle(request, caller);
+                let future = handle(request, caller.clone());
                 Reply::later(async move {
                     let mut response = future.await;
                     if let Some(complete) = complete {
                         complete(&mut response);
                     }
-                    Answer::response(&kafka, &response, &header)
+                    caller.respond(&response, &header, false)
                 })
             }
             Err(answer) => Reply::Now(answer),

@@ -1,6 +1,6 @@
 //! The client of a connection: its address, principal and throttling.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::{KafkaApi, stalled_producer};
 use crate::net::ConnectionId;
 use crate::security::{Flow, Login, Quotas};
+use crate::telemetry::audit::Actor;
 
 /// Who is at the other end.
 #[derive(Debug)]
@@ -33,6 +34,8 @@ pub(crate) struct Client {
     /// Until when nothing is read from it: it had more than its quota.
     pub(super) muted: Cell<Option<Instant>>,
     pub(super) stall: stalled_producer::Watch,
+    /// The name and version of its software, if the node takes client metrics.
+    pub(super) software: OnceCell<Box<[String; 2]>>,
 }
 
 impl Client {
@@ -52,7 +55,13 @@ impl Client {
             sent_on: Cell::default(),
             muted: Cell::default(),
             stall: stalled_producer::Watch::default(),
+            software: OnceCell::new(),
         }
+    }
+
+    /// The client in audit events.
+    pub(super) fn actor(&self) -> Actor {
+        Actor::new(&self.login.principal(), self.address, &self.listener)
     }
 
     /// Counts usage towards the client's quota and mutes it if that is exceeded. Returns the response's `throttle_time_ms`.

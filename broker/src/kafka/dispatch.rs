@@ -11,7 +11,7 @@ use tracing::Instrument;
 use super::answer::{Answer, Call, Reply};
 use super::client::Client;
 use super::forward::forward;
-use super::{KafkaApi, api, request_quota};
+use super::{KafkaApi, api, audit, request_quota};
 use crate::metrics::Stamp;
 
 /// Reads a request's header: what is asked, and the call or why there is none.
@@ -73,6 +73,27 @@ pub(crate) fn perform(call: Call) -> Reply {
 }
 
 fn handle(call: Call) -> Reply {
+    let Some(spans) = call
+        .kafka
+        .telemetry
+        .spans
+        .as_ref()
+        .filter(|it| it.is_sampled())
+    else {
+        return meter(call);
+    };
+    let client = (call.peer.address, &*call.peer.listener);
+    let span = spans.open(&call.header, client, (call.arrived, call.body.len()));
+    meter(call).inspect(|answer| {
+        span.finish(match answer {
+            Answer::Close(why) => Some(why),
+            Answer::SendAway(why) => Some(why),
+            Answer::Frame(_) | Answer::Silent => None,
+        });
+    })
+}
+
+fn meter(call: Call) -> Reply {
     if call.kafka.cluster.has_quotas() && request_quota::applies(&call) {
         request_quota::metered(call, route)
     } else {
@@ -120,7 +141,10 @@ fn is_for_strangers(key: ApiKey) -> bool {
 pub(super) fn handle_here(call: Call) -> Reply {
     let header = &call.header;
     match api::find(header.key) {
-        Some(api) if api.accepts(header.version) => (api.handle)(call),
+        Some(api) if api.accepts(header.version) => match call.kafka.telemetry.audit.clone() {
+            Some(audit) => audit::changes::handle(&audit, call, api.handle),
+            None => (api.handle)(call),
+        },
         // KIP-511: a client may ask with a version from the future to learn which there are.
         _ if header.key == ApiKey::ApiVersions => {
             api::cluster::api_versions::unsupported(&call.kafka, header)

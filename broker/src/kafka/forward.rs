@@ -108,7 +108,7 @@ pub(super) fn would_bypass_acls(kafka: &KafkaApi, forward: &Forward) -> bool {
 }
 
 /// Answers of the controller are all in memory.
-fn joined(pieces: &[Piece]) -> Bytes {
+pub(super) fn joined(pieces: &[Piece]) -> Bytes {
     let mut bytes = BytesMut::new();
     for piece in pieces {
         match piece {

@@ -16,7 +16,7 @@ use crate::metrics::Ended;
 use crate::net::stream::Stream;
 use crate::net::tls::{HandshakeError, TlsStream};
 use crate::peers::is_peer;
-use crate::security::{Certificates, Login};
+use crate::security::{ANONYMOUS, Certificates, Login};
 
 /// Accepts connections until the task is aborted.
 pub(crate) async fn accept(kafka: Rc<KafkaApi>, listener: TcpListener, name: Rc<str>) {
@@ -110,7 +110,20 @@ pub(crate) async fn enter(
         TRANSFER_STALL_MAX,
         Box::pin(handshake(stream, certificates, login)),
     );
-    let ended = match handshake.await {
+    let result = handshake.await;
+    if let Some(audit) = &kafka.telemetry.audit {
+        let principal = login.principal();
+        match &result {
+            Ok(Ok(_)) if &*principal != ANONYMOUS => {
+                audit.handshake((address, listener), Ok(&principal));
+            }
+            Ok(Err(error @ (HandshakeError::Refused(_) | HandshakeError::Nameless))) => {
+                audit.handshake((address, listener), Err(&error.to_string()));
+            }
+            Ok(_) | Err(_) => {}
+        }
+    }
+    let ended = match result {
         Ok(Ok(stream)) => return Some(stream),
         // Port probes end like this.
         Ok(Err(error @ (HandshakeError::Left | HandshakeError::Io(_)))) => {

@@ -80,6 +80,15 @@ impl LocalClient {
         Rights::of(&self.kafka, &self.peer, 0)
     }
 
+    /// As [`Self::rights`], for checks that refuse a request of this name. The audit topic records them.
+    pub(crate) fn rights_for(&self, api: &'static str) -> Option<Rights> {
+        Rights::enforced(
+            (&self.kafka, &self.peer),
+            (api, 0),
+            self.client_id.as_deref(),
+        )
+    }
+
     /// Until when its listener must read no request, because it exceeded a quota.
     pub(crate) fn is_muted_until(&self) -> Option<Instant> {
         self.peer.is_muted_until()
@@ -143,7 +152,6 @@ impl LocalClient {
     }
 
     /// Has a request frame answered by a broker, or by this one. None if its connection would be closed.
-    #[cfg(feature = "http-api")]
     pub(crate) async fn exchange(
         &self,
         broker: Option<BrokerId>,

@@ -10,6 +10,7 @@ use thalweg_wire::Str;
 
 use super::KafkaApi;
 use super::answer::Client;
+use super::audit::denials::Witness;
 
 /// What somebody may do where access is controlled.
 #[derive(Clone, Debug)]
@@ -18,6 +19,7 @@ pub(crate) struct Rights {
     principal: Rc<str>,
     address: IpAddr,
     pub(crate) version: i16,
+    witness: Option<Witness>,
 }
 
 impl Rights {
@@ -30,7 +32,24 @@ impl Rights {
             principal,
             address: peer.address.ip().to_canonical(),
             version,
+            witness: None,
         })
+    }
+
+    /// As [`Self::of`], for an API in which every failed check is a denial for the audit topic.
+    pub(crate) fn enforced(
+        (kafka, peer): (&Rc<KafkaApi>, &Client),
+        (api, version): (&'static str, i16),
+        client_id: Option<&str>,
+    ) -> Option<Self> {
+        let rights = Self::of(kafka, peer, version)?;
+        let actor = || Rc::new(peer.actor().with_client_id(client_id));
+        let audit = kafka.telemetry.audit.clone();
+        Some(rights.witnessed(audit.map(|audit| Witness::Immediate(audit, actor(), api))))
+    }
+
+    pub(super) fn witnessed(self, witness: Option<Witness>) -> Self {
+        Self { witness, ..self }
     }
 
     fn asker(&self) -> Asker<'_> {
@@ -41,6 +60,15 @@ impl Rights {
     }
 
     fn on(&self, operation: Operation, resource: (ResourceType, &str)) -> bool {
+        let is_allowed = self.probe(operation, resource);
+        if !is_allowed && let Some(witness) = &self.witness {
+            witness.note((operation, resource.0, resource.1));
+        }
+        is_allowed
+    }
+
+    /// A check that denies nothing.
+    fn probe(&self, operation: Operation, resource: (ResourceType, &str)) -> bool {
         let image = self.kafka.cluster.image();
         let allows = |access: &crate::security::Access| {
             access.allows(image.acls(), &self.asker(), operation, resource)
@@ -83,7 +111,7 @@ impl Rights {
     pub(crate) fn some_topic(&self, operation: Operation) -> bool {
         let image = self.kafka.cluster.image();
         // A name that nobody has tells what holds for all.
-        self.topic(operation, "hardcode")
+        self.probe(operation, (ResourceType::Topic, "hardcode"))
             || image
                 .acls()
                 .allow_some(&self.asker(), operation, ResourceType::Topic)
@@ -110,7 +138,7 @@ impl Rights {
         let known = Operation::ALL.iter().filter(|of| **of != Operation::All);
         let bits = known.map(|of| (1_i32 << of.number(), *of));
         let asked = bits.filter(|(bit, _)| all & bit != 0);
-        let allowed = asked.filter(|(_, operation)| self.on(*operation, resource));
+        let allowed = asked.filter(|(_, operation)| self.probe(*operation, resource));
         allowed.fold(0, |bits, (bit, _)| bits | bit)
     }
 }

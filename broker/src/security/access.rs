@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use thalweg_metadata::acl::{Acls, Asker};
 use thalweg_metadata::start::{Problem, Settings};
+use thalweg_model::AUDIT_TOPIC;
 use thalweg_model::acl::{Operation, Permission, ResourceType};
 
 const AUTHORIZER: &str = "authorizer.class.name";
@@ -89,7 +90,7 @@ impl Access {
     ) -> bool {
         match acls.decide(asker, operation, resource) {
             Some(permission) => permission == Permission::Allow,
-            None => self.is_open,
+            None => self.is_open && resource != (ResourceType::Topic, AUDIT_TOPIC),
         }
     }
 }

@@ -34,6 +34,7 @@ mod http;
 mod import;
 mod internal_retention;
 mod kill_nine;
+mod links;
 mod manual;
 mod member;
 mod memory;
@@ -55,6 +56,7 @@ mod soak;
 mod stale_disks;
 mod start;
 mod streams;
+mod telemetry;
 #[cfg(feature = "tiered-storage")]
 mod tiered;
 mod time_limit;

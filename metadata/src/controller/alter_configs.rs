@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use thalweg_model::{BrokerId, ErrorCode, check_topic_name};
 
+use super::audit::check_not_audit;
 use super::config_changes::{self, ConfigOp, KeyFacts, cannot};
 use super::{Controller, Outcome, Refusal};
 use crate::config::{
@@ -113,6 +114,7 @@ impl Controller<'_> {
         let mut transforms = None;
         let after = match &resource {
             ConfigResource::Topic(name) => {
+                check_not_audit(name)?;
                 let after = updated()?;
                 check_tiering_change(before, &after, &self.layers)?;
                 let topic = self.check_topic_settings(name, &after)?;

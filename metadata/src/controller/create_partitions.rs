@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use thalweg_model::{BrokerId, ErrorCode, PartitionIndex};
 
+use super::audit::check_not_audit;
 use super::create_topics::TopicReply;
 use super::placement::Placement;
 use super::{Controller, Outcome, Refusal};
@@ -49,7 +50,10 @@ impl Controller<'_> {
             if repeated.contains(topic.topic.as_str()) {
                 continue;
             }
-            let result = self.add_partitions(topic, left).map(|made| {
+            let added = self
+                .check_unmirrored(&topic.topic)
+                .and_then(|()| self.add_partitions(topic, left));
+            let result = added.map(|made| {
                 left -= made.len();
                 records.extend(made);
             });
@@ -69,11 +73,26 @@ impl Controller<'_> {
         }
     }
 
-    fn add_partitions(
+    fn check_unmirrored(&self, name: &str) -> Result<(), Refusal> {
+        match self
+            .image
+            .topic(name)
+            .and_then(|topic| self.image.mirror(topic.id))
+        {
+            Some(mirror) => Err(Refusal::request(format!(
+                "Topic '{name}' is a mirror of link '{}'; add partitions at the source.",
+                mirror.link
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn add_partitions(
         &self,
         more: &MorePartitions,
         left: usize,
     ) -> Result<Vec<MetadataRecord>, Refusal> {
+        check_not_audit(&more.topic)?;
         let Some(topic) = self.image.topic(&more.topic) else {
             return Err(Refusal::bare(ErrorCode::UnknownTopicOrPartition));
         };

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use thalweg_model::{BrokerId, ErrorCode, PartitionIndex, Uuid};
 
+use super::audit::check_not_audit;
+use super::internal_topics::internal_topic;
 use super::placement::Placement;
 use super::{Controller, Outcome, Refusal};
 use crate::config::{ConfigResource, DescribedConfig, check_tiering_change, check_topic};
@@ -124,7 +126,11 @@ impl Controller<'_> {
         }
     }
 
-    fn free_id(&self, taken: &mut BTreeSet<Uuid>, new_id: &mut dyn FnMut() -> Uuid) -> Uuid {
+    pub(super) fn free_id(
+        &self,
+        taken: &mut BTreeSet<Uuid>,
+        new_id: &mut dyn FnMut() -> Uuid,
+    ) -> Uuid {
         loop {
             let id = new_id();
             let free = !id.is_nil() && self.image.topic_by_id(id).is_none();
@@ -134,7 +140,7 @@ impl Controller<'_> {
         }
     }
 
-    fn create_topic(
+    pub(super) fn create_topic(
         &self,
         topic: &NewTopic,
         id: Uuid,
@@ -145,6 +151,9 @@ impl Controller<'_> {
             )));
         }
         self.check_new_name(&topic.name)?;
+        if internal_topic(&topic.name, &self.layers).as_ref() != Some(topic) {
+            check_not_audit(&topic.name)?;
+        }
         let configs = own_configs(&topic.configs)?;
         check_topic(&configs, &self.layers)?;
         check_tiering_change(&ConfigMap::new(), &configs, &self.layers)?;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use thalweg_model::{ErrorCode, Uuid};
 
+use super::audit::check_not_audit;
 use super::{Controller, Outcome, Refusal};
 use crate::image::TopicImage;
 use crate::record::{MetadataRecord, TopicRemoved};
@@ -46,6 +47,7 @@ impl Controller<'_> {
         for target in single {
             let found = if enabled {
                 self.find(target).and_then(|topic| {
+                    check_not_audit(&topic.name)?;
                     self.check_unviewed(topic, goes)?;
                     Ok(topic)
                 })

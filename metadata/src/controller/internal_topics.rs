@@ -1,10 +1,12 @@
 //! The coordinators' own topics, as they are created when first needed.
 
-use thalweg_model::{SMARTMODULES_TOPIC, TRANSFORM_STATE_TOPIC};
+use thalweg_model::{AUDIT_TOPIC, METRICS_TOPIC, SMARTMODULES_TOPIC, TRANSFORM_STATE_TOPIC};
 
 use super::Controller;
+use super::audit::audit_configs;
 use super::create_topics::{NewTopic, ReplicationFactor};
 use crate::config::ConfigLayers;
+use crate::start::AuditRetention;
 
 impl Controller<'_> {
     /// The topic that a client's first question for `name` creates: an internal one as its coordinator needs it, any
@@ -30,6 +32,24 @@ pub(super) fn internal_topic(name: &str, layers: &ConfigLayers<'_>) -> Option<Ne
         layers.broker_integer(key).min(brokers.max(1)).to_string()
     };
     let setting = |key: &str, value: &str| (key.to_owned(), Some(value.to_owned()));
+    if name == AUDIT_TOPIC || name == METRICS_TOPIC {
+        let (ms, bytes) = match name {
+            // Until the controller applies its settings, nothing expires.
+            AUDIT_TOPIC => (-1, -1),
+            _ => (86_400_000, 1 << 30),
+        };
+        let configs = audit_configs(AuditRetention { ms, bytes });
+        return Some(NewTopic {
+            name: name.to_owned(),
+            partitions: Some(1),
+            replication: ReplicationFactor::AtMost(3),
+            assignments: Vec::new(),
+            configs: configs
+                .iter()
+                .map(|(key, value)| setting(key, value))
+                .collect(),
+        });
+    }
     if name == TRANSFORM_STATE_TOPIC {
         return Some(NewTopic {
             name: name.to_owned(),

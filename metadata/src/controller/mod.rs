@@ -6,6 +6,7 @@
 mod acls;
 mod alter_configs;
 mod assignment;
+mod audit;
 mod bootstrap;
 mod brokers;
 mod config_changes;
@@ -15,6 +16,8 @@ mod delete_topics;
 mod features;
 mod internal_topics;
 mod leaders;
+mod link_source;
+mod links;
 mod members;
 mod placement;
 mod producer_ids;
@@ -38,6 +41,7 @@ use thalweg_model::BrokerId;
 pub use alter_configs::{
     AlterConfigs, AlteredResource, ConfigChange, ConfigUpdates, ResourceUpdate,
 };
+pub use audit::audit_configs;
 pub use bootstrap::Bootstrap;
 pub use brokers::RegisterBroker;
 pub use config_changes::ConfigOp;
@@ -47,6 +51,7 @@ pub use create_topics::{
 };
 pub use delete_topics::{DeletedTopic, TopicTarget};
 pub use features::{FEATURES, Feature, FeatureUpdate};
+pub use link_source::FollowedTopic;
 pub use members::{JoinCluster, voter_count};
 pub use producer_ids::ProducerIdBlock;
 pub use quotas::AlterQuotas;

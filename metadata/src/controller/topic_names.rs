@@ -1,7 +1,7 @@
 //! Which names a new topic may have.
 
 use thalweg_model::defect::{self, Defect};
-use thalweg_model::{ErrorCode, check_topic_name};
+use thalweg_model::{AUDIT_TOPIC, ErrorCode, check_topic_name};
 
 use super::{Controller, Refusal};
 
@@ -13,7 +13,8 @@ impl Controller<'_> {
             let message = format!("Topic '{name}' already exists.");
             return Err(Refusal::new(ErrorCode::TopicAlreadyExists, message));
         }
-        match self.colliding(name) {
+        // A similar name must not keep the audit topic from being created.
+        match self.colliding(name).filter(|_| name != AUDIT_TOPIC) {
             Some(existing) => Err(Refusal::new(
                 ErrorCode::InvalidTopicException,
                 format!("Topic '{name}' collides with existing topic: {existing}"),

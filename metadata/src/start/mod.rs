@@ -13,6 +13,7 @@ mod problem;
 mod quorum;
 mod remedy;
 mod settings;
+mod telemetry;
 mod tiered;
 
 pub use checks::across;
@@ -26,6 +27,7 @@ pub use own::{
 pub use problem::Problem;
 pub use quorum::{QuorumSettings, Seed, quorum_settings};
 pub use settings::{DATA_DEFAULT, Origin, Setting, Settings};
+pub use telemetry::{AuditRetention, OtlpSettings, TelemetrySettings, telemetry_settings};
 pub use thalweg_model::{encoding, properties};
 pub(crate) use tiered::SYSTEM as TIERED_SYSTEM;
 pub use tiered::{BUCKET as TIERED_BUCKET, Secret, TieredSettings, tiered_doubts, tiered_settings};

@@ -2,7 +2,7 @@
 
 use super::problem::Problem;
 use super::settings::{Origin, Settings};
-use super::{http, tiered};
+use super::{http, telemetry, tiered};
 
 /// A setting of our own.
 struct OwnSetting {
@@ -42,6 +42,21 @@ pub(super) const CREATE_TOPICS: &str = "thalweg.create.topics";
 
 /// All settings of our own.
 const OWN: &[OwnSetting] = &[
+    OwnSetting {
+        name: telemetry::AUDIT,
+        default: "false",
+        meaning: "Whether the node records logins, denials and admin changes in the [audit topic](audit.md). Set it on every node, controllers included.",
+    },
+    OwnSetting {
+        name: telemetry::AUDIT_BYTES,
+        default: "-1",
+        meaning: "`retention.bytes` of the audit topic. The controller's value applies.",
+    },
+    OwnSetting {
+        name: telemetry::AUDIT_MS,
+        default: "7776000000",
+        meaning: "`retention.ms` of the audit topic: 90 days. The controller's value applies.",
+    },
     OwnSetting {
         name: CREATE_TOPICS,
         default: "",
@@ -88,9 +103,39 @@ const OWN: &[OwnSetting] = &[
         meaning: "`true` starts the node although its settings name a custom callback handler, principal builder or policy class, whose checks do not apply; see [security.md](security.md).",
     },
     OwnSetting {
+        name: telemetry::INTERVAL,
+        default: "10000",
+        meaning: "How often the node sends its metrics to the metrics topic and the OTLP endpoint.",
+    },
+    OwnSetting {
         name: METRICS_LISTENER,
         default: "127.0.0.1:9644",
         meaning: "Address of the HTTP listener for `/metrics`, `/livez`, `/readyz` and the [HTTP API](http.md), as `HOST:PORT`; in the images `0.0.0.0:9644`. Empty or `0`: disabled. If the address is taken, an explicit setting stops the start, and the default only logs a warning.",
+    },
+    OwnSetting {
+        name: telemetry::METRICS_TOPIC,
+        default: "false",
+        meaning: "Whether the node writes its metrics, and those of its clients, to the [metrics topic](observability.md#metrics-topic).",
+    },
+    OwnSetting {
+        name: telemetry::OTLP_CA_FILE,
+        default: "",
+        meaning: "PEM file with the CA certificates of the OTLP endpoint. Empty: the system's.",
+    },
+    OwnSetting {
+        name: telemetry::OTLP_ENDPOINT,
+        default: "",
+        meaning: "Base URL of an [OTLP/HTTP receiver](observability.md#opentelemetry) for metrics and spans, such as `http://collector:4318`. Empty: no export.",
+    },
+    OwnSetting {
+        name: telemetry::OTLP_HEADERS,
+        default: "",
+        meaning: "Headers of OTLP requests, as `NAME=VALUE` separated by commas, with percent-encoded values; never shown.",
+    },
+    OwnSetting {
+        name: telemetry::OTLP_RATIO,
+        default: "0.001",
+        meaning: "Fraction of requests that are exported as spans, from 0 to 1.",
     },
     OwnSetting {
         name: tiered::CACHE_BYTES,
@@ -215,7 +260,7 @@ pub fn own_default(key: &str) -> Option<&'static str> {
 /// Whether a setting of our own is never shown.
 #[must_use]
 pub fn is_own_secret(key: &str) -> bool {
-    key == tiered::SECRET_KEY
+    key == tiered::SECRET_KEY || key == telemetry::OTLP_HEADERS
 }
 
 /// The door of `/metrics`.

@@ -20,10 +20,10 @@ const VERSION: i16 = 0;
 /// Compiling takes a part of a second, and the controller may be elsewhere.
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(30);
 
-fn is_denied(session: &Session, operation: Operation) -> bool {
+fn is_denied(session: &Session, api: &'static str, operation: Operation) -> bool {
     session
         .kafka
-        .rights()
+        .rights_for(api)
         .is_some_and(|rights| !rights.cluster(operation))
 }
 
@@ -34,7 +34,7 @@ pub(super) async fn create(
 ) -> Result<Status, DecodeError> {
     let (head, spec): (CreateHead, SmartModuleSpec) = decode(body, version)?;
     let name = head.name;
-    if is_denied(session, Operation::Alter) {
+    if is_denied(session, "StoreSmartModule", Operation::Alter) {
         return Ok(status(name, ErrorCode::PermissionDenied, None));
     }
     let request = StoreSmartModuleRequest {
@@ -63,7 +63,7 @@ pub(super) async fn create(
 
 pub(super) async fn delete(session: &Rc<Session>, delete: Delete) -> Status {
     let name = delete.name;
-    if is_denied(session, Operation::Alter) {
+    if is_denied(session, "DeleteSmartModules", Operation::Alter) {
         return status(name, ErrorCode::PermissionDenied, None);
     }
     if session.fluvio.cluster.image().smart_module(&name).is_none() {
@@ -95,7 +95,7 @@ pub(super) async fn all(
     if summary {
         return objects::smart_modules(&session.fluvio, session.kafka.rights().as_ref());
     }
-    if is_denied(session, Operation::Describe) {
+    if is_denied(session, "DescribeSmartModules", Operation::Describe) {
         return Vec::new();
     }
     let request = DescribeSmartModulesRequest {

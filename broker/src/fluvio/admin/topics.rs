@@ -72,7 +72,7 @@ pub(super) async fn delete(session: &Rc<Session>, delete: Delete) -> Status {
 
 pub(super) async fn update(session: &Rc<Session>, update: UpdateTopic) -> Status {
     let name = update.name;
-    let rights = session.kafka.rights();
+    let rights = session.kafka.rights_for("CreatePartitions");
     if rights.is_some_and(|rights| !rights.topic(Operation::Alter, &name)) {
         return status(name, ErrorCode::PermissionDenied, None);
     }

@@ -92,6 +92,8 @@ families! {
     TIERED_FAILURES Counter "thalweg_tiered_failures_total" ["kind"] "Failed uploads, downloads and deletions of tiered storage; they are retried.";
     TIERED_WAITING Gauge "thalweg_tiered_waiting_bytes" [] "Bytes of topics with remote.storage.enable=true that are not in the bucket yet.";
 
+    TELEMETRY_DROPPED Counter "thalweg_telemetry_dropped_total" ["kind"] "Dropped audit events, client pushes, OTLP requests, spans and records for the metrics topic.";
+
     TOPICS Gauge "thalweg_topics" [] "Topics of the cluster.";
     PARTITIONS Gauge "thalweg_partitions" [] "Partitions with a replica on this node, internal topics included.";
     PARTITIONS_LED Gauge "thalweg_partitions_led" [] "Partitions that this node leads and serves.";

@@ -5,6 +5,7 @@ mod families;
 
 mod exposition;
 mod kafka;
+mod push;
 mod text;
 
 use std::io;
@@ -13,6 +14,7 @@ use std::rc::Rc;
 use tokio::sync::mpsc;
 use tokio::task::yield_now;
 
+pub(crate) use self::push::push_metrics;
 pub(super) use self::text::write;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
@@ -23,6 +25,7 @@ use crate::metrics::Metrics;
 use crate::net::Network;
 use crate::partition::Partitions;
 use crate::peers::Peers;
+use crate::telemetry::Telemetry;
 use crate::tiered::Tiered;
 
 /// The services that metrics are read from.
@@ -37,6 +40,7 @@ pub(crate) struct Exporter {
     pub(crate) cluster: Rc<Cluster>,
     pub(crate) coordinators: Rc<Coordinators>,
     pub(crate) tiered: Rc<Tiered>,
+    pub(crate) telemetry: Rc<Telemetry>,
     pub(crate) kafka: Rc<KafkaApi>,
 }
 

@@ -24,6 +24,7 @@ pub(super) struct Snapshot {
     pub(super) compaction: thalweg_replica::CompactionTotals,
     pub(super) compaction_due_bytes: u64,
     pub(super) tiered: TierTotals,
+    pub(super) telemetry_dropped: Vec<(&'static str, u64)>,
     pub(super) large_requests_bytes: usize,
     pub(super) fetch_sessions: usize,
     pub(super) topics: usize,
@@ -45,6 +46,7 @@ impl Snapshot {
             compaction: exporter.partitions.compaction_totals(),
             compaction_due_bytes: exporter.partitions.compaction_due_bytes(now),
             tiered: exporter.tiered.tier_totals(),
+            telemetry_dropped: exporter.telemetry.dropped(),
             large_requests_bytes: exporter.network.request_bytes(),
             fetch_sessions: exporter.kafka.fetch_session_count(),
             topics: exporter.cluster.image().topics().len(),
@@ -72,6 +74,10 @@ pub(super) fn fill(metrics: &Metrics, now: &Snapshot) -> Exposition {
     journal(&mut page, metrics, now);
     compaction(&mut page, now);
     tiered(&mut page, now.tiered);
+    page.family(families::TELEMETRY_DROPPED);
+    for (kind, count) in &now.telemetry_dropped {
+        page.sample(&[kind], count);
+    }
     cluster(&mut page, now);
     process(&mut page, now);
     page

@@ -2,11 +2,13 @@
 
 pub(crate) mod cluster;
 mod groups;
+mod links;
 pub(crate) mod permission;
 mod re2;
 pub(crate) mod records;
 pub(crate) mod security;
 mod smartmodules;
+pub(crate) mod telemetry;
 mod topics;
 pub(crate) mod transactions;
 
@@ -128,6 +130,8 @@ const APIS: &[Api] = &[
     groups::streams_group_heartbeat::API,
     groups::streams_group_describe::API,
     groups::streams_group_topology_description_update::API,
+    telemetry::get_telemetry_subscriptions::API,
+    telemetry::push_telemetry::API,
     topics::list_config_resources::API,
     topics::describe_topic_partitions::API,
     groups::share_group_heartbeat::API,
@@ -144,6 +148,8 @@ const APIS: &[Api] = &[
     smartmodules::describe_smart_modules::API,
     smartmodules::delete_smart_modules::API,
     topics::describe_compaction::API,
+    links::alter_link::API,
+    links::describe_links::API,
 ];
 
 /// The row of an API, if it is served.

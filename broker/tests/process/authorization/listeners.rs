@@ -89,7 +89,7 @@ impl Listener {
     }
 }
 
-fn typed(kind: Kind, body: &impl Field) -> Typed {
+pub(super) fn typed(kind: Kind, body: &impl Field) -> Typed {
     Typed {
         label: kind.label().into(),
         body: encode(body, ADMIN_VERSION).unwrap(),

@@ -3,6 +3,7 @@
 #[macro_use]
 mod fill;
 
+mod audit;
 mod classes;
 mod configs;
 #[cfg(feature = "http-api")]
@@ -13,6 +14,7 @@ mod peers;
 #[cfg(feature = "http-api")]
 mod registry;
 mod requests;
+mod worker;
 
 use bytes::Bytes;
 use thalweg_model::acl::{Operation, ResourceType};

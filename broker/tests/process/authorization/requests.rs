@@ -70,7 +70,10 @@ macro_rules! rows {
 impl Matrix {
     /// A broker with the topic `t`, the group `g`, the transactional id `x`, a module and a delegation token.
     fn start() -> Self {
-        let node = Secured::start(&["delegation.token.secret.key=k"]);
+        let node = Secured::start(&[
+            "delegation.token.secret.key=k",
+            "thalweg.metrics.topic.enable=true",
+        ]);
         node.prepare(
             &request!(StoreSmartModuleRequest { name = s("m"), module = module() }),
             0,
@@ -335,6 +338,10 @@ fn administration(matrix: &mut Matrix) {
     rows! { matrix:
         ApiVersionsRequest {} needs [];
         DescribeClusterRequest {} needs [];
+        GetTelemetrySubscriptionsRequest {} needs [];
+        PushTelemetryRequest {} needs [];
+        DescribeConfigsRequest { resources[resource_type = 16, resource_name = s("m")] } needs [cluster(DescribeConfigs)];
+        IncrementalAlterConfigsRequest { resources[resource_type = 16, resource_name = s("m")] } needs [cluster(AlterConfigs)];
         DescribeAclsRequest { resource_type_filter = 1, operation = 1, permission_type = 1 } needs [cluster(Describe)];
         CreateAclsRequest { creations[resource_type = 2, operation = 3, permission_type = 3] } needs [cluster(Alter)];
         DeleteAclsRequest { filters[resource_type_filter = 2, operation = 3, permission_type = 3] } needs [cluster(Alter)];
@@ -354,6 +361,8 @@ fn administration(matrix: &mut Matrix) {
         RemoveRaftVoterRequest {} needs [cluster(Alter)];
         UpdateFeaturesRequest {} needs [cluster(Alter)];
         StoreSmartModuleRequest {} needs [cluster(Alter)];
+        AlterLinkRequest {} needs [cluster(Alter)];
+        DescribeLinksRequest { name = None } needs [cluster(Describe)];
         DeleteSmartModulesRequest { names[] } needs [cluster(Alter)];
         DescribeSmartModulesRequest { names = None } needs [cluster(Describe), topic(Describe, "view")] shows "\"view\"";
         DescribeDelegationTokenRequest { owners = None } needs [admin(DescribeTokens)] shows "\"admin\"";

@@ -22,6 +22,7 @@ use thalweg_wire::{ApiKey, Str};
 use crate::kafka::KafkaApi;
 use crate::kafka::answer::{Answer, Call, Caller, Reply};
 use crate::kafka::api::Api;
+use crate::telemetry::clipped;
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::ApiVersions, 0, 5, handle);
 
@@ -29,6 +30,8 @@ pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::ApiVersions, 0, 5, h
 const LOWEST_LEVEL_ZERO_FROM: i16 = 4;
 /// How the command line and the HTTP API name themselves.
 const OWN_CLIENTS: [&str; 2] = ["thalweg-cli", "thalweg-http"];
+/// Advertised only if the metrics have a destination, as in Kafka.
+const CLIENT_METRICS: [ApiKey; 2] = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry];
 
 fn handle(call: Call) -> Reply {
     call.answer(|request, caller| answer(&request, caller))
@@ -54,6 +57,13 @@ fn answer(request: &ApiVersionsRequest, caller: &Caller) -> ApiVersionsResponse 
         return refusal(error);
     }
     caller.peer.stall.on_api_versions(software[0]);
+    let takes_metrics = caller.kafka.telemetry.pipeline.is_some();
+    if takes_metrics && caller.version >= 3 {
+        (caller.peer.software).get_or_init(|| Box::new(software.map(|it| clipped(it))));
+    }
+    let mut api_keys = announced(&request.client_software_name, caller.peer.is_at_controller);
+    api_keys
+        .retain(|api| takes_metrics || !CLIENT_METRICS.map(ApiKey::code).contains(&api.api_key));
     let cluster = &caller.kafka.cluster;
     let readable = FEATURES
         .iter()
@@ -73,7 +83,7 @@ fn answer(request: &ApiVersionsRequest, caller: &Caller) -> ApiVersionsResponse 
         })
     });
     ApiVersionsResponse {
-        api_keys: announced(&request.client_software_name, caller.peer.is_at_controller),
+        api_keys,
         supported_features: supported.collect(),
         finalized_features_epoch: cluster.applied().value(),
         finalized_features: finalized.collect(),

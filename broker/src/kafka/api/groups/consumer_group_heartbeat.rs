@@ -102,7 +102,7 @@ async fn answer(
     let image = caller.kafka.cluster.image();
     let topics = Authorized {
         known: Known(&image),
-        rights: Rights::of(&caller.kafka, &caller.peer, caller.version),
+        rights: caller.rights(),
     };
     let asked = caller
         .kafka

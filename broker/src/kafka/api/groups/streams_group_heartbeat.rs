@@ -34,7 +34,6 @@ use super::join_group::client_host;
 use crate::config::StreamsSettings;
 use crate::kafka::answer::{Call, Caller, Reply};
 use crate::kafka::api::Api;
-use crate::kafka::api::permission::Rights;
 use crate::kafka::forward::ask_for;
 use crate::limits::TOPICS_AWAITED;
 
@@ -117,7 +116,7 @@ fn refuse(error: ErrorCode, why: Option<String>) -> StreamsGroupHeartbeatRespons
 /// Makes topics in the caller's name: all, or none if some may not be made. Says why some are not there.
 async fn create(missing: &[NewTopic], caller: &Caller) -> Result<(), String> {
     let names = missing.iter().map(|topic| topic.name.as_str());
-    let rights = Rights::of(&caller.kafka, &caller.peer, CREATE_VERSION);
+    let rights = caller.rights();
     let refused: Vec<&str> = names
         .filter(|name| rights.as_ref().is_some_and(|rights| !rights.makes(name)))
         .collect();

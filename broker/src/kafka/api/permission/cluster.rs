@@ -19,24 +19,26 @@ use thalweg_wire::messages::describe_user_scram_credentials_response::DescribeUs
 use thalweg_wire::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use thalweg_wire::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, AlterClientQuotasRequest, AlterClientQuotasResponse,
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
-    AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, AlterUserScramCredentialsRequest,
-    AlterUserScramCredentialsResponse, ApiVersionsRequest, ApiVersionsResponse, CreateAclsRequest,
-    CreateAclsResponse, CreateDelegationTokenRequest, CreateDelegationTokenResponse,
-    DeleteAclsRequest, DeleteAclsResponse, DeleteSmartModulesRequest, DeleteSmartModulesResponse,
-    DescribeAclsRequest, DescribeAclsResponse, DescribeClientQuotasRequest,
-    DescribeClientQuotasResponse, DescribeClusterRequest, DescribeClusterResponse,
-    DescribeDelegationTokenRequest, DescribeDelegationTokenResponse, DescribeLogDirsRequest,
-    DescribeLogDirsResponse, DescribeQuorumRequest, DescribeQuorumResponse,
+    AlterLinkRequest, AlterLinkResponse, AlterPartitionReassignmentsRequest,
+    AlterPartitionReassignmentsResponse, AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, ApiVersionsRequest,
+    ApiVersionsResponse, CreateAclsRequest, CreateAclsResponse, CreateDelegationTokenRequest,
+    CreateDelegationTokenResponse, DeleteAclsRequest, DeleteAclsResponse,
+    DeleteSmartModulesRequest, DeleteSmartModulesResponse, DescribeAclsRequest,
+    DescribeAclsResponse, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
+    DescribeClusterRequest, DescribeClusterResponse, DescribeDelegationTokenRequest,
+    DescribeDelegationTokenResponse, DescribeLinksRequest, DescribeLinksResponse,
+    DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeQuorumRequest, DescribeQuorumResponse,
     DescribeSmartModulesRequest, DescribeSmartModulesResponse, DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse, ElectLeadersRequest, ElectLeadersResponse,
-    ExpireDelegationTokenRequest, ExpireDelegationTokenResponse, ListPartitionReassignmentsRequest,
-    ListPartitionReassignmentsResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
-    RenewDelegationTokenRequest, RenewDelegationTokenResponse, SaslAuthenticateRequest,
-    SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse, StoreSmartModuleRequest,
-    StoreSmartModuleResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
-    UnregisterControllerRequest, UnregisterControllerResponse, UpdateFeaturesRequest,
-    UpdateFeaturesResponse,
+    ExpireDelegationTokenRequest, ExpireDelegationTokenResponse, GetTelemetrySubscriptionsRequest,
+    GetTelemetrySubscriptionsResponse, ListPartitionReassignmentsRequest,
+    ListPartitionReassignmentsResponse, PushTelemetryRequest, PushTelemetryResponse,
+    RemoveRaftVoterRequest, RemoveRaftVoterResponse, RenewDelegationTokenRequest,
+    RenewDelegationTokenResponse, SaslAuthenticateRequest, SaslAuthenticateResponse,
+    SaslHandshakeRequest, SaslHandshakeResponse, StoreSmartModuleRequest, StoreSmartModuleResponse,
+    UnregisterBrokerRequest, UnregisterBrokerResponse, UnregisterControllerRequest,
+    UnregisterControllerResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 
 use super::{Authorization, Authorize, Rights, all_or_nothing, words};
@@ -44,8 +46,7 @@ use crate::kafka::api::security::authorized_operations::OPERATIONS_NOT_ASKED;
 
 const REFUSED: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
 
-/// What is needed to log in, and requests about delegation tokens, which each has of his own: those of others are for their handlers to
-/// refuse.
+/// Authentication, client metrics, and requests about delegation tokens, whose handlers refuse those of other principals.
 macro_rules! for_everybody {
     ($($request:ident => $response:ident),* $(,)?) => {$(
         impl Authorize for $request {
@@ -64,6 +65,8 @@ for_everybody! {
     RenewDelegationTokenRequest => RenewDelegationTokenResponse,
     ExpireDelegationTokenRequest => ExpireDelegationTokenResponse,
     DescribeDelegationTokenRequest => DescribeDelegationTokenResponse,
+    GetTelemetrySubscriptionsRequest => GetTelemetrySubscriptionsResponse,
+    PushTelemetryRequest => PushTelemetryResponse,
 }
 
 /// Requests that are refused whole, with a code and a text.
@@ -91,6 +94,8 @@ of_the_cluster! {
     Alter UpdateFeaturesRequest => UpdateFeaturesResponse,
     Alter UnregisterBrokerRequest => UnregisterBrokerResponse,
     Alter StoreSmartModuleRequest => StoreSmartModuleResponse,
+    Alter AlterLinkRequest => AlterLinkResponse,
+    Describe DescribeLinksRequest => DescribeLinksResponse,
 }
 
 impl Authorize for DeleteSmartModulesRequest {

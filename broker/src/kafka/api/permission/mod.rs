@@ -38,7 +38,7 @@ pub(crate) fn authorize<R: Authorize>(
     request: &mut R,
     caller: &Caller,
 ) -> Authorization<R::Response> {
-    match Rights::of(&caller.kafka, &caller.peer, caller.version) {
+    match caller.rights() {
         Some(rights) => request.authorize(&rights),
         None => Authorization::Granted,
     }

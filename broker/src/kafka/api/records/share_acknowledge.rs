@@ -20,7 +20,6 @@ use super::new_leader::NewLeaders;
 use super::share_words::{Named, Said, take_all};
 use crate::kafka::answer::{Call, Caller, Reply};
 use crate::kafka::api::Api;
-use crate::kafka::api::permission::Rights;
 use crate::shares::Wish;
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::ShareAcknowledge, 1, 2, handle);
@@ -56,7 +55,7 @@ async fn answer(request: ShareAcknowledgeRequest, caller: Caller) -> ShareAcknow
         return refuse(error);
     }
     let settings = kafka.shares.share_settings(group);
-    let rights = Rights::of(kafka, &caller.peer, caller.version);
+    let rights = caller.rights();
     let is_renewal = request.is_renew_ack;
     let (said, refused): (Vec<_>, Vec<_>) =
         said(request).into_iter().partition(|((topic, _), _)| {

@@ -68,7 +68,7 @@ async fn answer(mut request: ShareFetchRequest, caller: Caller) -> ShareFetchRes
     };
     let fetch = ShareFetch {
         settings: kafka.shares.share_settings(key.0.as_str()),
-        rights: Rights::of(kafka, &caller.peer, caller.version),
+        rights: caller.rights(),
         kafka: Rc::clone(kafka),
         key,
         records_max: u64::try_from(request.max_records).unwrap_or(0),

@@ -15,7 +15,6 @@ use thalweg_wire::{ApiKey, Str};
 use super::delegation::{asker, key, no_time, parts};
 use crate::kafka::answer::{Call, Caller, Reply};
 use crate::kafka::api::Api;
-use crate::kafka::api::permission::Rights;
 use crate::random::random_uuid;
 
 pub(in crate::kafka::api) const API: Api =
@@ -72,7 +71,7 @@ async fn make(
     owner: String,
 ) -> Result<(DelegationTokenSet, Bytes), ErrorCode> {
     let requester = asker(caller)?;
-    let rights = Rights::of(&caller.kafka, &caller.peer, caller.version);
+    let rights = caller.rights();
     if *owner != *requester
         && rights.is_some_and(|rights| !rights.user(Operation::CreateTokens, &owner))
     {

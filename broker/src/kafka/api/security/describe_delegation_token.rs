@@ -17,7 +17,6 @@ use thalweg_wire::{ApiKey, Str};
 use super::delegation::{asker, key, parts};
 use crate::kafka::answer::{Call, Caller, Reply};
 use crate::kafka::api::Api;
-use crate::kafka::api::permission::Rights;
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::DescribeDelegationToken, 1, 3, handle);
 
@@ -43,7 +42,7 @@ fn find(
         let owners = owners.map(|of| format!("{}:{}", of.principal_type, of.principal_name));
         owners.collect::<Vec<_>>()
     });
-    let rights = Rights::of(&caller.kafka, &caller.peer, caller.version);
+    let rights = caller.rights();
     let now_ms = caller.kafka.clock.now().wall.0;
     let is_seen = |token: &DelegationTokenSet| {
         let owners = owners.as_ref();

@@ -20,6 +20,7 @@ use crate::kafka::api::Api;
 use crate::random::random_uuid;
 use crate::security::login::{Delegate, Users};
 use crate::security::scram::{USUAL_ITERATIONS, keys_of_nobody, stored_keys};
+use crate::telemetry::audit::{Actor, Audit};
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::SaslAuthenticate, 0, 2, handle);
 
@@ -96,6 +97,9 @@ pub(crate) fn take_bare(kafka: &Rc<KafkaApi>, peer: &Client, message: &[u8]) -> 
 
 fn take(kafka: &Rc<KafkaApi>, peer: &Client, message: &[u8]) -> Result<Bytes, SaslError> {
     let taken = peer.login.take(message, &**kafka);
+    if let Some(audit) = &kafka.telemetry.audit {
+        record(audit, peer, taken.as_ref().err());
+    }
     match &taken {
         Ok(_) if peer.login.is_over() => {
             let principal = peer.login.principal();
@@ -108,6 +112,23 @@ fn take(kafka: &Rc<KafkaApi>, peer: &Client, message: &[u8]) -> Result<Bytes, Sa
         }
     }
     taken.map(Bytes::from)
+}
+
+/// Records the step of a login if it decides the outcome.
+fn record(audit: &Audit, peer: &Client, error: Option<&SaslError>) {
+    let Some((mechanism, claimed)) = peer.login.attempt() else {
+        return;
+    };
+    let why = match error {
+        None if peer.login.is_over() => return audit.login(peer.actor(), mechanism.name(), None),
+        // Recorded at once, because the client need not acknowledge it.
+        None if peer.login.is_token_rejected() => "invalid token".to_owned(),
+        None | Some(SaslError::Token) => return,
+        Some(error) => error.to_string(),
+    };
+    let principal = claimed.unwrap_or_else(|| peer.login.principal());
+    let actor = Actor::new(&principal, peer.address, &peer.listener);
+    audit.login(actor, mechanism.name(), Some(&why));
 }
 
 impl Users for KafkaApi {

@@ -18,6 +18,7 @@ use crate::errors;
 use crate::kafka::answer::{Call, Caller, Reply};
 use crate::kafka::api::Api;
 use crate::kafka::api::permission::Rights;
+use crate::kafka::api::telemetry::subscriptions::check_patterns;
 
 pub(in crate::kafka::api) const API: Api =
     Api::new(ApiKey::AlterConfigs, 0, 2, handle).for_controller();
@@ -61,14 +62,11 @@ fn update(resource: &AlterConfigsResource) -> ResourceUpdate {
 
 /// Changes settings; if nothing could be committed, every resource says so.
 pub(super) async fn alter(command: AlterConfigs, caller: &Caller) -> Vec<AlteredResource> {
-    let rights = Rights::of(&caller.kafka, &caller.peer, caller.version);
+    let rights = caller.rights();
     let altered = caller
         .kafka
         .cluster
-        .command(|controller| match &rights {
-            Some(rights) => alter_authorized(controller, &command, rights),
-            None => controller.alter_configs(&command),
-        })
+        .command(|controller| alter_checked(controller, &command, rights.as_ref()))
         .await;
     altered.unwrap_or_else(|error| {
         let refusal = error.refusal();
@@ -81,15 +79,18 @@ pub(super) async fn alter(command: AlterConfigs, caller: &Caller) -> Vec<Altered
     })
 }
 
-/// Applies the updates whose configs the principal may set. The replies keep the order of the request.
-fn alter_authorized(
+/// Applies the updates whose configs the principal may set, and whose patterns compile. The replies keep the order of the request.
+fn alter_checked(
     controller: &Controller<'_>,
     command: &AlterConfigs,
-    rights: &Rights,
+    rights: Option<&Rights>,
 ) -> Outcome<Vec<AlteredResource>> {
     let updates = command.resources.iter();
     let checked: Vec<_> = updates
-        .map(|update| (update, rights.authorize_update(update)))
+        .map(|update| {
+            let authorized = rights.map_or(Ok(()), |rights| rights.authorize_update(update));
+            (update, authorized.and_then(|()| check_patterns(update)))
+        })
         .collect();
     let allowed = checked.iter().filter(|(_, result)| result.is_ok());
     let Outcome { records, reply } = controller.alter_configs(&AlterConfigs {

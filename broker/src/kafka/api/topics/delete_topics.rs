@@ -18,7 +18,6 @@ use thalweg_wire::{ApiKey, Str};
 use crate::errors;
 use crate::kafka::answer::{Call, Caller, Reply};
 use crate::kafka::api::Api;
-use crate::kafka::api::permission::Rights;
 use crate::kafka::mutation_quota::MutationQuota;
 
 pub(in crate::kafka::api) const API: Api =
@@ -104,7 +103,7 @@ fn within_quota(
 
 /// The refusal to delete a topic with views lists them, unless the principal may not describe them all.
 fn hide_views(replies: &mut [DeletedTopic], caller: &Caller) {
-    let Some(rights) = Rights::of(&caller.kafka, &caller.peer, caller.version) else {
+    let Some(rights) = caller.rights() else {
         return;
     };
     let image = caller.kafka.cluster.image();

@@ -28,6 +28,7 @@ use crate::kafka::api::Api;
 use crate::kafka::api::security::authorized_operations::{
     CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS,
 };
+use crate::kafka::audit::changes::created_automatically;
 use crate::security::Flow;
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::Metadata, 0, 13, handle);
@@ -138,6 +139,7 @@ async fn create_missing(caller: &Caller, asked: &[MetadataRequestTopic]) -> i32 
     cluster.create_missing(names).await;
     let after = cluster.image();
     let created = missing.into_iter().filter_map(|name| after.topic(name));
+    let created = created.inspect(|topic| created_automatically(caller, &topic.name));
     let partitions = created.map(|topic| topic.partitions.len()).sum();
     let client = caller.client_id.as_deref().unwrap_or_default();
     caller

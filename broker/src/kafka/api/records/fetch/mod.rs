@@ -91,7 +91,11 @@ fn handle(call: Call) -> Reply {
     let wait = u64::try_from(request.max_wait_ms).unwrap_or(0);
     let wait = Duration::from_millis(wait).min(FETCH_WAIT_MAX);
     let mut limits = Limits::of(&request, &kafka, header.version);
-    limits.rights = Rights::of(&kafka, &peer, header.version);
+    limits.rights = Rights::enforced(
+        (&kafka, &peer),
+        ("Fetch", header.version),
+        header.client_id.as_deref(),
+    );
     let fetch = Fetch {
         limits,
         bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),

@@ -57,7 +57,7 @@ fn handle(call: Call) -> Reply {
             return Reply::Now(Answer::Close(format!("malformed Produce request: {error}")));
         }
     };
-    let forbidden = match permission::ask(&kafka, &peer, &mut request, header.version) {
+    let forbidden = match permission::ask(&kafka, &peer, &mut request, &header) {
         Ok(forbidden) => forbidden,
         Err(code) => return refuse_all(&kafka, request, &header, code),
     };

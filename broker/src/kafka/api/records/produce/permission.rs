@@ -6,6 +6,7 @@ use thalweg_model::ErrorCode;
 use thalweg_model::acl::Operation;
 use thalweg_model::batch::BatchHeader;
 use thalweg_wire::Str;
+use thalweg_wire::header::RequestHeader;
 use thalweg_wire::produce::{Produce, ProducePartition, TopicRef};
 
 use crate::kafka::KafkaApi;
@@ -20,9 +21,10 @@ pub(super) fn ask(
     kafka: &Rc<KafkaApi>,
     peer: &Client,
     request: &mut Produce,
-    version: i16,
+    header: &RequestHeader,
 ) -> Result<Vec<usize>, ErrorCode> {
-    let Some(rights) = Rights::of(kafka, peer, version) else {
+    let (api, client_id) = (("Produce", header.version), header.client_id.as_deref());
+    let Some(rights) = Rights::enforced((kafka, peer), api, client_id) else {
         return Ok(Vec::new());
     };
     let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);

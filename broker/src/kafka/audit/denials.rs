@@ -1,0 +1,93 @@
+//! Which failed ACL checks are denials.
+//!
+//! Many checks only filter a listing or try a broader right first. They deny nothing, so a check counts only if the response has
+//! the authorization error of its resource type, or the whole request is refused.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use thalweg_model::ErrorCode;
+use thalweg_model::acl::{Operation, ResourceType};
+use thalweg_wire::Response;
+
+use crate::kafka::answer::Caller;
+use crate::telemetry::audit::{Actor, Audit, Denied};
+use crate::telemetry::clipped;
+
+/// Failed checks that are kept for one request.
+const CHECKS_MAX: usize = 10_000;
+
+/// The failed checks of one request.
+#[derive(Debug)]
+pub(crate) struct Denials {
+    audit: Rc<Audit>,
+    caller: Caller,
+    failed: RefCell<Vec<(Operation, ResourceType, String)>>,
+}
+
+/// What [`Rights`](crate::kafka::rights::Rights) does with a failed check.
+#[derive(Clone, Debug)]
+pub(crate) enum Witness {
+    /// The response decides.
+    Deferred(Rc<Denials>),
+    /// Every check of this API denies something.
+    Immediate(Rc<Audit>, Rc<Actor>, &'static str),
+}
+
+impl Witness {
+    pub(crate) fn note(&self, denied: Denied<'_>) {
+        match self {
+            Self::Deferred(denials) => {
+                let (mut failed, (operation, kind, name)) = (denials.failed.borrow_mut(), denied);
+                if failed.len() < CHECKS_MAX {
+                    failed.push((operation, kind, clipped(name)));
+                }
+            }
+            Self::Immediate(audit, actor, api) => audit.denial(Actor::clone(actor), api, denied),
+        }
+    }
+}
+
+fn error_of(kind: ResourceType) -> ErrorCode {
+    match kind {
+        ResourceType::Topic => ErrorCode::TopicAuthorizationFailed,
+        ResourceType::Group => ErrorCode::GroupAuthorizationFailed,
+        ResourceType::Cluster => ErrorCode::ClusterAuthorizationFailed,
+        ResourceType::TransactionalId => ErrorCode::TransactionalIdAuthorizationFailed,
+        ResourceType::DelegationToken | ResourceType::User => {
+            ErrorCode::DelegationTokenAuthorizationFailed
+        }
+    }
+}
+
+impl Denials {
+    /// None if there is no audit.
+    pub(crate) fn of(caller: &Caller) -> Option<Rc<Self>> {
+        Some(Rc::new(Self {
+            audit: caller.kafka.telemetry.audit.clone()?,
+            caller: caller.clone(),
+            failed: RefCell::default(),
+        }))
+    }
+
+    /// Records the denials that led to a response.
+    pub(crate) fn settle<R: Response>(&self, response: &R, is_refused: bool) {
+        let mut failed = self.failed.take();
+        if failed.is_empty() {
+            return;
+        }
+        let mut codes = std::collections::BTreeSet::new();
+        response.error_codes(&mut |code| codes.extend([code]));
+        let is_told = |kind| codes.contains(&error_of(kind).code());
+        if !is_refused || failed.iter().any(|(_, kind, _)| is_told(*kind)) {
+            failed.retain(|(_, kind, _)| is_told(*kind));
+        }
+        failed.sort();
+        failed.dedup();
+        for (operation, kind, name) in failed {
+            let api = R::KEY.spec().name;
+            self.audit
+                .denial(self.caller.actor(), api, (operation, kind, &name));
+        }
+    }
+}
