@@ -6,7 +6,7 @@ use thalweg_model::Timestamp;
 use thalweg_wire::messages::DescribeSmartModulesRequest;
 use thalweg_wire::messages::describe_smart_modules_response::DescribedSmartModule;
 
-use crate::client::{Client, check_text};
+use crate::client::check_text;
 use crate::commands::answers::Failed;
 use crate::failure::Failure;
 use crate::output::Row;
@@ -59,26 +59,6 @@ fn row(module: DescribedSmartModule) -> Listed {
         topics: module.topics.into_iter().map(String::from).collect(),
         sha256: module.hash.into(),
     }
-}
-
-/// The bytes of a stored module.
-pub(crate) async fn download(client: &Client, name: &str) -> Result<Vec<u8>, Failure> {
-    let request = DescribeSmartModulesRequest {
-        names: Some(vec![name.into()]),
-        include_modules: true,
-    };
-    let found = client
-        .ask(&request)
-        .await?
-        .smart_modules
-        .pop()
-        .unwrap_or_default();
-    let subject = format!("cannot download SmartModule '{name}'");
-    check_text(found.error_code, found.error_message.as_ref(), &subject)?;
-    found
-        .module
-        .map(Vec::from)
-        .ok_or_else(|| Failure::new(subject).why("the response contains no module"))
 }
 
 /// Lists all modules.

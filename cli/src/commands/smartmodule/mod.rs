@@ -8,7 +8,6 @@ mod test;
 use clap::{Args, Subcommand};
 
 pub(crate) use create::read_module;
-pub(crate) use list::download;
 
 use crate::failure::Failure;
 use crate::output::FormatArgs;

@@ -7,7 +7,7 @@ use clap::Args;
 use serde::Serialize;
 use thalweg_smartmodule_host::native::NATIVE_STEPS;
 
-use super::{download, read_module};
+use super::read_module;
 use crate::failure::Failure;
 use crate::key_value::key_value;
 use crate::output::Row;
@@ -65,7 +65,7 @@ pub(crate) async fn execute(session: &mut Session, args: TestArgs) -> Result<(),
         (name, None) => {
             let name = name.clone().unwrap_or_default();
             if !NATIVE_STEPS.iter().any(|(native, _)| *native == name) {
-                let module = download(&session.client, &name).await?;
+                let module = session.client.download_smart_module(&name).await?;
                 trial.modules.insert(name.clone(), module);
             }
             name

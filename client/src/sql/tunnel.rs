@@ -1,0 +1,351 @@
+//! An encrypted conversation of two processes in one partition, so that READ on its topic reveals nothing.
+//!
+//! | record key | value | meaning |
+//! |---|---|---|
+//! | `hello-1` | the caller's X25519 public key | any worker may respond |
+//! | `offer` and the caller's key | a worker's public key | the caller takes the first |
+//! | the sender's key | a sealed message; null closes | an empty message is a heartbeat |
+//!
+//! Keys are used once. WRITE on the topic is what authenticates both ends.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
+use ring::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
+use ring::hkdf::{HKDF_SHA256, Salt};
+use ring::rand::SystemRandom;
+use thalweg_model::Timestamp;
+use thalweg_model::batch::NewRecord;
+use thalweg_model::compression::Compression;
+use tokio::time::{Instant, timeout_at};
+
+use crate::{
+    BatchWriter, Client, ClientError, FetchError, Fetcher, FetcherConfig, NewTopic, ProduceError,
+    Producer, TopicPartition,
+};
+
+/// The topic of all tunnels.
+pub const TOPIC: &str = "_flow-queries";
+/// How often each end must send something.
+pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
+/// After this silence, the other end counts as gone.
+const SILENCE_MAX: Duration = Duration::from_secs(20);
+/// A worker looks for the topic each second, and sees only later records, so the caller repeats its hello.
+const HELLO_INTERVAL: Duration = Duration::from_millis(500);
+const HELLOS_MAX: usize = 10;
+/// Callers whose repeated hellos a worker recognizes.
+const CALLERS_REMEMBERED: usize = 256;
+/// Also the topic's `max.message.bytes`.
+const MESSAGE_BYTES_MAX: usize = 16 << 20;
+const HELLO: &[u8] = b"hello-1";
+const OFFER: &[u8] = b"offer";
+
+/// Why a tunnel cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum TunnelError {
+    /// Nobody responded to the hello.
+    #[error(
+        "no worker accepts SQL; start `thalweg-flow worker`, on a secured cluster with `--console on` and READ and WRITE on topic '{TOPIC}'"
+    )]
+    NoWorker,
+    /// The other end has been silent for too long.
+    #[error("the connection to the worker was lost")]
+    Lost,
+    /// A key is invalid, or a message was sealed for somebody else.
+    #[error("a message in topic '{TOPIC}' cannot be decrypted")]
+    Crypto,
+    /// The topic cannot be found or created.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// It cannot be read.
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    /// It cannot be written.
+    #[error(transparent)]
+    Produce(#[from] ProduceError),
+}
+
+impl From<ring::error::Unspecified> for TunnelError {
+    fn from(_: ring::error::Unspecified) -> Self {
+        Self::Crypto
+    }
+}
+
+type Result<T> = std::result::Result<T, TunnelError>;
+
+fn partition() -> TopicPartition {
+    TopicPartition::new(TOPIC, 0)
+}
+
+/// Reads the records of one key.
+struct Inbox {
+    fetcher: Fetcher,
+    /// Fetched keys and values, each with its offset.
+    pending: VecDeque<(Vec<u8>, Option<Vec<u8>>, i64)>,
+}
+
+impl Inbox {
+    fn at(client: &Arc<Client>, offset: i64) -> Self {
+        let config = FetcherConfig {
+            read_committed: false,
+            ..FetcherConfig::default()
+        };
+        let mut fetcher = Fetcher::new(Arc::clone(client), config);
+        fetcher.seek(partition(), offset);
+        Self {
+            fetcher,
+            pending: VecDeque::new(),
+        }
+    }
+
+    async fn at_end(client: &Arc<Client>) -> Result<Self> {
+        let bounds = client.bounds(TOPIC, &[0]).await?;
+        Ok(Self::at(client, bounds.get(&0).map_or(0, |it| it.end)))
+    }
+
+    /// The next value of `key`, and its offset. Cancel safe.
+    async fn next(&mut self, key: &[u8]) -> Result<(Option<Vec<u8>>, i64)> {
+        loop {
+            while let Some((found, value, offset)) = self.pending.pop_front() {
+                if found == key {
+                    return Ok((value, offset));
+                }
+            }
+            for fetched in self.fetcher.poll().await? {
+                fetched.for_each(|record| {
+                    let key = record.key.unwrap_or_default().to_vec();
+                    let value = record.value.map(<[u8]>::to_vec);
+                    self.pending.push_back((key, value, record.offset.value()));
+                    Ok::<_, FetchError>(())
+                })?;
+            }
+        }
+    }
+}
+
+async fn write(producer: &mut Producer, key: &[u8], value: Option<&[u8]>) -> Result<()> {
+    #[expect(clippy::disallowed_methods, reason = "a producer stamps its records")]
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    let mut writer = BatchWriter::new(MESSAGE_BYTES_MAX);
+    writer.push(&NewRecord {
+        timestamp: Timestamp(now.map_or(0, |it| i64::try_from(it.as_millis()).unwrap_or(0))),
+        key: Some(key),
+        value,
+        headers: &[],
+    });
+    let batches = writer.finish(Compression::None);
+    let batches = batches.expect("no codec is involved").into_iter();
+    producer
+        .send(batches.map(|it| (partition(), it)).collect())
+        .await?;
+    Ok(())
+}
+
+fn key_pair() -> Result<(EphemeralPrivateKey, Vec<u8>)> {
+    let private = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new())?;
+    let public = private.compute_public_key()?.as_ref().to_vec();
+    Ok((private, public))
+}
+
+/// The messages of one sender. Their count is the nonce, so none can be left out or repeated.
+struct Direction {
+    sender: Vec<u8>,
+    key: LessSafeKey,
+    count: u64,
+}
+
+impl Direction {
+    fn new(secret: &[u8], sender: &[u8], receiver: &[u8]) -> Result<Self> {
+        let (key, info) = (
+            Salt::new(HKDF_SHA256, HELLO).extract(secret),
+            [sender, receiver],
+        );
+        Ok(Self {
+            sender: sender.to_vec(),
+            key: LessSafeKey::new(UnboundKey::from(key.expand(&info, &CHACHA20_POLY1305)?)),
+            count: 0,
+        })
+    }
+
+    fn nonce(&mut self) -> Nonce {
+        self.count += 1;
+        let mut nonce = [0; 12];
+        nonce[4..].copy_from_slice(&self.count.to_be_bytes());
+        Nonce::assume_unique_for_key(nonce)
+    }
+}
+
+/// One end of a conversation.
+pub struct Tunnel {
+    producer: Producer,
+    inbox: Inbox,
+    outgoing: Direction,
+    incoming: Direction,
+    heard_at: Instant,
+}
+
+impl std::fmt::Debug for Tunnel {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Tunnel").finish_non_exhaustive()
+    }
+}
+
+impl Tunnel {
+    fn new(
+        (producer, inbox): (Producer, Inbox),
+        (private, own): (EphemeralPrivateKey, Vec<u8>),
+        other: &[u8],
+    ) -> Result<Self> {
+        let secret = agree_ephemeral(
+            private,
+            &UnparsedPublicKey::new(&X25519, other),
+            <[u8]>::to_vec,
+        )?;
+        Ok(Self {
+            producer,
+            inbox,
+            outgoing: Direction::new(&secret, &own, other)?,
+            incoming: Direction::new(&secret, other, &own)?,
+            heard_at: Instant::now(),
+        })
+    }
+
+    /// Connects to the first worker that responds. Creates the topic if it is missing.
+    pub async fn connect(client: Arc<Client>) -> Result<Self> {
+        let bytes = MESSAGE_BYTES_MAX.to_string();
+        let brokers = client.metadata(Some(&[]), false).await?.brokers.len();
+        let topic = NewTopic {
+            name: TOPIC,
+            partitions: Some(1),
+            replication_factor: (brokers >= 3).then_some(3),
+            configs: &[
+                ("cleanup.policy", "delete"),
+                ("retention.ms", "600000"),
+                ("retention.bytes", "268435456"),
+                ("segment.bytes", "67108864"),
+                ("max.message.bytes", &bytes),
+            ],
+        };
+        client.ensure_topic(&topic).await?;
+        let mut inbox = Inbox::at_end(&client).await?;
+        let (mut producer, keys) = (Producer::idempotent(client).await?, key_pair()?);
+        let offer = [OFFER, &keys.1].concat();
+        for _ in 0..HELLOS_MAX {
+            write(&mut producer, HELLO, Some(&keys.1)).await?;
+            if let Ok(found) = timeout_at(Instant::now() + HELLO_INTERVAL, inbox.next(&offer)).await
+            {
+                return Self::new((producer, inbox), keys, &found?.0.unwrap_or_default());
+            }
+        }
+        Err(TunnelError::NoWorker)
+    }
+
+    /// Sends a message. An empty one is a heartbeat.
+    pub async fn send(&mut self, mut message: Vec<u8>) -> Result<()> {
+        let (nonce, direction) = (self.outgoing.nonce(), &self.outgoing);
+        direction
+            .key
+            .seal_in_place_append_tag(nonce, Aad::empty(), &mut message)?;
+        write(&mut self.producer, &direction.sender, Some(&message)).await
+    }
+
+    /// The next message that is not a heartbeat; none once the other end has closed. Cancel safe.
+    pub async fn receive(&mut self) -> Result<Option<Vec<u8>>> {
+        loop {
+            let next = self.inbox.next(&self.incoming.sender);
+            let next = timeout_at(self.heard_at + SILENCE_MAX, next).await;
+            let Some(mut message) = next.map_err(|_| TunnelError::Lost)??.0 else {
+                return Ok(None);
+            };
+            self.heard_at = Instant::now();
+            let nonce = self.incoming.nonce();
+            let length = self
+                .incoming
+                .key
+                .open_in_place(nonce, Aad::empty(), &mut message)?
+                .len();
+            if length > 0 {
+                message.truncate(length);
+                return Ok(Some(message));
+            }
+        }
+    }
+
+    /// Tells the other end that nothing follows. If that fails, it notices the silence.
+    pub async fn close(mut self) {
+        drop(write(&mut self.producer, &self.outgoing.sender, None).await);
+    }
+}
+
+/// A worker's view of the callers.
+pub struct Listener {
+    client: Arc<Client>,
+    inbox: Inbox,
+    recent: VecDeque<Vec<u8>>,
+}
+
+impl std::fmt::Debug for Listener {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Listener").finish_non_exhaustive()
+    }
+}
+
+/// A caller's hello.
+#[derive(Debug)]
+pub struct Invitation {
+    client: Arc<Client>,
+    caller: Vec<u8>,
+    offset: i64,
+}
+
+impl Listener {
+    /// Starts at the end of the topic; none if it does not exist yet.
+    pub async fn open(client: Arc<Client>) -> Result<Option<Self>> {
+        if client.find_topic(TOPIC).await?.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(Self {
+            inbox: Inbox::at_end(&client).await?,
+            client,
+            recent: VecDeque::new(),
+        }))
+    }
+
+    /// Waits for a new caller.
+    pub async fn next(&mut self) -> Result<Invitation> {
+        loop {
+            if let (Some(caller), offset) = self.inbox.next(HELLO).await?
+                && !self.recent.contains(&caller)
+            {
+                self.recent.push_front(caller.clone());
+                self.recent.truncate(CALLERS_REMEMBERED);
+                return Ok(Invitation {
+                    client: Arc::clone(&self.client),
+                    caller,
+                    offset,
+                });
+            }
+        }
+    }
+}
+
+impl Invitation {
+    /// Makes an offer, and returns the tunnel with its first message; none if the caller has taken another worker.
+    pub async fn accept(self) -> Result<Option<(Tunnel, Vec<u8>)>> {
+        let inbox = Inbox::at(&self.client, self.offset);
+        let (mut producer, keys) = (Producer::idempotent(self.client).await?, key_pair()?);
+        write(
+            &mut producer,
+            &[OFFER, &self.caller].concat(),
+            Some(&keys.1),
+        )
+        .await?;
+        let mut tunnel = Tunnel::new((producer, inbox), keys, &self.caller)?;
+        match tunnel.receive().await {
+            Err(TunnelError::Crypto | TunnelError::Lost) => Ok(None),
+            first => Ok(first?.map(|first| (tunnel, first))),
+        }
+    }
+}
