@@ -19,16 +19,9 @@ pub(crate) struct Avro {
 impl Avro {
     pub(crate) fn new(prefix: &str, options: &Options, fields: &[Field]) -> Result<Self, String> {
         options.choice(&format!("{prefix}encoding"), &["binary"])?;
-        let legacy = options.flag(&format!("{prefix}timestamp_mapping.legacy"), true)?;
         let row_type = DataType::Row(fields.into());
-        let schema = schema(
-            &row_type,
-            "org.apache.flink.avro.generated.record",
-            0,
-            legacy,
-        )?;
         Ok(Self {
-            schema: Schema::parse_str(&schema.to_string())
+            schema: Schema::parse_str(&derived_schema(prefix, options, &row_type)?)
                 .map_err(|error| format!("the columns have no Avro schema: {error}"))?,
             row_type,
         })
@@ -50,12 +43,29 @@ impl Avro {
     }
 }
 
-/// `required` is as [`Field::required_elements`].
+/// The schema that Flink derives from the columns, as JSON.
+pub(crate) fn derived_schema(
+    prefix: &str,
+    options: &Options,
+    row_type: &DataType,
+) -> Result<String, String> {
+    let key = format!("{prefix}timestamp_mapping.legacy");
+    let legacy = options.flag(&key, true)?.then_some(key.as_str());
+    schema(
+        row_type,
+        "org.apache.flink.avro.generated.record",
+        0,
+        legacy,
+    )
+    .map(|it| it.to_string())
+}
+
+/// `legacy` is the name of the option for the old mapping of timestamps, if that applies. `required` is as [`Field::required_elements`].
 fn schema(
     data_type: &DataType,
     name: &str,
     required: u32,
-    legacy: bool,
+    legacy: Option<&str>,
 ) -> Result<serde_json::Value, String> {
     let logical = |base: &str, logical: &str| json!({"type": base, "logicalType": logical});
     let element = |data_type| {
@@ -79,10 +89,11 @@ fn schema(
         }
         DataType::Date => logical("int", "date"),
         DataType::Time(..=3) => logical("int", "time-millis"),
-        DataType::Timestamp(..=3) if legacy => logical("long", "timestamp-millis"),
-        DataType::Timestamp(_) | DataType::TimestampLtz(_) if legacy => {
+        DataType::Timestamp(..=3) if legacy.is_some() => logical("long", "timestamp-millis"),
+        DataType::Timestamp(_) | DataType::TimestampLtz(_) if legacy.is_some() => {
             return Err(format!(
-                "{data_type} in Avro needs 'avro.timestamp_mapping.legacy' = 'false'"
+                "{data_type} in Avro needs '{}' = 'false'",
+                legacy.unwrap_or_default()
             ));
         }
         DataType::Timestamp(..=3) => logical("long", "local-timestamp-millis"),

@@ -91,12 +91,7 @@ pub(crate) struct Reader {
 
 impl Reader {
     pub(crate) fn new(settings: &Settings, fields: &[Field], need: Need) -> Self {
-        let row = DataType::Row(fields.into());
-        let mut fields = vec![
-            Field::new("before", row.clone()),
-            Field::new("after", row),
-            Field::new("op", DataType::String),
-        ];
+        let mut fields = envelope(fields);
         let mut needs = vec![need.clone(), need, Need::All];
         let wants = |is_wanted: fn(&Metadata) -> bool| settings.metadata.iter().any(is_wanted);
         if wants(|metadata| !matches!(metadata, Metadata::Schema)) {
@@ -134,17 +129,6 @@ impl Decode for Reader {
             }) else {
                 return Err(RecordError::new("it is missing; 'schema-include' must be true exactly if records have a `payload`").within("op"));
             };
-            let kinds: &[Kind] = match op.as_str() {
-                "c" | "r" => &[Kind::Insert],
-                "u" => &[Kind::UpdateBefore, Kind::UpdateAfter],
-                "d" => &[Kind::Delete],
-                other => {
-                    return Err(
-                        RecordError::new(format!("{other:?} is none of c, r, u and d"))
-                            .within("op"),
-                    );
-                }
-            };
             let [schema, ingested, source] = [
                 values.get(1).filter(|_| self.with_schema),
                 extra.first(),
@@ -156,24 +140,55 @@ impl Decode for Reader {
                 .iter()
                 .map(|metadata| metadata.value(schema, ingested, source));
             let metadata = metadata.collect::<Result<Vec<_>, _>>()?;
-            for &kind in kinds {
-                match if kind.adds() { after } else { before } {
-                    Value::List(values) => rows.push(Row {
-                        kind,
-                        values: [values, &metadata[..]].concat(),
-                    }),
-                    _ if kind.adds() => return Err(RecordError::new("it is null").within("after")),
-                    _ => {
-                        return Err(RecordError::new(
-                            "it is null; a PostgreSQL table needs REPLICA IDENTITY FULL",
-                        )
-                        .within("before"));
-                    }
-                }
-            }
+            push_change(op, [before, after], &metadata, rows)?;
         }
         Ok(())
     }
+}
+
+/// The fields of a change to a row of these columns.
+pub(crate) fn envelope(columns: &[Field]) -> Vec<Field> {
+    let row = DataType::Row(columns.into());
+    vec![
+        Field::new("before", row.clone()),
+        Field::new("after", row),
+        Field::new("op", DataType::String),
+    ]
+}
+
+/// Appends the rows of one change, each followed by `metadata`.
+pub(crate) fn push_change(
+    op: &str,
+    [before, after]: [&Value; 2],
+    metadata: &[Value],
+    rows: &mut Vec<Row>,
+) -> Result<(), RecordError> {
+    let kinds: &[Kind] = match op {
+        "c" | "r" => &[Kind::Insert],
+        "u" => &[Kind::UpdateBefore, Kind::UpdateAfter],
+        "d" => &[Kind::Delete],
+        other => {
+            return Err(
+                RecordError::new(format!("{other:?} is none of c, r, u and d")).within("op"),
+            );
+        }
+    };
+    for &kind in kinds {
+        match if kind.adds() { after } else { before } {
+            Value::List(values) => rows.push(Row {
+                kind,
+                values: [values, metadata].concat(),
+            }),
+            _ if kind.adds() => return Err(RecordError::new("it is null").within("after")),
+            _ => {
+                return Err(RecordError::new(
+                    "it is null; a PostgreSQL table needs REPLICA IDENTITY FULL",
+                )
+                .within("before"));
+            }
+        }
+    }
+    Ok(())
 }
 
 #[derive(Debug)]

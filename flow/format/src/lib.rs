@@ -1,18 +1,35 @@
-//! Record formats with Flink's options and conversions: `json`, `debezium-json`, `csv`, `raw` and `avro`.
+//! Record formats with Flink's options and conversions: `json`, `debezium-json`, `csv`, `raw`, `avro`, `protobuf`, and those that use a schema
+//! registry.
 
 mod avro;
+mod confluent;
 mod csv;
 mod debezium;
 pub mod json;
+mod protobuf;
 mod raw;
 mod scalar;
 
+use std::sync::Arc;
+
+pub use confluent::{Binding, REGISTRY_FORMATS, Registered, Registry, registry_option};
 pub use csv::Csv;
 use flow_model::{Changelog, DataType, Field, Kind, Need, Options, Row, Value};
 pub use raw::Charset;
 
 /// The names that [`Format::new`] accepts.
-pub const FORMATS: &[&str] = &["json", "debezium-json", "csv", "raw", "avro"];
+pub const FORMATS: &[&str] = &["json", "debezium-json", "csv", "raw", "avro", "protobuf"];
+
+/// What is to blame for a [`RecordError`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    /// The record. Only such an error lets a job skip it.
+    Record,
+    /// The registry is unavailable, so a later attempt may succeed.
+    Outage,
+    /// The options, the credentials or the rules of the registry.
+    Setup,
+}
 
 /// Why a record cannot be read or written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -22,12 +39,20 @@ pub struct RecordError {
     pub field: Option<String>,
     /// What is wrong.
     pub cause: String,
+    /// What is to blame.
+    pub fault: Fault,
 }
 
 impl RecordError {
     #[cold]
     fn new(cause: impl ToString) -> Self {
+        Self::of(Fault::Record, cause)
+    }
+
+    /// An error that concerns no particular field.
+    pub fn of(fault: Fault, cause: impl ToString) -> Self {
         Self {
+            fault,
             field: None,
             cause: cause.to_string(),
         }
@@ -57,6 +82,9 @@ enum Syntax {
     Csv(csv::Csv),
     Raw(raw::Raw),
     Avro(Box<avro::Avro>),
+    Protobuf(protobuf::Protobuf),
+    ConfluentAvro(Arc<confluent::ConfluentAvro>),
+    ConfluentProtobuf(Arc<confluent::ConfluentProtobuf>),
 }
 
 impl Format {
@@ -76,14 +104,50 @@ impl Format {
             "csv" => Syntax::Csv(csv::Csv::new(&prefix, options, &fields)?),
             "raw" => Syntax::Raw(raw::Raw::new(&prefix, options, &fields)?),
             "avro" => Syntax::Avro(Box::new(avro::Avro::new(&prefix, options, &fields)?)),
+            "protobuf" => Syntax::Protobuf(protobuf::Protobuf::new(&prefix, options, &fields)?),
             _ => {
                 return Err(format!(
-                    "format '{name}' is not supported; the formats are {}",
-                    FORMATS.join(", ")
+                    "format '{name}' is not supported; the formats are {}, and for Kafka also {}",
+                    FORMATS.join(", "),
+                    REGISTRY_FORMATS.join(", ")
                 ));
             }
         };
         Ok(Self { fields, syntax })
+    }
+
+    /// As [`Self::new`], and also for the [`REGISTRY_FORMATS`]. For those, `bind` gets the whole prefix of the format's options.
+    pub fn with_registry(
+        name: &str,
+        prefix: &str,
+        options: &Options,
+        fields: Vec<Field>,
+        bind: impl FnOnce(&str) -> Result<Binding, String>,
+    ) -> Result<Self, String> {
+        if !REGISTRY_FORMATS.contains(&name) {
+            return Self::new(name, prefix, options, fields);
+        }
+        let prefix = format!("{prefix}{name}.");
+        let binding = bind(&prefix)?;
+        let syntax = if name == "protobuf-confluent" {
+            let format = confluent::ConfluentProtobuf::new(&prefix, options, &fields, binding)?;
+            Syntax::ConfluentProtobuf(Arc::new(format))
+        } else {
+            let is_debezium = name == "debezium-avro-confluent";
+            let format =
+                confluent::ConfluentAvro::new(&prefix, options, &fields, binding, is_debezium)?;
+            Syntax::ConfluentAvro(Arc::new(format))
+        };
+        Ok(Self { fields, syntax })
+    }
+
+    /// Fails if the options are enough only for reading.
+    pub fn check_writable(&self) -> Result<(), String> {
+        match &self.syntax {
+            Syntax::ConfluentAvro(avro) => avro.check_writable(),
+            Syntax::ConfluentProtobuf(protobuf) => protobuf.check_writable(),
+            _ => Ok(()),
+        }
     }
 
     /// The type of a metadata key of the format `name`.
@@ -113,10 +177,10 @@ impl Format {
 
     /// The kinds of change that the format can carry.
     pub fn changelog(&self) -> Changelog {
-        if matches!(self.syntax, Syntax::Debezium(_)) {
-            Changelog::Retract
-        } else {
-            Changelog::Append
+        match &self.syntax {
+            Syntax::Debezium(_) => Changelog::Retract,
+            Syntax::ConfluentAvro(avro) if avro.is_debezium => Changelog::Retract,
+            _ => Changelog::Append,
         }
     }
 
@@ -153,6 +217,11 @@ impl Format {
             Syntax::Csv(csv) => (Box::new(csv.clone()), csv.ignore_errors),
             Syntax::Raw(raw) => (Box::new(raw.clone()), false),
             Syntax::Avro(avro) => (avro.clone(), false),
+            Syntax::Protobuf(it) => (Box::new(it.clone()), it.conversion.ignores_errors),
+            Syntax::ConfluentAvro(it) => (Box::new(Arc::clone(it)), false),
+            Syntax::ConfluentProtobuf(it) => {
+                (Box::new(Arc::clone(it)), it.conversion.ignores_errors)
+            }
         };
         Decoder {
             decode,
@@ -171,6 +240,9 @@ impl Format {
             Syntax::Csv(csv) => Box::new(csv.clone()),
             Syntax::Raw(raw) => Box::new(raw.clone()),
             Syntax::Avro(avro) => avro.clone(),
+            Syntax::Protobuf(it) => Box::new(it.clone()),
+            Syntax::ConfluentAvro(it) => Box::new(Arc::clone(it)),
+            Syntax::ConfluentProtobuf(it) => Box::new(Arc::clone(it)),
         })
     }
 }
@@ -210,7 +282,7 @@ impl Decoder {
         let before = rows.len();
         self.decode.decode(record, rows).or_else(|error| {
             rows.truncate(before);
-            if self.skips_bad_records {
+            if self.skips_bad_records && error.fault == Fault::Record {
                 Ok(())
             } else {
                 Err(error)

@@ -41,7 +41,8 @@ fn decode(format: &Format, record: &[u8]) -> Result<Vec<Row>, RecordError> {
 #[test]
 fn records_round_trip_and_mutations_give_whole_rows_or_errors() {
     let mut rng = fastrand::Rng::with_seed(7);
-    for &name in FORMATS {
+    // It needs options, and is fuzzed in schemas.rs.
+    for &name in FORMATS.iter().filter(|name| **name != "protobuf") {
         let width = if name == "raw" { 1 } else { 5 };
         let (format, values, mut record) = (
             format(name, width),

@@ -6,7 +6,7 @@ use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
-use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::prelude::{DataFrame, SQLOptions, SessionConfig, SessionContext};
@@ -29,6 +29,8 @@ const RETRIES_MAX: usize = 8;
 pub struct Engine {
     catalog: Arc<dyn Catalog>,
     memory_bytes: usize,
+    /// Holds the memory pool. Built by the first query.
+    runtime: Arc<OnceLock<Arc<RuntimeEnv>>>,
     /// Built by the first query, so that it costs a job nothing until then.
     context: OnceLock<SessionContext>,
 }
@@ -42,7 +44,16 @@ impl Engine {
         Self {
             catalog,
             memory_bytes,
+            runtime: Arc::default(),
             context: OnceLock::new(),
+        }
+    }
+
+    /// An engine for other tables that shares this one's memory limit.
+    pub fn with_catalog(&self, catalog: Arc<dyn Catalog>) -> Self {
+        Self {
+            runtime: Arc::clone(&self.runtime),
+            ..Self::new(catalog, self.memory_bytes)
         }
     }
 
@@ -89,14 +100,17 @@ impl Engine {
             options.sql_parser.enable_ident_normalization = false;
             options.sql_parser.map_string_types_to_utf8view = false;
             options.execution.time_zone = Some(columns::ZONE.parse().expect("the zone exists"));
-            let runtime = RuntimeEnvBuilder::new()
-                .with_memory_limit(self.memory_bytes, 1.0)
-                .with_disk_manager_builder(
-                    DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled),
-                )
-                .build_arc()
-                .expect("no directory is involved");
-            let context = SessionContext::new_with_config_rt(config, runtime);
+            options.sql_parser.collect_spans = true;
+            let runtime = self.runtime.get_or_init(|| {
+                RuntimeEnvBuilder::new()
+                    .with_memory_limit(self.memory_bytes, 1.0)
+                    .with_disk_manager_builder(
+                        DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled),
+                    )
+                    .build_arc()
+                    .expect("no directory is involved")
+            });
+            let context = SessionContext::new_with_config_rt(config, Arc::clone(runtime));
             context.register_catalog(
                 DATABASE,
                 Arc::new(Namespace {

@@ -32,6 +32,7 @@ pub(crate) mod code {
 pub struct Error {
     pub(crate) code: &'static str,
     message: String,
+    position: Option<(usize, usize)>,
 }
 
 impl Error {
@@ -39,7 +40,13 @@ impl Error {
         Self {
             code,
             message: message.to_string(),
+            position: None,
         }
+    }
+
+    /// The line and the column in the statement, from 1, if they are known.
+    pub fn position(&self) -> Option<(usize, usize)> {
+        self.position
     }
 
     /// A table cannot be read.
@@ -81,7 +88,11 @@ impl From<DataFusionError> for Error {
             DataFusionError::Plan(_) | DataFusionError::SQL(..) => code::INVALID,
             _ => code::DATA,
         };
-        Self::new(code, root.message())
+        let span = error.diagnostic().and_then(|diagnostic| diagnostic.span);
+        Self {
+            position: span.map(|it| (it.start.line as usize, it.start.column as usize)),
+            ..Self::new(code, root.message())
+        }
     }
 }
 
@@ -99,6 +110,15 @@ impl From<ArrowError> for Error {
 
 impl From<ParserError> for Error {
     fn from(error: ParserError) -> Self {
-        Self::new(code::SYNTAX, error)
+        let message = error.to_string();
+        // The parser has its position only in the text.
+        let position = message.rsplit_once(" at Line: ").and_then(|(_, rest)| {
+            let (line, column) = rest.split_once(", Column: ")?;
+            Some((line.parse().ok()?, column.parse().ok()?))
+        });
+        Self {
+            position,
+            ..Self::new(code::SYNTAX, message)
+        }
     }
 }

@@ -23,5 +23,5 @@ pub use columns::{batch, description, text_batch};
 pub use datafusion::arrow::record_batch::RecordBatch;
 pub use engine::{Engine, STACK_BYTES};
 pub use error::{Error, Result};
-pub use output::{Format, Printer};
+pub use output::{Format, Printer, row_text};
 pub use server::{Protocol, serve};

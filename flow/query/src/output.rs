@@ -120,6 +120,11 @@ impl Printer {
     }
 }
 
+/// The values of a row as text. None is NULL.
+pub fn row_text(batch: &RecordBatch, row: usize) -> Result<Vec<Option<String>>> {
+    batch.columns().iter().map(|it| text(it, row)).collect()
+}
+
 fn cell(format: Format, text: Option<String>) -> String {
     match (format, text) {
         (Format::Table, None) => "NULL".to_owned(),

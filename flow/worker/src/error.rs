@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use flow_format::Fault;
 use thalweg_client::{ClientError, FetchError, ProduceError};
 
 /// The result of everything in this crate.
@@ -95,6 +96,15 @@ impl From<flow_engine::EngineError> for Error {
         match error.row {
             Some(row) => Self::Row(row, error.message),
             None => Self::Failed(error.message),
+        }
+    }
+}
+
+impl From<flow_format::RecordError> for Error {
+    fn from(error: flow_format::RecordError) -> Self {
+        match error.fault {
+            Fault::Outage => Self::Interrupted(error.to_string()),
+            Fault::Record | Fault::Setup => Self::Failed(error.to_string()),
         }
     }
 }

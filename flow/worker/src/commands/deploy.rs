@@ -36,13 +36,7 @@ pub(super) async fn deploy(
     let (mut script, job) = file.compile()?;
     job.operators.check_syntax()?;
     script.bundle.variables = variables;
-    if job.plan.sinks.iter().any(|sink| sink.is_query) {
-        return Err(format!(
-            "{}: a deployed job has no terminal for a SELECT; use INSERT INTO, or `run`",
-            script.file
-        )
-        .into());
-    }
+    job.check_deployable(&script.file)?;
     let name = &job.name;
     let mut registry = connection.registry().await?;
     let deployed: Option<Deployment> = registry.read(JOBS_TOPIC).await?.get(name)?;

@@ -29,7 +29,9 @@ pub(super) async fn run(
 ) -> Result<()> {
     let metrics = metrics::serve(resources.metrics)?;
     #[cfg(feature = "query")]
-    let _queries = resources.listeners.start(job.home(&cluster).as_ref())?;
+    let _queries = resources
+        .listeners
+        .start(job.home(&cluster).as_ref(), false)?;
     let mut shutdown = pin!(shutdown_signal(LAST_COMMIT)?);
     loop {
         if reset && let Some(home) = job.home(&cluster) {
@@ -121,7 +123,7 @@ pub(super) async fn worker(
     allows_python: bool,
 ) -> Result<()> {
     #[cfg(feature = "query")]
-    let _queries = resources.listeners.start(Some(&cluster))?;
+    let _queries = resources.listeners.start(Some(&cluster), true)?;
     let id = id.unwrap_or_else(|| {
         let host = std::env::var("HOSTNAME").or_else(|_| std::fs::read_to_string("/etc/hostname"));
         format!(
@@ -146,7 +148,7 @@ pub(super) async fn serve(
 ) -> Result<()> {
     let shutdown = shutdown_signal("stopping")?;
     let _queries = listeners
-        .start(Some(cluster))?
+        .start(Some(cluster), true)?
         .ok_or_else(|| "all listeners are off".to_owned())?;
     cluster.connect().await?;
     shutdown.await;

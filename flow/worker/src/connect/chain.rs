@@ -8,7 +8,7 @@ use flow_connect::kafka::{Partitions, ReaderOptions, Start, TopicReader};
 use flow_connect::source::Positions;
 use flow_connect::{Context, Lookback, Record, Result, TransformSpec};
 use flow_transforms::{Transform, short_name};
-use thalweg_client::{Client, ClientError, check_text};
+use thalweg_client::{Client, ClientError};
 use thalweg_model::Timestamp;
 use thalweg_smartmodule_host::native::Native;
 use thalweg_smartmodule_host::{
@@ -16,6 +16,7 @@ use thalweg_smartmodule_host::{
 };
 use thalweg_wire::messages::DescribeSmartModulesRequest;
 
+use super::graph::Graph;
 use super::runtime::{Claim, Runtime};
 use crate::clock;
 use crate::job::cache_directory;
@@ -47,19 +48,7 @@ async fn download(client: &Client, uses: &str) -> Result<Option<Vec<u8>>> {
     let Some(name) = candidates.into_iter().find(is_stored) else {
         return Ok(None);
     };
-    let request = DescribeSmartModulesRequest {
-        names: Some(vec![name.into()]),
-        include_modules: true,
-    };
-    let found = client
-        .ask(&request)
-        .await?
-        .smart_modules
-        .pop()
-        .unwrap_or_default();
-    let subject = format!("cannot download SmartModule '{name}'");
-    check_text(found.error_code, found.error_message.as_ref(), &subject)?;
-    Ok(found.module.map(Vec::from))
+    Ok(Some(client.download_smart_module(name).await?))
 }
 
 fn item(index: u32, record: &Record) -> Item<'_> {
@@ -215,12 +204,20 @@ impl Chain {
     }
 
     /// The records that `record` becomes. The inner error says why it is a bad record.
-    pub(super) fn apply(&mut self, record: &Record) -> Result<Result<Vec<Record>, String>> {
+    pub(super) fn apply(
+        &mut self,
+        record: &Record,
+        graph: &mut Graph,
+    ) -> Result<Result<Vec<Record>, String>> {
         let mut records = Cow::Borrowed(std::slice::from_ref(record));
-        for (name, step) in &mut self.0 {
+        for (index, (name, step)) in self.0.iter_mut().enumerate() {
             let mut next = Vec::with_capacity(1);
             for record in records.iter() {
-                if let Err(cause) = step.apply(record, &mut next)? {
+                let (started, before) = (clock::now(), next.len());
+                let applied = step.apply(record, &mut next)?;
+                let outputs = applied.is_ok().then(|| next.len() - before);
+                graph.transformed(index, outputs, started.elapsed());
+                if let Err(cause) = applied {
                     return Ok(Err(format!("{name}: {cause}")));
                 }
             }

@@ -1,6 +1,7 @@
 //! Runs a connector file as a job. The job's changelog holds its positions and fences it, as it does for SQL jobs.
 
 mod chain;
+mod graph;
 mod runtime;
 mod sink;
 mod source;

@@ -11,6 +11,7 @@ use serde_json::Value;
 use thalweg_client::{Batch, Client, TopicPartition};
 use tokio::time::sleep;
 
+use super::graph::Graph;
 use super::{ConnectorJob, ConnectorOptions, sink, source};
 use crate::epoch::Epoch;
 use crate::job::{Control, Job, Phase, SourceStatus};
@@ -81,6 +82,7 @@ pub(super) struct Runtime<'a> {
     dead_letters: Option<TopicWriter>,
     has_dead_letters: bool,
     bad_records: u64,
+    pub(super) graph: Graph,
     pub(super) rows_in: u64,
     pub(super) rows_out: u64,
     /// The time and the input count at which the rate was last computed.
@@ -90,11 +92,12 @@ pub(super) struct Runtime<'a> {
 /// Runs a connector until it ends, is stopped, or needs a new claim.
 pub(crate) async fn run(
     job: &Job,
-    ConnectorJob { file, directory }: &ConnectorJob,
+    connector: &ConnectorJob,
     options: &ConnectorOptions,
     claim: Claim,
     control: &Control,
 ) -> Result<Phase> {
+    let ConnectorJob { file, directory } = connector;
     if file.endpoint().runs_program() && !options.allow_programs {
         let message = "the connector is a program, which a worker runs only with --allow-programs";
         return Err(message.to_owned().into());
@@ -122,6 +125,9 @@ pub(crate) async fn run(
         }
         ErrorPolicy::Stop | ErrorPolicy::Skip => None,
     };
+    let [from, to] = connector.ends();
+    let transforms = file.transforms.iter().map(|step| step.uses.clone());
+    let steps = [from].into_iter().chain(transforms).chain([to]);
     let mut runtime = Runtime {
         file,
         context: &context,
@@ -134,10 +140,12 @@ pub(crate) async fn run(
         dead_letters,
         has_dead_letters: false,
         bad_records: 0,
+        graph: Graph::new(steps.map(|name| context.secrets.redact(&name))),
         rows_in: 0,
         rows_out: 0,
         sampled: (clock::now(), 0),
     };
+    runtime.report(0);
     let overdue = async {
         stopped(control).await;
         sleep(STOP_TIMEOUT).await;
@@ -223,11 +231,16 @@ impl Runtime<'_> {
         let (since, rows_before) = (self.sampled.0.elapsed(), self.sampled.1);
         let rate = (since >= TICK * 5).then(|| {
             self.sampled = (clock::now(), self.rows_in);
+            self.graph.sample(since);
             (self.rows_in - rows_before) as f64 / since.as_secs_f64()
         });
         self.control.status.send_modify(|status| {
             (status.rows_in, status.rows_out) = (self.rows_in, self.rows_out);
             status.rows_per_second = rate.unwrap_or(status.rows_per_second);
+            let counts = [self.rows_in, self.rows_out, self.bad_records];
+            let is_source = matches!(self.file.direction, Direction::Source(_));
+            status.operators = self.graph.operators(counts, is_source);
+            status.back_pressure = status.operators[0].back_pressure;
             status.sources = vec![SourceStatus {
                 table: self.context.topic.clone(),
                 lag,

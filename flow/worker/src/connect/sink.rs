@@ -119,12 +119,15 @@ impl Pump<'_, '_> {
         // The outputs of input `n` are those from `starts[n]` to `starts[n + 1]`.
         let (mut outputs, mut starts, mut failure) = (Vec::new(), vec![0], None);
         for input in inputs {
-            let checked = self.chain.apply(input)?.and_then(|records| {
-                records
-                    .iter()
-                    .try_for_each(|record| self.writer.check(record))?;
-                Ok(records)
-            });
+            let checked = self
+                .chain
+                .apply(input, &mut self.runtime.graph)?
+                .and_then(|records| {
+                    records
+                        .iter()
+                        .try_for_each(|record| self.writer.check(record))?;
+                    Ok(records)
+                });
             match checked {
                 Ok(records) => outputs.extend(records),
                 Err(cause) if stops => {
@@ -159,10 +162,12 @@ impl Pump<'_, '_> {
                 to,
                 records,
             };
+            let started = Instant::now();
             let written = match records {
                 [] => Ok(()),
                 _ => self.writer.write(batch).await,
             };
+            self.runtime.graph.wrote(started.elapsed());
             match written {
                 Ok(()) => self.runtime.rows_out += records.len() as u64,
                 Err(Error::Rejected(_)) if range.len() > 1 => {

@@ -110,12 +110,15 @@ impl Pump<'_, '_> {
 
     /// The records of the topic for one of the source.
     fn transform(&mut self, record: &Record) -> Result<Result<Vec<Record>, String>, Interruption> {
-        Ok(self.chain.apply(record)?.and_then(|records| {
-            records
-                .iter()
-                .try_for_each(|record| self.topic.check(record))?;
-            Ok(records)
-        }))
+        Ok(self
+            .chain
+            .apply(record, &mut self.runtime.graph)?
+            .and_then(|records| {
+                records
+                    .iter()
+                    .try_for_each(|record| self.topic.check(record))?;
+                Ok(records)
+            }))
     }
 
     async fn commit(&mut self, chunks: Vec<Chunk>) -> Result<(), Interruption> {
@@ -149,12 +152,13 @@ impl Pump<'_, '_> {
             let refusal = refusal.map(|(_, cause)| cause);
             acknowledgements.extend(chunk.acknowledge.map(|call| (call, refusal)));
         }
-        let batches = self.topic.take()?;
+        let (batches, started) = (self.topic.take()?, Instant::now());
         if is_partial && !self.is_overdue() {
             self.runtime.send(batches).await?;
         } else {
             self.runtime.commit(batches, Epoch::default()).await?;
         }
+        self.runtime.graph.wrote(started.elapsed());
         for (acknowledge, refusal) in acknowledgements {
             acknowledge(refusal);
         }

@@ -39,12 +39,12 @@ impl Load {
     ) -> Vec<OperatorStatus> {
         let mut operators: Vec<OperatorStatus> = Vec::new();
         for (index, stats) in stats.into_iter().enumerate() {
-            let total = stats.busy
-                + match self.plan.nodes[index].operator {
-                    Operator::Source(source, _) => self.sources[source],
-                    Operator::Sink(sink) => self.sinks[sink],
-                    _ => Duration::ZERO,
-                };
+            let (connector, table) = match self.plan.nodes[index].operator {
+                Operator::Source(at, _) => (self.sources[at], Some(&self.plan.sources[at].table)),
+                Operator::Sink(at) => (self.sinks[at], Some(&self.plan.sinks[at].table)),
+                _ => (Duration::ZERO, None),
+            };
+            let total = stats.busy + connector;
             let recent = total - std::mem::replace(&mut self.reported[index], total);
             let busy = recent.div_duration_f64(interval).min(1.0);
             for (earlier, feeds) in operators
@@ -57,10 +57,12 @@ impl Load {
             }
             operators.push(OperatorStatus {
                 name: stats.name,
+                table: table.map(|table| table.name.clone()),
                 inputs: self.plan.nodes[index].inputs.clone(),
                 rows_in: stats.rows_in,
                 rows_out: stats.rows_out,
                 late_rows: stats.late_rows,
+                bad_records: 0,
                 watermark: stats
                     .watermark
                     .filter(|watermark| ![i64::MIN, i64::MAX].contains(watermark)),

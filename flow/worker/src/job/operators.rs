@@ -165,6 +165,11 @@ impl Operators {
         }
     }
 
+    /// Whether the job has operators or functions that the user wrote.
+    pub(crate) fn has_code(&self) -> bool {
+        self.dataflow.is_some() || !self.functions.is_empty()
+    }
+
     /// Checks the syntax of JavaScript and Python, without running them.
     pub(crate) fn check_syntax(&self) -> Result<()> {
         let python = std::env::var_os("THALWEG_FLOW_PYTHON");
@@ -185,7 +190,7 @@ impl Operators {
         mut policy: Policy,
         memory: MemoryBudget,
     ) -> Result<()> {
-        if self.runtime.is_some() || (self.dataflow.is_none() && self.functions.is_empty()) {
+        if self.runtime.is_some() || !self.has_code() {
             return Ok(());
         }
         let unpack = |text: &String| {

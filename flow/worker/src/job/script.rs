@@ -188,6 +188,26 @@ impl Script {
 }
 
 impl Job {
+    /// Fails if workers cannot run the job, or its script must not be stored.
+    pub(crate) fn check_deployable(&self, file: &str) -> Result<(), String> {
+        if self.plan.sinks.iter().any(|sink| sink.is_query) {
+            return Err(format!(
+                "{file}: a deployed job has no terminal for a SELECT; use INSERT INTO, or `run`"
+            ));
+        }
+        let sources = self.plan.sources.iter().map(|source| &source.table);
+        for table in sources.chain(self.plan.sinks.iter().map(|sink| &sink.table)) {
+            if let Some(key) = kafka::registry::secret_option(&table.options) {
+                return Err(format!(
+                    "{file}: table `{}`: option '{key}' holds a secret, and deployed scripts are stored in a topic; give the workers \
+                     schema.registry.url and the registry's credentials with --command-config instead",
+                    table.name
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// The cluster that holds the job's state: the one on the command line, else that of its first Kafka sink or source.
     pub fn home(&self, command_line: &ClusterConfig) -> Option<ClusterConfig> {
         let is_script = !self.plan.is_dataflow() && self.connector.is_none();

@@ -88,6 +88,9 @@ pub struct SourceStatus {
 pub struct OperatorStatus {
     /// As `explain` shows it.
     pub name: String,
+    /// The table of a source or a sink.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub table: Option<String>,
     /// The indexes of the operators that feed it.
     pub inputs: Vec<usize>,
     /// Rows received.
@@ -96,6 +99,8 @@ pub struct OperatorStatus {
     pub rows_out: u64,
     /// Rows dropped because they were behind the watermark.
     pub late_rows: u64,
+    /// Records that a step of a connector has refused.
+    pub bad_records: u64,
     /// Milliseconds since 1970.
     pub watermark: Option<i64>,
     /// Its state in memory.

@@ -1,6 +1,6 @@
 //! The tables of a cluster: its topics, and those that its jobs publish.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,7 @@ use super::records::Records;
 use super::row_store::RowStore;
 use super::topic_table::{Inferred, TopicTable};
 use crate::cluster::ClusterConfig;
+use crate::connectors::kafka::registry;
 use crate::state::changelog;
 use crate::state::tables::PublishedTable;
 use crate::{Error, Result, clock};
@@ -25,7 +26,7 @@ const TOPICS_SCHEMA: &str = "topics";
 const LISTING_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// Deployed scripts hold passwords, so neither the workers' topics nor the brokers' can be queried.
-fn is_internal(topic: &str) -> bool {
+pub(super) fn is_internal(topic: &str) -> bool {
     topic.starts_with("_flow-") || topic.starts_with("__")
 }
 
@@ -118,7 +119,7 @@ impl ClusterCatalog {
             .get_or_try_init(|| async { RowStore::create(self.store_bytes) })
             .await?;
         let table = JobTable::new(
-            published.to_table(name)?,
+            registry::with_own_registry(&published.to_table(name)?, &self.cluster.properties)?,
             self.records().await?,
             Arc::clone(store),
         )?;
@@ -159,7 +160,52 @@ impl Catalog for ClusterCatalog {
     }
 
     async fn open(&self, table: &TableName) -> flow_query::Result<Arc<dyn Table>> {
-        let (name, entry) = (&table.name, lock(&self.listing).entries.get(table).cloned());
+        let entry = lock(&self.listing).entries.get(table).cloned();
+        self.open_entry(&table.name, entry).await
+    }
+}
+
+/// The tables whose topics are all among the given ones.
+pub(super) struct Restricted(
+    pub(super) Arc<ClusterCatalog>,
+    pub(super) Arc<BTreeSet<String>>,
+);
+
+impl Restricted {
+    fn entry(&self, table: &TableName) -> Option<Entry> {
+        let listing = lock(&self.0.listing);
+        let is_readable = |entry: &&Entry| match entry {
+            Entry::Topic(_) => self.1.contains(&table.name),
+            Entry::Job(published, _) => {
+                self.1.contains(&changelog::topic_name(&table.schema))
+                    && published
+                        .topic()
+                        .is_some_and(|topic| self.1.contains(topic))
+            }
+        };
+        listing.entries.get(table).filter(is_readable).cloned()
+    }
+}
+
+#[async_trait]
+impl Catalog for Restricted {
+    async fn list(&self, may_be_stale: bool) -> flow_query::Result<Vec<TableName>> {
+        let mut tables = self.0.list(may_be_stale).await?;
+        tables.retain(|table| self.entry(table).is_some());
+        Ok(tables)
+    }
+
+    async fn open(&self, table: &TableName) -> flow_query::Result<Arc<dyn Table>> {
+        self.0.open_entry(&table.name, self.entry(table)).await
+    }
+}
+
+impl ClusterCatalog {
+    async fn open_entry(
+        &self,
+        name: &str,
+        entry: Option<Entry>,
+    ) -> flow_query::Result<Arc<dyn Table>> {
         match entry.ok_or_else(|| Error::from(format!("table `{name}` was deleted")))? {
             Entry::Topic(inferred) => Ok(Arc::new(
                 TopicTable::open(self.records().await?, name, inferred).await?,

@@ -7,8 +7,10 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use clap::Args;
+use clap::builder::BoolishValueParser;
 use flow_query::{Access, Protocol};
 
+use super::console::Console;
 use super::{QueryMemory, QueryThreads};
 use crate::cluster::ClusterConfig;
 use crate::log::log;
@@ -76,13 +78,21 @@ pub(crate) struct Listeners {
     /// Require authentication as one of the NAME=PASSWORD lines of this file.
     #[arg(long, value_name = "FILE", env = "THALWEG_FLOW_QUERY_USERS")]
     query_users: Option<PathBuf>,
+    /// Run the SQL of the web console [default: on for `worker` and `serve`, if security.protocol is PLAINTEXT].
+    #[arg(long, value_name = "on|off", env = "THALWEG_FLOW_CONSOLE", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    console: Option<bool>,
     #[command(flatten)]
     memory: QueryMemory,
 }
 
 impl Listeners {
     /// Serves the tables of `cluster`, unless no listener opens. A default listener that cannot open is no error.
-    pub(crate) fn start(&self, cluster: Option<&ClusterConfig>) -> Result<Option<QueryThreads>> {
+    /// Only a service, which `run` is not, works for the console by default.
+    pub(crate) fn start(
+        &self,
+        cluster: Option<&ClusterConfig>,
+        is_service: bool,
+    ) -> Result<Option<QueryThreads>> {
         let access = self.access()?;
         let Some(cluster) = cluster else {
             if self.named().next().is_some() {
@@ -95,8 +105,10 @@ impl Listeners {
             .properties
             .iter()
             .rfind(|(key, _)| key == "security.protocol");
-        let lacks_users = self.query_users.is_none()
-            && protocol.is_some_and(|(_, name)| !name.trim().eq_ignore_ascii_case("PLAINTEXT"));
+        let is_secured =
+            protocol.is_some_and(|(_, name)| !name.trim().eq_ignore_ascii_case("PLAINTEXT"));
+        let lacks_users = self.query_users.is_none() && is_secured;
+        let serves_console = self.console.unwrap_or(is_service && !is_secured);
         let http = if self.query_cert.is_some() {
             "https"
         } else {
@@ -136,10 +148,18 @@ impl Listeners {
                 }
             }
         }
-        if bound.is_empty() {
+        if bound.is_empty() && !serves_console {
             return Ok(None);
         }
-        let (threads, engine) = (QueryThreads::start()?, self.memory.engine(cluster.clone()));
+        let (threads, (engine, catalog)) =
+            (QueryThreads::start()?, self.memory.engine(cluster.clone()));
+        if serves_console {
+            let mut environment = threads.environment(cluster.clone(), self.memory.bytes / 8)?;
+            environment.threads = Some(1);
+            threads
+                .handle
+                .spawn(Console::serve(Arc::clone(&engine), catalog, environment));
+        }
         for (listener, protocol, scheme) in bound {
             let _entered = threads.handle.enter();
             let failed = |cause| format!("cannot listen for queries: {cause}");

@@ -1,6 +1,7 @@
 //! Topics and the tables of jobs as a catalog for `flow_query`, with the shell and the listeners on it.
 
 mod catalog;
+mod console;
 mod job_table;
 mod json_shape;
 pub(crate) mod listeners;
@@ -18,6 +19,7 @@ use flow_query::Engine;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::cluster::ClusterConfig;
+use crate::job::Environment;
 use crate::size::parse_bytes;
 use crate::{Error, Result};
 use catalog::ClusterCatalog;
@@ -40,9 +42,12 @@ fn memory_limit(text: &str) -> Result<usize, String> {
 
 impl QueryMemory {
     /// Operators get half of the memory, fetched records a quarter, and RocksDB an eighth.
-    fn engine(self, cluster: ClusterConfig) -> Arc<Engine> {
-        let catalog = ClusterCatalog::new(cluster, self.bytes / 4, self.bytes / 8);
-        Arc::new(Engine::new(Arc::new(catalog), self.bytes / 2))
+    fn engine(self, cluster: ClusterConfig) -> (Arc<Engine>, Arc<ClusterCatalog>) {
+        let catalog = Arc::new(ClusterCatalog::new(cluster, self.bytes / 4, self.bytes / 8));
+        (
+            Arc::new(Engine::new(catalog.clone(), self.bytes / 2)),
+            catalog,
+        )
     }
 }
 
@@ -67,6 +72,19 @@ impl QueryThreads {
         Ok(Self {
             handle: runtime.handle().clone(),
             runtime: Some(runtime),
+        })
+    }
+
+    /// For queries of declared tables, each of which gets `memory_bytes`.
+    fn environment(&self, cluster: ClusterConfig, memory_bytes: usize) -> Result<Environment> {
+        Ok(Environment {
+            connectors: Default::default(),
+            runtime: self.handle.clone(),
+            cluster,
+            state_directory: std::env::temp_dir(),
+            memory: memory_bytes.max(MEMORY_MIN).to_string().parse()?,
+            threads: None,
+            policy: flow_dataflow::Policy::default(),
         })
     }
 }

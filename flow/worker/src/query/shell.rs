@@ -14,7 +14,7 @@ use rustyline::error::ReadlineError;
 use rustyline::{Behavior, Config, DefaultEditor};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::streaming::StreamingQuery;
+use super::streaming::{self, StreamingQuery};
 use super::{QueryMemory, QueryThreads};
 use crate::cluster::ClusterConfig;
 use crate::connectors::BuiltIn;
@@ -27,12 +27,14 @@ Ctrl-C cancels a query, and Ctrl-D or QUIT leaves.";
 const HISTORY_FILE: &str = ".thalweg_flow_history";
 const HISTORY_ENTRIES: usize = 1000;
 /// Statements with one of these are not saved.
-const SECRET_MARKS: [&str; 5] = [
+const SECRET_MARKS: [&str; 7] = [
     "password",
     "secret",
     "properties.sasl.",
     "properties.ssl.",
     "user-info",
+    "user.info",
+    "auth.token",
 ];
 /// How long the rows of a streaming query wait for others to be aligned with.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
@@ -78,18 +80,10 @@ pub(crate) async fn run(
             .map(|text| Script::new("-e", text)),
     );
     let threads = QueryThreads::start()?;
-    let environment = Environment {
-        connectors: Default::default(),
-        runtime: threads.handle.clone(),
-        cluster: defaults,
-        state_directory: std::env::temp_dir(),
-        memory: options.memory.bytes.to_string().parse()?,
-        threads: None,
-        policy: flow_dataflow::Policy::default(),
-    };
+    let environment = threads.environment(defaults, options.memory.bytes)?;
     let shell = threads.handle.spawn_blocking(move || {
         let mut shell = Shell {
-            engine: options.memory.engine(cluster),
+            engine: options.memory.engine(cluster).0,
             session: Session::new(Script::new("", String::new()).default_zone()?, &BuiltIn),
             environment,
             format: match options.output {
@@ -160,8 +154,7 @@ impl Shell {
     fn run_script(&mut self, script: &Script) -> Result<()> {
         let located = |error| format!("{}:{error}", script.file);
         for (at, statement) in flow_sql::split_with_positions(&script.text).map_err(located)? {
-            // Both parsers then count lines and columns as in the script.
-            let sql = "\n".repeat(at.line - 1) + &" ".repeat(at.column - 1) + &statement;
+            let sql = streaming::in_place(at, &statement);
             let outcome = self.session.execute(&sql).map_err(located)?;
             self.environment
                 .runtime
@@ -182,14 +175,7 @@ impl Shell {
             Outcome::Columns(fields, key) => {
                 self.print_batch(&flow_query::description(&fields, &key)?)
             }
-            Outcome::Explain(plan) => {
-                let lines: Vec<_> = plan
-                    .explain()
-                    .lines()
-                    .map(|line| vec![Value::string(line)])
-                    .collect();
-                self.print_batch(&flow_query::text_batch(&["plan"], &lines)?)
-            }
+            Outcome::Explain(plan) => self.print_batch(&streaming::explanation(&plan)?),
             Outcome::Tables(declared) => {
                 cancelable(&mut interrupt, self.print_tables(&declared)).await
             }

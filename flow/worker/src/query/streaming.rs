@@ -1,7 +1,7 @@
 //! A query of declared tables, run as a job whose rows come to the shell.
 
 use flow_model::{DataType, Field, Row, Value};
-use flow_plan::{Keyed, Node, Operator, Plan, Rank};
+use flow_plan::{Keyed, Node, Operator, Plan, Position, Rank};
 use flow_query::RecordBatch;
 use tokio::sync::mpsc;
 
@@ -79,6 +79,24 @@ impl StreamingQuery {
             .filter(|_| self.remaining > 0)
             .map_or(Ok(()), |error| Err(Error::Failed(error)))
     }
+}
+
+impl Drop for StreamingQuery {
+    fn drop(&mut self) {
+        self.job.stop();
+    }
+}
+
+/// A statement after as much space as preceded it, so that both parsers count lines and columns as in its script.
+pub(super) fn in_place(at: Position, statement: &str) -> String {
+    "\n".repeat(at.line - 1) + &" ".repeat(at.column - 1) + statement
+}
+
+/// The result of `EXPLAIN` for a query of declared tables.
+pub(super) fn explanation(plan: &Plan) -> flow_query::Result<RecordBatch> {
+    let text = plan.explain();
+    let lines = text.lines().map(|line| vec![Value::string(line)]);
+    flow_query::text_batch(&["plan"], &lines.collect::<Vec<_>>())
 }
 
 /// The number of rows after which a node emits no more.

@@ -70,9 +70,10 @@ impl PublishedTable {
             metadata: column.metadata.clone(),
         });
         let options = table.options.iter().filter(|(key, _)| {
-            !["properties.", "scan.", "sink."]
-                .iter()
-                .any(|prefix| key.starts_with(prefix))
+            !kafka::registry::is_connection_option(key)
+                && !["properties.", "scan.", "sink."]
+                    .iter()
+                    .any(|prefix| key.starts_with(prefix))
         });
         Self {
             columns: columns.collect(),
@@ -85,6 +86,11 @@ impl PublishedTable {
                 .map(|(key, value)| (key.to_owned(), value.to_owned()))
                 .collect(),
         }
+    }
+
+    /// The topic that holds its rows.
+    pub fn topic(&self) -> Option<&str> {
+        self.options.get("topic").map(|topic| topic.trim())
     }
 
     /// The table as the job declared it.

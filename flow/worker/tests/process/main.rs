@@ -21,6 +21,7 @@ mod harness;
 mod kafka;
 mod operators;
 mod recovery;
+mod registry;
 mod secured;
 #[cfg(feature = "query")]
 mod serving;

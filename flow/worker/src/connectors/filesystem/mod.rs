@@ -89,6 +89,12 @@ impl FileTable {
             .filter(|column| !table.partition_keys.contains(column))
             .collect();
         let name = options.required("format")?;
+        if name == "protobuf" {
+            return Err(
+                "format 'protobuf' does not mark the end of a record, so files cannot have it"
+                    .to_owned(),
+            );
+        }
         let format = Format::new(
             name,
             "",

@@ -1,6 +1,6 @@
 //! From Kafka records to rows.
 
-use flow_format::Decoder;
+use flow_format::{Decoder, Fault, RecordError};
 use flow_model::{Kind, Need, Row, Value};
 use thalweg_client::TopicPartition;
 use thalweg_model::batch::{BatchHeader, Record, TimestampType};
@@ -79,7 +79,12 @@ impl RecordDecoder {
         }
     }
 
-    pub(super) fn decode(&mut self, partition: &TopicPartition, entries: &[Entry<'_>]) -> Decoded {
+    /// Fails, without rejecting the record, if the fault lies with the schema registry or its options.
+    pub(super) fn decode(
+        &mut self,
+        partition: &TopicPartition,
+        entries: &[Entry<'_>],
+    ) -> Result<Decoded, RecordError> {
         let mut decoded = Decoded {
             rows: Vec::with_capacity(entries.len()),
             offsets: Vec::with_capacity(entries.len()),
@@ -89,13 +94,14 @@ impl RecordDecoder {
             let offset = entry.0.offset.value();
             match self.decode_record(partition, entry, &mut decoded.rows) {
                 Ok(()) => decoded.offsets.resize(decoded.rows.len(), offset),
-                Err(cause) => {
+                Err(error) if error.fault != Fault::Record => return Err(error),
+                Err(error) => {
                     decoded.rows.truncate(decoded.offsets.len());
-                    decoded.rejected.push((offset, cause));
+                    decoded.rejected.push((offset, error.to_string()));
                 }
             }
         }
-        decoded
+        Ok(decoded)
     }
 
     fn decode_record(
@@ -103,13 +109,13 @@ impl RecordDecoder {
         partition: &TopicPartition,
         entry: &Entry<'_>,
         rows: &mut Vec<Row>,
-    ) -> Result<(), String> {
+    ) -> Result<(), RecordError> {
         let (record, first) = (&entry.0, rows.len());
         if let Some(decoder) = &mut self.key {
             self.keys.clear();
             decoder
                 .decode(record.key, &mut self.keys)
-                .map_err(|cause| format!("key: {cause}"))?;
+                .map_err(|error| RecordError::of(error.fault, format!("key: {error}")))?;
         }
         let is_deletion = self.is_upsert && record.value.is_none();
         if is_deletion {
@@ -118,9 +124,7 @@ impl RecordDecoder {
                 values: Vec::new(),
             }));
         } else {
-            self.value
-                .decode(record.value, rows)
-                .map_err(|cause| cause.to_string())?;
+            self.value.decode(record.value, rows)?;
         }
         for row in &mut rows[first..] {
             let appended = row

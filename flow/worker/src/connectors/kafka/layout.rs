@@ -4,6 +4,7 @@ use flow_format::Format;
 use flow_model::{Changelog, DataType, Options};
 use flow_plan::Table;
 
+use super::registry;
 use crate::connectors::{metadata_columns, physical_columns};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -106,7 +107,7 @@ impl Layout {
         let columns: Vec<usize> = physical_columns(table)
             .filter(|index| includes_key || key.iter().all(|key| !key.columns.contains(index)))
             .collect();
-        let mut format = Format::new(
+        let mut format = Format::with_registry(
             name,
             scope,
             options,
@@ -114,6 +115,7 @@ impl Layout {
                 .iter()
                 .map(|index| table.columns[*index].field())
                 .collect(),
+            |prefix| registry::bind(options, prefix, "value"),
         )?;
         for key in table
             .columns
@@ -177,11 +179,12 @@ fn key_part(table: &Table, is_upsert: bool, prefix: &str) -> Result<Option<Part>
         Ok(field)
     });
     let name = options.required("key.format")?;
-    let format = Format::new(
+    let format = Format::with_registry(
         name,
         "key.",
         options,
         fields.collect::<Result<_, String>>()?,
+        |prefix| registry::bind(options, prefix, "key"),
     )?;
     if format.changelog() != Changelog::Append {
         return Err(format!("'{name}' cannot be a key format"));

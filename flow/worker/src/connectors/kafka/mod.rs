@@ -3,6 +3,7 @@
 mod decoder;
 mod layout;
 mod reader;
+pub(crate) mod registry;
 mod rows;
 mod scan;
 mod sink;
@@ -77,6 +78,14 @@ impl KafkaTable {
         })
     }
 
+    /// With the process's settings for the table's schema registry.
+    fn open(table: &Table, context: &Context) -> Result<Self, String> {
+        Self::parse(&registry::with_defaults(
+            table,
+            &context.defaults.properties,
+        ))
+    }
+
     pub(super) fn check_source(&self) -> Result<Changelog, String> {
         self.scan.check()?;
         self.changelog()
@@ -85,6 +94,9 @@ impl KafkaTable {
     pub(super) fn check_sink(&self) -> Result<Changelog, String> {
         if self.scan.topics.single().is_none() && self.layout.column_of(Metadata::Topic).is_none() {
             return Err("a sink needs a single 'topic', or a 'topic' metadata column".to_owned());
+        }
+        for part in self.layout.key.iter().chain([&self.layout.value]) {
+            part.format.check_writable()?;
         }
         self.changelog()
     }
@@ -161,7 +173,7 @@ fn topic_name(name: &str) -> Result<String, String> {
 }
 
 /// The entries of a list option, which Flink separates by semicolons.
-fn list(text: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn list(text: &str) -> impl Iterator<Item = &str> {
     text.split(';')
         .map(str::trim)
         .filter(|entry| !entry.is_empty())

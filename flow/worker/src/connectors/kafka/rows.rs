@@ -50,7 +50,7 @@ impl TableFormat {
             entries.retain(|(record, _)| {
                 (fetched.offset..fetched.next_offset).contains(&record.offset.value())
             });
-            let decoded = decoder.decode(partition, &entries);
+            let decoded = decoder.decode(partition, &entries)?;
             if let Some((offset, cause)) = decoded.rejected.first() {
                 return Err(format!("{partition}, offset {offset}: {cause}").into());
             }

@@ -22,7 +22,7 @@ pub(super) enum Topics {
 }
 
 impl Topics {
-    fn parse(options: &Options) -> Result<Self, String> {
+    pub(super) fn parse(options: &Options) -> Result<Self, String> {
         let names = options.parsed("topic", |text| {
             list(text).map(topic_name).collect::<Result<Vec<_>, _>>()
         })?;

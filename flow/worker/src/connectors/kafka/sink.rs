@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use flow_format::Encoder;
+use flow_format::{Encoder, RecordError};
 use flow_model::{Row, Value};
 use flow_plan::Table;
 use rayon::prelude::*;
@@ -37,7 +37,7 @@ struct PartEncoder {
 }
 
 impl PartEncoder {
-    fn encode(&mut self, row: &Row, buffer: &mut Vec<u8>) -> Result<Span, String> {
+    fn encode(&mut self, row: &Row, buffer: &mut Vec<u8>) -> Result<Span, RecordError> {
         let row = match &self.columns {
             Some(columns) => {
                 self.selected.kind = row.kind;
@@ -50,10 +50,7 @@ impl PartEncoder {
             None => row,
         };
         let start = buffer.len();
-        let is_present = self
-            .encoder
-            .encode(row.kind, &row.values, buffer)
-            .map_err(|cause| cause.to_string())?;
+        let is_present = self.encoder.encode(row.kind, &row.values, buffer)?;
         Ok(is_present.then_some(start..buffer.len()))
     }
 }
@@ -87,7 +84,7 @@ impl RecordEncoder {
         }
     }
 
-    fn encode(&mut self, rows: &[Row]) -> Result<(), String> {
+    fn encode(&mut self, rows: &[Row]) -> Result<(), RecordError> {
         self.buffer.clear();
         for row in rows {
             let key = self
@@ -160,7 +157,7 @@ pub(crate) struct KafkaSink {
 
 impl KafkaSink {
     pub(crate) fn open(planned: &Table, context: &Context) -> Result<Self> {
-        let table = KafkaTable::parse(planned)?;
+        let table = KafkaTable::open(planned, context)?;
         let (client, mut route) = table.connect(context)?;
         if !table.is_transactional {
             route = Route::Direct(Arc::clone(&client));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::{Duration, Instant};
 
+use flow_format::RecordError;
 use rayon::prelude::*;
 use thalweg_client::{FetchError, Fetched, OffsetAt, Offsets, TopicPartition};
 use thalweg_model::batch::{NewRecord, Record, StoredBatch};
@@ -77,7 +78,7 @@ impl KafkaSource {
         context: &Context,
         checkpoints: Checkpoints,
     ) -> Result<Self> {
-        let table = KafkaTable::parse(&source.table)?;
+        let table = KafkaTable::open(&source.table, context)?;
         let (client, route) = table.connect(context)?;
         let scan = table.scan;
         let open_writer =
@@ -167,7 +168,11 @@ impl KafkaSource {
         (batches, first_offset)
     }
 
-    fn decode(&mut self, partition: &TopicPartition, entries: &[Entry<'_>]) -> Decoded {
+    fn decode(
+        &mut self,
+        partition: &TopicPartition,
+        entries: &[Entry<'_>],
+    ) -> Result<Decoded, RecordError> {
         let share = entries
             .len()
             .div_ceil(self.decoders.len())
@@ -178,8 +183,7 @@ impl KafkaSource {
         let parts = self.decoders.par_iter_mut().zip(entries.par_chunks(share));
         parts
             .map(|(decoder, entries)| decoder.decode(partition, entries))
-            .reduce_with(Decoded::append)
-            .unwrap_or_default()
+            .try_reduce(Decoded::default, |all, next| Ok(all.append(next)))
     }
 
     fn reject(
@@ -295,7 +299,7 @@ impl Source for KafkaSource {
                 rows,
                 offsets,
                 rejected,
-            } = self.decode(&partition, &entries);
+            } = self.decode(&partition, &entries)?;
             for (offset, cause) in rejected {
                 let at = entries.partition_point(|(record, _)| record.offset.value() < offset);
                 self.reject(&partition, &entries[at].0, &cause)?;

@@ -1,0 +1,144 @@
+//! The `avro-confluent` and `debezium-avro-confluent` formats.
+
+use std::sync::Arc;
+
+use apache_avro::Schema;
+use apache_avro::schema::{Names, ResolvedSchema};
+use apache_avro::writer::datum::GenericDatumWriter;
+use flow_model::{DataType, Field, Kind, Options, Row, Value};
+
+use super::avro_read::Resolution;
+use super::avro_write::to_datum;
+use super::{Binding, Framing, registry_option, setup_error};
+use crate::{Decode, Encode, RecordError, avro, debezium};
+
+/// A schema, with the named types in it and in its references.
+#[derive(Debug)]
+pub(super) struct Parsed {
+    pub(super) root: Schema,
+    pub(super) references: Vec<Schema>,
+    names: Names,
+}
+
+impl Parsed {
+    pub(super) fn new(text: &str, references: &[(String, String)]) -> Result<Self, String> {
+        let parse = || {
+            let texts = references.iter().map(|(_, text)| text);
+            let (root, references) = Schema::parse_str_with_list(text, texts)?;
+            let all =
+                ResolvedSchema::new_with_schemata(references.iter().chain([&root]).collect())?;
+            let names = all.get_names().iter();
+            let names = names.map(|(name, schema)| (name.clone(), (*schema).clone()));
+            Ok(Self {
+                names: names.collect(),
+                root,
+                references,
+            })
+        };
+        parse().map_err(|cause: apache_avro::Error| cause.to_string())
+    }
+
+    /// The definition of a type that is used by name.
+    pub(super) fn definition<'s>(&'s self, schema: &'s Schema) -> &'s Schema {
+        match schema {
+            Schema::Ref { name } => self.names.get(name).unwrap_or(schema),
+            other => other,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct ConfluentAvro {
+    framing: Framing<Resolution>,
+    /// The columns, or Debezium's envelope around them.
+    row_type: DataType,
+    pub(crate) is_debezium: bool,
+    /// The text of the table's schema and its parsed form. Reading works also if the columns have none.
+    own: Result<(String, Parsed), String>,
+}
+
+impl ConfluentAvro {
+    pub(crate) fn new(
+        prefix: &str,
+        options: &Options,
+        fields: &[Field],
+        binding: Binding,
+        is_debezium: bool,
+    ) -> Result<Self, String> {
+        let fields: Arc<[Field]> = match is_debezium {
+            true => debezium::envelope(fields).into(),
+            false => fields.into(),
+        };
+        let row_type = DataType::Row(Arc::clone(&fields));
+        let parse = |text: String| Parsed::new(&text, &[]).map(|parsed| (text, parsed));
+        let derived = avro::derived_schema(prefix, options, &row_type);
+        let own = match registry_option(options, prefix, "schema") {
+            Some(text) => Ok(parse(text.to_owned())
+                .and_then(|own| check_columns(&own.1.root, &fields).map(|()| own))
+                .map_err(|cause| format!("option '{prefix}schema': {cause}"))?),
+            None => derived.and_then(|text| {
+                parse(text).map_err(|cause| format!("the columns have no Avro schema: {cause}"))
+            }),
+        };
+        Ok(Self {
+            framing: Framing::new("AVRO", prefix, options, binding),
+            row_type,
+            is_debezium,
+            own,
+        })
+    }
+
+    pub(crate) fn check_writable(&self) -> Result<(), String> {
+        self.own.as_ref()?;
+        self.framing.subject.as_ref()?;
+        Ok(())
+    }
+}
+
+fn check_columns(schema: &Schema, fields: &[Field]) -> Result<(), String> {
+    let Schema::Record(record) = schema else {
+        return Ok(());
+    };
+    let is_missing = |field: &&Field| record.fields.iter().all(|it| it.name != field.name);
+    match fields.iter().find(is_missing) {
+        Some(field) => Err(format!("it has no field for the column `{}`", field.name)),
+        None => Ok(()),
+    }
+}
+
+impl Decode for Arc<ConfluentAvro> {
+    fn decode(&self, record: &[u8], rows: &mut Vec<Row>) -> Result<(), RecordError> {
+        let (resolution, payload) = self.framing.open(record, |registered| {
+            let writer = Parsed::new(&registered.text, &registered.references)?;
+            let reader = self.own.as_ref().ok().map(|(_, parsed)| parsed);
+            Ok(Resolution::new(writer, reader, &self.row_type))
+        })?;
+        match &resolution.read(payload)?[..] {
+            [before, after, op] if self.is_debezium => {
+                debezium::push_change(op.as_str(), [before, after], &[], rows)?
+            }
+            values => rows.push(Row::insert(values.to_vec())),
+        }
+        Ok(())
+    }
+}
+
+impl Encode for Arc<ConfluentAvro> {
+    fn encode(&self, kind: Kind, values: &[Value], out: &mut Vec<u8>) -> Result<(), RecordError> {
+        let (text, schema) = self.own.as_ref().map_err(setup_error)?;
+        let row = Value::List(values.into());
+        let row = match (self.is_debezium, kind.adds()) {
+            (false, _) => row,
+            (true, true) => Value::from_iter([Value::Null, row, "c".into()]),
+            (true, false) => Value::from_iter([row, Value::Null, "d".into()]),
+        };
+        let datum = to_datum(&row, &self.row_type, &schema.root, schema)?;
+        self.framing.start(text, out)?;
+        GenericDatumWriter::builder(&schema.root)
+            .validate(false)
+            .build()
+            .and_then(|writer| writer.write_value_ref(out, &datum))
+            .map(drop)
+            .map_err(RecordError::new)
+    }
+}

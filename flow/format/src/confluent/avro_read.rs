@@ -1,0 +1,294 @@
+//! Reads records of any writer's Avro schema into a table's columns, by Avro's rules of schema resolution.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use apache_avro::Schema;
+use apache_avro::reader::datum::GenericDatumReader;
+use apache_avro::schema::{RecordField, RecordSchema};
+use apache_avro::types::Value as Datum;
+use flow_model::{DataType, Field, Timestamp, Value, decimal};
+
+use super::avro::Parsed;
+use crate::RecordError;
+
+/// How the data of one writer's schema becomes values of one type.
+#[derive(Debug)]
+enum Mapping {
+    /// With the writer's scale, if it is a decimal.
+    Scalar(DataType, u8),
+    /// One for each branch.
+    Union(Vec<Mapping>),
+    /// The elements of an array, or the values of a map.
+    Items(Box<Mapping>),
+    Row(Vec<(Field, Origin)>),
+    /// Only the records that take this branch fail.
+    Mismatch(RecordError),
+}
+
+#[derive(Debug)]
+enum Origin {
+    /// The writer's field at this index.
+    Field(usize, Mapping),
+    /// The writer has no such field.
+    Default(Value),
+}
+
+#[derive(Debug)]
+pub(super) struct Resolution {
+    writer: Parsed,
+    mapping: Mapping,
+}
+
+impl Resolution {
+    /// `reader` gives aliases and defaults.
+    pub(super) fn new(writer: Parsed, reader: Option<&Parsed>, row_type: &DataType) -> Self {
+        let resolver = Resolver {
+            writer: &writer,
+            reader,
+        };
+        let mapping = match (&writer.root, row_type) {
+            (Schema::Record(_) | Schema::Union(_), _) => None,
+            // Keys are often a bare string or number.
+            (bare, DataType::Row(fields)) if fields.len() == 1 => {
+                let inner = resolver.map(bare, None, &fields[0].data_type);
+                Some(Mapping::Row(vec![(
+                    fields[0].clone(),
+                    Origin::Field(0, inner),
+                )]))
+            }
+            _ => None,
+        };
+        let mapping = mapping
+            .unwrap_or_else(|| resolver.map(&writer.root, reader.map(|it| &it.root), row_type));
+        Self { writer, mapping }
+    }
+
+    pub(super) fn read(&self, mut payload: &[u8]) -> Result<Arc<[Value]>, RecordError> {
+        let Parsed {
+            root, references, ..
+        } = &self.writer;
+        let datum = GenericDatumReader::builder(root)
+            .writer_schemata(references.iter().chain([root]).collect())
+            .and_then(|builder| builder.build()?.read_value(&mut payload))
+            .map_err(|cause| {
+                RecordError::new(format!("the record does not match its schema: {cause}"))
+            })?;
+        let datum = match datum {
+            Datum::Record(_) | Datum::Union(..) => datum,
+            bare => Datum::Record(vec![(String::new(), bare)]),
+        };
+        match self.mapping.apply(datum)? {
+            Value::List(values) => Ok(values),
+            _ => Err(RecordError::new("the record is an Avro null")),
+        }
+    }
+}
+
+struct Resolver<'a> {
+    writer: &'a Parsed,
+    reader: Option<&'a Parsed>,
+}
+
+impl<'a> Resolver<'a> {
+    fn map(&self, written: &Schema, declared: Option<&'a Schema>, to: &DataType) -> Mapping {
+        let declared = declared.zip(self.reader).and_then(|(schema, reader)| {
+            let schema = match schema {
+                Schema::Union(union) => union.variants().iter().find(|it| **it != Schema::Null)?,
+                other => other,
+            };
+            Some(reader.definition(schema))
+        });
+        match (self.writer.definition(written), to) {
+            (Schema::Union(union), _) => {
+                let branches = union.variants().iter();
+                Mapping::Union(branches.map(|it| self.map(it, declared, to)).collect())
+            }
+            (Schema::Array(array), DataType::Array(element)) => {
+                let declared = match declared {
+                    Some(Schema::Array(it)) => Some(&*it.items),
+                    _ => None,
+                };
+                Mapping::Items(Box::new(self.map(&array.items, declared, element)))
+            }
+            (Schema::Map(map), DataType::Map(key, value)) if **key == DataType::String => {
+                let declared = match declared {
+                    Some(Schema::Map(it)) => Some(&*it.types),
+                    _ => None,
+                };
+                Mapping::Items(Box::new(self.map(&map.types, declared, value)))
+            }
+            (Schema::Record(record), DataType::Row(fields)) => {
+                let column = |field: &Field| {
+                    let declared = match declared {
+                        Some(Schema::Record(it)) => {
+                            it.fields.iter().find(|it| it.name == field.name)
+                        }
+                        _ => None,
+                    };
+                    let origin = self.origin(record, declared, field);
+                    Ok((field.clone(), origin.map_err(|it| it.within(&field.name))?))
+                };
+                let columns = fields.iter().map(column).collect::<Result<_, _>>();
+                columns.map_or_else(Mapping::Mismatch, Mapping::Row)
+            }
+            (Schema::Decimal(it), _) => {
+                Mapping::Scalar(to.clone(), u8::try_from(it.scale).unwrap_or(u8::MAX))
+            }
+            _ => Mapping::Scalar(to.clone(), 0),
+        }
+    }
+
+    fn origin(
+        &self,
+        record: &RecordSchema,
+        declared: Option<&'a RecordField>,
+        field: &Field,
+    ) -> Result<Origin, RecordError> {
+        let aliases = declared.iter().flat_map(|it| &it.aliases);
+        let mut names = [&field.name].into_iter().chain(aliases);
+        let index = names.find_map(|name| record.fields.iter().position(|it| it.name == *name));
+        let schema = declared.map(|it| &it.schema);
+        if let Some(index) = index {
+            let mapping = self.map(&record.fields[index].schema, schema, &field.data_type);
+            return Ok(Origin::Field(index, mapping));
+        }
+        let default = declared.zip(self.reader).and_then(|(declared, reader)| {
+            let resolver = Self {
+                writer: reader,
+                reader: self.reader,
+            };
+            let mapping = resolver.map(&declared.schema, schema, &field.data_type);
+            Some(default_of(declared, reader)?.and_then(|datum| mapping.apply(datum)))
+        });
+        match default.transpose()? {
+            Some(value) => Ok(Origin::Default(value)),
+            None if field.nullable => Ok(Origin::Default(Value::Null)),
+            None => Err(RecordError::new(
+                "the writer's schema lacks it, and the column is NOT NULL and has no default",
+            )),
+        }
+    }
+}
+
+/// The default of a field of `schema`, if it has one.
+pub(super) fn default_of(
+    field: &RecordField,
+    schema: &Parsed,
+) -> Option<Result<Datum, RecordError>> {
+    let datum = Datum::try_from(field.default.clone()?)
+        .and_then(|datum| datum.resolve_schemata(&field.schema, vec![&schema.root]));
+    Some(datum.map_err(|cause| RecordError::new(format!("its default is invalid: {cause}"))))
+}
+
+impl Mapping {
+    fn apply(&self, datum: Datum) -> Result<Value, RecordError> {
+        match (self, datum) {
+            (Self::Mismatch(error), _) => Err(error.clone()),
+            (Self::Scalar(to, scale), datum) => scalar(datum, *scale, to),
+            (Self::Union(branches), Datum::Union(index, inner)) => {
+                branches[index as usize].apply(*inner)
+            }
+            (Self::Items(item), Datum::Array(items)) => {
+                items.into_iter().map(|it| item.apply(it)).collect()
+            }
+            (Self::Items(item), Datum::Map(entries)) => {
+                let entries = BTreeMap::from_iter(entries).into_iter();
+                let entries = entries.map(|(key, value)| Ok((key.into(), item.apply(value)?)));
+                entries.collect::<Result<_, _>>().map(Value::map)
+            }
+            (Self::Row(columns), Datum::Record(mut fields)) => {
+                let column = |(field, origin): &(Field, Origin)| {
+                    let value = match origin {
+                        Origin::Field(index, mapping) => {
+                            mapping.apply(std::mem::replace(&mut fields[*index].1, Datum::Null))
+                        }
+                        Origin::Default(value) => Ok(value.clone()),
+                    };
+                    match value {
+                        Ok(Value::Null) if !field.nullable => {
+                            Err(RecordError::new("it is null, but the column is NOT NULL"))
+                        }
+                        other => other,
+                    }
+                    .map_err(|error| error.within(&field.name))
+                };
+                columns.iter().map(column).collect()
+            }
+            _ => Err(RecordError::new("the record does not match its schema")),
+        }
+    }
+}
+
+/// `units` counts `per_milli` to the millisecond. Digits beyond the precision are cut.
+fn timestamp(units: i64, per_milli: i64, precision: u8) -> Value {
+    let nanos = (units.rem_euclid(per_milli) * (1_000_000 / per_milli)) as u32;
+    let step = 10_u32.pow(9 - u32::from(precision.clamp(3, 9)));
+    Value::Timestamp(Timestamp {
+        millis: units.div_euclid(per_milli),
+        nanos: nanos - nanos % step,
+    })
+}
+
+fn scalar(datum: Datum, scale: u8, to: &DataType) -> Result<Value, RecordError> {
+    use {DataType as T, Datum as D};
+    let too_large = || RecordError::new(format!("the number does not fit in {to}"));
+    Ok(match (datum, to) {
+        (D::Null, _) => Value::Null,
+        (D::Boolean(value), T::Boolean) => value.into(),
+        (D::Int(value), T::TinyInt) => {
+            Value::Int(i8::try_from(value).map_err(|_| too_large())?.into())
+        }
+        (D::Int(value), T::SmallInt) => {
+            Value::Int(i16::try_from(value).map_err(|_| too_large())?.into())
+        }
+        (D::Int(value) | D::Date(value), T::Int | T::BigInt | T::Date)
+        | (D::Int(value) | D::TimeMillis(value), T::Int | T::Time(_)) => Value::Int(value.into()),
+        (D::TimeMicros(micros), T::Time(_)) => Value::Int(micros / 1_000),
+        (
+            D::Long(value)
+            | D::TimeMicros(value)
+            | D::TimestampMillis(value)
+            | D::TimestampMicros(value)
+            | D::TimestampNanos(value)
+            | D::LocalTimestampMillis(value)
+            | D::LocalTimestampMicros(value)
+            | D::LocalTimestampNanos(value),
+            T::BigInt,
+        ) => value.into(),
+        (D::Int(value), T::Float) => f64::from(value as f32).into(),
+        (D::Long(value), T::Float) => f64::from(value as f32).into(),
+        (D::Int(value), T::Double) => f64::from(value).into(),
+        (D::Long(value), T::Double) => (value as f64).into(),
+        (D::Float(value), T::Float | T::Double) => f64::from(value).into(),
+        (D::Double(value), T::Double) => value.into(),
+        (D::String(text) | D::Enum(_, text), T::String) => text.into(),
+        (D::Uuid(id), T::String) => id.to_string().into(),
+        (D::Bytes(bytes), T::String) => Value::string(String::from_utf8_lossy(&bytes)),
+        (D::Bytes(bytes) | D::Fixed(_, bytes), T::Bytes) => Value::Bytes(bytes.into()),
+        (D::String(text), T::Bytes) => Value::Bytes(text.into_bytes().into()),
+        (D::Decimal(number), &T::Decimal(precision, to_scale)) if scale <= 38 => {
+            let digits = i128::try_from(num_bigint::BigInt::from(number)).ok();
+            let digits = digits.and_then(|it| decimal::rescale((it, scale), (precision, to_scale)));
+            Value::Decimal(digits.ok_or_else(too_large)?)
+        }
+        (
+            D::Long(millis) | D::TimestampMillis(millis) | D::LocalTimestampMillis(millis),
+            T::Timestamp(_) | T::TimestampLtz(_),
+        ) => Value::millis(millis),
+        (
+            D::TimestampMicros(micros) | D::LocalTimestampMicros(micros),
+            T::Timestamp(precision) | T::TimestampLtz(precision),
+        ) => timestamp(micros, 1_000, *precision),
+        (
+            D::TimestampNanos(nanos) | D::LocalTimestampNanos(nanos),
+            T::Timestamp(precision) | T::TimestampLtz(precision),
+        ) => timestamp(nanos, 1_000_000, *precision),
+        (other, _) => {
+            return Err(RecordError::new(format!(
+                "the writer's type {:?} cannot be read as {to}",
+                apache_avro::schema::SchemaKind::from(&other)
+            )));
+        }
+    })
+}

@@ -1,0 +1,111 @@
+//! The `protobuf-confluent` format. After the schema id, a path of indexes says which message of the schema a record holds.
+
+use std::sync::Arc;
+
+use flow_model::{Field, Kind, Options, Row, Value};
+use prost_reflect::prost::encoding::{decode_varint, encode_varint};
+use prost_reflect::{FileDescriptor, MessageDescriptor};
+
+use super::{Binding, Framing, registry_option, setup_error};
+use crate::protobuf::{Conversion, schema};
+use crate::{Decode, Encode, RecordError};
+
+#[derive(Debug)]
+pub(crate) struct ConfluentProtobuf {
+    framing: Framing<FileDescriptor>,
+    pub(crate) conversion: Conversion,
+    /// The text of the table's schema and the message to write. Reading works also if the columns have none.
+    own: Result<(String, MessageDescriptor), String>,
+}
+
+impl ConfluentProtobuf {
+    pub(crate) fn new(
+        prefix: &str,
+        options: &Options,
+        fields: &[Field],
+        binding: Binding,
+    ) -> Result<Self, String> {
+        let name = options.get(&format!("{prefix}message-name"));
+        let parse = |text: String| Ok((schema::message(&text, name, fields)?, text));
+        let own = match registry_option(options, prefix, "schema") {
+            Some(text) => Ok(parse(text.to_owned())
+                .map_err(|cause: String| format!("option '{prefix}schema': {cause}"))?),
+            None => schema::derive(name.unwrap_or("Record"), fields).and_then(parse),
+        };
+        Ok(Self {
+            framing: Framing::new("PROTOBUF", prefix, options, binding),
+            conversion: Conversion::new(prefix, options, fields)?,
+            own: own.map(|(message, text)| (text, message)),
+        })
+    }
+
+    pub(crate) fn check_writable(&self) -> Result<(), String> {
+        self.own.as_ref()?;
+        self.framing.subject.as_ref()?;
+        Ok(())
+    }
+}
+
+/// The count and the indexes are zigzag varints. A count of zero stands for the first message.
+fn read_path(file: &FileDescriptor, payload: &mut &[u8]) -> Option<MessageDescriptor> {
+    let mut next = || {
+        let zigzag = decode_varint(payload).ok().filter(|it| it % 2 == 0)?;
+        usize::try_from(zigzag / 2).ok()
+    };
+    let count = next()?;
+    let mut message = file.messages().nth(if count == 0 { 0 } else { next()? })?;
+    for _ in 1..count {
+        // The entries of maps are not in the schema's text.
+        let mut declared = message.child_messages().filter(|it| !it.is_map_entry());
+        let child = declared.nth(next()?)?;
+        drop(declared);
+        message = child;
+    }
+    Some(message)
+}
+
+fn path_of(message: &MessageDescriptor) -> Vec<usize> {
+    let is_before = |other: &MessageDescriptor| other != message;
+    match message.parent_message() {
+        Some(parent) => {
+            let earlier = parent.child_messages().take_while(is_before);
+            let index = earlier.filter(|it| !it.is_map_entry()).count();
+            [path_of(&parent), vec![index]].concat()
+        }
+        None => vec![
+            message
+                .parent_file()
+                .messages()
+                .take_while(is_before)
+                .count(),
+        ],
+    }
+}
+
+impl Decode for Arc<ConfluentProtobuf> {
+    fn decode(&self, record: &[u8], rows: &mut Vec<Row>) -> Result<(), RecordError> {
+        let (file, mut payload) = self.framing.open(record, |registered| {
+            schema::compile(&registered.text, &registered.references)
+        })?;
+        let message = read_path(&file, &mut payload)
+            .ok_or_else(|| RecordError::new("the record names no message of its schema"))?;
+        rows.push(self.conversion.read(message, payload)?);
+        Ok(())
+    }
+}
+
+impl Encode for Arc<ConfluentProtobuf> {
+    fn encode(&self, _: Kind, values: &[Value], out: &mut Vec<u8>) -> Result<(), RecordError> {
+        let (text, message) = self.own.as_ref().map_err(setup_error)?;
+        self.framing.start(text, out)?;
+        match &path_of(message)[..] {
+            [0] => out.push(0),
+            path => {
+                for number in [path.len()].iter().chain(path) {
+                    encode_varint(*number as u64 * 2, out);
+                }
+            }
+        }
+        self.conversion.write(message, values, out)
+    }
+}

@@ -1,0 +1,173 @@
+//! The formats with a schema in their options or in a registry: errors, and seeded fuzzing.
+#![cfg(test)]
+
+use std::sync::{Arc, Mutex};
+
+use flow_format::{Binding, Fault, Format, REGISTRY_FORMATS, RecordError, Registered, Registry};
+use flow_model::{DataType, Field, Kind, Need, Row, Value};
+
+const PROTO: &str = r#"syntax = "proto2"; package p; option java_package = "com.example";
+    message Outer { message Event { required string s = 1; repeated double a = 2; optional Inner r = 3; } }
+    message Event {} message Inner { optional int32 n = 1 [default = 5]; }"#;
+const OPTIONS: [(&str, &str); 2] = [
+    ("schema", PROTO),
+    ("message-class-name", "com.example.File$Outer$Event"),
+];
+
+/// Ids are indexes. Any other id is an outage.
+#[derive(Debug, Default)]
+struct Memory(Mutex<Vec<Registered>>);
+
+impl Registry for Memory {
+    fn schema(&self, id: i32) -> Result<Registered, RecordError> {
+        let found = self.0.lock().unwrap().get(id as usize).cloned();
+        found.ok_or_else(|| RecordError::of(Fault::Outage, "away"))
+    }
+
+    fn register(&self, _: &str, schema_type: &str, text: &str) -> Result<i32, RecordError> {
+        let mut all = self.0.lock().unwrap();
+        all.push(Registered {
+            schema_type: schema_type.to_owned(),
+            text: text.to_owned(),
+            references: Vec::new(),
+        });
+        Ok(all.len() as i32 - 1)
+    }
+}
+
+fn columns() -> Vec<Field> {
+    vec![
+        Field::new("s", DataType::String),
+        Field::new("a", DataType::array(DataType::Double)),
+        Field::new("r", DataType::Row([Field::new("n", DataType::Int)].into())),
+    ]
+}
+
+fn values() -> Vec<Value> {
+    vec![
+        "é".into(),
+        Value::from_iter([2.5.into()]),
+        Value::from_iter([Value::Int(-7)]),
+    ]
+}
+
+fn format(
+    registry: &Arc<Memory>,
+    name: &str,
+    options: &[(&str, &str)],
+    columns: Vec<Field>,
+) -> Result<Format, String> {
+    let options = options
+        .iter()
+        .map(|(key, value)| (format!("{name}.{key}"), *value));
+    Format::with_registry(name, "", &options.collect(), columns, |_| {
+        Ok(Binding {
+            registry: registry.clone(),
+            default_subject: Some("t-value".to_owned()),
+        })
+    })
+}
+
+fn encode(format: &Format, values: &[Value]) -> Result<Vec<u8>, RecordError> {
+    let mut record = Vec::new();
+    format
+        .encoder()
+        .encode(Kind::Insert, values, &mut record)
+        .map(|_| record)
+}
+
+fn decode(format: &Format, record: &[u8]) -> Result<Vec<Row>, RecordError> {
+    let mut rows = Vec::new();
+    format
+        .decoder(vec![Need::All; 3])
+        .decode(Some(record), &mut rows)
+        .map(|()| rows)
+}
+
+#[test]
+fn records_round_trip_and_mutations_give_whole_rows_or_errors() {
+    let (registry, mut rng) = (Arc::default(), fastrand::Rng::with_seed(7));
+    for name in REGISTRY_FORMATS.into_iter().chain(["protobuf"]) {
+        let options = if name == "protobuf" {
+            &OPTIONS[..]
+        } else {
+            &[]
+        };
+        let format = format(&registry, name, options, columns()).unwrap();
+        let record = encode(&format, &values()).unwrap();
+        assert_eq!(
+            decode(&format, &record).unwrap(),
+            [Row::insert(values())],
+            "{name}"
+        );
+        for _ in 0..2_000 {
+            let (mut mutated, at) = (record.clone(), rng.usize(..record.len()));
+            mutated[at] = rng.u8(..);
+            mutated.truncate(rng.usize(at..record.len() * 2));
+            let rows = decode(&format, &mutated).unwrap_or_default();
+            assert!(rows.iter().all(|row| row.values.len() == 3));
+        }
+    }
+}
+
+#[test]
+fn ignoring_parse_errors_does_not_skip_records_during_an_outage() {
+    let options = [("ignore-parse-errors", "true")];
+    let format = format(&Arc::default(), "protobuf-confluent", &options, columns()).unwrap();
+    assert_eq!(decode(&format, b"plain"), Ok(Vec::new()));
+    assert_eq!(decode(&format, &[0; 6]).unwrap_err().fault, Fault::Outage);
+}
+
+#[test]
+fn columns_that_the_writer_lacks_are_null_and_other_types_are_errors() {
+    for name in ["avro-confluent", "protobuf-confluent"] {
+        let registry = Arc::default();
+        let with = |columns| format(&registry, name, &[], columns).unwrap();
+        let record = encode(&with(columns()), &values()).unwrap();
+        let read = |column| decode(&with(vec![column]), &record).map_err(|it| it.to_string());
+        let mut added = Field::new("new", DataType::Int);
+        assert_eq!(
+            read(added.clone()),
+            Ok(vec![Row::insert(vec![Value::Null])])
+        );
+        added.nullable = false;
+        assert!(read(added).unwrap_err().contains("NOT NULL"));
+        let error = read(Field::new("s", DataType::Int)).unwrap_err();
+        assert!(
+            error.starts_with("field `s`") && error.ends_with("cannot be read as INT"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn protobuf_needs_a_schema_that_fits_the_columns() {
+    let with = |options: &[_], columns| format(&Arc::default(), "protobuf", options, columns);
+    assert!(
+        with(&OPTIONS[1..], columns())
+            .unwrap_err()
+            .contains("add the option 'protobuf.schema'")
+    );
+    let error = with(&OPTIONS, vec![Field::new("s", DataType::Int)]).unwrap_err();
+    assert_eq!(
+        error,
+        "option 'protobuf.schema': field `s`: Protobuf's string does not match INT"
+    );
+
+    let plain = with(&OPTIONS, columns()).unwrap();
+    let error = encode(&plain, &[Value::Null, Value::Null, Value::Null]).unwrap_err();
+    assert_eq!(error.to_string(), "field `s`: it is required");
+    let sparse = vec!["a".into(), Value::Null, Value::Null];
+    let record = encode(&plain, &sparse).unwrap();
+    assert_eq!(decode(&plain, &record).unwrap(), [Row::insert(sparse)]);
+    let options = [OPTIONS[0], OPTIONS[1], ("read-default-values", "true")];
+    let defaults = vec![
+        "a".into(),
+        Value::from_iter([]),
+        Value::from_iter([Value::Int(5)]),
+    ];
+    assert_eq!(
+        decode(&with(&options, columns()).unwrap(), &record).unwrap(),
+        [Row::insert(defaults)]
+    );
+}

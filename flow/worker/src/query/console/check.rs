@@ -1,0 +1,64 @@
+//! The checks of `deploy`, for a script that the broker then stores with the caller's rights.
+
+use thalweg_client::sql::{Event, Problem};
+
+use super::problem;
+use crate::Result;
+use crate::cluster::ClusterConfig;
+use crate::fleet::registry::{Deployment, JOBS_TOPIC, Registry};
+use crate::job::{Job, Script, check_name};
+use crate::state::changelog;
+use crate::state::manifest::Manifest;
+
+pub(super) async fn script(
+    cluster: &ClusterConfig,
+    sql: String,
+    zone: String,
+    name: &str,
+) -> Result<Event, Problem> {
+    let file = check_name(name)
+        .map_err(|cause| problem(cause.replace("; set one with --name", "")))?
+        + ".sql";
+    let script = Script {
+        zone,
+        ..Script::new(&file, sql)
+    };
+    let checked = check(cluster, script, name).await;
+    checked.map_err(|error| without_file(&error.to_string(), &file))
+}
+
+/// Errors of scripts are lines of `FILE:LINE:COLUMN: MESSAGE`. The first gives the position.
+fn without_file(text: &str, file: &str) -> Problem {
+    let text = text.replace(&format!("{file}:"), "");
+    let positioned = || {
+        let (position, message) = text.split_once(": ")?;
+        let (line, column) = position.split_once(':')?;
+        Some(Problem {
+            message: message.to_owned(),
+            position: Some((line.parse().ok()?, column.parse().ok()?)),
+        })
+    };
+    positioned().unwrap_or_else(|| problem(text.trim()))
+}
+
+async fn check(cluster: &ClusterConfig, mut script: Script, name: &str) -> Result<Event> {
+    let registry = Registry::new(cluster.connect().await?.client);
+    let deployed: Option<Deployment> = registry.read(JOBS_TOPIC).await?.get(name)?;
+    if let Some(deployed) = &deployed {
+        script.zone.clone_from(&deployed.script.zone);
+    }
+    let job: Job = script.plan(Some(name))?;
+    job.check_deployable(&script.file)?;
+    if job.operators.has_code() {
+        let message = "a script with functions or operators is compiled where it is written; use `thalweg-flow deploy`";
+        return Err(message.to_owned().into());
+    }
+    changelog::check_not_lost(&registry.client, name).await?;
+    let stored = changelog::read_manifest(&registry.client, name).await?;
+    Manifest::of_job(&job).continue_from(stored.as_ref(), name)?;
+    Ok(Event::Checked {
+        exists: deployed.is_some(),
+        is_paused: deployed.is_some_and(|it| it.is_paused),
+        zone: script.zone,
+    })
+}

@@ -1,0 +1,98 @@
+//! What a table that a user of the console declares may do. Anything not allowed here would use the worker's files, network or rights.
+
+use std::collections::BTreeSet;
+
+use flow_plan::{Plan, Table};
+
+use crate::cluster::ClusterConfig;
+use crate::connectors::kafka::{self, registry};
+use crate::query::catalog::is_internal;
+
+const KAFKA_OPTIONS: [&str; 6] = [
+    "connector",
+    "topic",
+    "format",
+    "properties.bootstrap.servers",
+    "properties.auto.offset.reset",
+    "properties.isolation.level",
+];
+const KAFKA_PREFIXES: [&str; 13] = [
+    "scan.startup.",
+    "scan.bounded.",
+    "scan.watermark.",
+    "key.",
+    "value.",
+    "json.",
+    "debezium-json.",
+    "csv.",
+    "raw.",
+    "avro.",
+    "protobuf.",
+    "avro-confluent.",
+    "protobuf-confluent.",
+];
+
+/// Refuses a plan that reads anything but generated rows and `readable` topics of the worker's own cluster.
+pub(super) fn confine(
+    plan: &mut Plan,
+    cluster: &ClusterConfig,
+    readable: &BTreeSet<String>,
+) -> Result<(), String> {
+    if plan.lookups().next().is_some() {
+        return Err("the console cannot run lookup joins".to_owned());
+    }
+    for source in &mut plan.sources {
+        let table = &mut source.table;
+        match table.options.get("connector") {
+            Some("datagen") => check_generated(table),
+            Some("kafka" | "upsert-kafka") => check_topics(table, cluster, readable)
+                .and_then(|()| registry::with_own_registry(table, &cluster.properties))
+                .map(|confined| *table = confined),
+            _ => Err(
+                "the console reads only 'kafka', 'upsert-kafka' and 'datagen' tables".to_owned(),
+            ),
+        }
+        .map_err(|cause| format!("table `{}`: {cause}", table.name))?;
+    }
+    Ok(())
+}
+
+/// Generated values are not counted against any memory limit.
+fn check_generated(table: &Table) -> Result<(), String> {
+    let is_long = |(key, value): &(&str, &str)| key.ends_with(".length") && value.trim().len() > 2;
+    match table.options.iter().find(is_long) {
+        Some((key, _)) => Err(format!("in the console, option '{key}' is at most 99")),
+        None => Ok(()),
+    }
+}
+
+fn check_topics(
+    table: &Table,
+    cluster: &ClusterConfig,
+    readable: &BTreeSet<String>,
+) -> Result<(), String> {
+    for (key, _) in table.options.iter() {
+        let name = key
+            .strip_prefix("debezium-")
+            .filter(|it| it.starts_with("avro-"))
+            .unwrap_or(key);
+        if !KAFKA_OPTIONS.contains(&key) && !KAFKA_PREFIXES.iter().any(|it| name.starts_with(it)) {
+            return Err(format!("option '{key}' is not allowed in the console"));
+        }
+    }
+    let named = kafka::cluster_config(&table.options)?.bootstrap;
+    if named.is_empty() || !named.iter().all(|it| cluster.bootstrap.contains(it)) {
+        let servers = Vec::from_iter(cluster.bootstrap.iter().map(ToString::to_string));
+        return Err(format!(
+            "the console reads only its own cluster; set 'properties.bootstrap.servers' = '{}'",
+            servers.join(",")
+        ));
+    }
+    let mut topics = kafka::list(table.options.required("topic")?);
+    match topics.find(|topic| is_internal(topic) || !readable.contains(*topic)) {
+        Some(topic) => Err(format!(
+            "topic '{topic}' does not exist, or you may not read it"
+        )),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,156 @@
+//! Serves the SQL of the web console, which brokers pass on through a topic.
+
+mod check;
+mod declared;
+mod statements;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use flow_query::Engine;
+use thalweg_client::sql::{
+    Event, HEARTBEAT_INTERVAL, Invitation, Listener, Problem, Request, TOPIC, TunnelError,
+};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{interval, sleep};
+
+use super::catalog::ClusterCatalog;
+use crate::job::Environment;
+use crate::log::log;
+
+/// Further ones are refused.
+const REQUESTS_MAX: usize = 8;
+/// Between two looks for the topic, which the first request creates.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// After an error, such as a missing ACL.
+const ERROR_PAUSE: Duration = Duration::from_secs(3);
+
+/// What the requests of a process share.
+pub(super) struct Console {
+    engine: Arc<Engine>,
+    catalog: Arc<ClusterCatalog>,
+    /// For queries of declared tables.
+    environment: Environment,
+    slots: Semaphore,
+}
+
+fn problem(cause: impl ToString) -> Problem {
+    Problem {
+        message: cause.to_string(),
+        position: None,
+    }
+}
+
+fn located(error: flow_sql::SqlError) -> Problem {
+    Problem {
+        message: error.message,
+        position: Some((error.position.line, error.position.column)),
+    }
+}
+
+impl Console {
+    /// Serves until it is dropped.
+    pub(super) async fn serve(
+        engine: Arc<Engine>,
+        catalog: Arc<ClusterCatalog>,
+        environment: Environment,
+    ) {
+        let console = Arc::new(Self {
+            engine,
+            catalog,
+            environment,
+            slots: Semaphore::new(REQUESTS_MAX),
+        });
+        let mut logged = String::new();
+        loop {
+            let Err(cause) = console.listen().await;
+            if cause != logged {
+                log(format_args!(
+                    "warning: cannot read the console's SQL from topic '{TOPIC}', retrying: {cause}"
+                ));
+                logged = cause;
+            }
+            sleep(ERROR_PAUSE).await;
+        }
+    }
+
+    async fn listen(self: &Arc<Self>) -> Result<std::convert::Infallible, String> {
+        let cluster = self.environment.cluster.connect().await;
+        let client = cluster.map_err(|error| error.to_string())?.client;
+        let mut listener = loop {
+            match Listener::open(Arc::clone(&client)).await {
+                Ok(Some(listener)) => break listener,
+                Ok(None) => sleep(RETRY_PAUSE).await,
+                Err(error) => return Err(error.to_string()),
+            }
+        };
+        loop {
+            let invitation = listener.next().await.map_err(|error| error.to_string())?;
+            let console = Arc::clone(self);
+            self.environment.runtime.spawn(async move {
+                if let Err(error) = console.converse(invitation).await {
+                    log(format_args!(
+                        "warning: a request of the console has ended: {error}"
+                    ));
+                }
+            });
+        }
+    }
+
+    async fn converse(self: Arc<Self>, invitation: Invitation) -> Result<(), TunnelError> {
+        let Some((mut tunnel, request)) = invitation.accept().await? else {
+            return Ok(());
+        };
+        let (sender, mut events) = mpsc::channel(1);
+        // A task of its own, so that planning and reading do not hold up heartbeats. Dropping the set cancels it.
+        let mut work = tokio::task::JoinSet::new();
+        work.spawn(async move {
+            let last = self.respond(&request, &sender).await;
+            drop(sender.send(last.unwrap_or_else(Event::Error)).await);
+        });
+        let mut heartbeats = interval(HEARTBEAT_INTERVAL);
+        heartbeats.reset();
+        loop {
+            tokio::select! {
+                event = events.recv() => match event {
+                    Some(event) => tunnel.send(event.line()).await?,
+                    None => break,
+                },
+                closed = tunnel.receive() => return closed.map(drop),
+                _ = heartbeats.tick() => tunnel.send(Vec::new()).await?,
+            }
+        }
+        if let Some(Err(_)) = work.join_next().await {
+            let error =
+                problem("internal error: the query panicked; the worker's log has the details");
+            tunnel.send(Event::Error(error).line()).await?;
+        }
+        tunnel.close().await;
+        Ok(())
+    }
+
+    /// Returns the last event.
+    async fn respond(
+        &self,
+        request: &[u8],
+        events: &mpsc::Sender<Event>,
+    ) -> Result<Event, Problem> {
+        let busy = |_| {
+            problem(format!(
+                "the worker is running {REQUESTS_MAX} queries; try again later"
+            ))
+        };
+        let _slot = self.slots.try_acquire().map_err(busy)?;
+        let unknown = |_| problem("the worker does not know this request; upgrade thalweg-flow");
+        match serde_json::from_slice(request).map_err(unknown)? {
+            Request::Query {
+                sql,
+                zone,
+                readable,
+            } => statements::run(self, &sql, zone, Arc::new(readable), events).await,
+            Request::Check { sql, zone, name } => {
+                check::script(&self.environment.cluster, sql, zone, &name).await
+            }
+        }
+    }
+}
