@@ -55,24 +55,31 @@ impl std::fmt::Debug for Security {
     }
 }
 
+pub(crate) fn in_java_names(
+    pairs: &[(String, String)],
+) -> Result<BTreeMap<String, String>, String> {
+    let mut settings = BTreeMap::new();
+    for (key, value) in pairs {
+        let other = OTHER_NAMES.iter().find(|(name, _)| name == key);
+        let key = match other {
+            Some((_, "")) if value.trim().eq_ignore_ascii_case("true") => continue,
+            Some((name, "")) => {
+                return Err(format!(
+                    "{name} must be true: certificates are always verified; set ssl.ca.location to trust the broker's CA"
+                ));
+            }
+            Some((_, java)) => (*java).to_owned(),
+            None => key.clone(),
+        };
+        settings.insert(key, value.trim().to_owned());
+    }
+    Ok(settings)
+}
+
 impl Security {
     /// Reads the settings of a client; those that are not about this are passed over.
     pub fn of(pairs: &[(String, String)]) -> Result<Self, String> {
-        let mut settings = BTreeMap::new();
-        for (key, value) in pairs {
-            let other = OTHER_NAMES.iter().find(|(name, _)| name == key);
-            let key = match other {
-                Some((_, "")) if value.trim().eq_ignore_ascii_case("true") => continue,
-                Some((name, "")) => {
-                    return Err(format!(
-                        "{name} must be true: certificates are always verified; set ssl.ca.location to trust the broker's CA"
-                    ));
-                }
-                Some((_, java)) => (*java).to_owned(),
-                None => key.clone(),
-            };
-            settings.insert(key, value.trim().to_owned());
-        }
+        let settings = in_java_names(pairs)?;
         let get = |key: &str| {
             let value = settings.get(key).map(String::as_str);
             value.filter(|value| !value.is_empty())
@@ -118,9 +125,18 @@ fn encrypted<'a>(
     get: &dyn Fn(&str) -> Option<&'a str>,
     by_name: bool,
 ) -> Result<Arc<ClientConfig>, String> {
-    let read = |key: &str, path: &str| {
-        std::fs::read(path).map_err(|error| format!("{key}: {path} cannot be read: {error}"))
-    };
+    let trusted = trusted(get)?.map_or_else(of_this_machine, Ok)?;
+    tls::client(ServerProof { trusted, by_name }, identity(get)?).map_err(|error| error.to_string())
+}
+
+fn read(key: &str, path: &str) -> Result<Vec<u8>, String> {
+    std::fs::read(path).map_err(|error| format!("{key}: {path} cannot be read: {error}"))
+}
+
+/// The certificates of the truststore, if one is set.
+pub(crate) fn trusted<'a>(
+    get: &dyn Fn(&str) -> Option<&'a str>,
+) -> Result<Option<Vec<CertificateDer<'static>>>, String> {
     let key = "ssl.truststore.location";
     let trusted = match (get("ssl.truststore.certificates"), get(key)) {
         (Some(text), _) => keystore::trusted(inline_pem(text).as_bytes(), None)
@@ -130,8 +146,15 @@ fn encrypted<'a>(
             keystore::trusted(&read(key, path)?, password)
                 .map_err(|error| format!("{key}: cannot load {path}: {error}"))?
         }
-        (None, None) => of_this_machine()?,
+        (None, None) => return Ok(None),
     };
+    Ok(Some(trusted))
+}
+
+/// The client's certificate and key, if they are set.
+pub(crate) fn identity<'a>(
+    get: &dyn Fn(&str) -> Option<&'a str>,
+) -> Result<Option<keystore::Identity>, String> {
     let key = "ssl.keystore.location";
     let passwords = Passwords {
         store: get("ssl.keystore.password"),
@@ -167,7 +190,7 @@ fn encrypted<'a>(
             Some(identity.map_err(|error| format!("{key}: cannot load {path}: {error}"))?)
         }
     };
-    tls::client(ServerProof { trusted, by_name }, identity).map_err(|error| error.to_string())
+    Ok(identity)
 }
 
 /// The certificates that the system trusts.

@@ -17,3 +17,9 @@ pub const VOTERS_MAX: usize = 5;
 
 /// Voters that an administrator may choose.
 pub const MANUAL_VOTERS_MAX: usize = 9;
+
+/// Bytes of a link's settings, certificates included, so that its record stays below [`RECORD_BYTES_MAX`].
+pub const LINK_SETTINGS_BYTES_MAX: usize = 96 * 1024;
+
+/// A source's producer ids from here on are not allocated ones: the schema registry writes with 2^62.
+pub const SOURCE_PRODUCER_ID_MAX: i64 = 1 << 61;

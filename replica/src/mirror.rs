@@ -1,4 +1,4 @@
-//! Partitions that copy another log and keep its offsets (ADR 0040).
+//! Partitions that copy another log and keep its offsets (ADR 0042).
 //!
 //! A leader opens an empty partition as a mirror, appends batches at the offsets that they bring, and promotes it. Every append names
 //! the log end that it expects, so a retry after any outage is exact, whether the batches are fetched or pushed.

@@ -172,11 +172,15 @@ pub enum ApiKey {
     DeleteSmartModules,
     /// Key 20004, versions 0.
     DescribeCompaction,
+    /// Key 20010, versions 0.
+    AlterLink,
+    /// Key 20011, versions 0.
+    DescribeLinks,
 }
 
 impl ApiKey {
     /// Every API, by its code.
-    pub const ALL: [Self; 83] = [
+    pub const ALL: [Self; 85] = [
         Self::Produce,
         Self::Fetch,
         Self::ListOffsets,
@@ -260,11 +264,13 @@ impl ApiKey {
         Self::DescribeSmartModules,
         Self::DeleteSmartModules,
         Self::DescribeCompaction,
+        Self::AlterLink,
+        Self::DescribeLinks,
     ];
 }
 
 /// Name and versions of every API, in the order of [`ApiKey::ALL`].
-pub(crate) static SPECS: [ApiSpec; 83] = [
+pub(crate) static SPECS: [ApiSpec; 85] = [
     ApiSpec {
         name: "Produce",
         code: 0,
@@ -924,6 +930,22 @@ pub(crate) static SPECS: [ApiSpec; 83] = [
     ApiSpec {
         name: "DescribeCompaction",
         code: 20004,
+        min_version: 0,
+        max_version: 0,
+        flexible_from: 0,
+        newest_unstable: false,
+    },
+    ApiSpec {
+        name: "AlterLink",
+        code: 20010,
+        min_version: 0,
+        max_version: 0,
+        flexible_from: 0,
+        newest_unstable: false,
+    },
+    ApiSpec {
+        name: "DescribeLinks",
+        code: 20011,
         min_version: 0,
         max_version: 0,
         flexible_from: 0,

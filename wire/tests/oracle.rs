@@ -67,6 +67,18 @@ macro_rules! theirs {
     (UnregisterControllerResponse) => {
         None
     };
+    (AlterLinkRequest) => {
+        None
+    };
+    (AlterLinkResponse) => {
+        None
+    };
+    (DescribeLinksRequest) => {
+        None
+    };
+    (DescribeLinksResponse) => {
+        None
+    };
     (DescribeCompactionRequest) => {
         None
     };

@@ -181,6 +181,11 @@ impl Cluster {
             // The broker's size limit for user topics must not delete a coordinator's state.
             config.retention_bytes = None;
         }
+        let mirror = image.mirror(topic.id).cloned();
+        if mirror.is_some() {
+            // It follows the source's log start instead.
+            (config.retention_ms, config.retention_bytes) = (None, None);
+        }
         let producer_expiration_ms = self.config.producer_id_expiration_ms(&image);
         let settings = LogSettings {
             config: log_config(&config, producer_expiration_ms),
@@ -216,6 +221,7 @@ impl Cluster {
             places,
             rules: TopicRules::of(&config),
             view_of: topic.view_of,
+            mirror,
             traffic: before
                 .map(|before| Rc::clone(&before.traffic))
                 .unwrap_or_default(),

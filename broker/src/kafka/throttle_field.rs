@@ -89,7 +89,7 @@ fn leading_field(key: ApiKey, version: i16) -> Option<Range<usize>> {
         StreamsGroupDescribeResponse StreamsGroupHeartbeatResponse
         StreamsGroupTopologyDescriptionUpdateResponse SyncGroupResponse TxnOffsetCommitResponse
         UnregisterBrokerResponse UnregisterControllerResponse UpdateFeaturesResponse
-        AddRaftVoterResponse RemoveRaftVoterResponse
+        AddRaftVoterResponse RemoveRaftVoterResponse AlterLinkResponse DescribeLinksResponse
     }
     None
 }

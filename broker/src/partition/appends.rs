@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use thalweg_log::GroupId;
+use thalweg_log::disk::RealDisk;
 use thalweg_model::batch::CheckedBatch;
 use thalweg_model::{LeaderEpoch, Offset};
 use thalweg_replica::{
-    AccessError, Acks, AppendError, Appended, Deletion, Origin, Ticket, TierChange,
+    AccessError, Acks, AppendError, Appended, Deletion, Origin, Shard, Ticket, TierChange,
 };
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -176,6 +177,25 @@ impl Partitions {
         }
         self.work_arrived.notify_one();
         outcome
+    }
+
+    /// Gives the shard a ticket for one partition. `call` returns whether the ticket will come back.
+    pub(super) fn submit<E>(
+        &self,
+        group: GroupId,
+        call: impl FnOnce(&mut Shard<RealDisk>, Ticket) -> Result<bool, E>,
+    ) -> Result<Option<AppendWait>, E> {
+        let wait = self.appends.borrow_mut().open(std::iter::once(group));
+        let ticket = Ticket {
+            request: wait.request,
+            part: 0,
+        };
+        let is_taken = self.with_shard(|shard| call(shard, ticket));
+        if !matches!(is_taken, Ok(true)) {
+            self.appends.borrow_mut().abandon(wait.request);
+        }
+        self.schedule_flush();
+        Ok(is_taken?.then_some(wait))
     }
 
     /// Proposes a change of what tiered storage holds of a partition.

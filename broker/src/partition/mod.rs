@@ -7,6 +7,7 @@ mod compaction;
 mod gather;
 pub(crate) mod housekeeping;
 mod io_threads;
+mod mirrors;
 mod queries;
 pub(crate) mod scan;
 pub(crate) mod wait;

@@ -1,4 +1,4 @@
-//! A log that is, or was, a copy of another cluster's partition (ADR 0040).
+//! A log that is, or was, a copy of another cluster's partition (ADR 0042).
 //!
 //! Two entries without offsets bound that time. Between them a batch may begin after the log's end; the gap belongs to its entry.
 
@@ -121,5 +121,40 @@ impl<D: Disk> PartitionLog<D> {
         let found = segment.find(&self.home, last)?;
         let scanned = segment.scan(&self.home, found.position)?.next()?;
         Ok(scanned.map(|scanned| scanned.header))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::partition::LogState;
+
+    #[test]
+    fn only_a_log_that_was_a_mirror_has_the_state_of_format_4() {
+        let encode = |mirroring| {
+            let (state, mut bytes) = (
+                LogState {
+                    mirroring,
+                    ..LogState::default()
+                },
+                Vec::new(),
+            );
+            state.encode(&mut bytes);
+            assert_eq!(LogState::decode(&bytes.clone().into()), Ok(state));
+            bytes
+        };
+        let plain = encode(None);
+        assert_eq!(plain[0], 1);
+        let promoted = Promotion {
+            index: LogIndex(9),
+            offset: Offset::new(1 << 40),
+        };
+        for promotion in [None, Some(promoted)] {
+            let mirrored = encode(Some(Mirroring {
+                opened: LogIndex(2),
+                promotion,
+            }));
+            assert!(mirrored[0] == 4 && mirrored.ends_with(&plain));
+        }
     }
 }

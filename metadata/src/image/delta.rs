@@ -251,6 +251,20 @@ impl MetadataDelta {
                 self.modules.insert(Arc::clone(&record.name), None);
                 Ok(())
             }
+            MetadataRecord::LinkSet(record) => {
+                Arc::make_mut(&mut self.base.links).set(record);
+                Ok(())
+            }
+            MetadataRecord::LinkRemoved(record) => {
+                Arc::make_mut(&mut self.base.links).remove(&record.name);
+                Ok(())
+            }
+            MetadataRecord::MirrorSet(record) => {
+                Arc::make_mut(&mut self.base.links).set_mirror(record);
+                // The topic counts as changed, unless it was promoted and deleted.
+                let _deleted = self.topic_mut(record.topic);
+                Ok(())
+            }
             MetadataRecord::TopicViews(record) => {
                 self.topic_mut(record.source)?;
                 self.topic_mut(record.topic)?.view_of = Some(record.source);
@@ -430,6 +444,9 @@ impl MetadataDelta {
     fn remove_topic(&mut self, id: Uuid) -> Result<(), ReplayError> {
         let name = Arc::clone(&self.topic_mut(id)?.name);
         self.topics.insert(id, None);
+        if self.base.mirror(id).is_some() {
+            Arc::make_mut(&mut self.base.links).remove_mirror(id);
+        }
         self.configs_mut(&ConfigResource::Topic(Arc::clone(&name)))
             .clear();
         self.names.insert(name, None);

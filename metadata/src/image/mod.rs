@@ -1,6 +1,7 @@
 //! The cluster as the records say it is: immutable, cheap to clone.
 
 mod delta;
+mod links;
 mod moves;
 mod parts;
 mod quorum;
@@ -54,6 +55,7 @@ pub struct MetadataImage {
     /// Empty for none.
     bucket: Text,
     tiered_topics: Arc<BTreeMap<Uuid, Text>>,
+    links: Arc<links::Links>,
 }
 
 impl MetadataImage {

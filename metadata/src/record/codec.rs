@@ -12,6 +12,7 @@ use super::bodies::{
     ProducerIdsAllocated, Replica, ReplicasSettled, ReplicasWanted, SoleVoterChosen, TopicCreated,
     TopicRemoved, VotersChosen,
 };
+use super::links::{LinkRemoved, LinkSet, MirrorSet};
 use super::quotas::QuotaSet;
 use super::roles::RoleSet;
 use super::smartmodules::{SmartModuleRemoved, SmartModuleStored, TopicModulesSet, TopicViews};
@@ -59,6 +60,11 @@ pub enum RecordError {
     /// A node has a role of a later release.
     #[error("a node in the metadata log has the role {0}, which this release does not know")]
     Role(i32),
+    /// A mirror topic has a state of a later release.
+    #[error(
+        "a mirror topic in the metadata log has the state {0}, which this release does not know"
+    )]
+    MirrorState(i8),
     /// More bytes than any record may have.
     #[error("metadata record of {0} bytes, at most {RECORD_BYTES_MAX} are allowed")]
     TooLarge(usize),
@@ -153,6 +159,9 @@ kinds! {
     41 SmartModuleRemoved,
     42 TopicViews,
     43 TopicModulesSet,
+    50 LinkSet,
+    51 LinkRemoved,
+    52 MirrorSet,
 }
 
 fn known_version(kind: u32, version: u32) -> Result<(), RecordError> {

@@ -8,6 +8,7 @@ mod acls;
 mod batch;
 mod bodies;
 mod codec;
+mod links;
 mod quotas;
 mod roles;
 mod smartmodules;
@@ -27,6 +28,7 @@ pub use bodies::{
     TopicRemoved, VotersChosen,
 };
 pub use codec::RecordError;
+pub use links::{LinkRemoved, LinkSet, MirrorSet, MirrorState};
 pub use quotas::QuotaSet;
 pub use roles::{Role, RoleSet};
 pub use smartmodules::{
@@ -110,6 +112,12 @@ pub enum MetadataRecord {
     TopicViews(TopicViews),
     /// The transforms of a topic use these modules.
     TopicModulesSet(TopicModulesSet),
+    /// A link to another cluster exists, with these settings.
+    LinkSet(LinkSet),
+    /// A link is gone, and so are the records of its mirror topics.
+    LinkRemoved(LinkRemoved),
+    /// A link has created this topic. The record of a promoted one outlives it, so that it is not copied again.
+    MirrorSet(MirrorSet),
 }
 
 /// Text that is shared, not copied, between images.

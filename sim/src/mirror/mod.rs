@@ -260,21 +260,24 @@ impl Run {
             .filter_map(|node| node.running.as_mut())
         {
             let found = committed(shard, *group, self.start, end)?;
-            let last = |records: &Records| records.values().cloned().collect::<BTreeMap<_, _>>();
-            let is_equal = if self.is_compacted {
-                last(&found) == last(&expected)
-                    && found
-                        .iter()
-                        .all(|(offset, record)| expected.get(offset) == Some(record))
-            } else {
-                found == expected
-            };
-            let counts = || format!("{} records of {}", found.len(), expected.len());
-            ensure(
-                is_equal,
-                "every replica has the source's committed records",
-                counts,
-            )?;
+            let last: BTreeMap<_, _> = expected
+                .iter()
+                .map(|(offset, (key, _))| (key, offset))
+                .collect();
+            let needed = expected
+                .iter()
+                .filter(|(offset, (key, _))| !self.is_compacted || last[key] == *offset);
+            let missing = needed
+                .map(|(offset, _)| offset)
+                .find(|offset| !found.contains_key(offset));
+            let surplus = found
+                .iter()
+                .find(|(offset, record)| expected.get(offset) != Some(record));
+            let wrong = (missing, surplus.map(|(offset, _)| offset));
+            let rule = "every replica has the source's committed records";
+            ensure(wrong == (None, None), rule, || {
+                format!("missing and surplus: {wrong:?}")
+            })?;
         }
         Ok(true)
     }

@@ -170,6 +170,10 @@ macro_rules! for_each_api_message {
             DeleteSmartModulesResponse,
             DescribeCompactionRequest,
             DescribeCompactionResponse,
+            AlterLinkRequest,
+            AlterLinkResponse,
+            DescribeLinksRequest,
+            DescribeLinksResponse,
         )
     };
 }

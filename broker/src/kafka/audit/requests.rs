@@ -204,10 +204,6 @@ changes! {
                 .with("topics", request.topics.join(","));
             [(String::new(), request.settings.iter().fold(link, |link, it| link.with(&it.key, HIDDEN)))]
         };
-    AlterLinkRequest Update
-        |request, _| [(request.name.to_string(), Resource::new("LINK", &request.name)
-            .with("action", thalweg_link::Action::from_code(request.action).map_or_else(String::new, |it| format!("{it:?}")))
-            .with("force", request.force))];
     StoreSmartModuleRequest Create
         |request, _| (!request.validate_only).then(|| named("SMARTMODULE", &request.name));
     DeleteSmartModulesRequest Delete

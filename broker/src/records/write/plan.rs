@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use thalweg_log::GroupId;
+use thalweg_metadata::record::MirrorState;
 use thalweg_model::batch::{BatchHeader, CheckedBatch, ProducerStamp};
 use thalweg_model::{ErrorCode, Timestamp};
 use thalweg_replica::{Acks, Origin};
@@ -202,6 +203,15 @@ fn place<'r>(
         format!(
             "Cannot append to {}: it is a view; produce to its source topic",
             route.name
+        )
+    } else if let Some(mirror) = &route.mirror {
+        if mirror.state == MirrorState::Promoting {
+            // Producers retry this.
+            return Err(Rejection::code(ErrorCode::LeaderNotAvailable));
+        }
+        format!(
+            "Cannot append to {}: it is a mirror of link '{}' until it is promoted",
+            route.name, mirror.link
         )
     } else {
         return Ok((route, route.asked(index).map_err(Rejection::code)?));

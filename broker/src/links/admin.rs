@@ -1,0 +1,158 @@
+//! Creates, changes and deletes links, on the controller.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use thalweg_link::Action;
+use thalweg_link::settings::{Settings, altered};
+use thalweg_metadata::Controller;
+use thalweg_metadata::controller::{Outcome, Refusal};
+use thalweg_metadata::record::LinkSet;
+use thalweg_model::ErrorCode;
+use thalweg_wire::messages::AlterLinkRequest;
+use tokio::time::timeout;
+
+use super::Links;
+use super::keeper::Keeper;
+use crate::limits::{LINK_NOTICES_MAX, LINK_REQUEST_TIMEOUT};
+use crate::random::random_uuid;
+
+pub(super) fn invalid(why: impl Into<String>) -> Refusal {
+    Refusal::new(ErrorCode::InvalidRequest, why)
+}
+
+/// As many notices as a response may have.
+pub(super) fn limited(mut notices: Vec<String>) -> Vec<String> {
+    if let Some(more @ 1..) = notices.len().checked_sub(LINK_NOTICES_MAX) {
+        notices.truncate(LINK_NOTICES_MAX);
+        notices.push(format!("and {more} more"));
+    }
+    notices
+}
+
+impl Links {
+    /// Carries out a request. The notices are warnings, or the reasons for a refusal.
+    pub(crate) async fn alter(
+        self: &Rc<Self>,
+        request: &AlterLinkRequest,
+    ) -> (Result<(), Refusal>, Vec<String>) {
+        let mut notices = Vec::new();
+        let done = timeout(
+            LINK_REQUEST_TIMEOUT,
+            Box::pin(self.act(request, &mut notices)),
+        )
+        .await;
+        let timed_out = |_elapsed| {
+            Err(Refusal::new(
+                ErrorCode::RequestTimedOut,
+                "the source did not respond in time",
+            ))
+        };
+        (done.unwrap_or_else(timed_out), limited(notices))
+    }
+
+    async fn act(
+        self: &Rc<Self>,
+        request: &AlterLinkRequest,
+        notices: &mut Vec<String>,
+    ) -> Result<(), Refusal> {
+        let (image, name) = (self.cluster.image(), request.name.as_str());
+        let settings = request.settings.iter();
+        let settings: Settings = settings
+            .map(|of| (of.key.as_str().into(), of.value.as_str().into()))
+            .collect();
+        let link = || {
+            image
+                .links()
+                .get(name)
+                .ok_or_else(|| Refusal::no_link(name))
+        };
+        match Action::from_code(request.action).ok_or_else(|| invalid("unknown action"))? {
+            Action::Create => self.create(name, settings, notices).await,
+            Action::Alter => {
+                let link = link()?;
+                let settings = altered(&link.settings, &settings);
+                let changed = LinkSet {
+                    settings: settings.clone(),
+                    ..(**link).clone()
+                };
+                Keeper::new(Arc::new(changed))
+                    .map_err(invalid)?
+                    .catalog()
+                    .await
+                    .map_err(invalid)?;
+                self.command(|of| of.alter_link(link, |link| link.settings = settings))
+                    .await
+            }
+            action @ (Action::Pause | Action::Resume) => {
+                let link = link()?;
+                self.command(|of| {
+                    of.alter_link(link, |link| link.is_paused = action == Action::Pause)
+                })
+                .await
+            }
+            Action::Promote => self.promote(link()?, request, notices).await,
+            Action::Delete => {
+                self.command(|of| of.delete_link(name, request.delete_topics))
+                    .await
+            }
+        }
+    }
+
+    async fn command(
+        &self,
+        command: impl FnOnce(&Controller<'_>) -> Outcome<Result<(), Refusal>>,
+    ) -> Result<(), Refusal> {
+        self.cluster
+            .command(command)
+            .await
+            .map_err(|error| error.refusal())?
+    }
+
+    async fn create(
+        self: &Rc<Self>,
+        name: &str,
+        settings: Settings,
+        notices: &mut Vec<String>,
+    ) -> Result<(), Refusal> {
+        let mut link = LinkSet {
+            name: name.into(),
+            id: random_uuid(),
+            source_cluster: Arc::default(),
+            settings,
+            is_paused: false,
+        };
+        let trial = Keeper::new(Arc::new(link.clone())).map_err(invalid)?;
+        if let Some((node, _)) = self
+            .ask_nodes("")
+            .await
+            .iter()
+            .find(|(_, report)| report.is_none())
+        {
+            return Err(invalid(format!(
+                "links need every node running and upgraded, but node {node} is down or has an earlier release"
+            )));
+        }
+        let (catalog, image) = (
+            trial.catalog().await.map_err(invalid)?,
+            self.cluster.image(),
+        );
+        if image.cluster_id() == Some(&catalog.cluster_id) {
+            return Err(invalid("the source has this cluster's id"));
+        }
+        let names = catalog.topics.keys();
+        let mut taken =
+            names.filter(|topic| trial.selection.has_topic(topic) && image.topic(topic).is_some());
+        if let Some(topic) = taken.next().filter(|_| !image.links().contains_key(name)) {
+            return Err(invalid(format!(
+                "this cluster already has the topic '{topic}'; delete it, or leave it out with --exclude"
+            )));
+        }
+        link.source_cluster = catalog.cluster_id.into();
+        self.command(|of| of.create_link(link.clone())).await?;
+        tracing::info!("link {name} to cluster {} is created", link.source_cluster);
+        let followed = self.follow_source(&trial, true).await;
+        notices.extend(followed.unwrap_or_else(|why| vec![why]));
+        Ok(())
+    }
+}

@@ -1,0 +1,324 @@
+//! The controller's work for a link: it copies all but records, and records what the leaders report.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use thalweg_client::{Client, Offsets, TopicPartition};
+use thalweg_link::configs::{follow, is_view};
+use thalweg_link::groups::{GroupSync, Pass, Synced};
+use thalweg_link::pace::Progress;
+use thalweg_link::report::{PartitionReport, Reports};
+use thalweg_link::settings::{Selection, source_client};
+use thalweg_link::survey::{self, Catalog};
+use thalweg_metadata::Controller;
+use thalweg_metadata::controller::Outcome;
+use thalweg_metadata::record::{LinkSet, MirrorSet, MirrorState};
+use thalweg_model::Uuid;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::{Links, Running};
+use crate::limits::{
+    LINK_POLL, LINK_SOURCE_TIMEOUT, LINK_SYNC_EVERY, LINK_TOPICS_AT_ONCE, UPKEEP_EVERY,
+};
+use crate::random::random_uuid;
+
+/// Sentences about what is not copied, or why nothing could be.
+type Notices = Result<Vec<String>, String>;
+
+#[derive(Debug)]
+pub(super) struct Keeper {
+    pub(super) link: Arc<LinkSet>,
+    pub(super) selection: Selection,
+    pub(super) source: Client,
+    /// Outlives a change of the link's settings.
+    groups: Rc<Mutex<GroupSync>>,
+    pub(super) notices: RefCell<Vec<String>>,
+    pub(super) progress: RefCell<BTreeMap<Uuid, Progress>>,
+}
+
+impl Keeper {
+    pub(super) fn new(link: Arc<LinkSet>) -> Result<Self, String> {
+        Ok(Self {
+            selection: Selection::of(&link.settings)?,
+            source: source_client(&link.settings, LINK_SOURCE_TIMEOUT)?,
+            link,
+            groups: Rc::default(),
+            notices: RefCell::default(),
+            progress: RefCell::default(),
+        })
+    }
+
+    /// The source's topics. Another cluster at its address is an error, unless the link is new.
+    pub(super) async fn catalog(&self) -> Result<Catalog, String> {
+        let catalog = survey::catalog(&self.source, None).await;
+        let catalog = catalog.map_err(|error| format!("cannot read the source: {error}"))?;
+        let (known, found) = (&*self.link.source_cluster, &catalog.cluster_id);
+        if !known.is_empty() && known != found {
+            return Err(format!(
+                "the source's address belongs to cluster {found}, not to {known}"
+            ));
+        }
+        Ok(catalog)
+    }
+}
+
+/// Keeps a keeper for each link while this node is the controller, and records failures and promotions.
+pub(super) async fn keep_links(links: Rc<Links>) {
+    loop {
+        let changed = links.cluster.image_changed();
+        let (image, is_controller) = (links.cluster.image(), links.cluster.is_controller());
+        let is_wanted = |keeper: &Keeper| {
+            image
+                .links()
+                .get(&keeper.link.name)
+                .is_some_and(|link| link.id == keeper.link.id)
+        };
+        links
+            .keepers
+            .borrow_mut()
+            .retain(|_, running| is_controller && is_wanted(&running.state));
+        if image.links().is_empty() {
+            changed.await;
+            continue;
+        }
+        let mut is_promoting = false;
+        for link in image
+            .links()
+            .values()
+            .filter(|link| is_controller && !image.is_link_finished(&link.name))
+        {
+            is_promoting |= image
+                .mirrors_of(&link.name)
+                .any(|of| of.state == MirrorState::Promoting);
+            links.record_states(link).await;
+        }
+        sleep(LINK_POLL).await;
+        if !is_promoting {
+            let _due = timeout(UPKEEP_EVERY, changed).await;
+        }
+    }
+}
+
+impl Links {
+    /// The keeper for the link's current settings.
+    pub(super) fn keeper(self: &Rc<Self>, name: &str) -> Result<Rc<Keeper>, String> {
+        let image = self.cluster.image();
+        let link = image.links().get(name).ok_or("the link was deleted")?;
+        let mut keepers = self.keepers.borrow_mut();
+        let known = keepers
+            .get(&link.id)
+            .map(|running| Rc::clone(&running.state));
+        if let Some(current) = known.clone().filter(|known| known.link == *link) {
+            return Ok(current);
+        }
+        let state = Rc::new(Keeper {
+            groups: known
+                .map(|known| Rc::clone(&known.groups))
+                .unwrap_or_default(),
+            ..Keeper::new(Arc::clone(link))?
+        });
+        let mut tasks = JoinSet::new();
+        tasks.spawn_local(Rc::clone(self).keep_following(Rc::clone(&state)));
+        keepers.insert(
+            link.id,
+            Running {
+                state: Rc::clone(&state),
+                _tasks: tasks,
+            },
+        );
+        Ok(state)
+    }
+
+    async fn record_states(self: &Rc<Self>, link: &LinkSet) {
+        let (keeper, image) = (self.keeper(&link.name).ok(), self.cluster.image());
+        let reports = self.gather(&link.name).await;
+        let (mut failed, mut promoted) = (Vec::new(), Vec::new());
+        for mirror in image.mirrors_of(&link.name) {
+            let partitions = image
+                .topic_by_id(mirror.topic)
+                .map_or(0, |topic| topic.partitions.len());
+            let reports = || reports.of(mirror.topic);
+            if mirror.state == MirrorState::Promoting
+                && reports().filter(|of| of.promoted_at.is_some()).count() == partitions
+            {
+                tracing::info!("link {}: topic {} is promoted", link.name, mirror.name);
+                promoted.push((mirror.topic, ""));
+            } else if mirror.state == MirrorState::Mirroring
+                && let Some(report) = reports().find(|of| of.has_failed)
+            {
+                let cause = format!("partition {}: {}", report.index, report.problem);
+                tracing::error!(
+                    "link {}: topic {} has failed: {cause}",
+                    link.name,
+                    mirror.name
+                );
+                failed.push((mirror.topic, cause));
+            }
+            let lags: Vec<_> = reports().filter_map(PartitionReport::lag).collect();
+            if let Some(keeper) = keeper.as_ref().filter(|_| lags.len() == partitions) {
+                let mut progress = keeper.progress.borrow_mut();
+                progress
+                    .entry(mirror.topic)
+                    .or_default()
+                    .note(self.clock.tick(), lags.iter().sum());
+            }
+        }
+        let failed: Vec<_> = failed
+            .iter()
+            .map(|(topic, cause)| (*topic, cause.as_str()))
+            .collect();
+        for (topics, state) in [
+            (failed, MirrorState::Failed),
+            (promoted, MirrorState::Promoted),
+        ] {
+            if !topics.is_empty() {
+                let _retried = self
+                    .cluster
+                    .command(|of| of.advance_mirrors(&topics, state))
+                    .await;
+            }
+        }
+    }
+
+    async fn keep_following(self: Rc<Self>, keeper: Rc<Keeper>) {
+        let name = &keeper.link.name;
+        while !keeper.link.is_paused && !self.cluster.image().is_link_finished(name) {
+            let notices = match self.follow_source(&keeper, false).await {
+                Ok(mut notices) => {
+                    let (image, reports) = (self.cluster.image(), self.gather(name).await);
+                    let mirrors: Vec<_> = image.mirrors_of(name).cloned().collect();
+                    let synced = self
+                        .follow_groups(&keeper, (&mirrors, &reports), false)
+                        .await;
+                    notices.extend(synced.map_or_else(
+                        |why| vec![why],
+                        |synced| [kept_groups(&synced), synced.errors].concat(),
+                    ));
+                    notices
+                }
+                Err(why) => vec![why],
+            };
+            let before = keeper.notices.replace(notices.clone());
+            for notice in notices.iter().filter(|notice| !before.contains(notice)) {
+                tracing::warn!("link {name}: {notice}");
+            }
+            sleep(LINK_SYNC_EVERY).await;
+        }
+        keeper.notices.take();
+    }
+
+    async fn apply(
+        &self,
+        command: impl FnOnce(&Controller<'_>) -> Outcome<Vec<String>>,
+    ) -> Notices {
+        self.cluster
+            .command(command)
+            .await
+            .map_err(|error| error.to_string())
+    }
+
+    /// Copies ACLs, quotas, topics and their configs once. ACLs come first, so that they protect new topics.
+    pub(super) async fn follow_source(&self, keeper: &Keeper, is_first: bool) -> Notices {
+        let Keeper {
+            link,
+            selection,
+            source,
+            ..
+        } = keeper;
+        let (mut catalog, mut notices) = (keeper.catalog().await?, Vec::new());
+        if selection.copies_acls {
+            notices.extend(match survey::acls(source).await {
+                Ok(None) => Vec::new(),
+                Ok(Some(_)) if self.config.access().is_none() => {
+                    vec!["ACLs are not copied: this cluster has no authorizer".to_owned()]
+                }
+                Ok(Some(acls)) => {
+                    self.apply(|of| of.follow_acls(link, &acls, is_first, random_uuid))
+                        .await?
+                }
+                Err(error) => vec![format!("ACLs are not copied: {error}")],
+            });
+        }
+        if selection.copies_quotas {
+            notices.extend(match survey::quotas(source).await {
+                Ok(quotas) => self.apply(|of| of.follow_quotas(link, &quotas)).await?,
+                Err(error) => vec![format!("quotas are not copied: {error}")],
+            });
+        }
+        catalog.topics.retain(|name, _| selection.has_topic(name));
+        let missing = selection
+            .topics
+            .literals()
+            .filter(|name| !catalog.topics.contains_key(*name));
+        notices.extend(missing.map(|name| format!("topic '{name}' does not exist at the source, or the link's principal lacks DESCRIBE on it")));
+        let configs = survey::configs(source, catalog.topics.keys()).await;
+        let mut topics = Vec::new();
+        for (name, configs) in
+            configs.map_err(|error| format!("cannot read the source: {error}"))?
+        {
+            match (catalog.topics.get(&name), configs) {
+                (Some(_), Ok(configs)) if is_view(&configs) => {
+                    notices.push(format!("topic '{name}' is a view, and is not copied"))
+                }
+                (Some(topic), Ok(configs)) => topics.push(follow(&name, topic, &configs).0),
+                (Some(_), Err(why)) => {
+                    notices.push(format!("topic '{name}' does not follow the source: {why}"))
+                }
+                (None, _) => {}
+            }
+        }
+        for some in topics.chunks(LINK_TOPICS_AT_ONCE) {
+            let now = self.clock.now().wall;
+            notices.extend(
+                self.apply(|of| of.follow_topics(link, some, now, random_uuid))
+                    .await?,
+            );
+        }
+        Ok(notices)
+    }
+
+    /// Copies the offsets that groups have committed for these topics.
+    pub(super) async fn follow_groups(
+        &self,
+        keeper: &Keeper,
+        (mirrors, reports): (&[Arc<MirrorSet>], &Reports),
+        is_last: bool,
+    ) -> Result<Synced, String> {
+        let mut ends = Offsets::new();
+        for mirror in mirrors
+            .iter()
+            .filter(|of| of.state == MirrorState::Mirroring)
+        {
+            // Offsets of a log that may have diverged say nothing about this one.
+            let trusted = reports
+                .of(mirror.topic)
+                .filter(|of| of.source_end.is_some() && of.problem.is_empty());
+            ends.extend(trusted.map(|of| {
+                (
+                    TopicPartition::new(Arc::clone(&mirror.name), of.index),
+                    of.end,
+                )
+            }));
+        }
+        let pass = Pass {
+            source: &keeper.source,
+            local: self.local.get().ok_or("the controller is starting")?,
+            groups: &keeper.selection.groups,
+            ends: &ends,
+            is_last,
+        };
+        let synced = keeper.groups.lock().await.run(pass).await;
+        synced.map_err(|error| format!("group offsets are not copied: {error}"))
+    }
+}
+
+pub(super) fn kept_groups(synced: &Synced) -> Vec<String> {
+    let kept = |group| {
+        format!("group '{group}' has joined or committed here, so its offsets are no longer copied")
+    };
+    synced.local.iter().map(kept).collect()
+}

@@ -1,0 +1,121 @@
+//! Opens and promotes the mirrored partitions that this node leads, and hands the open ones to their link's copier.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use thalweg_log::GroupId;
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::record::{LinkSet, MirrorSet, MirrorState};
+use thalweg_replica::{MirrorError, MirrorPhase, MirrorStatus};
+use tokio::time::sleep;
+
+use super::Links;
+use super::copier::{Assignment, Copier};
+use crate::limits::{LINK_PAUSE, LINK_POLL};
+
+/// A partition of a mirror topic that this node serves.
+pub(super) struct Led<'i> {
+    pub(super) mirror: &'i Arc<MirrorSet>,
+    pub(super) index: i32,
+    pub(super) group: GroupId,
+    pub(super) status: MirrorStatus,
+}
+
+pub(super) async fn keep_copying(links: Rc<Links>) {
+    loop {
+        let changed = links.cluster.image_changed();
+        let image = links.cluster.image();
+        let is_current =
+            |copier: &Copier| image.links().get(&copier.link.name) == Some(&copier.link);
+        links
+            .copiers
+            .borrow_mut()
+            .retain(|_, running| is_current(&running.state));
+        if image.links().is_empty() {
+            changed.await;
+            continue;
+        }
+        let leaders_changed = links.cluster.leaders_changed();
+        let changing = image
+            .links()
+            .values()
+            .filter(|link| links.lead(&image, link))
+            .count();
+        sleep(LINK_POLL).await;
+        if changing == 0 {
+            tokio::select! {
+                () = changed => {}
+                () = leaders_changed => {}
+                () = sleep(LINK_PAUSE) => {}
+            }
+        }
+    }
+}
+
+impl Links {
+    pub(super) fn led<'i>(&self, image: &'i MetadataImage, link: &'i str) -> Vec<Led<'i>> {
+        let mut all = Vec::new();
+        for mirror in image.mirrors_of(link) {
+            let Some(route) = self.cluster.route_by_id(mirror.topic) else {
+                continue;
+            };
+            all.extend((0..).zip(&route.places).filter_map(|(index, place)| {
+                let group = place.here()?;
+                let status = self.partitions.mirror_status(group).ok()?;
+                Some(Led {
+                    mirror,
+                    index,
+                    group,
+                    status,
+                })
+            }));
+        }
+        all
+    }
+
+    /// Takes the next step for each partition of a link. Returns whether one is being opened or promoted.
+    fn lead(&self, image: &MetadataImage, link: &Arc<LinkSet>) -> bool {
+        let (mut open, mut is_changing) = (BTreeMap::new(), false);
+        for Led {
+            mirror,
+            index,
+            group,
+            status,
+        } in self.led(image, &link.name)
+        {
+            let stepped = match (status.phase, mirror.state) {
+                (MirrorPhase::Promoted(_), _)
+                | (MirrorPhase::Open, MirrorState::Failed)
+                | (MirrorPhase::Unopened, MirrorState::Promoted) => continue,
+                (MirrorPhase::Open, MirrorState::Mirroring) => {
+                    open.insert(
+                        (mirror.topic, index),
+                        Assignment {
+                            mirror: Arc::clone(mirror),
+                            group,
+                        },
+                    );
+                    continue;
+                }
+                (MirrorPhase::Changing, _) => Ok(()),
+                (MirrorPhase::Unopened, _) => self.partitions.open_mirror(group),
+                // An unclean election can lose the promotion of a promoted topic.
+                (MirrorPhase::Open, MirrorState::Promoting | MirrorState::Promoted) => {
+                    self.partitions.promote_mirror(group)
+                }
+            };
+            is_changing |= stepped != Err(MirrorError::NotEmpty);
+        }
+        let mut copiers = self.copiers.borrow_mut();
+        if link.is_paused || open.is_empty() {
+            copiers.remove(&link.id);
+        } else {
+            let running = copiers
+                .entry(link.id)
+                .or_insert_with(|| Copier::start(self, link));
+            running.state.assign(open);
+        }
+        is_changing
+    }
+}

@@ -1,0 +1,122 @@
+//! The controller asks every node how far its mirrored partitions are.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use prost::Message;
+use thalweg_link::report::{FORMAT, NodeReport, PartitionReport, Reports};
+use thalweg_metadata::limits::SOURCE_PRODUCER_ID_MAX;
+use thalweg_model::{BrokerId, LeaderEpoch};
+use thalweg_replica::{MirrorError, MirrorPhase};
+
+use super::Links;
+use super::leaders::Led;
+use super::slot::Slot;
+use crate::limits::LINK_REPORT_TIMEOUT;
+use crate::peers::Subject;
+
+/// The request is a link's name, and the response a [`NodeReport`].
+const REPORT: Subject = Subject(60);
+
+pub(super) fn listen(links: &Rc<Links>) {
+    let weak = Rc::downgrade(links);
+    links.peers.on_ask(REPORT, move |caller, name| {
+        let links = weak.upgrade().filter(|_| caller.is_member);
+        let report = links.map(|links| links.report(&String::from_utf8_lossy(&name)));
+        std::future::ready(Bytes::from(report.unwrap_or_default().encode_to_vec()))
+    });
+}
+
+impl Links {
+    fn report(&self, link: &str) -> NodeReport {
+        let (image, copiers) = (self.cluster.image(), self.copiers.borrow());
+        let copier = image
+            .links()
+            .get(link)
+            .and_then(|link| copiers.get(&link.id));
+        let slots = copier.map(|copier| copier.state.slots.borrow());
+        let partitions = self.led(&image, link).into_iter().filter_map(|led| {
+            let slot = slots
+                .as_ref()
+                .and_then(|slots| slots.get(&(led.mirror.topic, led.index)));
+            self.report_of(&led, slot)
+        });
+        NodeReport {
+            partitions: partitions.collect(),
+            format: FORMAT,
+        }
+    }
+
+    fn report_of(&self, led: &Led<'_>, slot: Option<&Slot>) -> Option<PartitionReport> {
+        let marks = self.partitions.marks(led.group, None).ok()?;
+        let source = slot.and_then(|slot| slot.source);
+        let producers = self.partitions.producers(led.group).ok()?;
+        let ids = producers.iter().map(|(id, _)| id.0);
+        let has_own_records =
+            led.status.phase == MirrorPhase::Unopened && led.status.end.value() > 0;
+        let problem = has_own_records.then(|| MirrorError::NotEmpty.to_string());
+        Some(PartitionReport {
+            topic: led.mirror.topic.as_bytes().to_vec(),
+            index: led.index,
+            epoch: self
+                .partitions
+                .leader_epoch(led.group)
+                .map_or(0, LeaderEpoch::value),
+            end: marks.high_watermark.value(),
+            source_start: source.map(|(start, _)| start.value()),
+            source_end: source.map(|(_, end)| end.value()),
+            is_settled: slot.is_some_and(|slot| slot.cursor.is_checked())
+                && source.is_some_and(|(start, _)| start <= marks.log_start)
+                && led.status.end == marks.high_watermark,
+            open_transactions: led.status.open_transactions as u64,
+            highest_producer: ids.filter(|id| *id < SOURCE_PRODUCER_ID_MAX).max(),
+            promoted_at: match led.status.phase {
+                MirrorPhase::Promoted(offset) => Some(offset.value()),
+                MirrorPhase::Unopened | MirrorPhase::Changing | MirrorPhase::Open => None,
+            },
+            has_failed: has_own_records || slot.is_some_and(|slot| slot.has_failed),
+            problem: problem
+                .or_else(|| slot?.problem.clone())
+                .unwrap_or_default(),
+        })
+    }
+
+    /// The report of every member of the cluster; none from one that is down or has a release without links.
+    pub(super) async fn ask_nodes(&self, link: &str) -> Vec<(BrokerId, Option<NodeReport>)> {
+        let ask = async |node| {
+            if node == self.cluster.node_id() {
+                return Some(self.report(link));
+            }
+            self.cluster.is_live(node).then_some(())?;
+            let name = Bytes::copy_from_slice(link.as_bytes());
+            let response = self
+                .peers
+                .ask(node, REPORT, name, LINK_REPORT_TIMEOUT)
+                .await;
+            NodeReport::decode(response.ok()?)
+                .ok()
+                .filter(|report| report.format >= FORMAT)
+        };
+        let image = self.cluster.image();
+        let mut nodes: Vec<_> = image.quorum().members().map(|(node, _)| node).collect();
+        nodes.extend(image.nodes().map(|node| node.id));
+        nodes.sort_unstable();
+        nodes.dedup();
+        let reports = join_all(nodes.iter().map(|&node| ask(node))).await;
+        nodes.into_iter().zip(reports).collect()
+    }
+
+    pub(super) async fn gather(&self, link: &str) -> Reports {
+        let mut reports = Reports::default();
+        for report in self
+            .ask_nodes(link)
+            .await
+            .into_iter()
+            .filter_map(|(_, report)| report)
+        {
+            reports.add(report);
+        }
+        reports
+    }
+}

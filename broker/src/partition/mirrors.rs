@@ -1,0 +1,39 @@
+//! Mirrored partitions for higher layers. Methods without a comment are those of [`thalweg_replica::Shard`].
+
+use thalweg_log::GroupId;
+use thalweg_model::batch::BatchHeader;
+use thalweg_replica::{MirrorError, MirrorStatus, Mirrored};
+
+use super::Partitions;
+use super::appends::AppendWait;
+
+impl Partitions {
+    pub(crate) fn mirror_status(&self, group: GroupId) -> Result<MirrorStatus, MirrorError> {
+        self.with_shard(|shard| shard.mirror_status(group))
+    }
+
+    pub(crate) fn last_mirrored(&self, group: GroupId) -> Result<Option<BatchHeader>, MirrorError> {
+        self.with_shard(|shard| shard.last_mirrored(group))
+    }
+
+    pub(crate) fn open_mirror(&self, group: GroupId) -> Result<(), MirrorError> {
+        self.schedule_flush();
+        self.with_shard(|shard| shard.open_mirror(group))
+    }
+
+    pub(crate) fn promote_mirror(&self, group: GroupId) -> Result<(), MirrorError> {
+        self.schedule_flush();
+        self.with_shard(|shard| shard.promote_mirror(group))
+    }
+
+    /// Appends batches at their own offsets. Returns the wait for their commit, unless the log is as it was.
+    pub(crate) fn append_mirrored(
+        &self,
+        group: GroupId,
+        mirrored: &Mirrored,
+    ) -> Result<Option<AppendWait>, MirrorError> {
+        self.submit(group, |shard, ticket| {
+            shard.append_mirrored(group, mirrored, ticket)
+        })
+    }
+}

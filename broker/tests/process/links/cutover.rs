@@ -1,0 +1,214 @@
+//! From the plan to the way back.
+
+use thalweg_model::batch::ProducerStamp;
+use thalweg_model::{ErrorCode, ProducerEpoch, ProducerId};
+use thalweg_wire::messages::OffsetFetchRequest;
+
+use super::{await_drained, await_topic, commit, create, hurry, produce, records, refusal, status};
+use crate::commands::{prints, run, single_node};
+use crate::harness::{Broker, batch, becomes};
+use crate::transactions::producer::{Producer, SECOND};
+
+const TWIN: Option<ProducerStamp> = Some(ProducerStamp {
+    id: ProducerId(5_000),
+    epoch: ProducerEpoch(0),
+    base_sequence: 0,
+});
+
+/// The offset, leader epoch and metadata that a group has committed for its one partition.
+fn committed(broker: &Broker, group: &str) -> Option<(i64, i32, String)> {
+    let request = OffsetFetchRequest {
+        group_id: group.into(),
+        topics: None,
+        ..OffsetFetchRequest::default()
+    };
+    let found = broker
+        .connect()
+        .ask(&request, 7)
+        .unwrap()
+        .topics
+        .pop()?
+        .partitions
+        .pop()?;
+    Some((
+        found.committed_offset,
+        found.committed_leader_epoch,
+        found.metadata?.into(),
+    ))
+}
+
+fn transact(producer: &mut Producer, value: &str, commits: Option<bool>) {
+    assert!(becomes(|| producer.write("t", 0, value).unwrap().0 == 0));
+    if let Some(commits) = commits {
+        assert_eq!(producer.end(commits).unwrap(), 0);
+    }
+}
+
+fn transactional(broker: &Broker) -> Producer {
+    let mut producer = Producer::new(broker.connect(), "id", SECOND);
+    assert_eq!(producer.init().unwrap(), 0);
+    producer
+}
+
+#[test]
+fn offsets_groups_and_transactions_move_and_come_back() {
+    let ((source, _source_data), (mirror, data)) = (single_node(), single_node());
+    prints(&source, "topic create t expired -c retention.ms=-1");
+    produce(&source, "t", "a=0\nb=1\nc=2\n");
+    produce(&source, "expired", "a=0\nb=1\n");
+    prints(&source, "topic delete-records t --before-offset 1");
+    prints(&source, "topic delete-records expired --all");
+    assert_eq!(
+        source
+            .connect()
+            .produce("t", 0, batch(&[b"3".to_vec()], TWIN))
+            .unwrap(),
+        (0, 3)
+    );
+    let mut producer = transactional(&source);
+    transact(&mut producer, "aborted", Some(false));
+    transact(&mut producer, "open", None);
+    commit(&source, "g", "t", 2);
+
+    let plan = prints(
+        &mirror,
+        &format!("link plan --source 127.0.0.1:{}", source.port),
+    );
+    assert!(
+        plan.contains("topic\tt\tworks\t1 partitions; 6 offsets; has open")
+            && plan.contains("group\tg\tworks"),
+        "{plan}"
+    );
+    create(&mirror, &source, "");
+    await_drained(&mirror, "t");
+    assert!(prints(&mirror, "topic describe t").contains("retention.ms"));
+    assert!(refusal(&mirror, "produce t -v early").contains("is a mirror of link 'l'"));
+    assert!(refusal(&mirror, "link delete l").contains("are not promoted"));
+    let unsafe_cutover = refusal(&mirror, "link promote l");
+    assert!(
+        unsafe_cutover.contains("1 open transactions"),
+        "{unsafe_cutover}"
+    );
+    assert_eq!(producer.end(true).unwrap(), 0);
+    commit(&source, "g", "t", 3);
+    prints(&mirror, "link promote l --wait");
+    assert_eq!(committed(&mirror, "g"), Some((3, -1, "note".to_owned())));
+    assert_eq!(
+        records(&mirror, "t"),
+        ["0@1:b=1", "0@2:c=2", "0@3:=3", "0@6:=open"]
+    );
+    assert_eq!(prints(&mirror, "link verify l").matches("equal").count(), 2);
+
+    mirror.kill();
+    let mirror = Broker::start_with(data.path(), &["transaction.state.log.num.partitions=1"]);
+    for _retry in 0..2 {
+        assert_eq!(
+            mirror
+                .connect()
+                .produce("t", 0, batch(&[b"8".to_vec()], TWIN))
+                .unwrap(),
+            (0, 8)
+        );
+    }
+    assert!(mirror.connect().new_producer().unwrap() > 5_000);
+    produce(&mirror, "expired", "c=2\n");
+    assert_eq!(records(&mirror, "expired"), ["0@2:c=2"]);
+    let mut producer = transactional(&mirror);
+    transact(&mut producer, "aborted", Some(false));
+    transact(&mut producer, "11", Some(true));
+    commit(&mirror, "g", "t", 11);
+    assert_eq!(
+        prints(&mirror, "link rollback l"),
+        "expired\t0\t2\t1\nt\t0\t8\t2\n"
+    );
+    assert_eq!(
+        prints(&mirror, "link rollback l"),
+        "expired\t0\t2\t0\nt\t0\t8\t0\n"
+    );
+    assert_eq!(records(&source, "t")[4..], ["0@8:=8", "0@9:=11"]);
+    assert_eq!(committed(&source, "g").unwrap().0, 9);
+    produce(&source, "t", "late=1\n");
+    assert!(refusal(&mirror, "link rollback l").contains("has changed at the source"));
+    prints(&mirror, "link delete l");
+    assert_eq!(records(&mirror, "t").len(), 6);
+}
+
+#[test]
+fn a_forced_promotion_aborts_open_transactions() {
+    let ((source, _source_data), (mirror, _data)) = (single_node(), single_node());
+    produce(&source, "t", "a=0\n");
+    transact(&mut transactional(&source), "open", None);
+    create(&mirror, &source, "");
+    await_drained(&mirror, "t");
+    prints(&mirror, "link pause l");
+    source.kill();
+    assert!(refusal(&mirror, "link promote l").contains("the link is paused"));
+    let forced = run(&mirror, &["link", "promote", "l", "--force"], b"");
+    assert!(
+        forced.err.contains("open transactions are aborted") && forced.code == Some(0),
+        "{}",
+        forced.err
+    );
+    produce(&mirror, "t", "b=3\n");
+    assert_eq!(records(&mirror, "t"), ["0@0:a=0", "0@3:b=3"]);
+}
+
+#[test]
+fn a_compacted_topic_keeps_its_gaps_and_follows_the_source() {
+    let source_data = tempfile::tempdir().unwrap();
+    let source = Broker::start_with(
+        source_data.path(),
+        &[
+            "log.cleaner.backoff.ms=20",
+            "offsets.topic.num.partitions=1",
+        ],
+    );
+    let (mut mirror, data) = single_node();
+    prints(
+        &source,
+        "topic create t -c cleanup.policy=compact -c max.compaction.lag.ms=50",
+    );
+    for lines in ["a=0\n", "a=1\nb=2\nc=3\n", "d=4\n", "b=5\nd=\n"] {
+        produce(&source, "t", lines);
+    }
+    assert!(becomes(|| records(&source, "t").len() == 4));
+    prints(&source, "topic alter t --unset max.compaction.lag.ms");
+    create(&mirror, &source, "--exclude skip*");
+    await_drained(&mirror, "t");
+    let copied = records(&mirror, "t");
+    assert_eq!(copied, records(&source, "t"));
+    assert!(prints(&mirror, "link verify l").contains("\t3\t0\tequal"));
+
+    commit(&source, "moved", "t", 3);
+    commit(&source, "g", "t", 5);
+    commit(&mirror, "moved", "t", 1);
+    prints(&source, "topic create new skipped");
+    prints(&source, "topic add-partitions t --to 2");
+    prints(&source, "topic alter t --set retention.bytes=12345");
+    hurry(&mirror);
+    await_drained(&mirror, "new");
+    await_topic(&mirror, "t", |topic| {
+        topic["partitions"][1]["end_offset"] == 0
+    });
+    assert!(prints(&mirror, "topic describe t").contains("12345"));
+    assert!(!prints(&mirror, "topic list").contains("skipped"));
+    assert!(
+        refusal(&mirror, "topic add-partitions t --to 3").contains("add partitions at the source")
+    );
+    assert!(becomes(|| committed(&mirror, "g").is_some()
+        && status(&mirror)
+            .to_string()
+            .contains("group 'moved' has joined or committed here")));
+    assert_eq!(committed(&mirror, "moved").unwrap().0, 1);
+    let early = mirror
+        .connect()
+        .produce("new", 0, batch(&[Vec::new()], None));
+    assert_eq!(early.unwrap().0, ErrorCode::InvalidTopicException.code());
+
+    assert!(mirror.terminate().success());
+    let exported = prints(
+        &mirror,
+        &format!("export t --partition 0 --data {}", data.path().display()),
+    );
+    assert_eq!(exported.lines().count(), copied.len());
+}

@@ -1,0 +1,76 @@
+//! A source that no longer continues the mirror stops that topic, and only that one.
+
+use std::process::Command;
+
+use super::{await_cause, await_drained, create, hurry, produce, records, refusal};
+use crate::commands::{prints, single_node};
+use crate::harness::Broker;
+
+#[test]
+fn a_truncated_or_recreated_topic_fails_and_keeps_its_records() {
+    let ((mut source, source_data), (mirror, _data)) = (single_node(), single_node());
+    let topics = ["intact", "recreated", "regrown", "truncated"];
+    for topic in topics {
+        produce(&source, topic, "a=0\n");
+    }
+    assert!(source.terminate().success());
+    let (backup, port) = (tempfile::tempdir().unwrap(), source.port);
+    let copied = Command::new("cp")
+        .arg("-aT")
+        .args([source_data.path(), backup.path()])
+        .status();
+    assert!(copied.unwrap().success());
+    let source = Broker::start_on(source_data.path(), port, &[]).unwrap();
+    for topic in &topics[2..] {
+        produce(&source, topic, "b=1\nc=2\n");
+    }
+    create(&mirror, &source, "");
+    topics
+        .iter()
+        .for_each(|topic| await_drained(&mirror, topic));
+
+    prints(&mirror, "link pause l");
+    source.kill();
+    let source = Broker::start_on(backup.path(), port, &[]).unwrap();
+    prints(&source, "topic delete recreated --yes");
+    for topic in &topics[..3] {
+        produce(&source, topic, "x=1\ny=2\nz=3\n");
+    }
+    prints(&mirror, "link resume l");
+    await_cause(&mirror, "recreated", "failed", "deleted and created again");
+    await_cause(&mirror, "regrown", "failed", "other records at offset 2");
+    await_cause(&mirror, "truncated", "failed", "no longer has offset 2");
+    await_drained(&mirror, "intact");
+    assert_eq!(
+        topics.map(|topic| records(&mirror, topic).len()),
+        [4, 1, 3, 3]
+    );
+    assert!(refusal(&mirror, "link promote l").contains("topic 'truncated' has failed"));
+    assert!(refusal(&mirror, "link verify l --topic regrown").contains("1 partitions differ"));
+
+    prints(&mirror, "topic delete regrown --yes");
+    hurry(&mirror);
+    await_drained(&mirror, "regrown");
+    assert_eq!(records(&mirror, "regrown"), records(&source, "regrown"));
+    prints(&mirror, "link delete l --delete-topics");
+    assert_eq!(prints(&mirror, "topic list"), "");
+}
+
+#[test]
+fn a_link_is_refused_where_it_would_overwrite_a_topic() {
+    let ((source, _source_data), (mirror, _data)) = (single_node(), single_node());
+    produce(&source, "t", "a=0\n");
+    produce(&mirror, "t", "b=0\n");
+    for (command, port, why) in [
+        ("plan", source.port, "cannot be mirrored"),
+        ("create l", source.port, "already has the topic 't'"),
+        ("create l", mirror.port, "has this cluster's id"),
+    ] {
+        let error = refusal(
+            &mirror,
+            &format!("link {command} --source 127.0.0.1:{port}"),
+        );
+        assert!(error.contains(why), "{error}");
+    }
+    assert!(refusal(&mirror, "link status l").contains("link 'l' does not exist"));
+}

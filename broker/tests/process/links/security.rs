@@ -1,0 +1,110 @@
+//! A source with TLS, SASL and ACLs; and the schema registry.
+
+use super::{await_cause, await_drained, hurry, produce, records, status};
+use crate::authorization::AUTHORIZER;
+use crate::commands::prints;
+use crate::harness::{Broker, becomes};
+use crate::secure::{self, store};
+
+#[test]
+fn acls_and_quotas_follow_and_missing_rights_stop_one_topic() {
+    let [source_data, data] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let rights = [AUTHORIZER, "super.users=User:ANONYMOUS"];
+    let keystore = format!("ssl.keystore.location={}", store("new.p12").display());
+    let settings = [
+        &keystore,
+        "ssl.keystore.password=secret",
+        "sasl.enabled.mechanisms=PLAIN",
+        "listener.name.sasl_ssl.plain.sasl.jaas.config=PlainLoginModule required user_link=\"hunter2\";",
+    ];
+    let (source, address) = secure::start(
+        source_data.path(),
+        "SASL_SSL",
+        &[&settings[..], &rights].concat(),
+    );
+    let mirror = Broker::start_with(data.path(), &rights);
+    for topic in ["open", "closed"] {
+        produce(&source, topic, "a=0\n");
+    }
+    for line in [
+        "acl allow link describe describe-configs --topic *",
+        "acl allow link describe describe-configs --cluster",
+        "acl allow link read --topic open",
+        "acl allow alice read --topic open",
+        "quota set --user alice producer_byte_rate=4242",
+    ] {
+        prints(&source, line);
+    }
+    prints(&mirror, "acl allow local read --topic open");
+    let (file, ca) = (data.path().join("source.properties"), store("node.pem"));
+    let properties = format!(
+        "bootstrap.servers={address}\nsecurity.protocol=SASL_SSL\nssl.ca.location={}\nsasl.mechanism=PLAIN\nsasl.username=link\nsasl.password=hunter2\n",
+        ca.display()
+    );
+    std::fs::write(&file, properties).unwrap();
+    let plan = super::run(
+        &mirror,
+        &["link", "plan", "--source-config", file.to_str().unwrap()],
+        b"",
+    );
+    assert!(
+        plan.out.contains("closed\tblocks") && plan.out.contains("open\tworks"),
+        "{}{}",
+        plan.out,
+        plan.err
+    );
+    prints(
+        &mirror,
+        &format!("link create l --source-config {}", file.display()),
+    );
+    await_drained(&mirror, "open");
+    await_cause(&mirror, "closed", "stopped", "lacks READ");
+    assert!(
+        prints(&mirror, "acl list").contains("alice")
+            && prints(&mirror, "quota list").contains("4242")
+    );
+    let shown = status(&mirror).to_string() + &mirror.said();
+    assert!(
+        shown.contains("SASL_SSL") && !shown.contains("hunter2") && !shown.contains("CERTIFICATE"),
+        "{shown}"
+    );
+
+    prints(&source, "acl allow link read --topic closed");
+    prints(&source, "acl deny * write --topic open");
+    prints(&source, "acl remove --user alice --yes");
+    hurry(&mirror);
+    await_drained(&mirror, "closed");
+    assert_eq!(records(&mirror, "closed"), ["0@0:a=0"]);
+    assert!(becomes(|| !prints(&mirror, "acl list").contains("alice")));
+    let acls = prints(&mirror, "acl list");
+    assert!(
+        acls.contains("local") && !acls.to_lowercase().contains("deny"),
+        "{acls}"
+    );
+}
+
+#[cfg(feature = "http-api")]
+#[test]
+fn the_registry_is_read_only_until_its_topic_is_promoted() {
+    use crate::commands::single_node;
+    use crate::http::{get, send};
+
+    let ((source, _source_data), (mirror, _data)) = (single_node(), single_node());
+    let register = |broker, kind: &str| {
+        let schema = format!(r#"{{"schema": "\"{kind}\""}}"#);
+        send(
+            broker,
+            &format!("POST /subjects/{kind}/versions"),
+            &schema,
+            &[],
+        )
+    };
+    assert_eq!(register(&source, "int").ok()["id"], 1);
+    super::create(&mirror, &source, "");
+    await_drained(&mirror, "_schemas");
+    assert_eq!(get(&mirror, "/schemas/ids/1").ok()["schema"], "\"int\"");
+    register(&mirror, "long").assert(422, "read-only until link 'l' promotes");
+    assert_eq!(register(&source, "long").ok()["id"], 2);
+    prints(&mirror, "link promote l --wait");
+    assert_eq!(register(&mirror, "string").ok()["id"], 3);
+}

@@ -1,0 +1,223 @@
+//! `thalweg link`.
+
+mod options;
+mod plan;
+mod promote;
+mod rollback;
+mod scan;
+mod status;
+mod verify;
+
+use clap::{Args, Subcommand};
+use thalweg_link::Action as Change;
+use thalweg_link::settings::{Settings, THROTTLE};
+use thalweg_wire::messages::alter_link_request::AlteredLinkSetting;
+use thalweg_wire::messages::{AlterLinkRequest, AlterLinkResponse};
+
+use self::options::{SelectionArgs, SourceArgs};
+use crate::client::{ClientError, check_text};
+use crate::failure::Failure;
+use crate::output::FormatArgs;
+use crate::session::Session;
+
+/// Arguments of `thalweg link`.
+#[derive(Args, Debug)]
+pub(crate) struct LinkArgs {
+    #[command(flatten)]
+    format: FormatArgs,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Subcommand, Debug)]
+enum Action {
+    /// Read a cluster and show what a link would copy; changes nothing
+    Plan {
+        #[command(flatten)]
+        source: SourceArgs,
+        #[command(flatten)]
+        selection: SelectionArgs,
+    },
+    /// Start mirroring another cluster
+    Create(SettingsArgs),
+    /// Change a link's source credentials, selection or throttle
+    Alter(SettingsArgs),
+    /// Show the state, lag and time left of mirror topics
+    Status(status::StatusArgs),
+    /// Compare the records of both clusters
+    Verify(CompareArgs),
+    /// Stop copying
+    Pause(NameArgs),
+    /// Continue copying
+    Resume(NameArgs),
+    /// Make mirror topics writable, unless that would lose records
+    Promote(promote::PromoteArgs),
+    /// Copy records and group offsets written since the promotion back to the source
+    Rollback(CompareArgs),
+    /// Delete a link; promoted topics stay
+    #[command(visible_alias = "rm")]
+    Delete {
+        #[command(flatten)]
+        link: NameArgs,
+        /// Also delete the topics that are not promoted
+        #[arg(long)]
+        delete_topics: bool,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
+#[derive(Args, Debug)]
+struct NameArgs {
+    /// Name of the link
+    name: String,
+}
+
+#[derive(Args, Debug)]
+struct SettingsArgs {
+    #[command(flatten)]
+    link: NameArgs,
+    #[command(flatten)]
+    source: SourceArgs,
+    #[command(flatten)]
+    selection: SelectionArgs,
+    /// Bytes per second that each node may fetch, such as 50MB; 0 for no limit
+    #[arg(long, value_name = "BYTES", value_parser = options::rate)]
+    throttle: Option<u64>,
+}
+
+/// Arguments of the commands that read both clusters. A link does not reveal its credentials.
+#[derive(Args, Debug)]
+struct CompareArgs {
+    #[command(flatten)]
+    link: NameArgs,
+    #[command(flatten)]
+    source: SourceArgs,
+    /// Only this topic; may be repeated
+    #[arg(long = "topic", value_name = "NAME")]
+    topics: Vec<String>,
+}
+
+/// Runs the command.
+pub(crate) async fn execute(session: &mut Session, args: LinkArgs) -> Result<(), Failure> {
+    session.out.choose(args.format);
+    match args.action {
+        Action::Plan { source, selection } => {
+            Box::pin(plan::execute(session, &source, &selection)).await
+        }
+        Action::Create(args) => {
+            let settings = args.settings(args.source.required()?);
+            change(
+                session,
+                with(&args.link, Change::Create, &settings),
+                "created",
+            )
+            .await
+        }
+        Action::Alter(args) => {
+            let connection = if args.source.is_given() {
+                args.source.required()?
+            } else {
+                Settings::new()
+            };
+            change(
+                session,
+                with(&args.link, Change::Alter, &args.settings(connection)),
+                "altered",
+            )
+            .await
+        }
+        Action::Status(args) => status::execute(session, &args).await,
+        Action::Verify(args) => Box::pin(verify::execute(session, &args)).await,
+        Action::Pause(link) => change(session, request(&link, Change::Pause), "paused").await,
+        Action::Resume(link) => change(session, request(&link, Change::Resume), "resumed").await,
+        Action::Promote(args) => promote::execute(session, &args).await,
+        Action::Rollback(args) => Box::pin(rollback::execute(session, &args)).await,
+        Action::Delete {
+            link,
+            delete_topics,
+            yes,
+        } => {
+            let question = format!(
+                "Delete link '{}' and its topics that are not promoted?",
+                link.name
+            );
+            session.out.confirm(yes || !delete_topics, &question)?;
+            let request = AlterLinkRequest {
+                delete_topics,
+                ..request(&link, Change::Delete)
+            };
+            change(session, request, "deleted").await
+        }
+    }
+}
+
+impl SettingsArgs {
+    fn settings(&self, mut connection: Settings) -> Settings {
+        connection.extend(self.selection.settings());
+        connection.extend(
+            self.throttle
+                .map(|rate| (THROTTLE.into(), rate.to_string().into())),
+        );
+        connection
+    }
+}
+
+fn request(link: &NameArgs, action: Change) -> AlterLinkRequest {
+    AlterLinkRequest {
+        name: link.name.as_str().into(),
+        action: action as i8,
+        ..AlterLinkRequest::default()
+    }
+}
+
+fn with(link: &NameArgs, action: Change, settings: &Settings) -> AlterLinkRequest {
+    let settings = settings.iter().map(|(key, value)| AlteredLinkSetting {
+        key: (&**key).into(),
+        value: (&**value).into(),
+    });
+    AlterLinkRequest {
+        settings: settings.collect(),
+        ..request(link, action)
+    }
+}
+
+/// The failure that a response reports, with its notices as the reasons.
+fn outcome(response: &AlterLinkResponse, what: &str) -> Result<(), Failure> {
+    match check_text(response.error_code, response.error_message.as_ref(), what) {
+        Err(ClientError::Kafka {
+            message: Some(why), ..
+        }) => {
+            let failure = Failure::new(format!("{what}: {why}"));
+            Err(response
+                .notices
+                .iter()
+                .fold(failure, |failure, why| failure.why(why.as_str())))
+        }
+        other => Ok(other?),
+    }
+}
+
+fn warn(session: &mut Session, response: &AlterLinkResponse) {
+    for notice in &response.notices {
+        session.out.notice(format!("warning: {notice}"));
+    }
+}
+
+async fn change(
+    session: &mut Session,
+    request: AlterLinkRequest,
+    done: &str,
+) -> Result<(), Failure> {
+    let response = session.client.ask(&request).await?;
+    outcome(
+        &response,
+        &format!("link '{}' was not {done}", request.name),
+    )?;
+    warn(session, &response);
+    session
+        .out
+        .notice(format!("link '{}' {done}", request.name));
+    Ok(())
+}

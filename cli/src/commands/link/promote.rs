@@ -1,0 +1,104 @@
+//! `thalweg link promote`.
+
+use std::time::Duration;
+
+use clap::Args;
+use thalweg_link::Action;
+use thalweg_model::ErrorCode;
+use thalweg_wire::messages::AlterLinkRequest;
+use tokio::time::{Instant, sleep};
+
+use super::status::describe;
+use super::{NameArgs, outcome, request, warn};
+use crate::failure::Failure;
+use crate::session::Session;
+
+const POLL: Duration = Duration::from_millis(100);
+
+#[derive(Args, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
+pub(super) struct PromoteArgs {
+    #[command(flatten)]
+    link: NameArgs,
+    /// Only this topic; may be repeated
+    #[arg(long = "topic", value_name = "NAME")]
+    topics: Vec<String>,
+    /// Try again until the cutover is safe, or --timeout is over
+    #[arg(long)]
+    wait: bool,
+    /// Promote although consumers still run at the source; they will process some records again here
+    #[arg(long)]
+    allow_active_groups: bool,
+    /// Fail over: give up what is not copied, and abort open transactions
+    #[arg(long, conflicts_with = "wait")]
+    force: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+}
+
+pub(super) async fn execute(session: &mut Session, args: &PromoteArgs) -> Result<(), Failure> {
+    let name = &args.link.name;
+    let question = format!("Promote the topics of link '{name}' even if that loses records?");
+    session.out.confirm(args.yes || !args.force, &question)?;
+    let request = AlterLinkRequest {
+        topics: args.topics.iter().map(Into::into).collect(),
+        force: args.force,
+        allow_active_groups: args.allow_active_groups,
+        ..request(&args.link, Action::Promote)
+    };
+    let deadline = Instant::now() + session.timeout;
+    let response = loop {
+        let response = session.client.ask(&request).await?;
+        let is_unsafe = response.error_code == ErrorCode::PolicyViolation.code();
+        if !(is_unsafe && args.wait && Instant::now() < deadline) {
+            let remedy = "remove the causes and try again, or accept them with --force";
+            let outcome = outcome(&response, "nothing was promoted");
+            outcome.map_err(|failure| {
+                if is_unsafe {
+                    failure.fix(remedy)
+                } else {
+                    failure
+                }
+            })?;
+            break response;
+        }
+        sleep(POLL * 5).await;
+    };
+    warn(session, &response);
+    let deadline = Instant::now() + session.timeout;
+    loop {
+        let link = describe(&session.client, name, &args.topics).await?;
+        let Some(left) = link
+            .topics
+            .iter()
+            .find(|topic| *topic.state == *"promoting")
+        else {
+            for notice in link
+                .notices
+                .iter()
+                .filter(|notice| !response.notices.contains(notice))
+            {
+                session.out.notice(format!("warning: {notice}"));
+            }
+            let promoted = link
+                .topics
+                .iter()
+                .filter(|topic| *topic.state == *"promoted")
+                .count();
+            session.out.notice(format!(
+                "{promoted} topics of link '{name}' promoted; start their clients on this cluster"
+            ));
+            return Ok(());
+        };
+        if Instant::now() >= deadline {
+            return Err(Failure::new(format!(
+                "the promotion of topic '{}' is not complete",
+                left.name
+            ))
+            .but("it continues as soon as every partition has a leader")
+            .fix(format!("watch `thalweg link status {name}`")));
+        }
+        sleep(POLL).await;
+    }
+}

@@ -1,0 +1,219 @@
+//! `thalweg link status`.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use serde::Serialize;
+use thalweg_wire::messages::DescribeLinksRequest;
+use thalweg_wire::messages::describe_links_response::{
+    DescribedLink, DescribedMirror, DescribedMirrorPartition,
+};
+
+use crate::client::{Client, check_text};
+use crate::failure::Failure;
+use crate::output::{Format, Row};
+use crate::session::Session;
+
+#[derive(Args, Debug)]
+pub(super) struct StatusArgs {
+    /// Name of the link [default: all]
+    name: Option<String>,
+}
+
+#[derive(Serialize)]
+struct LinkStatus<'a> {
+    name: &'a str,
+    source_cluster_id: &'a str,
+    paused: bool,
+    settings: BTreeMap<&'a str, &'a str>,
+    notices: Vec<&'a str>,
+    topics: Vec<TopicStatus<'a>>,
+}
+
+#[derive(Serialize)]
+struct TopicStatus<'a> {
+    #[serde(skip)]
+    link: &'a str,
+    name: &'a str,
+    state: &'a str,
+    lag: Option<i64>,
+    percent: Option<i128>,
+    time_left_ms: Option<i64>,
+    cause: Option<String>,
+    partitions: Vec<PartitionStatus>,
+}
+
+#[derive(Serialize)]
+struct PartitionStatus {
+    partition: i32,
+    end_offset: Option<i64>,
+    source_end_offset: Option<i64>,
+    promoted_offset: Option<i64>,
+}
+
+impl Row for TopicStatus<'_> {
+    const HEADS: &'static [&'static str] = &[
+        "LINK",
+        "TOPIC",
+        "STATE",
+        "LAG",
+        "COPIED",
+        "TIME LEFT",
+        "CAUSE",
+    ];
+
+    fn cells(&self) -> Vec<String> {
+        let time = |ms: i64| {
+            format!(
+                "{}:{:02}:{:02}",
+                ms / 3_600_000,
+                ms / 60_000 % 60,
+                ms / 1000 % 60
+            )
+        };
+        let optional = [
+            self.lag.map(|lag| lag.to_string()),
+            self.percent.map(|percent| format!("{percent}%")),
+            self.time_left_ms.map(time),
+            self.cause.clone(),
+        ];
+        let optional = optional
+            .into_iter()
+            .map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
+        [self.link, self.name, self.state]
+            .into_iter()
+            .map(str::to_owned)
+            .chain(optional)
+            .collect()
+    }
+}
+
+fn known(offset: i64) -> Option<i64> {
+    (offset >= 0).then_some(offset)
+}
+
+/// The offsets that the source holds, and those of them that are not copied.
+fn extent(of: &DescribedMirrorPartition) -> Option<(i64, i64)> {
+    let copied = known(of.promoted_offset).or(known(of.end_offset))?;
+    let (start, end) = (of.source_start_offset.max(0), known(of.source_end_offset)?);
+    Some((end - start, (end - copied.max(start)).max(0)))
+}
+
+fn topic<'a>(link: &'a DescribedLink, mirror: &'a DescribedMirror) -> TopicStatus<'a> {
+    let extents: Option<Vec<_>> = mirror.partitions.iter().map(extent).collect();
+    let sums = extents.map(|all| {
+        all.iter()
+            .fold((0, 0), |sum, of| (sum.0 + of.0, sum.1 + of.1))
+    });
+    let stopped = mirror.partitions.iter().find(|of| !of.problem.is_empty());
+    let problem = stopped.map(|of| format!("partition {}: {}", of.partition_index, of.problem));
+    let state = match mirror.state.as_str() {
+        "mirroring" if link.is_paused => "paused",
+        "mirroring" if stopped.is_some() => "stopped",
+        state => state,
+    };
+    let lag = sums.map(|(_, lag)| lag);
+    TopicStatus {
+        link: &link.name,
+        name: &mirror.name,
+        state,
+        lag,
+        percent: sums.map(|(all, lag)| {
+            (i128::from(all - lag) * 100)
+                .checked_div(all.into())
+                .unwrap_or(100)
+        }),
+        time_left_ms: known(mirror.time_left_ms).filter(|_| state == "mirroring" && lag > Some(0)),
+        cause: (!mirror.cause.is_empty())
+            .then(|| mirror.cause.to_string())
+            .or(problem),
+        partitions: mirror
+            .partitions
+            .iter()
+            .map(|of| PartitionStatus {
+                partition: of.partition_index,
+                end_offset: known(of.end_offset),
+                source_end_offset: known(of.source_end_offset),
+                promoted_offset: known(of.promoted_offset),
+            })
+            .collect(),
+    }
+}
+
+async fn describe_all(client: &Client, name: Option<&str>) -> Result<Vec<DescribedLink>, Failure> {
+    let response = client
+        .ask(&DescribeLinksRequest {
+            name: name.map(Into::into),
+        })
+        .await?;
+    check_text(
+        response.error_code,
+        response.error_message.as_ref(),
+        "cannot describe links",
+    )?;
+    Ok(response.links)
+}
+
+/// One link, with these of its topics, or all.
+pub(super) async fn describe(
+    client: &Client,
+    name: &str,
+    topics: &[String],
+) -> Result<DescribedLink, Failure> {
+    let mut link = describe_all(client, Some(name))
+        .await?
+        .pop()
+        .unwrap_or_default();
+    if let Some(topic) = topics
+        .iter()
+        .find(|topic| link.topics.iter().all(|of| *of.name != ***topic))
+    {
+        return Err(Failure::new(format!(
+            "link '{name}' has no topic '{topic}'"
+        )));
+    }
+    link.topics
+        .retain(|of| topics.is_empty() || topics.iter().any(|topic| *of.name == **topic));
+    Ok(link)
+}
+
+pub(super) async fn execute(session: &mut Session, args: &StatusArgs) -> Result<(), Failure> {
+    let described = describe_all(&session.client, args.name.as_deref()).await?;
+    let links = described.iter().map(|link| LinkStatus {
+        name: &link.name,
+        source_cluster_id: &link.source_cluster_id,
+        paused: link.is_paused,
+        settings: link
+            .settings
+            .iter()
+            .map(|of| (of.key.as_str(), of.value.as_str()))
+            .collect(),
+        notices: link.notices.iter().map(|notice| &**notice).collect(),
+        topics: link
+            .topics
+            .iter()
+            .map(|mirror| topic(link, mirror))
+            .collect(),
+    });
+    if session.out.format() == Format::Json {
+        return Ok(session.out.json(&links.collect::<Vec<_>>())?);
+    }
+    let rows: Vec<_> = links.flat_map(|link| link.topics).collect();
+    session.out.rows_or(
+        &rows,
+        "no mirror topics found; start with `thalweg link plan --source HOST:PORT`",
+    )?;
+    for link in &described {
+        if link.topics.is_empty() {
+            session
+                .out
+                .notice(format!("link '{}' has no topics", link.name));
+        }
+        for notice in &link.notices {
+            session
+                .out
+                .notice(format!("link '{}': {notice}", link.name));
+        }
+    }
+    Ok(())
+}

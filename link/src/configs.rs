@@ -1,0 +1,117 @@
+//! Which of a source topic's configs a mirror gets.
+
+use std::sync::Arc;
+
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::config::{ConfigLayers, StaticConfigs, check_topic};
+use thalweg_metadata::controller::FollowedTopic;
+use thalweg_metadata::image::ConfigMap;
+use thalweg_model::BrokerId;
+
+use crate::survey::{Configs, SourceTopic};
+
+/// Set even where the source has its default, because another default here would lose or reject records.
+const ALWAYS: [&str; 8] = [
+    "cleanup.policy",
+    "compression.type",
+    "delete.retention.ms",
+    "max.message.bytes",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+
+/// Prefixes of configs that depend on the source's brokers, bucket or SmartModules.
+const LOCAL: [&str; 5] = [
+    "follower.replication.",
+    "leader.replication.",
+    "local.retention.",
+    "produce.",
+    "remote.",
+];
+
+/// Whether the topic is a view of a Thalweg cluster, and so has no records of its own.
+#[must_use]
+pub fn is_view(configs: &Configs) -> bool {
+    configs
+        .get("view.source")
+        .is_some_and(|source| !source.value.is_empty())
+}
+
+/// The mirror of a topic, and a sentence for each config that it lacks.
+#[must_use]
+pub fn follow(
+    name: &Arc<str>,
+    topic: &SourceTopic,
+    configs: &Configs,
+) -> (FollowedTopic, Vec<String>) {
+    let (image, start) = (MetadataImage::default(), StaticConfigs::default());
+    let layers = ConfigLayers::new(&image, BrokerId(0), &start);
+    let (mut taken, mut defaults, mut left) = (ConfigMap::new(), Vec::new(), Vec::new());
+    for (key, config) in configs {
+        let is_always = ALWAYS.contains(&key.as_str());
+        if LOCAL.iter().any(|prefix| key.starts_with(prefix)) {
+            if !config.is_default && !["", "false"].contains(&config.value.as_str()) {
+                left.push(format!("{key} is not copied"));
+            }
+        } else if config.is_default && !is_always {
+            defaults.push(key.as_str().into());
+        } else {
+            let alone = ConfigMap::from([(key.as_str().into(), config.value.as_str().into())]);
+            match check_topic(&alone, &layers) {
+                Err(error) if !is_always => left.push(format!("{key} is not copied: {error}")),
+                // The controller refuses the topic if it cannot have one of the essential values.
+                Ok(()) | Err(_) => taken.extend(alone),
+            }
+        }
+    }
+    let followed = FollowedTopic {
+        name: Arc::clone(name),
+        id: topic.id,
+        partitions: i32::try_from(topic.leaders.len()).unwrap_or(i32::MAX),
+        replicas: topic.replicas,
+        configs: taken,
+        defaults,
+    };
+    (followed, left)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::survey::Config;
+
+    #[test]
+    fn effective_retention_is_set_and_what_cannot_be_copied_is_named() {
+        let configs = [
+            ("retention.ms", "604800000", true),
+            ("segment.ms", "604800000", true),
+            ("segment.bytes", "1048576", false),
+            ("remote.storage.enable", "true", false),
+            ("vendor.feature", "on", false),
+        ];
+        let configs = configs.map(|(key, value, is_default)| {
+            (
+                key.to_owned(),
+                Config {
+                    value: value.to_owned(),
+                    is_default,
+                },
+            )
+        });
+        let topic = SourceTopic {
+            id: thalweg_model::Uuid::NIL,
+            leaders: [(0, None)].into(),
+            replicas: 1,
+        };
+        let (followed, left) = follow(&"t".into(), &topic, &configs.into());
+        assert_eq!(
+            Vec::from_iter(followed.configs.keys().map(|key| &**key)),
+            ["retention.ms", "segment.bytes"]
+        );
+        assert_eq!(followed.defaults, ["segment.ms".into()]);
+        assert_eq!(left[0], "remote.storage.enable is not copied");
+        assert!(left[1].starts_with("vendor.feature is not copied: "));
+    }
+}

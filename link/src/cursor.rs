@@ -1,0 +1,408 @@
+//! Where one partition fetches, and whether the source's log still is the one that it has copied so far.
+//!
+//! Nothing is stored but the mirror's log. After any interruption the cursor fetches the mirror's last batch again and compares it.
+
+use bytes::Bytes;
+use thalweg_model::batch::{BatchHeader, StoredBatch, StoredBatchError};
+use thalweg_model::{Offset, Timestamp};
+
+/// Where a batch says which format it has, in all formats.
+const MAGIC_AT: usize = 16;
+
+/// Why a response is not appended.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Stop {
+    /// The source's log ends before the mirror's.
+    #[error("the source was truncated: it no longer has offset {0}")]
+    Truncated(Offset),
+    /// The source has other records at offsets that are copied.
+    #[error("the source was truncated or re-created: it has other records at offset {0}")]
+    Diverged(Offset),
+    /// Deletions may have been missed.
+    #[error(
+        "the mirror lagged more than delete.retention.ms, so compaction may have removed tombstones at offset {0}"
+    )]
+    Stale(Offset),
+    /// Records from before Kafka 0.11.
+    #[error("the records at offset {0} have a message format from before Kafka 0.11")]
+    OldFormat(Offset),
+    /// Another fetch, or another leader, may return it intact.
+    #[error("the source's batch at offset {0} is damaged: {1}")]
+    Damaged(Offset, &'static str),
+    /// A new leader's high watermark catches up soon.
+    #[error("the source ends at offset {0}, before the mirror")]
+    Behind(Offset),
+}
+
+impl Stop {
+    /// Whether the topic can never follow the source again.
+    #[must_use]
+    pub fn is_final(&self) -> bool {
+        match self {
+            Self::Truncated(_) | Self::Diverged(_) | Self::Stale(_) | Self::OldFormat(_) => true,
+            Self::Damaged(..) | Self::Behind(_) => false,
+        }
+    }
+}
+
+/// One partition of a Fetch response.
+#[derive(Clone, Debug)]
+pub struct Response {
+    /// Batches, the last of which may be cut off.
+    pub records: Bytes,
+    /// The source's log start offset.
+    pub start: Offset,
+    /// Its high watermark.
+    pub end: Offset,
+}
+
+/// What to append.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Step {
+    /// The batches that have records.
+    pub batches: Vec<StoredBatch>,
+    /// Where the mirror ends then.
+    pub end: Offset,
+}
+
+/// The position of one mirrored partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cursor {
+    /// The mirror's log end.
+    end: Offset,
+    /// The next offset to fetch: above `end` where the source has no records.
+    next: Offset,
+    /// The mirror's last batch, if it has records.
+    last: Option<BatchHeader>,
+    /// The source's current leader is known to have what the mirror has.
+    is_checked: bool,
+    /// The mirror has all that the source had at this time.
+    complete_at: Timestamp,
+    /// The source's end at a time, until the mirror gets there.
+    goal: Option<(Offset, Timestamp)>,
+}
+
+impl Cursor {
+    /// Continues a mirror that was created at `created`, ends at `end` and has this last batch.
+    #[must_use]
+    pub fn new(end: Offset, last: Option<BatchHeader>, created: Timestamp) -> Self {
+        let last = last.filter(|last| last.record_count > 0);
+        Self {
+            end,
+            next: end,
+            last,
+            is_checked: false,
+            complete_at: last.map_or(created, |last| last.max_timestamp.max(created)),
+            goal: None,
+        }
+    }
+
+    /// The same cursor for a mirror whose log did not take all that it was given.
+    #[must_use]
+    pub fn rewound(&self, end: Offset, last: Option<BatchHeader>) -> Self {
+        Self::new(end, last, self.complete_at)
+    }
+
+    /// Where the mirror ends once all steps are appended.
+    #[must_use]
+    pub fn end(&self) -> Offset {
+        self.end
+    }
+
+    /// Whether the source's log is known to continue the mirror's.
+    #[must_use]
+    pub fn is_checked(&self) -> bool {
+        self.is_checked
+    }
+
+    /// The offset to fetch.
+    #[must_use]
+    pub fn position(&self) -> Offset {
+        self.unchecked()
+            .map_or(self.next, |last| last.last_offset())
+    }
+
+    fn unchecked(&self) -> Option<BatchHeader> {
+        self.last.filter(|_| !self.is_checked)
+    }
+
+    /// A request failed, or the source has another leader.
+    pub fn doubt(&mut self) {
+        (self.next, self.is_checked) = (self.end, false);
+    }
+
+    /// The position is out of range at a source whose log begins at `start`.
+    pub fn on_out_of_range(&mut self, start: Offset) -> Result<(), Stop> {
+        if start <= self.position() {
+            return Err(Stop::Truncated(self.position()));
+        }
+        (self.next, self.last) = (start.max(self.end), None);
+        Ok(())
+    }
+
+    /// Takes the response for [`Self::position`]. `tombstone_life_ms` is the `delete.retention.ms` of a compacted topic.
+    pub fn on_response(
+        &mut self,
+        response: Response,
+        tombstone_life_ms: Option<u64>,
+        now: Timestamp,
+    ) -> Result<Option<Step>, Stop> {
+        let mut batches = split(response.records, self.position())?;
+        if response.end < self.end {
+            return Err(Stop::Behind(response.end));
+        }
+        if let Some(last) = self.unchecked() {
+            let Some(first) = batches.first() else {
+                return Ok(None); // The response had no room for this partition.
+            };
+            if !continues(&last, first.header(), tombstone_life_ms.is_some()) {
+                return Err(Stop::Diverged(last.last_offset()));
+            }
+        }
+        self.is_checked = true;
+        batches.retain(|batch| batch.header().next_offset() > self.end);
+        let fetched_to = batches
+            .last()
+            .map_or(self.next, |last| last.header().next_offset());
+        batches.retain(|batch| batch.header().record_count > 0);
+        if let Some(first) = batches
+            .first()
+            .filter(|first| first.header().first_offset() < self.end)
+        {
+            return Err(Stop::Diverged(first.header().first_offset()));
+        }
+        if self.end == Offset::ZERO {
+            self.complete_at = now;
+        }
+        let lag_ms = u64::try_from(now.0.saturating_sub(self.complete_at.0)).unwrap_or(0);
+        let from = self.next.max(response.start);
+        let copied: i64 = batches
+            .iter()
+            .map(|batch| i64::from(batch.header().record_count))
+            .sum();
+        if tombstone_life_ms.is_some_and(|life_ms| lag_ms > life_ms) && copied < fetched_to - from {
+            return Err(Stop::Stale(from));
+        }
+        Ok(self.advance(batches, fetched_to, (response.end, now)))
+    }
+
+    fn advance(
+        &mut self,
+        batches: Vec<StoredBatch>,
+        fetched_to: Offset,
+        source: (Offset, Timestamp),
+    ) -> Option<Step> {
+        let before = self.end;
+        self.next = fetched_to;
+        if let Some(last) = batches.last() {
+            (self.end, self.last) = (last.header().next_offset(), Some(*last.header()));
+        }
+        // Elsewhere a gap waits for the batch that follows it.
+        if self.next == source.0 && self.next > self.end {
+            (self.end, self.last) = (self.next, None);
+        }
+        for (end, at) in self.goal.take().into_iter().chain([source]) {
+            if end > self.next {
+                self.goal = Some((end, at));
+                break;
+            }
+            self.complete_at = at;
+        }
+        (self.end > before).then_some(Step {
+            batches,
+            end: self.end,
+        })
+    }
+}
+
+/// Whether `found`, the source's first batch at or after the mirror's last offset, agrees with the mirror's `last` one.
+fn continues(last: &BatchHeader, found: &BatchHeader, is_compacted: bool) -> bool {
+    let origin = |of: &BatchHeader| (of.base_offset, of.last_offset_delta, of.producer());
+    let is_removed = found.first_offset() > last.last_offset() || found.record_count == 0;
+    let is_rewritten = found.record_count < last.record_count
+        || (found.attributes.has_delete_horizon() && found.max_timestamp == last.max_timestamp);
+    let is_same = origin(last) == origin(found);
+    (is_same && found.crc == last.crc)
+        || (is_compacted && (is_removed || (is_same && is_rewritten)))
+}
+
+/// The whole batches of a response.
+fn split(mut records: Bytes, position: Offset) -> Result<Vec<StoredBatch>, Stop> {
+    let mut batches = Vec::new();
+    loop {
+        let stop = if records.get(MAGIC_AT).is_some_and(|magic| *magic < 2) {
+            Stop::OldFormat(position)
+        } else {
+            match StoredBatch::split_first(&mut records) {
+                Ok(batch) => {
+                    batches.push(batch);
+                    continue;
+                }
+                Err(StoredBatchError::Incomplete { .. }) => return Ok(batches),
+                Err(StoredBatchError::Damaged(what)) => Stop::Damaged(position, what),
+            }
+        };
+        // Otherwise the next fetch begins with that batch.
+        return if batches.is_empty() {
+            Err(stop)
+        } else {
+            Ok(batches)
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thalweg_model::LeaderEpoch;
+    use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord};
+
+    const NOW: Timestamp = Timestamp(1_000);
+
+    fn at(offset: i64) -> Offset {
+        Offset::new(offset)
+    }
+
+    /// A batch with one record, or with none if the value is empty.
+    fn batch(offset: i64, value: &str) -> StoredBatch {
+        if value.is_empty() {
+            return StoredBatch::empty(at(offset), LeaderEpoch::ZERO);
+        }
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        builder.push(&NewRecord {
+            timestamp: NOW,
+            key: None,
+            value: Some(value.as_bytes()),
+            headers: &[],
+        });
+        builder
+            .finish()
+            .unwrap()
+            .assign(at(offset), LeaderEpoch::ZERO)
+    }
+
+    fn response(batches: &[(i64, &str)], (start, end): (i64, i64)) -> Response {
+        let batches: Vec<_> = batches
+            .iter()
+            .map(|&(offset, value)| batch(offset, value))
+            .collect();
+        Response {
+            records: StoredBatch::concat(&batches).0,
+            start: at(start),
+            end: at(end),
+        }
+    }
+
+    /// A mirror whose last record is "a" at offset 4.
+    fn resumed() -> Cursor {
+        Cursor::new(at(5), Some(*batch(4, "a").header()), NOW)
+    }
+
+    fn step(batches: &[(i64, &str)], end: i64) -> Option<Step> {
+        let batches = batches
+            .iter()
+            .map(|&(offset, value)| batch(offset, value))
+            .collect();
+        Some(Step {
+            batches,
+            end: at(end),
+        })
+    }
+
+    #[test]
+    fn the_last_batch_is_compared_after_every_interruption() {
+        let mut cursor = resumed();
+        assert_eq!(cursor.position(), at(4));
+        let mut cut = response(&[(4, "a"), (5, "b"), (6, "c")], (0, 7));
+        cut.records.truncate(cut.records.len() - 1);
+        assert_eq!(cursor.on_response(cut, None, NOW), Ok(step(&[(5, "b")], 6)));
+        assert_eq!(cursor.position(), at(6));
+        cursor.doubt();
+        assert_eq!(cursor.position(), at(5));
+        let regrown = response(&[(5, "x"), (6, "y")], (0, 7));
+        assert_eq!(
+            cursor.on_response(regrown, None, NOW),
+            Err(Stop::Diverged(at(5)))
+        );
+    }
+
+    #[test]
+    fn a_truncation_is_final_and_a_late_high_watermark_is_not() {
+        assert_eq!(
+            resumed().on_out_of_range(at(0)),
+            Err(Stop::Truncated(at(4)))
+        );
+        let late = resumed().on_response(response(&[], (0, 3)), None, NOW);
+        assert!(!late.unwrap_err().is_final());
+    }
+
+    #[test]
+    fn only_compaction_explains_a_missing_last_batch() {
+        let without = || response(&[(7, "b")], (0, 8));
+        assert_eq!(
+            resumed().on_response(without(), None, NOW),
+            Err(Stop::Diverged(at(4)))
+        );
+        assert_eq!(
+            resumed().on_response(without(), Some(10), NOW),
+            Ok(step(&[(7, "b")], 8))
+        );
+        let other = response(&[(4, "x")], (0, 5));
+        assert_eq!(
+            resumed().on_response(other, Some(10), NOW),
+            Err(Stop::Diverged(at(4)))
+        );
+    }
+
+    #[test]
+    fn a_gap_after_a_long_lag_may_hide_a_tombstone() {
+        let late = Timestamp(NOW.0 + 11);
+        let gap = || response(&[(4, "a"), (7, "b")], (0, 8));
+        assert_eq!(
+            resumed().on_response(gap(), Some(10), late),
+            Err(Stop::Stale(at(5)))
+        );
+        let mut idle = resumed();
+        assert_eq!(
+            idle.on_response(response(&[(4, "a")], (0, 5)), Some(10), late),
+            Ok(None)
+        );
+        assert_eq!(
+            idle.on_response(gap(), Some(10), late),
+            Ok(step(&[(7, "b")], 8))
+        );
+    }
+
+    #[test]
+    fn empty_batches_and_deleted_records_become_gaps() {
+        let mut cursor = Cursor::new(at(0), None, NOW);
+        cursor.on_out_of_range(at(90)).unwrap();
+        assert_eq!(
+            cursor.on_response(response(&[], (90, 90)), None, NOW),
+            Ok(step(&[], 90))
+        );
+        assert_eq!(
+            cursor.on_response(response(&[(92, "")], (90, 99)), None, NOW),
+            Ok(None)
+        );
+        assert_eq!(cursor.position(), at(93));
+        let rest = response(&[(95, "a"), (98, "")], (90, 99));
+        assert_eq!(
+            cursor.on_response(rest, None, NOW),
+            Ok(step(&[(95, "a")], 99))
+        );
+    }
+
+    #[test]
+    fn old_formats_are_named() {
+        let old = Response {
+            records: vec![1; 40].into(),
+            start: at(0),
+            end: at(9),
+        };
+        assert_eq!(
+            resumed().on_response(old, None, NOW),
+            Err(Stop::OldFormat(at(4)))
+        );
+    }
+}

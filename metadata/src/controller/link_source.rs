@@ -1,0 +1,245 @@
+//! Makes topics, ACLs and quotas follow the source of a link. The replies are notices about what could not follow.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use thalweg_model::acl::{Operation, Permission, ResourceType};
+use thalweg_model::{Timestamp, Uuid};
+
+use super::{
+    AlterQuotas, Controller, MorePartitions, NewTopic, Outcome, Refusal, ReplicationFactor,
+};
+use crate::acl::Acl;
+use crate::config::{ConfigResource, check_topic};
+use crate::image::{ConfigMap, TopicImage};
+use crate::limits::PARTITIONS_PER_REQUEST_MAX;
+use crate::record::{
+    AclRemoved, ConfigRemoved, ConfigSet, LinkSet, MetadataRecord, MirrorSet, MirrorState, Text,
+};
+
+/// A topic as a link's source has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FollowedTopic {
+    /// Its name.
+    pub name: Text,
+    /// Its id there.
+    pub id: Uuid,
+    /// Its partition count.
+    pub partitions: i32,
+    /// Its replication factor.
+    pub replicas: i16,
+    /// The configs to set.
+    pub configs: ConfigMap,
+    /// The configs that are to have their defaults.
+    pub defaults: Vec<Text>,
+}
+
+impl Acl {
+    /// Whether it denies every user to write to topics, as is done at the source to stop producers for a cutover.
+    #[must_use]
+    pub fn is_write_fence(&self) -> bool {
+        (
+            self.resource,
+            self.operation,
+            self.permission,
+            &*self.principal,
+        ) == (
+            ResourceType::Topic,
+            Operation::Write,
+            Permission::Deny,
+            "User:*",
+        )
+    }
+}
+
+impl Controller<'_> {
+    fn is_following(&self, link: &LinkSet) -> bool {
+        self.same_link(link).is_some_and(|link| !link.is_paused)
+            && !self.image.is_link_finished(&link.name)
+    }
+
+    /// Creates the mirror topics that are missing, and gives the others the source's partitions and configs.
+    pub fn follow_topics(
+        &self,
+        link: &LinkSet,
+        topics: &[FollowedTopic],
+        now: Timestamp,
+        mut new_id: impl FnMut() -> Uuid,
+    ) -> Outcome<Vec<String>> {
+        let (mut records, mut reply, mut taken) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mirrors: BTreeMap<_, _> = self
+            .image
+            .mirrors_of(&link.name)
+            .map(|of| (&of.name, of))
+            .collect();
+        for topic in if self.is_following(link) { topics } else { &[] } {
+            let followed = match (mirrors.get(&topic.name), self.image.topic(&topic.name)) {
+                (Some(mirror), Some(here))
+                    if mirror.state == MirrorState::Mirroring && mirror.source == topic.id =>
+                {
+                    self.follow_topic(here, topic)
+                }
+                (Some(_), _) => continue,
+                (None, Some(_)) => Err(Refusal::request(
+                    "this cluster already has a topic of that name",
+                )),
+                (None, None) => {
+                    self.create_mirror(link, topic, self.free_id(&mut taken, &mut new_id), now)
+                }
+            };
+            match followed {
+                Ok(made) => records.extend(made),
+                Err(refusal) => {
+                    let why = refusal.message.unwrap_or_else(|| refusal.code.to_string());
+                    reply.push(format!(
+                        "topic '{}' does not follow the source: {why}",
+                        topic.name
+                    ));
+                }
+            }
+        }
+        Outcome { records, reply }
+    }
+
+    fn create_mirror(
+        &self,
+        link: &LinkSet,
+        topic: &FollowedTopic,
+        id: Uuid,
+        now: Timestamp,
+    ) -> Result<Vec<MetadataRecord>, Refusal> {
+        if usize::try_from(topic.partitions).is_ok_and(|count| count > PARTITIONS_PER_REQUEST_MAX) {
+            return Err(Refusal::too_many_partitions());
+        }
+        let configs = topic.configs.iter();
+        let new = NewTopic {
+            name: topic.name.to_string(),
+            partitions: Some(topic.partitions),
+            replication: ReplicationFactor::AtMost(topic.replicas),
+            assignments: Vec::new(),
+            configs: configs
+                .map(|(key, value)| (key.to_string(), Some(value.to_string())))
+                .collect(),
+        };
+        let (mut records, _) = self.create_topic(&new, id)?;
+        records.push(MetadataRecord::MirrorSet(MirrorSet {
+            topic: id,
+            name: Arc::clone(&topic.name),
+            link: Arc::clone(&link.name),
+            source: topic.id,
+            created: now,
+            state: MirrorState::Mirroring,
+            cause: Text::default(),
+        }));
+        Ok(records)
+    }
+
+    fn follow_topic(
+        &self,
+        here: &TopicImage,
+        topic: &FollowedTopic,
+    ) -> Result<Vec<MetadataRecord>, Refusal> {
+        let mut records = Vec::new();
+        if usize::try_from(topic.partitions).is_ok_and(|count| count > here.partitions.len()) {
+            let more = MorePartitions {
+                topic: topic.name.to_string(),
+                count: topic.partitions,
+                assignments: None,
+            };
+            records = self.add_partitions(&more, PARTITIONS_PER_REQUEST_MAX)?;
+        }
+        let resource = ConfigResource::Topic(Arc::clone(&topic.name));
+        let mut configs = self.image.configs(&resource).clone();
+        for key in topic
+            .defaults
+            .iter()
+            .filter(|key| configs.remove(*key).is_some())
+        {
+            let (resource, key) = (resource.clone(), Arc::clone(key));
+            records.push(MetadataRecord::ConfigRemoved(ConfigRemoved {
+                resource,
+                key,
+            }));
+        }
+        for (key, value) in topic.configs.clone() {
+            if configs
+                .insert(Arc::clone(&key), Arc::clone(&value))
+                .as_ref()
+                != Some(&value)
+            {
+                let resource = resource.clone();
+                records.push(MetadataRecord::ConfigSet(ConfigSet {
+                    resource,
+                    key,
+                    value,
+                }));
+            }
+        }
+        check_topic(&configs, &self.layers)?;
+        Ok(records)
+    }
+
+    /// Adds the source's ACLs, and removes those that the link has added and the source no longer has, in one step.
+    ///
+    /// The ids of a link's ACLs begin like its own. [Write fences](Acl::is_write_fence) are copied only when the link is created.
+    pub fn follow_acls(
+        &self,
+        link: &LinkSet,
+        acls: &BTreeSet<Acl>,
+        is_first: bool,
+        mut new_id: impl FnMut() -> Uuid,
+    ) -> Outcome<Vec<String>> {
+        let mut outcome = Outcome {
+            records: Vec::new(),
+            reply: Vec::new(),
+        };
+        if !self.is_following(link) {
+            return outcome;
+        }
+        let prefix = &link.id.as_bytes()[..8];
+        let missing = acls
+            .iter()
+            .filter(|acl| !self.image.acls().contains(acl))
+            .cloned();
+        let (fences, missing): (Vec<_>, Vec<_>) =
+            missing.partition(|acl| acl.is_write_fence() && !is_first);
+        let created = self.create_acls(&missing, || {
+            let mut id = *new_id().as_bytes();
+            id[..8].copy_from_slice(prefix);
+            Uuid::from_bytes(id)
+        });
+        outcome.records = created.records;
+        let refused = created.reply.into_iter().filter_map(Result::err);
+        outcome
+            .reply
+            .extend(refused.map(|why| format!("an ACL is not copied: {why}")));
+        outcome.reply.extend(fences.iter().map(|acl| {
+            format!("the ACL that denies User:* to write to '{}' is not copied: it is taken for a cutover fence", acl.name)
+        }));
+        let own = self
+            .image
+            .acls()
+            .iter()
+            .filter(|(id, _)| id.as_bytes().starts_with(prefix));
+        let revoked = own.filter(|(_, acl)| !acls.contains(&***acl));
+        outcome
+            .records
+            .extend(revoked.map(|(id, _)| MetadataRecord::AclRemoved(AclRemoved { id })));
+        outcome
+    }
+
+    /// Sets the quotas that differ from the source's.
+    #[must_use]
+    pub fn follow_quotas(&self, link: &LinkSet, quotas: &[AlterQuotas]) -> Outcome<Vec<String>> {
+        let quotas = if self.is_following(link) { quotas } else { &[] };
+        let Outcome { mut records, reply } = self.alter_quotas(quotas, false);
+        records.retain(|record| {
+            !matches!(record, MetadataRecord::QuotaSet(set) if self.image.quota(&set.entity, &set.key) == set.value)
+        });
+        let refused = reply.into_iter().filter_map(Result::err);
+        let reply = refused
+            .map(|why| format!("a quota is not copied: {why}"))
+            .collect();
+        Outcome { records, reply }
+    }
+}
