@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The web console in console/. `build` rewrites the committed dist/; `check` lints, checks types and compares dist/ with a fresh build;
-# `test` runs the browser tests against $THALWEG_BIN and $THALWEG_FLOW_BIN, which it builds if that is not set.
+# `test` runs the browser tests against $THALWEG_BIN and $THALWEG_FLOW_BIN, which it builds if that is not set;
+# `bench` measures how fast each page shows with 10,000 topics and groups on $THALWEG_BIN.
 set -euo pipefail
 scripts="$(cd "$(dirname "$0")" && pwd)"
 cd "$scripts/../console"
@@ -20,20 +21,21 @@ case "${1:-}" in
         vite build --logLevel warn --outDir node_modules/.cache/dist
         diff -rq dist node_modules/.cache/dist || { echo "console/dist is out of date: run scripts/console.sh build" >&2; exit 1; }
         ;;
-    test)
+    test | bench)
         : "${THALWEG_BIN:?set it to the absolute path of a broker that was built with the current console/dist}"
         "$scripts/setup.sh" browser
-        if [ -z "${THALWEG_FLOW_BIN:-}" ]; then
+        if [ "$1" = test ] && [ -z "${THALWEG_FLOW_BIN:-}" ]; then
             target=$(realpath -m "${CARGO_TARGET_DIR:-../target}")
             "$scripts/flow.sh" cargo build --locked --profile worker --bin thalweg-flow --target-dir "$target"
             export THALWEG_FLOW_BIN=$target/worker/thalweg-flow
         fi
         tsc --project tests
         echo '{"type": "module"}' >node_modules/.cache/tests/package.json
+        [ "$1" = test ] || exec node node_modules/.cache/tests/bench.js
         node --test --test-reporter spec "${@:2}" node_modules/.cache/tests/console.test.js
         ;;
     *)
-        echo "usage: $0 build|check|test" >&2
+        echo "usage: $0 build|check|test|bench" >&2
         exit 2
         ;;
 esac

@@ -12,10 +12,14 @@ export interface Listing<T> {
   total: number;
 }
 
+/** A line and a column in SQL, from 1. */
+export type Position = [number, number];
+
 export class HttpError extends Error {
   constructor(
     readonly status: number,
     message: string,
+    readonly position?: Position | null,
   ) {
     super(message);
   }
@@ -40,11 +44,12 @@ function exact(text: string): Int {
 }
 
 export function parseExact(json: string): unknown {
-  return parse(json, null, exact);
+  // The browser's parser is much faster, and exact for up to 15 digits.
+  return /\d{16}/.test(json) ? parse(json, null, exact) : JSON.parse(json);
 }
 
-/** Sends a request to a route below `/api/v1/`, or with a leading slash to the schema registry. */
-export async function request<T>(method: string, route: string, body?: object, signal?: AbortSignal): Promise<T> {
+/** Sends a request to a route below `/api/v1/`, or with a leading slash to the schema registry. Throws unless it succeeds. */
+export async function send(method: string, route: string, body?: object, signal?: AbortSignal): Promise<Response> {
   const isFile = body instanceof Blob;
   const response = await fetch(route.startsWith("/") ? `..${route}` : `../api/v1/${route}`, {
     method,
@@ -57,10 +62,18 @@ export async function request<T>(method: string, route: string, body?: object, s
   }).catch(() => {
     throw new HttpError(0, "The broker is not reachable.");
   });
-  const text = await response.text();
-  const isJson = response.headers.get("content-type")?.includes("json");
-  const parsed = text && isJson ? parseExact(text) : undefined;
-  if (response.ok) return parsed as T;
+  if (response.ok) return response;
   if (response.status === 401) dispatchEvent(new Event(UNAUTHENTICATED));
-  throw new HttpError(response.status, (parsed as { message?: string })?.message ?? `HTTP ${response.status} ${text}`);
+  const text = await response.text();
+  const { message, position } = (parseBody(response, text) ?? {}) as Partial<HttpError>;
+  throw new HttpError(response.status, message ?? `HTTP ${response.status} ${text}`, position);
+}
+
+function parseBody(response: Response, text: string): unknown {
+  return text && response.headers.get("content-type")?.includes("json") ? parseExact(text) : undefined;
+}
+
+export async function request<T>(method: string, route: string, body?: object, signal?: AbortSignal): Promise<T> {
+  const response = await send(method, route, body, signal);
+  return parseBody(response, await response.text()) as T;
 }

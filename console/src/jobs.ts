@@ -10,11 +10,15 @@ const REPORT_AGE_MS_MAX = 15_000;
 
 export interface Operator {
   name: string;
+  /** Of a source or a sink. */
+  table?: string;
   /** Indexes of the operators that feed it. Older workers do not report them. */
   inputs?: number[];
   rows_in: Int;
   rows_out: Int;
   late_rows: Int;
+  /** Of a connector's step. Older workers do not report them. */
+  bad_records?: Int;
   state_bytes: Int;
   busy: number;
   back_pressure: number;
@@ -33,6 +37,7 @@ export interface Report {
   reported_at_ms: number;
   phase: string;
   error: string | null;
+  restarts: Int;
   rows_per_second: number;
   back_pressure: number;
   state_bytes: Int;
@@ -93,8 +98,8 @@ export function useJobs(): Resource<Job[]> {
     const deployments = new CompactedTopic<Deployment>("_flow-jobs");
     const reports = new CompactedTopic<Report>("_flow-status");
     return async (signal: AbortSignal): Promise<Job[]> => {
-      await deployments.catchUp(signal);
-      await reports.catchUp(signal);
+      const settled = await Promise.allSettled([deployments.catchUp(signal), reports.catchUp(signal)]);
+      for (const outcome of settled) if (outcome.status === "rejected") throw outcome.reason;
       const jobs = Array.from(deployments.values, ([name, of]) => jobOf(name, of, reports.values.get(name)));
       return jobs.sort((a, b) => a.name.localeCompare(b.name));
     };

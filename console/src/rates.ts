@@ -36,6 +36,6 @@ export function useRates(topics: Counter[] | Counter | undefined): (name: string
 
 /** Adds series that end at the same time. */
 export function total(all: number[][]): number[] {
-  const length = Math.max(0, ...all.map((rates) => rates.length));
+  const length = all.reduce((longest, rates) => Math.max(longest, rates.length), 0);
   return Array.from({ length }, (_, index) => all.reduce((sum, rates) => sum + (rates.at(index - length) ?? 0), 0));
 }

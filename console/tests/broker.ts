@@ -1,18 +1,23 @@
 // A broker for the browser tests, with the super user `admin`.
 
 import assert from "node:assert/strict";
-import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+import { type ChildProcess, execFileSync, execSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
+import { type Browser, chromium } from "playwright-core";
 
 export interface Broker {
   url: string;
-  /** Deploys a script under a name, and starts a worker for it. `BROKER` in the script stands for the Kafka address. */
-  deploy: (name: string, script: string) => void;
+  /** The address of its Kafka listener. */
+  kafka: string;
+  /** Starts a worker, as `admin`, that also runs the console's SQL. */
+  startWorker: () => void;
+  /** Deploys a script, a dataflow or a connector. */
+  deploy: (file: string, text: string) => void;
   /** Sends a request as `admin`, and asserts that it succeeds. */
   send: (method: string, path: string, body?: unknown) => Promise<string>;
   stop: () => Promise<void>;
@@ -24,6 +29,10 @@ async function freePort(): Promise<number> {
   const { port } = server.address() as AddressInfo;
   await once(server.close(), "close");
   return port;
+}
+
+export function launchBrowser(): Promise<Browser> {
+  return chromium.launch({ executablePath: execSync("command -v chromium").toString().trim() });
 }
 
 export async function startBroker(): Promise<Broker> {
@@ -54,21 +63,18 @@ export async function startBroker(): Promise<Broker> {
     assert.equal(child.exitCode, null, log);
     await setTimeout(50);
   }
+  const login = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=admin", "sasl.password=pw"];
+  const connection = ["-b", kafka, ...login.flatMap((property) => ["-X", property])];
+  const flow = process.env.THALWEG_FLOW_BIN ?? "";
   return {
     url,
-    deploy: (name, script) => {
-      const flow = process.env.THALWEG_FLOW_BIN ?? "";
-      const login = [
-        "security.protocol=SASL_PLAINTEXT",
-        "sasl.mechanism=PLAIN",
-        "sasl.username=admin",
-        "sasl.password=pw",
-      ];
-      writeFileSync(join(directory, "client.properties"), login.join("\n"));
-      writeFileSync(join(directory, `${name}.sql`), script.replaceAll("BROKER", kafka));
-      const connection = ["-b", kafka, "--command-config", "client.properties"];
-      execFileSync(flow, ["deploy", `${name}.sql`, ...connection], { cwd: directory });
-      children.push(spawn(flow, ["worker", "--state-dir", name, ...connection], { cwd: directory, stdio: "ignore" }));
+    kafka,
+    startWorker: () => {
+      children.push(spawn(flow, ["worker", "--console", "on", ...connection], { cwd: directory, stdio: "ignore" }));
+    },
+    deploy: (file, text) => {
+      writeFileSync(join(directory, file), text);
+      execFileSync(flow, ["deploy", file, ...connection], { cwd: directory });
     },
     send: async (method, path, body) => {
       const headers = { authorization: `Basic ${btoa("admin:pw")}`, "content-type": "application/json" };

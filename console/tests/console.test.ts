@@ -1,14 +1,15 @@
 // Every page in headless Chromium, against a real broker.
 
 import assert from "node:assert/strict";
-import { execSync } from "node:child_process";
 import { after, afterEach, test } from "node:test";
-import { chromium, type Locator } from "playwright-core";
-import { startBroker } from "./broker.js";
+import { setTimeout } from "node:timers/promises";
+import type { Locator } from "playwright-core";
+import { launchBrowser, startBroker } from "./broker.js";
+import { CONNECTOR, DATAFLOW } from "./jobs.js";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 
-const browser = await chromium.launch({ executablePath: execSync("command -v chromium").toString().trim() });
+const browser = await launchBrowser();
 const broker = await startBroker();
 const page = await browser.newPage({ timezoneId: "Europe/Berlin" });
 page.setDefaultTimeout(90_000);
@@ -33,7 +34,8 @@ const post = (path: string, body: unknown): Promise<string> => broker.send("POST
 /** Fills the open dialog by its labels, and submits it. */
 async function submit(verb: string, fields: Record<string, string> = {}): Promise<void> {
   const dialog = page.getByRole("dialog");
-  for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(label).fill(value);
+  for (const [label, value] of Object.entries(fields))
+    await dialog.getByLabel(label).and(page.locator(":not([type=checkbox])")).fill(value);
   await click(verb, dialog);
 }
 
@@ -42,6 +44,27 @@ async function signIn(name: string, password: string): Promise<void> {
   await page.keyboard.press("Tab");
   await page.keyboard.type(password);
   await page.keyboard.press("Enter");
+}
+
+async function runSql(sql: string): Promise<void> {
+  await page.getByLabel("SQL", { exact: true }).fill(sql);
+  await page.keyboard.press("Control+Enter");
+}
+
+/** Declares a table with the column `n` on a topic of JSON. */
+const table = (topic: string, options = ""): string =>
+  `CREATE TABLE ${topic} (n INT) WITH ('connector' = 'kafka', 'topic' = '${topic}', 'format' = 'json',
+    'properties.bootstrap.servers' = '${broker.kafka}', 'scan.startup.mode' = 'earliest-offset'${options});\n`;
+
+/** A job reports its rows before it has committed them, so its table may need a refresh. */
+async function seeInTable(value: string): Promise<void> {
+  await page.getByRole("link", { name: "Tables" }).click();
+  for (let attempts = 100; attempts > 0; attempts--) {
+    await see(/^Finished$/);
+    if (await page.getByRole("cell", { name: value, exact: true }).isVisible()) return;
+    await click("Refresh");
+  }
+  assert.fail(`the table lacks ${value}`);
 }
 
 async function seeRecords(count: number): Promise<void> {
@@ -210,30 +233,81 @@ test("schemas are registered, and decode records", async () => {
   await see('Protobuf 3 {"total":{"cents":"7"},"at":"1970-01-01T00:00:01Z"}');
   await see("JSON 4 [1]");
   await see("hex 00 00 00 00 63 ff");
+  await click("Produce");
+  await page.getByLabel("Encode this JSON with t10-value, version 1 (Avro)").waitFor();
+  await submit("Produce", { Value: '{"id":"x"}' });
+  await page.getByRole("alert").getByText("does not match schema 1").waitFor();
+  await submit("Produce", { Value: '{"id":9007199254740993,"price":1.5,"tags":{},"state":"NEW","parent":null}' });
+  await see('Avro 1 {"id":9007199254740993,"price":1.50,');
   await open("schemas/j");
   await click("Delete");
   await submit("Delete");
   await see("1–3 of 3");
 });
 
-test("a deployed job shows its operators and their rows", async () => {
+test("a job is deployed from the SQL box, and shows its operators, its tables and a live chart", async () => {
   await open("jobs");
   await see("No jobs yet");
-  const kafka = "'connector' = 'kafka', 'properties.bootstrap.servers' = 'BROKER', 'format' = 'json'";
+  broker.startWorker();
   await post("topics/t11/records", [{ value: { n: 1 } }, { value: { n: 2 } }]);
-  broker.deploy(
-    "copy",
-    `CREATE TABLE a (n INT) WITH (${kafka}, 'topic' = 't11', 'scan.startup.mode' = 'earliest-offset');
-    CREATE TABLE b (n INT) WITH (${kafka}, 'topic' = 't12');
-    INSERT INTO b SELECT n FROM a WHERE n > 1;`,
-  );
-  await row("running").getByRole("link", { name: "copy" }).click();
+  const deploy = async (column: string): Promise<void> => {
+    const insert = `INSERT INTO t12 SELECT ${column} FROM t11 WHERE n > 1;`;
+    await page.getByLabel("SQL", { exact: true }).fill(table("t11") + table("t12") + insert);
+    await click("Deploy as job");
+    await submit("Deploy", { "Job name": "copy" });
+  };
+  while ((await page.request.get(`${broker.url}/api/v1/topics/_flow-status`)).status() === 404) await setTimeout(50);
+  await deploy("nothing");
+  await see("Line 5, column 24");
+  await deploy("n");
   await see("2 in · 1 out");
+  await see("Sink t12");
   assert.equal(await page.locator(".edge").count(), (await page.locator(".operator").count()) - 1);
+  await seeInTable("2");
+  await open("jobs");
+  await row("running").getByRole("link", { name: "copy" }).waitFor();
+  await deploy("n");
+  await see("job 'copy' exists");
+  await click("Cancel");
   await open("topics/t12/chart");
   await page.locator("progress").waitFor();
   await post("topics/t11/records", { value: { n: 4321 } });
   await row("4,321").waitFor();
+});
+
+test("queries show their rows as they arrive, are canceled, and locate their errors", async () => {
+  await open("jobs");
+  await runSql(`SELECT 9007199254740993 AS n, '${MARKUP}' AS s, NULL AS t`);
+  await row("9007199254740993").getByText(MARKUP).waitFor();
+  await see(/^Finished$/);
+  await runSql("SELECT 1;\nSELECT n,\n  nothing FROM t11");
+  await click("Line 3, column 3");
+  assert.equal(await page.locator("mark").textContent(), "nothing");
+  assert.equal(await page.evaluate(() => (document.activeElement as HTMLTextAreaElement).selectionStart), 22);
+  await runSql("SELECT 1 FROM t11 WHERE )");
+  await see("Line 1, column 25");
+  await runSql(`${table("t11")}SELECT n FROM t11`);
+  await see(/^3 rows$/);
+  await post("topics/t11/records", { value: { n: 5 } });
+  await see(/^4 rows$/);
+  await click("Cancel query");
+  await see(/^Canceled$/);
+  await runSql("CREATE TABLE g (n INT) WITH ('connector' = 'datagen', 'rows-per-second' = '1000000'); SELECT n FROM g");
+  await see("Stopped at the limit");
+  await see("1–50 of 10,000 rows");
+});
+
+test("connectors and dataflows show their steps, bad records and state", async () => {
+  const orders = [5, 3, 4].map((cents) => ({ customer: "ann", cents }));
+  await post("topics/t20/records", [{ value: orders }, { value: "other" }]);
+  broker.deploy("copier.yaml", CONNECTOR.replace("BROKER", broker.kafka));
+  broker.deploy("sums.yaml", DATAFLOW);
+  await open("jobs/copier");
+  await page.locator(".operator.failing", { hasText: "2 in · 3 out" }).getByText("1 refused").waitFor();
+  assert.equal(await page.locator(".edge").count(), 2);
+  await open("jobs/sums");
+  await see("3 in · 3 out");
+  await seeInTable("12");
 });
 
 test("the theme is kept", async () => {
@@ -262,4 +336,31 @@ test("a new user sees only what an ACL allows", async () => {
   await open("topics");
   await see("1–1 of 1");
   await row("events").waitFor();
+});
+
+test("SQL has the rights of the user, not those of the worker", async () => {
+  await open("jobs");
+  await runSql("SHOW TABLES");
+  await row("events").waitFor();
+  await see(/^1 row$/);
+  await runSql("SELECT COUNT(*) FROM events");
+  await row("152").waitFor();
+  for (const [sql, refusal] of Object.entries({
+    "SELECT * FROM t11": 'table "t11" does not exist',
+    "SELECT * FROM copy.t12": 'table "copy"."t12" does not exist',
+    [`${table("t11")}SELECT * FROM t11`]: "you may not read it",
+    [`${table("events", ", 'scan.dead-letter-topic' = 't13'")}SELECT * FROM events`]: "is not allowed in the console",
+    [`${table("events").replace(broker.kafka, new URL(broker.url).host)}SELECT * FROM events`]: "only its own cluster",
+    "CREATE TABLE f (s STRING) WITH ('connector' = 'filesystem', 'path' = 'server.properties', 'format' = 'raw'); SELECT * FROM f":
+      "the console reads only 'kafka'",
+    [`${table("events")}INSERT INTO events VALUES (1)`]: "does not write tables",
+  })) {
+    await runSql(sql);
+    await page.getByRole("alert").getByText(refusal).waitFor();
+  }
+  await click("Deploy as job");
+  await submit("Deploy", { "Job name": "mine" });
+  await see("needs READ and WRITE on topic '_flow-jobs'");
+  const passed = await broker.send("GET", "/api/v1/topics/_flow-queries/records?offset=earliest&search=SELECT");
+  assert.match(passed, /"records":\[\]/);
 });

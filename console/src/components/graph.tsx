@@ -17,6 +17,25 @@ interface Placed {
   y: number;
 }
 
+/** Leaves out projections, which are half of most plans and pass each row on. Their time counts for their input. */
+function withoutProjections(operators: Operator[]): Operator[] {
+  const kept: Operator[] = [];
+  const shownAs: number[] = [];
+  for (const operator of operators) {
+    const inputs = operator.inputs?.map((index) => shownAs[index] ?? 0) ?? [];
+    const [first = -1] = inputs;
+    const input = kept[first];
+    if (operator.name === "Project" && input) {
+      input.busy += operator.busy;
+      input.back_pressure = Math.max(0, input.back_pressure - operator.busy);
+      shownAs.push(first);
+    } else {
+      shownAs.push(kept.push({ ...operator, inputs }) - 1);
+    }
+  }
+  return kept;
+}
+
 /** Inputs come before their consumers, so one pass puts each operator to the right of them, in the first free row. */
 function place(operators: Operator[]): Placed[] {
   const placed: Placed[] = [];
@@ -46,6 +65,10 @@ function useOutputRates(report: Report): (number | undefined)[] {
   }, [report]);
 }
 
+function toneOf({ bad_records, back_pressure }: Operator): string {
+  return bad_records ? "failing" : back_pressure > 0.5 ? "pressed" : "";
+}
+
 function Edge({ from, to, rows }: { from: Placed; to: Placed; rows?: number }): VNode {
   const [x, y, endY] = [from.x + WIDTH, from.y + HEIGHT / 2, to.y + HEIGHT / 2];
   return (
@@ -60,14 +83,15 @@ function Edge({ from, to, rows }: { from: Placed; to: Placed; rows?: number }): 
   );
 }
 
-export function Graph({ report }: { report: Report }): VNode {
+export function Graph({ report: whole }: { report: Report }): VNode {
+  const report = useMemo(() => ({ ...whole, operators: withoutProjections(whole.operators) }), [whole]);
   const placed = place(report.operators);
   const rates = useOutputRates(report);
   const width = Math.max(...placed.map((of) => of.x)) + WIDTH;
   const height = Math.max(...placed.map((of) => of.y)) + HEIGHT;
   return (
     <div class="card scroll graph">
-      <svg width={width} height={height} viewBox={`0 0 ${width} ${height}`} style={{ minWidth: `${0.7 * width}px` }}>
+      <svg width={width} height={height} viewBox={`0 0 ${width} ${height}`} style={{ minWidth: `${0.8 * width}px` }}>
         <title>Operators</title>
         {placed.flatMap((to, index) =>
           to.operator.inputs?.map((input) => {
@@ -77,8 +101,10 @@ export function Graph({ report }: { report: Report }): VNode {
         )}
         {placed.map(({ operator, x, y }) => (
           <foreignObject key={`${x}-${y}`} x={x} y={y} width={WIDTH} height={HEIGHT}>
-            <div class={operator.back_pressure > 0.5 ? "operator pressed" : "operator"} title={operator.name}>
-              <strong>{operator.name}</strong>
+            <div class={`operator ${toneOf(operator)}`} title={`${operator.name} ${operator.table ?? ""}`}>
+              <strong>
+                {operator.name} {operator.table && <em>{operator.table}</em>}
+              </strong>
               <span>
                 {count(operator.rows_in)} in · {count(operator.rows_out)} out
               </span>
@@ -88,6 +114,7 @@ export function Graph({ report }: { report: Report }): VNode {
               <span>
                 {operator.state_bytes > 0 && `${size(operator.state_bytes)} of state `}
                 {operator.late_rows > 0 && `${count(operator.late_rows)} late`}
+                {Boolean(operator.bad_records) && <span class="bad">{count(operator.bad_records)} refused</span>}
               </span>
             </div>
           </foreignObject>

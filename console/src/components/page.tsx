@@ -37,6 +37,33 @@ export function Stats({ values }: { values: Record<string, ComponentChildren> })
   );
 }
 
+/** Links to `base`, followed by each title in lower case. */
+export function Tabs({
+  label,
+  base,
+  titles,
+  current,
+}: {
+  label: string;
+  base: string;
+  titles: string[];
+  current: string;
+}): VNode {
+  return (
+    <nav class="tabs" aria-label={label}>
+      {titles.map((title) => (
+        <a
+          key={title}
+          href={`${base}/${title.toLowerCase()}`}
+          aria-current={title.toLowerCase() === current ? "page" : undefined}
+        >
+          {title}
+        </a>
+      ))}
+    </nav>
+  );
+}
+
 export function Badge({ tone, children }: { tone?: "good" | "warn" | "bad" } & Children): VNode {
   return <span class={`badge ${tone ?? ""}`}>{children}</span>;
 }

@@ -1,17 +1,15 @@
 // The first page: health, throughput and brokers.
 
 import type { VNode } from "preact";
-import type { Listing } from "../api";
-import { Chart } from "../components/chart";
+import { useMemo } from "preact/hooks";
+import type { Int } from "../api";
+import { Chart, Sparkline } from "../components/chart";
 import { Badge, Empty, Header, Loaded, Stats } from "../components/page";
-import { type Column, Table } from "../components/table";
+import { type Column, Table, TopicLinks } from "../components/table";
 import { count } from "../format";
 import { total, useRates } from "../rates";
 import { useResource } from "../resource";
-import { type Topic, topicColumns } from "./topics";
 
-/** Rates are measured for so many topics, to limit the load on the brokers. */
-const TOPICS_MAX = 200;
 const BUSIEST = 5;
 
 interface Broker {
@@ -24,55 +22,83 @@ interface Broker {
   replicas: number;
 }
 
+interface Controller {
+  id: number;
+  dedicated: boolean;
+  voter: boolean;
+  up: boolean;
+}
+
 interface Cluster {
   id: string;
   version: string;
   healthy: boolean;
   brokers: Broker[];
+  controllers: Controller[];
   topics: number;
   partitions: number;
   leaderless_partitions: number;
   under_replicated_partitions: number;
+  under_min_in_sync_partitions: number;
 }
+
+function Liveness({ up }: { up: boolean }): VNode {
+  return <Badge tone={up ? "good" : "bad"}>{up ? "Up" : "Down"}</Badge>;
+}
+
+const upOf = (nodes: { up: boolean }[]): string => `${nodes.filter((node) => node.up).length} of ${nodes.length}`;
 
 const BROKER_COLUMNS: Column<Broker>[] = [
   ["Broker", (of) => of.id],
-  ["State", (of) => <Badge tone={of.up ? "good" : "bad"}>{of.up ? "Up" : "Down"}</Badge>],
+  ["State", Liveness],
   ["Address", (of) => `${of.host}:${of.port}`, "mono"],
   ["Rack", (of) => of.rack ?? "–"],
   ["Leaders", (of) => count(of.leaders), "number"],
   ["Replicas", (of) => count(of.replicas), "number"],
 ];
 
+const CONTROLLER_COLUMNS: Column<Controller>[] = [
+  ["Controller", (of) => of.id],
+  ["State", Liveness],
+  ["Role", (of) => (of.dedicated ? "controller" : "broker and controller")],
+  ["Quorum", (of) => (of.voter ? "voter" : "observer")],
+];
+
 function Throughput(): VNode {
-  const topics = useResource<Listing<Topic>>(`topics?limit=${TOPICS_MAX}`);
-  const rates = useRates(topics.data?.items);
-  const recent = (topic: Topic): number =>
-    rates(topic.name)
+  const offsets = useResource<{ topics: Record<string, Int | null> }>("cluster/offsets");
+  const topics = useMemo(
+    () => Object.entries(offsets.data?.topics ?? {}).map(([name, end_offsets]) => ({ name, end_offsets })),
+    [offsets.data],
+  );
+  const rates = useRates(topics);
+  const recent = topics.map(({ name, end_offsets }) => ({
+    name,
+    end_offsets,
+    sum: rates(name)
       .slice(-5)
-      .reduce((sum, rate) => sum + rate, 0);
+      .reduce((sum, rate) => sum + rate, 0),
+  }));
+  recent.sort((a, b) => b.sum - a.sum || Number(b.end_offsets) - Number(a.end_offsets));
+  const columns: Column<(typeof recent)[number]>[] = [
+    ["Topic", (of) => <TopicLinks names={[of.name]} />],
+    ["Records/s", (of) => <Sparkline values={rates(of.name)} />, "number rate"],
+    ["Records written", (of) => count(of.end_offsets), "number rate"],
+  ];
+  if (offsets.data && topics.length === 0) {
+    return (
+      <Empty title="No topics yet">
+        <a href="#/topics">Create a topic</a>, or run <code>echo hello | thalweg produce greetings</code>.
+      </Empty>
+    );
+  }
   return (
-    <Loaded from={topics}>
-      {({ items, total: all }) => {
-        const stored = items.filter((topic) => !topic.view_of);
-        const scope = all > items.length ? ` of the first ${items.length} topics` : "";
-        return all === 0 ? (
-          <Empty title="No topics yet">
-            <a href="#/topics">Create a topic</a>, or run <code>echo hello | thalweg produce greetings</code>.
-          </Empty>
-        ) : (
-          <>
-            <Chart title={`Records per second${scope}`} values={total(stored.map((topic) => rates(topic.name)))} />
-            <h2>Busiest{scope || " topics"}</h2>
-            <Table
-              rows={stored.sort((a, b) => recent(b) - recent(a)).slice(0, BUSIEST)}
-              columns={topicColumns(rates)}
-              id={(of) => of.name}
-            />
-          </>
-        );
-      }}
-    </Loaded>
+    <>
+      <Chart title="Records per second" values={total(topics.map((topic) => rates(topic.name)))} />
+      <h2>Busiest topics</h2>
+      <Loaded from={offsets}>
+        {() => <Table rows={recent.slice(0, BUSIEST)} columns={columns} id={(of) => of.name} />}
+      </Loaded>
+    </>
   );
 }
 
@@ -94,16 +120,24 @@ export function Overview(): VNode {
           <>
             <Stats
               values={{
-                "Brokers up": `${of.brokers.filter((broker) => broker.up).length} of ${of.brokers.length}`,
+                "Brokers up": upOf(of.brokers),
+                ...(of.controllers.some((it) => it.dedicated) && { "Controllers up": upOf(of.controllers) }),
                 Topics: count(of.topics),
                 Partitions: count(of.partitions),
                 "Under-replicated": count(of.under_replicated_partitions),
+                "Below min. in-sync": count(of.under_min_in_sync_partitions),
                 "Without a leader": count(of.leaderless_partitions),
               }}
             />
             <Throughput />
             <h2>Brokers</h2>
             <Table rows={of.brokers} columns={BROKER_COLUMNS} id={(broker) => broker.id} />
+            {of.controllers.some((it) => it.dedicated) && (
+              <>
+                <h2>Controllers</h2>
+                <Table rows={of.controllers} columns={CONTROLLER_COLUMNS} id={(it) => it.id} />
+              </>
+            )}
           </>
         )}
       </Loaded>

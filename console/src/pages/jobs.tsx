@@ -3,13 +3,16 @@
 import type { VNode } from "preact";
 import { path } from "../api";
 import { Graph } from "../components/graph";
-import { Code } from "../components/json";
-import { Badge, Empty, Header, Loaded, Stats } from "../components/page";
+import { Badge, Empty, Header, Loaded, Stats, Tabs } from "../components/page";
 import { type Column, Table } from "../components/table";
 import { count, percent, rate, size } from "../format";
 import { type Job, type Report, type Source, useJobs } from "../jobs";
+import { useRoute } from "../route";
+import { SqlBox } from "./sql";
+import { Tables } from "./tables";
 
-function State({ state }: Job): VNode {
+function State({ state, report }: Job): VNode {
+  if (report?.error && state !== "failed") return <Badge tone="warn">retrying</Badge>;
   return <Badge tone={state === "running" ? "good" : state === "failed" ? "bad" : undefined}>{state}</Badge>;
 }
 
@@ -41,16 +44,18 @@ export function Jobs(): VNode {
             <Table rows={jobs} columns={JOB_COLUMNS} id={(of) => of.name} />
           ) : (
             <Empty title="No jobs yet">
-              Start <code>thalweg-flow worker</code>, then run <code>thalweg-flow deploy FILE</code>.
+              Start <code>thalweg-flow worker</code>, then deploy a script below, or run{" "}
+              <code>thalweg-flow deploy FILE</code>.
             </Empty>
           )
         }
       </Loaded>
+      <SqlBox />
     </>
   );
 }
 
-function Details({ job }: { job: Job }): VNode {
+function Progress({ job }: { job: Job }): VNode {
   const { report } = job;
   if (!report) {
     return (
@@ -61,19 +66,36 @@ function Details({ job }: { job: Job }): VNode {
   }
   return (
     <>
-      {report.error && <p class="alert">{report.error}</p>}
+      {report.operators.length > 0 && <Graph report={report} />}
+      {report.sources.length > 0 && <Table rows={report.sources} columns={SOURCE_COLUMNS} id={(of) => of.table} />}
+      {report.log && (
+        <>
+          <h2>Log</h2>
+          <pre class="card padded">{report.log.map((line) => line.text).join("\n")}</pre>
+        </>
+      )}
+    </>
+  );
+}
+
+function Details({ job }: { job: Job }): VNode {
+  const { report } = job;
+  const tab = useRoute().segments[2] ?? "graph";
+  return (
+    <>
+      {report?.error && <p class="alert">{report.error}</p>}
       <Stats
         values={{
           State: <State {...job} />,
-          "Rows/s": rate(report.rows_per_second),
+          "Rows/s": rate(report?.rows_per_second),
           Lag: lag(report),
-          "Back-pressure": percent(report.back_pressure),
-          "State size": size(report.state_bytes),
+          "Back-pressure": report ? percent(report.back_pressure) : "–",
+          "State size": size(report?.state_bytes),
+          Restarts: count(report?.restarts),
         }}
       />
-      {report.operators.length > 0 && <Graph report={report} />}
-      {report.sources.length > 0 && <Table rows={report.sources} columns={SOURCE_COLUMNS} id={(of) => of.table} />}
-      {report.log && <Code text={report.log.map((line) => line.text).join("\n")} />}
+      <Tabs label="Job" base={path`#/jobs/${job.name}`} titles={["Graph", "Tables"]} current={tab} />
+      {tab === "tables" ? <Tables job={job.name} /> : <Progress job={job} />}
     </>
   );
 }

@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { path, withQuery } from "../api";
+import { parseExact, path, withQuery } from "../api";
 import { Alert, Empty } from "../components/page";
 import { type Column, Table } from "../components/table";
 import type { Page } from "../reader";
@@ -20,6 +20,15 @@ function numbersOf(value: string | null): Numbers {
     return Object.fromEntries(fields.filter(([, field]) => Number.isFinite(field))) as Numbers;
   } catch {
     return {};
+  }
+}
+
+/** A job's key is a JSON object, whose values are enough. */
+function labelOf(key: string): string {
+  try {
+    return key.startsWith("{") ? Object.values(parseExact(key) as object).join(", ") : key;
+  } catch {
+    return key;
   }
 }
 
@@ -56,7 +65,7 @@ export function Latest({ topic }: { topic: string }): VNode {
   const all = rows.flatMap(([key, { [field]: value }]) => (typeof value === "number" ? [{ key, value }] : []));
   const bars = all.sort((a, b) => b.value - a.value).slice(0, BARS);
   const columns: Column<{ key: string; value: number }>[] = [
-    ["Key", (of) => of.key, "mono"],
+    ["Key", (of) => labelOf(of.key), "mono"],
     ["Share of the largest", (of) => <progress value={of.value} max={bars[0]?.value} aria-label={of.key} />, "bar"],
     ["Value", (of) => of.value.toLocaleString("en-US", { maximumSignificantDigits: 15 }), "number"],
   ];

@@ -3,15 +3,16 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { type Int, path, request } from "../api";
-import { Action, Delete, Field, pairs, type Values } from "../components/action";
+import { Action, Delete, Field } from "../components/action";
 import { Sparkline } from "../components/chart";
-import { Badge, Header, Loaded, Stats } from "../components/page";
+import { Badge, Header, Loaded, Stats, Tabs } from "../components/page";
 import { type Column, Table, TopicLinks } from "../components/table";
 import { count, size } from "../format";
 import { useRates } from "../rates";
 import { useResource } from "../resource";
 import { useRoute } from "../route";
 import { Latest } from "./latest";
+import { Produce } from "./produce";
 import { Records } from "./records";
 import type { Topic } from "./topics";
 
@@ -91,20 +92,6 @@ function Configuration({ topic }: { topic: string }): VNode {
   );
 }
 
-async function produce(topic: string, { key, value, headers, partition, tombstone }: Values): Promise<string> {
-  const { offsets } = await request<{ offsets: { partition: number; offset: Int }[] }>(
-    "POST",
-    path`topics/${topic}/records`,
-    {
-      key: key || null,
-      value: tombstone ? null : value,
-      headers: pairs(headers).map(([name, value]) => ({ name, value })),
-      partition: partition ? Number(partition) : null,
-    },
-  );
-  return offsets.map((of) => `Produced to partition ${of.partition} at offset ${of.offset}.`).join();
-}
-
 export function TopicPage({ name }: { name: string }): VNode {
   const tab = useRoute().segments[2] ?? "records";
   const topic = useResource<Topic & { partitions: Partition[] }>(path`topics/${name}`);
@@ -120,25 +107,7 @@ export function TopicPage({ name }: { name: string }): VNode {
         <Delete what={`topic ${name}`} route={path`topics/${name}`} done={() => location.assign("#/topics")}>
           {source ? `The records of ${source} stay.` : "All its records are deleted. This cannot be undone."}
         </Delete>
-        {!source && (
-          <Action
-            label="Produce"
-            primary
-            title={`Produce to ${name}`}
-            verb="Produce"
-            run={(form) => produce(name, form).then(setProduced)}
-          >
-            <div class="row">
-              <Field label="Key" name="key" placeholder="none" />
-              <Field label="Partition" name="partition" type="number" min={0} placeholder="by key" />
-            </div>
-            <Field label="Value" name="value" rows={6} />
-            <Field label="Headers, one per line" name="headers" rows={2} placeholder="name=value" />
-            <label class="check">
-              <input type="checkbox" name="tombstone" /> Send a tombstone instead
-            </label>
-          </Action>
-        )}
+        {!source && <Produce topic={name} done={setProduced} />}
       </Header>
       <Loaded from={topic}>
         {(of) => (
@@ -152,17 +121,7 @@ export function TopicPage({ name }: { name: string }): VNode {
                 Replicas: of.replication_factor,
               }}
             />
-            <nav class="tabs" aria-label="Topic">
-              {TABS.map((title) => (
-                <a
-                  key={title}
-                  href={path`#/topics/${name}/${title.toLowerCase()}`}
-                  aria-current={title.toLowerCase() === tab ? "page" : undefined}
-                >
-                  {title}
-                </a>
-              ))}
-            </nav>
+            <Tabs label="Topic" base={path`#/topics/${name}`} titles={TABS} current={tab} />
             {tab === "records" && <Records key={produced} topic={name} partitions={of.partition_count} />}
             {tab === "chart" && <Latest topic={name} />}
             {tab === "partitions" && (

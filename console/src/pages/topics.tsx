@@ -33,7 +33,7 @@ function Name({ topic }: { topic: Topic }): VNode {
   );
 }
 
-export function topicColumns(rates: (name: string) => number[]): Column<Topic>[] {
+function topicColumns(rates: (name: string) => number[]): Column<Topic>[] {
   return [
     ["Topic", (of) => <Name topic={of} />],
     ["Records/s", (of) => <Sparkline values={rates(of.name)} />, "number rate"],
