@@ -138,7 +138,9 @@ impl<'a> Validation<'a> {
             }
         }
         for (key, argument) in node.json.object().into_iter().flatten() {
-            let list = argument.array().unwrap_or(std::slice::from_ref(argument));
+            let list = argument
+                .array()
+                .unwrap_or_else(|| std::slice::from_ref(argument));
             self.budget
                 .spend(list.len() + value.str().map_or(0, |it| it.len() / 256));
             self.budget.check()?;
