@@ -16,10 +16,13 @@ impl Client {
         let found = response.smart_modules.pop().unwrap_or_default();
         let subject = format!("cannot download SmartModule '{name}'");
         check_text(found.error_code, found.error_message.as_ref(), &subject)?;
-        found.module.map(Vec::from).ok_or(ClientError::Kafka {
-            subject,
-            code: ErrorCode::UnknownServerError,
-            message: Some("the response contains no module".to_owned()),
-        })
+        found
+            .module
+            .map(Vec::from)
+            .ok_or_else(|| ClientError::Kafka {
+                subject,
+                code: ErrorCode::UnknownServerError,
+                message: Some("the response contains no module".to_owned()),
+            })
     }
 }

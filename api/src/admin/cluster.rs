@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use axum::Json;
 use serde::Serialize;
 use thalweg_client::check;
+use thalweg_metadata::record::Role;
 use thalweg_model::acl::Operation;
 use thalweg_wire::messages::DescribeClusterRequest;
 use utoipa::ToSchema;
@@ -19,15 +20,28 @@ pub(super) struct Cluster {
     id: String,
     /// The version of the node that responds.
     version: String,
-    /// Whether all brokers are up and all replicas in sync.
+    /// Whether all brokers and controllers are up and all replicas in sync.
     healthy: bool,
     brokers: Vec<Broker>,
+    /// The voters of the metadata quorum, and other dedicated controllers.
+    controllers: Vec<Controller>,
     /// Without internal topics.
     topics: usize,
     /// With those of internal topics.
     partitions: usize,
     leaderless_partitions: usize,
     under_replicated_partitions: usize,
+    /// Those with fewer replicas in sync than `min.insync.replicas`, which refuse `acks=all`.
+    under_min_in_sync_partitions: usize,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Controller {
+    id: i32,
+    /// Whether it is no broker.
+    dedicated: bool,
+    voter: bool,
+    up: bool,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -41,7 +55,7 @@ struct Broker {
     replicas: usize,
 }
 
-/// Describes the brokers and counts partitions that lack a leader or replicas.
+/// Describes the brokers and controllers, and counts partitions that lack a leader or replicas.
 #[utoipa::path(get, path = "/cluster", operation_id = "describe_cluster", tag = "cluster", responses((status = OK, body = Cluster)))]
 pub(super) async fn describe(caller: Caller) -> ApiResult<Json<Cluster>> {
     let request = DescribeClusterRequest {
@@ -65,31 +79,50 @@ pub(super) async fn describe(caller: Caller) -> ApiResult<Json<Cluster>> {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         ..Cluster::default()
     };
-    let image = image(&caller)?;
+    let (node, image) = (&caller.guard.node, image(&caller)?);
+    for (id, _) in image.quorum().members() {
+        let dedicated = image.quorum().role(id) == Role::Controller;
+        let voter = image.quorum().voters().contains(&id);
+        if dedicated || voter {
+            cluster.controllers.push(Controller {
+                id: id.0,
+                dedicated,
+                voter,
+                up: node.is_live(id.0).await,
+            });
+        }
+    }
     for topic in image
         .topics()
         .filter(|of| allows(&caller, Operation::Describe, &of.name))
     {
         cluster.topics += usize::from(!topic.is_internal());
+        let mut min_in_sync = None;
         for partition in topic.partitions.iter().filter(|_| topic.view_of.is_none()) {
-            let (mut is_led, mut is_in_sync) = (false, true);
+            let (mut is_led, mut in_sync) = (false, 0);
             for id in partition.brokers() {
                 let Some(broker) = brokers.get_mut(&id.0) else {
-                    is_in_sync = false;
                     continue;
                 };
                 let leads = broker.up && partition.leader == Some(id);
                 broker.replicas += 1;
                 broker.leaders += usize::from(leads);
                 is_led |= leads;
-                is_in_sync &= broker.up && partition.in_sync.contains(&id);
+                in_sync += usize::from(broker.up && partition.in_sync.contains(&id));
             }
             cluster.partitions += 1;
             cluster.leaderless_partitions += usize::from(!is_led);
-            cluster.under_replicated_partitions += usize::from(!is_in_sync);
+            // As in Kafka, the minimum is at most the number of replicas.
+            if in_sync < partition.brokers().len() {
+                let least =
+                    min_in_sync.get_or_insert_with(|| node.min_in_sync(&image, &topic.name));
+                cluster.under_replicated_partitions += 1;
+                cluster.under_min_in_sync_partitions += usize::from(in_sync < *least);
+            }
         }
     }
     cluster.healthy = brokers.values().all(|of| of.up)
+        && cluster.controllers.iter().all(|of| of.up)
         && cluster.leaderless_partitions + cluster.under_replicated_partitions == 0;
     cluster.brokers = brokers.into_values().collect();
     Ok(Json(cluster))

@@ -7,6 +7,7 @@ mod group_offsets;
 mod groups;
 mod listing;
 mod smartmodules;
+mod throughput;
 mod topics;
 mod usage;
 mod users;
@@ -22,6 +23,7 @@ use crate::error::{ApiError, ApiResult};
 pub(crate) fn routes() -> OpenApiRouter {
     OpenApiRouter::new()
         .routes(routes!(cluster::describe))
+        .routes(routes!(throughput::end_offsets))
         .routes(routes!(topics::list, topics::create))
         .routes(routes!(topics::describe, topics::delete))
         .routes(routes!(configs::describe, configs::alter))
@@ -36,12 +38,12 @@ pub(crate) fn routes() -> OpenApiRouter {
         .routes(routes!(smartmodules::store, smartmodules::delete))
 }
 
-fn image(caller: &Caller) -> ApiResult<MetadataImage> {
+pub(crate) fn image(caller: &Caller) -> ApiResult<MetadataImage> {
     let image = caller.guard.node.image();
     image.ok_or_else(|| ApiError::new(503, "the node is not serving"))
 }
 
-fn allows(caller: &Caller, operation: Operation, topic: &str) -> bool {
+pub(crate) fn allows(caller: &Caller, operation: Operation, topic: &str) -> bool {
     let node = &caller.guard.node;
     node.allows(&caller.identity, operation, (ResourceType::Topic, topic))
 }

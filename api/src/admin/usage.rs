@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::listing::DETAILS_TIMEOUT;
 
 const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
+pub(super) const LATEST: i64 = -1;
 
 /// What a leader has reported about a partition.
 #[derive(Clone, Copy, Default)]

@@ -256,7 +256,7 @@ impl Tunnel {
         loop {
             let next = self.inbox.next(&self.incoming.sender);
             let next = timeout_at(self.heard_at + SILENCE_MAX, next).await;
-            let Some(mut message) = next.map_err(|_| TunnelError::Lost)??.0 else {
+            let Some(mut message) = next.map_err(|_elapsed| TunnelError::Lost)??.0 else {
                 return Ok(None);
             };
             self.heard_at = Instant::now();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::json;
 use thalweg_model::acl::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
@@ -37,6 +38,8 @@ const ROWS: &[Row] = &[
     ("GET /api/v1/session", "", &[]),
     // These show only what the caller may describe: see `lists_show_only_what_the_caller_may_describe`.
     ("GET /api/v1/cluster", "", &[]),
+    ("GET /api/v1/cluster/offsets", "", &[]),
+    ("POST /api/v1/sql", r#"{"sql":"SHOW TABLES"}"#, &[]),
     ("GET /api/v1/topics", "", &[]),
     ("GET /api/v1/groups", "", &[]),
     ("GET /api/v1/smartmodules", "", &[cluster(Describe)]),
@@ -74,6 +77,11 @@ const ROWS: &[Row] = &[
         "DELETE /api/v1/groups/{group}",
         "",
         &[group(Delete, "group")],
+    ),
+    (
+        "PUT /api/v1/jobs/{job}",
+        r#"{"sql":""}"#,
+        &[topic(Read, "_flow-jobs"), topic(Write, "_flow-jobs")],
     ),
     (
         "PUT /api/v1/users/{user}",
@@ -153,6 +161,7 @@ fn status(node: &Secured, (route, body, _): &Row, user: &[&str]) -> u16 {
 fn every_route_needs_credentials_and_its_rights() {
     let node = Secured::start(&[]);
     node.create("topic", &[]);
+    super::worker::start(&node);
     let document = send(
         &node.broker,
         "GET /api/v1/openapi.json",
@@ -220,4 +229,11 @@ fn lists_show_only_what_the_caller_may_describe() {
         assert!(!shown.to_string().contains("secret"), "{shown}");
     }
     assert_eq!(ask("alice:pw", "GET /api/v1/cluster", "")["topics"], 2);
+    let offsets = ask("alice:pw", "GET /api/v1/cluster/offsets", "");
+    assert_eq!(offsets["topics"], json!({"open": 0}));
+
+    super::worker::start(&node);
+    node.grant("alice", &[topic(Read, "open"), topic(Describe, "secret")]);
+    let readable = ask("alice:pw", "POST /api/v1/sql", r#"{"sql":""}"#);
+    assert_eq!(readable, json!({"rows": [["open"]]}));
 }

@@ -12,7 +12,7 @@ use thalweg_smartmodule_host::{
 };
 
 use crate::client::{Client, TopicPartition};
-use crate::commands::smartmodule::{download, read_module};
+use crate::commands::smartmodule::read_module;
 use crate::failure::Failure;
 use crate::key_value::key_value;
 
@@ -52,7 +52,7 @@ impl Transform {
             (Some(name), _) => {
                 match Native::new(name, &parameters).map_err(|cause| not_loaded(name, &cause))? {
                     Some(native) => Step::Native(native),
-                    None => compile(name, &download(client, name).await?, parameters)?,
+                    None => compile(name, &client.download_smart_module(name).await?, parameters)?,
                 }
             }
         };

@@ -1,0 +1,64 @@
+//! SQL queries and jobs, which a worker of `thalweg-flow` runs (ADR 0039).
+
+mod deploy;
+mod query;
+
+use std::sync::Arc;
+
+use thalweg_client::sql::{Request, Tunnel, TunnelError};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::caller::Caller;
+use crate::error::{ApiError, ApiResult};
+use crate::limits::{SQL_BYTES_MAX, SQL_REQUESTS_MAX};
+
+/// One permit for each request that is with a worker.
+type Slots = Arc<Semaphore>;
+
+pub(crate) fn routes() -> OpenApiRouter {
+    OpenApiRouter::new()
+        .routes(routes!(query::run))
+        .routes(routes!(deploy::deploy))
+        .with_state(Arc::new(Semaphore::new(SQL_REQUESTS_MAX)))
+}
+
+fn default_zone() -> String {
+    "UTC".to_owned()
+}
+
+impl From<TunnelError> for ApiError {
+    fn from(error: TunnelError) -> Self {
+        Self::new(503, error.to_string())
+    }
+}
+
+/// Sends a request to a worker. The tunnel has the broker's rights, so the request must say what the caller may do.
+async fn ask(
+    caller: &Caller,
+    slots: Slots,
+    request: &Request,
+) -> ApiResult<(Tunnel, OwnedSemaphorePermit)> {
+    let (Request::Query { sql, .. } | Request::Check { sql, .. }) = request;
+    if sql.len() > SQL_BYTES_MAX {
+        return Err(ApiError::new(
+            413,
+            format!("the SQL exceeds {SQL_BYTES_MAX} bytes"),
+        ));
+    }
+    let busy = |_| {
+        ApiError::new(
+            429,
+            format!("this node is running {SQL_REQUESTS_MAX} queries; try again later"),
+        )
+    };
+    let slot = slots.try_acquire_owned().map_err(busy)?;
+    let mut own = caller.clone();
+    own.identity.principal = None;
+    let mut tunnel = Tunnel::connect(own.client()).await?;
+    tunnel
+        .send(serde_json::to_vec(request).unwrap_or_default())
+        .await?;
+    Ok((tunnel, slot))
+}

@@ -1,0 +1,121 @@
+//! Queries, whose results are streamed.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+
+use axum::extract::State;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::IntoResponse;
+use futures_util::stream;
+use serde::Deserialize;
+use thalweg_client::sql::{Event, HEARTBEAT_INTERVAL, Problem, Request, Tunnel};
+use thalweg_model::acl::Operation;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::time::{interval, timeout};
+use utoipa::ToSchema;
+
+use super::{Slots, ask, default_zone};
+use crate::admin::{allows, image};
+use crate::caller::Caller;
+use crate::error::{ApiError, ApiResult};
+use crate::extract::Body;
+use crate::limits::{CREDENTIALS_TTL, REQUEST_TIMEOUT};
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Statements {
+    /// Separated by semicolons.
+    sql: String,
+    /// The time zone of declared tables; UTC by default.
+    #[serde(default = "default_zone")]
+    zone: String,
+}
+
+/// Runs SQL on the topics that the caller may read. Closing the connection cancels it.
+///
+/// Each line of the response is empty, or an object with one of `columns`, `rows`, and at last `done` or `error`.
+#[utoipa::path(post, path = "/sql", operation_id = "run_sql", tag = "jobs", request_body = Statements,
+    responses((status = OK, content_type = "application/x-ndjson", body = String),
+        (status = SERVICE_UNAVAILABLE, body = ApiError, description = "No worker responds")))]
+pub(super) async fn run(
+    caller: Caller,
+    State(slots): State<Slots>,
+    Body(Statements { sql, zone }): Body<Statements>,
+) -> ApiResult<impl IntoResponse> {
+    let image = image(&caller)?;
+    let names = image.topics().map(|topic| &*topic.name);
+    let readable: BTreeSet<String> = names
+        .filter(|name| allows(&caller, Operation::Read, name))
+        .map(str::to_owned)
+        .collect();
+    let request = Request::Query {
+        sql,
+        zone,
+        readable: readable.clone(),
+    };
+    let (mut tunnel, slot) = ask(&caller, slots, &request).await?;
+    let (sender, mut lines) = mpsc::channel(1);
+    // A task, because the worker must be told when the response is dropped.
+    Handle::current().spawn(async move {
+        let relayed = relay(&mut tunnel, &caller, &readable, &sender).await;
+        tunnel.close().await;
+        drop(slot);
+        if let Err(ApiError { message, .. }) = relayed {
+            let position = None;
+            drop(
+                sender
+                    .send(Event::Error(Problem { message, position }).line())
+                    .await,
+            );
+        }
+    });
+    let lines = stream::poll_fn(move |context| {
+        lines
+            .poll_recv(context)
+            .map(|line| line.map(Ok::<_, Infallible>))
+    });
+    Ok((
+        [(CONTENT_TYPE, "application/x-ndjson")],
+        axum::body::Body::from_stream(lines),
+    ))
+}
+
+/// Ends when the worker or the client does, or when the caller loses a right that the query may be using.
+async fn relay(
+    tunnel: &mut Tunnel,
+    caller: &Caller,
+    readable: &BTreeSet<String>,
+    lines: &mpsc::Sender<Vec<u8>>,
+) -> ApiResult<()> {
+    let (mut heartbeats, mut checks) = (interval(HEARTBEAT_INTERVAL), interval(CREDENTIALS_TTL));
+    heartbeats.reset();
+    checks.reset();
+    loop {
+        let line = tokio::select! {
+            () = lines.closed() => return Ok(()),
+            message = tunnel.receive() => match message? {
+                Some(line) => line,
+                None => return Ok(()),
+            },
+            _ = heartbeats.tick() => {
+                tunnel.send(Vec::new()).await?;
+                // Keeps proxies from closing the response of a quiet query.
+                b"\n".to_vec()
+            }
+            _ = checks.tick() => {
+                caller.revalidate().await?;
+                if let Some(lost) = readable.iter().find(|name| !allows(caller, Operation::Read, name)) {
+                    return Err(ApiError::new(403, format!("READ on topic '{lost}' was revoked; run the query again")));
+                }
+                continue;
+            }
+        };
+        let stalled = |_| ApiError::new(408, "the results were not read in time");
+        drop(
+            timeout(REQUEST_TIMEOUT, lines.send(line))
+                .await
+                .map_err(stalled)?,
+        );
+    }
+}
