@@ -123,6 +123,9 @@ impl<D: Disk> PartitionLog<D> {
         for (at, segment) in self.segments.iter_mut().enumerate() {
             if at == last {
                 save(segment, &self.home, depth)?;
+            } else {
+                // Recovery may have found them after it had sealed the segment.
+                segment.save_aborted(&self.home)?;
             }
             new_names |= std::mem::take(&mut segment.new_names);
             for kind in unsynced(segment) {

@@ -1,12 +1,15 @@
 //! Transactions of a partition: what is stable, and which records are skipped.
 
+use std::path::Path;
+
 use thalweg_log::LogConfig;
-use thalweg_log::disk::Disk;
+use thalweg_log::disk::{Disk, SimDisk};
+use thalweg_log::partition::{LogState, ProducerBase, RecoveredEntry};
 use thalweg_log::producers::{CheckContext, Marker, Outcome, ProducerError};
 use thalweg_model::batch::{BatchBuilder, BatchOptions, CheckedBatch, NewRecord};
-use thalweg_model::{LeaderEpoch, ProducerEpoch, ProducerId, Timestamp};
+use thalweg_model::{LeaderEpoch, LogIndex, ProducerEpoch, ProducerId, Timestamp};
 
-use crate::fixture::{Fixture, batch, idempotent, offset, small_segments, stamp};
+use crate::fixture::{Fixture, at, batch, idempotent, offset, small_segments, stamp};
 
 fn marker(producer: i64, epoch: i16, outcome: Outcome) -> CheckedBatch {
     let (key, value) = Marker {
@@ -151,4 +154,43 @@ on_both_disks! {
         let refused = log.log.producers().check(plain.header(), &context);
         assert_eq!(refused, Err(ProducerError::InvalidTxnState { producer: ProducerId(1) }));
     }
+}
+
+#[test]
+fn aborts_that_recovery_finds_in_sealed_segments_survive_the_next_restart() {
+    let config = LogConfig {
+        segment_bytes: 300,
+        ..small_segments()
+    };
+    let (disk, home) = (SimDisk::new(1), Path::new("/data"));
+    disk.create_dir_all(home).unwrap();
+    let mut log = Fixture::new(&disk, home, config);
+    log.append(vec![batch(&[1], 5)]);
+    // The producers are older than the log's end, as after a truncation, so recovery derives them at its end.
+    let state = LogState {
+        producers: ProducerBase::default(),
+        ..log.checkpoint()
+    };
+    two_producers(&mut log);
+    log.log.write_out().unwrap();
+    let entries = (2..=6).map(|index| log.log.entry_at(LogIndex(index)).unwrap().unwrap().record);
+    let entries: Vec<_> = entries.collect();
+    log.open(&state);
+    for record in entries {
+        let entry = RecoveredEntry {
+            index: record.index,
+            term: record.term,
+            base_offset: Some(record.base_offset),
+            length: record.length,
+            checksum: record.checksum,
+        };
+        log.log
+            .recover_append(&entry, at(10_000), || panic!("the segments have it"))
+            .unwrap();
+    }
+    log.log.finish_recovery().unwrap();
+    assert!(log.log.segments().last().unwrap().base > offset(6));
+    let state = log.checkpoint();
+    log.reopen(&state);
+    assert_eq!(aborted(&mut log, 0, 11), [(1, 1, 6), (1, 7, 10)]);
 }
