@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn the_tables_hold_every_key_and_their_defaults_pass_their_checks() {
-        assert_eq!(topic_keys().iter().count(), 44);
+        assert_eq!(topic_keys().iter().count(), 48);
         assert_eq!(broker_keys().iter().count(), 383);
         assert_eq!(group_keys().iter().count(), 27);
         assert_eq!(client_metrics_keys().iter().count(), 3);
