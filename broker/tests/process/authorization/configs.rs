@@ -37,7 +37,9 @@ const NAMING_NOTHING: &str = "
     preallocate produce.errors.tolerance record.validation remote.copy.lag.bytes remote.copy.lag.ms
     remote.log.copy.disable remote.log.delete.on.disable remote.storage.enable retention.bytes
     retention.ms segment.bytes segment.index.bytes segment.jitter.ms segment.ms
-    unclean.leader.election.enable";
+    unclean.leader.election.enable confluent.key.schema.validation
+    confluent.key.subject.name.strategy confluent.value.schema.validation
+    confluent.value.subject.name.strategy";
 
 #[test]
 fn every_topic_config_is_classified() {
