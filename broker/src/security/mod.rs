@@ -17,7 +17,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 pub(crate) use access::Access;
-#[cfg(feature = "http-api")]
 pub(crate) use access::INTERNAL;
 pub(crate) use certificates::Certificates;
 pub(crate) use login::{ANONYMOUS, Login, Rules};
