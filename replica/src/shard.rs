@@ -20,7 +20,7 @@ use crate::copy::waiting_name;
 use crate::damaged::DamagedReplica;
 use crate::early::Early;
 use crate::flush::InFlight;
-use crate::limits::{LOOKUP_ERRORS_MAX, LAG_MS_MAX, TAIL_BYTES_MAX, WAITERS_MAX};
+use crate::limits::{LAG_MS_MAX, LOOKUP_ERRORS_MAX, TAIL_BYTES_MAX, WAITERS_MAX};
 use crate::links::Links;
 use crate::pace::Pace;
 use crate::partition::{PartitionSpec, Replica, Role, Unwritten};

@@ -309,8 +309,8 @@ fn production(seed: u64, nodes: u64) -> Outcome {
 #[test]
 fn a_node_whose_replica_of_the_metadata_log_was_replaced_joins_again() {
     for (seed, nodes) in [(3714, 4), (9144, 2)] {
-        let trace = production(seed, nodes).trace.text();
-        assert!(trace.contains("restarts itself"), "seed {seed} rejoins");
+        let trace = production(seed, nodes).trace;
+        assert!(trace.text().contains("restarts itself"), "seed {seed}");
     }
 }
 
