@@ -13,7 +13,7 @@ work="$(mktemp -d)"
 finish() {
     [ $? -eq 0 ] || tail -n 20 "$work"/*.log >&2 || true
     jobs -pr | xargs -r kill -9 || true
-    wait
+    wait 2>/dev/null
     rm -rf "$work"
 }
 trap finish EXIT

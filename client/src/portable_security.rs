@@ -62,7 +62,7 @@ impl Security {
             let label = match identity.key {
                 PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
                 PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
-                _ => "PRIVATE KEY",
+                PrivateKeyDer::Pkcs8(_) | _ => "PRIVATE KEY",
             };
             settings.insert(
                 "ssl.keystore.key".to_owned(),

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::join_all;
 use thalweg_client::groups::list::listed;
 use thalweg_client::{Client, ClientError, Connection, Offsets, TopicPartition, check};
 use thalweg_wire::Str;
@@ -18,6 +19,9 @@ use crate::settings::Patterns;
 /// The last version for one group, and the last one with topic names.
 const OFFSET_FETCH_VERSION: i16 = 7;
 const OFFSET_COMMIT_VERSION: i16 = 9;
+
+/// Requests to the source that are in flight together.
+const GROUPS_AT_ONCE: usize = 64;
 
 /// A committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -167,34 +171,34 @@ impl GroupSync {
             .map(|of| of.group)
             .collect();
         let mut synced = Synced::default();
-        for listed in groups {
-            let group = listed.group;
-            let copied = async {
+        for some in groups.chunks(GROUPS_AT_ONCE) {
+            let mut requests = Vec::new();
+            for listed in some {
                 let coordinator = pass.source.broker(listed.coordinator).await?;
-                let mut wanted = fetch(&coordinator, &group, pass.is_last, |of| {
-                    pass.ends.contains_key(of)
-                })
-                .await?;
-                for (partition, committed) in &mut wanted {
-                    committed.offset = committed.offset.min(pass.ends[partition]);
+                let is_wanted = |of: &TopicPartition| pass.ends.contains_key(of);
+                requests.push(async move {
+                    fetch(&coordinator, &listed.group, pass.is_last, is_wanted).await
+                });
+            }
+            for (listed, wanted) in some.iter().zip(join_all(requests).await) {
+                let group = &listed.group;
+                let copied = match wanted {
+                    Ok(wanted) if wanted.is_empty() => continue,
+                    Ok(_) if joined.contains(group) => Ok(false),
+                    Ok(wanted) => self.write(pass, group, wanted).await,
+                    Err(error) => Err(error),
+                };
+                synced
+                    .active
+                    .extend(is_active(&listed.state).then(|| group.clone()));
+                match copied {
+                    Ok(true) => {}
+                    Ok(false) => synced.local.push(group.clone()),
+                    Err(error) if error.code().is_none() => return Err(error),
+                    Err(error) => synced.errors.push(format!(
+                        "the offsets of group '{group}' are not copied: {error}"
+                    )),
                 }
-                if wanted.is_empty() {
-                    return Ok(true);
-                }
-                if is_active(&listed.state) {
-                    synced.active.push(group.clone());
-                }
-                Ok::<_, ClientError>(
-                    !joined.contains(&group) && self.write(pass, &group, wanted).await?,
-                )
-            };
-            match copied.await {
-                Ok(true) => {}
-                Ok(false) => synced.local.push(group),
-                Err(error) if error.code().is_none() => return Err(error),
-                Err(error) => synced.errors.push(format!(
-                    "the offsets of group '{group}' are not copied: {error}"
-                )),
             }
         }
         Ok(synced)
@@ -207,6 +211,9 @@ impl GroupSync {
         group: &str,
         mut wanted: GroupOffsets,
     ) -> Result<bool, ClientError> {
+        for (partition, committed) in &mut wanted {
+            committed.offset = committed.offset.min(pass.ends[partition]);
+        }
         let written = self.written.entry(group.to_owned()).or_default();
         if !pass.is_last
             && wanted

@@ -97,6 +97,7 @@ impl<D: Disk> Shard<D> {
             RaftRole::Follower { .. } => Role::Follower,
             RaftRole::Candidate => Role::Candidate,
         };
+        replica.mirror_note = LogIndex(0);
         let before = std::mem::replace(&mut replica.role, next);
         if let Role::Leader(leader) = before {
             replica.log.producers_mut().forget_assigned();
@@ -202,7 +203,6 @@ impl Leader {
             first_entry,
             serving: defect::is_on(Defect::ServesBeforeFirstCommit),
             next_offset: log.log_end(),
-            mirror_note: LogIndex(0),
             pending: VecDeque::new(),
             in_sync: Box::default(),
             deleting: VecDeque::new(),

@@ -83,7 +83,9 @@ impl<D: Disk> Shard<D> {
         let has_other_members = self.members(group).len() > 1;
         let replica = self.replicas.get_mut(&group);
         let replica = replica.expect("its marks were just read");
-        if !has_other_members || defect::is_on(Defect::DeletionNotTold) {
+        // A mirror's start must be durable before its promotion, after which nobody would move it again.
+        let needs_entry = has_other_members || replica.is_mirror();
+        if !needs_entry || defect::is_on(Defect::DeletionNotTold) {
             return Ok(Deletion::Done(self.cut_start(group, start)?));
         }
         let index = replica.tell(start, None).ok_or(AccessError::NotLeader)?;

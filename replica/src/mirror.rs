@@ -90,7 +90,7 @@ impl<D: Disk> Shard<D> {
         let replica = self.replicas.get(&group).ok_or(MirrorError::NotLeader)?;
         let leader = replica.serving().ok_or(MirrorError::NotLeader)?;
         let phase = match replica.log.mirroring().map(|of| of.promotion) {
-            _ if leader.mirror_note > replica.log.last_entry().index => MirrorPhase::Changing,
+            _ if replica.awaits_mirror_note() => MirrorPhase::Changing,
             None => MirrorPhase::Unopened,
             Some(None) => MirrorPhase::Open,
             Some(Some(at)) if at.index > replica.group.committed() => MirrorPhase::Changing,
@@ -196,12 +196,9 @@ impl<D: Disk> Shard<D> {
 
     fn propose_mirror_note(&mut self, group: GroupId, note: &[u8]) -> Result<(), MirrorError> {
         let replica = self.replicas.get_mut(&group).expect("the caller found it");
-        let Role::Leader(leader) = &mut replica.role else {
-            return Err(MirrorError::NotLeader);
-        };
         let proposed = replica.group.propose_note(note);
         proposed.map_err(|_handing_over| MirrorError::Busy)?;
-        leader.mirror_note = replica.group.last_index();
+        replica.mirror_note = replica.group.last_index();
         self.awaken(group);
         self.work(group);
         Ok(())
@@ -317,13 +314,14 @@ impl<D: Disk> Replica<D> {
 
     /// Whether the leader must refuse all but mirrored batches.
     pub(crate) fn is_mirror(&self) -> bool {
-        let is_changing = |note: LogIndex| note > self.log.last_entry().index;
         self.log
             .mirroring()
             .is_some_and(|of| of.promotion.is_none())
-            || self
-                .serving()
-                .is_some_and(|leader| is_changing(leader.mirror_note))
+            || self.awaits_mirror_note()
+    }
+
+    fn awaits_mirror_note(&self) -> bool {
+        self.mirror_note > self.log.last_entry().index
     }
 
     /// Whether the log has the entry that allows gaps, or is about to get it.

@@ -80,8 +80,6 @@ pub(crate) struct Leader {
     pub(crate) serving: bool,
     /// Offset of the next record to be accepted, behind all pending ones.
     pub(crate) next_offset: Offset,
-    /// The last entry that it proposed to open or promote a mirror.
-    pub(crate) mirror_note: LogIndex,
     /// Accepted, not yet proposed.
     pub(crate) pending: VecDeque<Pending>,
     /// Followers that are live and have what this leader has.
@@ -203,6 +201,8 @@ pub(crate) struct Replica<D: Disk> {
     /// The last entry that this replica proposed itself, and in which term: up to there the entries
     /// of that term were in the log before the group handed them out.
     pub(crate) proposed: (Term, LogIndex),
+    /// The last entry that it proposed, as the current leader, to open or promote a mirror.
+    pub(crate) mirror_note: LogIndex,
     /// In the shard's queue of replicas with something to flush.
     pub(crate) queued: bool,
     /// Its last batch was refused because the disk did not take it. Not one flag for all: others may take theirs in between.
@@ -299,6 +299,7 @@ impl<D: Disk> Replica<D> {
             tail: Tail::default(),
             handed_out,
             proposed: (Term(0), LogIndex(0)),
+            mirror_note: LogIndex(0),
             queued: false,
         }
     }

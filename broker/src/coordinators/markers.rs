@@ -39,7 +39,9 @@ pub(super) async fn write(coordinators: Rc<Coordinators>, seat: SeatId, markers:
         for (partition, error) in written {
             if error == ErrorCode::InvalidProducerEpoch {
                 tracing::warn!(%id, %partition, "skipping an obsolete transaction marker");
-            } else if error == ErrorCode::UnknownTopicOrPartition {
+            } else if error == ErrorCode::UnknownTopicOrPartition
+                || (error != ErrorCode::None && coordinators.is_mirror(&partition))
+            {
                 unknown.push(partition);
             } else if error != ErrorCode::None {
                 missing.push(partition);
@@ -48,7 +50,10 @@ pub(super) async fn write(coordinators: Rc<Coordinators>, seat: SeatId, markers:
         // Whoever says so may not have heard of it yet, or gave it up just now. Without their marker readers would wait for ever.
         if !unknown.is_empty() {
             let knows_all = coordinators.cluster.catch_up().await.is_ok();
-            unknown.retain(|partition| !knows_all || coordinators.has_partition(partition));
+            unknown.retain(|partition| {
+                !knows_all
+                    || (coordinators.has_partition(partition) && !coordinators.is_mirror(partition))
+            });
             missing.append(&mut unknown);
         }
         if missing.is_empty() {
@@ -84,6 +89,12 @@ impl Coordinators {
     pub(crate) fn has_partition(&self, named: &NamedPartition) -> bool {
         let route = self.cluster.route(named.topic.as_str());
         route.is_some_and(|route| route.place(named.partition.0).is_some())
+    }
+
+    /// Whether a partition belongs to a link's mirror, which takes no marker and has no records of this cluster's transactions.
+    fn is_mirror(&self, named: &NamedPartition) -> bool {
+        let route = self.cluster.route(named.topic.as_str());
+        route.is_some_and(|route| route.mirror.is_some())
     }
 
     /// Where the marker is that ended a producer's last transaction in a partition that is led here, as far as this process

@@ -50,7 +50,7 @@ impl KafkaApi {
                 .find(|broker| self.cluster.is_live(broker.id))
         };
         let broker = image
-            .broker(broker.unwrap_or(self.cluster.node_id()))
+            .broker(broker.unwrap_or_else(|| self.cluster.node_id()))
             .or_else(any)?;
         let (id, listener) = (broker.id, &broker.endpoints.first()?.listener);
         let client = LocalClient::new(

@@ -293,7 +293,7 @@ impl Copier {
                 match data.error_code {
                     0 => appends.extend(self.append(slot, data)),
                     code if code == ErrorCode::OffsetOutOfRange.code() => {
-                        out_of_range.push((key, asked.clone()))
+                        out_of_range.push((key, asked.clone()));
                     }
                     code => slot.interrupt(refusal(code)),
                 }

@@ -262,11 +262,11 @@ impl Links {
         {
             match (catalog.topics.get(&name), configs) {
                 (Some(_), Ok(configs)) if is_view(&configs) => {
-                    notices.push(format!("topic '{name}' is a view, and is not copied"))
+                    notices.push(format!("topic '{name}' is a view, and is not copied"));
                 }
                 (Some(topic), Ok(configs)) => topics.push(follow(&name, topic, &configs).0),
                 (Some(_), Err(why)) => {
-                    notices.push(format!("topic '{name}' does not follow the source: {why}"))
+                    notices.push(format!("topic '{name}' does not follow the source: {why}"));
                 }
                 (None, _) => {}
             }

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message;
 use thalweg_link::report::{FORMAT, NodeReport, PartitionReport, Reports};
-use thalweg_metadata::limits::SOURCE_PRODUCER_ID_MAX;
 use thalweg_model::{BrokerId, LeaderEpoch};
 use thalweg_replica::{MirrorError, MirrorPhase};
 
@@ -51,8 +50,6 @@ impl Links {
     fn report_of(&self, led: &Led<'_>, slot: Option<&Slot>) -> Option<PartitionReport> {
         let marks = self.partitions.marks(led.group, None).ok()?;
         let source = slot.and_then(|slot| slot.source);
-        let producers = self.partitions.producers(led.group).ok()?;
-        let ids = producers.iter().map(|(id, _)| id.0);
         let has_own_records =
             led.status.phase == MirrorPhase::Unopened && led.status.end.value() > 0;
         let problem = has_own_records.then(|| MirrorError::NotEmpty.to_string());
@@ -70,7 +67,7 @@ impl Links {
                 && source.is_some_and(|(start, _)| start <= marks.log_start)
                 && led.status.end == marks.high_watermark,
             open_transactions: led.status.open_transactions as u64,
-            highest_producer: ids.filter(|id| *id < SOURCE_PRODUCER_ID_MAX).max(),
+            highest_producer: self.partitions.highest_producer(led.group),
             promoted_at: match led.status.phase {
                 MirrorPhase::Promoted(offset) => Some(offset.value()),
                 MirrorPhase::Unopened | MirrorPhase::Changing | MirrorPhase::Open => None,

@@ -1,6 +1,7 @@
 //! Mirrored partitions for higher layers. Methods without a comment are those of [`thalweg_replica::Shard`].
 
 use thalweg_log::GroupId;
+use thalweg_metadata::limits::SOURCE_PRODUCER_ID_MAX;
 use thalweg_model::batch::BatchHeader;
 use thalweg_replica::{MirrorError, MirrorStatus, Mirrored};
 
@@ -24,6 +25,14 @@ impl Partitions {
     pub(crate) fn promote_mirror(&self, group: GroupId) -> Result<(), MirrorError> {
         self.schedule_flush();
         self.with_shard(|shard| shard.promote_mirror(group))
+    }
+
+    /// The highest allocated producer id that a partition remembers.
+    pub(crate) fn highest_producer(&self, group: GroupId) -> Option<i64> {
+        self.with_shard(|shard| {
+            let ids = shard.producers(group).ok()?.active().map(|(id, _)| id.0);
+            ids.filter(|id| *id < SOURCE_PRODUCER_ID_MAX).max()
+        })
     }
 
     /// Appends batches at their own offsets. Returns the wait for their commit, unless the log is as it was.

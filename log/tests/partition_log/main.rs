@@ -13,6 +13,7 @@ mod copies;
 mod fixture;
 mod full_disk;
 mod kafka_files;
+mod mirror;
 mod power_cuts;
 mod producer_rules;
 mod recovery;

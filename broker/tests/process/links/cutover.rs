@@ -83,6 +83,15 @@ fn offsets_groups_and_transactions_move_and_come_back() {
     await_drained(&mirror, "t");
     assert!(prints(&mirror, "topic describe t").contains("retention.ms"));
     assert!(refusal(&mirror, "produce t -v early").contains("is a mirror of link 'l'"));
+    let mut early = transactional(&mirror);
+    assert_eq!(
+        (
+            early.join("t", &[0]).unwrap(),
+            early.end(false).unwrap(),
+            early.init().unwrap()
+        ),
+        (0, 0, 0)
+    );
     assert!(refusal(&mirror, "link delete l").contains("are not promoted"));
     let unsafe_cutover = refusal(&mirror, "link promote l");
     assert!(
@@ -130,7 +139,15 @@ fn offsets_groups_and_transactions_move_and_come_back() {
     produce(&source, "t", "late=1\n");
     assert!(refusal(&mirror, "link rollback l").contains("has changed at the source"));
     prints(&mirror, "link delete l");
-    assert_eq!(records(&mirror, "t").len(), 6);
+    let kept = [
+        "0@11:=11",
+        "0@1:b=1",
+        "0@2:c=2",
+        "0@3:=3",
+        "0@6:=open",
+        "0@8:=8",
+    ];
+    assert_eq!(records(&mirror, "t"), kept);
 }
 
 #[test]

@@ -141,7 +141,7 @@ impl Producer {
     }
 
     /// Announces partitions; clients of the second version do not.
-    pub(super) fn join(&mut self, topic: &str, partitions: &[i32]) -> io::Result<i16> {
+    pub(crate) fn join(&mut self, topic: &str, partitions: &[i32]) -> io::Result<i16> {
         if self.protocol.end == SECOND.end {
             return Ok(0);
         }

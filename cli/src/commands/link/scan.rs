@@ -49,7 +49,9 @@ impl Digest {
 pub(super) fn unreadable(error: FetchError) -> Failure {
     match error {
         FetchError::Client(error) => error.into(),
-        other => Failure::new(other.to_string()),
+        FetchError::OutOfRange(..) | FetchError::Recreated(_) | FetchError::Corrupt(..) => {
+            Failure::new(error.to_string())
+        }
     }
 }
 
@@ -99,9 +101,9 @@ impl Scan {
         let fetched = polled.map_err(unreadable)?.pop();
         if let Some(fetched) = &fetched {
             self.position = fetched.next_offset;
-            self.end = self
-                .end
-                .or((self.position >= fetched.end_offset).then_some(self.position));
+            if self.end.is_none() && self.position >= fetched.end_offset {
+                self.end = Some(self.position);
+            }
         }
         Ok(fetched)
     }

@@ -94,7 +94,7 @@ fn known(offset: i64) -> Option<i64> {
 
 /// The offsets that the source holds, and those of them that are not copied.
 fn extent(of: &DescribedMirrorPartition) -> Option<(i64, i64)> {
-    let copied = known(of.promoted_offset).or(known(of.end_offset))?;
+    let copied = known(of.promoted_offset).or_else(|| known(of.end_offset))?;
     let (start, end) = (of.source_start_offset.max(0), known(of.source_end_offset)?);
     Some((end - start, (end - copied.max(start)).max(0)))
 }
