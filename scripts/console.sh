@@ -2,6 +2,7 @@
 # The web console in console/. `build` rewrites the committed dist/; `check` lints, checks types and compares dist/ with a fresh build;
 # `test` runs the browser tests against $THALWEG_BIN and $THALWEG_FLOW_BIN, which it builds if that is not set;
 # `bench` measures how fast each page shows with 10,000 topics and groups on $THALWEG_BIN.
+# `cost` measures schema lookups, and the latency of Kafka clients beside an open console.
 set -euo pipefail
 scripts="$(cd "$(dirname "$0")" && pwd)"
 cd "$scripts/../console"
@@ -21,7 +22,7 @@ case "${1:-}" in
         vite build --logLevel warn --outDir node_modules/.cache/dist
         diff -rq dist node_modules/.cache/dist || { echo "console/dist is out of date: run scripts/console.sh build" >&2; exit 1; }
         ;;
-    test | bench)
+    test | bench | cost)
         : "${THALWEG_BIN:?set it to the absolute path of a broker that was built with the current console/dist}"
         "$scripts/setup.sh" browser
         if [ "$1" = test ] && [ -z "${THALWEG_FLOW_BIN:-}" ]; then
@@ -31,11 +32,15 @@ case "${1:-}" in
         fi
         tsc --project tests
         echo '{"type": "module"}' >node_modules/.cache/tests/package.json
-        [ "$1" = test ] || exec node node_modules/.cache/tests/bench.js
+        if [ "$1" = cost ]; then
+            export THALWEG_BENCH_LOAD=$PWD/node_modules/.cache/bench-load
+            go build -C ../xtask/bench-load -o "$THALWEG_BENCH_LOAD" .
+        fi
+        [ "$1" = test ] || exec node "node_modules/.cache/tests/$1.js"
         node --test --test-reporter spec "${@:2}" node_modules/.cache/tests/console.test.js
         ;;
     *)
-        echo "usage: $0 build|check|test|bench" >&2
+        echo "usage: $0 build|check|test|bench|cost" >&2
         exit 2
         ;;
 esac

@@ -1,12 +1,11 @@
 // How long each page takes to show its data, from the start of loading the console, with many topics and groups.
 
 import { setTimeout } from "node:timers/promises";
-import { launchBrowser, startBroker } from "./broker.js";
+import { launchBrowser, startBroker, times } from "./broker.js";
 
 const COUNT = Number(process.env.THALWEG_BENCH_COUNT ?? 10_000);
 const ROUNDS = 5;
 const TARGET_MS = 1000;
-const PARALLEL_REQUESTS = 32;
 
 /** Each page, and a text that only its data brings. */
 const PAGES = {
@@ -24,14 +23,6 @@ const PAGES = {
   users: "No users yet",
   acls: "No ACLs yet",
 };
-
-async function times(count: number, work: (index: number) => Promise<unknown>): Promise<void> {
-  let next = 0;
-  const lane = async (): Promise<void> => {
-    while (next < count) await work(next++);
-  };
-  await Promise.all(Array.from({ length: PARALLEL_REQUESTS }, lane));
-}
 
 const [broker, browser] = await Promise.all([startBroker(), launchBrowser()]);
 try {

@@ -14,6 +14,8 @@ export interface Broker {
   url: string;
   /** The address of its Kafka listener. */
   kafka: string;
+  /** Its process id. */
+  pid: number;
   /** Starts a worker, as `admin`, that also runs the console's SQL. */
   startWorker: () => void;
   /** Deploys a script, a dataflow or a connector. */
@@ -23,7 +25,7 @@ export interface Broker {
   stop: () => Promise<void>;
 }
 
-async function freePort(): Promise<number> {
+export async function freePort(): Promise<number> {
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");
   const { port } = server.address() as AddressInfo;
@@ -35,7 +37,17 @@ export function launchBrowser(): Promise<Browser> {
   return chromium.launch({ executablePath: execSync("command -v chromium").toString().trim() });
 }
 
-export async function startBroker(): Promise<Broker> {
+/** Runs `work` for each index below `count`, 32 at a time. */
+export async function times(count: number, work: (index: number) => Promise<unknown>): Promise<void> {
+  let next = 0;
+  const lane = async (): Promise<void> => {
+    while (next < count) await work(next++);
+  };
+  await Promise.all(Array.from({ length: 32 }, lane));
+}
+
+/** `overrides` get the address of the Kafka listener. */
+export async function startBroker(overrides?: (kafka: string) => string[]): Promise<Broker> {
   const directory = mkdtempSync(join(tmpdir(), "thalweg-console-"));
   const address = `127.0.0.1:${await freePort()}`;
   const kafka = `127.0.0.1:${await freePort()}`;
@@ -49,6 +61,7 @@ export async function startBroker(): Promise<Broker> {
     "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
     "listener.name.sasl_plaintext.plain.sasl.jaas.config=PlainLoginModule required user_admin=pw;",
     "offsets.topic.num.partitions=1",
+    ...(overrides?.(kafka) ?? []),
   ];
   writeFileSync(join(directory, "server.properties"), properties.join("\n"));
   const options = ["start", "--data", "data", "--properties", "server.properties"];
@@ -69,6 +82,7 @@ export async function startBroker(): Promise<Broker> {
   return {
     url,
     kafka,
+    pid: child.pid ?? 0,
     startWorker: () => {
       children.push(spawn(flow, ["worker", "--console", "on", ...connection], { cwd: directory, stdio: "ignore" }));
     },
