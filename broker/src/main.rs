@@ -45,7 +45,7 @@ fn main() -> ExitCode {
     if let Some(ended) = transform::compiler::serve() {
         return ended;
     }
-    thalweg_cli::run_with_repair(
+    thalweg_cli::run_with_support(
         std::env::args_os(),
         |options| broker::start(&options),
         debug::look,
@@ -55,6 +55,7 @@ fn main() -> ExitCode {
             |options| repair::repair(options).map_err(|error| format!("{error:#}")),
             |options| recover::recover(options).map_err(|error| format!("{error:#}")),
             |options, sink| export::export(options, sink).map_err(|error| format!("{error:#}")),
+            Some(config::SUPPORT),
         ),
     )
 }

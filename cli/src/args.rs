@@ -57,6 +57,9 @@ pub(crate) enum Command {
     Flow(FlowArgs),
     #[command(flatten)]
     Remote(Remote),
+    /// Check whether a Kafka cluster and its applications would work on Thalweg.
+    #[cfg(feature = "compat")]
+    Compat(crate::compat::CompatArgs),
     /// Manage connection profiles.
     Profile(ProfileArgs),
     /// Print a shell completion script.

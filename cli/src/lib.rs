@@ -7,6 +7,8 @@ mod args;
 mod client_properties;
 mod clock;
 mod commands;
+#[cfg(feature = "compat")]
+mod compat;
 mod completion;
 mod connect;
 mod export;
@@ -40,6 +42,7 @@ use std::process::ExitCode;
 use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory, Parser};
 use thalweg_client as client;
+use thalweg_link::support::Support;
 
 pub use client::{http, trust};
 pub use export::{Export, ExportOptions, ExportSink};
@@ -111,6 +114,27 @@ where
     A: IntoIterator,
     A::Item: Into<OsString> + Clone,
 {
+    let tools = (repair, recover, export, None);
+    run_with_support(args, start, look, import, try_module, tools)
+}
+
+/// As [`run_with_repair`], with the broker's checks for `thalweg compat assess`.
+#[cfg_attr(
+    not(feature = "compat"),
+    expect(unused_variables, reason = "only that command uses them")
+)]
+pub fn run_with_support<A>(
+    args: A,
+    start: impl FnOnce(StartOptions) -> ExitCode,
+    look: impl FnOnce(&Inspect) -> Result<Listing, String>,
+    import: Import,
+    try_module: Try,
+    (repair, recover, export, support): (Repair, Recover, Export, Option<Support>),
+) -> ExitCode
+where
+    A: IntoIterator,
+    A::Item: Into<OsString> + Clone,
+{
     let args = args.into_iter().map(Into::into).collect();
     let (args, start) = match kafka_tools::run(args, start) {
         Ok(code) => return code,
@@ -136,6 +160,10 @@ where
         Some(Command::Repair(options)) => repair::show(repair(&options)),
         Some(Command::Recover(options)) => repair::recover(&options, recover),
         Some(Command::Flow(args)) => session::local(|_| flow::run(&args, &cli.connect)),
+        #[cfg(feature = "compat")]
+        Some(Command::Compat(args)) => {
+            session::local(|out| compat::execute(out, &args, &cli.connect, support))
+        }
         Some(Command::Profile(args)) => {
             session::local(|out| profile::execute(out, args, &cli.connect))
         }

@@ -16,6 +16,7 @@ pub mod pace;
 pub mod rating;
 pub mod report;
 pub mod settings;
+pub mod support;
 pub mod survey;
 
 /// What an `AlterLink` request does.

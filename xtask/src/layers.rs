@@ -6,6 +6,7 @@
 pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
     ("model", &[]),
     ("wire", &["model"]),
+    ("wire-json", &[]),
     ("log", &["model"]),
     ("consensus", &["model"]),
     ("smartmodule-host", &["model"]),
@@ -23,8 +24,21 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
     ("client", &["model", "wire", "credentials"]),
     ("link", &["model", "wire", "metadata", "client"]),
     (
+        "compat",
+        &[
+            "model",
+            "wire",
+            "wire-json",
+            "credentials",
+            "metadata",
+            "client",
+            "link",
+        ],
+    ),
+    (
         "cli",
         &[
+            "compat",
             "model",
             "wire",
             "credentials",
@@ -84,7 +98,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "cli",
         ],
     ),
-    ("compat-tests", &[]),
+    ("compat-tests", &["wire-json"]),
     ("examples", &[]),
     ("xtask", &[]),
 ];
@@ -95,7 +109,10 @@ pub(crate) const TEST_EDGES: &[(&str, &str)] = &[("broker", "client"), ("broker"
 
 /// Crates from outside that only some of ours may depend on, tests included.
 pub(crate) const RESTRICTED: &[(&str, &[&str])] = &[
-    ("tokio", &["broker", "api", "client", "cli", "compat-tests"]),
+    (
+        "tokio",
+        &["broker", "api", "client", "compat", "cli", "compat-tests"],
+    ),
     ("raft", &["consensus"]),
     ("rocksdb", &["broker"]),
     ("wasmtime", &["smartmodule-host"]),

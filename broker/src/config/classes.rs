@@ -31,7 +31,7 @@ const SETTINGS: [(&str, &[&str]); 6] = [
 /// The settings that name such a class.
 #[derive(Debug)]
 pub(crate) struct UnsupportedClasses {
-    problems: Vec<Problem>,
+    pub(super) problems: Vec<Problem>,
     is_accepted: bool,
 }
 

@@ -135,7 +135,7 @@ const EFFECTIVE: &[&str] = &[
 
 /// Settings of topics that nothing uses: nothing is kept elsewhere, every acknowledged record is synced,
 /// and a deleted file goes at once.
-const UNUSED_TOPIC_KEYS: &[&str] = &[
+pub(super) const UNUSED_TOPIC_KEYS: &[&str] = &[
     "file.delete.delay.ms",
     "flush.messages",
     "flush.ms",

@@ -22,6 +22,7 @@ mod reachable;
 mod report;
 pub(crate) mod shares;
 mod streams;
+mod support;
 #[cfg(test)]
 mod tests;
 mod tiered;
@@ -40,6 +41,7 @@ use node_guard::Unprotected;
 use reachable::Surroundings;
 pub(crate) use report::ConfigReport;
 pub(crate) use streams::StreamsSettings;
+pub(crate) use support::SUPPORT;
 use thalweg_cli::StartOptions;
 use thalweg_coordinator::transaction::{ClientVersion, TransactionConfig};
 use thalweg_coordinator::{GroupConfig, MigrationPolicy};

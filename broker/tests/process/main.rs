@@ -14,6 +14,8 @@ mod chain_state;
 mod chains;
 mod commands;
 mod compaction;
+#[cfg(feature = "http-api")]
+mod compat;
 mod damage;
 mod dashboards;
 mod debug;

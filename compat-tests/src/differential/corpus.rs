@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Map, Value};
 
-use crate::schema::{Api, Schema};
+use thalweg_wire_json::schema::{Api, Schema};
 
 /// What happens on the connection.
 #[derive(Debug, Clone, PartialEq, Eq)]

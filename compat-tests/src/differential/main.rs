@@ -2,19 +2,11 @@
 //!
 //! `cargo run -p thalweg-compat-tests --bin differential -- --kafka HOST:PORT --thalweg HOST:PORT`
 
-mod allowed;
 mod clean;
-mod compare;
 mod connection;
 mod corpus;
-mod decode;
-mod encode;
 #[path = "../package.rs"]
 mod package;
-mod pattern;
-mod records;
-mod rules;
-mod schema;
 mod session;
 
 use std::fmt::Write as _;
@@ -26,12 +18,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Parser;
 use serde_json::Value;
+use thalweg_wire_json::compare;
 
-use crate::allowed::Allowed;
 use crate::corpus::Step;
-use crate::rules::{Normal, Rules};
-use crate::schema::Schema;
 use crate::session::Session;
+use thalweg_wire_json::allowed::Allowed;
+use thalweg_wire_json::rules::{Normal, Rules};
+use thalweg_wire_json::schema::Schema;
 
 /// Sends the corpus to both brokers, which must be fresh, and compares what they answer.
 #[derive(Debug, Parser)]
@@ -62,7 +55,7 @@ struct Arguments {
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let home = package::folder().join("src/differential");
-    let schema = Schema::load(&home.join("../../../wire/schema/api"))?;
+    let schema = Schema::embedded()?;
     let rules = Rules::load(&home.join("rules.txt"))?;
     let mut allowed = Allowed::load(&home.join("allowed.txt"))?;
     let mut allowed_to_users = match arguments.login {

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use crate::connection::{Answer, Connection};
 use crate::corpus::{Mode, Step, Until};
-use crate::schema::{Api, Schema};
-use crate::{decode, encode};
+use thalweg_wire_json::schema::{Api, Schema};
+use thalweg_wire_json::{decode, encode};
 
 /// How often, and how many times, a step with a condition is asked again.
 const AGAIN_AFTER: Duration = Duration::from_millis(100);

@@ -1,16 +1,16 @@
 //! Reads `wire/schema/api`: what the messages look like, as data and not as types.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 
 /// Versions from one to another, both included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Versions {
-    pub(crate) low: i16,
-    pub(crate) high: i16,
+pub struct Versions {
+    /// The lowest.
+    pub low: i16,
+    /// The highest.
+    pub high: i16,
 }
 
 impl Versions {
@@ -35,7 +35,7 @@ impl Versions {
     }
 
     /// Whether `version` is one of them.
-    pub(crate) fn has(self, version: i16) -> bool {
+    pub fn has(self, version: i16) -> bool {
         (self.low..=self.high).contains(&version)
     }
 }
@@ -72,12 +72,15 @@ pub(crate) struct Field {
 
 /// A request or a response.
 #[derive(Debug, Clone)]
-pub(crate) struct Message {
-    pub(crate) key: i16,
-    pub(crate) versions: Versions,
-    pub(crate) flexible: Versions,
+pub struct Message {
+    /// The API key.
+    pub key: i16,
+    /// Its versions.
+    pub versions: Versions,
+    /// The versions with compact lengths and tagged fields.
+    pub flexible: Versions,
     /// The newest version is announced only where unstable versions are asked for.
-    pub(crate) newest_unstable: bool,
+    pub newest_unstable: bool,
     pub(crate) fields: Vec<Field>,
     structs: BTreeMap<String, Vec<Field>>,
 }
@@ -92,30 +95,32 @@ impl Message {
 
 /// Both directions of an API.
 #[derive(Debug, Clone)]
-pub(crate) struct Api {
-    pub(crate) request: Message,
-    pub(crate) response: Message,
+pub struct Api {
+    /// The request.
+    pub request: Message,
+    /// The response.
+    pub response: Message,
 }
 
 /// Every API by its name.
 #[derive(Debug)]
-pub(crate) struct Schema(BTreeMap<String, Api>);
+pub struct Schema(BTreeMap<String, Api>);
 
 impl Schema {
-    /// Reads all files of a folder.
-    pub(crate) fn load(folder: &Path) -> Result<Self> {
-        let mut apis = BTreeMap::new();
-        for entry in fs::read_dir(folder).with_context(|| folder.display().to_string())? {
-            let path = entry?.path();
-            let text = fs::read_to_string(&path)?;
-            let (name, api) = parse_api(&text).with_context(|| path.display().to_string())?;
-            apis.insert(name, api);
-        }
-        Ok(Self(apis))
+    /// The schemas that were built in.
+    pub fn embedded() -> Result<Self> {
+        let files = include_str!(concat!(env!("OUT_DIR"), "/api.schemas")).split('\x0c');
+        Ok(Self(files.map(parse_api).collect::<Result<_>>()?))
+    }
+
+    /// The API with that key, and its name.
+    pub fn by_key(&self, key: i16) -> Option<(&str, &Api)> {
+        let found = self.0.iter().find(|(_, api)| api.request.key == key);
+        found.map(|(name, api)| (name.as_str(), api))
     }
 
     /// The API of that name.
-    pub(crate) fn api(&self, name: &str) -> Result<&Api> {
+    pub fn api(&self, name: &str) -> Result<&Api> {
         self.0.get(name).with_context(|| format!("no API {name}"))
     }
 }

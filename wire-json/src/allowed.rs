@@ -14,17 +14,23 @@ use crate::pattern::fits;
 struct Entry {
     line: String,
     patterns: [String; 4],
+    reason: String,
     occurred: bool,
 }
 
 /// The list, and what of it occurred.
 #[derive(Debug)]
-pub(crate) struct Allowed(Vec<Entry>);
+pub struct Allowed(Vec<Entry>);
 
 impl Allowed {
     /// Reads the file.
-    pub(crate) fn load(path: &Path) -> Result<Self> {
+    pub fn load(path: &Path) -> Result<Self> {
         let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
+        Self::parse(&text)
+    }
+
+    /// Reads the text of such a file.
+    pub fn parse(text: &str) -> Result<Self> {
         let lines = text
             .lines()
             .filter(|line| !line.is_empty() && !line.starts_with('#'));
@@ -32,7 +38,12 @@ impl Allowed {
     }
 
     /// Whether the difference is on the list.
-    pub(crate) fn covers(&mut self, step: &str, difference: &Difference) -> bool {
+    pub fn covers(&mut self, step: &str, difference: &Difference) -> bool {
+        self.reason(step, difference).is_some()
+    }
+
+    /// Why the difference is meant, if it is on the list.
+    pub fn reason(&mut self, step: &str, difference: &Difference) -> Option<&str> {
         let texts = [
             step,
             &difference.path,
@@ -43,17 +54,13 @@ impl Allowed {
             let mut pairs = entry.patterns.iter().zip(texts);
             pairs.all(|(pattern, text)| fits(pattern, text))
         };
-        match self.0.iter_mut().find(covers) {
-            Some(entry) => {
-                entry.occurred = true;
-                true
-            }
-            None => false,
-        }
+        let entry = self.0.iter_mut().find(covers)?;
+        entry.occurred = true;
+        Some(&entry.reason)
     }
 
     /// Lines that nothing needed.
-    pub(crate) fn unneeded(&self) -> impl Iterator<Item = &str> {
+    pub fn unneeded(&self) -> impl Iterator<Item = &str> {
         let unneeded = self
             .0
             .iter()
@@ -72,10 +79,12 @@ fn parse(line: &str) -> Result<Entry> {
             .with_context(|| line.to_owned())
     };
     let patterns = [next()?, next()?, next()?, next()?];
-    ensure!(!next()?.is_empty(), "no reason: {line}");
+    let reason = next()?;
+    ensure!(!reason.is_empty(), "no reason: {line}");
     Ok(Entry {
         line: line.to_owned(),
         patterns,
+        reason,
         occurred: false,
     })
 }

@@ -1,4 +1,4 @@
-//! Writes a request that is given as JSON, in any version of its schema.
+//! Writes a message that is given as JSON, in any version of its schema.
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Map, Value};
@@ -7,7 +7,7 @@ use crate::records;
 use crate::schema::{Field, Kind, Message};
 
 /// The body of a message. Fields that the version lacks are left out, fields that are not given have their default.
-pub(crate) fn body(message: &Message, version: i16, value: &Value) -> Result<Vec<u8>> {
+pub fn body(message: &Message, version: i16, value: &Value) -> Result<Vec<u8>> {
     let encoder = Encoder {
         message,
         version,
@@ -29,11 +29,12 @@ pub(crate) fn varint(mut value: u64, out: &mut Vec<u8>) {
 }
 
 /// Bytes of a text: hexadecimal digits after `hex:`, or the text itself.
-pub(crate) fn bytes_of(text: &str) -> Result<Vec<u8>> {
+pub fn bytes_of(text: &str) -> Result<Vec<u8>> {
     let Some(digits) = text.strip_prefix("hex:") else {
         return Ok(text.as_bytes().to_vec());
     };
     let digits: String = digits.split_whitespace().collect();
+    ensure!(digits.is_ascii(), "not hexadecimal: {digits}");
     ensure!(digits.len().is_multiple_of(2), "half a byte in {digits}");
     (0..digits.len() / 2)
         .map(|at| Ok(u8::from_str_radix(&digits[at * 2..at * 2 + 2], 16)?))
@@ -53,13 +54,17 @@ impl Encoder<'_> {
         given: &Map<String, Value>,
         out: &mut Vec<u8>,
     ) -> Result<()> {
-        for name in given.keys() {
-            ensure!(
-                fields.iter().any(|field| field.name == *name),
-                "no field {name}"
-            );
+        let mut tagged: Vec<(u32, _)> = Vec::new();
+        for (name, value) in given {
+            if fields.iter().all(|field| field.name != *name) {
+                // A tagged field that the schema lacks, as it was decoded.
+                let tag = name.strip_prefix("Tag").and_then(|tag| tag.parse().ok());
+                let (tag, bytes) = tag
+                    .zip(value.as_str())
+                    .with_context(|| format!("no field {name}"))?;
+                tagged.push((tag, bytes_of(bytes)?));
+            }
         }
-        let mut tagged = Vec::new();
         for field in fields
             .iter()
             .filter(|field| field.versions.has(self.version))

@@ -5,6 +5,7 @@
 //! - `symbol topic-id Metadata/*TopicId`: a value becomes `topic-id` and the place where it was first seen, so that
 //!   the same value must come back at the same places on both sides. Empty values stay as they are.
 //! - `text - *ErrorMessage`: a text becomes `<text>`; null and empty stay.
+//! - `ignored - *ThrottleTimeMs`: a field is left out.
 //! - `verbatim - AlterClientQuotas/*ErrorMessage`: an exception to `text`.
 //! - `time - *Timestamp`: a positive number becomes `<time>`.
 //! - `keyed Name DescribeConfigs/Results/Configs`: an array whose order means nothing becomes a map.
@@ -29,6 +30,7 @@ enum Verb {
     Keyed,
     Sorted,
     Stamped,
+    Ignored,
 }
 
 #[derive(Debug, Clone)]
@@ -40,12 +42,17 @@ struct Rule {
 
 /// All rules.
 #[derive(Debug)]
-pub(crate) struct Rules(Vec<Rule>);
+pub struct Rules(Vec<Rule>);
 
 impl Rules {
     /// Reads the file.
-    pub(crate) fn load(path: &Path) -> Result<Self> {
+    pub fn load(path: &Path) -> Result<Self> {
         let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
+        Self::parse(&text)
+    }
+
+    /// Reads the text of such a file.
+    pub fn parse(text: &str) -> Result<Self> {
         let lines = text
             .lines()
             .filter(|line| !line.is_empty() && !line.starts_with('#'));
@@ -71,6 +78,7 @@ fn parse(line: &str) -> Result<Rule> {
             "keyed" => Verb::Keyed,
             "sorted" => Verb::Sorted,
             "stamped" => Verb::Stamped,
+            "ignored" => Verb::Ignored,
             other => bail!("no verb {other}"),
         },
         argument: argument.to_owned(),
@@ -80,7 +88,7 @@ fn parse(line: &str) -> Result<Rule> {
 
 /// The symbols of one side.
 #[derive(Debug)]
-pub(crate) struct Normal<'a> {
+pub struct Normal<'a> {
     rules: &'a Rules,
     /// By class and raw value.
     symbols: BTreeMap<(String, String), String>,
@@ -90,7 +98,7 @@ pub(crate) struct Normal<'a> {
 
 impl<'a> Normal<'a> {
     /// No symbol yet.
-    pub(crate) fn new(rules: &'a Rules) -> Self {
+    pub fn new(rules: &'a Rules) -> Self {
         Self {
             rules,
             symbols: BTreeMap::new(),
@@ -100,7 +108,7 @@ impl<'a> Normal<'a> {
     }
 
     /// An answer without what is volatile.
-    pub(crate) fn answer(&mut self, step: &str, api: &str, value: Value) -> Value {
+    pub fn answer(&mut self, step: &str, api: &str, value: Value) -> Value {
         step.clone_into(&mut self.step);
         self.seen_in_step = 0;
         self.value(api, value)
@@ -121,16 +129,22 @@ impl<'a> Normal<'a> {
             Verb::Text if value.as_str().is_some_and(|text| !text.is_empty()) => "<text>".into(),
             Verb::Time if value.as_i64().is_some_and(|time| time > 0) => "<time>".into(),
             Verb::Stamped => stamped(value),
-            Verb::Text | Verb::Verbatim | Verb::Time | Verb::Keyed | Verb::Sorted => value,
+            Verb::Text
+            | Verb::Verbatim
+            | Verb::Time
+            | Verb::Keyed
+            | Verb::Sorted
+            | Verb::Ignored => value,
         })
     }
 
     fn fields(&mut self, path: &str, fields: Map<String, Value>) -> Map<String, Value> {
         let inner = |(name, field): (String, Value)| {
-            let value = self.value(&format!("{path}/{name}"), field);
-            (name, value)
+            let path = format!("{path}/{name}");
+            let is_ignored = self.rules.of(&path).any(|rule| rule.verb == Verb::Ignored);
+            (!is_ignored).then(|| (name, self.value(&path, field)))
         };
-        fields.into_iter().map(inner).collect()
+        fields.into_iter().filter_map(inner).collect()
     }
 
     fn array(&mut self, path: &str, mut elements: Vec<Value>) -> Value {

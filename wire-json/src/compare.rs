@@ -4,17 +4,19 @@ use serde_json::Value;
 
 /// A field that differs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Difference {
+pub struct Difference {
     /// Names and indexes, with `/` between them.
-    pub(crate) path: String,
-    pub(crate) kafka: String,
-    pub(crate) thalweg: String,
+    pub path: String,
+    /// The reference's value, as JSON.
+    pub kafka: String,
+    /// The other value.
+    pub thalweg: String,
 }
 
 const ABSENT: &str = "(absent)";
 
 /// All differences, in the order of the fields' names.
-pub(crate) fn differences(kafka: &Value, thalweg: &Value) -> Vec<Difference> {
+pub fn differences(kafka: &Value, thalweg: &Value) -> Vec<Difference> {
     let mut found = Vec::new();
     walk("", Some(kafka), Some(thalweg), &mut found);
     found

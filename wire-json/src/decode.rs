@@ -1,4 +1,4 @@
-//! Reads a response into JSON, in any version of its schema; every byte must be accounted for.
+//! Reads a message into JSON, in any version of its schema; every byte must be accounted for.
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Map, Value};
@@ -7,8 +7,19 @@ use crate::records;
 use crate::schema::{Field, Kind, Message};
 
 /// The fields of a message's body.
-pub(crate) fn body(message: &Message, version: i16, bytes: &[u8]) -> Result<Value> {
+pub fn body(message: &Message, version: i16, bytes: &[u8]) -> Result<Value> {
+    body_with(message, version, bytes, records::show)
+}
+
+/// As [`body`], with another way to show records. With [`hex`], the body can be encoded again.
+pub fn body_with(
+    message: &Message,
+    version: i16,
+    bytes: &[u8],
+    show_records: fn(&[u8]) -> Value,
+) -> Result<Value> {
     let mut decoder = Decoder {
+        show_records,
         message,
         version,
         flexible: message.flexible.has(version),
@@ -24,16 +35,19 @@ pub(crate) fn body(message: &Message, version: i16, bytes: &[u8]) -> Result<Valu
 }
 
 /// Bytes as they are shown.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write as _;
-    bytes.iter().fold("hex:".to_owned(), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("writing to a String cannot fail");
-        text
-    })
+pub fn hex(bytes: &[u8]) -> String {
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let mut text = String::with_capacity(4 + 2 * bytes.len());
+    text.push_str("hex:");
+    for byte in bytes {
+        text.push(DIGITS[usize::from(byte >> 4)].into());
+        text.push(DIGITS[usize::from(byte & 15)].into());
+    }
+    text
 }
 
 /// Takes an unsigned varint off the front.
-pub(crate) fn varint(rest: &mut &[u8]) -> Result<u64> {
+pub fn varint(rest: &mut &[u8]) -> Result<u64> {
     let mut value = 0;
     for shift in (0..64).step_by(7) {
         let (byte, after) = rest.split_first().context("a varint is cut off")?;
@@ -47,6 +61,7 @@ pub(crate) fn varint(rest: &mut &[u8]) -> Result<u64> {
 }
 
 struct Decoder<'a> {
+    show_records: fn(&[u8]) -> Value,
     message: &'a Message,
     version: i16,
     flexible: bool,
@@ -156,7 +171,7 @@ impl<'a> Decoder<'a> {
                 None => Value::Null,
             },
             Kind::Records => match self.length(4)? {
-                Some(length) => records::show(self.take(length)?),
+                Some(length) => (self.show_records)(self.take(length)?),
                 None => Value::Null,
             },
             Kind::Struct(name) => {
