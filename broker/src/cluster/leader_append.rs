@@ -107,6 +107,10 @@ impl Cluster {
         batch: CheckedBatch,
     ) -> Result<Offset, String> {
         let route = self.route(topic);
+        // The name may have been given to a view since it was checked, and the batch would land in the view's source.
+        if route.as_ref().is_some_and(|route| route.is_view()) {
+            return Err("it is a view".to_owned());
+        }
         let group = route.and_then(|route| route.group(partition));
         let group = group.ok_or("this node has no replica of the partition")?;
         let wait = self

@@ -157,6 +157,14 @@ impl Coordinators {
         let (mut places, mut batches) = (Vec::new(), Vec::new());
         for partition in others {
             let route = self.cluster.route(partition.topic.as_str());
+            // No transaction has records there, and a view's marker would land in its source.
+            if route
+                .as_ref()
+                .is_some_and(|it| it.is_view() || it.is_internal)
+            {
+                written.push((partition, ErrorCode::None));
+                continue;
+            }
             let place = route.and_then(|route| route.place(partition.partition.0));
             match place.map(|place| place.here()) {
                 Some(Some(group)) => {

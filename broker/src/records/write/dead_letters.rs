@@ -30,6 +30,10 @@ pub(super) async fn store(
     let Some(route) = writer.cluster.route(to) else {
         return Err(failed("there is no such topic".to_owned()));
     };
+    // The config can be older than the release that made this name internal.
+    if route.is_internal {
+        return Err(failed("it is an internal topic".to_owned()));
+    }
     // The same number, as far as there are so many.
     let count = i32::try_from(route.places.len()).unwrap_or(i32::MAX);
     let partition = from.1 % count.max(1);

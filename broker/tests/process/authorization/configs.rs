@@ -1,9 +1,9 @@
 //! Topic configs that name another resource, on every path that sets them.
 
 use thalweg_metadata::config::topic_keys;
-use thalweg_model::ErrorCode;
 use thalweg_model::acl::Operation::{self, All, AlterConfigs, Create, Describe, Read, Write};
 use thalweg_model::acl::ResourceType;
+use thalweg_model::{ErrorCode, METRICS_TOPIC};
 use thalweg_wire::messages::{
     AlterConfigsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest,
     StreamsGroupHeartbeatRequest, alter_configs_request as legacy,
@@ -12,6 +12,7 @@ use thalweg_wire::messages::{
 
 use super::{Secured, create_request, topic};
 use crate::harness::{batch, becomes};
+use crate::transactions::producer::{FIRST, Producer};
 
 const DENIED: i16 = ErrorCode::TopicAuthorizationFailed.code();
 const SOURCE: &str = "view.source";
@@ -260,6 +261,59 @@ fn dead_letters_neither_reach_nor_leak_a_forbidden_topic() {
         node.update("orders", "produce.errors.tolerance", Some("all")),
         0
     );
+}
+
+#[test]
+fn dead_letters_do_not_reach_the_source_of_a_view_that_takes_their_topics_name() {
+    let node = Secured::start(&[]);
+    node.create("ledger", &[]);
+    node.create("refused", &[]);
+    node.create(
+        "orders",
+        &[("produce.transforms", MASK.1), (DEAD_LETTERS, "refused")],
+    );
+    let rights = [
+        topic(All, "orders"),
+        topic(All, "refused"),
+        topic(Read, "ledger"),
+    ];
+    node.grant("alice", &rights);
+    let request = DeleteTopicsRequest {
+        topic_names: vec!["refused".into()],
+        ..Default::default()
+    };
+    assert_eq!(node.ask("alice", &request, 5).responses[0].error_code, 0);
+    let view = create_request("refused", &[(SOURCE, "ledger")]);
+    assert_eq!(node.ask("alice", &view, 7).topics[0].error_code, 0);
+    let mut alice = node.connect("alice");
+    let (code, _) = alice
+        .produce("orders", 0, batch(&[b"not JSON".to_vec()], None))
+        .unwrap();
+    assert_eq!(alice.read_all("ledger", 0).unwrap(), []);
+    assert_eq!(code, ErrorCode::KafkaStorageError.code());
+}
+
+#[test]
+fn a_transaction_writes_no_marker_through_a_view_or_to_an_internal_topic() {
+    let node = Secured::start(&[]);
+    node.create("ledger", &[]);
+    node.create("view", &[(SOURCE, "ledger")]);
+    node.create(METRICS_TOPIC, &[]);
+    node.create("own", &[]);
+    let mut producer = Producer::new(node.connect("admin"), "id", FIRST);
+    assert_eq!(producer.init().unwrap(), 0);
+    for name in ["view", METRICS_TOPIC, "own"] {
+        assert_eq!(producer.join(name, &[0]).unwrap(), 0, "{name}");
+    }
+    assert_eq!(producer.end(true).unwrap(), 0);
+    let end = |name| {
+        let fetched = node.connect("admin").fetch(name, 0, 0).unwrap();
+        fetched.responses[0].partitions[0].high_watermark
+    };
+    assert!(becomes(|| end("own") == 1));
+    // It waits until all markers are written.
+    assert!(becomes(|| producer.join("own", &[0]).unwrap() == 0));
+    assert_eq!(["ledger", METRICS_TOPIC].map(end), [0, 0]);
 }
 
 #[test]

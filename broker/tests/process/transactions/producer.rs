@@ -31,7 +31,7 @@ pub(crate) struct Protocol {
     pub(super) end: i16,
 }
 
-pub(super) const FIRST: Protocol = Protocol {
+pub(crate) const FIRST: Protocol = Protocol {
     produce: 11,
     end: 4,
 };
