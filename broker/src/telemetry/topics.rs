@@ -46,6 +46,15 @@ pub(super) async fn append(
     batch: CheckedBatch,
 ) -> Result<(), String> {
     cluster.create_missing([topic].into_iter()).await;
+    // Releases without these topics allowed views of their names, whose owners could read what follows.
+    let image = cluster.image();
+    let view = image
+        .topic(topic)
+        .and_then(|it| image.views_of(it.id).next());
+    if let Some(view) = view {
+        return Err(format!("delete its view '{}'", view.name));
+    }
+    drop(image);
     cluster.append_at_leader(topic, 0, batch).await.map(drop)
 }
 

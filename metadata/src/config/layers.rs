@@ -133,6 +133,12 @@ impl<'a> ConfigLayers<'a> {
             .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
     }
 
+    /// Whether a flag is set in the node's own settings, which no request changes.
+    pub(crate) fn static_flag(&self, key: &str) -> bool {
+        let text = self.start.get(key);
+        text.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+    }
+
     pub(super) fn in_layer(&self, layer: ConfigSource, key: &str) -> Option<&'a str> {
         let dynamic = |resource| self.image.configs(&resource).get(key).map(|value| &**value);
         match layer {

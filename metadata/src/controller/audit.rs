@@ -5,7 +5,7 @@ use thalweg_model::{AUDIT_TOPIC, ErrorCode};
 use super::{Controller, Outcome, Refusal, config_changes};
 use crate::config::ConfigResource;
 use crate::image::ConfigMap;
-use crate::start::AuditRetention;
+use crate::start::{AUDIT, AuditRetention};
 
 /// Refuses a client's change to the audit topic, whatever its rights.
 pub(super) fn check_not_audit(topic: &str) -> Result<(), Refusal> {
@@ -35,6 +35,11 @@ pub fn audit_configs(retention: AuditRetention) -> ConfigMap {
 }
 
 impl Controller<'_> {
+    /// If not, the audit topic can be deleted: it is left over, or a user's from before its name was reserved.
+    pub(super) fn is_auditing(&self) -> bool {
+        self.layers.static_flag(AUDIT)
+    }
+
     /// Gives the audit topic its configs, if it exists.
     #[must_use]
     pub fn configure_audit(&self, retention: AuditRetention) -> Outcome<()> {

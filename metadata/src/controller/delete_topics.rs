@@ -47,7 +47,9 @@ impl Controller<'_> {
         for target in single {
             let found = if enabled {
                 self.find(target).and_then(|topic| {
-                    check_not_audit(&topic.name)?;
+                    if self.is_auditing() {
+                        check_not_audit(&topic.name)?;
+                    }
                     self.check_unviewed(topic, goes)?;
                     Ok(topic)
                 })

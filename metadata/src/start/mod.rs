@@ -27,6 +27,7 @@ pub use own::{
 pub use problem::Problem;
 pub use quorum::{QuorumSettings, Seed, quorum_settings};
 pub use settings::{DATA_DEFAULT, Origin, Setting, Settings};
+pub(crate) use telemetry::AUDIT;
 pub use telemetry::{AuditRetention, OtlpSettings, TelemetrySettings, telemetry_settings};
 pub use thalweg_model::{encoding, properties};
 pub(crate) use tiered::SYSTEM as TIERED_SYSTEM;

@@ -7,7 +7,7 @@ use super::problem::Problem;
 use super::settings::Settings;
 use super::tiered::Secret;
 
-pub(super) const AUDIT: &str = "thalweg.audit.enable";
+pub(crate) const AUDIT: &str = "thalweg.audit.enable";
 pub(super) const AUDIT_BYTES: &str = "thalweg.audit.retention.bytes";
 pub(super) const AUDIT_MS: &str = "thalweg.audit.retention.ms";
 pub(super) const INTERVAL: &str = "thalweg.metrics.interval.ms";

@@ -6,6 +6,8 @@ use thalweg_model::{AUDIT_TOPIC, ErrorCode};
 use thalweg_wire::fluvio::admin::{CreateHead, Status};
 use thalweg_wire::fluvio::api::admin_key;
 use thalweg_wire::fluvio::objects::{Kind, TopicSpec};
+use thalweg_wire::messages::MetadataRequest;
+use thalweg_wire::messages::metadata_request::MetadataRequestTopic;
 use thalweg_wire::{Request, Response};
 
 use super::fill::s;
@@ -297,6 +299,9 @@ fn repeats_are_aggregated_and_overflow_is_recorded() {
     assert!(events.iter().any(|it| it["activity_name"] == "Events Lost"));
     // Each group is a denial and a failed change.
     assert_eq!(events.iter().map(count).sum::<u64>(), 50 + 2 * 6_000);
+    // The setting is off now.
+    let delete = request!(DeleteTopicsRequest { topic_names = vec![s(AUDIT_TOPIC)] });
+    assert_eq!(error(&mut broker.connect(), &delete, 5), None);
 }
 
 #[test]
@@ -305,6 +310,14 @@ fn without_the_setting_nothing_is_recorded_and_the_name_is_reserved() {
     let own = create_request(AUDIT_TOPIC, &[("cleanup.policy", "compact")]);
     let refusal = error(&mut node.connect("admin"), &own, 7);
     assert_eq!(refusal, Some(ErrorCode::PolicyViolation));
+    let automatic = MetadataRequest {
+        topics: Some(vec![MetadataRequestTopic {
+            name: Some(AUDIT_TOPIC.into()),
+            ..Default::default()
+        }]),
+        ..Default::default()
+    };
+    node.ask("admin", &automatic, 3);
     let listed = node.ask("admin", &request!(MetadataRequest { topics = None }), 9);
     assert_eq!(listed.topics, []);
 }

@@ -129,6 +129,8 @@ async fn create_missing(caller: &Caller, asked: &[MetadataRequestTopic]) -> i32 
     let cluster = &caller.kafka.cluster;
     let before = cluster.image();
     let names = asked.iter().filter_map(|topic| topic.name.as_deref());
+    // Its first event creates the audit topic.
+    let names = names.filter(|&name| name != thalweg_model::AUDIT_TOPIC);
     let missing: BTreeSet<_> = names
         .clone()
         .filter(|name| before.topic(name).is_none())
