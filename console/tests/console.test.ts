@@ -340,6 +340,10 @@ test("a new user sees only what an ACL allows", async () => {
 
 test("SQL has the rights of the user, not those of the worker", async () => {
   await open("jobs");
+  await runSql("SELECT 1");
+  await see("needs READ on topic '_flow-queries'");
+  const right = { principal: "User:alice", operation: "read", resource_type: "topic", resource_name: "_flow-queries" };
+  await broker.send("POST", "/api/v1/acls", right);
   await runSql("SHOW TABLES");
   await row("events").waitFor();
   await see(/^1 row$/);

@@ -25,7 +25,7 @@ pub use offset::Offset;
 pub use short_time::parse_short_time;
 pub use time::{Now, Tick, Timestamp};
 pub use topic_name::{
-    AUDIT_TOPIC, METRICS_TOPIC, SMARTMODULES_TOPIC, TRANSFORM_STATE_TOPIC, TopicNameError,
-    check_topic_name, is_internal_topic,
+    AUDIT_TOPIC, METRICS_TOPIC, QUERIES_TOPIC, SMARTMODULES_TOPIC, TRANSFORM_STATE_TOPIC,
+    TopicNameError, check_topic_name, is_internal_topic,
 };
 pub use uuid::Uuid;

@@ -54,6 +54,9 @@ pub const AUDIT_TOPIC: &str = "__thalweg_audit";
 /// The topic that holds the metrics of nodes and clients.
 pub const METRICS_TOPIC: &str = "__thalweg_metrics";
 
+/// The topic that carries the console's SQL to workers. Writing to it gives a worker's rights.
+pub const QUERIES_TOPIC: &str = "_flow-queries";
+
 /// Whether clients may not write to the topic directly: the brokers' own logs.
 #[must_use]
 pub fn is_internal_topic(name: &str) -> bool {

@@ -8,8 +8,8 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use futures_util::stream;
 use serde::Deserialize;
-use thalweg_client::sql::{Event, HEARTBEAT_INTERVAL, Problem, Request, Tunnel};
-use thalweg_model::acl::Operation;
+use thalweg_client::sql::{Event, HEARTBEAT_INTERVAL, Problem, Request, TOPIC, Tunnel};
+use thalweg_model::acl::{Operation, ResourceType};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::{interval, timeout};
@@ -32,7 +32,7 @@ pub(super) struct Statements {
     zone: String,
 }
 
-/// Runs SQL on the topics that the caller may read. Closing the connection cancels it.
+/// Runs SQL on the topics that the caller may read. It needs READ on `_flow-queries`. Closing the connection cancels it.
 ///
 /// Each line of the response is empty, or an object with one of `columns`, `rows`, and at last `done` or `error`.
 #[utoipa::path(post, path = "/sql", operation_id = "run_sql", tag = "jobs", request_body = Statements,
@@ -43,6 +43,11 @@ pub(super) async fn run(
     State(slots): State<Slots>,
     Body(Statements { sql, zone }): Body<Statements>,
 ) -> ApiResult<impl IntoResponse> {
+    // Even a query that reads no topic takes a worker's memory, disk and CPU.
+    if !caller.is_authorized(Operation::Read, (ResourceType::Topic, TOPIC)) {
+        let why = format!("cannot run SQL: that needs READ on topic '{TOPIC}'");
+        return Err(ApiError::new(403, why));
+    }
     let image = image(&caller)?;
     let names = image.topics().map(|topic| &*topic.name);
     let readable: BTreeSet<String> = names
@@ -105,7 +110,8 @@ async fn relay(
             }
             _ = checks.tick() => {
                 caller.revalidate().await?;
-                if let Some(lost) = readable.iter().find(|name| !allows(caller, Operation::Read, name)) {
+                let mut needed = readable.iter().map(String::as_str).chain([TOPIC]);
+                if let Some(lost) = needed.find(|name| !allows(caller, Operation::Read, name)) {
                     return Err(ApiError::new(403, format!("READ on topic '{lost}' was revoked; run the query again")));
                 }
                 continue;

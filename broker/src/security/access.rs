@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use thalweg_metadata::acl::{Acls, Asker};
 use thalweg_metadata::start::{Problem, Settings};
-use thalweg_model::AUDIT_TOPIC;
 use thalweg_model::acl::{Operation, Permission, ResourceType};
+use thalweg_model::{AUDIT_TOPIC, QUERIES_TOPIC};
 
 const AUTHORIZER: &str = "authorizer.class.name";
 
@@ -17,6 +17,12 @@ const KNOWN: [&str; 3] = [
     "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "kafka.security.authorizer.AclAuthorizer",
     "kafka.security.auth.SimpleAclAuthorizer",
+];
+
+/// These need an ACL even with `allow.everyone.if.no.acl.found`, because they give access to more than themselves.
+const NEVER_OPEN: [(ResourceType, &str); 2] = [
+    (ResourceType::Topic, AUDIT_TOPIC),
+    (ResourceType::Topic, QUERIES_TOPIC),
 ];
 
 /// That access is controlled, and how.
@@ -90,7 +96,7 @@ impl Access {
     ) -> bool {
         match acls.decide(asker, operation, resource) {
             Some(permission) => permission == Permission::Allow,
-            None => self.is_open && resource != (ResourceType::Topic, AUDIT_TOPIC),
+            None => self.is_open && !NEVER_OPEN.contains(&resource),
         }
     }
 }

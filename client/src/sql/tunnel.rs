@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The topic of all tunnels.
-pub const TOPIC: &str = "_flow-queries";
+pub const TOPIC: &str = thalweg_model::QUERIES_TOPIC;
 /// How often each end must send something.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// After this silence, the other end counts as gone.

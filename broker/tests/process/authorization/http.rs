@@ -6,12 +6,16 @@ use serde_json::json;
 use thalweg_model::acl::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
+use thalweg_model::{ErrorCode, QUERIES_TOPIC};
 
 use super::{Right, Secured, cluster, group, topic};
+use crate::harness::batch;
 use crate::http::send;
 
 /// A route as the OpenAPI document names it, the body (or `?query`, or `@file`) to send, and the rights that it needs. Parameters are named after their values.
 pub(super) type Row = (&'static str, &'static str, &'static [Right]);
+
+const RUN_SQL: Right = topic(Read, QUERIES_TOPIC);
 
 const ROWS: &[Row] = &[
     (
@@ -39,7 +43,6 @@ const ROWS: &[Row] = &[
     // These show only what the caller may describe: see `lists_show_only_what_the_caller_may_describe`.
     ("GET /api/v1/cluster", "", &[]),
     ("GET /api/v1/cluster/offsets", "", &[]),
-    ("POST /api/v1/sql", r#"{"sql":"SHOW TABLES"}"#, &[]),
     ("GET /api/v1/topics", "", &[]),
     ("GET /api/v1/groups", "", &[]),
     ("GET /api/v1/smartmodules", "", &[cluster(Describe)]),
@@ -78,6 +81,7 @@ const ROWS: &[Row] = &[
         "",
         &[group(Delete, "group")],
     ),
+    ("POST /api/v1/sql", r#"{"sql":"SHOW TABLES"}"#, &[RUN_SQL]),
     (
         "PUT /api/v1/jobs/{job}",
         r#"{"sql":""}"#,
@@ -182,6 +186,8 @@ fn every_route_needs_credentials_and_its_rights() {
     }
     for row @ (route, _, rights) in ROWS.iter().chain(super::registry::ROWS) {
         assert_eq!(status(&node, row, &[]), 401, "{route}");
+        let foreign = ["-u", "admin:pw", "-H", "Origin: http://other.example"];
+        assert_eq!(status(&node, row, &foreign), 403, "{route}");
         for missing in *rights {
             let others: Vec<_> = rights
                 .iter()
@@ -232,8 +238,31 @@ fn lists_show_only_what_the_caller_may_describe() {
     let offsets = ask("alice:pw", "GET /api/v1/cluster/offsets", "");
     assert_eq!(offsets["topics"], json!({"open": 0}));
 
+    node.create(QUERIES_TOPIC, &[]);
     super::worker::start(&node);
-    node.grant("alice", &[topic(Read, "open"), topic(Describe, "secret")]);
+    node.grant(
+        "alice",
+        &[RUN_SQL, topic(Read, "open"), topic(Describe, "secret")],
+    );
     let readable = ask("alice:pw", "POST /api/v1/sql", r#"{"sql":""}"#);
-    assert_eq!(readable, json!({"rows": [["open"]]}));
+    assert_eq!(readable, json!({"rows": [[QUERIES_TOPIC, "open"]]}));
+}
+
+#[test]
+fn sql_and_its_topic_need_an_acl_although_others_are_open() {
+    let node = Secured::start(&["allow.everyone.if.no.acl.found=true"]);
+    node.create(QUERIES_TOPIC, &[]);
+    let hello = batch(&[b"x".to_vec()], None);
+    let (code, _) = node
+        .connect("alice")
+        .produce(QUERIES_TOPIC, 0, hello)
+        .unwrap();
+    assert_eq!(code, ErrorCode::TopicAuthorizationFailed.code());
+    send(
+        &node.broker,
+        "POST /api/v1/sql",
+        r#"{"sql":""}"#,
+        &["-u", "alice:pw"],
+    )
+    .assert(403, "READ on topic '_flow-queries'");
 }
