@@ -78,7 +78,7 @@ pub(crate) struct Listeners {
     /// Require authentication as one of the NAME=PASSWORD lines of this file.
     #[arg(long, value_name = "FILE", env = "THALWEG_FLOW_QUERY_USERS")]
     query_users: Option<PathBuf>,
-    /// Run the SQL of the web console [default: on for `worker` and `serve`, if security.protocol is PLAINTEXT].
+    /// Run the SQL of the web console [default: on for `worker` and `serve`, if security.protocol is PLAINTEXT and the cluster has no authorizer].
     #[arg(long, value_name = "on|off", env = "THALWEG_FLOW_CONSOLE", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     console: Option<bool>,
     #[command(flatten)]
@@ -156,9 +156,12 @@ impl Listeners {
         if serves_console {
             let mut environment = threads.environment(cluster.clone(), self.memory.bytes / 8)?;
             environment.threads = Some(1);
-            threads
-                .handle
-                .spawn(Console::serve(Arc::clone(&engine), catalog, environment));
+            threads.handle.spawn(Console::serve(
+                Arc::clone(&engine),
+                catalog,
+                environment,
+                self.console.is_some(),
+            ));
         }
         for (listener, protocol, scheme) in bound {
             let _entered = threads.handle.enter();

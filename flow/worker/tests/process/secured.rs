@@ -103,3 +103,28 @@ fn the_documented_acls_suffice_over_tls_and_sasl() {
     flow("operator", "delete job").succeeds();
     worker.stops();
 }
+
+#[cfg(feature = "query")]
+#[test]
+fn the_console_is_on_by_default_only_without_an_authorizer() {
+    use thalweg_client::sql::Tunnel;
+    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+        super.users=User:ANONYMOUS";
+    let (open, secured) = (Broker::start(), Broker::start_with(authorizer));
+    let workspace = Workspace::new("");
+    let serve =
+        |broker: &Broker, more| workspace.flow(&format!("serve -b {} {more}", broker.address));
+    let unasked = serve(&secured, "");
+    wait_until("the console is off", || {
+        unasked.stderr().contains("requires --console on")
+    });
+    for (broker, more) in [(&open, ""), (&secured, "--console on")] {
+        let _server = serve(broker, more);
+        wait_until("the server responds", || {
+            broker
+                .runtime
+                .block_on(Tunnel::connect(broker.client.clone()))
+                .is_ok()
+        });
+    }
+}

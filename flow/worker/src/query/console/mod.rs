@@ -8,9 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flow_query::Engine;
+use thalweg_client::Client;
 use thalweg_client::sql::{
     Event, HEARTBEAT_INTERVAL, Invitation, Listener, Problem, Request, TOPIC, TunnelError,
 };
+use thalweg_model::ErrorCode;
+use thalweg_wire::messages::DescribeAclsRequest;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{interval, sleep};
 
@@ -18,7 +21,7 @@ use super::catalog::ClusterCatalog;
 use crate::job::Environment;
 use crate::log::log;
 
-/// Further ones are refused.
+/// Further queries are refused. Deployments do not count, so that endless queries cannot block them.
 const REQUESTS_MAX: usize = 8;
 /// Between two looks for the topic, which the first request creates.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -32,6 +35,25 @@ pub(super) struct Console {
     /// For queries of declared tables.
     environment: Environment,
     slots: Semaphore,
+    /// False if it is on only by default, which holds only for clusters without ACLs.
+    is_requested: bool,
+}
+
+/// Anything but the response of a broker without an authorizer counts as yes.
+async fn has_acls(client: &Client) -> Result<bool, String> {
+    const ANY: i8 = 1;
+    let request = DescribeAclsRequest {
+        resource_type_filter: ANY,
+        resource_name_filter: Some(TOPIC.into()),
+        pattern_type_filter: ANY,
+        principal_filter: None,
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY,
+    };
+    let response = client.ask(&request).await;
+    Ok(response.map_err(|error| error.to_string())?.error_code
+        != ErrorCode::SecurityDisabled.code())
 }
 
 fn problem(cause: impl ToString) -> Problem {
@@ -54,16 +76,17 @@ impl Console {
         engine: Arc<Engine>,
         catalog: Arc<ClusterCatalog>,
         environment: Environment,
+        is_requested: bool,
     ) {
         let console = Arc::new(Self {
             engine,
             catalog,
             environment,
             slots: Semaphore::new(REQUESTS_MAX),
+            is_requested,
         });
         let mut logged = String::new();
-        loop {
-            let Err(cause) = console.listen().await;
+        while let Err(cause) = console.listen().await {
             if cause != logged {
                 log(format_args!(
                     "warning: cannot read the console's SQL from topic '{TOPIC}', retrying: {cause}"
@@ -72,11 +95,16 @@ impl Console {
             }
             sleep(ERROR_PAUSE).await;
         }
+        log("the console's SQL is off: on a cluster with ACLs, it requires --console on");
     }
 
-    async fn listen(self: &Arc<Self>) -> Result<std::convert::Infallible, String> {
+    /// Returns when it finds that it must not serve this cluster.
+    async fn listen(self: &Arc<Self>) -> Result<(), String> {
         let cluster = self.environment.cluster.connect().await;
         let client = cluster.map_err(|error| error.to_string())?.client;
+        if !self.is_requested && has_acls(&client).await? {
+            return Ok(());
+        }
         let mut listener = loop {
             match Listener::open(Arc::clone(&client)).await {
                 Ok(Some(listener)) => break listener,
@@ -86,6 +114,10 @@ impl Console {
         };
         loop {
             let invitation = listener.next().await.map_err(|error| error.to_string())?;
+            // The brokers may have been restarted with an authorizer.
+            if !self.is_requested && has_acls(&client).await? {
+                return Ok(());
+            }
             let console = Arc::clone(self);
             self.environment.runtime.spawn(async move {
                 if let Err(error) = console.converse(invitation).await {
@@ -140,14 +172,16 @@ impl Console {
                 "the worker is running {REQUESTS_MAX} queries; try again later"
             ))
         };
-        let _slot = self.slots.try_acquire().map_err(busy)?;
         let unknown = |_| problem("the worker does not know this request; upgrade thalweg-flow");
         match serde_json::from_slice(request).map_err(unknown)? {
             Request::Query {
                 sql,
                 zone,
                 readable,
-            } => statements::run(self, &sql, zone, Arc::new(readable), events).await,
+            } => {
+                let _slot = self.slots.try_acquire().map_err(busy)?;
+                statements::run(self, &sql, zone, Arc::new(readable), events).await
+            }
             Request::Check { sql, zone, name } => {
                 check::script(&self.environment.cluster, sql, zone, &name).await
             }
