@@ -62,7 +62,8 @@ pub fn router_with(schemas: &Schemas, policy: Policy) -> Router {
     let (api, mut document) = versioned(documented()).split_for_parts();
     let (sessions, more) = versioned(session::routes(&guard)).split_for_parts();
     document.merge(more);
-    api.merge(records::rest_proxy())
+    let routes = api
+        .merge(records::rest_proxy())
         .merge(registry::routes(Arc::clone(&schemas.store)).route_layer(from_fn(audit::registry)))
         .route(
             "/api/v1/openapi.json",
@@ -72,5 +73,8 @@ pub fn router_with(schemas: &Schemas, policy: Policy) -> Router {
         .merge(sessions)
         .merge(console::routes())
         .fallback(async || ApiError::not_found("HTTP 404 Not Found"))
-        .layer(from_fn_with_state(guard, guard::isolate))
+        .layer(from_fn_with_state(guard, guard::isolate));
+    Router::new()
+        .fallback_service(routes)
+        .layer(axum::middleware::map_request(registry::normalize))
 }

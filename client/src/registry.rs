@@ -8,6 +8,7 @@ use reqwest::header::CONTENT_TYPE;
 use reqwest::{Method, Url};
 use serde::Deserialize;
 use serde_json::Value;
+use tokio::time::{Instant, sleep};
 
 use crate::http::{client_builder, parse_url, root_cause};
 use crate::security::Login;
@@ -19,6 +20,9 @@ const PREFIX: &str = "schema.registry.";
 /// Largest response: a list of all subjects, or of their latest schemas.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
+/// The pause before a request is sent to all URLs again.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
 enum Credentials {
     None,
     Header(String),
@@ -27,10 +31,11 @@ enum Credentials {
 
 /// A schema registry.
 pub struct RegistryClient {
-    /// Tried in turn until one connects.
+    /// Tried in turn.
     urls: Vec<Url>,
     http: reqwest::Client,
     credentials: Credentials,
+    retry_time: Duration,
 }
 
 impl std::fmt::Debug for RegistryClient {
@@ -48,6 +53,11 @@ pub struct RegistryError {
     /// The HTTP status; none if there was no response of a registry.
     #[serde(skip)]
     pub status: Option<u16>,
+    /// Confluent's error code, such as 40403.
+    pub error_code: Option<u32>,
+    /// Whether the same request may succeed later.
+    #[serde(skip)]
+    pub is_transient: bool,
     /// The cause.
     pub message: String,
 }
@@ -56,7 +66,25 @@ impl From<String> for RegistryError {
     fn from(message: String) -> Self {
         Self {
             status: None,
+            error_code: None,
+            is_transient: false,
             message,
+        }
+    }
+}
+
+impl RegistryError {
+    /// Whether the registry lacks the subject, version or schema. Any other 404 comes from a wrong URL.
+    #[must_use]
+    pub fn is_missing(&self) -> bool {
+        matches!(self.error_code, Some(40401..=40403))
+    }
+
+    fn broken(base: &Url, error: &reqwest::Error) -> Self {
+        let cause = root_cause(error);
+        Self {
+            is_transient: !(error.is_builder() || cause.contains("invalid peer certificate")),
+            ..format!("{base}: {cause}").into()
         }
     }
 }
@@ -122,7 +150,14 @@ impl RegistryClient {
             urls,
             http,
             credentials,
+            retry_time: Duration::ZERO,
         })
+    }
+
+    /// Repeats a request for this long after transient failures.
+    #[must_use]
+    pub fn retrying(self, retry_time: Duration) -> Self {
+        Self { retry_time, ..self }
     }
 
     /// Sends a request to the path with these segments, which are escaped, and returns the JSON of a successful response.
@@ -147,8 +182,7 @@ impl RegistryClient {
                 Some(format!("Bearer {}", source.token().await?))
             }
         };
-        let mut failures = Vec::new();
-        for base in &self.urls {
+        let request = |base: &Url| {
             let mut url = base.clone();
             if let Ok(mut segments) = url.path_segments_mut() {
                 segments.pop_if_empty().extend(path);
@@ -165,41 +199,63 @@ impl RegistryClient {
                     .header(CONTENT_TYPE, "application/vnd.schemaregistry.v1+json")
                     .body(body.to_string());
             }
-            match request.send().await {
-                Ok(response) => return read(base, response).await,
-                Err(error) => {
-                    failures.push(format!("{base}: {}", root_cause(&error)));
-                    if !error.is_connect() {
-                        break;
-                    }
+            request
+        };
+        // Registering a schema twice is harmless; deleting the latest version twice is not.
+        let is_repeatable = method != Method::DELETE;
+        let started = Instant::now();
+        loop {
+            let mut failures: Vec<RegistryError> = Vec::new();
+            for base in &self.urls {
+                let (error, is_unsent) = match request(base).send().await {
+                    Ok(response) => match read(base, response).await {
+                        Ok(value) => return Ok(value),
+                        Err(error) => (error, false),
+                    },
+                    Err(error) => (RegistryError::broken(base, &error), error.is_connect()),
+                };
+                if !(is_unsent || (error.is_transient && is_repeatable)) {
+                    return Err(error);
                 }
+                failures.push(error);
             }
+            let all = failures.into_iter().reduce(|first, next| RegistryError {
+                is_transient: first.is_transient || next.is_transient,
+                message: format!("{first}; {next}"),
+                ..first
+            });
+            let error = all.unwrap_or_else(|| "there is no URL".to_owned().into());
+            if !error.is_transient || started.elapsed() >= self.retry_time {
+                return Err(error);
+            }
+            sleep(RETRY_PAUSE).await;
         }
-        Err(failures.join("; ").into())
     }
 }
 
 async fn read(base: &Url, mut response: reqwest::Response) -> Result<Value, RegistryError> {
     let (status, mut body) = (response.status(), Vec::new());
-    let broken = |error: reqwest::Error| format!("{base}: {}", root_cause(&error));
+    let broken = |error| RegistryError::broken(base, &error);
     while let Some(chunk) = response.chunk().await.map_err(broken)? {
         if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
             return Err(format!("{base}: the response exceeds {RESPONSE_BYTES_MAX} bytes").into());
         }
         body.extend_from_slice(&chunk);
     }
-    let foreign = |_| {
-        format!(
-            "{base}: the response (status {}) is not that of a schema registry",
-            status.as_u16()
-        )
+    let number = status.as_u16();
+    let foreign = |_| -> RegistryError {
+        format!("{base}: the response (status {number}) is not that of a schema registry").into()
     };
     if status.is_success() {
-        return Ok(serde_json::from_slice(&body).map_err(foreign)?);
+        return serde_json::from_slice(&body).map_err(foreign);
     }
+    let error = serde_json::from_slice(&body).map_or_else(foreign, |error| RegistryError {
+        status: Some(number),
+        ..error
+    });
     Err(RegistryError {
-        status: Some(status.as_u16()),
-        ..serde_json::from_slice(&body).map_err(foreign)?
+        is_transient: matches!(number, 408 | 429 | 500..),
+        ..error
     })
 }
 

@@ -35,7 +35,7 @@ impl Registry {
                 ..version.clone()
             }),
         };
-        self.check_unreferenced(subject, &[number])?;
+        self.check_unreferenced(subject, &[number], is_permanent)?;
         let mut records = vec![record];
         if !is_permanent
             && self
@@ -67,7 +67,7 @@ impl Registry {
             _ => versions.retain(|it| it.deleted == is_permanent),
         }
         let reply: Vec<_> = versions.iter().map(|it| it.version).collect();
-        self.check_unreferenced(subject, &reply)?;
+        self.check_unreferenced(subject, &reply, is_permanent)?;
         let mut records: Vec<_> = if is_permanent {
             versions.into_iter().map(Record::tombstone).collect()
         } else {
@@ -93,11 +93,12 @@ impl Registry {
             .map(move |(keytype, _)| Record::about(keytype, subject, None))
     }
 
-    fn check_unreferenced(&self, subject: &str, numbers: &[i32]) -> Result<()> {
+    /// The id of a soft-deleted schema stays readable, so its references must too.
+    fn check_unreferenced(&self, subject: &str, numbers: &[i32], is_permanent: bool) -> Result<()> {
         let is_deleted_too = |it: &Version| it.subject == subject && numbers.contains(&it.version);
         match self
             .referrers(subject, numbers)
-            .find(|it| !is_deleted_too(it))
+            .find(|it| (is_permanent || !it.deleted) && !is_deleted_too(it))
         {
             Some(referrer) => Err(Code::Referenced.because(format!(
                 "The schema with id {} refers to subject '{subject}'",

@@ -11,8 +11,10 @@
 mod avro;
 mod budget;
 mod codec;
+mod contract;
 mod deletion;
 mod error;
+mod foreign;
 mod format;
 mod json;
 mod json_schema;

@@ -21,6 +21,25 @@ pub(crate) struct Key {
     pub(crate) keytype: String,
     pub(crate) subject: Option<String>,
     pub(crate) version: Option<i32>,
+    /// The offset at which Redpanda expected the record.
+    pub(crate) seq: Option<i64>,
+}
+
+impl Key {
+    /// The key that we write for the same thing, if we ever delete it.
+    pub(crate) fn own_spelling(&self) -> Option<String> {
+        let subject = self.subject.as_deref().unwrap_or_default();
+        match self.keytype.as_str() {
+            "SCHEMA" => Some(schema_key(subject, self.version?)),
+            "CONFIG" | "MODE" => Some(Record::about(&self.keytype, subject, None).key),
+            _ => None,
+        }
+    }
+}
+
+fn schema_key(subject: &str, version: i32) -> String {
+    let subject = json!(subject);
+    format!(r#"{{"keytype":"SCHEMA","subject":{subject},"version":{version},"magic":1}}"#)
 }
 
 /// The last record of each of our writes (ADR 0038). All have one key, so compaction keeps the newest.
@@ -45,14 +64,8 @@ impl Record {
         }
     }
 
-    pub(crate) fn tombstone(
-        Version {
-            subject, version, ..
-        }: &Version,
-    ) -> Self {
-        let subject = json!(subject);
-        let key =
-            format!(r#"{{"keytype":"SCHEMA","subject":{subject},"version":{version},"magic":1}}"#);
+    pub(crate) fn tombstone(version: &Version) -> Self {
+        let key = schema_key(&version.subject, version.version);
         Self { key, value: None }
     }
 

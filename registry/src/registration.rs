@@ -138,24 +138,32 @@ impl Registry {
         })
     }
 
+    /// The subject's versions that may differ from this schema only in their text, newest first.
+    fn similar<'a, 'b>(
+        &'a self,
+        subject: &str,
+        schema: &'b Schema,
+        with_deleted: bool,
+    ) -> impl Iterator<Item = &'a Version> + use<'a, 'b> {
+        let wanted = schema.contract();
+        self.of(subject).rev().filter(move |it| {
+            let mut contracts = wanted.iter().zip(it.schema.contract());
+            (with_deleted || !it.deleted)
+                && (&it.schema.schema_type, &it.schema.references)
+                    == (&schema.schema_type, &schema.references)
+                && contracts.all(|(wanted, own)| wanted.is_none() || *wanted == own)
+        })
+    }
+
+    /// The version with exactly this text. It finds a schema that another registry accepted and that we cannot parse.
+    fn verbatim(&self, subject: &str, schema: &Schema, with_deleted: bool) -> Option<&Version> {
+        self.similar(subject, schema, with_deleted)
+            .find(|it| it.schema.schema == schema.schema)
+    }
+
     /// The subject's newest version with this schema.
     fn find(&self, subject: &str, wanted: &Candidate, with_deleted: bool) -> Option<&Version> {
         let Candidate { schema, style, .. } = wanted;
-        let similar = || {
-            self.of(subject).rev().filter(
-                |Version {
-                     schema: it,
-                     deleted,
-                     ..
-                 }| {
-                    (with_deleted || !deleted)
-                        && (&it.schema_type, &it.references)
-                            == (&schema.schema_type, &schema.references)
-                        && (schema.metadata.is_none() || it.metadata == schema.metadata)
-                        && (schema.rule_set.is_none() || it.rule_set == schema.rule_set)
-                },
-            )
-        };
         // Another registry prints schemas differently, and its texts are never changed.
         let is_reprint = |it: &&Version| {
             let parsed = self.parse(
@@ -168,9 +176,8 @@ impl Registry {
             );
             parsed.is_ok_and(|it| it.text() == schema.schema)
         };
-        similar()
-            .find(|it| it.schema.schema == schema.schema)
-            .or_else(|| similar().find(is_reprint))
+        self.verbatim(subject, schema, with_deleted)
+            .or_else(|| self.similar(subject, schema, with_deleted).find(is_reprint))
     }
 
     /// The version of a subject that has this schema.
@@ -182,14 +189,14 @@ impl Registry {
         with_deleted: bool,
     ) -> Result<&Version> {
         self.versions(subject, with_deleted)?;
-        let candidate = self.candidate(
-            subject,
-            schema,
-            Style {
-                is_normalized: normalize,
-                is_new: false,
-            },
-        )?;
+        let style = Style {
+            is_normalized: normalize,
+            is_new: false,
+        };
+        let candidate = match self.candidate(subject, schema, style) {
+            Ok(candidate) => candidate,
+            Err(error) => return self.verbatim(subject, schema, with_deleted).ok_or(error),
+        };
         let found = self.find(subject, &candidate, false).or_else(|| {
             self.find(subject, &candidate, true)
                 .filter(|_| with_deleted)
@@ -291,8 +298,11 @@ impl Registry {
             is_normalized: normalize,
             is_new: false,
         };
-        let mut candidate = self.candidate(subject, &given.schema, style)?;
-        let known = self.find(subject, &candidate, false);
+        let candidate = self.candidate(subject, &given.schema, style);
+        let known = match &candidate {
+            Ok(candidate) => self.find(subject, candidate, false),
+            Err(_) => self.verbatim(subject, &given.schema, false),
+        };
         if let Some(known) = known.filter(|it| {
             id.is_none_or(|id| id == it.id) && number.is_none_or(|number| number == it.version)
         }) {
@@ -301,6 +311,7 @@ impl Registry {
                 reply: known.clone(),
             });
         }
+        let mut candidate = candidate?;
         self.check_writable(subject)?;
         let next = self
             .of(subject)
@@ -334,6 +345,9 @@ impl Registry {
                 if !conflicts.is_empty() {
                     return Err(Code::Incompatible.because(format!("Schema being registered is incompatible with an earlier schema for subject \"{subject}\": {conflicts}")));
                 }
+                if let Ok(previous) = self.version(subject, Selector::Latest, false) {
+                    candidate.schema.inherit(&previous.schema, next);
+                }
                 self.id_for(split_context(subject).0, &candidate.schema)?
             }
         };
@@ -353,7 +367,7 @@ impl Registry {
     fn id_for(&self, context: &str, schema: &Schema) -> Result<i32> {
         let mut equal = self.with_guid(&schema.guid()).into_iter();
         let shared =
-            equal.find(|it| it.schema == *schema && split_context(&it.subject).0 == context);
+            equal.find(|it| it.schema.is_same(schema) && split_context(&it.subject).0 == context);
         let fresh = self
             .highest_ids
             .get(context)
@@ -367,7 +381,7 @@ impl Registry {
     fn check_import(&self, subject: &str, schema: &Schema, id: i32, number: i32) -> Result<i32> {
         if self
             .with_id_in(id, split_context(subject).0)
-            .any(|it| it.schema != *schema)
+            .any(|it| !it.schema.is_same(schema))
         {
             Err(Code::NotPermitted.because(format!("The id {id} belongs to another schema")))
         } else if self.at(subject, number).is_some_and(|it| it.id != id) {

@@ -4,6 +4,8 @@ use md5::{Digest, Md5};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
+use crate::contract;
+
 /// What an id stands for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -83,10 +85,40 @@ impl Schema {
             hash.update(&reference.subject);
             hash.update(reference.version.to_be_bytes());
         }
-        for more in self.metadata.iter().chain(&self.rule_set) {
-            hash.update(more.to_string());
+        for strings in self.contract().into_iter().flatten() {
+            hash.update([1]);
+            hash.update(strings.concat());
         }
         crate::uuid::show(hash.finalize().into())
+    }
+
+    /// What counts of the metadata, and of the rules.
+    pub(crate) fn contract(&self) -> [Option<Vec<String>>; 2] {
+        [
+            contract::metadata(self.metadata.as_ref()),
+            contract::rules(self.rule_set.as_ref()),
+        ]
+    }
+
+    /// Whether one id can stand for both.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        (&self.schema, &self.schema_type, &self.references)
+            == (&other.schema, &other.schema_type, &other.references)
+            && self.contract() == other.contract()
+    }
+
+    /// Takes the metadata and the rules of the previous version unless it has its own. Else a new version would end an encryption rule.
+    pub(crate) fn inherit(&mut self, previous: &Self, number: i32) {
+        self.rule_set = self.rule_set.take().or_else(|| previous.rule_set.clone());
+        if self.metadata.is_none() {
+            self.metadata.clone_from(&previous.metadata);
+            let metadata = self.metadata.as_mut();
+            if let Some(version) =
+                metadata.and_then(|it| it.pointer_mut("/properties/confluent:version"))
+            {
+                *version = number.to_string().into();
+            }
+        }
     }
 }
 

@@ -19,8 +19,11 @@ const LEVELS: [&str; 7] = [
 ];
 const MODES: [&str; 4] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
 
-fn scopes(subject: &str) -> [&str; 3] {
-    [subject, split_context(subject).0, ""]
+/// Confluent 8's name for the settings of all contexts. There, those without a subject are only the default context's.
+const ALL_CONTEXTS: &str = ":.__GLOBAL:";
+
+fn scopes(subject: &str) -> [&str; 4] {
+    [subject, split_context(subject).0, ALL_CONTEXTS, ""]
 }
 
 fn one_of(names: &[&str], given: Option<&str>, code: Code) -> Result<String> {
@@ -82,6 +85,11 @@ impl Registry {
             let (stored, value) = match name.as_str() {
                 "compatibility" | LEVEL => (LEVEL, one_of(&LEVELS, value.as_str(), Code::InvalidConfig)?.into()),
                 "normalize" if value.is_boolean() => ("normalize", value.clone()),
+                // Tools that manage configurations send every setting, also those that are off.
+                _ if *value == false || *value == "" => {
+                    config.remove(name);
+                    continue;
+                }
                 _ => return Err(Code::InvalidConfig.because(format!("'{name}' is not supported; the settings are compatibility, and normalize (a boolean)"))),
             };
             config.insert(stored.to_owned(), value.clone());
@@ -106,7 +114,11 @@ impl Registry {
         if self.is_foreign {
             return "READONLY";
         }
-        let overriding = self.modes.get("").filter(|it| *it == "READONLY_OVERRIDE");
+        let overriding = ["", ALL_CONTEXTS].into_iter().find_map(|scope| {
+            self.modes
+                .get(scope)
+                .filter(|it| *it == "READONLY_OVERRIDE")
+        });
         let nearest = || {
             scopes(subject)
                 .into_iter()

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use serde_json::{Map, Value};
 
 use crate::error::{Code, Result};
+use crate::foreign::Foreign;
+use crate::format::Style;
 use crate::record::{Key, Record, Seal};
 use crate::schema::{Version, split_context};
 
@@ -29,6 +31,7 @@ pub struct Registry {
     tokens: VecDeque<String>,
     /// Whether another program wrote the last record.
     pub(crate) is_foreign: bool,
+    foreign: Foreign,
 }
 
 /// A decision: the reply holds once the records are committed.
@@ -73,7 +76,13 @@ impl Registry {
         value: Option<&[u8]>,
     ) -> serde_json::Result<()> {
         self.is_foreign = true;
-        let key: Key = serde_json::from_slice(key)?;
+        let (text, key): (_, Key) = (key, serde_json::from_slice(key)?);
+        self.foreign.note_spelling(&key, text, value.is_some());
+        // Karapace has written empty values as tombstones.
+        let value = value.filter(|it| !it.is_empty());
+        if value.is_some() && self.foreign.lost_race(&key, offset) {
+            return Ok(());
+        }
         let subject = key.subject.unwrap_or_default();
         let fields = || {
             value
@@ -81,7 +90,11 @@ impl Registry {
                 .transpose()
         };
         match (key.keytype.as_str(), value) {
-            ("SCHEMA", Some(value)) => self.insert(serde_json::from_slice(value)?),
+            ("SCHEMA", Some(value)) => {
+                let version = serde_json::from_slice(value)?;
+                self.check_id(&version).map_err(serde::de::Error::custom)?;
+                self.insert(version);
+            }
             ("SCHEMA", None) => self.remove(&subject, key.version.unwrap_or_default()),
             ("CONFIG", _) => match fields()? {
                 Some(mut config) => {
@@ -95,9 +108,9 @@ impl Registry {
                 None => drop(self.modes.remove(&subject)),
             },
             ("DELETE_SUBJECT", Some(_)) => {
-                let last = fields()?
-                    .and_then(|it| it.get("version")?.as_i64())
-                    .unwrap_or(0);
+                // Redpanda names no version.
+                let last = fields()?.and_then(|it| it.get("version")?.as_i64());
+                let last = last.filter(|it| *it > 0).unwrap_or(i64::MAX);
                 for version in self
                     .subjects
                     .get_mut(&subject)
@@ -108,9 +121,10 @@ impl Registry {
                 }
             }
             ("CLEAR_SUBJECT", Some(_)) => {
-                let cleared = self
-                    .all()
-                    .filter(|it| it.deleted && (subject.is_empty() || it.subject == subject));
+                let cleared = self.all().filter(|it| {
+                    it.deleted
+                        && ["", &it.subject, split_context(&it.subject).0].contains(&&*subject)
+                });
                 for (subject, version) in cleared.map(place).collect::<Vec<_>>() {
                     self.remove(&subject, version);
                 }
@@ -129,18 +143,54 @@ impl Registry {
         Ok(())
     }
 
+    /// Two instances of another registry may have given one id to two schemas. As in Confluent's, the first keeps it.
+    fn check_id(&self, new: &Version) -> std::result::Result<(), String> {
+        let meaning = |it: &Version| {
+            let style = Style {
+                is_normalized: true,
+                is_new: false,
+            };
+            let parsed = self.parse(&it.subject, &it.schema, style);
+            parsed.map_or_else(|_| it.schema.schema.clone(), |it| it.text().to_owned())
+        };
+        let mut holders = self.with_id_in(new.id, split_context(&new.subject).0);
+        match holders.find(|it| (&it.subject, it.version) != (&new.subject, new.version)) {
+            Some(old) if old.schema.schema != new.schema.schema && meaning(old) != meaning(new) => {
+                Err(format!("the id {} belongs to another schema", new.id))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Completes a write, which must be appended as one batch with the returned producer sequence. Of all writes that are based on
     /// the same state, the partition then accepts one.
-    pub fn seal(&self, records: &mut Vec<Record>, token: &str, end_offset: i64) -> i32 {
+    ///
+    /// A takeover uses the sequence that the partition `expects`, if it is known: a restored seal may have replaced ours.
+    pub fn seal(
+        &self,
+        records: &mut Vec<Record>,
+        token: &str,
+        end_offset: i64,
+        expects: Option<i32>,
+    ) -> i32 {
+        let sequence = expects
+            .filter(|_| self.is_foreign)
+            .unwrap_or(self.next_sequence);
+        records.extend(self.foreign.tombstones(records));
         let count = i32::try_from(records.len() + 1).unwrap_or(i32::MAX);
         // Ids in this very batch are still in its records: the write that deletes them will carry them.
         records.push(Record::seal(&Seal {
-            next_sequence: self.next_sequence.wrapping_add(count) & i32::MAX,
+            next_sequence: sequence.wrapping_add(count) & i32::MAX,
             offset: end_offset + i64::from(count) - 1,
             token: token.to_owned(),
             highest_ids: self.highest_ids.clone(),
         }));
-        self.next_sequence
+        sequence
+    }
+
+    /// Whether another program wrote the last record.
+    pub fn is_foreign(&self) -> bool {
+        self.is_foreign
     }
 
     /// Whether a recent write had this token.
@@ -260,7 +310,7 @@ impl Registry {
             .collect()
     }
 
-    /// The live versions that refer to one of these versions of a subject.
+    /// The versions that refer to one of these versions of a subject, soft-deleted ones too.
     pub fn referrers<'a>(
         &'a self,
         subject: &'a str,
@@ -268,10 +318,8 @@ impl Registry {
     ) -> impl Iterator<Item = &'a Version> {
         self.all().filter(move |it| {
             let mut references = it.schema.references.iter();
-            !it.deleted
-                && references.any(|to| {
-                    numbers.contains(&to.version) && to.subject_from(&it.subject) == subject
-                })
+            references
+                .any(|to| numbers.contains(&to.version) && to.subject_from(&it.subject) == subject)
         })
     }
 }

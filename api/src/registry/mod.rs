@@ -2,6 +2,7 @@
 
 mod access;
 mod encoding;
+mod paths;
 mod request;
 mod schemas;
 mod settings;
@@ -18,6 +19,7 @@ use axum::response::Response;
 use axum::routing::{get, post};
 
 pub(crate) use self::encoding::{Encoding, Wanted};
+pub(crate) use self::paths::normalize;
 pub(crate) use self::store::Store;
 pub use self::validation::{Inspection, Schemas};
 use crate::error::ApiError;
@@ -33,6 +35,8 @@ pub(crate) fn routes(store: Arc<Store>) -> Router {
         .put(settings::set_mode)
         .delete(settings::delete_mode);
     Router::new()
+        // The health checks of Confluent's containers ask for this.
+        .route("/", get(async || "{}"))
         .route("/schemas", get(schemas::list))
         .route("/schemas/types", get(schemas::types))
         .route("/schemas/guids/{guid}", get(schemas::by_id))
@@ -71,7 +75,6 @@ pub(crate) fn routes(store: Arc<Store>) -> Router {
             post(subjects::check),
         )
         .route("/config", config.clone())
-        .route("/config/", config.clone())
         .route("/config/{subject}", config)
         .route("/mode", mode.clone())
         .route("/mode/{subject}", mode)

@@ -10,8 +10,9 @@ use thalweg_client::{
 use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord, ProducerStamp};
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, Uuid};
 use thalweg_registry::{Error, Outcome, Record, Registry};
-use thalweg_wire::messages::CreateTopicsRequest;
 use thalweg_wire::messages::create_topics_request::CreatableTopic;
+use thalweg_wire::messages::describe_producers_request::TopicRequest;
+use thalweg_wire::messages::{CreateTopicsRequest, DescribeProducersRequest};
 use tokio::sync::{Mutex, RwLock, RwLockReadGuard, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -233,6 +234,12 @@ impl Store {
             let mut attempts: Vec<(String, T)> = Vec::new();
             loop {
                 self.catch_up().await?;
+                let is_stuck = !attempts.is_empty() && self.cached().await.registry.is_foreign();
+                let expects = if is_stuck {
+                    expected_sequence(&client).await?
+                } else {
+                    None
+                };
                 let (decide, own_call) = (Arc::clone(&decide), call.clone());
                 let tokens: Vec<_> = attempts.iter().map(|it| it.0.clone()).collect();
                 let token = format!("{:016x}", getrandom::u64().map_err(failed)?);
@@ -252,7 +259,7 @@ impl Store {
                         if records.is_empty() {
                             return Ok(Step::Unchanged(reply));
                         }
-                        let sequence = registry.seal(&mut records, &token, *next_offset);
+                        let sequence = registry.seal(&mut records, &token, *next_offset, expects);
                         Ok(Step::Write {
                             topic: *topic,
                             batch: batch(&records, sequence)?,
@@ -336,6 +343,26 @@ async fn usable_topic(client: &Client, node: &dyn Node) -> ApiResult<Arc<Topic>>
         ));
     }
     Ok(topic)
+}
+
+/// The sequence that the partition expects of our producer, if it knows it.
+async fn expected_sequence(client: &Client) -> ApiResult<Option<i32>> {
+    let request = DescribeProducersRequest {
+        topics: vec![TopicRequest {
+            name: TOPIC.into(),
+            partition_indexes: vec![0],
+        }],
+    };
+    let leader = client.by_leader(TOPIC, &[0]).await?.into_keys().next();
+    let response = client
+        .broker(leader.unwrap_or(-1))
+        .await?
+        .send(&request)
+        .await?;
+    let partitions = response.topics.iter().flat_map(|it| &it.partitions);
+    let mut producers = partitions.flat_map(|it| &it.active_producers);
+    let own = producers.find(|it| it.producer_id == PRODUCER.0);
+    Ok(own.map(|it| it.last_sequence.wrapping_add(1) & i32::MAX))
 }
 
 fn batch(records: &[Record], base_sequence: i32) -> ApiResult<bytes::Bytes> {

@@ -74,7 +74,7 @@ pub(super) async fn referrers(store: Shared, call: Call) -> Reply {
     let listed = state
         .registry
         .referrers(&call.subject, &numbers)
-        .filter(|it| call.lists(it));
+        .filter(|it| !it.deleted && call.lists(it));
     call.page(listed.map(|it| it.id).collect::<BTreeSet<_>>())
 }
 

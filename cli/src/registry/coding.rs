@@ -24,7 +24,7 @@ const CODECS_MAX: usize = 1_000;
 fn unusable(why: impl std::fmt::Display) -> RegistryError {
     RegistryError {
         status: Some(422),
-        message: why.to_string(),
+        ..why.to_string().into()
     }
 }
 
@@ -138,9 +138,9 @@ impl Encoder {
                 Choice::Id(id) => by_id(&client, SchemaId::Id(id), &own).await,
                 Choice::Version(subject, which) => by_subject(&client, &subject, which).await,
             };
-            let version = version.map_err(|error| match error.status {
-                Some(404) => invalid(error.message).fix("`thalweg schema list` shows the subjects"),
-                _ => error.into(),
+            let version = version.map_err(|error| match error.is_missing() {
+                true => invalid(error.message).fix("`thalweg schema list` shows the subjects"),
+                false => error.into(),
             });
             let mut codec = codec(&client, version?).await?;
             message
@@ -233,7 +233,7 @@ impl Decoder {
                 async { codec(&self.client, by_id(&self.client, key.0, &key.1).await?).await };
             let fetched = match Box::pin(fetch).await {
                 Ok(codec) => Ok(codec),
-                Err(error) if matches!(error.status, Some(404 | 422)) => Err(error.message),
+                Err(error) if error.is_missing() || error.status == Some(422) => Err(error.message),
                 Err(error) => return Err(error.into()),
             };
             if self.codecs.len() >= CODECS_MAX {

@@ -65,6 +65,7 @@ impl From<RegistryError> for Failure {
             Some(401) => Self::new(error.message).fix(
                 "set the property basic.auth.user.info=USER:PASSWORD; SASL credentials are sent only to a bootstrap server's host, over HTTPS or loopback",
             ),
+            Some(404) if error.error_code == Some(404) => Self::new("the URL is not that of a schema registry").fix(SET_URL),
             Some(_) => Self::new(error.message),
         }
     }

@@ -44,6 +44,7 @@ pub(super) fn source(path: &str) -> Option<String> {
         ("confluent/type" | "confluent/types", "decimal") => {
             "message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }"
         }
+        ("confluent/type", "variant") => "message Variant { bytes metadata = 1; bytes value = 2; }",
         ("google/type", _) => GOOGLE_TYPES.iter().find(|(file, _)| *file == name)?.1,
         _ => return None,
     };

@@ -108,6 +108,13 @@ fn a_referenced_version_stays() {
     );
     topic.apply(|it| it.delete_subject("whole", false)).unwrap();
     topic.apply(|it| it.delete_subject("part", false)).unwrap();
+    // Records with the id of the soft-deleted schema still need it.
+    assert_eq!(
+        topic.refusal(|it| it.delete_subject("part", true)),
+        Code::Referenced
+    );
+    topic.apply(|it| it.delete_subject("whole", true)).unwrap();
+    topic.apply(|it| it.delete_subject("part", true)).unwrap();
 }
 
 #[test]
@@ -163,6 +170,7 @@ fn a_foreign_record_makes_the_registry_read_only_until_a_takeover() {
         &mut records,
         "late",
         topic.records.len().try_into().unwrap(),
+        None,
     );
     [noop]
         .into_iter()

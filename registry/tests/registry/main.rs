@@ -7,6 +7,7 @@ mod formats;
 mod hostile;
 mod lifecycle;
 mod mutations;
+mod takeover;
 
 use serde_json::{Value, json};
 use thalweg_registry::{Code, Error, Outcome, Record, Registry, Submission, Version};
@@ -44,6 +45,7 @@ impl Topic {
                 &mut records,
                 "token",
                 self.records.len().try_into().unwrap(),
+                None,
             );
         }
         records.into_iter().for_each(|record| self.append(record));

@@ -164,6 +164,9 @@ fn records_are_encoded_and_decoded() {
         &closed,
     ];
     run(&broker, &words, b"").fails_with("cannot use the schema registry");
+    let wrong_path = format!("--registry={}", url(&broker, "/nothing"));
+    let wrong = [&words[..8], &[wrong_path.as_str()]].concat();
+    run(&broker, &wrong, b"").fails_with("not that of a schema registry");
     assert!(ask(&words[..8].join(" "), "").succeeds().contains("TEA"));
 }
 

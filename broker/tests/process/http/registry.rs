@@ -84,6 +84,71 @@ fn a_topic_of_another_registry_is_read_only_until_it_is_taken_over() {
     .ok();
     let next = register(&broker, "s", &json!("long")).ok();
     assert_eq!((&next["id"], &next["version"]), (&json!(42), &json!(4)));
+
+    // A restored backup brings an old seal, whose sequence the partition has passed.
+    let seal = json!({
+        "key": r#"{"keytype":"THALWEG_SEAL","magic":0}"#,
+        "value": {"nextSequence": 2, "offset": 1, "token": "", "highestIds": {}},
+    });
+    send(
+        &broker,
+        "POST /api/v1/topics/_schemas/records",
+        &seal.to_string(),
+        &[],
+    )
+    .ok();
+    send(
+        &broker,
+        "PUT /mode?force=true",
+        r#"{"mode":"READWRITE"}"#,
+        &[],
+    )
+    .ok();
+    assert_eq!(register(&broker, "s", &json!("double")).ok()["id"], 43);
+}
+
+#[test]
+fn paths_may_end_with_a_slash_or_begin_with_a_context() {
+    let (broker, _data) = single_node();
+    let post = |path: &str, schema| {
+        send(&broker, &format!("POST {path}"), &body(&json!(schema)), &[]).ok()
+    };
+    assert_eq!(post("/subjects/s/versions/", "int")["id"], 1);
+    assert_eq!(
+        post("/contexts/.x/subjects/s/versions", "string")["subject"],
+        ":.x:s"
+    );
+    assert_eq!(
+        post("/contexts/.x/compatibility/subjects/s/versions/1", "bytes")["is_compatible"],
+        true
+    );
+    send(
+        &broker,
+        "PUT /contexts/.x/mode",
+        r#"{"mode":"READONLY"}"#,
+        &[],
+    )
+    .ok();
+    for (path, expected) in [
+        ("/", json!({})),
+        ("/subjects/", json!([":.x:s", "s"])),
+        ("/contexts/", json!([".", ".x"])),
+        ("/mode/", json!({"mode": "READWRITE"})),
+        ("/mode/:.x:", json!({"mode": "READONLY"})),
+        ("/contexts/.x/subjects", json!([":.x:s"])),
+        ("/contexts/:.:/subjects", json!(["s"])),
+        ("/contexts/.x/schemas/ids/1/schema", json!("string")),
+        (
+            "/contexts/x/schemas/ids/1/schema?subject=s",
+            json!("string"),
+        ),
+        (
+            "/contexts/.x/subjects/%3A.%3As/versions/1/schema",
+            json!("int"),
+        ),
+    ] {
+        assert_eq!(get(&broker, path).ok(), expected, "{path}");
+    }
 }
 
 #[test]
