@@ -141,6 +141,28 @@ fn columns_that_the_writer_lacks_are_null_and_other_types_are_errors() {
 }
 
 #[test]
+fn a_writers_avro_schema_may_be_anything_that_java_reads() {
+    let schema = r#"{"type": "error", "name": "Größe", "namespace": "my-server.db", "aliases": ["a-b"], "fields": [
+        {"name": "é", "type": "int", "default": null},
+        {"name": "e", "type": {"type": "enum", "name": "E", "symbols": ["A", "Ä"]}},
+        {"name": "u", "type": {"type": "string", "logicalType": "uuid"}, "default": ""},
+        {"name": "again", "type": ["null", "my-server.db.E"]}]}"#;
+    let registry = Arc::<Memory>::default();
+    registry.register("t-value", "AVRO", schema).unwrap();
+    let columns = [
+        ("é", DataType::Int),
+        ("e", DataType::String),
+        ("u", DataType::String),
+    ];
+    let columns = columns.map(|(name, of)| Field::new(name, of)).into();
+    let format = format(&registry, "avro-confluent", &[], columns).unwrap();
+    assert_eq!(
+        decode(&format, b"\0\0\0\0\0\x0e\x02\x02x\x02\0").unwrap(),
+        [Row::insert(vec![Value::Int(7), "Ä".into(), "x".into()])]
+    );
+}
+
+#[test]
 fn protobuf_needs_a_schema_that_fits_the_columns() {
     let with = |options: &[_], columns| format(&Arc::default(), "protobuf", options, columns);
     assert!(

@@ -9,6 +9,7 @@ use flow_model::{DataType, Field, Kind, Options, Row, Value};
 
 use super::avro_read::Resolution;
 use super::avro_write::to_datum;
+use super::avro_writer_schema::reduce;
 use super::{Binding, Framing, registry_option, setup_error};
 use crate::{Decode, Encode, RecordError, avro, debezium};
 
@@ -21,10 +22,9 @@ pub(super) struct Parsed {
 }
 
 impl Parsed {
-    pub(super) fn new(text: &str, references: &[(String, String)]) -> Result<Self, String> {
+    pub(super) fn new(text: &str, references: &[String]) -> Result<Self, String> {
         let parse = || {
-            let texts = references.iter().map(|(_, text)| text);
-            let (root, references) = Schema::parse_str_with_list(text, texts)?;
+            let (root, references) = Schema::parse_str_with_list(text, references)?;
             let all =
                 ResolvedSchema::new_with_schemata(references.iter().chain([&root]).collect())?;
             let names = all.get_names().iter();
@@ -109,7 +109,9 @@ fn check_columns(schema: &Schema, fields: &[Field]) -> Result<(), String> {
 impl Decode for Arc<ConfluentAvro> {
     fn decode(&self, record: &[u8], rows: &mut Vec<Row>) -> Result<(), RecordError> {
         let (resolution, payload) = self.framing.open(record, |registered| {
-            let writer = Parsed::new(&registered.text, &registered.references)?;
+            let references = registered.references.iter().map(|(_, text)| reduce(text));
+            let references = references.collect::<Result<Vec<_>, _>>()?;
+            let writer = Parsed::new(&reduce(&registered.text)?, &references)?;
             let reader = self.own.as_ref().ok().map(|(_, parsed)| parsed);
             Ok(Resolution::new(writer, reader, &self.row_type))
         })?;

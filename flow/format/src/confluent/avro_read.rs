@@ -10,6 +10,7 @@ use apache_avro::types::Value as Datum;
 use flow_model::{DataType, Field, Timestamp, Value, decimal};
 
 use super::avro::Parsed;
+use super::avro_writer_schema::{escape, unescape};
 use crate::RecordError;
 
 /// How the data of one writer's schema becomes values of one type.
@@ -146,8 +147,11 @@ impl<'a> Resolver<'a> {
         field: &Field,
     ) -> Result<Origin, RecordError> {
         let aliases = declared.iter().flat_map(|it| &it.aliases);
-        let mut names = [&field.name].into_iter().chain(aliases);
-        let index = names.find_map(|name| record.fields.iter().position(|it| it.name == *name));
+        let mut names = [&field.name]
+            .into_iter()
+            .chain(aliases)
+            .map(|it| escape(it));
+        let index = names.find_map(|name| record.fields.iter().position(|it| it.name == name));
         let schema = declared.map(|it| &it.schema);
         if let Some(index) = index {
             let mapping = self.map(&record.fields[index].schema, schema, &field.data_type);
@@ -262,7 +266,8 @@ fn scalar(datum: Datum, scale: u8, to: &DataType) -> Result<Value, RecordError> 
         (D::Long(value), T::Double) => (value as f64).into(),
         (D::Float(value), T::Float | T::Double) => f64::from(value).into(),
         (D::Double(value), T::Double) => value.into(),
-        (D::String(text) | D::Enum(_, text), T::String) => text.into(),
+        (D::String(text), T::String) => text.into(),
+        (D::Enum(_, symbol), T::String) => unescape(symbol).into(),
         (D::Uuid(id), T::String) => id.to_string().into(),
         (D::Bytes(bytes), T::String) => Value::string(String::from_utf8_lossy(&bytes)),
         (D::Bytes(bytes) | D::Fixed(_, bytes), T::Bytes) => Value::Bytes(bytes.into()),

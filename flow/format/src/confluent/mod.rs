@@ -3,6 +3,7 @@
 mod avro;
 mod avro_read;
 mod avro_write;
+mod avro_writer_schema;
 mod protobuf;
 
 use std::collections::BTreeMap;

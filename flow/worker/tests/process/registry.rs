@@ -124,6 +124,24 @@ nested ["b", {"id": "9223372036854775807"}]
     }
 }
 
+#[test]
+fn an_id_is_looked_up_in_the_context_of_the_subject() {
+    let (broker, address) = start("");
+    let format = ["avro-confluent", &format!("http://{address}")];
+    let in_context = format!("{BOUNDED}, 'value.avro-confluent.subject' = ':.x:src-value'");
+    let source = table(&broker, "src", "v BIGINT", format, &in_context);
+    // Each context gives the id 1.
+    let fill = table(&broker, "other", "w BIGINT", format, "")
+        + &source
+        + "INSERT INTO other VALUES (1); INSERT INTO src VALUES (2);";
+    Workspace::new(&fill)
+        .flow("run job.sql --name fill")
+        .succeeds();
+    let copy = source + &broker.table("dst", "v BIGINT", "") + "INSERT INTO dst SELECT * FROM src;";
+    Workspace::new(&copy).run().succeeds();
+    assert_eq!(broker.values("dst"), [r#"{"v":2}"#]);
+}
+
 /// Passes connections on to a registry while it is up, and otherwise closes them.
 struct Proxy {
     url: String,

@@ -12,7 +12,7 @@ use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
 use super::scan::Topics;
-use client::{Authorization, HttpRegistry};
+use client::HttpRegistry;
 
 /// Confluent's clients accept it before the name of each property.
 const PROPERTY_PREFIX: &str = "schema.registry.";
@@ -208,24 +208,22 @@ pub(super) fn bind(options: &Options, prefix: &str, part: &str) -> Result<Bindin
             ));
         }
     }
-    let user_info = user_info_of(&urls).or(properties.remove(USER_INFO));
-    let authorization = match (user_info, properties.remove(TOKEN)) {
-        (Some(_), Some(_)) => {
-            return Err(format!(
-                "the options '{prefix}basic-auth.*' and '{prefix}bearer-auth.*' exclude each other"
-            ));
-        }
-        (Some(user_info), None) => Authorization::Basic(user_info),
-        (None, Some(token)) => Authorization::Bearer(token),
-        (None, None) => Authorization::None,
-    };
+    properties.extend(user_info_of(&urls).map(|it| (USER_INFO.to_owned(), it)));
+    if properties.contains_key(USER_INFO) && properties.contains_key(TOKEN) {
+        return Err(format!(
+            "the options '{prefix}basic-auth.*' and '{prefix}bearer-auth.*' exclude each other"
+        ));
+    }
+    let used = [USER_INFO, TOKEN, "ssl.truststore.", "ssl.key"];
+    properties.retain(|key, _| used.iter().any(|it| key.starts_with(it)));
+    let subject = registry_option(options, prefix, "subject");
     let topics = Topics::parse(options).ok();
     Ok(Binding {
-        registry: Arc::new(HttpRegistry::new(
-            urls.iter().map(address).collect(),
-            authorization,
-            properties.into_iter().collect(),
-        )),
+        registry: Arc::new(HttpRegistry {
+            urls: urls.iter().map(address).collect::<Vec<_>>().join(","),
+            properties: properties.into_iter().collect(),
+            subject: subject.unwrap_or_default().to_owned(),
+        }),
         default_subject: topics.and_then(|it| Some(format!("{}-{part}", it.single()?))),
     })
 }
