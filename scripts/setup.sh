@@ -2,6 +2,7 @@
 # Installs what is missing: `setup.sh build` what the broker needs, `setup.sh image` what its container images need,
 # `setup.sh test` what tests need, `setup.sh s3` what test-s3.sh needs, `setup.sh flow` what thalweg-flow needs,
 # `setup.sh upgrade` what test-upgrade.sh needs, `setup.sh link` what test-link.sh needs,
+# `setup.sh compat` what test-compat.sh needs,
 # `setup.sh flow-test` the clients that its tests use,
 # `setup.sh postgres` a PostgreSQL server, `setup.sh mqtt` Mosquitto,
 # `setup.sh console` Node.js, `setup.sh browser` Chromium,
@@ -23,6 +24,7 @@ case "${1:-test}" in
     test) needs+=("${test_needs[@]}" curl:curl) ;;
     s3) needs+=(curl:curl openssl:openssl python3:python3) ;;
     upgrade | link) needs+=(openssl:openssl python3:python3 javac:openjdk-17-jdk-headless mvn:maven) ;;
+    compat) needs+=(javac:openjdk-17-jdk-headless mvn:maven kcat:kcat) ;;
     registry | telemetry)
         needs+=(curl:curl openssl:openssl python3:python3 javac:openjdk-17-jdk-headless mvn:maven go:golang-go)
         [ "$1" = telemetry ] || needs+=(npm:npm)
@@ -40,7 +42,7 @@ case "${1:-test}" in
         needs+=(mosquitto:mosquitto mosquitto_pub:mosquitto-clients nats-server:nats-server)
         ;;
     *)
-        echo "usage: $0 [build|console|browser|image|test|s3|upgrade|link|registry|telemetry|flow|flow-test|postgres|mqtt|connectors]" >&2
+        echo "usage: $0 [build|console|browser|image|test|s3|upgrade|link|compat|registry|telemetry|flow|flow-test|postgres|mqtt|connectors]" >&2
         exit 2
         ;;
 esac

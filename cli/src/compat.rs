@@ -1,11 +1,16 @@
 //! `thalweg compat`.
 
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand, ValueEnum};
 use thalweg_compat::assess::assess;
+use thalweg_compat::record::{Options, record};
+use thalweg_compat::replay::replay;
 use thalweg_compat::report::{Rating, Report};
 use thalweg_link::support::Support;
 
-use crate::client::Client;
+use crate::client::{Client, ClientError, parse_bootstrap};
+use crate::commands::interrupt::Interrupt;
 use crate::connect::ConnectArgs;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -14,24 +19,6 @@ use crate::session::block_on;
 /// Options of `thalweg compat`.
 #[derive(Args, Debug)]
 pub(crate) struct CompatArgs {
-    /// Report format.
-    #[arg(
-        short,
-        long,
-        value_name = "FORMAT",
-        global = true,
-        default_value = "text"
-    )]
-    output: ReportFormat,
-    /// Ratings that make the exit code 1, separated by commas.
-    #[arg(
-        long,
-        value_name = "RATING",
-        global = true,
-        value_delimiter = ',',
-        default_value = "blocks"
-    )]
-    fail_on: Vec<Failing>,
     #[command(subcommand)]
     command: Command,
 }
@@ -39,7 +26,48 @@ pub(crate) struct CompatArgs {
 #[derive(Subcommand, Debug)]
 enum Command {
     /// Rate the topics, settings, groups and security of a running cluster, without changing it.
-    Assess,
+    Assess(ReportArgs),
+    /// Record an application's traffic through a proxy on loopback, until Ctrl-C.
+    Record {
+        /// File to create.
+        file: PathBuf,
+        /// Port for the application's bootstrap.servers; each broker gets one of the following ports. 0 chooses free ports.
+        #[arg(long, default_value_t = 19092)]
+        port: u16,
+        /// Store keys, values and header values instead of placeholders.
+        #[arg(long)]
+        keep_contents: bool,
+    },
+    /// Send a recording to a new Thalweg broker, and compare the responses and records.
+    Replay {
+        /// A file written by `thalweg compat record`.
+        file: PathBuf,
+        /// Use this empty, single broker, without TLS or SASL, instead of starting one.
+        #[arg(long, value_name = "HOST:PORT")]
+        target: Option<String>,
+        #[command(flatten)]
+        report: ReportArgs,
+    },
+}
+
+#[derive(Args, Debug)]
+struct ReportArgs {
+    /// Report format.
+    #[arg(
+        short = 'o',
+        long = "output",
+        value_name = "FORMAT",
+        default_value = "text"
+    )]
+    format: ReportFormat,
+    /// Ratings that make the exit code 1, separated by commas.
+    #[arg(
+        long,
+        value_name = "RATING",
+        value_delimiter = ',',
+        default_value = "blocks"
+    )]
+    fail_on: Vec<Failing>,
 }
 
 #[derive(ValueEnum, Clone, Copy, Debug)]
@@ -63,16 +91,69 @@ pub(crate) fn execute(
     support: Option<Support>,
 ) -> Result<(), Failure> {
     block_on(async {
-        let report = match &args.command {
-            Command::Assess => {
+        let (report, args) = match &args.command {
+            Command::Assess(args) => {
                 let support = support.ok_or_else(|| Failure::new("this program has no broker"))?;
-                assess(&client(connect)?, support).await?
+                (assess(&client(connect)?, support).await?, args)
+            }
+            Command::Record {
+                file,
+                port,
+                keep_contents,
+            } => {
+                let options = Options {
+                    file,
+                    port: *port,
+                    keeps_contents: *keep_contents,
+                };
+                let mut interrupt = Interrupt::listen()?;
+                let recorded = record(client(connect)?, &options, interrupt.wait(), |text| {
+                    out.notice(text)
+                });
+                let requests = Box::pin(recorded).await.map_err(failure)?;
+                out.notice(format!(
+                    "recorded {requests} requests in {}",
+                    file.display()
+                ));
+                return Ok(());
+            }
+            Command::Replay {
+                file,
+                target,
+                report,
+            } => {
+                if connect.names_cluster() {
+                    let what = "--bootstrap and --profile do not apply to a replay";
+                    return Err(Failure::new(what).fix("name an empty broker with --target"));
+                }
+                let target = target
+                    .as_deref()
+                    .map(parse_bootstrap)
+                    .transpose()
+                    .map_err(Failure::new)?;
+                let mut interrupt = Interrupt::listen()?;
+                let replayed = replay(file, target, connect.timeout, |text| out.notice(text));
+                tokio::select! {
+                    replayed = Box::pin(replayed) => (replayed.map_err(|error| plain(&error))?, report),
+                    () = interrupt.wait() => return Err(Failure::new("the replay was interrupted")),
+                }
             }
         };
         // A closed pipe must not turn a failed check into a success.
-        let shown = show(out, &report, args.output);
+        let shown = show(out, &report, args.format);
         verdict(&report, &args.fail_on).and(shown)
     })
+}
+
+fn failure(error: thalweg_compat::Error) -> Failure {
+    error
+        .downcast::<ClientError>()
+        .map_or_else(|error| plain(&error), Failure::from)
+}
+
+/// Without the usual advice, which recommends --bootstrap.
+fn plain(error: &thalweg_compat::Error) -> Failure {
+    Failure::new(format!("{error:#}"))
 }
 
 fn client(connect: &ConnectArgs) -> Result<Client, Failure> {

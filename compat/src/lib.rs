@@ -6,5 +6,12 @@
 )]
 
 pub mod assess;
+mod batches;
 mod configs;
+mod message;
+pub mod record;
+mod recording;
+pub mod replay;
 pub mod report;
+
+pub use anyhow::Error;

@@ -1,6 +1,7 @@
 //! `thalweg compat` against Thalweg. `scripts/test-compat.sh` runs it against Apache Kafka.
 
 mod assess;
+mod replay;
 
 use std::path::Path;
 

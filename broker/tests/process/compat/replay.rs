@@ -1,0 +1,140 @@
+//! `thalweg compat record` and `thalweg compat replay`.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::{Child, Command};
+
+use thalweg_wire::messages::AlterUserScramCredentialsRequest;
+use thalweg_wire::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
+
+use super::{PASSWORD, guarded, rating, report};
+use crate::commands::{prints, refused};
+use crate::harness::{Broker, Client, becomes, signal};
+
+const CONTENT: &str = "confidential";
+
+struct Recorder {
+    process: Child,
+    port: u16,
+}
+
+impl Recorder {
+    fn start(file: &Path, options: &str) -> Self {
+        let log = file.with_extension("log");
+        let process = Command::new(env!("CARGO_BIN_EXE_thalweg"))
+            .args(["compat", "record", "--port", "0"])
+            .arg(file)
+            .args(options.split(' '))
+            .stderr(File::create(&log).unwrap())
+            .spawn()
+            .unwrap();
+        let mut recorder = Self { process, port: 0 };
+        let said = || fs::read_to_string(&log).unwrap();
+        assert!(becomes(|| said().ends_with('\n')));
+        recorder.port = said()
+            .trim()
+            .rsplit(':')
+            .next()
+            .unwrap()
+            .parse()
+            .expect(&said());
+        recorder
+    }
+
+    fn run(&self, broker: &Broker, line: &str) -> String {
+        prints(broker, &format!("{line} -b 127.0.0.1:{}", self.port))
+    }
+
+    fn stop(mut self) {
+        signal(&self.process, "TERM");
+        assert!(self.process.wait().unwrap().success());
+    }
+}
+
+impl Drop for Recorder {
+    fn drop(&mut self) {
+        drop(self.process.kill());
+        drop(self.process.wait());
+    }
+}
+
+fn holds(file: &Path, secret: &str) -> bool {
+    let hex: Vec<_> = secret.bytes().map(|byte| format!("{byte:02x}")).collect();
+    let text = fs::read_to_string(file).unwrap();
+    text.contains(secret) || text.contains(&hex.concat())
+}
+
+#[test]
+fn a_recording_holds_no_secrets_and_its_replay_finds_a_planted_difference() {
+    let [data, planted_data, files] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let (source, alice) = guarded(data.path(), &["super.users=User:ANONYMOUS;User:alice"]);
+    prints(&source, "produce old --value before");
+    let file = files.path().join("traffic.jsonl");
+    let recorder = Recorder::start(&file, &alice);
+    recorder.run(&source, "topic create new");
+    for topic in ["new", "old"] {
+        recorder.run(&source, &format!("produce {topic} --value {CONTENT}"));
+        let read = recorder.run(&source, &format!("consume {topic} --from-beginning"));
+        assert!(read.contains(CONTENT), "{read}");
+    }
+    let new_user = AlterUserScramCredentialsRequest {
+        upsertions: vec![ScramCredentialUpsertion {
+            name: "bob".into(),
+            mechanism: 1,
+            iterations: 4096,
+            salt: "salt".into(),
+            salted_password: PASSWORD.into(),
+        }],
+        ..AlterUserScramCredentialsRequest::default()
+    };
+    Client::connect(recorder.port)
+        .unwrap()
+        .ask(&new_user, 0)
+        .unwrap();
+    recorder.stop();
+    assert!(holds(&file, "AlterUserScramCredentials"));
+    assert!(!holds(&file, PASSWORD) && !holds(&file, CONTENT));
+
+    let replay = format!("replay {}", file.display());
+    let (code, same) = report(&source, &format!("{replay} --fail-on blocks,differs"));
+    assert_eq!(code, Some(0), "{same:#}");
+    for partition in ["new-0", "old-0"] {
+        assert_eq!(rating(&same, "batches", partition), "works");
+    }
+    assert_eq!(
+        rating(&same, "request", "AlterUserScramCredentials v0"),
+        "unknown"
+    );
+
+    let planted = Broker::start_with(
+        planted_data.path(),
+        &["log.message.timestamp.type=LogAppendTime"],
+    );
+    let replay = format!("{replay} --target 127.0.0.1:{}", planted.port);
+    let (code, different) = report(&source, &replay);
+    assert_eq!(code, Some(1));
+    assert_eq!(rating(&different, "batches", "new-0"), "blocks");
+
+    let again = format!("compat {replay}");
+    let again = Vec::from_iter(again.split(' '));
+    assert!(refused(&source, &again).contains("the target is not empty"));
+    let bytes = fs::read(&file).unwrap();
+    fs::write(&file, &bytes[..bytes.len() / 2]).unwrap();
+    assert!(refused(&source, &again).contains("truncated"));
+}
+
+#[test]
+fn contents_are_kept_on_request_and_no_file_is_overwritten() {
+    let data = tempfile::tempdir().unwrap();
+    let source = Broker::start(&data.path().join("data"));
+    let file = data.path().join("traffic.jsonl");
+    let recorder = Recorder::start(
+        &file,
+        &format!("--keep-contents -b 127.0.0.1:{}", source.port),
+    );
+    recorder.run(&source, &format!("produce t --value {CONTENT}"));
+    recorder.stop();
+    let again = ["compat", "record", "--port", "0", file.to_str().unwrap()];
+    assert!(refused(&source, &again).contains("exists"));
+    assert!(holds(&file, CONTENT));
+}

@@ -1,0 +1,267 @@
+//! Sends the recorded requests in their order and at their pace.
+//!
+//! A request is sent only after every response that the proxy saw before it, so what caused it has happened on the target too.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use bytes::Bytes;
+use serde_json::Value;
+use thalweg_client::{Client, Connection};
+use thalweg_wire_json::schema::Schema;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::codes;
+use super::ids::Ids;
+use super::judge::Judge;
+use super::plan::{Action, Partition, Plan, generation};
+use super::streams::Stream;
+use super::tally::{Subject, Tally};
+use crate::message::{Head, drain, each};
+use crate::recording::Exchange;
+use crate::report::Rating;
+
+/// How long the target may return retriable errors, or lack what was written.
+pub(super) const SETTLES_WITHIN: Duration = Duration::from_secs(10);
+pub(super) const RETRY_AFTER: Duration = Duration::from_millis(20);
+/// Lets a request without an immediate response reach the coordinator before that of another connection.
+const HEAD_START: Duration = Duration::from_millis(20);
+
+type Pending = Pin<Box<dyn Future<Output = Option<Bytes>>>>;
+
+/// The state of a replay.
+pub(super) struct Player<'a> {
+    pub(super) client: &'a Client,
+    pub(super) node: i32,
+    /// The target's lowest and highest version of each API.
+    pub(super) versions: BTreeMap<i16, (i16, i16)>,
+    pub(super) schema: &'a Schema,
+    pub(super) plan: &'a Plan,
+    pub(super) judge: Judge<'a>,
+    pub(super) ids: Ids,
+    pub(super) connections: BTreeMap<u64, Connection>,
+    pub(super) streams: BTreeMap<(Partition, i64), Stream>,
+    pub(super) tally: Tally,
+}
+
+fn subject(exchange: &Exchange) -> Subject {
+    ("request", format!("{} v{}", exchange.api, exchange.version))
+}
+
+impl Player<'_> {
+    pub(super) async fn play(mut self, exchanges: &[Exchange]) -> Result<Tally> {
+        let first_us = self.plan.steps.first().map_or(0, |(us, ..)| *us);
+        let begun = Instant::now();
+        let mut pending = BTreeMap::new();
+        for (step, &(us, action, index)) in self.plan.steps.iter().enumerate() {
+            let early = Duration::from_micros(us - first_us).checked_sub(begun.elapsed());
+            if let Some(early) = early {
+                sleep(early).await;
+            }
+            let exchange = &exchanges[index];
+            let done = self.step(action, (index, exchange), &mut pending).await;
+            done.with_context(|| format!("cannot replay line {} ({})", index + 2, exchange.api))?;
+            if self.plan.last_steps[&exchange.connection] == step {
+                self.connections.remove(&exchange.connection);
+            }
+        }
+        Ok(self.tally)
+    }
+
+    async fn step(
+        &mut self,
+        action: Action,
+        (index, exchange): (usize, &Exchange),
+        pending: &mut BTreeMap<usize, Pending>,
+    ) -> Result<()> {
+        let (mut request, mut recorded) = exchange.bodies()?;
+        if exchange.api == "SyncGroup"
+            && let Some(assignments) = self.plan.assignments.get(&generation(&request))
+        {
+            // Another member may lead the group here. A broker ignores the assignments of the others.
+            request["Assignments"] = assignments.clone();
+        }
+        if action == Action::Receive {
+            return match pending.remove(&index) {
+                Some(sent) => self.settle(exchange, (&request, &recorded), sent).await,
+                None => Ok(()),
+            };
+        }
+        if !self.is_supported(exchange)? {
+            return Ok(());
+        }
+        if exchange.api == "Produce" {
+            self.leave_out_retried(&mut request, &mut recorded);
+        }
+        let skipped = if request.is_null() {
+            Some("this request is not replayed")
+        } else if action == Action::Read {
+            return self.read(exchange, &request, recorded).await;
+        } else if recorded.is_null() && request["Acks"] != 0 {
+            Some("the source sent no response")
+        } else {
+            codes::excuse(&recorded)
+        };
+        if let Some(reason) = skipped {
+            self.tally.skip(&subject(exchange), reason);
+            // It may have created a topic, whatever its response says.
+            if exchange.api != "Metadata" || request.is_null() {
+                return Ok(());
+            }
+        }
+        let sent = self
+            .send(exchange, &self.ids.request(&request, self.node)?)
+            .await?;
+        if skipped.is_some() {
+            let response = sent.await;
+            let replayed = self.decoded(exchange, response).unwrap_or_default();
+            self.ids.learn(&request, &recorded, &replayed);
+        } else if request["Acks"] == 0 {
+            drain(&self.connections[&exchange.connection]).await;
+            self.tally
+                .skip(&subject(exchange), "acks=0 has no response");
+        } else if action == Action::Send {
+            pending.insert(index, sent);
+            sleep(HEAD_START).await;
+        } else {
+            self.settle(exchange, (&request, &recorded), sent).await?;
+        }
+        Ok(())
+    }
+
+    fn is_supported(&mut self, exchange: &Exchange) -> Result<bool> {
+        let api = &self.schema.api(&exchange.api)?.request;
+        // Kafka announces versions of Produce that it refuses.
+        let range = self.versions.get(&api.key);
+        match range.map(|&(low, high)| (low.max(api.versions.low), high.min(api.versions.high))) {
+            Some((low, high)) if (low..=high).contains(&exchange.version) => return Ok(true),
+            Some((_, high)) if high < exchange.version => {
+                let reason = "the target has only older versions, which the client would choose";
+                self.tally.skip(&subject(exchange), reason);
+            }
+            _ => {
+                let note = "the target does not support this request or version".to_owned();
+                self.tally
+                    .differ(&subject(exchange), "support", Rating::Blocks, note);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Of a Produce request that failed in part, keeps the partitions that the client did not send again.
+    fn leave_out_retried(&self, request: &mut Value, recorded: &mut Value) {
+        let (mut retried, mut total) = (Vec::new(), 0);
+        for topic in each(&recorded["Responses"]) {
+            for partition in each(&topic["PartitionResponses"]) {
+                total += 1;
+                retried.extend(
+                    codes::excuse(partition).map(|_| self.plan.partition(topic, partition)),
+                );
+            }
+        }
+        if retried.is_empty() || retried.len() == total {
+            return;
+        }
+        let lists = [
+            (request.get_mut("TopicData"), "PartitionData"),
+            (recorded.get_mut("Responses"), "PartitionResponses"),
+        ];
+        for (topics, field) in lists {
+            let Some(topics) = topics.and_then(Value::as_array_mut) else {
+                continue;
+            };
+            topics.retain_mut(|topic| {
+                let kept = each(&topic[field])
+                    .filter(|of| !retried.contains(&self.plan.partition(topic, of)));
+                let kept: Vec<_> = kept.cloned().collect();
+                !kept.is_empty() && {
+                    topic[field] = kept.into();
+                    true
+                }
+            });
+        }
+    }
+
+    /// Compares the response. While the target is only behind, the request is sent again.
+    async fn settle(
+        &mut self,
+        exchange: &Exchange,
+        (request, recorded): (&Value, &Value),
+        mut sent: Pending,
+    ) -> Result<()> {
+        let (subject, begun) = (subject(exchange), Instant::now());
+        loop {
+            let response = sent.await;
+            let replayed = match self.decoded(exchange, response) {
+                Ok(replayed) => replayed,
+                Err(cause) => {
+                    self.tally
+                        .differ(&subject, "response", Rating::Blocks, format!("{cause:#}"));
+                    return Ok(());
+                }
+            };
+            self.ids.learn(request, recorded, &replayed);
+            let is_retriable = codes::is_retriable(&replayed);
+            let verdict = self
+                .judge
+                .compare(exchange, request, &self.ids, (recorded, replayed));
+            let only_reads = ["ListOffsets", "Metadata", "OffsetFetch"].contains(&&*exchange.api);
+            let may_settle = is_retriable || only_reads && verdict.blocks();
+            if !may_settle || self.tally.blocks(&subject) || begun.elapsed() > SETTLES_WITHIN {
+                verdict.count(&subject, &mut self.tally);
+                if exchange.api == "DeleteTopics" {
+                    self.streams.clear();
+                }
+                return Ok(());
+            }
+            sleep(RETRY_AFTER).await;
+            sent = self
+                .send(exchange, &self.ids.request(request, self.node)?)
+                .await?;
+        }
+    }
+
+    fn head(&self, exchange: &'_ Exchange) -> Result<Head<'_>> {
+        let key = self.schema.api(&exchange.api)?.request.key;
+        let (name, api) = self.schema.by_key(key).context("unknown API")?;
+        Ok(Head {
+            name,
+            api,
+            version: exchange.version,
+            client_id: exchange.client_id.clone(),
+        })
+    }
+
+    /// Sends a request on the counterpart of the recorded connection.
+    pub(super) async fn send(&mut self, exchange: &Exchange, request: &Value) -> Result<Pending> {
+        let frame = self.head(exchange)?.frame(request)?;
+        let id = exchange.connection;
+        if self.connections.get(&id).is_none_or(Connection::has_ended) {
+            self.connections
+                .insert(id, self.client.separate(self.node).await?);
+        }
+        let response = self.connections[&id]
+            .relay(&frame, request["Acks"] != 0)
+            .await?;
+        let took = Duration::from_micros(exchange.answered_us - exchange.sent_us);
+        let within = self.client.timeout() + took;
+        Ok(Box::pin(
+            async move { timeout(within, response).await.ok()? },
+        ))
+    }
+
+    /// The body of a response. Without one, the connection is given up.
+    pub(super) fn decoded(
+        &mut self,
+        exchange: &Exchange,
+        response: Option<Bytes>,
+    ) -> Result<Value> {
+        let Some(frame) = response else {
+            self.connections.remove(&exchange.connection);
+            anyhow::bail!("the target closed the connection or did not respond in time");
+        };
+        Ok(self.head(exchange)?.response(&frame)?.1)
+    }
+}

@@ -1,0 +1,178 @@
+//! Compares the batches that consumers received with the target's log, wherever fetches began and ended.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use serde_json::{Value, json};
+use thalweg_wire_json::compare::differences;
+use tokio::time::{Instant, sleep};
+
+use super::plan::Partition;
+use super::player::{Player, RETRY_AFTER, SETTLES_WITHIN};
+use super::tally::values;
+use crate::batches::{Kind, Mask, Summary, summarize};
+use crate::message::{each, number};
+use crate::recording::{Exchange, Fetched};
+use crate::report::Rating;
+
+const FETCH_BYTES: i32 = 1 << 20;
+
+/// What was read of a partition of the target, at one isolation level.
+#[derive(Debug, Default)]
+pub(super) struct Stream {
+    next: i64,
+    batches: BTreeMap<i64, Summary>,
+    /// The offsets of each producer's batches by digest.
+    offsets: BTreeMap<(i64, String), BTreeSet<i64>>,
+}
+
+/// Where the counterpart of a batch is.
+#[derive(Clone, Copy)]
+enum Place {
+    SameOffset,
+    After(i64),
+}
+
+impl Stream {
+    fn find(&self, wanted: &Summary, place: Place) -> Option<&Summary> {
+        let offset = match place {
+            Place::SameOffset => wanted.offset,
+            Place::After(offset) => {
+                let offsets = self
+                    .offsets
+                    .get(&(wanted.producer, wanted.digest.clone()))?;
+                *offsets.range(offset + 1..).next()?
+            }
+        };
+        self.batches.get(&offset)
+    }
+
+    fn extend(&mut self, batches: Vec<Summary>) {
+        for batch in batches {
+            self.next = self.next.max(batch.last_offset.saturating_add(1));
+            let key = (batch.producer, batch.digest.clone());
+            self.offsets.entry(key).or_default().insert(batch.offset);
+            self.batches.insert(batch.offset, batch);
+        }
+    }
+}
+
+impl Player<'_> {
+    /// Compares what a recorded fetch returned.
+    pub(super) async fn read(
+        &mut self,
+        exchange: &Exchange,
+        request: &Value,
+        response: Value,
+    ) -> Result<()> {
+        let isolation = number(&request["IsolationLevel"]).max(0);
+        for fetched in serde_json::from_value::<Vec<Fetched>>(response)? {
+            let partition = (self.plan.name(&fetched.topic).to_owned(), fetched.partition);
+            let key = (partition, isolation);
+            let mut stream = self.streams.remove(&key).unwrap_or_default();
+            self.compare_batches(exchange, (&key, &mut stream), &fetched)
+                .await?;
+            self.streams.insert(key, stream);
+        }
+        Ok(())
+    }
+
+    async fn compare_batches(
+        &mut self,
+        exchange: &Exchange,
+        ((partition, isolation), stream): (&(Partition, i64), &mut Stream),
+        fetched: &Fetched,
+    ) -> Result<()> {
+        let subject = ("batches", format!("{}-{}", partition.0, partition.1));
+        let is_exact = self.plan.is_exact(partition);
+        // Where offsets may differ, each producer's batches must still be in order.
+        let mut latest = BTreeMap::new();
+        for batch in fetched
+            .batches
+            .iter()
+            .filter(|of| is_exact || !of.is_marker())
+        {
+            if batch.kind == Kind::Compacted {
+                self.tally.skip(&subject, "the source compacted them");
+                continue;
+            }
+            if !batch.is_marker() && !self.plan.was_produced(partition, &batch.digest) {
+                self.tally
+                    .skip(&subject, "they were written outside the recording");
+                continue;
+            }
+            let mut wanted = batch.clone();
+            wanted.producer = self.ids.producer((batch.producer, 0)).0;
+            let place = match latest.get(&wanted.producer) {
+                _ if is_exact => Place::SameOffset,
+                Some(offset) if wanted.producer >= 0 => Place::After(*offset),
+                _ => Place::After(-1),
+            };
+            let (begun, mut code) = (Instant::now(), 0);
+            while stream.find(&wanted, place).is_none() && !(is_exact && stream.next > batch.offset)
+            {
+                let before = stream.next;
+                code = self.fetch(exchange, (fetched, *isolation), stream).await?;
+                if stream.next == before {
+                    if self.tally.blocks(&subject) || begun.elapsed() > SETTLES_WITHIN {
+                        break;
+                    }
+                    sleep(RETRY_AFTER).await;
+                }
+            }
+            let at = format!("at offset {}", batch.offset);
+            let Some(found) = stream.find(&wanted, place) else {
+                let example = format!("the target lacks the batch {at} (fetch error code {code})");
+                self.tally
+                    .differ(&subject, "presence", Rating::Blocks, example);
+                continue;
+            };
+            latest.insert(wanted.producer, found.offset);
+            if !is_exact {
+                (wanted.offset, wanted.last_offset) = (found.offset, found.last_offset);
+            }
+            if wanted == *found {
+                self.tally.equal(&subject);
+            }
+            for of in differences(&json!(wanted), &json!(found)) {
+                let example = format!("{} {at}", values(&of.kafka, &of.thalweg));
+                self.tally
+                    .differ(&subject, &of.path, Rating::Blocks, example);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads on, in the application's version but without a fetch session. Returns the error code.
+    async fn fetch(
+        &mut self,
+        exchange: &Exchange,
+        (fetched, isolation): (&Fetched, i64),
+        stream: &mut Stream,
+    ) -> Result<i64> {
+        // The version decides whether the name or the id is sent.
+        let request = json!({
+            "MaxBytes": FETCH_BYTES,
+            "IsolationLevel": isolation,
+            "Topics": [{
+                "Topic": fetched.topic,
+                "TopicId": self.ids.topic(&fetched.topic),
+                "Partitions": [{
+                    "Partition": fetched.partition,
+                    "FetchOffset": stream.next,
+                    "PartitionMaxBytes": FETCH_BYTES,
+                }],
+            }],
+        });
+        let response = self.send(exchange, &request).await?.await;
+        let Ok(response) = self.decoded(exchange, response) else {
+            return Ok(-1);
+        };
+        let mut code = number(&response["ErrorCode"]).max(0);
+        for partition in each(&response["Responses"][0]["Partitions"]) {
+            code = number(&partition["ErrorCode"]);
+            stream.extend(summarize(partition, &Mask::NONE)?);
+        }
+        Ok(code)
+    }
+}
