@@ -187,6 +187,27 @@ impl Connection {
         }
     }
 
+    /// Queues a request that the caller encoded, without its length. The future yields the response, if one is due, and has no timeout.
+    pub async fn relay(
+        &self,
+        request: &[u8],
+        has_response: bool,
+    ) -> Result<impl Future<Output = Option<Bytes>> + use<>, ClientError> {
+        let length = u32::try_from(request.len()).unwrap_or(u32::MAX);
+        let mut frame = BytesMut::from(&length.to_be_bytes()[..]);
+        frame.extend_from_slice(request);
+        let id = request.get(4..).and_then(<[u8]>::first_chunk);
+        let (answer, response) = oneshot::channel();
+        let waiting = id.filter(|_| has_response).map(|id| Waiting {
+            correlation_id: i32::from_be_bytes(*id),
+            answer,
+        });
+        match self.outgoing.send(Outgoing { frame, waiting }).await {
+            Ok(()) => Ok(async { response.await.ok() }),
+            Err(_) => Err(self.disconnected("a relayed request")),
+        }
+    }
+
     /// Queues a request in a version no higher than `newest`. Requests reach the broker in the order of these calls.
     pub(crate) async fn start<R: Request>(
         &self,
