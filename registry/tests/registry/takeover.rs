@@ -1,5 +1,7 @@
 //! Topics that Confluent's registry, Karapace or Redpanda has written.
 
+use std::fmt::Display;
+
 use serde_json::{Value, json};
 use thalweg_registry::Record;
 
@@ -29,7 +31,7 @@ fn version(subject: &str, id: i32, text: &str) -> Value {
 }
 
 impl Topic {
-    fn write(&mut self, key: impl ToString, value: impl ToString) {
+    fn write(&mut self, key: impl Display, value: impl Display) {
         self.append(Record {
             key: key.to_string(),
             value: Some(value.to_string()),
