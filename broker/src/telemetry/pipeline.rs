@@ -273,3 +273,54 @@ fn decode(push: &ClientPush) -> Result<MetricsData, ErrorCode> {
     }
     Ok(data)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::Ordering;
+
+    use super::super::limits::QUEUE_BYTES;
+    use super::*;
+
+    /// Leaves room for a few small items.
+    fn nearly_full<T>(item: T) -> (queue::Sender<T>, queue::Receiver<T>) {
+        let (sender, receiver) = queue::channel();
+        assert!(sender.offer(item, QUEUE_BYTES - 8_000));
+        (sender, receiver)
+    }
+
+    #[test]
+    fn full_queues_drop_and_count_until_their_destinations_recover() {
+        let mut record = std::iter::once((None, String::new()));
+        let batch = topics::next_batch(&mut record, Timestamp(1)).unwrap();
+        let (topic, mut batches) = nearly_full(batch);
+        let (otlp, mut exports) = nearly_full(("metrics", Bytes::new()));
+        let losses = Losses::default();
+        let mut worker = Worker {
+            node: 1,
+            start_nanos: 0,
+            reader: PageReader::default(),
+            otlp: Some(otlp),
+            topic: Some(topic),
+            losses: losses.clone(),
+        };
+        let mut publish = |pages| {
+            for _ in 0..pages {
+                let page = "# HELP m M.\n# TYPE m gauge\nm 1\n".to_owned();
+                worker.perform(Job::Page(Resource::default(), page, Timestamp(1)));
+            }
+            let kinds = [Loss::OtlpRequests, Loss::TopicRecords];
+            kinds.map(|kind| losses.0[kind as usize].load(Ordering::Relaxed))
+        };
+        let dropped = publish(100);
+        let queued = [exports.len(), batches.len()].map(|count| count as u64 - 1);
+        assert!(dropped.iter().chain(&queued).all(|&count| count > 0));
+        assert_eq!(dropped.map(|count| 100 - count), queued);
+
+        // What is being sent still takes its room.
+        let in_flight = (exports.try_recv().unwrap(), batches.try_recv().unwrap());
+        let dropped = dropped.map(|count| count + 1);
+        assert_eq!(publish(1), dropped);
+        drop(in_flight);
+        assert_eq!(publish(100), dropped);
+    }
+}
