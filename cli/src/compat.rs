@@ -108,7 +108,7 @@ pub(crate) fn execute(
                 };
                 let mut interrupt = Interrupt::listen()?;
                 let recorded = record(client(connect)?, &options, interrupt.wait(), |text| {
-                    out.notice(text)
+                    out.notice(text);
                 });
                 let requests = Box::pin(recorded).await.map_err(failure)?;
                 out.notice(format!(

@@ -37,7 +37,7 @@ impl Recorder {
             .next()
             .unwrap()
             .parse()
-            .expect(&said());
+            .unwrap_or_else(|_| panic!("{}", said()));
         recorder
     }
 
