@@ -147,7 +147,9 @@ impl Group {
     pub fn settled_voters(&self, observers: &[ReplicaId]) -> Option<Vec<ReplicaId>> {
         let now = self.membership();
         let is_new = |learner: &ReplicaId| !observers.contains(learner);
-        let is_changing = !now.voters_outgoing.is_empty() || now.learners.iter().any(is_new);
+        let is_changing = self.may_be_changing()
+            || !now.voters_outgoing.is_empty()
+            || now.learners.iter().any(is_new);
         let remember = now.voters.iter().filter(|&&voter| self.is_told(voter));
         let is_known = defect::is_on(Defect::ChangeOverWhenCommitted)
             || 2 * remember.count() > now.voters.len();

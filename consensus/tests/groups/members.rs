@@ -104,6 +104,18 @@ fn lead_to(wanted: &[ReplicaId], node: &mut Node) -> bool {
     }
 }
 
+/// A reassignment that is taken back would count as done, and then lose a voter.
+#[test]
+fn the_voters_are_not_settled_while_a_change_is_proposed() {
+    let mut replicas = Replicas::new(1);
+    let all = [1, 2, 3].map(ReplicaId);
+    let leader = replicas.until("settled voters", |node| lead_to(&all, node));
+    let node = replicas.nodes.get_mut(&leader).expect("it leads");
+    assert!(!lead_to(&[leader], node));
+    assert!(node.group.may_be_changing());
+    assert_eq!(node.group.settled_voters(&[]), None);
+}
+
 #[test]
 fn whom_a_change_removed_is_needed_by_no_election() {
     for seed in 0..200 {
