@@ -374,7 +374,8 @@ impl World {
     fn check_leaders(&mut self, node: BrokerId) -> Result<(), Violation> {
         for (partition, epoch) in self.node(node).led() {
             let first = *self.leaders.entry((partition, epoch)).or_insert(node);
-            if first != node {
+            // A partition whose only replica went back to a backup repeats its epochs.
+            if first != node && !self.directory.lost.contains(&partition) {
                 let seen = format!("{partition}: {first} and {node} in epoch {epoch}");
                 return Err(Violation::new("an epoch has one leader", seen));
             }
