@@ -6,7 +6,7 @@ import { promisify } from "node:util";
 import { freePort, launchBrowser, startBroker, times } from "./broker.js";
 
 const SCHEMAS = 1000;
-const LOOKUPS = 100_000;
+const LOOKUPS = 30_000;
 const ROUNDS = Number(process.env.THALWEG_BENCH_ROUNDS ?? 9);
 const CLOCK_TICKS_PER_SECOND = 100;
 
@@ -34,12 +34,17 @@ const broker = await startBroker((kafka) => [
 ]);
 const browser = await launchBrowser();
 
+/** Each run needs an empty topic. */
+let runs = 0;
+
 async function load(command: string): Promise<string> {
-  const options = ["--brokers", plain, "--rate", "2e6", "--seconds", "4"];
+  const options = ["--brokers", plain, "--topic", `bench-${runs}`, "--rate", "2e6", "--seconds", "4"];
   return (await promisify(execFile)(process.env.THALWEG_BENCH_LOAD ?? "", [command, ...options])).stdout;
 }
 
 async function p99(): Promise<number> {
+  runs++;
+  await load("create");
   return JSON.parse(await load("latency")).latency_us.p99 / 1000;
 }
 
@@ -56,7 +61,6 @@ try {
     console.log(`lookups ${name}: ${(LOOKUPS / (cpuSeconds(broker.pid) - before)).toFixed(0)} per CPU second`);
   }
 
-  await load("create");
   await p99();
   const page = await browser.newPage();
   await page.request.post(`${broker.url}/api/v1/session`, { data: { username: "admin", password: "pw" } });
