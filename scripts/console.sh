@@ -33,6 +33,7 @@ case "${1:-}" in
         tsc --project tests
         echo '{"type": "module"}' >node_modules/.cache/tests/package.json
         if [ "$1" = cost ]; then
+            "$scripts/setup.sh" cost
             export THALWEG_BENCH_LOAD=$PWD/node_modules/.cache/bench-load
             go build -C ../xtask/bench-load -o "$THALWEG_BENCH_LOAD" .
         fi

@@ -20,6 +20,7 @@ needs=("${build_needs[@]}")
 case "${1:-test}" in
     build | console) ;;
     browser) needs+=(chromium:chromium) ;;
+    cost) needs+=(wrk:wrk) ;;
     image) needs+=("${image_needs[@]}") ;;
     test) needs+=("${test_needs[@]}" curl:curl) ;;
     s3) needs+=(curl:curl openssl:openssl python3:python3) ;;

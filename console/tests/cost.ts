@@ -1,12 +1,13 @@
 // What the broker pays for HTTP: CPU time per schema lookup, and latency of Kafka clients beside an open console.
 
+import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
+import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { freePort, launchBrowser, startBroker, times } from "./broker.js";
 
 const SCHEMAS = 1000;
-const LOOKUPS = 30_000;
 const ROUNDS = Number(process.env.THALWEG_BENCH_ROUNDS ?? 9);
 const CLOCK_TICKS_PER_SECOND = 100;
 
@@ -24,7 +25,7 @@ function median(values: number[]): number {
 
 function schema(n: number): { schema: string } {
   const fields = Array.from({ length: 10 }, (_, field) => ({ name: `field${field}`, type: "string" }));
-  return { schema: JSON.stringify({ type: "record", name: `Record${n % SCHEMAS}`, fields }) };
+  return { schema: JSON.stringify({ type: "record", name: `Record${n}`, fields }) };
 }
 
 const plain = `127.0.0.1:${await freePort()}`;
@@ -33,6 +34,17 @@ const broker = await startBroker((kafka) => [
   "super.users=User:admin;User:ANONYMOUS",
 ]);
 const browser = await launchBrowser();
+
+/** Keeps the broker busy with requests for each schema `n` in turn, given as Lua arguments of `wrk.format`. Returns their number. */
+async function lookUp(request: string): Promise<number> {
+  const script = fileURLToPath(new URL("lookups.lua", import.meta.url));
+  writeFileSync(script, `local n = 0\nfunction request() n = (n + 1) % ${SCHEMAS}; return wrk.format(${request}) end`);
+  const headers = [`Authorization: Basic ${btoa("admin:pw")}`, "Content-Type: application/json"];
+  const options = ["-t1", "-c32", "-d5", "-s", script, ...headers.flatMap((of) => ["-H", of]), broker.url];
+  const { stdout } = await promisify(execFile)("wrk", options);
+  assert.doesNotMatch(stdout, /Non-2xx|Socket errors/);
+  return Number(/(\d+) requests in/.exec(stdout)?.[1]);
+}
 
 /** Each run needs an empty topic. */
 let runs = 0;
@@ -50,15 +62,15 @@ async function p99(): Promise<number> {
 
 try {
   await times(SCHEMAS, (n) => broker.send("POST", `/subjects/s${n}/versions`, schema(n)));
-  const lookups: Record<string, (n: number) => Promise<string>> = {
-    "by id": (n) => broker.send("GET", `/schemas/ids/${1 + (n % SCHEMAS)}`),
-    "latest version": (n) => broker.send("GET", `/subjects/s${n % SCHEMAS}/versions/latest`),
-    "by schema": (n) => broker.send("POST", `/subjects/s${n % SCHEMAS}`, schema(n)),
+  const lookups = {
+    "by id": '"GET", "/schemas/ids/" .. (n + 1)',
+    "latest version": '"GET", "/subjects/s" .. n .. "/versions/latest"',
+    "by schema": `"POST", "/subjects/s" .. n, nil, (([[${JSON.stringify(schema(0))}]]):gsub("Record0", "Record" .. n))`,
   };
-  for (const [name, lookUp] of Object.entries(lookups)) {
+  for (const [name, request] of Object.entries(lookups)) {
     const before = cpuSeconds(broker.pid);
-    await times(LOOKUPS, lookUp);
-    console.log(`lookups ${name}: ${(LOOKUPS / (cpuSeconds(broker.pid) - before)).toFixed(0)} per CPU second`);
+    const count = await lookUp(request);
+    console.log(`lookups ${name}: ${(count / (cpuSeconds(broker.pid) - before)).toFixed(0)} per CPU second`);
   }
 
   await p99();
