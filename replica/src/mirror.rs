@@ -36,7 +36,7 @@ pub struct Mirrored {
 pub enum MirrorPhase {
     /// The partition never was a mirror.
     Unopened,
-    /// The entry that opens or promotes it is under way.
+    /// The entry that opens or promotes it is pending.
     Changing,
     /// It takes mirrored batches, and no others.
     Open,

@@ -53,7 +53,7 @@ pub enum TunnelError {
     /// The other end has been silent for too long.
     #[error("the connection to the worker was lost")]
     Lost,
-    /// A key is invalid, or a message was sealed for somebody else.
+    /// A key is invalid, or a message was sealed for another key.
     #[error("a message in topic '{TOPIC}' cannot be decrypted")]
     Crypto,
     /// The topic cannot be found or created.

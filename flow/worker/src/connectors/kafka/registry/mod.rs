@@ -111,7 +111,7 @@ pub(crate) fn with_defaults(table: &Table, properties: &[(String, String)]) -> T
     merged
 }
 
-/// For a table that somebody else has defined: only the process decides which registry it connects to.
+/// For a table that another user has defined: only the process decides which registry it connects to.
 #[cfg(feature = "query")]
 pub(crate) fn with_own_registry(
     table: &Table,
