@@ -49,6 +49,9 @@ impl Engine {
     /// # Errors
     /// The system refuses the cache's directory.
     pub fn new(cache: Option<&Path>) -> Result<Self, EngineError> {
+        if usize::BITS == 32 {
+            return Self::compiling_for(cache, Allocation::OnDemand);
+        }
         let mut config = config(cache, Allocation::Pooled)?;
         config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool()));
         Self::build(&config, Allocation::Pooled)

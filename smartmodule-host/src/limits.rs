@@ -38,7 +38,8 @@ pub const TABLE_ELEMENTS_MAX: usize = 10_000;
 pub const STACK_BYTES_MAX: usize = 512 << 10;
 
 /// Instances at a time. A module that looks back keeps one for each partition, and a Fluvio stream one for each module.
-pub const INSTANCES_MAX: u32 = 4_096;
+/// A 32-bit process has 3 GiB of address space, of which 48 full instances take half.
+pub const INSTANCES_MAX: u32 = if usize::BITS == 32 { 48 } else { 4_096 };
 
 /// What one call may return at least: else four times its input.
 pub const OUTPUT_BYTES_MIN: usize = 1 << 20;

@@ -17,8 +17,8 @@ const COMPILE: &str = "compile-smartmodule";
 /// Follows the cache's path when the broker allocates instances on demand.
 const ON_DEMAND: &str = "on-demand";
 
-/// Processor time for one module: real ones take 0.1 to 0.4 s.
-const PROCESSOR_SECONDS_MAX: u64 = 10;
+/// Processor time for one module: real ones take 0.1 to 0.4 s. 32-bit boards are many times slower.
+const PROCESSOR_SECONDS_MAX: u64 = if usize::BITS == 32 { 40 } else { 10 };
 
 /// Time for one module on a machine that has much else to do.
 const TIME_MAX: Duration = Duration::from_secs(60);

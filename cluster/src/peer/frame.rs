@@ -181,7 +181,7 @@ impl Frame {
         let kind = fields.get_u32();
         let length = |bytes: u32| usize::try_from(bytes).expect("32 bits fit an address");
         let (head, body) = (length(fields.get_u32()), length(fields.get_u32()));
-        let whole = FIXED_BYTES + head + body;
+        let whole = FIXED_BYTES.saturating_add(head).saturating_add(body);
         let kind = u8::try_from(kind >> 24)
             .ok()
             .filter(|_| kind & 0xff_ffff == 0);

@@ -103,7 +103,7 @@ impl Header {
         let fits = block <= BLOCK_BYTES_MAX
             && block.is_multiple_of(PAGE_BYTES)
             && entries <= block / ROW_BYTES
-            && HEADER_BYTES + entries * ROW_BYTES + payload <= block;
+            && payload.saturating_add(HEADER_BYTES + entries * ROW_BYTES) <= block;
         fits.then_some(header)
     }
 

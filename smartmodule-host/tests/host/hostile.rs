@@ -1,9 +1,11 @@
 //! Modules that mean harm, or were made by somebody who did not know better. None costs more than its own call.
 
 use thalweg_smartmodule_host::limits::{
-    BAD_MARKS_MAX, BAD_MARKS_PER_CALL, FUNCTIONS_MAX, MODULE_BYTES_MAX,
+    BAD_MARKS_MAX, BAD_MARKS_PER_CALL, FUNCTIONS_MAX, INSTANCES_MAX, MODULE_BYTES_MAX,
 };
-use thalweg_smartmodule_host::{Cause, Module, ModuleError, OnRefusal, inspect, unpack};
+use thalweg_smartmodule_host::{
+    Allocation, Cause, Engine, Module, ModuleError, OnRefusal, inspect, unpack,
+};
 
 use super::{engine, items, run, session, step};
 
@@ -85,6 +87,24 @@ fn calls_that_go_to_a_limit_give_bad_marks_and_others_take_them_away() {
     }
     assert_eq!(filter.bad_marks(), 0);
     assert_eq!(module.bad_marks(), 0);
+}
+
+#[test]
+fn instances_are_capped_without_a_pool() {
+    let engine = Engine::compiling_for(None, Allocation::OnDemand).unwrap();
+    let module = Module::compile(&engine, &guest(PLACE, "i32.const 0", "")).unwrap();
+    let start = || {
+        let mut session = session(vec![step("idle", module.clone(), &[])]);
+        session.look_back(&[]).map(|()| session)
+    };
+    let mut running: Vec<_> = (0..INSTANCES_MAX).map(|_| start().unwrap()).collect();
+    let cause = start().unwrap_err().cause;
+    assert!(
+        matches!(&cause, Cause::NoInstance(why) if why.contains("instances already")),
+        "{cause:?}"
+    );
+    running.pop();
+    start().unwrap();
 }
 
 #[test]
