@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Assesses two Apache Kafka brokers with TLS and SASL, and records a Java application and kcat against them. The recording must hold no
+# Assesses two Apache Kafka brokers with TLS and SASL, and records Java applications and kcat against them. The recording must hold no
 # secret, replay against Kafka and Thalweg without a difference, and reveal a planted one. It uses 10 loopback ports from THALWEG_COMPAT_PORT.
 #   scripts/test-compat.sh    builds the broker unless THALWEG_BIN is set, and resolves Kafka unless KAFKA_JARS is
 set -euo pipefail
@@ -12,6 +12,7 @@ scripts/setup.sh compat
 thalweg="$(realpath "${THALWEG_BIN:-${CARGO_TARGET_DIR:-target}/debug/thalweg}")"
 jars="${KAFKA_JARS:-$(cargo xtask kafka jars)}"
 cd "$(mktemp -d)"
+mvn --quiet --batch-mode --file "$checkout/compat-tests/applications/kafka-streams/pom.xml" dependency:build-classpath -Dmdep.outputFile="$PWD/class-path"
 trap '[ $? -eq 0 ] || tail -n 20 ./*.log >&2; jobs -pr | xargs -r kill -9; wait 2>/dev/null; rm -rf "$PWD"' EXIT
 
 jvm=(java -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$jars/*")
@@ -60,6 +61,15 @@ application "$proxy"
 seq -f confidential-%g 500 | timeout 60 kcat -b "$proxy" -P -t lines -z zstd -X enable.idempotence=true -X batch.num.messages=50
 seq -f confidential-%g 5 | timeout 60 kcat -b "$proxy" -P -t history -X acks=0
 [ "$(timeout 60 kcat -b "$proxy" -G kcat -X auto.offset.reset=earliest -eq lines history | wc -l)" -eq 506 ]
+printf '%s\n' "bootstrap.servers=$proxy" group.protocol=streams >streams.properties
+migration() { timeout 300 java -XX:TieredStopAtLevel=1 -cp "$(cat class-path)" "$checkout/compat-tests/link/Migration.java" "$@" >>streams.log 2>&1; }
+"$thalweg" topic create events totals --partitions 2 -b "$proxy"
+seq -f k=%g 20 | "$thalweg" produce events --key-separator = -b "$proxy"
+migration streams streams.properties &
+streams=$!
+has_totals() { [ "$(there consume totals --from-beginning --committed | wc -l)" -eq 20 ]; }
+await has_totals
+touch streams.stop && wait "$streams"
 kill "$recorder" && wait "$recorder"
 for secret in "$password" confidential; do
     if grep -qe "$secret" -e "$(printf %s "$secret" | od -An -tx1 | tr -d ' \n')" traffic.jsonl; then echo "The recording holds: $secret" >&2 && exit 1; fi
@@ -81,7 +91,8 @@ wait "${sources[@]}" 2>/dev/null || true
 replayed() {
     echo "Replay against $1:"
     "$thalweg" compat replay traffic.jsonl "${@:2}" | tee "$1.txt"
-    for part in orders-{0,1,2} lines-0 history-0 Produce EndTxn TxnOffsetCommit JoinGroup SyncGroup ConsumerGroupHeartbeat OffsetCommit; do
+    for part in orders-{0,1,2} lines-0 history-0 Produce EndTxn TxnOffsetCommit JoinGroup SyncGroup ConsumerGroupHeartbeat \
+        StreamsGroupHeartbeat OffsetCommit; do
         expect "$1.txt" "\t$part( v\d+)?\tworks" >/dev/null
     done
 }

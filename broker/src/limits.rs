@@ -356,6 +356,9 @@ pub(crate) const TIER_TROUBLE_PAUSE: Duration = Duration::from_secs(60);
 /// How often a link copies topics, configs, ACLs, quotas and group offsets.
 pub(crate) const LINK_SYNC_EVERY: Duration = Duration::from_secs(5);
 
+/// How often a link commits group offsets again that have not changed, so that they do not expire here.
+pub(crate) const LINK_RENEW_EVERY: Duration = Duration::from_secs(300);
+
 /// How long a link's source may take for an admin request. A client's request must be answered within [`CONTROLLER_AWAITED`].
 pub(crate) const LINK_SOURCE_TIMEOUT: Duration = Duration::from_secs(8);
 

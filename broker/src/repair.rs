@@ -230,6 +230,7 @@ pub(crate) fn repair(options: &RepairOptions) -> Result<Listing> {
                         directory: node.data.id,
                     },
                     is_tiered: node.shard.tier(group).is_some_and(|of| of.tier.is_some()),
+                    is_mirror: node.shard.is_mirror(group),
                 }),
         );
     }

@@ -37,6 +37,9 @@ enum Command {
         /// Store keys, values and header values instead of placeholders.
         #[arg(long)]
         keep_contents: bool,
+        /// Accept clients of all local users, who can then act with the proxy's credentials.
+        #[arg(long)]
+        any_user: bool,
     },
     /// Send a recording to a new Thalweg broker, and compare the responses and records.
     Replay {
@@ -100,11 +103,13 @@ pub(crate) fn execute(
                 file,
                 port,
                 keep_contents,
+                any_user,
             } => {
                 let options = Options {
                     file,
                     port: *port,
                     keeps_contents: *keep_contents,
+                    allows_any_user: *any_user,
                 };
                 let mut interrupt = Interrupt::listen()?;
                 let recorded = record(client(connect)?, &options, interrupt.wait(), |text| {

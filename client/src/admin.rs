@@ -9,8 +9,8 @@ use thalweg_wire::messages::delete_topics_request::DeleteTopicState;
 use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
 use thalweg_wire::messages::describe_transactions_response::TransactionState;
 use thalweg_wire::messages::{
-    CreateTopicsRequest, DeleteGroupsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
-    DescribeTransactionsRequest,
+    CreateTopicsRequest, DeleteGroupsRequest, DeleteTopicsRequest, DescribeAclsRequest,
+    DescribeConfigsRequest, DescribeTransactionsRequest,
 };
 
 use crate::error::first_error;
@@ -30,6 +30,21 @@ pub struct NewTopic<'a> {
     pub replication_factor: Option<i16>,
     /// Topic configuration.
     pub configs: &'a [(&'a str, &'a str)],
+}
+
+/// The request for every ACL.
+#[must_use]
+pub fn all_acls() -> DescribeAclsRequest {
+    const ANY: i8 = 1;
+    DescribeAclsRequest {
+        resource_type_filter: ANY,
+        resource_name_filter: None,
+        pattern_type_filter: ANY,
+        principal_filter: None,
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY,
+    }
 }
 
 impl Client {

@@ -36,7 +36,7 @@ mod versions;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use address::{Address, DEFAULT_PORT, parse_bootstrap};
-pub use admin::NewTopic;
+pub use admin::{NewTopic, all_acls};
 pub use connection::Connection;
 pub use error::{ClientError, check, check_text};
 pub use fetcher::{FetchError, Fetched, Fetcher, FetcherConfig};

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 
 use base64ct::{Base64, Encoding};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use thalweg_credentials::jaas;
 
 use crate::Security;
 use crate::security::{identity, in_java_names, trusted};
 
-/// The settings that name no file, besides those of OAUTHBEARER.
+/// The settings that name no file and no URL.
 const PORTABLE: [&str; 9] = [
     "security.protocol",
     "sasl.mechanism",
@@ -21,10 +20,6 @@ const PORTABLE: [&str; 9] = [
     "ssl.keystore.certificate.chain",
     "ssl.keystore.key",
 ];
-
-fn is_portable(key: &str) -> bool {
-    PORTABLE.contains(&key) || key.starts_with("sasl.oauthbearer.")
-}
 
 fn pem(label: &str, der: &[u8]) -> String {
     let lines = der
@@ -51,7 +46,7 @@ impl Security {
                 .filter(|value| !value.is_empty())
         };
         let mut settings = given.clone();
-        settings.retain(|key, _| is_portable(key));
+        settings.retain(|key, _| PORTABLE.contains(&key.as_str()));
         if let Some(trusted) = trusted(&get)? {
             settings.insert(
                 "ssl.truststore.certificates".to_owned(),
@@ -76,24 +71,15 @@ impl Security {
         Ok(settings)
     }
 
-    /// As [`Self::of`], for settings that came over the network: they must not make this process read a file.
+    /// As [`Self::of`], for settings that came over the network: they must not make this process read a file or send an HTTP request.
     pub fn of_portable(pairs: &[(String, String)]) -> Result<Self, String> {
         for (key, value) in pairs {
-            if !is_portable(key) {
+            if !PORTABLE.contains(&key.as_str()) {
                 return Err(format!("{key} is not a setting of a link"));
             }
-            let names_file = match key.as_str() {
-                "sasl.oauthbearer.token.endpoint.url" => value.trim().starts_with("file:"),
-                "sasl.jaas.config" => {
-                    let modules = jaas::logins(value.trim()).unwrap_or_default();
-                    let mut options = modules.iter().flat_map(|module| module.options.keys());
-                    options.any(|option| option.ends_with(".location"))
-                }
-                _ => false,
-            };
-            if names_file {
+            if key == "sasl.mechanism" && value.trim().eq_ignore_ascii_case("OAUTHBEARER") {
                 return Err(format!(
-                    "{key} must not name a file, because the brokers connect to the source"
+                    "{key} OAUTHBEARER makes the brokers fetch tokens, so its settings must be on the nodes; use --source-on-nodes"
                 ));
             }
         }
@@ -106,15 +92,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_from_the_network_name_no_file() {
+    fn settings_from_the_network_name_no_file_and_no_url() {
         for (key, value) in [
             ("ssl.truststore.location", "ca.pem"),
             ("ssl.ca.location", "ca.pem"),
             ("sasl.oauthbearer.token.endpoint.url", " file:token"),
-            (
-                "sasl.jaas.config",
-                "x.Module required ssl.truststore.location=\"ca.pem\";",
-            ),
+            ("sasl.mechanism", " oauthbearer"),
         ] {
             let refused = Security::of_portable(&[(key.to_owned(), value.to_owned())]);
             assert!(refused.unwrap_err().starts_with(key));

@@ -6,10 +6,11 @@ use thalweg_metadata::MetadataRecord as R;
 use thalweg_metadata::config::ConfigResource;
 use thalweg_metadata::image::{MetadataDelta, MetadataImage, ReplayError};
 use thalweg_metadata::record::{
-    ConfigSet, PartitionPlaced, Replica, ReplicasSettled, TopicCreated,
+    ConfigSet, LinkSet, MirrorSet, MirrorState, PartitionPlaced, Replica, ReplicasSettled,
+    TopicCreated,
 };
 use thalweg_model::{
-    AUDIT_TOPIC, METRICS_TOPIC, PartitionIndex, ReplicaId, Uuid, is_internal_topic,
+    AUDIT_TOPIC, METRICS_TOPIC, PartitionIndex, ReplicaId, Timestamp, Uuid, is_internal_topic,
 };
 use thalweg_replica::PartitionSpec;
 
@@ -22,6 +23,8 @@ pub struct Found {
     pub replica: Replica,
     /// Whether it has records in a bucket.
     pub is_tiered: bool,
+    /// Whether it is the mirror of a link, and not promoted.
+    pub is_mirror: bool,
 }
 
 /// The image with every topic that has a replica and was not deleted. `notes` gets what the operator must know.
@@ -117,7 +120,48 @@ pub fn image(
             })
         }));
     }
-    Ok(image.apply(&records)?.0)
+    let (image, _) = image.apply(&records)?;
+    Ok(image.apply(&lost_mirrors(&image, found, notes))?.0)
+}
+
+/// The link that takes the mirror topics whose own link is lost. It has no source.
+const LOST_LINK: &str = "recovered";
+
+/// Makes those topics failed mirrors. They stay read-only, and can be promoted or deleted as usual.
+fn lost_mirrors(image: &MetadataImage, found: &[Found], notes: &mut Vec<String>) -> Vec<R> {
+    let is_bound = |of: &Found| image.edge_binding(of.spec.topic).is_some();
+    let mirrors = found.iter().filter(|of| of.is_mirror && !is_bound(of));
+    let ids: BTreeSet<_> = mirrors.map(|of| of.spec.topic).collect();
+    let links = image.links().keys();
+    let known = links.flat_map(|link| image.mirrors_of(link));
+    let known: BTreeSet<_> = known.map(|mirror| mirror.topic).collect();
+    let lost = ids.difference(&known);
+    let mut records = Vec::new();
+    for topic in lost.filter_map(|id| image.topic_by_id(*id)) {
+        if records.is_empty() && !image.links().contains_key(LOST_LINK) {
+            records.push(R::LinkSet(LinkSet {
+                name: LOST_LINK.into(),
+                id: topic.id,
+                source_cluster: "".into(),
+                settings: BTreeMap::new(),
+                is_paused: true,
+            }));
+        }
+        notes.push(format!(
+            "topic {} is a mirror whose link is lost, and stays read-only: delete it, or run `thalweg link promote {LOST_LINK} --force`",
+            topic.name
+        ));
+        records.push(R::MirrorSet(MirrorSet {
+            topic: topic.id,
+            name: topic.name.clone(),
+            link: LOST_LINK.into(),
+            source: Uuid::NIL,
+            created: Timestamp(0),
+            state: MirrorState::Failed,
+            cause: "its link was lost with the metadata log".into(),
+        }));
+    }
+    records
 }
 
 /// Places a partition on the replicas that its group began with, and moves it to those that it has.
@@ -173,6 +217,37 @@ mod tests {
     use thalweg_model::acl::{Operation, PatternType, Permission, ResourceType};
 
     use super::*;
+
+    #[test]
+    fn a_mirror_without_its_link_is_a_failed_mirror() {
+        let id = |number| Uuid::from_random([number; 16]);
+        let replica = Replica {
+            id: ReplicaId(1),
+            broker: thalweg_model::BrokerId(1),
+            directory: id(9),
+        };
+        let found = [1, 2].map(|number| Found {
+            spec: PartitionSpec {
+                topic: id(number),
+                topic_name: format!("t{number}"),
+                partition: PartitionIndex(0),
+                replica: replica.id,
+                voters: vec![(replica.id, replica.broker)],
+                config: thalweg_log::LogConfig::default(),
+                min_insync_replicas: 1,
+            },
+            replica,
+            is_tiered: false,
+            is_mirror: number == 1,
+        });
+        let mut notes = Vec::new();
+        let repaired = image(&[], &found, &mut notes).unwrap();
+        assert_eq!(repaired.mirror(id(1)).unwrap().state, MirrorState::Failed);
+        assert!(repaired.mirror(id(2)).is_none() && repaired.links()[LOST_LINK].is_paused);
+        assert!(notes[0].starts_with("topic t1 is a mirror"), "{notes:?}");
+        let again = image(&repaired.to_records(), &found, &mut notes).unwrap();
+        assert_eq!((again, notes.len()), (repaired, 1));
+    }
 
     #[test]
     fn a_revoked_acl_is_not_listed_for_recreation() {

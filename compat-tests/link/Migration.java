@@ -24,7 +24,7 @@ import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.errors.StreamsUncaughtExceptionHandler.StreamThreadExceptionResponse;
 
-/** The clients of scripts/test-link.sh. Arguments: a command, a client properties file, and the command's own. */
+/** The clients of scripts/test-link.sh and test-compat.sh. Arguments: a command, a client properties file, and the command's own. */
 public class Migration {
     static final int KEYS = 50;
     static final Properties CLUSTER = new Properties();

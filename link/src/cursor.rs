@@ -1,6 +1,7 @@
 //! Where one partition fetches, and whether the source's log still is the one that it has copied so far.
 //!
 //! Nothing is stored but the mirror's log. After any interruption the cursor fetches the mirror's last batch again and compares it.
+//! Where compaction may have removed that batch, the source is also asked where its leader epoch ended.
 
 use bytes::Bytes;
 use thalweg_model::batch::{BatchHeader, StoredBatch, StoredBatchError};
@@ -65,6 +66,15 @@ pub struct Step {
     pub end: Offset,
 }
 
+/// An offset that was copied, and the leader epoch that it had at the source. The mirror's log has its own epochs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Origin {
+    /// The offset.
+    pub offset: Offset,
+    /// The source's epoch.
+    pub epoch: i32,
+}
+
 /// The position of one mirrored partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor {
@@ -76,6 +86,10 @@ pub struct Cursor {
     last: Option<BatchHeader>,
     /// The source's current leader is known to have what the mirror has.
     is_checked: bool,
+    /// That of the last batch that the source has sent.
+    origin: Option<Origin>,
+    /// The source's leader says that the epoch of `origin` ended too early to include it.
+    is_cut: bool,
     /// The mirror has all that the source had at this time.
     complete_at: Timestamp,
     /// The source's end at a time, until the mirror gets there.
@@ -92,6 +106,8 @@ impl Cursor {
             next: end,
             last,
             is_checked: false,
+            origin: None,
+            is_cut: false,
             complete_at: last.map_or(created, |last| last.max_timestamp.max(created)),
             goal: None,
         }
@@ -100,7 +116,28 @@ impl Cursor {
     /// The same cursor for a mirror whose log did not take all that it was given.
     #[must_use]
     pub fn rewound(&self, end: Offset, last: Option<BatchHeader>) -> Self {
-        Self::new(end, last, self.complete_at)
+        Self::new(end, last, self.complete_at).with_origin(self.origin)
+    }
+
+    /// The same cursor with what an earlier one knew, if the mirror has that offset.
+    #[must_use]
+    pub fn with_origin(self, origin: Option<Origin>) -> Self {
+        Self {
+            origin: origin.filter(|origin| origin.offset < self.end),
+            ..self
+        }
+    }
+
+    /// The newest offset whose epoch at the source is known.
+    #[must_use]
+    pub fn origin(&self) -> Option<Origin> {
+        self.origin
+    }
+
+    /// Takes the source's answer to where the epoch of [`Self::origin`] ended; none if it does not know the epoch.
+    pub fn on_epoch_end(&mut self, end: Option<Offset>) {
+        let both = self.origin.zip(end);
+        self.is_cut = both.is_some_and(|(origin, end)| end <= origin.offset);
     }
 
     /// Where the mirror ends once all steps are appended.
@@ -155,11 +192,17 @@ impl Cursor {
             let Some(first) = batches.first() else {
                 return Ok(None); // The response had no room for this partition.
             };
-            if !continues(&last, first.header(), tombstone_life_ms.is_some()) {
+            let may_be_compacted = tombstone_life_ms.is_some() && !self.is_cut;
+            if !continues(&last, first.header(), may_be_compacted) {
                 return Err(Stop::Diverged(last.last_offset()));
             }
         }
-        self.is_checked = true;
+        (self.is_checked, self.is_cut) = (true, false);
+        let mut headers = batches.iter().map(StoredBatch::header);
+        let origin = headers.rfind(|of| of.record_count > 0).map(|last| Origin {
+            offset: last.last_offset(),
+            epoch: last.leader_epoch,
+        });
         batches.retain(|batch| batch.header().next_offset() > self.end);
         let fetched_to = batches
             .last()
@@ -183,6 +226,7 @@ impl Cursor {
         if tombstone_life_ms.is_some_and(|life_ms| lag_ms > life_ms) && copied < fetched_to - from {
             return Err(Stop::Stale(from));
         }
+        self.origin = origin.filter(|of| of.epoch >= 0).or(self.origin);
         Ok(self.advance(batches, fetched_to, (response.end, now)))
     }
 
@@ -352,6 +396,23 @@ mod tests {
             resumed().on_response(other, Some(10), NOW),
             Err(Stop::Diverged(at(4)))
         );
+    }
+
+    #[test]
+    fn an_epoch_that_ended_early_tells_a_truncation_from_compaction() {
+        for (epoch_end, expected) in [
+            (Some(at(4)), Err(Stop::Diverged(at(4)))),
+            (Some(at(5)), Ok(step(&[(7, "b")], 8))),
+            (None, Ok(step(&[(7, "b")], 8))),
+        ] {
+            let mut before = resumed();
+            let same = response(&[(4, "a")], (0, 5));
+            before.on_response(same, Some(10), NOW).unwrap();
+            let mut cursor = resumed().with_origin(before.origin());
+            cursor.on_epoch_end(epoch_end);
+            let without = response(&[(7, "b")], (0, 8));
+            assert_eq!(cursor.on_response(without, Some(10), NOW), expected);
+        }
     }
 
     #[test]

@@ -4,10 +4,12 @@
 //! high waits forever.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use thalweg_client::groups::list::listed;
 use thalweg_client::{Client, ClientError, Connection, Offsets, TopicPartition, check};
+use thalweg_model::Tick;
 use thalweg_wire::Str;
 use thalweg_wire::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -130,6 +132,8 @@ pub struct Synced {
     pub active: Vec<String>,
     /// Groups whose offsets stay as they are, because they have joined or committed here.
     pub local: Vec<String>,
+    /// A warning for each pattern that selects no group.
+    pub unmatched: Vec<String>,
     /// Why other groups were not copied.
     pub errors: Vec<String>,
 }
@@ -138,6 +142,8 @@ pub struct Synced {
 #[derive(Debug, Default)]
 pub struct GroupSync {
     written: BTreeMap<String, Offsets>,
+    /// When all of them were last committed.
+    renewed: Option<Tick>,
 }
 
 /// What a pass copies.
@@ -151,6 +157,10 @@ pub struct Pass<'a> {
     pub groups: &'a Patterns,
     /// The partitions, with their high watermarks here. An offset is held back there until its records have arrived.
     pub ends: &'a Offsets,
+    /// The time.
+    pub now: Tick,
+    /// Offsets expire here even if the group is active at the source, so unchanged ones are committed again after this long.
+    pub renew_after: Duration,
     /// The last pass before a promotion trusts nothing that it remembers, and needs stable offsets.
     pub is_last: bool,
 }
@@ -159,6 +169,13 @@ impl GroupSync {
     /// Copies the offsets of all groups once.
     pub async fn run(&mut self, pass: Pass<'_>) -> Result<Synced, ClientError> {
         let mut groups = listed(pass.source, &[]).await?;
+        let mut synced = Synced {
+            unmatched: (pass.groups).unmatched("group", &groups.iter().map(|of| of.group.as_str())),
+            ..Synced::default()
+        };
+        let renews = self
+            .renewed
+            .is_none_or(|at| pass.now.since(at) >= pass.renew_after);
         groups.retain(|of| {
             pass.groups.matches(&of.group) && !of.r#type.eq_ignore_ascii_case("share")
         });
@@ -170,7 +187,6 @@ impl GroupSync {
             .filter(|of| !of.protocol_type.is_empty())
             .map(|of| of.group)
             .collect();
-        let mut synced = Synced::default();
         for some in groups.chunks(GROUPS_AT_ONCE) {
             let mut requests = Vec::new();
             for listed in some {
@@ -185,7 +201,7 @@ impl GroupSync {
                 let copied = match wanted {
                     Ok(wanted) if wanted.is_empty() => continue,
                     Ok(_) if joined.contains(group) => Ok(false),
-                    Ok(wanted) => self.write(pass, group, wanted).await,
+                    Ok(wanted) => self.write(pass, group, wanted, renews).await,
                     Err(error) => Err(error),
                 };
                 synced
@@ -201,6 +217,9 @@ impl GroupSync {
                 }
             }
         }
+        if renews {
+            self.renewed = Some(pass.now);
+        }
         Ok(synced)
     }
 
@@ -210,12 +229,13 @@ impl GroupSync {
         pass: Pass<'_>,
         group: &str,
         mut wanted: GroupOffsets,
+        renews: bool,
     ) -> Result<bool, ClientError> {
         for (partition, committed) in &mut wanted {
             committed.offset = committed.offset.min(pass.ends[partition]);
         }
         let written = self.written.entry(group.to_owned()).or_default();
-        if !pass.is_last
+        if !(pass.is_last || renews)
             && wanted
                 .iter()
                 .all(|(partition, of)| written.get(partition) == Some(&of.offset))
@@ -243,7 +263,9 @@ impl GroupSync {
             .map(|(partition, of)| (partition.clone(), of.offset))
             .collect();
         let text = |of: &Committed| (of.offset, of.metadata.clone().unwrap_or_default());
-        wanted.retain(|partition, wanted| local.get(partition).map(text) != Some(text(wanted)));
+        wanted.retain(|partition, wanted| {
+            renews || local.get(partition).map(text) != Some(text(wanted))
+        });
         if !wanted.is_empty() {
             // A commit that fails may still take effect.
             written.retain(|partition, _| !wanted.contains_key(partition));

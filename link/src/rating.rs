@@ -97,8 +97,16 @@ pub fn rate(
             "the source has no such topic, it is internal, or the principal lacks DESCRIBE on it";
         findings.push(Finding::new("topic", name, Rating::Blocks, why));
     }
+    let names = survey.catalog.topics.keys().map(|name| &**name);
+    for why in selection.topics.unmatched("topic", &names) {
+        findings.push(Finding::new("topic", "*", Rating::Differs, why));
+    }
     match &survey.groups {
         Ok(groups) => {
+            let names = groups.iter().map(|of| of.group.as_str());
+            for why in selection.groups.unmatched("group", &names) {
+                findings.push(Finding::new("group", "*", Rating::Differs, why));
+            }
             for group in groups
                 .iter()
                 .filter(|of| selection.groups.matches(&of.group))

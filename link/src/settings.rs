@@ -8,6 +8,8 @@ use thalweg_metadata::record::Text;
 
 /// The source's bootstrap servers.
 pub const BOOTSTRAP: &str = "bootstrap.servers";
+/// Present if each node has the connection settings in a file, and the link has none.
+pub const ON_NODES: &str = "source.on.nodes";
 /// Patterns of the topics to copy, separated by commas.
 pub const TOPICS: &str = "topics";
 /// Patterns of the topics to leave out.
@@ -25,7 +27,7 @@ pub const THROTTLE: &str = "throttle.bytes";
 const OPTIONS: [&str; 6] = [TOPICS, EXCLUDED_TOPICS, GROUPS, ACLS, QUOTAS, THROTTLE];
 
 /// The connection settings that a response may show.
-const PUBLIC: [&str; 3] = [BOOTSTRAP, "security.protocol", "sasl.mechanism"];
+const PUBLIC: [&str; 4] = [BOOTSTRAP, ON_NODES, "security.protocol", "sasl.mechanism"];
 
 /// A link's settings by key.
 pub type Settings = BTreeMap<Text, Text>;
@@ -35,7 +37,9 @@ pub type Settings = BTreeMap<Text, Text>;
 pub struct Patterns(Vec<String>);
 
 impl Patterns {
-    fn parse(list: &str) -> Self {
+    /// Reads a list with commas.
+    #[must_use]
+    pub fn parse(list: &str) -> Self {
         let patterns = list
             .split(',')
             .map(str::trim)
@@ -47,6 +51,23 @@ impl Patterns {
     #[must_use]
     pub fn matches(&self, name: &str) -> bool {
         self.0.iter().any(|pattern| matches(pattern, name))
+    }
+
+    /// A warning for each pattern with a wildcard that selects none of `names`, as a regular expression would. `*` gets none.
+    pub fn unmatched<'n>(
+        &self,
+        kind: &str,
+        names: &(impl Iterator<Item = &'n str> + Clone),
+    ) -> Vec<String> {
+        let unmatched = self.0.iter().filter(|pattern| {
+            pattern.contains('*')
+                && *pattern != "*"
+                && !names.clone().any(|name| matches(pattern, name))
+        });
+        let warning = |pattern| {
+            format!("no {kind} at the source matches '{pattern}'; only * is special in a pattern")
+        };
+        unmatched.map(warning).collect()
     }
 
     /// Those without a wildcard.
@@ -116,17 +137,39 @@ impl Selection {
     }
 }
 
-/// A client of the source. It connects when it is first used.
+/// Whether the nodes have the connection settings. A link cannot add to them, or it could send their credentials elsewhere.
+pub fn is_on_nodes(settings: &Settings) -> Result<bool, String> {
+    let mut others = settings
+        .keys()
+        .filter(|key| ***key != *ON_NODES && !OPTIONS.contains(&&***key));
+    match (settings.contains_key(ON_NODES), others.next()) {
+        (true, Some(_)) => Err(format!("{ON_NODES} excludes other connection settings")),
+        (is_on_nodes, _) => Ok(is_on_nodes),
+    }
+}
+
+/// A client of the source, from settings that came over the network.
 pub fn source_client(settings: &Settings, timeout: Duration) -> Result<Client, String> {
     let bootstrap = settings.get(BOOTSTRAP).map_or("", |list| list);
-    let addresses = parse_bootstrap(bootstrap).map_err(|why| format!("{BOOTSTRAP}: {why}"))?;
     let security = settings
         .iter()
         .filter(|(key, _)| ***key != *BOOTSTRAP && !OPTIONS.contains(&&***key));
     let security: Vec<_> = security
         .map(|(key, value)| (key.to_string(), value.to_string()))
         .collect();
-    Ok(Client::new(addresses, timeout, Security::of_portable(&security)?).named("thalweg-link"))
+    client(bootstrap, Security::of_portable(&security)?, timeout)
+}
+
+/// A client of the source, from the entries of a node's own file.
+pub fn client_of_node(entries: &[(String, String)], timeout: Duration) -> Result<Client, String> {
+    let bootstrap = entries.iter().rfind(|(key, _)| key == BOOTSTRAP);
+    let bootstrap = bootstrap.map_or("", |(_, list)| list);
+    client(bootstrap, Security::of(entries)?, timeout)
+}
+
+fn client(bootstrap: &str, security: Security, timeout: Duration) -> Result<Client, String> {
+    let addresses = parse_bootstrap(bootstrap).map_err(|why| format!("{BOOTSTRAP}: {why}"))?;
+    Ok(Client::new(addresses, timeout, security).named("thalweg-link"))
 }
 
 /// The settings after a change. Connection settings are replaced together, so that stored credentials cannot be sent elsewhere.
@@ -140,14 +183,15 @@ pub fn altered(before: &Settings, changes: &Settings) -> Settings {
     after
 }
 
+/// Whether a setting holds no secret.
+#[must_use]
+pub fn is_public(key: &str) -> bool {
+    PUBLIC.contains(&key) || OPTIONS.contains(&key)
+}
+
 /// The settings that hold no secret.
 pub fn described(settings: &Settings) -> impl Iterator<Item = (&Text, &Text)> {
-    settings.iter().filter(|(key, _)| {
-        PUBLIC
-            .iter()
-            .chain(&OPTIONS)
-            .any(|public| ***key == **public)
-    })
+    settings.iter().filter(|(key, _)| is_public(key))
 }
 
 #[cfg(test)]
@@ -199,5 +243,8 @@ mod tests {
         assert!(altered(&before, &settings(&[(THROTTLE, "6")])).contains_key("sasl.password"));
         let moved = altered(&before, &settings(&[(BOOTSTRAP, "b:1")]));
         assert_eq!(moved, settings(&[(BOOTSTRAP, "b:1"), (THROTTLE, "5")]));
+        let on_nodes = altered(&before, &settings(&[(ON_NODES, "true")]));
+        assert_eq!(is_on_nodes(&on_nodes), Ok(true));
+        assert!(is_on_nodes(&settings(&[(ON_NODES, "true"), (BOOTSTRAP, "b:1")])).is_err());
     }
 }

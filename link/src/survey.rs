@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use thalweg_client::groups::list::{Listed, listed};
-use thalweg_client::{Client, ClientError, Offsets, TopicPartition, check, check_text};
+use thalweg_client::{Client, ClientError, Offsets, TopicPartition, all_acls, check, check_text};
 use thalweg_metadata::acl::Acl;
 use thalweg_metadata::controller::AlterQuotas;
 use thalweg_model::acl::{Operation, PatternType, Permission, ResourceType};
@@ -13,8 +13,8 @@ use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
 use thalweg_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use thalweg_wire::messages::metadata_response::MetadataResponseTopic;
 use thalweg_wire::messages::{
-    DescribeAclsRequest, DescribeClientQuotasRequest, DescribeConfigsRequest,
-    DescribeUserScramCredentialsRequest, ListOffsetsRequest, MetadataRequest,
+    DescribeClientQuotasRequest, DescribeConfigsRequest, DescribeUserScramCredentialsRequest,
+    ListOffsetsRequest, MetadataRequest,
 };
 
 /// Topics per DescribeConfigs request.
@@ -266,17 +266,7 @@ pub async fn offsets(client: &Client, catalog: &Catalog, bound: Bound) -> Offset
 
 /// All ACLs; none if the cluster has no authorizer. One that cannot be represented is an error, because it might deny something.
 pub async fn acls(client: &Client) -> Result<Option<BTreeSet<Acl>>, ClientError> {
-    const ANY: i8 = 1;
-    let request = DescribeAclsRequest {
-        resource_type_filter: ANY,
-        resource_name_filter: None,
-        pattern_type_filter: ANY,
-        principal_filter: None,
-        host_filter: None,
-        operation: ANY,
-        permission_type: ANY,
-    };
-    let response = client.ask(&request).await?;
+    let response = client.ask(&all_acls()).await?;
     if response.error_code == ErrorCode::SecurityDisabled.code() {
         return Ok(None);
     }

@@ -109,6 +109,12 @@ impl<D: Disk> Shard<D> {
         })
     }
 
+    /// Whether a replica is a mirror that is not promoted. It need not lead.
+    #[must_use]
+    pub fn is_mirror(&self, group: GroupId) -> bool {
+        self.replicas.get(&group).is_some_and(Replica::is_mirror)
+    }
+
     /// The header of a mirror's last batch, to compare with the source's.
     ///
     /// # Errors

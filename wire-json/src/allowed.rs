@@ -1,11 +1,11 @@
 //! The differences that are meant, each with its reason.
 
-use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
 use crate::compare::Difference;
+use crate::lines;
 use crate::pattern::fits;
 
 /// A line: `step | path | Kafka's value | Thalweg's value | reason`, where `*` stands for any text. One that begins with
@@ -25,16 +25,12 @@ pub struct Allowed(Vec<Entry>);
 impl Allowed {
     /// Reads the file.
     pub fn load(path: &Path) -> Result<Self> {
-        let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
-        Self::parse(&text)
+        Self::parse(&lines::read(path)?)
     }
 
     /// Reads the text of such a file.
     pub fn parse(text: &str) -> Result<Self> {
-        let lines = text
-            .lines()
-            .filter(|line| !line.is_empty() && !line.starts_with('#'));
-        Ok(Self(lines.map(parse).collect::<Result<_>>()?))
+        lines::entries(text, parse).map(Self)
     }
 
     /// Whether the difference is on the list.

@@ -11,6 +11,7 @@ pub mod allowed;
 pub mod compare;
 pub mod decode;
 pub mod encode;
+mod lines;
 mod pattern;
 mod records;
 pub mod rules;

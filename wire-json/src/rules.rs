@@ -13,12 +13,12 @@
 //! - `stamped - Fetch/*Records`: batches that bear the broker's time, markers among them, lose it and the checksum over it.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use serde_json::{Map, Value};
 
+use crate::lines;
 use crate::pattern::fits;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,16 +47,12 @@ pub struct Rules(Vec<Rule>);
 impl Rules {
     /// Reads the file.
     pub fn load(path: &Path) -> Result<Self> {
-        let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
-        Self::parse(&text)
+        Self::parse(&lines::read(path)?)
     }
 
     /// Reads the text of such a file.
     pub fn parse(text: &str) -> Result<Self> {
-        let lines = text
-            .lines()
-            .filter(|line| !line.is_empty() && !line.starts_with('#'));
-        Ok(Self(lines.map(parse).collect::<Result<_>>()?))
+        lines::entries(text, parse).map(Self)
     }
 
     fn of<'r>(&'r self, path: &'r str) -> impl Iterator<Item = &'r Rule> {

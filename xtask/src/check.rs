@@ -52,6 +52,9 @@ const FULL_STEPS: &[Step] = &[
     ("s3", |_| script("scripts/test-s3.sh", &[], &[])),
     ("upgrade", |_| script("scripts/test-upgrade.sh", &[], &[])),
     ("link", |_| script("scripts/test-link.sh", &[], &[])),
+    ("link-failures", |_| {
+        script("scripts/test-link-failures.sh", &[], &[])
+    }),
     ("compat", |_| script("scripts/test-compat.sh", &[], &[])),
     ("registry", |_| script("scripts/test-registry.sh", &[], &[])),
     ("telemetry", |_| {

@@ -7,16 +7,13 @@ use thalweg_client::check_text;
 use thalweg_model::acl::{Operation, PatternType, Permission, ResourceType};
 use thalweg_wire::messages::create_acls_request::AclCreation;
 use thalweg_wire::messages::delete_acls_request::DeleteAclsFilter;
-use thalweg_wire::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use thalweg_wire::messages::{CreateAclsRequest, DeleteAclsRequest};
 use utoipa::ToSchema;
 
 use super::listing::{Listing, Paging};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::extract::{Body, Query};
-
-/// Matches every value in a filter.
-const ANY: i8 = 1;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize, utoipa::IntoParams, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -87,16 +84,7 @@ pub(super) async fn list(
     caller: Caller,
     Query(paging): Query<Paging>,
 ) -> ApiResult<Json<Listing<Acl>>> {
-    let request = DescribeAclsRequest {
-        resource_type_filter: ANY,
-        resource_name_filter: None,
-        pattern_type_filter: ANY,
-        principal_filter: None,
-        host_filter: None,
-        operation: ANY,
-        permission_type: ANY,
-    };
-    let response = caller.client().ask(&request).await?;
+    let response = caller.client().ask(&thalweg_client::all_acls()).await?;
     check_text(
         response.error_code,
         response.error_message.as_ref(),

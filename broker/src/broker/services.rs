@@ -158,6 +158,7 @@ impl Services {
             cluster: Rc::clone(&self.cluster),
             coordinators: Rc::clone(&self.coordinators),
             tiered: Rc::clone(&self.tiered),
+            links: Rc::clone(&self.links),
             telemetry: Rc::clone(&self.telemetry),
             kafka: Rc::clone(&self.kafka),
         }

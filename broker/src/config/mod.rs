@@ -12,6 +12,7 @@ mod host_name;
 mod image_files;
 mod image_users;
 mod join;
+mod link_sources;
 mod listeners;
 mod login_file;
 mod near_replicas;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use thalweg_cli::{Cell, Listing, show_time};
+use thalweg_metadata::MetadataRecord;
 use thalweg_model::batch::{Attributes, BatchHeader, StoredBatch, StoredBatchError};
 
 use super::failed;
@@ -205,7 +206,7 @@ fn record_rows(batch: &StoredBatch, notices: &mut Vec<String>) -> Vec<Vec<Cell>>
                     Cell::number(record.offset.value()),
                     show_time(record.timestamp).into(),
                     record.key.map_or(Cell::None, |key| text(key).into()),
-                    record.value.map_or(Cell::None, |value| text(value).into()),
+                    record.value.map_or(Cell::None, |value| shown(value).into()),
                     headers.join(" ").into(),
                     "ok".into(),
                 ]);
@@ -214,6 +215,14 @@ fn record_rows(batch: &StoredBatch, notices: &mut Vec<String>) -> Vec<Vec<Cell>>
         }
     }
     rows
+}
+
+/// A record's value. That of a link in the metadata log is shown without its credentials.
+fn shown(value: &[u8]) -> String {
+    match MetadataRecord::decode(&Bytes::copy_from_slice(value)) {
+        Ok(MetadataRecord::LinkSet(link)) => format!("{link:?}"),
+        Ok(_) | Err(_) => text(value),
+    }
 }
 
 /// Bytes as text; what is no text is escaped.

@@ -76,7 +76,7 @@ impl Links {
                     settings: settings.clone(),
                     ..(**link).clone()
                 };
-                Keeper::new(Arc::new(changed))
+                Keeper::new(&self.config, Arc::new(changed))
                     .map_err(invalid)?
                     .catalog()
                     .await
@@ -122,7 +122,7 @@ impl Links {
             settings,
             is_paused: false,
         };
-        let trial = Keeper::new(Arc::new(link.clone())).map_err(invalid)?;
+        let trial = Keeper::new(&self.config, Arc::new(link.clone())).map_err(invalid)?;
         if let Some((node, _)) = self
             .ask_nodes("")
             .await

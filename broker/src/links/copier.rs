@@ -8,7 +8,7 @@ use std::sync::Arc;
 use thalweg_client::{Client, ClientError, Connection, TopicPartition, check};
 use thalweg_link::cursor::{Cursor, Response};
 use thalweg_link::pace::Throttle;
-use thalweg_link::settings::{Selection, source_client};
+use thalweg_link::settings::Selection;
 use thalweg_link::survey::{self, Bound, Catalog};
 use thalweg_log::GroupId;
 use thalweg_metadata::record::{LinkSet, MirrorSet};
@@ -19,10 +19,12 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use super::history::Histories;
 use super::slot::{Asked, Key, Slot, refusal, request};
-use super::{Links, Running};
+use super::{Links, Running, epochs, source};
 use crate::clock::Clock;
 use crate::cluster::Cluster;
+use crate::config::BrokerConfig;
 use crate::limits::{LINK_FETCH_TIMEOUT, LINK_PAUSE, LINK_POLL, LINK_SYNC_EVERY};
 use crate::partition::Partitions;
 use crate::partition::appends::AppendWait;
@@ -38,7 +40,9 @@ pub(super) struct Assignment {
 pub(super) struct Copier {
     pub(super) link: Arc<LinkSet>,
     pub(super) slots: RefCell<BTreeMap<Key, Slot>>,
+    histories: Histories,
     clock: Clock,
+    config: Rc<BrokerConfig>,
     partitions: Rc<Partitions>,
     cluster: Rc<Cluster>,
     throttle: Cell<Throttle>,
@@ -54,7 +58,9 @@ impl Copier {
         let state = Rc::new(Self {
             link: Arc::clone(link),
             slots: RefCell::default(),
+            histories: Rc::clone(&links.histories),
             clock: links.clock,
+            config: Rc::clone(&links.config),
             partitions: Rc::clone(&links.partitions),
             cluster: Rc::clone(&links.cluster),
             throttle: Cell::new(Throttle::new(throttle)),
@@ -84,8 +90,11 @@ impl Copier {
             ) else {
                 continue;
             };
+            let history = Rc::clone(self.histories.borrow_mut().entry(key.0).or_default());
+            let origin = history.origins.borrow().get(&key.1).copied();
             let slot = Slot {
-                cursor: Cursor::new(end, last, mirror.created),
+                cursor: Cursor::new(end, last, mirror.created).with_origin(origin),
+                history,
                 mirror,
                 group,
                 epoch: self.partitions.leader_epoch(group),
@@ -111,30 +120,33 @@ impl Copier {
 
     /// Follows the source's leaders, and keeps a task for each.
     async fn keep_locating(self: Rc<Self>) {
-        let client = source_client(&self.link.settings, LINK_FETCH_TIMEOUT).map(Rc::new);
+        let client = loop {
+            match source::client(&self.config, &self.link, LINK_FETCH_TIMEOUT) {
+                Ok(client) => break Rc::new(client),
+                // This node's file may still come.
+                Err(why) => self.for_each(|_, slot| slot.interrupt(why.clone())),
+            }
+            sleep(LINK_PAUSE).await;
+        };
         let (mut workers, mut brokers) = (JoinSet::new(), BTreeSet::new());
         loop {
             let mut names = BTreeSet::new();
             self.for_each(|_, slot| names.extend([Arc::clone(&slot.mirror.name)]));
             let asked: Vec<&str> = names.iter().map(|name| &**name).collect();
-            let found = async {
-                let client = client.as_ref().map_err(String::clone)?;
-                let catalog = survey::catalog(client, Some(&asked)).await;
-                Ok::<_, String>((client, catalog.map_err(|error| error.to_string())?))
-            };
-            match found.await {
-                Ok((client, catalog)) => self.for_each(|(_, index), slot| {
+            match survey::catalog(&client, Some(&asked)).await {
+                Ok(catalog) => self.for_each(|(_, index), slot| {
                     if names.contains(&slot.mirror.name) {
                         slot.locate(index, &catalog, &self.link);
                     }
                     if let Some((broker, _)) =
                         slot.leader.filter(|(broker, _)| brokers.insert(*broker))
                     {
-                        workers
-                            .spawn_local(Rc::clone(&self).keep_fetching(Rc::clone(client), broker));
+                        workers.spawn_local(
+                            Rc::clone(&self).keep_fetching(Rc::clone(&client), broker),
+                        );
                     }
                 }),
-                Err(why) => self.for_each(|_, slot| slot.interrupt(why.clone())),
+                Err(why) => self.for_each(|_, slot| slot.interrupt(why.to_string())),
             }
             sleep(LINK_PAUSE).await;
             let mut is_located = true;
@@ -194,17 +206,26 @@ impl Copier {
                 slot.cursor = slot.cursor.rewound(end, last);
             }
             let (mirror, position) = (Arc::clone(&slot.mirror), slot.cursor.position());
+            let needs_epoch = !slot.cursor.is_checked() && self.tombstone_life_ms(slot).is_some();
+            let origin = slot.cursor.origin().filter(|_| needs_epoch);
             due.insert(
                 key,
                 Asked {
                     mirror,
                     leader,
                     position,
+                    unchecked_epoch: origin.map(|origin| origin.epoch),
                     served: slot.served,
                 },
             );
         });
         due
+    }
+
+    /// The `delete.retention.ms` of a compacted topic.
+    fn tombstone_life_ms(&self, slot: &Slot) -> Option<u64> {
+        let route = self.cluster.route_by_id(slot.mirror.topic)?;
+        route.rules.tombstone_life_ms
     }
 
     async fn fetch(
@@ -221,6 +242,15 @@ impl Copier {
             Some(open) => connection.insert(open),
             None => connection.insert(client.separate(broker).await?),
         };
+        let ends = epochs::ends(connection, asked).await?;
+        self.for_each(|key, slot| match ends.get(&key) {
+            Some(Ok(end)) => slot.cursor.on_epoch_end(*end),
+            Some(Err(code)) => {
+                slot.interrupt(refusal(*code));
+                self.is_lost.notify_one();
+            }
+            None => {}
+        });
         let request = request(asked, self.throttle.get().fetch_bytes());
         // Later versions name topics by id.
         let newest = if asked.values().any(|of| of.mirror.source.is_nil()) {
@@ -317,11 +347,7 @@ impl Copier {
             slot.served = now.tick;
         }
         let source = (response.start, response.end);
-        let tombstone_life_ms = self
-            .cluster
-            .route_by_id(slot.mirror.topic)?
-            .rules
-            .tombstone_life_ms;
+        let tombstone_life_ms = self.tombstone_life_ms(slot);
         let step = slot
             .cursor
             .on_response(response, tombstone_life_ms, now.wall);
@@ -329,6 +355,9 @@ impl Copier {
         if slot.cursor.is_checked() {
             (slot.source, slot.problem) = (Some(source), None);
         }
+        let origin = slot.cursor.origin();
+        let origin = origin.map(|origin| (data.partition_index, origin));
+        slot.history.origins.borrow_mut().extend(origin);
         let step = step?;
         let mirrored = Mirrored {
             expected_end,
@@ -337,7 +366,10 @@ impl Copier {
             end: step.end,
         };
         match self.partitions.append_mirrored(slot.group, &mirrored) {
-            Ok(wait) => return wait,
+            Ok(wait) => {
+                slot.history.count_copied(&mirrored.batches);
+                return wait;
+            }
             Err(error @ MirrorError::Invalid(..)) => slot.fail(error.to_string()),
             Err(error) => slot.interrupt(error.to_string()),
         }

@@ -4,49 +4,59 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use thalweg_client::{Client, Offsets, TopicPartition};
 use thalweg_link::configs::{follow, is_view};
 use thalweg_link::groups::{GroupSync, Pass, Synced};
 use thalweg_link::pace::Progress;
 use thalweg_link::report::{PartitionReport, Reports};
-use thalweg_link::settings::{Selection, source_client};
+use thalweg_link::settings::Selection;
 use thalweg_link::survey::{self, Catalog};
 use thalweg_metadata::Controller;
-use thalweg_metadata::controller::Outcome;
+use thalweg_metadata::controller::{AlterQuotas, Outcome};
 use thalweg_metadata::record::{LinkSet, MirrorSet, MirrorState};
 use thalweg_model::Uuid;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::{Links, Running};
+use super::{Links, Running, source};
+use crate::config::BrokerConfig;
 use crate::limits::{
-    LINK_POLL, LINK_SOURCE_TIMEOUT, LINK_SYNC_EVERY, LINK_TOPICS_AT_ONCE, UPKEEP_EVERY,
+    LINK_POLL, LINK_RENEW_EVERY, LINK_SOURCE_TIMEOUT, LINK_SYNC_EVERY, LINK_TOPICS_AT_ONCE,
+    UPKEEP_EVERY,
 };
 use crate::random::random_uuid;
 
 /// Sentences about what is not copied, or why nothing could be.
 type Notices = Result<Vec<String>, String>;
 
+/// What a link has copied. It outlives a change of the link's settings, but not of the controller.
+#[derive(Debug, Default)]
+struct Copied {
+    groups: Mutex<GroupSync>,
+    /// The source's quotas in the last pass.
+    quotas: RefCell<Vec<AlterQuotas>>,
+}
+
 #[derive(Debug)]
 pub(super) struct Keeper {
     pub(super) link: Arc<LinkSet>,
     pub(super) selection: Selection,
     pub(super) source: Client,
-    /// Outlives a change of the link's settings.
-    groups: Rc<Mutex<GroupSync>>,
+    copied: Rc<Copied>,
     pub(super) notices: RefCell<Vec<String>>,
     pub(super) progress: RefCell<BTreeMap<Uuid, Progress>>,
 }
 
 impl Keeper {
-    pub(super) fn new(link: Arc<LinkSet>) -> Result<Self, String> {
+    pub(super) fn new(config: &BrokerConfig, link: Arc<LinkSet>) -> Result<Self, String> {
         Ok(Self {
             selection: Selection::of(&link.settings)?,
-            source: source_client(&link.settings, LINK_SOURCE_TIMEOUT)?,
+            source: source::client(config, &link, LINK_SOURCE_TIMEOUT)?,
             link,
-            groups: Rc::default(),
+            copied: Rc::default(),
             notices: RefCell::default(),
             progress: RefCell::default(),
         })
@@ -116,10 +126,10 @@ impl Links {
             return Ok(current);
         }
         let state = Rc::new(Keeper {
-            groups: known
-                .map(|known| Rc::clone(&known.groups))
+            copied: known
+                .map(|known| Rc::clone(&known.copied))
                 .unwrap_or_default(),
-            ..Keeper::new(Arc::clone(link))?
+            ..Keeper::new(&self.config, Arc::clone(link))?
         });
         let mut tasks = JoinSet::new();
         tasks.spawn_local(Rc::clone(self).keep_following(Rc::clone(&state)));
@@ -196,7 +206,7 @@ impl Links {
                         .await;
                     notices.extend(synced.map_or_else(
                         |why| vec![why],
-                        |synced| [kept_groups(&synced), synced.errors].concat(),
+                        |synced| [group_warnings(&synced), synced.errors].concat(),
                     ));
                     notices
                 }
@@ -245,10 +255,19 @@ impl Links {
         }
         if selection.copies_quotas {
             notices.extend(match survey::quotas(source).await {
-                Ok(quotas) => self.apply(|of| of.follow_quotas(link, &quotas)).await?,
+                Ok(quotas) => {
+                    let before = keeper.copied.quotas.borrow().clone();
+                    let notices = self
+                        .apply(|of| of.follow_quotas(link, &quotas, &before))
+                        .await?;
+                    keeper.copied.quotas.replace(quotas);
+                    notices
+                }
                 Err(error) => vec![format!("quotas are not copied: {error}")],
             });
         }
+        let names = catalog.topics.keys().map(|name| &**name);
+        notices.extend(selection.topics.unmatched("topic", &names));
         catalog.topics.retain(|name, _| selection.has_topic(name));
         let missing = selection
             .topics
@@ -304,21 +323,26 @@ impl Links {
                 )
             }));
         }
+        let groups = self.config.groups(&self.cluster.image());
+        let retention = Duration::from_millis(groups.offsets_retention_ms.unsigned_abs());
         let pass = Pass {
+            now: self.clock.tick(),
+            renew_after: LINK_RENEW_EVERY.min(retention / 4),
             source: &keeper.source,
             local: self.local.get().ok_or("the controller is starting")?,
             groups: &keeper.selection.groups,
             ends: &ends,
             is_last,
         };
-        let synced = keeper.groups.lock().await.run(pass).await;
+        let synced = keeper.copied.groups.lock().await.run(pass).await;
         synced.map_err(|error| format!("group offsets are not copied: {error}"))
     }
 }
 
-pub(super) fn kept_groups(synced: &Synced) -> Vec<String> {
+pub(super) fn group_warnings(synced: &Synced) -> Vec<String> {
     let kept = |group| {
         format!("group '{group}' has joined or committed here, so its offsets are no longer copied")
     };
-    synced.local.iter().map(kept).collect()
+    let kept = synced.local.iter().map(kept);
+    kept.chain(synced.unmatched.iter().cloned()).collect()
 }

@@ -32,6 +32,10 @@ pub(super) async fn keep_copying(links: Rc<Links>) {
             .copiers
             .borrow_mut()
             .retain(|_, running| is_current(&running.state));
+        links
+            .histories
+            .borrow_mut()
+            .retain(|topic, _| image.mirror(*topic).is_some());
         if image.links().is_empty() {
             changed.await;
             continue;

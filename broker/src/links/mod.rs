@@ -6,11 +6,15 @@
 mod admin;
 mod copier;
 mod describe;
+mod epochs;
+mod figures;
+mod history;
 mod keeper;
 mod leaders;
 mod promote;
 mod reports;
 mod slot;
+mod source;
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -21,6 +25,8 @@ use thalweg_model::Uuid;
 use tokio::task::{JoinSet, spawn_local};
 
 use self::copier::Copier;
+pub(crate) use self::figures::{Figures, STATES};
+use self::history::Histories;
 use self::keeper::Keeper;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
@@ -48,6 +54,7 @@ pub(crate) struct Links {
     local: OnceCell<Client>,
     /// By link id, for the links that are not paused.
     copiers: RefCell<BTreeMap<Uuid, Running<Copier>>>,
+    histories: Histories,
     /// By link id, while this node is the controller.
     keepers: RefCell<BTreeMap<Uuid, Running<Keeper>>>,
 }
@@ -67,6 +74,7 @@ impl Links {
             cluster: Rc::clone(cluster),
             local: OnceCell::new(),
             copiers: RefCell::default(),
+            histories: Rc::default(),
             keepers: RefCell::default(),
         })
     }

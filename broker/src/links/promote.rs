@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Links;
 use super::admin::invalid;
-use super::keeper::kept_groups;
+use super::keeper::group_warnings;
 use crate::limits::{LINK_QUIET, LINK_SOURCE_TIMEOUT};
 
 impl Links {
@@ -160,7 +160,7 @@ impl Links {
                 format!("group '{group}' has members at the source; stop its consumers")
             }),
         );
-        notices.extend([unfollowed, kept_groups(&synced)].concat());
+        notices.extend([unfollowed, group_warnings(&synced)].concat());
         obstacles.extend(synced.errors);
         Ok(obstacles)
     }

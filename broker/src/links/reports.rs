@@ -6,6 +6,8 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message;
 use thalweg_link::report::{FORMAT, NodeReport, PartitionReport, Reports};
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::record::MirrorSet;
 use thalweg_model::{BrokerId, LeaderEpoch};
 use thalweg_replica::{MirrorError, MirrorPhase};
 
@@ -29,22 +31,33 @@ pub(super) fn listen(links: &Rc<Links>) {
 
 impl Links {
     fn report(&self, link: &str) -> NodeReport {
-        let (image, copiers) = (self.cluster.image(), self.copiers.borrow());
+        let image = self.cluster.image();
+        let reports = self.reports(&image, link).into_iter();
+        NodeReport {
+            partitions: reports.map(|(_, report)| report).collect(),
+            format: FORMAT,
+        }
+    }
+
+    /// The partitions of a link that this node leads, each with its topic.
+    pub(super) fn reports<'i>(
+        &self,
+        image: &'i MetadataImage,
+        link: &'i str,
+    ) -> Vec<(&'i MirrorSet, PartitionReport)> {
+        let copiers = self.copiers.borrow();
         let copier = image
             .links()
             .get(link)
             .and_then(|link| copiers.get(&link.id));
         let slots = copier.map(|copier| copier.state.slots.borrow());
-        let partitions = self.led(&image, link).into_iter().filter_map(|led| {
+        let partitions = self.led(image, link).into_iter().filter_map(|led| {
             let slot = slots
                 .as_ref()
                 .and_then(|slots| slots.get(&(led.mirror.topic, led.index)));
-            self.report_of(&led, slot)
+            Some((&**led.mirror, self.report_of(&led, slot)?))
         });
-        NodeReport {
-            partitions: partitions.collect(),
-            format: FORMAT,
-        }
+        partitions.collect()
     }
 
     fn report_of(&self, led: &Led<'_>, slot: Option<&Slot>) -> Option<PartitionReport> {
@@ -80,7 +93,7 @@ impl Links {
     }
 
     /// The report of every member of the cluster; none from one that is down or has a release without links.
-    pub(super) async fn ask_nodes(&self, link: &str) -> Vec<(BrokerId, Option<NodeReport>)> {
+    pub(crate) async fn ask_nodes(&self, link: &str) -> Vec<(BrokerId, Option<NodeReport>)> {
         let ask = async |node| {
             if node == self.cluster.node_id() {
                 return Some(self.report(link));

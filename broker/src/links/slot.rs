@@ -1,6 +1,7 @@
 //! What a copier knows of one partition, and how it asks the source for it.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use thalweg_link::cursor::{Cursor, Stop};
@@ -11,6 +12,7 @@ use thalweg_model::{ErrorCode, LeaderEpoch, Offset, Tick, Uuid};
 use thalweg_wire::messages::FetchRequest;
 use thalweg_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 
+use super::history::History;
 use crate::limits::LINK_PAUSE;
 
 /// The id of a mirror topic, and a partition.
@@ -33,12 +35,14 @@ pub(super) struct Slot {
     pub(super) served: Tick,
     pub(super) problem: Option<String>,
     pub(super) has_failed: bool,
+    pub(super) history: Rc<History>,
 }
 
 impl Slot {
     /// Leaves the partition out until the source's metadata has been read again.
     pub(super) fn interrupt(&mut self, problem: String) {
         self.cursor.doubt();
+        self.history.count_error();
         self.leader = None;
         self.problem = Some(problem);
     }
@@ -97,6 +101,8 @@ pub(super) struct Asked {
     pub(super) mirror: Arc<MirrorSet>,
     pub(super) leader: (i32, i32),
     pub(super) position: Offset,
+    /// The source's epoch whose end must be known before the response is taken.
+    pub(super) unchecked_epoch: Option<i32>,
     pub(super) served: Tick,
 }
 

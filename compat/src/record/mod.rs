@@ -1,5 +1,6 @@
 //! Records an application's traffic through a proxy with one port per broker.
 
+mod owner;
 mod proxy;
 mod redact;
 mod rewrite;
@@ -32,6 +33,8 @@ pub struct Options<'a> {
     pub port: u16,
     /// Whether keys, values and header values are stored.
     pub keeps_contents: bool,
+    /// Whether clients may run as other users than the proxy and root.
+    pub allows_any_user: bool,
 }
 
 /// What a connection tells the recorder.
@@ -55,7 +58,7 @@ pub async fn record(
         Mask::random()?
     };
     let (events, mut received) = mpsc::channel(EVENTS_MAX);
-    let address = Proxy::listen(client, options.port, &brokers, mask, events)?;
+    let address = Proxy::listen(client, options, &brokers, mask, events)?;
     let failed = || format!("cannot write {}", options.file.display());
     let mut writer = Writer::create(options.file, &start).with_context(failed)?;
     notice(&format!(

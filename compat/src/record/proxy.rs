@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep};
 
-use super::{Event, redact, rewrite};
+use super::{Event, Options, owner, redact, rewrite};
 use crate::batches::Mask;
 use crate::configs;
 use crate::message::{Head, drain};
@@ -41,6 +41,7 @@ pub(super) struct Proxy {
     events: mpsc::Sender<Event>,
     begun: Instant,
     first_port: u16,
+    allows_any_user: bool,
     /// By broker; none is the bootstrap listener.
     addresses: RefCell<BTreeMap<Option<i32>, SocketAddr>>,
     connections: Cell<u64>,
@@ -58,7 +59,7 @@ impl Proxy {
     /// Opens the listeners, and returns the bootstrap address.
     pub(super) fn listen(
         client: Client,
-        first_port: u16,
+        options: &Options<'_>,
         brokers: &[i32],
         mask: Mask,
         events: mpsc::Sender<Event>,
@@ -69,7 +70,8 @@ impl Proxy {
             mask,
             events,
             begun: Instant::now(),
-            first_port,
+            first_port: options.port,
+            allows_any_user: options.allows_any_user,
             addresses: RefCell::default(),
             connections: Cell::new(0),
         });
@@ -142,6 +144,13 @@ impl Proxy {
     }
 
     async fn serve(self: &Rc<Self>, stream: TcpStream, broker: Option<i32>) -> Result<()> {
+        if !self.allows_any_user {
+            // A port check leaves without a request, and its socket has no owner then.
+            if stream.peek(&mut [0]).await? == 0 {
+                return Ok(());
+            }
+            owner::check(stream.peer_addr()?, stream.local_addr()?)?;
+        }
         let id = self.connections.replace(self.connections.get() + 1);
         stream.set_nodelay(true)?;
         let (input, output) = stream.into_split();

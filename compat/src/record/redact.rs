@@ -9,7 +9,7 @@ use crate::message::{each, number, replace, text, walk};
 use crate::recording::Fetched;
 
 /// The APIs that are replayed. Of all others, which include those with credentials, only the name and version are stored.
-const REPLAYED: [&str; 24] = [
+const REPLAYED: [&str; 25] = [
     "AddOffsetsToTxn",
     "AddPartitionsToTxn",
     "AlterConfigs",
@@ -32,6 +32,7 @@ const REPLAYED: [&str; 24] = [
     "OffsetCommit",
     "OffsetFetch",
     "Produce",
+    "StreamsGroupHeartbeat",
     "SyncGroup",
     "TxnOffsetCommit",
 ];

@@ -11,6 +11,14 @@ use crate::message::{each, number, replace, text, walk};
 /// The fields that hold a member's generation or epoch.
 const EPOCHS: [&str; 3] = ["GenerationId", "GenerationIdOrMemberEpoch", "MemberEpoch"];
 
+/// The fields that hold what a member of a consumer group or a streams group owns.
+const OWNED: [&str; 4] = [
+    "TopicPartitions",
+    "ActiveTasks",
+    "StandbyTasks",
+    "WarmupTasks",
+];
+
 /// The target's value for each recorded one.
 #[derive(Debug, Default)]
 pub(super) struct Ids {
@@ -21,8 +29,8 @@ pub(super) struct Ids {
     producer_epochs: BTreeMap<(i64, i64), i64>,
     members: BTreeMap<String, String>,
     member_epochs: BTreeMap<(String, i64), i64>,
-    /// What the target assigned to each member of a consumer group, which it must acknowledge.
-    assignments: BTreeMap<String, Value>,
+    /// By member and field: what the target assigned, which the member must acknowledge.
+    assignments: BTreeMap<(String, &'static str), Value>,
 }
 
 impl Ids {
@@ -76,8 +84,12 @@ impl Ids {
                 self.member_epochs.insert((member.to_owned(), epoch), bound);
             }
         }
-        if let Some(assigned) = replayed["Assignment"].get("TopicPartitions") {
-            self.assignments.insert(member.to_owned(), assigned.clone());
+        for field in OWNED {
+            let assigned = &replayed.get("Assignment").unwrap_or(replayed)[field];
+            if assigned.is_array() {
+                self.assignments
+                    .insert((member.to_owned(), field), assigned.clone());
+            }
         }
     }
 
@@ -105,8 +117,10 @@ impl Ids {
             }
         });
         if let (1.., Some(object)) = (number(&recorded["MemberEpoch"]), request.as_object_mut()) {
-            let assigned = self.assignments.get(text(&recorded["MemberId"]));
-            replace(object, "TopicPartitions", assigned.cloned());
+            for field in OWNED {
+                let key = (text(&recorded["MemberId"]).to_owned(), field);
+                replace(object, field, self.assignments.get(&key).cloned());
+            }
         }
         outcome.map(|()| request)
     }

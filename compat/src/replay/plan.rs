@@ -118,6 +118,9 @@ impl Plan {
             }
         }
         walk(&mut request, &mut |object| {
+            let sources = object.get("SourceTopics").into_iter().flat_map(each);
+            self.topics
+                .extend(sources.filter_map(Value::as_str).map(str::to_owned));
             for field in ["Name", "TopicId", "ResourceName"] {
                 let name = object
                     .get(field)

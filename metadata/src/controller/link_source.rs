@@ -14,7 +14,8 @@ use crate::config::{ConfigResource, check_topic};
 use crate::image::{ConfigMap, TopicImage};
 use crate::limits::PARTITIONS_PER_REQUEST_MAX;
 use crate::record::{
-    AclRemoved, ConfigRemoved, ConfigSet, LinkSet, MetadataRecord, MirrorSet, MirrorState, Text,
+    AclRemoved, ConfigRemoved, ConfigSet, LinkSet, MetadataRecord, MirrorSet, MirrorState,
+    QuotaSet, Text,
 };
 
 /// A topic as a link's source has it.
@@ -228,11 +229,32 @@ impl Controller<'_> {
         outcome
     }
 
-    /// Sets the quotas that differ from the source's.
+    /// Sets the quotas that differ from the source's, and removes those that it had `before` and that were not changed here.
     #[must_use]
-    pub fn follow_quotas(&self, link: &LinkSet, quotas: &[AlterQuotas]) -> Outcome<Vec<String>> {
-        let quotas = if self.is_following(link) { quotas } else { &[] };
+    pub fn follow_quotas(
+        &self,
+        link: &LinkSet,
+        quotas: &[AlterQuotas],
+        before: &[AlterQuotas],
+    ) -> Outcome<Vec<String>> {
+        let [quotas, before] =
+            [quotas, before].map(|all| if self.is_following(link) { all } else { &[] });
         let Outcome { mut records, reply } = self.alter_quotas(quotas, false);
+        let mut dropped = BTreeMap::new();
+        for record in self.alter_quotas(before, false).records {
+            if let MetadataRecord::QuotaSet(set) = record
+                && self.image.quota(&set.entity, &set.key) == set.value
+            {
+                dropped.insert((set.entity.clone(), Arc::clone(&set.key)), set);
+            }
+        }
+        for record in &records {
+            if let MetadataRecord::QuotaSet(set) = record {
+                dropped.remove(&(set.entity.clone(), Arc::clone(&set.key)));
+            }
+        }
+        let removal = |set| MetadataRecord::QuotaSet(QuotaSet { value: None, ..set });
+        records.extend(dropped.into_values().map(removal));
         records.retain(|record| {
             !matches!(record, MetadataRecord::QuotaSet(set) if self.image.quota(&set.entity, &set.key) == set.value)
         });

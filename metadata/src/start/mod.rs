@@ -21,8 +21,9 @@ pub use environment::setting_of;
 pub use http::{HttpListener, HttpSettings, http_settings};
 pub use listeners::{ClientListener, Endpoint, Protocol, client_listeners, controller_names, role};
 pub use own::{
-    Address, FLUVIO_DOORS, FirstTopic, FluvioListeners, IGNORE_SECURITY_CLASSES, METRICS_LISTENER,
-    MetricsListener, first_topics, fluvio_listeners, is_own_secret, metrics_listener, own_default,
+    Address, FLUVIO_DOORS, FirstTopic, FluvioListeners, IGNORE_SECURITY_CLASSES, LINK_SOURCES_DIR,
+    METRICS_LISTENER, MetricsListener, first_topics, fluvio_listeners, is_own_secret,
+    metrics_listener, own_default,
 };
 pub use problem::Problem;
 pub use quorum::{QuorumSettings, Seed, quorum_settings};

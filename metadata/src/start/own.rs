@@ -37,6 +37,9 @@ pub const FLUVIO_DOORS: [(&str, &str); 2] = [
 /// Accepts that custom security classes do not run.
 pub const IGNORE_SECURITY_CLASSES: &str = "thalweg.ignore.security.classes";
 
+/// Holds the client properties of links whose credentials stay on the nodes.
+pub const LINK_SOURCES_DIR: &str = "thalweg.link.sources.dir";
+
 /// Topics that are made at the start.
 pub(super) const CREATE_TOPICS: &str = "thalweg.create.topics";
 
@@ -101,6 +104,11 @@ const OWN: &[OwnSetting] = &[
         name: IGNORE_SECURITY_CLASSES,
         default: "false",
         meaning: "`true` starts the node although its settings name a custom callback handler, principal builder or policy class, whose checks do not apply; see [security.md](security.md).",
+    },
+    OwnSetting {
+        name: LINK_SOURCES_DIR,
+        default: "",
+        meaning: "Directory with a client properties file `LINK.properties` for each link whose [credentials stay on the nodes](links.md#credentials).",
     },
     OwnSetting {
         name: telemetry::INTERVAL,

@@ -92,6 +92,13 @@ families! {
     TIERED_FAILURES Counter "thalweg_tiered_failures_total" ["kind"] "Failed uploads, downloads and deletions of tiered storage; they are retried.";
     TIERED_WAITING Gauge "thalweg_tiered_waiting_bytes" [] "Bytes of topics with remote.storage.enable=true that are not in the bucket yet.";
 
+    LINK_PARTITIONS Gauge "thalweg_link_partitions" ["link" "topic" "state"] "Partitions of mirror topics that this node leads: mirroring, paused, stopped, failed or promoting.";
+    LINK_LAG Gauge "thalweg_link_lag_records" ["link" "topic"] "Offsets of those partitions that are not copied, as of the source's last response.";
+    LINK_LAG_BYTES Gauge "thalweg_link_lag_bytes" ["link" "topic"] "That lag times the average size of the copied records.";
+    LINK_BYTES Counter "thalweg_link_copied_bytes_total" ["link" "topic"] "Bytes of batches that this node copied from the source.";
+    LINK_RECORDS Counter "thalweg_link_copied_records_total" ["link" "topic"] "Records in those batches, transaction markers included.";
+    LINK_ERRORS Counter "thalweg_link_errors_total" ["link" "topic"] "Failed attempts to copy a partition, including those caused by a leader change.";
+
     TELEMETRY_DROPPED Counter "thalweg_telemetry_dropped_total" ["kind"] "Dropped audit events, client pushes, OTLP requests, spans and records for the metrics topic.";
 
     TOPICS Gauge "thalweg_topics" [] "Topics of the cluster.";

@@ -21,6 +21,7 @@ use crate::cluster::Cluster;
 use crate::config::BrokerConfig;
 use crate::coordinators::Coordinators;
 use crate::kafka::KafkaApi;
+use crate::links::Links;
 use crate::metrics::Metrics;
 use crate::net::Network;
 use crate::partition::Partitions;
@@ -40,6 +41,7 @@ pub(crate) struct Exporter {
     pub(crate) cluster: Rc<Cluster>,
     pub(crate) coordinators: Rc<Coordinators>,
     pub(crate) tiered: Rc<Tiered>,
+    pub(crate) links: Rc<Links>,
     pub(crate) telemetry: Rc<Telemetry>,
     pub(crate) kafka: Rc<KafkaApi>,
 }

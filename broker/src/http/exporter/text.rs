@@ -1,12 +1,15 @@
 //! The page of `/metrics`: every family of [`families`], filled.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 
+use thalweg_metadata::record::Text;
 use thalweg_model::ErrorCode;
 
 use super::exposition::{Exposition, Scale, seconds};
 use super::{Body, Exporter, families, kafka};
+use crate::links::{Figures, STATES};
 use crate::metrics::process::{Process, Volume};
 use crate::metrics::{Ended, Metrics};
 use crate::tiered::TierTotals;
@@ -24,6 +27,8 @@ pub(super) struct Snapshot {
     pub(super) compaction: thalweg_replica::CompactionTotals,
     pub(super) compaction_due_bytes: u64,
     pub(super) tiered: TierTotals,
+    /// By link and topic.
+    pub(super) links: BTreeMap<(Text, Text), Figures>,
     pub(super) telemetry_dropped: Vec<(&'static str, u64)>,
     pub(super) large_requests_bytes: usize,
     pub(super) fetch_sessions: usize,
@@ -46,6 +51,7 @@ impl Snapshot {
             compaction: exporter.partitions.compaction_totals(),
             compaction_due_bytes: exporter.partitions.compaction_due_bytes(now),
             tiered: exporter.tiered.tier_totals(),
+            links: exporter.links.figures(),
             telemetry_dropped: exporter.telemetry.dropped(),
             large_requests_bytes: exporter.network.request_bytes(),
             fetch_sessions: exporter.kafka.fetch_session_count(),
@@ -74,6 +80,7 @@ pub(super) fn fill(metrics: &Metrics, now: &Snapshot) -> Exposition {
     journal(&mut page, metrics, now);
     compaction(&mut page, now);
     tiered(&mut page, now.tiered);
+    links(&mut page, now);
     page.family(families::TELEMETRY_DROPPED);
     for (kind, count) in &now.telemetry_dropped {
         page.sample(&[kind], count);
@@ -182,6 +189,29 @@ fn tiered(page: &mut Exposition, totals: TierTotals) {
     page.sample(&["read"], totals.failed_reads);
     page.sample(&["removal"], totals.failed_removals);
     page.one(families::TIERED_WAITING, totals.waiting_bytes);
+}
+
+fn links(page: &mut Exposition, now: &Snapshot) {
+    page.family(families::LINK_PARTITIONS);
+    for ((link, topic), figures) in &now.links {
+        for state in STATES {
+            let count = figures.states.iter().filter(|of| **of == state).count();
+            page.sample(&[link, topic, state], count);
+        }
+    }
+    let mut each = |family, value: fn(&Figures) -> Option<u64>| {
+        page.family(family);
+        for ((link, topic), figures) in &now.links {
+            if let Some(value) = value(figures) {
+                page.sample(&[link, topic], value);
+            }
+        }
+    };
+    each(families::LINK_LAG, |of| of.lag);
+    each(families::LINK_LAG_BYTES, Figures::lag_bytes);
+    each(families::LINK_BYTES, |of| Some(of.totals.bytes));
+    each(families::LINK_RECORDS, |of| Some(of.totals.records));
+    each(families::LINK_ERRORS, |of| Some(of.totals.errors));
 }
 
 fn cluster(page: &mut Exposition, now: &Snapshot) {

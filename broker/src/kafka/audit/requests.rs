@@ -202,7 +202,10 @@ changes! {
                 .with("force", request.force)
                 .with("delete_topics", request.delete_topics)
                 .with("topics", request.topics.join(","));
-            [(String::new(), request.settings.iter().fold(link, |link, it| link.with(&it.key, HIDDEN)))]
+            [(String::new(), request.settings.iter().fold(link, |link, it| {
+                let is_public = thalweg_link::settings::is_public(&it.key);
+                link.with(&it.key, if is_public { it.value.as_str() } else { HIDDEN })
+            }))]
         };
     StoreSmartModuleRequest Create
         |request, _| (!request.validate_only).then(|| named("SMARTMODULE", &request.name));

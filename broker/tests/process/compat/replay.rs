@@ -4,12 +4,13 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Child, Command};
 
-use thalweg_wire::messages::AlterUserScramCredentialsRequest;
 use thalweg_wire::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
+use thalweg_wire::messages::{AlterUserScramCredentialsRequest, MetadataRequest};
 
 use super::{PASSWORD, guarded, rating, report};
 use crate::commands::{prints, refused};
-use crate::harness::{Broker, Client, becomes, signal};
+use crate::harness::{Broker, Client, batch, becomes, produced_request, signal};
+use crate::trio::{BROKER, CONTROLLER, Trio};
 
 const CONTENT: &str = "confidential";
 
@@ -137,4 +138,31 @@ fn contents_are_kept_on_request_and_no_file_is_overwritten() {
     let again = ["compat", "record", "--port", "0", file.to_str().unwrap()];
     assert!(refused(&source, &again).contains("exists"));
     assert!(holds(&file, CONTENT));
+}
+
+#[test]
+fn a_leader_hint_leads_to_the_proxy() {
+    let (nodes, files) = (
+        Trio::start_roles(&[BROKER, BROKER, CONTROLLER]),
+        tempfile::tempdir().unwrap(),
+    );
+    prints(nodes.node(0), "topic create t --partitions 1 --replicas 2");
+    nodes.await_topic("t");
+    let options = format!("-b 127.0.0.1:{}", nodes.node(0).port);
+    let recorder = Recorder::start(&files.path().join("traffic.jsonl"), &options);
+    let connect = |port| Client::connect(u16::try_from(port).unwrap()).unwrap();
+    let metadata = connect(recorder.port.into()).ask(&MetadataRequest::default(), 9);
+    let brokers = metadata.unwrap().brokers;
+    let request = produced_request("t", 0, batch(&[Vec::new()], None));
+    let mut hints = Vec::new();
+    assert!(becomes(|| {
+        let responses = brokers
+            .iter()
+            .map(|of| connect(of.port).ask(&request, 10).unwrap());
+        hints = responses.flat_map(|of| of.node_endpoints).collect();
+        !hints.is_empty()
+    }));
+    let leader = brokers.iter().find(|of| of.node_id == hints[0].node_id);
+    assert_eq!(hints[0].port, leader.unwrap().port);
+    assert!((0..2).all(|node| i32::from(nodes.node(node).port) != hints[0].port));
 }

@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use super::{await_cause, await_drained, create, hurry, produce, records, refusal};
+use super::{await_cause, await_drained, create, hurry, produce, records, refusal, status};
 use crate::commands::{prints, single_node};
-use crate::harness::Broker;
+use crate::harness::{Broker, becomes};
 
 #[test]
 fn a_truncated_or_recreated_topic_fails_and_keeps_its_records() {
@@ -47,6 +47,23 @@ fn a_truncated_or_recreated_topic_fails_and_keeps_its_records() {
     );
     assert!(refusal(&mirror, "link promote l").contains("topic 'truncated' has failed"));
     assert!(refusal(&mirror, "link verify l --topic regrown").contains("1 partitions differ"));
+    assert!(refusal(&mirror, "link verify l --topic truncated").contains("1 partitions differ"));
+    refusal(&mirror, "topic delete-records intact --all --yes");
+    assert_eq!(records(&mirror, "intact").len(), 4);
+    #[cfg(feature = "http-api")]
+    for (family, labels, value) in [
+        ("partitions", r#"truncated",state="failed"#, 1),
+        ("partitions", r#"intact",state="mirroring"#, 1),
+        ("partitions", r#"intact",state="failed"#, 0),
+        ("lag_records", "intact", 0),
+        ("lag_bytes", "intact", 0),
+        ("copied_records_total", "intact", 4),
+        ("errors_total", "truncated", 1),
+    ] {
+        let page = crate::http::get(&mirror, "/metrics").body;
+        let line = format!("thalweg_link_{family}{{link=\"l\",topic=\"{labels}\"}} {value}\n");
+        assert!(page.contains(&line), "{line}{page}");
+    }
 
     prints(&mirror, "topic delete regrown --yes");
     hurry(&mirror);
@@ -73,4 +90,20 @@ fn a_link_is_refused_where_it_would_overwrite_a_topic() {
         assert!(error.contains(why), "{error}");
     }
     assert!(refusal(&mirror, "link status l").contains("link 'l' does not exist"));
+}
+
+#[test]
+fn a_pattern_that_selects_nothing_is_reported() {
+    let ((source, _source_data), (mirror, _data)) = (single_node(), single_node());
+    produce(&source, "t", "a=0\n");
+    let options = "--topic t* --topic t.* --group .*";
+    let plan = format!("link plan --source 127.0.0.1:{} {options}", source.port);
+    let warns = |text: String| {
+        assert!(!text.contains("'t*'"), "{text}");
+        text.contains("no topic at the source matches 't.*'")
+            && text.contains("no group at the source matches '.*'")
+    };
+    assert!(warns(prints(&mirror, &plan)));
+    create(&mirror, &source, options);
+    assert!(becomes(|| warns(status(&mirror).to_string())));
 }

@@ -1,6 +1,6 @@
 //! A source with TLS, SASL and ACLs; and the schema registry.
 
-use super::{await_cause, await_drained, hurry, produce, records, status};
+use super::{await_cause, await_drained, produce, records, refusal, status};
 use crate::authorization::AUTHORIZER;
 use crate::commands::prints;
 use crate::harness::{Broker, becomes};
@@ -22,7 +22,12 @@ fn acls_and_quotas_follow_and_missing_rights_stop_one_topic() {
         "SASL_SSL",
         &[&settings[..], &rights].concat(),
     );
-    let mirror = Broker::start_with(data.path(), &rights);
+    let files = tempfile::tempdir().unwrap();
+    let sources = format!("thalweg.link.sources.dir={}", files.path().display());
+    let mut mirror = Broker::start_with(
+        data.path(),
+        &[&rights[..], &[&sources, "thalweg.audit.enable=true"]].concat(),
+    );
     for topic in ["open", "closed"] {
         produce(&source, topic, "a=0\n");
     }
@@ -31,17 +36,18 @@ fn acls_and_quotas_follow_and_missing_rights_stop_one_topic() {
         "acl allow link describe describe-configs --cluster",
         "acl allow link read --topic open",
         "acl allow alice read --topic open",
-        "quota set --user alice producer_byte_rate=4242",
+        "quota set --user alice producer_byte_rate=4242 consumer_byte_rate=4343",
     ] {
         prints(&source, line);
     }
     prints(&mirror, "acl allow local read --topic open");
+    prints(&mirror, "quota set --user local producer_byte_rate=4444");
     let (file, ca) = (data.path().join("source.properties"), store("node.pem"));
     let properties = format!(
         "bootstrap.servers={address}\nsecurity.protocol=SASL_SSL\nssl.ca.location={}\nsasl.mechanism=PLAIN\nsasl.username=link\nsasl.password=hunter2\n",
         ca.display()
     );
-    std::fs::write(&file, properties).unwrap();
+    std::fs::write(&file, &properties).unwrap();
     let plan = super::run(
         &mirror,
         &["link", "plan", "--source-config", file.to_str().unwrap()],
@@ -72,7 +78,25 @@ fn acls_and_quotas_follow_and_missing_rights_stop_one_topic() {
     prints(&source, "acl allow link read --topic closed");
     prints(&source, "acl deny * write --topic open");
     prints(&source, "acl remove --user alice --yes");
-    hurry(&mirror);
+    prints(&source, "quota delete --user alice producer_byte_rate");
+
+    // The node resolves placeholders, but only in its own file.
+    let secrets = file.display();
+    let properties = properties.replace("hunter2", &format!("${{file:{secrets}:sasl.password}}"));
+    assert!(refusal(&mirror, "link alter l --source-on-nodes").contains("l.properties"));
+    let own = files.path().join("l.properties");
+    std::fs::write(&own, &properties).unwrap();
+    assert!(
+        refusal(&mirror, "link alter l --source-on-nodes").contains("does not list its provider")
+    );
+    std::fs::write(&own, properties + "config.providers=file\n").unwrap();
+    let sent = format!("link alter l --source-config {}", own.display());
+    assert!(refusal(&mirror, &sent).contains("do not resolve config providers"));
+    prints(&mirror, "link alter l --source-on-nodes");
+    assert_eq!(
+        status(&mirror)["settings"].to_string(),
+        r#"{"source.on.nodes":"true"}"#
+    );
     await_drained(&mirror, "closed");
     assert_eq!(records(&mirror, "closed"), ["0@0:a=0"]);
     assert!(becomes(|| !prints(&mirror, "acl list").contains("alice")));
@@ -80,6 +104,25 @@ fn acls_and_quotas_follow_and_missing_rights_stop_one_topic() {
     assert!(
         acls.contains("local") && !acls.to_lowercase().contains("deny"),
         "{acls}"
+    );
+    assert!(becomes(|| !prints(&mirror, "quota list").contains("4242")));
+    let quotas = prints(&mirror, "quota list");
+    assert!(
+        quotas.contains("4343") && quotas.contains("4444"),
+        "{quotas}"
+    );
+
+    let audit = || prints(&mirror, "consume __thalweg_audit --from-beginning");
+    assert!(becomes(
+        || audit().contains(&format!("\"bootstrap.servers\":\"{address}\""))
+    ));
+    assert!(!audit().contains("hunter2"));
+    assert!(mirror.terminate().success());
+    let log = data.path().join("__cluster_metadata-0");
+    let dump = prints(&mirror, &format!("debug log --records {}", log.display()));
+    assert!(
+        dump.contains("sasl.password") && !dump.contains("hunter2"),
+        "{dump}"
     );
 }
 

@@ -10,7 +10,7 @@ mod verify;
 
 use clap::{Args, Subcommand};
 use thalweg_link::Action as Change;
-use thalweg_link::settings::{Settings, THROTTLE};
+use thalweg_link::settings::{ON_NODES, Settings, THROTTLE};
 use thalweg_wire::messages::alter_link_request::AlteredLinkSetting;
 use thalweg_wire::messages::{AlterLinkRequest, AlterLinkResponse};
 
@@ -80,6 +80,9 @@ struct SettingsArgs {
     link: NameArgs,
     #[command(flatten)]
     source: SourceArgs,
+    /// Connect with NAME.properties in each node's thalweg.link.sources.dir, and store no credentials
+    #[arg(long, conflicts_with_all = ["source", "source_config"])]
+    source_on_nodes: bool,
     #[command(flatten)]
     selection: SelectionArgs,
     /// Bytes per second that each node may fetch, such as 50MB; 0 for no limit
@@ -107,7 +110,7 @@ pub(crate) async fn execute(session: &mut Session, args: LinkArgs) -> Result<(),
             Box::pin(plan::execute(session, &source, &selection)).await
         }
         Action::Create(args) => {
-            let settings = args.settings(args.source.required()?);
+            let settings = args.settings(args.connection()?);
             change(
                 session,
                 with(&args.link, Change::Create, &settings),
@@ -116,8 +119,8 @@ pub(crate) async fn execute(session: &mut Session, args: LinkArgs) -> Result<(),
             .await
         }
         Action::Alter(args) => {
-            let connection = if args.source.is_given() {
-                args.source.required()?
+            let connection = if args.source_on_nodes || args.source.is_given() {
+                args.connection()?
             } else {
                 Settings::new()
             };
@@ -154,6 +157,13 @@ pub(crate) async fn execute(session: &mut Session, args: LinkArgs) -> Result<(),
 }
 
 impl SettingsArgs {
+    fn connection(&self) -> Result<Settings, Failure> {
+        if self.source_on_nodes {
+            return Ok([(ON_NODES.into(), "true".into())].into());
+        }
+        self.source.required()
+    }
+
     fn settings(&self, mut connection: Settings) -> Settings {
         connection.extend(self.selection.settings());
         connection.extend(

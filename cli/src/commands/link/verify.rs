@@ -6,9 +6,9 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::CompareArgs;
-use super::scan::{Digest, Scan, bounds};
+use super::scan::{Digest, Scan, bounds, offset};
 use super::status::describe;
-use crate::client::{Client, TopicPartition};
+use crate::client::{Client, OffsetAt, TopicPartition};
 use crate::failure::Failure;
 use crate::output::{Progress, Row};
 use crate::session::Session;
@@ -90,17 +90,19 @@ pub(super) async fn execute(session: &mut Session, args: &CompareArgs) -> Result
     }
 }
 
-/// Compares the offsets that both have.
+/// Compares the offsets that both have. Records beyond the source's end differ too.
 async fn compare(
     clients: [&Arc<Client>; 2],
     partition: &TopicPartition,
     promoted: Option<i64>,
     is_compacted: bool,
 ) -> Result<Verified, Failure> {
-    let (there, here) = (
-        bounds(clients[0], partition).await?,
+    // In this order, the source must have all that the mirror has.
+    let (here, there) = (
         bounds(clients[1], partition).await?,
+        bounds(clients[0], partition).await?,
     );
+    let source_end = offset(clients[0], partition, OffsetAt::Latest).await?;
     let copied = promoted.unwrap_or(here.1);
     let (start, end) = (there.0.max(here.0), there.1.min(copied));
     let scans = clients.map(|client| {
@@ -116,6 +118,8 @@ async fn compare(
     } else {
         by_offset(scans).await?
     };
+    let mut surplus = Scan::new(clients[1], partition, source_end.max(here.0), Some(copied));
+    let differs_at = differs_at.or(surplus.next().await?.map(|record| record.offset));
     Ok(Verified {
         topic: partition.topic.to_string(),
         partition: partition.partition,

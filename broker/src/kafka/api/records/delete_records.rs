@@ -4,7 +4,7 @@
 //! Behaviour: -1 stands for the high watermark. Answered when the new start is on stable storage, where there are other
 //! replicas on that of most of them. Readers that wait below it are told `OFFSET_OUT_OF_RANGE`. What lies above it stays
 //! until retention looks at it, at its own time. A topic without `delete` in its
-//! `cleanup.policy` refuses with `POLICY_VIOLATION`.
+//! `cleanup.policy` refuses with `POLICY_VIOLATION`, and the mirror topic of a link with `INVALID_TOPIC_EXCEPTION`.
 //! Not done: nothing.
 
 use std::time::Duration;
@@ -100,7 +100,7 @@ fn begin(caller: &Caller, topic: &str, partition: &DeleteRecordsPartition) -> Be
         .route(topic)
         .ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let group = route.asked(partition.partition_index)?;
-    if route.is_internal || route.is_view() {
+    if route.is_internal || route.is_view() || route.mirror.is_some() {
         return Err(ErrorCode::InvalidTopicException);
     }
     if !route.rules.deletable {

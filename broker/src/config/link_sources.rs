@@ -1,0 +1,45 @@
+//! The client properties that an operator has put on this node for a link.
+//!
+//! They may name files and use config providers, because they come with their own address: no request can send them elsewhere.
+
+use std::path::Path;
+
+use thalweg_metadata::start::encoding::decode;
+use thalweg_metadata::start::{LINK_SOURCES_DIR, Settings};
+use thalweg_model::check_topic_name;
+
+use super::{BrokerConfig, providers};
+
+impl BrokerConfig {
+    /// The entries of a link's file as it is now, with its placeholders resolved.
+    pub(crate) fn link_source(&self, link: &str) -> Result<Vec<(String, String)>, String> {
+        let directory = self.start.get(LINK_SOURCES_DIR).map(str::trim);
+        let directory = directory.filter(|directory| !directory.is_empty());
+        let directory = directory.ok_or_else(|| format!("{LINK_SOURCES_DIR} is not set"))?;
+        // Such a name cannot leave the directory.
+        check_topic_name(link).map_err(|_invalid| "the link's name is invalid")?;
+        let path = Path::new(directory).join(format!("{link}.properties"));
+        read(&path).map_err(|why| format!("{}: {why}", path.display()))
+    }
+}
+
+fn read(path: &Path) -> Result<Vec<(String, String)>, String> {
+    let bytes = std::fs::read(path).map_err(|cause| cause.to_string())?;
+    let text = decode(&bytes).map_err(|cause| cause.to_string())?;
+    let mut settings = Settings::default();
+    let added = settings.add_file(path, &text);
+    added.map_err(|cause| cause.to_string())?;
+    let environment: Vec<_> = std::env::vars_os()
+        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
+        .collect();
+    // The only warning is that a placeholder would be taken for the secret.
+    let problems = providers::resolve(&mut settings, &environment)
+        .unwrap_or_else(|problems| problems.iter().map(ToString::to_string).collect());
+    if !problems.is_empty() {
+        return Err(problems.join("; "));
+    }
+    let entries = settings.given_by_people();
+    Ok(entries
+        .map(|(key, setting)| (key.to_owned(), setting.value.clone()))
+        .collect())
+}

@@ -1,0 +1,45 @@
+//! What a node remembers of a mirror topic while its copier is paused or replaced.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use thalweg_link::cursor::Origin;
+use thalweg_model::Uuid;
+use thalweg_model::batch::StoredBatch;
+
+/// By the id of the mirror topic.
+pub(super) type Histories = Rc<RefCell<BTreeMap<Uuid, Rc<History>>>>;
+
+/// Counts since the process started.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Totals {
+    pub(crate) bytes: u64,
+    pub(crate) records: u64,
+    pub(crate) errors: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct History {
+    pub(super) totals: Cell<Totals>,
+    /// By partition.
+    pub(super) origins: RefCell<BTreeMap<i32, Origin>>,
+}
+
+impl History {
+    pub(super) fn count_error(&self) {
+        self.totals.update(|totals| Totals {
+            errors: totals.errors + 1,
+            ..totals
+        });
+    }
+
+    pub(super) fn count_copied(&self, batches: &[StoredBatch]) {
+        let mut totals = self.totals.get();
+        for batch in batches {
+            totals.bytes += batch.bytes().len() as u64;
+            totals.records += u64::try_from(batch.header().record_count).unwrap_or(0);
+        }
+        self.totals.set(totals);
+    }
+}
