@@ -1,9 +1,9 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"sync"
@@ -24,6 +24,8 @@ const (
 	fetchVersionMax   = 12
 )
 
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
 func (l *load) rawClient() (*kgo.Client, *kgo.Broker, error) {
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(produceKey, produceVersionMax)
@@ -37,16 +39,16 @@ func (l *load) rawClient() (*kgo.Client, *kgo.Broker, error) {
 
 // produceBatches sends the same encoded batch again and again: the client costs next to nothing.
 func produceBatches(ctx context.Context, l *load) (*report, error) {
-	if l.codec != "none" {
-		return nil, errors.New("pre-encoded batches are not compressed")
-	}
 	client, broker, err := l.rawClient()
 	if err != nil {
 		return nil, err
 	}
 	defer client.Close()
 	perBatch := max(1, l.batch/(l.size+8))
-	batch := encodeBatch(payloads(perBatch, l.size))
+	batch, err := l.encodeBatch(payloads(perBatch, l.size))
+	if err != nil {
+		return nil, err
+	}
 	if err := l.send(ctx, broker, batch, 0); err != nil {
 		return nil, err
 	}
@@ -108,7 +110,7 @@ func (l *load) send(ctx context.Context, broker *kgo.Broker, batch []byte, first
 }
 
 // encodeBatch writes a version 2 batch without producer id.
-func encodeBatch(values [][]byte) []byte {
+func (l *load) encodeBatch(values [][]byte) ([]byte, error) {
 	now := time.Now().UnixMilli()
 	var records []byte
 	for i, value := range values {
@@ -122,7 +124,11 @@ func encodeBatch(values [][]byte) []byte {
 		records = binary.AppendVarint(records, int64(len(body)))
 		records = append(records, body...)
 	}
-	covered := binary.BigEndian.AppendUint16(nil, 0) // attributes
+	records, codec, err := l.compress(records)
+	if err != nil {
+		return nil, err
+	}
+	covered := binary.BigEndian.AppendUint16(nil, uint16(codec)) // attributes
 	covered = binary.BigEndian.AppendUint32(covered, uint32(len(values)-1))
 	covered = binary.BigEndian.AppendUint64(covered, uint64(now))
 	covered = binary.BigEndian.AppendUint64(covered, uint64(now))
@@ -135,6 +141,20 @@ func encodeBatch(values [][]byte) []byte {
 	batch = binary.BigEndian.AppendUint32(batch, uint32(len(covered)+9))
 	batch = binary.BigEndian.AppendUint32(batch, ^uint32(0)) // partition leader epoch
 	batch = append(batch, 2)                                 // magic
-	batch = binary.BigEndian.AppendUint32(batch, crc32.Checksum(covered, crc32.MakeTable(crc32.Castagnoli)))
-	return append(batch, covered...)
+	batch = binary.BigEndian.AppendUint32(batch, crc32.Checksum(covered, castagnoli))
+	return append(batch, covered...), nil
+}
+
+func (l *load) compress(records []byte) ([]byte, kgo.CompressionCodecType, error) {
+	codec, err := l.compression()
+	if err != nil {
+		return nil, 0, err
+	}
+	if l.compressor == nil {
+		if l.compressor, err = kgo.DefaultCompressor(codec); l.compressor == nil {
+			return records, kgo.CodecNone, err
+		}
+	}
+	compressed, used := l.compressor.Compress(new(bytes.Buffer), records)
+	return compressed, used, nil
 }

@@ -22,6 +22,13 @@ const (
 	batchHeadBytes    = 61
 )
 
+// The defaults of the Java consumer.
+const (
+	fetchWait           = 500 * time.Millisecond
+	fetchBytes          = 50 << 20
+	partitionFetchBytes = 1 << 20
+)
+
 // reader is how far each partition is read.
 type reader struct {
 	offsets []int64
@@ -58,34 +65,22 @@ func fetch(ctx context.Context, l *load) (*report, error) {
 }
 
 func (l *load) fetchOnce(ctx context.Context, broker *kgo.Broker, r *reader) error {
-	request := kmsg.NewPtrFetchRequest()
-	request.MaxWaitMillis = 500
-	request.MinBytes = 1
-	request.MaxBytes = 50 << 20
-	topic := kmsg.NewFetchRequestTopic()
-	topic.Topic = l.topic
 	// The first partition of a request is served first: turn, so that all advance.
 	r.turn++
-	for i := range r.offsets {
-		partition := kmsg.NewFetchRequestTopicPartition()
-		partition.Partition = int32((i + r.turn) % l.partitions)
-		partition.FetchOffset = r.offsets[partition.Partition]
-		partition.PartitionMaxBytes = 1 << 20
-		topic.Partitions = append(topic.Partitions, partition)
+	partitions := make([]int32, l.partitions)
+	for i := range partitions {
+		partitions[i] = int32((i + r.turn) % l.partitions)
 	}
-	request.Topics = append(request.Topics, topic)
+	request := l.fetchRequest(partitions, func(partition int32) int64 { return r.offsets[partition] })
 	answer, err := request.RequestWith(ctx, broker)
 	if err != nil {
 		return err
 	}
 	for _, topic := range answer.Topics {
 		for _, partition := range topic.Partitions {
-			if err := kerr.ErrorForCode(partition.ErrorCode); err != nil {
-				return fmt.Errorf("partition %d: %w", partition.Partition, err)
-			}
-			next, records, err := skim(partition.RecordBatches, r.offsets[partition.Partition])
+			next, records, err := skimPartition(partition, r.offsets[partition.Partition])
 			if err != nil {
-				return fmt.Errorf("partition %d: %w", partition.Partition, err)
+				return err
 			}
 			r.offsets[partition.Partition] = next
 			r.ends[partition.Partition] = partition.HighWatermark
@@ -93,6 +88,35 @@ func (l *load) fetchOnce(ctx context.Context, broker *kgo.Broker, r *reader) err
 		}
 	}
 	return nil
+}
+
+func (l *load) fetchRequest(partitions []int32, offsetOf func(int32) int64) *kmsg.FetchRequest {
+	request := kmsg.NewPtrFetchRequest()
+	request.MaxWaitMillis = int32(fetchWait.Milliseconds())
+	request.MinBytes = 1
+	request.MaxBytes = fetchBytes
+	topic := kmsg.NewFetchRequestTopic()
+	topic.Topic = l.topic
+	for _, index := range partitions {
+		partition := kmsg.NewFetchRequestTopicPartition()
+		partition.Partition = index
+		partition.FetchOffset = offsetOf(index)
+		partition.PartitionMaxBytes = partitionFetchBytes
+		topic.Partitions = append(topic.Partitions, partition)
+	}
+	request.Topics = append(request.Topics, topic)
+	return request
+}
+
+// skimPartition returns the next offset and the number of records in a partition's response.
+func skimPartition(partition kmsg.FetchResponseTopicPartition, offset int64) (next, records int64, err error) {
+	if err = kerr.ErrorForCode(partition.ErrorCode); err == nil {
+		next, records, err = skim(partition.RecordBatches, offset)
+	}
+	if err != nil {
+		return 0, 0, fmt.Errorf("partition %d: %w", partition.Partition, err)
+	}
+	return next, records, nil
 }
 
 // skim goes over whole batches; a cut one at the end comes again.

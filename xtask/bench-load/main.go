@@ -5,10 +5,11 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,22 +18,30 @@ import (
 
 // load is what all commands share.
 type load struct {
-	brokers    string
-	topic      string
-	partitions int
-	size       int
-	batch      int
-	seconds    float64
-	records    int64
-	rate       float64
-	acks       string
-	codec      string
-	inflight   int
-	idempotent bool
-	spread     int
-	producers  int
-	replicas   int
-	without    int
+	brokers     string
+	topic       string
+	partitions  int
+	size        int
+	batch       int
+	seconds     float64
+	records     int64
+	rate        float64
+	acks        string
+	codec       string
+	inflight    int
+	idempotent  bool
+	spread      int
+	producers   int
+	replicas    int
+	without     int
+	connections int
+	groups      int
+	sharers     int
+	secure      string
+	certificate string
+	user        string
+	password    string
+	compressor  kgo.Compressor
 }
 
 type command struct {
@@ -55,6 +64,10 @@ var commands = map[string]command{
 	"led":      {"wait until other nodes lead all that one of three led", led},
 	"compact":  {"update few keys, then wait until the topic is compacted", compact},
 	"beside":   {"produce to a second topic at a fixed rate, before and while the first one is compacted", beside},
+	"fill":     {"write prebuilt batches", fill},
+	"stream":   {"write prebuilt batches on many connections, and read them in groups or afterwards", stream},
+	"catch-up": {"read the topic once while more is written", catchUp},
+	"mirrored": {"wait until the topic has so many records, and read the new ones", mirrored},
 }
 
 func main() {
@@ -66,7 +79,7 @@ func main() {
 
 func run(args []string) error {
 	if len(args) == 0 {
-		return errors.New("which command: create, delete, produce, batches, fetch, sync, latency, transact, compact, beside, formed, lead, led or wait?")
+		return fmt.Errorf("which command: %s?", strings.Join(slices.Sorted(maps.Keys(commands)), ", "))
 	}
 	chosen, ok := commands[args[0]]
 	if !ok {
@@ -81,7 +94,7 @@ func run(args []string) error {
 	flags.IntVar(&l.batch, "batch", 16384, "bytes of a batch before compression")
 	flags.Float64Var(&l.seconds, "seconds", 5, "how long")
 	flags.Int64Var(&l.records, "records", 0, "how many records, 0: as many as fit the time")
-	flags.Float64Var(&l.rate, "rate", 10e6, "bytes per second of an open loop")
+	flags.Float64Var(&l.rate, "rate", 10e6, "bytes per second of an open loop; 0 lets prebuilt batches go unthrottled")
 	flags.StringVar(&l.acks, "acks", "all", "all, 1 or 0")
 	flags.StringVar(&l.codec, "codec", "none", "none, gzip, snappy, lz4 or zstd")
 	flags.IntVar(&l.inflight, "inflight", 5, "requests in flight on a connection, where writes are not idempotent")
@@ -90,6 +103,13 @@ func run(args []string) error {
 	flags.IntVar(&l.producers, "producers", 8, "transactional producers")
 	flags.IntVar(&l.replicas, "replicas", 1, "replicas of each partition of a topic that is created")
 	flags.IntVar(&l.without, "without", 0, "the node that is to lead nothing")
+	flags.IntVar(&l.connections, "connections", 0, "connections that write prebuilt batches")
+	flags.IntVar(&l.groups, "groups", 0, "consumer groups that read a stream")
+	flags.IntVar(&l.sharers, "sharers", 0, "members of a share group that reads a stream")
+	flags.StringVar(&l.secure, "secure", "", "address of a single broker's SASL_SSL listener, which then carries the records")
+	flags.StringVar(&l.certificate, "certificate", "", "PEM file with that listener's certificate")
+	flags.StringVar(&l.user, "user", "", "SASL/PLAIN user of that listener")
+	flags.StringVar(&l.password, "password", "", "the user's password")
 	if err := flags.Parse(args[1:]); err != nil {
 		return err
 	}
@@ -107,7 +127,7 @@ func run(args []string) error {
 func (l *load) client(extra ...kgo.Opt) (*kgo.Client, error) {
 	options := []kgo.Opt{
 		kgo.SeedBrokers(strings.Split(l.brokers, ",")...),
-		kgo.ClientID("bench-load"),
+		kgo.ClientID(clientID),
 		// The broker that is measured must not be asked for a push of client metrics.
 		kgo.DisableClientMetrics(),
 	}

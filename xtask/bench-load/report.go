@@ -14,6 +14,8 @@ type report struct {
 	LatencyMicro *spread `json:"latency_us,omitempty"`
 	// QuietMicro is the latency of the same load while nothing else happened.
 	QuietMicro *spread `json:"quiet_us,omitempty"`
+	// CPUSeconds is what the generator itself used.
+	CPUSeconds float64 `json:"cpu_seconds,omitempty"`
 	// Left is how many bytes compaction kept.
 	Left int64 `json:"left,omitempty"`
 	// Leader is the node that leads.

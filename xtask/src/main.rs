@@ -36,11 +36,14 @@ const USAGE: &str = "usage: cargo xtask <command>
 
   bench       compare with Apache Kafka under load, write docs/perf
   bench-cluster  lose nodes of three beside Apache Kafka, print how long clients wait
+  bench-link  a link beside MirrorMaker 2
   bench-replicated  three nodes of Apache Kafka and of Thalweg under load
   bench-scale  many partitions on three nodes: at rest, when one is killed or stopped, and when it starts again
+  bench-threads  CPU time of the shard thread by the number of network threads
+  bench-workloads  TLS, zstd, groups, many connections and other production loads beside Apache Kafka
   check       run everything CI runs, or the named steps; --full adds the slow ones
   codegen     rewrite the generated sources of wire; --check fails when they are stale
-  dist        build the static binary and its release archive; --edge leaves out tiered storage
+  dist        build the binary and its release archive; --edge leaves out tiered storage, --target arm64|armv7 cross-compiles
   docs        rewrite the pages about requests and settings; --check fails when they are stale
   fuzz        feed hostile bytes to every decoder, and requests to a broker beside a model: --seconds N --seed N [target]...
   history     check histories of clients, files with one operation a line in JSON
@@ -68,8 +71,11 @@ fn run() -> Result<()> {
     match command.as_str() {
         "bench" => bench::run(args),
         "bench-cluster" => bench::run_cluster(args),
+        "bench-link" => bench::run_link(args),
         "bench-replicated" => bench::run_replicated(args),
         "bench-scale" => bench::run_scale(args),
+        "bench-threads" => bench::run_threads(args),
+        "bench-workloads" => bench::run_workloads(args),
         "check" => check::run(&args),
         "dist" => dist::run(&args),
         "docs" => docs::run(&args),

@@ -1,8 +1,9 @@
 //! The load generators: Kafka's own from the jars, and `bench-load` on franz-go.
 
+use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::process::Command;
+use std::path::{Path, PathBuf};
+use std::process::{Child, ChildStdout, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -18,6 +19,8 @@ pub(super) struct Load {
     pub(super) seconds: f64,
     pub(super) latency_ms: Option<LatencyMs>,
     pub(super) beside: Option<Beside>,
+    /// The CPU time of a generator that is still running.
+    pub(super) generator_cpu_seconds: Option<f64>,
 }
 
 /// What the latencies of a topic are to be compared with, when another one was compacted beside it.
@@ -77,6 +80,25 @@ impl Generators {
 
     /// Runs a command of `bench-load`.
     pub(super) fn light(&self, target: &Target, command: &str, flags: &[String]) -> Result<Load> {
+        parse_light(&output(&mut self.command_for(target, command, flags))?)
+    }
+
+    /// Starts a command of `bench-load` that has a measured window, and waits until it has connected.
+    pub(super) fn connect(
+        &self,
+        target: &Target,
+        command: &str,
+        flags: &[String],
+    ) -> Result<Connected> {
+        let mut run = self.command_for(target, command, flags);
+        let mut child = run.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let said = BufReader::new(child.stdout.take().context("no pipe from bench-load")?);
+        let mut connected = Connected { child, said };
+        connected.line()?;
+        Ok(connected)
+    }
+
+    fn command_for(&self, target: &Target, command: &str, flags: &[String]) -> Command {
         let mut run = self.command(command);
         run.args([
             "--brokers",
@@ -86,7 +108,57 @@ impl Generators {
         ])
         .arg(format!("--partitions={}", target.partitions))
         .args(flags);
-        parse_light(&output(&mut run)?)
+        run
+    }
+}
+
+/// A generator that waits for the start of its measured window.
+#[derive(Debug)]
+pub(super) struct Connected {
+    child: Child,
+    said: BufReader<ChildStdout>,
+}
+
+impl Connected {
+    /// Runs the window.
+    pub(super) fn run(&mut self) -> Result<Load> {
+        self.begin()?;
+        self.report()
+    }
+
+    /// Starts the window.
+    pub(super) fn begin(&mut self) -> Result<()> {
+        let input = self.child.stdin.as_mut().context("no pipe to bench-load")?;
+        Ok(input.write_all(b"\n")?)
+    }
+
+    /// Waits for the end of the window.
+    pub(super) fn report(&mut self) -> Result<Load> {
+        parse_light(&self.line()?)
+    }
+
+    /// Lets the generator compare the counts of written, stored and read records.
+    pub(super) fn verify(mut self) -> Result<()> {
+        // Waiting closes the generator's input, which is its signal.
+        ensure!(
+            self.child.wait()?.success(),
+            "the record counts could not be verified"
+        );
+        Ok(())
+    }
+
+    fn line(&mut self) -> Result<String> {
+        let mut line = String::new();
+        ensure!(self.said.read_line(&mut line)? > 0, "bench-load failed");
+        Ok(line)
+    }
+}
+
+impl Drop for Connected {
+    fn drop(&mut self) {
+        if let Err(error) = self.child.kill().and_then(|()| self.child.wait()) {
+            eprintln!("cannot end bench-load: {error}");
+        }
     }
 }
 
@@ -167,7 +239,14 @@ pub(super) fn build_thalweg() -> Result<PathBuf> {
     Ok(paths::target_dir().join("release/thalweg"))
 }
 
-fn output(command: &mut Command) -> Result<String> {
+/// The absolute path of a binary that the user has named.
+pub(super) fn existing_binary(path: &Path) -> Result<PathBuf> {
+    ensure!(path.is_file(), "no {}", path.display());
+    Ok(std::path::absolute(path)?)
+}
+
+/// The standard output of a command that succeeds.
+pub(super) fn output(command: &mut Command) -> Result<String> {
     let output = command
         .output()
         .with_context(|| format!("cannot run {command:?}"))?;
@@ -208,6 +287,7 @@ fn parse_light(text: &str) -> Result<Load> {
         seconds: number(&answer["seconds"])?,
         latency_ms: spread(&answer["latency_us"])?,
         beside,
+        generator_cpu_seconds: answer["cpu_seconds"].as_f64(),
     })
 }
 
@@ -239,6 +319,7 @@ fn parse_producer_performance(text: &str, size: f64) -> Result<Load> {
         seconds: records / rate,
         latency_ms: Some(latency_ms),
         beside: None,
+        generator_cpu_seconds: None,
     })
 }
 
@@ -257,6 +338,7 @@ fn parse_consumer_performance(text: &str) -> Result<Load> {
         seconds: field(7)? / 1000.0,
         latency_ms: None,
         beside: None,
+        generator_cpu_seconds: None,
     })
 }
 
@@ -281,6 +363,7 @@ fn parse_end_to_end(text: &str, records: u64) -> Result<Load> {
         seconds: records * average / 1000.0,
         latency_ms: Some(latency_ms),
         beside: None,
+        generator_cpu_seconds: None,
     })
 }
 
@@ -306,6 +389,7 @@ mod tests {
             seconds: 10.0,
             latency_ms: Some(latency),
             beside: None,
+            generator_cpu_seconds: None,
         };
         assert_eq!(load, expected);
     }

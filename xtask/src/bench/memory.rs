@@ -21,9 +21,16 @@ pub(super) fn touch() -> Result<()> {
         .context("no MemAvailable")?;
     let bytes = kib / 10 * SHARE_TENTHS * 1024;
     println!("touching {} MiB of memory", bytes >> 20);
-    let pieces: Vec<Vec<u8>> = (0..bytes / PIECE_BYTES)
-        .map(|_| vec![1; PIECE_BYTES])
-        .collect();
-    drop(pieces);
+    touch_pieces(0..bytes / PIECE_BYTES);
     Ok(())
+}
+
+/// The same for a single run, just before it: a guest may return free pages to its host within seconds.
+pub(super) fn touch_megabytes(megabytes: u64) {
+    touch_pieces((0..megabytes).step_by(PIECE_BYTES >> 20));
+}
+
+fn touch_pieces(pieces: impl Iterator) {
+    let touched: Vec<Vec<u8>> = pieces.map(|_| vec![1; PIECE_BYTES]).collect();
+    drop(std::hint::black_box(touched));
 }

@@ -112,7 +112,11 @@ fn row(text: &mut String, cells: &[String]) {
     writeln!(text, "| {} |", cells.join(" | ")).expect("writing to a String cannot fail");
 }
 
-fn range(values: &[f64]) -> String {
+/// The median with the lowest and the highest value.
+pub(super) fn range(values: &[f64]) -> String {
+    if values.is_empty() {
+        return "–".to_owned();
+    }
     let low = values.iter().copied().fold(f64::INFINITY, f64::min);
     let high = values.iter().copied().fold(f64::NEG_INFINITY, f64::max);
     format!(
@@ -142,7 +146,7 @@ fn ratio(outcome: &Outcome, subject: usize, baseline: usize, metric: Metric) -> 
 }
 
 /// Three digits that matter.
-fn figure(value: f64) -> String {
+pub(super) fn figure(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),
         size if size >= 10.0 => format!("{value:.1}"),

@@ -1,6 +1,7 @@
 //! Files that have to come from the device.
 
 use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context, Result};
@@ -14,7 +15,11 @@ pub(super) fn evict(path: &Path) -> Result<()> {
         }
         return Ok(());
     }
-    let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
+    let file = match File::open(path) {
+        // A running broker has deleted it since the listing.
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        opened => opened.with_context(|| format!("cannot open {}", path.display()))?,
+    };
     // Only what is on the device can be let go.
     file.sync_data()?;
     fadvise(&file, 0, None, Advice::DontNeed)?;

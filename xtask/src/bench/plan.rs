@@ -1,6 +1,6 @@
 //! What is asked for: which systems, which scenarios, how often.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
@@ -79,7 +79,11 @@ pub(crate) fn run(args: Vec<String>) -> Result<()> {
     let bench = rounds::Bench {
         load: generator::Generators::build()?,
         thalweg: plan.thalweg_binary()?,
-        before: plan.before.as_deref().map(binary).transpose()?,
+        before: plan
+            .before
+            .as_deref()
+            .map(generator::existing_binary)
+            .transpose()?,
         data: plan.data_dir()?,
         systems: plan.systems.clone(),
         pairs: plan.pairs,
@@ -114,7 +118,7 @@ impl Plan {
             return Ok(None);
         }
         match &self.thalweg {
-            Some(path) => binary(path).map(Some),
+            Some(path) => generator::existing_binary(path).map(Some),
             None => generator::build_thalweg().map(Some),
         }
     }
@@ -128,9 +132,4 @@ impl Plan {
         std::fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
         Ok(dir)
     }
-}
-
-fn binary(path: &Path) -> Result<PathBuf> {
-    ensure!(path.is_file(), "no {}", path.display());
-    Ok(std::path::absolute(path)?)
 }

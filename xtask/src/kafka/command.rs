@@ -106,7 +106,8 @@ pub(crate) fn run(args: Vec<String>) -> Result<()> {
     }
 }
 
-fn key_value(text: &str) -> Result<(String, String)> {
+/// Parses a `key=value` argument.
+pub(crate) fn key_value(text: &str) -> Result<(String, String)> {
     let (key, value) = text.split_once('=').context("expected key=value")?;
     Ok((key.trim().to_owned(), value.trim().to_owned()))
 }

@@ -8,6 +8,8 @@ use anyhow::{Context, Result, ensure};
 
 use crate::paths;
 
+const MIRROR_MAKER: &str = "mirror-maker";
+
 /// The folder with the pinned versions and the logging set-up.
 pub(crate) fn reference_dir() -> PathBuf {
     paths::workspace_root().join("xtask/reference-kafka")
@@ -15,7 +17,16 @@ pub(crate) fn reference_dir() -> PathBuf {
 
 /// The version that is pinned.
 pub(crate) fn version() -> Result<String> {
-    let pom = fs::read_to_string(reference_dir().join("pom.xml"))?;
+    version_in(&reference_dir())
+}
+
+/// The pinned version of MirrorMaker 2.
+pub(crate) fn mirror_maker_version() -> Result<String> {
+    version_in(&reference_dir().join(MIRROR_MAKER))
+}
+
+fn version_in(project: &Path) -> Result<String> {
+    let pom = fs::read_to_string(project.join("pom.xml"))?;
     let (_, rest) = pom
         .split_once("<kafka.version>")
         .context("the pom names no version of Kafka")?;
@@ -26,8 +37,17 @@ pub(crate) fn version() -> Result<String> {
 /// The folder of all jars; Maven is asked only when the pom has changed. Each version has a folder of its
 /// own, for checkouts that want different ones.
 pub(crate) fn jar_dir() -> Result<PathBuf> {
-    let pom = reference_dir().join("pom.xml");
-    let home = paths::cache_dir()?.join(format!("reference-kafka-{}", version()?));
+    jars_of(&reference_dir(), "reference-kafka")
+}
+
+/// The same for MirrorMaker 2.
+pub(super) fn mirror_maker_jar_dir() -> Result<PathBuf> {
+    jars_of(&reference_dir().join(MIRROR_MAKER), MIRROR_MAKER)
+}
+
+fn jars_of(project: &Path, name: &str) -> Result<PathBuf> {
+    let pom = project.join("pom.xml");
+    let home = paths::cache_dir()?.join(format!("{name}-{}", version_in(project)?));
     let (jars, stamp) = (home.join("jars"), home.join("pom.xml"));
     let wanted = fs::read(&pom).with_context(|| format!("no {}", pom.display()))?;
     if fs::read(&stamp).is_ok_and(|resolved| resolved == wanted) {
@@ -36,11 +56,6 @@ pub(crate) fn jar_dir() -> Result<PathBuf> {
     resolve(&pom, &home, &jars)?;
     fs::write(&stamp, wanted)?;
     Ok(jars)
-}
-
-/// The class path of every Kafka command.
-pub(crate) fn class_path() -> Result<String> {
-    Ok(format!("{}/*", jar_dir()?.display()))
 }
 
 /// Copies into a fresh folder first, so that an interrupted download leaves nothing half done.

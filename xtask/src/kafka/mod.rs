@@ -5,7 +5,7 @@ mod jars;
 mod node;
 mod tool;
 
-pub(crate) use command::run;
-pub(crate) use jars::{jar_dir, version};
+pub(crate) use command::{key_value, run};
+pub(crate) use jars::{jar_dir, mirror_maker_version, version};
 pub(crate) use node::{KafkaNode, NodeOptions, prepare, write_properties};
-pub(crate) use tool::{load_tool, speed_up_tools, tool, wait_program};
+pub(crate) use tool::{load_tool, mirror_maker, speed_up_tools, tool, wait_program};

@@ -1,7 +1,7 @@
 //! Kafka's command line tools, run from the jars by their main class.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
@@ -10,12 +10,16 @@ use super::jars;
 
 /// A JVM with Kafka's class path and quiet logging; the caller adds flags, main class, arguments.
 pub(super) fn java() -> Result<Command> {
+    Ok(java_with(&jars::jar_dir()?))
+}
+
+fn java_with(jar_dir: &Path) -> Command {
     let mut command = Command::new("java");
     let logging = jars::reference_dir().join("log4j2.properties");
     command
         .arg(format!("-Dlog4j2.configurationFile={}", logging.display()))
-        .args(["-cp", &jars::class_path()?]);
-    Ok(command)
+        .args(["-cp", &format!("{}/*", jar_dir.display())]);
+    command
 }
 
 /// Flags of short runs: little compiling, little memory.
@@ -74,6 +78,20 @@ pub(crate) fn load_tool(main_class: &str) -> Result<Command> {
         "-XX:MaxGCPauseMillis=20",
     ]);
     command.arg(main_class);
+    Ok(command)
+}
+
+/// MirrorMaker 2 with the heap and the collector of its start script; the caller adds the properties file.
+pub(crate) fn mirror_maker() -> Result<Command> {
+    let mut command = java_with(&jars::mirror_maker_jar_dir()?);
+    command.args([
+        "-Xms256M",
+        "-Xmx2G",
+        "-server",
+        "-XX:+UseG1GC",
+        "-XX:MaxGCPauseMillis=20",
+    ]);
+    command.arg("org.apache.kafka.connect.mirror.MirrorMaker");
     Ok(command)
 }
 

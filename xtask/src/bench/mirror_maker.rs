@@ -1,0 +1,99 @@
+//! MirrorMaker 2 in its dedicated mode, tuned for throughput.
+
+use std::fs::{self, File};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::{Child, Stdio};
+
+use anyhow::{Context, Result};
+use rustix::process::{Signal, kill_process};
+
+use crate::kafka;
+use crate::process::Pid;
+
+/// What differs from the defaults. `docs/perf/links.md` states the tuning.
+const SETTINGS: &str = "
+replication.policy.class=org.apache.kafka.connect.mirror.IdentityReplicationPolicy
+emit.heartbeats.enabled=false
+offset.lag.max=10000
+target.producer.batch.size=524288
+target.producer.linger.ms=20
+target.producer.max.request.size=8388608
+target.producer.buffer.memory=134217728
+target.producer.send.buffer.bytes=-1
+target.session.timeout.ms=120000
+target.offset.storage.partitions=1
+target.status.storage.partitions=1
+replication.factor=1
+checkpoints.topic.replication.factor=1
+heartbeats.topic.replication.factor=1
+offset-syncs.topic.replication.factor=1
+offset.storage.replication.factor=1
+status.storage.replication.factor=1
+config.storage.replication.factor=1
+";
+
+/// A running process; it is killed with this value.
+#[derive(Debug)]
+pub(super) struct MirrorMaker {
+    child: Child,
+    pub(super) pid: Pid,
+}
+
+impl MirrorMaker {
+    /// Starts to mirror one topic and to compress it with `codec`.
+    pub(super) fn start(
+        home: &Path,
+        source: SocketAddr,
+        target: SocketAddr,
+        topic: &str,
+        codec: &str,
+    ) -> Result<Self> {
+        let tasks = std::thread::available_parallelism()?;
+        // The source is named after the topic, so that each start has its own group and internal topics.
+        let flow = format!(
+            "clusters={topic},target\n\
+             {topic}.bootstrap.servers={source}\n\
+             {topic}.consumer.max.poll.records=5000\n\
+             {topic}.consumer.receive.buffer.bytes=-1\n\
+             {topic}->target.enabled=true\n\
+             {topic}->target.topics={topic}\n\
+             target.bootstrap.servers={target}\n\
+             target.producer.compression.type={codec}\n\
+             tasks.max={tasks}"
+        );
+        let properties = home.join("mirror-maker.properties");
+        fs::write(&properties, flow + SETTINGS)?;
+        let log = File::create(home.join("mirror-maker.log"))?;
+        let child = kafka::mirror_maker()?
+            .arg(properties)
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .spawn()
+            .context("cannot run java")?;
+        let pid = Pid::of(&child)?;
+        Ok(Self { child, pid })
+    }
+
+    /// Suspends or continues the process, which lets a backlog build up behind a warm JVM.
+    pub(super) fn set_paused(&self, is_paused: bool) -> Result<()> {
+        let signal = if is_paused {
+            Signal::STOP
+        } else {
+            Signal::CONT
+        };
+        Ok(kill_process(
+            rustix::process::Pid::from_child(&self.child),
+            signal,
+        )?)
+    }
+}
+
+impl Drop for MirrorMaker {
+    fn drop(&mut self) {
+        if let Err(error) = self.child.kill().and_then(|()| self.child.wait()) {
+            eprintln!("cannot end MirrorMaker: {error}");
+        }
+    }
+}
