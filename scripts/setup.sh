@@ -2,7 +2,8 @@
 # Installs what is missing: `setup.sh build` what the broker needs, `setup.sh image` what its container images need,
 # `setup.sh test` what tests need, `setup.sh s3` what test-s3.sh needs, `setup.sh flow` what thalweg-flow needs,
 # `setup.sh upgrade` what test-upgrade.sh needs, `setup.sh link` what test-link.sh needs,
-# `setup.sh compat` what test-compat.sh needs,
+# `setup.sh compat` what test-compat.sh needs, `setup.sh migration` what test-migration.sh needs,
+# `setup.sh arm64` and `setup.sh armv7` a cross compiler, `setup.sh arm-test` what test-arm.sh needs,
 # `setup.sh flow-test` the clients that its tests use,
 # `setup.sh postgres` a PostgreSQL server, `setup.sh mqtt` Mosquitto,
 # `setup.sh console` Node.js, `setup.sh browser` Chromium,
@@ -10,7 +11,7 @@
 # `setup.sh connectors` all servers that the tests of connectors start.
 set -euo pipefail
 
-# command -> Debian package
+# command or file -> Debian package
 build_needs=(cc:build-essential git:git)
 image_needs=(musl-gcc:musl-tools busybox:busybox-static bash-static:bash-static curl:curl update-ca-certificates:ca-certificates)
 test_needs=(python3:python3 java:openjdk-17-jre-headless mvn:maven kcat:kcat)
@@ -19,13 +20,16 @@ postgres_needs=(psql:postgresql-client initdb:postgresql)
 needs=("${build_needs[@]}")
 case "${1:-test}" in
     build | console) ;;
+    arm64) needs+=(aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu /usr/aarch64-linux-gnu/include/linux/mman.h:linux-libc-dev-arm64-cross) ;;
+    armv7) needs+=(arm-linux-gnueabihf-gcc:gcc-arm-linux-gnueabihf /usr/arm-linux-gnueabihf/include/stdio.h:libc6-dev-armhf-cross) ;;
+    arm-test) needs+=(qemu-arm:qemu-user kcat:kcat unshare:util-linux /usr/arm-linux-gnueabihf/lib/libc.so.6:libc6-dev-armhf-cross) ;;
     browser) needs+=(chromium:chromium) ;;
     cost) needs+=(wrk:wrk) ;;
     image) needs+=("${image_needs[@]}") ;;
     test) needs+=("${test_needs[@]}" curl:curl) ;;
     s3) needs+=(curl:curl openssl:openssl python3:python3) ;;
     upgrade | link) needs+=(openssl:openssl python3:python3 javac:openjdk-17-jdk-headless mvn:maven) ;;
-    compat) needs+=(javac:openjdk-17-jdk-headless mvn:maven kcat:kcat) ;;
+    compat | migration) needs+=(javac:openjdk-17-jdk-headless mvn:maven kcat:kcat curl:curl) ;;
     registry | telemetry)
         needs+=(curl:curl openssl:openssl python3:python3 javac:openjdk-17-jdk-headless mvn:maven go:golang-go)
         [ "$1" = telemetry ] || needs+=(npm:npm)
@@ -43,7 +47,7 @@ case "${1:-test}" in
         needs+=(mosquitto:mosquitto mosquitto_pub:mosquitto-clients nats-server:nats-server)
         ;;
     *)
-        echo "usage: $0 [build|console|browser|image|test|s3|upgrade|link|compat|registry|telemetry|flow|flow-test|postgres|mqtt|connectors]" >&2
+        echo "usage: $0 [build|arm64|armv7|arm-test|console|browser|image|test|s3|upgrade|link|compat|migration|registry|telemetry|flow|flow-test|postgres|mqtt|connectors]" >&2
         exit 2
         ;;
 esac
@@ -63,7 +67,7 @@ for directory in /usr/sbin /usr/lib/postgresql/*/bin; do
 done
 missing=()
 for need in "${needs[@]}"; do
-    command -v "${need%%:*}" >/dev/null || missing+=("${need##*:}")
+    command -v "${need%%:*}" >/dev/null || [[ "$need" = /* && -e "${need%%:*}" ]] || missing+=("${need##*:}")
 done
 if [ "${1:-}" = flow ] && command -v dpkg-query >/dev/null; then
     for library in libclang-dev librocksdb-dev; do

@@ -1,8 +1,8 @@
-//! `cargo xtask dist [--edge]`: the static binary, its release archive and the archive's checksum.
+//! `cargo xtask dist [--edge] [--target arm64|armv7]`: the binary, its release archive and the archive's checksum.
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -11,18 +11,67 @@ use crate::paths;
 /// The size limit of the edge build.
 const EDGE_BYTES_MAX: usize = 37_000_000;
 
+const USAGE: &str = "usage: cargo xtask dist [--edge] [--target arm64|armv7]";
+
+/// An architecture that can be cross-compiled.
+#[derive(Debug, PartialEq, Eq)]
+struct Cross {
+    /// The value of `--target`.
+    name: &'static str,
+    triple: &'static str,
+    archiver: &'static str,
+}
+
+const CROSS: [Cross; 2] = [
+    Cross {
+        name: "arm64",
+        triple: "aarch64-unknown-linux-musl",
+        archiver: "aarch64-linux-gnu-ar",
+    },
+    Cross {
+        name: "armv7",
+        triple: "armv7-unknown-linux-gnueabihf",
+        archiver: "arm-linux-gnueabihf-ar",
+    },
+];
+
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Options {
+    is_edge: bool,
+    cross: Option<&'static Cross>,
+}
+
+impl Options {
+    fn parse(args: &[String]) -> Result<Self> {
+        let mut options = Self::default();
+        let mut args = args.iter().map(String::as_str);
+        while let Some(arg) = args.next() {
+            match arg {
+                "--edge" => options.is_edge = true,
+                "--target" => {
+                    let name = args.next();
+                    let cross = CROSS.iter().find(|cross| Some(cross.name) == name);
+                    options.cross = Some(cross.context(USAGE)?);
+                }
+                _ => bail!(USAGE),
+            }
+        }
+        Ok(options)
+    }
+}
+
 /// Entry point of the command. Prints the binary's path last, so that scripts can take it.
 pub(crate) fn run(args: &[String]) -> Result<()> {
-    let is_edge = match args {
-        [] => false,
-        [flag] if flag == "--edge" => true,
-        _ => bail!("usage: cargo xtask dist [--edge]"),
-    };
-    let target = format!("{}-unknown-linux-musl", std::env::consts::ARCH);
-    rustup(&target)?;
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let status = Command::new(cargo)
-        .args(["build", "--profile", "dist", "--target", &target])
+    let Options { is_edge, cross } = Options::parse(args)?;
+    let host = format!("{}-unknown-linux-musl", std::env::consts::ARCH);
+    let target = cross.map_or(host.as_str(), |cross| cross.triple);
+    rustup(target)?;
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    if let Some(cross) = cross.filter(|cross| cross.triple != host) {
+        cargo.envs(cross_tools(cross)?);
+    }
+    let status = cargo
+        .args(["build", "--profile", "dist", "--target", target])
         .args(["--package", "thalweg-broker", "--bin", "thalweg"])
         .args(is_edge.then_some("--no-default-features"))
         .current_dir(paths::workspace_root())
@@ -32,16 +81,47 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         status.success(),
         "the build ended with {status}; if it found no compiler for C, musl-gcc is in Debian's package musl-tools"
     );
-    let built = paths::target_dir().join(&target).join("dist/thalweg");
+    let built = paths::target_dir().join(target).join("dist/thalweg");
     let binary = fs::read(&built).with_context(|| built.display().to_string())?;
-    check(&binary, is_edge).with_context(|| built.display().to_string())?;
-    println!("{} bytes, static", binary.len());
+    let is_static = target.ends_with("-musl");
+    check(&binary, is_edge, is_static).with_context(|| built.display().to_string())?;
+    let linkage = if is_static { "static" } else { "needs glibc" };
+    println!("{} bytes, {linkage}", binary.len());
     let suffix = if is_edge { "-edge" } else { "" };
     let name = format!("thalweg{suffix}-{}-{target}", env!("CARGO_PKG_VERSION"));
     let folder = paths::target_dir().join("archives");
     println!("{}", archive(&built, &folder, &name)?.display());
-    println!("{}", place(&built, suffix)?.display());
+    let architecture = cross.map_or_else(String::new, |cross| format!("-{}", cross.name));
+    let placed = place(&built, &format!("{suffix}{architecture}"))?;
+    println!("{}", placed.display());
     Ok(())
+}
+
+/// The variables that name the target's C compiler, archiver and linker. Installs them, unless `CC_TRIPLE` names a compiler.
+fn cross_tools(cross: &Cross) -> Result<Vec<(String, String)>> {
+    let triple = cross.triple.replace('-', "_");
+    let variable = format!("CC_{triple}");
+    let mut tools = Vec::new();
+    let compiler = if let Ok(own) = std::env::var(&variable) {
+        own
+    } else {
+        let installed = Command::new(paths::workspace_root().join("scripts/cross-compiler.sh"))
+            .arg(cross.name)
+            .stderr(Stdio::inherit())
+            .output()
+            .context("cannot run scripts/cross-compiler.sh")?;
+        ensure!(
+            installed.status.success(),
+            "cannot install a C compiler for {}: install one and name it in {variable}",
+            cross.triple
+        );
+        tools.push((format!("AR_{triple}"), cross.archiver.to_owned()));
+        String::from_utf8(installed.stdout)?.trim().to_owned()
+    };
+    let linker = format!("CARGO_TARGET_{}_LINKER", triple.to_uppercase());
+    tools.extend([(linker, compiler.clone()), (variable, compiler)]);
+    tools.retain(|(name, _)| std::env::var_os(name).is_none());
+    Ok(tools)
 }
 
 /// Installs the standard library for the target. A cargo without rustup brings its own.
@@ -62,14 +142,14 @@ fn rustup(target: &str) -> Result<()> {
     }
 }
 
-fn check(binary: &[u8], is_edge: bool) -> Result<()> {
+fn check(binary: &[u8], is_edge: bool, is_static: bool) -> Result<()> {
     ensure!(
         !is_edge || binary.len() <= EDGE_BYTES_MAX,
         "the edge build has {} bytes; the limit is {EDGE_BYTES_MAX}",
         binary.len()
     );
     ensure!(
-        !asks_for_loader(binary)?,
+        !is_static || !asks_for_loader(binary)?,
         "the binary needs a dynamic loader and would not start in an empty image"
     );
     Ok(())
@@ -159,12 +239,27 @@ mod tests {
     }
 
     #[test]
+    fn a_target_is_chosen_by_name() {
+        let parse = |line: &str| {
+            let args: Vec<_> = line.split_whitespace().map(str::to_owned).collect();
+            Options::parse(&args)
+        };
+        assert_eq!(parse("").unwrap(), Options::default());
+        let options = parse("--target armv7 --edge").unwrap();
+        assert!(options.is_edge);
+        assert_eq!(options.cross, Some(&CROSS[1]));
+        for wrong in ["--target", "--target mips", "arm64"] {
+            assert_eq!(parse(wrong).unwrap_err().to_string(), USAGE);
+        }
+    }
+
+    #[test]
     fn only_the_edge_build_has_a_size_limit() {
         let mut binary = elf([1, 1]);
-        assert!(check(&binary, true).is_ok());
+        assert!(check(&binary, true, true).is_ok());
         binary.extend(vec![0; EDGE_BYTES_MAX]);
-        assert!(check(&binary, true).is_err());
-        assert!(check(&binary, false).is_ok());
+        assert!(check(&binary, true, true).is_err());
+        assert!(check(&binary, false, true).is_ok());
     }
 
     #[test]
