@@ -56,6 +56,10 @@ const FULL_STEPS: &[Step] = &[
         script("scripts/test-link-failures.sh", &[], &[])
     }),
     ("compat", |_| script("scripts/test-compat.sh", &[], &[])),
+    ("migration", |_| {
+        script("scripts/test-migration.sh", &[], &[])
+    }),
+    ("arm", |_| script("scripts/test-arm.sh", &[], &[])),
     ("registry", |_| script("scripts/test-registry.sh", &[], &[])),
     ("telemetry", |_| {
         script("scripts/test-telemetry.sh", &[], &[])
