@@ -68,6 +68,7 @@ there topic create compacted forbidden intact recreated regrown truncated --part
 there topic alter compacted --set cleanup.policy=compact --set segment.ms=100 --set min.cleanable.dirty.ratio=0
 there acl allow link read describe-configs --topic '*'
 there acl allow link describe --group '*'
+there acl allow link describe describe-configs --cluster
 for topic in compacted forbidden intact recreated regrown truncated; do produce "$topic" a=0; done
 there group reset-offsets idle --topic intact --to-latest --execute
 mkdir backup
@@ -75,7 +76,7 @@ cp -r kafka/{compacted,regrown,truncated}-0 backup
 for topic in compacted regrown truncated; do produce "$topic" 'b=1 c=2'; done
 here link create link --source-on-nodes
 for topic in compacted forbidden intact recreated regrown truncated; do await status_has "\t$topic\tmirroring\t0\t"; done
-has_offset() { here group lag idle | grep -P '\tintact\t'; }
+has_offset() { here group describe idle | grep -P '^intact\t0\t1\t'; }
 await has_offset
 copied=$SECONDS
 
