@@ -76,6 +76,20 @@ pub(crate) fn refusal(refusal: &Refusal) -> (i16, Option<Str>) {
     )
 }
 
+/// The code for an edge node whose records were not appended.
+pub(crate) fn mirror(error: &thalweg_replica::MirrorError) -> ErrorCode {
+    use thalweg_replica::MirrorError;
+    match error {
+        MirrorError::NotLeader => ErrorCode::NotLeaderOrFollower,
+        MirrorError::Busy => ErrorCode::RequestTimedOut,
+        MirrorError::OtherEnd(_) => ErrorCode::OffsetOutOfRange,
+        MirrorError::NotEmpty | MirrorError::NotOpen | MirrorError::Invalid(..) => {
+            ErrorCode::InvalidRecord
+        }
+        MirrorError::Read(_) => ErrorCode::KafkaStorageError,
+    }
+}
+
 /// A hash as people compare it.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()

@@ -353,6 +353,39 @@ pub(crate) const TIER_AGREEMENT_LOOK: Duration = Duration::from_millis(5);
 /// How often the log says that the bucket does not do what it should.
 pub(crate) const TIER_TROUBLE_PAUSE: Duration = Duration::from_secs(60);
 
+/// How often an edge node measures its backlog and looks for new topics.
+pub(crate) const EDGE_BUDGET_EVERY: Duration = Duration::from_millis(250);
+
+/// How often it saves its progress, if that has changed.
+pub(crate) const EDGE_SAVE_EVERY: Duration = Duration::from_secs(5);
+
+/// How often it contacts its core about an idle partition.
+pub(crate) const EDGE_HEARTBEAT: Duration = Duration::from_secs(30);
+
+/// Its pause after an error, which doubles up to [`EDGE_RETRY_MAX`].
+pub(crate) const EDGE_RETRY_MIN: Duration = Duration::from_millis(50);
+
+/// See [`EDGE_RETRY_MIN`].
+pub(crate) const EDGE_RETRY_MAX: Duration = Duration::from_secs(10);
+
+/// How long its core may take to connect, and for a request without records.
+pub(crate) const EDGE_CORE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Its memory for the newest batches: two requests to the core.
+pub(crate) const EDGE_TAIL_BYTES: usize = 2 << 20;
+
+/// How long a core tries to commit the records of an edge; less than the edge waits.
+pub(crate) const EDGE_APPEND_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Threads on which a core validates them.
+pub(crate) const EDGE_CHECKS_AT_ONCE: usize = 2;
+
+/// Partitions of one request that it works on together.
+pub(crate) const EDGE_PARTITIONS_AT_ONCE: usize = 256;
+
+/// How far one request may move a log end. Every 2^30 offsets of a gap take a segment.
+pub(crate) const EDGE_OFFSETS_MAX: i64 = 1 << 40;
+
 /// How often a link copies topics, configs, ACLs, quotas and group offsets.
 pub(crate) const LINK_SYNC_EVERY: Duration = Duration::from_secs(5);
 

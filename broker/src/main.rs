@@ -6,6 +6,7 @@ mod cluster;
 mod config;
 mod coordinators;
 mod debug;
+mod edge;
 mod environment;
 mod errors;
 mod export;

@@ -22,6 +22,17 @@ pub(crate) fn servers(entries: &[(String, String)]) -> Option<&str> {
     last(entries, BOOTSTRAP_SERVERS).filter(|list| !list.trim().is_empty())
 }
 
+type Entries = Vec<(String, String)>;
+
+/// The bootstrap servers and all entries of a client properties file.
+///
+/// # Errors
+/// The file is unreadable or malformed.
+pub fn read_client_properties(path: &str) -> Result<(Option<String>, Entries), String> {
+    let entries = canonical(crate::properties::read(path)?);
+    Ok((servers(&entries).map(str::to_owned), entries))
+}
+
 /// A key as it may be printed. In a value that lacks its line continuations, such as a private key, each line becomes a key.
 pub(crate) fn printable(key: &str) -> &str {
     let is_word = |word: &str| {

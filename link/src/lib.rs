@@ -11,6 +11,7 @@
 pub mod configs;
 pub mod cursor;
 pub mod cutover;
+pub mod edge;
 pub mod groups;
 pub mod pace;
 pub mod rating;

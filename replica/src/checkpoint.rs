@@ -388,7 +388,9 @@ impl<D: Disk> Shard<D> {
 impl<D: Disk> Replica<D> {
     /// Takes out of the log what retention lets go.
     pub(crate) fn retain(&mut self, now: Now) -> io::Result<Removed> {
-        let removed = self.log.retention(now, self.removable())?;
+        let (up_to, committed) = self.removable();
+        let limit = (self.below_hold(up_to), committed);
+        let removed = self.log.retention(now, limit)?;
         self.log.seal_to_tier(now, self.high_watermark)?;
         self.entries_removed();
         Ok(removed)

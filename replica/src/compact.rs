@@ -265,7 +265,7 @@ impl<D: Disk> Replica<D> {
         let held = self.group.held_by_others().unwrap_or(committed);
         CompactionBounds {
             last: committed.min(held),
-            stable: self.last_stable_offset(),
+            stable: self.below_hold(self.last_stable_offset()),
         }
     }
 

@@ -22,6 +22,7 @@ mod flush;
 mod follow;
 mod gauges;
 mod hand_over;
+mod hold;
 mod in_sync;
 pub mod limits;
 mod links;

@@ -116,6 +116,7 @@ pub struct Shard<D: Disk> {
     pub(crate) tail_order: VecDeque<(GroupId, usize)>,
     /// Sum over `tail_order`.
     pub(crate) tail_bytes: usize,
+    pub(crate) tail_bytes_max: usize,
     pub(crate) behind: WriteBehind,
     /// Whether the journal's newest block is one that nobody would miss.
     pub(crate) newest_is_vouched_for: bool,
@@ -169,6 +170,7 @@ impl<D: Disk> Shard<D> {
             waiters: Waiters::default(),
             tail_order: VecDeque::new(),
             tail_bytes: 0,
+            tail_bytes_max: TAIL_BYTES_MAX,
             behind: WriteBehind::default(),
             // The block that the opening wrote is empty.
             newest_is_vouched_for: true,
@@ -457,7 +459,7 @@ impl<D: Disk> Shard<D> {
 
     /// Drops the oldest cached batches beyond the budget.
     pub(crate) fn evict_tail(&mut self) {
-        while self.tail_bytes > TAIL_BYTES_MAX {
+        while self.tail_bytes > self.tail_bytes_max {
             let Some((group, bytes)) = self.tail_order.pop_front() else {
                 return;
             };

@@ -176,11 +176,19 @@ pub enum ApiKey {
     AlterLink,
     /// Key 20011, versions 0.
     DescribeLinks,
+    /// Key 20020, versions 0.
+    PushEdgeRecords,
+    /// Key 20021, versions 0.
+    BindEdgeTopic,
+    /// Key 20022, versions 0.
+    ReleaseEdgeTopics,
+    /// Key 20023, versions 0.
+    DescribeEdges,
 }
 
 impl ApiKey {
     /// Every API, by its code.
-    pub const ALL: [Self; 85] = [
+    pub const ALL: [Self; 89] = [
         Self::Produce,
         Self::Fetch,
         Self::ListOffsets,
@@ -266,11 +274,15 @@ impl ApiKey {
         Self::DescribeCompaction,
         Self::AlterLink,
         Self::DescribeLinks,
+        Self::PushEdgeRecords,
+        Self::BindEdgeTopic,
+        Self::ReleaseEdgeTopics,
+        Self::DescribeEdges,
     ];
 }
 
 /// Name and versions of every API, in the order of [`ApiKey::ALL`].
-pub(crate) static SPECS: [ApiSpec; 85] = [
+pub(crate) static SPECS: [ApiSpec; 89] = [
     ApiSpec {
         name: "Produce",
         code: 0,
@@ -946,6 +958,38 @@ pub(crate) static SPECS: [ApiSpec; 85] = [
     ApiSpec {
         name: "DescribeLinks",
         code: 20011,
+        min_version: 0,
+        max_version: 0,
+        flexible_from: 0,
+        newest_unstable: false,
+    },
+    ApiSpec {
+        name: "PushEdgeRecords",
+        code: 20020,
+        min_version: 0,
+        max_version: 0,
+        flexible_from: 0,
+        newest_unstable: false,
+    },
+    ApiSpec {
+        name: "BindEdgeTopic",
+        code: 20021,
+        min_version: 0,
+        max_version: 0,
+        flexible_from: 0,
+        newest_unstable: false,
+    },
+    ApiSpec {
+        name: "ReleaseEdgeTopics",
+        code: 20022,
+        min_version: 0,
+        max_version: 0,
+        flexible_from: 0,
+        newest_unstable: false,
+    },
+    ApiSpec {
+        name: "DescribeEdges",
+        code: 20023,
         min_version: 0,
         max_version: 0,
         flexible_from: 0,

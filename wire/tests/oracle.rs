@@ -79,6 +79,30 @@ macro_rules! theirs {
     (DescribeLinksResponse) => {
         None
     };
+    (PushEdgeRecordsRequest) => {
+        None
+    };
+    (PushEdgeRecordsResponse) => {
+        None
+    };
+    (BindEdgeTopicRequest) => {
+        None
+    };
+    (BindEdgeTopicResponse) => {
+        None
+    };
+    (ReleaseEdgeTopicsRequest) => {
+        None
+    };
+    (ReleaseEdgeTopicsResponse) => {
+        None
+    };
+    (DescribeEdgesRequest) => {
+        None
+    };
+    (DescribeEdgesResponse) => {
+        None
+    };
     (DescribeCompactionRequest) => {
         None
     };

@@ -86,6 +86,8 @@ const CAMPAIGNS: &[(&str, &str)] = &[
     ("THALWEG_CHAIN_SEEDS", "5"),
     ("THALWEG_COMPACTION_ROUNDS", "10"),
     ("THALWEG_DRILLS", "5"),
+    ("THALWEG_EDGES", "50"),
+    ("THALWEG_EDGE_ROUNDS", "12"),
     ("THALWEG_FLIPS", "40"),
     ("THALWEG_KILL_ROUNDS", "20"),
     ("THALWEG_MONEY_ROUNDS", "12"),

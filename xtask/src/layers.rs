@@ -148,7 +148,7 @@ pub(crate) const BROKER_LAYERS: &[&[&str]] = &[
     &["cluster"],
     &["coordinators", "links", "telemetry", "tiered", "transform"],
     &["records"],
-    &["shares"],
+    &["edge", "shares"],
     &["kafka"],
     &["fluvio", "http", "debug", "import"],
     &["repair"],

@@ -16,6 +16,7 @@ use tokio::task::spawn_local;
 use crate::cluster::{Cluster, Hooks};
 use crate::config::BrokerConfig;
 use crate::coordinators::Coordinators;
+use crate::edge::Edges;
 use crate::environment::Environment;
 use crate::fluvio::FluvioApi;
 use crate::http::{Exporter, push_metrics};
@@ -47,6 +48,7 @@ pub(super) struct Services {
     writer: Rc<Writer>,
     shares: Rc<Shares>,
     links: Rc<Links>,
+    edges: Rc<Edges>,
     pub(super) peers: Rc<Peers>,
     pub(super) cluster: Rc<Cluster>,
     pub(super) kafka: Rc<KafkaApi>,
@@ -79,6 +81,8 @@ impl Services {
         let shares = Shares::new(&env, &peers, &partitions, &cluster, &coordinators, &reader);
         let telemetry = Telemetry::new(&env, &cluster).map_err(anyhow::Error::msg)?;
         let links = Links::new(&env, &peers, &partitions, &cluster);
+        let edges = Edges::new(&env, &partitions, &cluster, (&transforms, &links), &reader)
+            .map_err(anyhow::Error::msg)?;
         let backend = Backend {
             network: &network,
             peers: &peers,
@@ -90,6 +94,7 @@ impl Services {
             writer: &writer,
             shares: &shares,
             links: &links,
+            edges: &edges,
             telemetry: &telemetry,
         };
         let kafka = KafkaApi::new(&env, backend);
@@ -106,6 +111,7 @@ impl Services {
             writer,
             shares,
             links,
+            edges,
             kafka,
         });
         services.cluster.set_hooks(Rc::<Self>::downgrade(&services));
@@ -121,6 +127,8 @@ impl Services {
         self.shares.start();
         self.kafka.start();
         self.links.start(self.kafka.own_client("thalweg-link"));
+        let local = self.kafka.own_client("thalweg-edge");
+        self.edges.start(local, &self.writer, &data.path);
         spawn_local(push_metrics(self.exporter()));
         let (config, cluster) = (Rc::clone(&self.env.config), Rc::clone(&self.cluster));
         self.partitions
@@ -158,6 +166,7 @@ impl Services {
             cluster: Rc::clone(&self.cluster),
             coordinators: Rc::clone(&self.coordinators),
             tiered: Rc::clone(&self.tiered),
+            edges: Rc::clone(&self.edges),
             links: Rc::clone(&self.links),
             telemetry: Rc::clone(&self.telemetry),
             kafka: Rc::clone(&self.kafka),

@@ -6,10 +6,12 @@ use std::sync::Arc;
 
 use thalweg_cluster::holdings::{LogSettings, drop_removed, hold};
 use thalweg_cluster::{FollowError, News, controller, metadata_log};
+use thalweg_link::edge::budget;
 use thalweg_log::{CompactionConfig, GroupId, LogConfig, TieringConfig};
 use thalweg_metadata::MetadataChanges;
 use thalweg_metadata::config::{ConfigLayers, ConfigResource, TopicConfig};
 use thalweg_metadata::image::TopicImage;
+use thalweg_metadata::start::WhenFull;
 use thalweg_model::{Offset, Tick, Uuid};
 use thalweg_replica::Isolation;
 
@@ -187,10 +189,15 @@ impl Cluster {
             (config.retention_ms, config.retention_bytes) = (None, None);
         }
         let producer_expiration_ms = self.config.producer_id_expiration_ms(&image);
-        let settings = LogSettings {
+        let mut settings = LogSettings {
             config: log_config(&config, producer_expiration_ms),
             min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),
         };
+        let forwarding = self.config.forwarding(&image, topic);
+        if let Some(edge) = forwarding {
+            let most = budget::segment_bytes(edge.budget_bytes);
+            settings.config.segment_bytes = most.min(config.segment_bytes);
+        }
         let now = self.clock.now();
         let node = self.broker;
         let own = image.broker(node);
@@ -208,6 +215,11 @@ impl Cluster {
                 let held = self
                     .partitions
                     .with_shard(|shard| hold(shard, here, topic, &settings, now));
+                if forwarding.is_some() {
+                    for group in held.places.iter().filter_map(|place| place.here()) {
+                        self.partitions.with_shard(|shard| shard.begin_hold(group));
+                    }
+                }
                 self.give_up(&held.obsolete);
                 self.match_paced(topic, &held.places);
                 self.partitions.reschedule_timer();
@@ -222,6 +234,14 @@ impl Cluster {
             rules: TopicRules::of(&config),
             view_of: topic.view_of,
             mirror,
+            edge: image.edge_binding(topic.id).cloned(),
+            forwarded: forwarding.map(|edge| {
+                if config.cleanup.delete {
+                    edge.when_full
+                } else {
+                    WhenFull::Refuse
+                }
+            }),
             traffic: before
                 .map(|before| Rc::clone(&before.traffic))
                 .unwrap_or_default(),

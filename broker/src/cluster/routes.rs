@@ -9,7 +9,8 @@ use thalweg_log::GroupId;
 use thalweg_metadata::config::{
     RecordValidation, SubjectStrategy, TimestampType, TopicCompression, TopicConfig,
 };
-use thalweg_metadata::record::MirrorSet;
+use thalweg_metadata::record::{EdgeBound, MirrorSet};
+use thalweg_metadata::start::WhenFull;
 use thalweg_model::compression::{Compression, Level};
 use thalweg_model::{ErrorCode, Timestamp, Uuid};
 
@@ -28,6 +29,10 @@ pub(crate) struct TopicRoute {
     pub(crate) view_of: Option<Uuid>,
     /// Set until a link's topic is promoted; it takes no writes meanwhile.
     pub(crate) mirror: Option<Arc<MirrorSet>>,
+    /// Set if only an edge node writes to it.
+    pub(crate) edge: Option<Arc<EdgeBound>>,
+    /// Set if this node forwards it to a core.
+    pub(crate) forwarded: Option<WhenFull>,
     pub(crate) traffic: Rc<Traffic>,
 }
 

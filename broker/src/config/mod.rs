@@ -6,6 +6,7 @@
 
 mod classes;
 pub(crate) mod compaction;
+mod edge;
 mod effects;
 mod error;
 mod host_name;
@@ -52,10 +53,10 @@ use thalweg_metadata::config::{ConfigLayers, StaticConfigs};
 use thalweg_metadata::record::Role;
 use thalweg_metadata::start::encoding::decode;
 use thalweg_metadata::start::{
-    DATA_DEFAULT, FLUVIO_DOORS, FirstTopic, FluvioListeners, HttpSettings, METRICS_LISTENER,
-    MetricsListener, Origin, QuorumSettings, Seed, Settings, TelemetrySettings, TieredSettings,
-    across, first_topics, fluvio_listeners, http_settings, metrics_listener, quorum_settings, role,
-    telemetry_settings, tiered_settings,
+    DATA_DEFAULT, EdgeSettings, FLUVIO_DOORS, FirstTopic, FluvioListeners, HttpSettings,
+    METRICS_LISTENER, MetricsListener, Origin, QuorumSettings, Seed, Settings, TelemetrySettings,
+    TieredSettings, across, edge_settings, first_topics, fluvio_listeners, http_settings,
+    metrics_listener, quorum_settings, role, telemetry_settings, tiered_settings,
 };
 use thalweg_model::BrokerId;
 
@@ -94,6 +95,7 @@ pub(crate) struct BrokerConfig {
     cluster_id: Option<String>,
     tiered: Option<TieredSettings>,
     telemetry: TelemetrySettings,
+    edge: Option<EdgeSettings>,
     first_topics: Vec<FirstTopic>,
     initial_users: Vec<InitialUser>,
     awaited: &'static [&'static str],
@@ -257,6 +259,10 @@ impl BrokerConfig {
             problems.push(problem);
             TelemetrySettings::default()
         });
+        let edge = edge_settings(&settings).unwrap_or_else(|problem| {
+            problems.push(problem);
+            None
+        });
         let without_zookeeper = zookeeper::check(&settings).unwrap_or_else(|problem| {
             problems.push(problem);
             None
@@ -309,6 +315,7 @@ impl BrokerConfig {
             cluster_id,
             tiered,
             telemetry,
+            edge,
             first_topics,
             initial_users: Vec::new(),
             awaited: &[],

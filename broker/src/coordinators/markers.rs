@@ -91,10 +91,10 @@ impl Coordinators {
         route.is_some_and(|route| route.place(named.partition.0).is_some())
     }
 
-    /// Whether a partition belongs to a link's mirror, which takes no marker and has no records of this cluster's transactions.
+    /// Whether a partition belongs to a link or an edge, so that it takes no marker and has no records of this cluster's transactions.
     fn is_mirror(&self, named: &NamedPartition) -> bool {
         let route = self.cluster.route(named.topic.as_str());
-        route.is_some_and(|route| route.mirror.is_some())
+        route.is_some_and(|route| route.mirror.is_some() || route.edge.is_some())
     }
 
     /// Where the marker is that ended a producer's last transaction in a partition that is led here, as far as this process

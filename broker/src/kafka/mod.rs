@@ -26,6 +26,7 @@ use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::config::BrokerConfig;
 use crate::coordinators::Coordinators;
+use crate::edge::Edges;
 use crate::environment::Environment;
 use crate::links::Links;
 use crate::metrics::Metrics;
@@ -52,6 +53,7 @@ pub(crate) struct Backend<'a> {
     pub(crate) writer: &'a Rc<Writer>,
     pub(crate) shares: &'a Rc<Shares>,
     pub(crate) links: &'a Rc<Links>,
+    pub(crate) edges: &'a Rc<Edges>,
     pub(crate) telemetry: &'a Rc<Telemetry>,
 }
 
@@ -71,6 +73,7 @@ pub(crate) struct KafkaApi {
     pub(crate) writer: Rc<Writer>,
     shares: Rc<Shares>,
     links: Rc<Links>,
+    edges: Rc<Edges>,
     telemetry: Rc<Telemetry>,
     client_instances: RefCell<Instances>,
     fetch_sessions: RefCell<Sessions>,
@@ -97,6 +100,7 @@ impl KafkaApi {
             writer: Rc::clone(backend.writer),
             shares: Rc::clone(backend.shares),
             links: Rc::clone(backend.links),
+            edges: Rc::clone(backend.edges),
             telemetry: Rc::clone(backend.telemetry),
             client_instances: RefCell::default(),
             fetch_sessions: RefCell::default(),

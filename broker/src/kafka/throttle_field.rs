@@ -90,6 +90,7 @@ fn leading_field(key: ApiKey, version: i16) -> Option<Range<usize>> {
         StreamsGroupTopologyDescriptionUpdateResponse SyncGroupResponse TxnOffsetCommitResponse
         UnregisterBrokerResponse UnregisterControllerResponse UpdateFeaturesResponse
         AddRaftVoterResponse RemoveRaftVoterResponse AlterLinkResponse DescribeLinksResponse
+        PushEdgeRecordsResponse BindEdgeTopicResponse ReleaseEdgeTopicsResponse DescribeEdgesResponse
     }
     None
 }

@@ -5,6 +5,7 @@
 pub(crate) mod appends;
 mod compaction;
 mod gather;
+mod holds;
 pub(crate) mod housekeeping;
 mod io_threads;
 mod mirrors;

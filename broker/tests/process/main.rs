@@ -28,6 +28,7 @@ mod edge;
 mod faults;
 mod fenced;
 mod fluvio;
+mod forwarding;
 mod harness;
 mod history;
 mod hostile;

@@ -5,6 +5,7 @@ pub(crate) mod answers;
 pub(crate) mod cluster;
 mod config;
 pub(crate) mod consume;
+mod edge;
 pub(crate) mod group;
 pub(crate) mod interrupt;
 mod link;
@@ -40,6 +41,8 @@ pub(crate) enum Remote {
     Cluster(cluster::ClusterArgs),
     /// Mirror another Kafka or Thalweg cluster with the same offsets, and cut over to this one
     Link(Box<link::LinkArgs>),
+    /// Show how edge nodes forward to their core, and accept a replaced one
+    Edge(edge::EdgeArgs),
     /// Describe and alter topic and broker configs
     Config(config::ConfigArgs),
     /// Manage the schemas of the schema registry
@@ -79,6 +82,7 @@ pub(crate) async fn execute(session: &mut Session, command: Remote) -> Result<()
         Remote::Group(args) => Box::pin(group::execute(session, args)).await,
         Remote::Cluster(args) => Box::pin(cluster::execute(session, args)).await,
         Remote::Link(args) => Box::pin(link::execute(session, *args)).await,
+        Remote::Edge(args) => Box::pin(edge::execute(session, args)).await,
         Remote::Config(args) => Box::pin(config::execute(session, args)).await,
         Remote::Schema(args) => Box::pin(schema::execute(session, args)).await,
         Remote::User(args) => Box::pin(user::execute(session, args)).await,

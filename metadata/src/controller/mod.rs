@@ -13,6 +13,7 @@ mod config_changes;
 mod create_partitions;
 mod create_topics;
 mod delete_topics;
+mod edges;
 mod features;
 mod internal_topics;
 mod leaders;
@@ -50,6 +51,7 @@ pub use create_topics::{
     Assignment, CreateTopics, CreatedTopic, NewTopic, ReplicationFactor, TopicReply,
 };
 pub use delete_topics::{DeletedTopic, TopicTarget};
+pub use edges::{EdgeClaim, core_topic};
 pub use features::{FEATURES, Feature, FeatureUpdate};
 pub use link_source::FollowedTopic;
 pub use members::{JoinCluster, voter_count};

@@ -265,6 +265,11 @@ impl MetadataDelta {
                 let _deleted = self.topic_mut(record.topic);
                 Ok(())
             }
+            MetadataRecord::EdgeBound(record) => {
+                self.topic_mut(record.topic)?;
+                Arc::make_mut(&mut self.base.edges).insert(record.topic, Arc::new(record.clone()));
+                Ok(())
+            }
             MetadataRecord::TopicViews(record) => {
                 self.topic_mut(record.source)?;
                 self.topic_mut(record.topic)?.view_of = Some(record.source);
@@ -444,6 +449,9 @@ impl MetadataDelta {
     fn remove_topic(&mut self, id: Uuid) -> Result<(), ReplayError> {
         let name = Arc::clone(&self.topic_mut(id)?.name);
         self.topics.insert(id, None);
+        if self.base.edges.contains_key(&id) {
+            Arc::make_mut(&mut self.base.edges).remove(&id);
+        }
         if self.base.mirror(id).is_some() {
             Arc::make_mut(&mut self.base.links).remove_mirror(id);
         }

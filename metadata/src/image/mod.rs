@@ -1,6 +1,7 @@
 //! The cluster as the records say it is: immutable, cheap to clone.
 
 mod delta;
+mod edges;
 mod links;
 mod moves;
 mod parts;
@@ -56,6 +57,7 @@ pub struct MetadataImage {
     bucket: Text,
     tiered_topics: Arc<BTreeMap<Uuid, Text>>,
     links: Arc<links::Links>,
+    edges: Arc<BTreeMap<Uuid, Arc<crate::record::EdgeBound>>>,
 }
 
 impl MetadataImage {

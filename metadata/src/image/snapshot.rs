@@ -31,6 +31,7 @@ impl MetadataImage {
         self.push_users(&mut records);
         self.push_tiered(&mut records);
         self.push_links(&mut records);
+        self.push_edges(&mut records);
         for (resource, configs) in self.configs.iter() {
             records.extend(configs.iter().map(|(key, value)| {
                 MetadataRecord::ConfigSet(ConfigSet {

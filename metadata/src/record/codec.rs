@@ -12,6 +12,7 @@ use super::bodies::{
     ProducerIdsAllocated, Replica, ReplicasSettled, ReplicasWanted, SoleVoterChosen, TopicCreated,
     TopicRemoved, VotersChosen,
 };
+use super::edges::EdgeBound;
 use super::links::{LinkRemoved, LinkSet, MirrorSet};
 use super::quotas::QuotaSet;
 use super::roles::RoleSet;
@@ -162,6 +163,7 @@ kinds! {
     50 LinkSet,
     51 LinkRemoved,
     52 MirrorSet,
+    55 EdgeBound,
 }
 
 fn known_version(kind: u32, version: u32) -> Result<(), RecordError> {

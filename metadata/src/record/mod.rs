@@ -8,6 +8,7 @@ mod acls;
 mod batch;
 mod bodies;
 mod codec;
+mod edges;
 mod links;
 mod quotas;
 mod roles;
@@ -28,6 +29,7 @@ pub use bodies::{
     TopicRemoved, VotersChosen,
 };
 pub use codec::RecordError;
+pub use edges::{EdgeBound, EdgeStart};
 pub use links::{LinkRemoved, LinkSet, MirrorSet, MirrorState};
 pub use quotas::QuotaSet;
 pub use roles::{Role, RoleSet};
@@ -118,6 +120,8 @@ pub enum MetadataRecord {
     LinkRemoved(LinkRemoved),
     /// A link has created this topic. The record of a promoted one outlives it, so that it is not copied again.
     MirrorSet(MirrorSet),
+    /// A topic takes records only from this edge node, until it is deleted.
+    EdgeBound(EdgeBound),
 }
 
 /// Text that is shared, not copied, between images.

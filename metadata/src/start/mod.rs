@@ -4,6 +4,7 @@
 //! settings mean to sockets and directories is the broker's affair.
 
 mod checks;
+mod edge;
 mod environment;
 mod http;
 mod listeners;
@@ -17,6 +18,7 @@ mod telemetry;
 mod tiered;
 
 pub use checks::across;
+pub use edge::{EdgeSettings, WhenFull, edge_settings, is_edge_name};
 pub use environment::setting_of;
 pub use http::{HttpListener, HttpSettings, http_settings};
 pub use listeners::{ClientListener, Endpoint, Protocol, client_listeners, controller_names, role};

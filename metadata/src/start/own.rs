@@ -2,7 +2,7 @@
 
 use super::problem::Problem;
 use super::settings::{Origin, Settings};
-use super::{http, telemetry, tiered};
+use super::{edge, http, telemetry, tiered};
 
 /// A setting of our own.
 struct OwnSetting {
@@ -64,6 +64,36 @@ const OWN: &[OwnSetting] = &[
         name: CREATE_TOPICS,
         default: "",
         meaning: "Topics to create at the start, separated by commas: `NAME:PARTITIONS:REPLICAS`, optionally followed by `:compact` or `:delete`. `KAFKA_CREATE_TOPICS` is an alias.",
+    },
+    OwnSetting {
+        name: edge::BUDGET,
+        default: "1073741824",
+        meaning: "Disk space of all topics that an [edge node](edge.md) forwards, at least 1048576.",
+    },
+    OwnSetting {
+        name: edge::CORE,
+        default: "",
+        meaning: "Bootstrap servers of the core that this node forwards to. Empty: those of `thalweg.edge.core.config`, or this is no edge node.",
+    },
+    OwnSetting {
+        name: edge::CORE_CONFIG,
+        default: "",
+        meaning: "Kafka client properties file for the core, for TLS and SASL.",
+    },
+    OwnSetting {
+        name: edge::NAME,
+        default: "",
+        meaning: "Name of the edge node. Its topic `TOPIC` is `NAME.TOPIC` at the core.",
+    },
+    OwnSetting {
+        name: edge::TOPICS,
+        default: "*",
+        meaning: "Topics to forward, separated by commas; `*` matches any text.",
+    },
+    OwnSetting {
+        name: edge::WHEN_FULL,
+        default: "refuse",
+        meaning: "What happens when unsent records fill the budget: `refuse` further writes, or `drop` the oldest records.",
     },
     OwnSetting {
         name: FLUVIO_ADMIN,

@@ -90,11 +90,11 @@ pub fn telemetry_settings(settings: &Settings) -> Result<TelemetrySettings, Prob
     })
 }
 
-fn text<'a>(settings: &'a Settings, key: &str) -> Option<&'a str> {
+pub(super) fn text<'a>(settings: &'a Settings, key: &str) -> Option<&'a str> {
     Some(settings.get(key)?.trim()).filter(|text| !text.is_empty())
 }
 
-fn value<T: FromStr>(
+pub(super) fn value<T: FromStr>(
     settings: &Settings,
     key: &str,
     expected: &str,

@@ -7,6 +7,7 @@ mod builder;
 mod checked;
 mod derived;
 mod filter;
+mod forwarded;
 mod header;
 mod horizon;
 mod mirrored;

@@ -174,6 +174,22 @@ macro_rules! for_each_api_message {
             AlterLinkResponse,
             DescribeLinksRequest,
             DescribeLinksResponse,
+            PushEdgeRecordsRequest,
+            PushEdgeRecordsResponse,
+            BindEdgeTopicRequest,
+            BindEdgeTopicResponse,
+            ReleaseEdgeTopicsRequest,
+            ReleaseEdgeTopicsResponse,
+            DescribeEdgesRequest,
+            DescribeEdgesResponse,
+            PushEdgeRecordsRequest,
+            PushEdgeRecordsResponse,
+            BindEdgeTopicRequest,
+            BindEdgeTopicResponse,
+            ReleaseEdgeTopicsRequest,
+            ReleaseEdgeTopicsResponse,
+            DescribeEdgesRequest,
+            DescribeEdgesResponse,
         )
     };
 }

@@ -99,6 +99,15 @@ families! {
     LINK_RECORDS Counter "thalweg_link_copied_records_total" ["link" "topic"] "Records in those batches, transaction markers included.";
     LINK_ERRORS Counter "thalweg_link_errors_total" ["link" "topic"] "Failed attempts to copy a partition, including those caused by a leader change.";
 
+    EDGE_BACKLOG Gauge "thalweg_edge_backlog_bytes" [] "On an edge node: bytes that are not forwarded yet.";
+    EDGE_BUDGET Gauge "thalweg_edge_budget_bytes" [] "On an edge node: thalweg.edge.budget.bytes.";
+    EDGE_FORWARDED Counter "thalweg_edge_forwarded_bytes_total" [] "On an edge node: bytes that the core has confirmed.";
+    EDGE_DROPPED Gauge "thalweg_edge_dropped_offsets" [] "On an edge node: offsets of its current topics that were deleted before they were forwarded.";
+    EDGE_ERRORS Counter "thalweg_edge_errors_total" [] "On an edge node: failed attempts to forward a partition; they are retried.";
+    EDGE_STOPPED Gauge "thalweg_edge_stopped_partitions" [] "On an edge node: partitions whose last attempt failed.";
+    EDGE_CONTACT Gauge "thalweg_edge_last_contact_seconds" [] "On an edge node: time since the core last accepted a request, or since the start.";
+    CORE_CONTACT Gauge "thalweg_core_last_contact_seconds" ["edge"] "On a core: time since this node last accepted a request of an edge.";
+
     TELEMETRY_DROPPED Counter "thalweg_telemetry_dropped_total" ["kind"] "Dropped audit events, client pushes, OTLP requests, spans and records for the metrics topic.";
 
     TOPICS Gauge "thalweg_topics" [] "Topics of the cluster.";

@@ -3,6 +3,7 @@
 #[macro_use]
 mod families;
 
+mod edge;
 mod exposition;
 mod kafka;
 mod push;
@@ -20,6 +21,7 @@ use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::config::BrokerConfig;
 use crate::coordinators::Coordinators;
+use crate::edge::Edges;
 use crate::kafka::KafkaApi;
 use crate::links::Links;
 use crate::metrics::Metrics;
@@ -41,6 +43,7 @@ pub(crate) struct Exporter {
     pub(crate) cluster: Rc<Cluster>,
     pub(crate) coordinators: Rc<Coordinators>,
     pub(crate) tiered: Rc<Tiered>,
+    pub(crate) edges: Rc<Edges>,
     pub(crate) links: Rc<Links>,
     pub(crate) telemetry: Rc<Telemetry>,
     pub(crate) kafka: Rc<KafkaApi>,

@@ -27,6 +27,8 @@ pub(super) struct Snapshot {
     pub(super) compaction: thalweg_replica::CompactionTotals,
     pub(super) compaction_due_bytes: u64,
     pub(super) tiered: TierTotals,
+    pub(super) edge: Option<crate::edge::EdgeTotals>,
+    pub(super) edge_contacts_ms: BTreeMap<String, i64>,
     /// By link and topic.
     pub(super) links: BTreeMap<(Text, Text), Figures>,
     pub(super) telemetry_dropped: Vec<(&'static str, u64)>,
@@ -51,6 +53,8 @@ impl Snapshot {
             compaction: exporter.partitions.compaction_totals(),
             compaction_due_bytes: exporter.partitions.compaction_due_bytes(now),
             tiered: exporter.tiered.tier_totals(),
+            edge: exporter.edges.forwarded(None),
+            edge_contacts_ms: exporter.edges.contacts_ms(),
             links: exporter.links.figures(),
             telemetry_dropped: exporter.telemetry.dropped(),
             large_requests_bytes: exporter.network.request_bytes(),
@@ -81,6 +85,7 @@ pub(super) fn fill(metrics: &Metrics, now: &Snapshot) -> Exposition {
     compaction(&mut page, now);
     tiered(&mut page, now.tiered);
     links(&mut page, now);
+    super::edge::fill(&mut page, now);
     page.family(families::TELEMETRY_DROPPED);
     for (kind, count) in &now.telemetry_dropped {
         page.sample(&[kind], count);

@@ -1,6 +1,7 @@
 //! The APIs: one file each, with its registry row, in rooms by what they are about.
 
 pub(crate) mod cluster;
+mod edge;
 mod groups;
 mod links;
 pub(crate) mod permission;
@@ -150,6 +151,10 @@ const APIS: &[Api] = &[
     topics::describe_compaction::API,
     links::alter_link::API,
     links::describe_links::API,
+    edge::push_edge_records::API,
+    edge::bind_edge_topic::API,
+    edge::release_edge_topics::API,
+    edge::describe_edges::API,
 ];
 
 /// The row of an API, if it is served.

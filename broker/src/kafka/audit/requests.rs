@@ -207,6 +207,11 @@ changes! {
                 link.with(&it.key, if is_public { it.value.as_str() } else { HIDDEN })
             }))]
         };
+    BindEdgeTopicRequest Create
+        |request, _| [(String::new(), Resource::new("EDGE", &request.edge).with("topic", &request.topic))];
+    ReleaseEdgeTopicsRequest Update
+        |request, _| [(String::new(), Resource::new("EDGE", &request.edge)
+            .with("principal", request.principal.as_deref().unwrap_or_default()))];
     StoreSmartModuleRequest Create
         |request, _| (!request.validate_only).then(|| named("SMARTMODULE", &request.name));
     DeleteSmartModulesRequest Delete

@@ -63,6 +63,8 @@ pub(crate) struct Writer {
     refusals: RefCell<Refusals>,
     /// Held while a very large batch is validated.
     long_batches: Mutex<()>,
+    /// Bytes that an edge node's budget has left for unsent records.
+    pub(crate) edge_room: Cell<u64>,
     /// Set at the start; the registry is a client of the layers above.
     #[cfg(feature = "http-api")]
     pub(crate) schemas: std::cell::OnceCell<thalweg_api::Schemas>,
@@ -121,6 +123,7 @@ impl Writer {
             lanes: Lanes::default(),
             refusals: RefCell::default(),
             long_batches: Mutex::new(()),
+            edge_room: Cell::new(u64::MAX),
             #[cfg(feature = "http-api")]
             schemas: std::cell::OnceCell::new(),
         })

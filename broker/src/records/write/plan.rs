@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use thalweg_log::GroupId;
 use thalweg_metadata::record::MirrorState;
+use thalweg_metadata::start::WhenFull;
 use thalweg_model::batch::{BatchHeader, CheckedBatch, ProducerStamp};
 use thalweg_model::{ErrorCode, Timestamp};
 use thalweg_replica::{Acks, Origin};
@@ -123,6 +124,9 @@ impl Plan {
         let batch = accepted.batch;
         let producer = batch.header().producer();
         in_turn(writer, producer, (topic, index, group))?;
+        if route.forwarded == Some(WhenFull::Refuse) {
+            take_edge_room(writer, &batch, (topic, index))?;
+        }
         if let Some(sender) = sender
             && batch.header().attributes.is_transactional()
         {
@@ -204,6 +208,11 @@ fn place<'r>(
             "Cannot append to {}: it is a view; produce to its source topic",
             route.name
         )
+    } else if let Some(bound) = &route.edge {
+        format!(
+            "Cannot append to {}: it is bound to edge '{}'; produce at the edge",
+            route.name, bound.edge
+        )
     } else if let Some(mirror) = &route.mirror {
         if mirror.state == MirrorState::Promoting {
             // Producers retry this.
@@ -217,6 +226,26 @@ fn place<'r>(
         return Ok((route, route.asked(index).map_err(Rejection::code)?));
     };
     Err(Rejection::text(ErrorCode::InvalidTopicException, why))
+}
+
+/// Counts a batch towards an edge node's budget. Producers retry the refusal.
+fn take_edge_room(
+    writer: &Writer,
+    batch: &CheckedBatch,
+    (topic, index): (&TopicRef, i32),
+) -> Result<(), Rejection> {
+    let room = writer.edge_room.get();
+    if room > 0 {
+        let left = room.saturating_sub(batch.len() as u64);
+        writer.edge_room.set(left);
+        return Ok(());
+    }
+    if let Some(producer) = batch.header().producer() {
+        let mut refusals = writer.refusals.borrow_mut();
+        refusals.note(producer, topic, index, writer.clock.tick());
+    }
+    let why = "records that are not forwarded yet fill thalweg.edge.budget.bytes; see `thalweg edge status`";
+    Err(Rejection::text(ErrorCode::KafkaStorageError, why.into()))
 }
 
 /// Remembers a batch whose partition is not known here, or not yet.

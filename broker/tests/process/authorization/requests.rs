@@ -363,6 +363,10 @@ fn administration(matrix: &mut Matrix) {
         StoreSmartModuleRequest {} needs [cluster(Alter)];
         AlterLinkRequest {} needs [cluster(Alter)];
         DescribeLinksRequest { name = None } needs [cluster(Describe)];
+        PushEdgeRecordsRequest { partitions[topic = s("t")] } needs [topic(Write, "t")];
+        BindEdgeTopicRequest { edge = s("e"), topic = s("t"), source_id = Uuid::NIL } needs [topic(Write, "e.t")];
+        ReleaseEdgeTopicsRequest {} needs [cluster(Alter)];
+        DescribeEdgesRequest { edge = None } needs [cluster(Describe)];
         DeleteSmartModulesRequest { names[] } needs [cluster(Alter)];
         DescribeSmartModulesRequest { names = None } needs [cluster(Describe), topic(Describe, "view")] shows "\"view\"";
         DescribeDelegationTokenRequest { owners = None } needs [admin(DescribeTokens)] shows "\"admin\"";

@@ -28,8 +28,8 @@ pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::ApiVersions, 0, 5, h
 
 /// First version whose clients can read a feature with a lowest level of 0.
 const LOWEST_LEVEL_ZERO_FROM: i16 = 4;
-/// How the command line and the HTTP API name themselves.
-const OWN_CLIENTS: [&str; 2] = ["thalweg-cli", "thalweg-http"];
+/// How the command line, the HTTP API and edge nodes name themselves.
+const OWN_CLIENTS: [&str; 3] = ["thalweg-cli", "thalweg-http", "thalweg-edge"];
 /// Advertised only if the metrics have a destination, as in Kafka.
 const CLIENT_METRICS: [ApiKey; 2] = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry];
 

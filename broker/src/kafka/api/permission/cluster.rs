@@ -27,18 +27,20 @@ use thalweg_wire::messages::{
     DeleteSmartModulesRequest, DeleteSmartModulesResponse, DescribeAclsRequest,
     DescribeAclsResponse, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
     DescribeClusterRequest, DescribeClusterResponse, DescribeDelegationTokenRequest,
-    DescribeDelegationTokenResponse, DescribeLinksRequest, DescribeLinksResponse,
-    DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeQuorumRequest, DescribeQuorumResponse,
-    DescribeSmartModulesRequest, DescribeSmartModulesResponse, DescribeUserScramCredentialsRequest,
+    DescribeDelegationTokenResponse, DescribeEdgesRequest, DescribeEdgesResponse,
+    DescribeLinksRequest, DescribeLinksResponse, DescribeLogDirsRequest, DescribeLogDirsResponse,
+    DescribeQuorumRequest, DescribeQuorumResponse, DescribeSmartModulesRequest,
+    DescribeSmartModulesResponse, DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse, ElectLeadersRequest, ElectLeadersResponse,
     ExpireDelegationTokenRequest, ExpireDelegationTokenResponse, GetTelemetrySubscriptionsRequest,
     GetTelemetrySubscriptionsResponse, ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsResponse, PushTelemetryRequest, PushTelemetryResponse,
-    RemoveRaftVoterRequest, RemoveRaftVoterResponse, RenewDelegationTokenRequest,
-    RenewDelegationTokenResponse, SaslAuthenticateRequest, SaslAuthenticateResponse,
-    SaslHandshakeRequest, SaslHandshakeResponse, StoreSmartModuleRequest, StoreSmartModuleResponse,
-    UnregisterBrokerRequest, UnregisterBrokerResponse, UnregisterControllerRequest,
-    UnregisterControllerResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
+    ReleaseEdgeTopicsRequest, ReleaseEdgeTopicsResponse, RemoveRaftVoterRequest,
+    RemoveRaftVoterResponse, RenewDelegationTokenRequest, RenewDelegationTokenResponse,
+    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+    StoreSmartModuleRequest, StoreSmartModuleResponse, UnregisterBrokerRequest,
+    UnregisterBrokerResponse, UnregisterControllerRequest, UnregisterControllerResponse,
+    UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 
 use super::{Authorization, Authorize, Rights, all_or_nothing, words};
@@ -96,6 +98,8 @@ of_the_cluster! {
     Alter StoreSmartModuleRequest => StoreSmartModuleResponse,
     Alter AlterLinkRequest => AlterLinkResponse,
     Describe DescribeLinksRequest => DescribeLinksResponse,
+    Alter ReleaseEdgeTopicsRequest => ReleaseEdgeTopicsResponse,
+    Describe DescribeEdgesRequest => DescribeEdgesResponse,
 }
 
 impl Authorize for DeleteSmartModulesRequest {

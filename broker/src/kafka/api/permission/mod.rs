@@ -5,6 +5,7 @@
 
 mod cluster;
 mod configs;
+mod edge;
 mod groups;
 mod records;
 mod shares;

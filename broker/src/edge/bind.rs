@@ -1,0 +1,49 @@
+//! Binds and releases the topics of edge nodes, on the core's controller.
+
+use std::collections::BTreeMap;
+
+use thalweg_link::survey::{self, Bound};
+use thalweg_metadata::controller::{EdgeClaim, Refusal, core_topic};
+use thalweg_model::{ErrorCode, Offset};
+
+use super::Edges;
+use crate::random::random_uuid;
+
+impl Edges {
+    pub(crate) async fn bind(&self, claim: &EdgeClaim) -> Result<(), Refusal> {
+        let (image, name) = (self.cluster.image(), core_topic(&claim.edge, &claim.topic));
+        if image.edge_bindings().next().is_none() {
+            let mut nodes = self.links.ask_nodes("").await.into_iter();
+            if let Some((node, _)) = nodes.find(|(_, report)| report.is_none()) {
+                let why = format!(
+                    "the first edge needs every node of the core running and upgraded, but node {node} is down or has an earlier release"
+                );
+                return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+            }
+        }
+        let needs_ends = image.topic(&name).is_some_and(|topic| {
+            let bound = image.edge_binding(topic.id);
+            bound.is_none_or(|bound| bound.is_released)
+        });
+        let mut ends = BTreeMap::new();
+        if let Some(local) = self.local.get().filter(|_| needs_ends)
+            && let Ok(catalog) = survey::catalog(local, Some(&[&name])).await
+        {
+            let found = survey::offsets(local, &catalog, Bound::End).await;
+            ends.extend(
+                found
+                    .iter()
+                    .map(|(of, &end)| (of.partition, Offset::new(end))),
+            );
+        }
+        let bound = self
+            .cluster
+            .command(|of| of.bind_edge(claim, &ends, random_uuid));
+        bound.await.map_err(|error| error.refusal())?
+    }
+
+    pub(crate) async fn release(&self, edge: &str, principal: Option<&str>) -> Result<(), Refusal> {
+        let released = self.cluster.command(|of| of.release_edge(edge, principal));
+        released.await.map_err(|error| error.refusal())?
+    }
+}

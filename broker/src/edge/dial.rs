@@ -1,0 +1,21 @@
+//! The edge's client of its core.
+
+use thalweg_client::{Client, Security, parse_bootstrap};
+use thalweg_metadata::start::EdgeSettings;
+
+use crate::limits::EDGE_CORE_TIMEOUT;
+
+/// Reads the client properties and the keystores anew, so that credentials can be replaced without a restart.
+pub(super) fn client(settings: &EdgeSettings) -> Result<Client, String> {
+    let in_file = |why| format!("thalweg.edge.core.config: {why}");
+    let file = settings.core_config.as_deref();
+    let (servers, entries) = file
+        .map(thalweg_cli::read_client_properties)
+        .transpose()
+        .map_err(in_file)?
+        .unwrap_or_default();
+    let servers = settings.core.clone().or(servers).unwrap_or_default();
+    let addresses = parse_bootstrap(&servers).map_err(|why| format!("thalweg.edge.core: {why}"))?;
+    let security = Security::of(&entries).map_err(in_file)?;
+    Ok(Client::new(addresses, EDGE_CORE_TIMEOUT, security).named("thalweg-edge"))
+}

@@ -1,0 +1,92 @@
+//! Edge to core (ADR 0044). The rules are in [`thalweg_link::edge`].
+//!
+//! An edge node pushes its partitions (`outbox`, `dial`, `claim`, `forward`) and keeps them within a budget (`budget`, `saved`). At the core, the
+//! controller binds topics (`bind`) and the leaders append (`receive`). `describe` reports on both.
+
+mod bind;
+mod budget;
+mod claim;
+mod describe;
+mod dial;
+mod forward;
+mod outbox;
+mod receive;
+mod saved;
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::rc::Rc;
+
+use thalweg_client::Client;
+use thalweg_model::Uuid;
+use tokio::sync::Semaphore;
+use tokio::task::spawn_local;
+
+pub(crate) use self::describe::EdgeTotals;
+use self::outbox::Outbox;
+use self::receive::Contact;
+use crate::clock::Clock;
+use crate::cluster::Cluster;
+use crate::environment::Environment;
+use crate::limits::EDGE_CHECKS_AT_ONCE;
+use crate::links::Links;
+use crate::partition::Partitions;
+use crate::records::read::Reader;
+use crate::records::write::Writer;
+use crate::transform::Transforms;
+
+/// This node as an edge, and as the core of others.
+#[derive(Debug)]
+pub(crate) struct Edges {
+    clock: Clock,
+    partitions: Rc<Partitions>,
+    cluster: Rc<Cluster>,
+    transforms: Rc<Transforms>,
+    links: Rc<Links>,
+    /// A client of this cluster with the broker's own rights.
+    local: OnceCell<Client>,
+    /// By the id of the bound topic.
+    contacts: RefCell<BTreeMap<Uuid, Contact>>,
+    /// Threads that validate pushed batches.
+    checks: Semaphore,
+    /// Set on an edge node.
+    outbox: Option<Rc<Outbox>>,
+}
+
+impl Edges {
+    /// # Errors
+    /// The settings for the connection to the core are unusable.
+    pub(crate) fn new(
+        env: &Environment,
+        partitions: &Rc<Partitions>,
+        cluster: &Rc<Cluster>,
+        (transforms, links): (&Rc<Transforms>, &Rc<Links>),
+        reader: &Rc<Reader>,
+    ) -> Result<Rc<Self>, String> {
+        let settings = env.config.edge();
+        settings.map(dial::client).transpose()?;
+        let outbox = |settings| Outbox::new(env, settings, partitions, cluster, reader);
+        Ok(Rc::new(Self {
+            clock: env.clock,
+            partitions: Rc::clone(partitions),
+            cluster: Rc::clone(cluster),
+            transforms: Rc::clone(transforms),
+            links: Rc::clone(links),
+            local: OnceCell::new(),
+            contacts: RefCell::default(),
+            checks: Semaphore::new(EDGE_CHECKS_AT_ONCE),
+            outbox: settings.map(outbox),
+        }))
+    }
+
+    /// Starts the background tasks of an edge node.
+    pub(crate) fn start(&self, local: Client, writer: &Rc<Writer>, data: &Path) {
+        self.local.get_or_init(|| local);
+        if let Some(outbox) = &self.outbox {
+            let file = saved::File::open(data);
+            spawn_local(budget::keep(Rc::clone(outbox), Rc::clone(writer), file));
+            spawn_local(forward::keep_forwarding(Rc::clone(outbox)));
+        }
+    }
+}

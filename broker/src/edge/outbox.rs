@@ -1,0 +1,192 @@
+//! The partitions that an edge node forwards.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use thalweg_link::edge::progress::Progress;
+use thalweg_log::GroupId;
+use thalweg_metadata::controller::core_topic;
+use thalweg_metadata::start::EdgeSettings;
+use thalweg_model::batch::StoredBatch;
+use thalweg_model::{Offset, Tick, Uuid};
+use thalweg_replica::{Isolation, Marks};
+
+use super::saved::Positions;
+use crate::clock::Clock;
+use crate::cluster::{Cluster, TopicRoute};
+use crate::environment::Environment;
+use crate::limits::{EDGE_RETRY_MAX, EDGE_RETRY_MIN, EDGE_TAIL_BYTES};
+use crate::metrics::Counter;
+use crate::partition::Partitions;
+use crate::records::read::Reader;
+use crate::records::read::cursor::Cursor;
+
+/// A topic's id, and a partition.
+pub(super) type Key = (Uuid, i32);
+
+/// One partition.
+#[derive(Debug)]
+pub(super) struct Slot {
+    pub(super) route: Rc<TopicRoute>,
+    pub(super) group: GroupId,
+    pub(super) core_topic: String,
+    pub(super) progress: Progress,
+    /// The core's leader.
+    pub(super) leader: Option<i32>,
+    /// The core lacks the partition, or its binding must change.
+    pub(super) needs_binding: bool,
+    /// The last good response. Partitions that have waited longest come first in a request.
+    pub(super) contact: Option<Tick>,
+    pub(super) retry_at: Tick,
+    /// Attempts since records or an idle partition's end were last confirmed.
+    failures: u32,
+    pub(super) problem: Option<String>,
+    pub(super) backlog_bytes: u64,
+}
+
+impl Slot {
+    /// Asks for the leader and its log end again, after a pause that grows.
+    pub(super) fn back_off(&mut self, now: Tick) {
+        if now >= self.retry_at {
+            let pause = EDGE_RETRY_MIN * (1 << self.failures.min(16));
+            self.retry_at = now.after(pause.min(EDGE_RETRY_MAX));
+            self.failures = self.failures.saturating_add(1);
+        }
+        self.leader = None;
+        self.progress.doubt();
+    }
+
+    pub(super) fn recover(&mut self) {
+        self.failures = 0;
+        if self.problem.take().is_some() {
+            tracing::info!("forwarding to '{}' continues", self.core_topic);
+        }
+    }
+
+    /// Skips what the log has lost, and reports it.
+    pub(super) fn follow_start(&mut self, index: i32, start: Offset) {
+        if let Some(lost) = self.progress.on_log_start(start) {
+            tracing::warn!(
+                "offsets {} to {} of {}-{index} were deleted before they were forwarded",
+                lost.start,
+                lost.end.value() - 1,
+                self.route.name
+            );
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Outbox {
+    pub(super) clock: Clock,
+    pub(super) settings: EdgeSettings,
+    pub(super) partitions: Rc<Partitions>,
+    cluster: Rc<Cluster>,
+    reader: Rc<Reader>,
+    pub(super) slots: RefCell<BTreeMap<Key, Slot>>,
+    /// The metadata offset that the slots reflect.
+    applied: Cell<Option<Offset>>,
+    pub(super) forwarded_bytes: Counter,
+    pub(super) errors: Counter,
+}
+
+impl Outbox {
+    pub(super) fn new(
+        env: &Environment,
+        settings: &EdgeSettings,
+        partitions: &Rc<Partitions>,
+        cluster: &Rc<Cluster>,
+        reader: &Rc<Reader>,
+    ) -> Rc<Self> {
+        partitions.limit_tail(EDGE_TAIL_BYTES);
+        Rc::new(Self {
+            clock: env.clock,
+            settings: settings.clone(),
+            partitions: Rc::clone(partitions),
+            cluster: Rc::clone(cluster),
+            reader: Rc::clone(reader),
+            slots: RefCell::default(),
+            applied: Cell::new(None),
+            forwarded_bytes: Counter::default(),
+            errors: Counter::default(),
+        })
+    }
+
+    /// Keeps a slot for each local replica of a forwarded topic.
+    pub(super) fn follow_topics(&self, saved: &Positions) {
+        let applied = Some(self.cluster.applied());
+        if self.applied.replace(applied) == applied {
+            return;
+        }
+        let (image, mut before) = (self.cluster.image(), self.slots.take());
+        let routes = image.topics().map(|of| self.cluster.route_by_id(of.id));
+        for route in routes.flatten().filter(|route| route.forwarded.is_some()) {
+            for (index, place) in (0..).zip(&route.places) {
+                let (key, Some(group)) = ((route.id, index), place.here()) else {
+                    continue;
+                };
+                let (next, dropped) = saved.get(&key).copied().unwrap_or_default();
+                let mut slot = before.remove(&key).unwrap_or_else(|| Slot {
+                    route: Rc::clone(&route),
+                    group,
+                    core_topic: core_topic(&self.settings.name, &route.name),
+                    progress: Progress::resumed(next, dropped),
+                    leader: None,
+                    needs_binding: false,
+                    contact: None,
+                    retry_at: Tick(0),
+                    failures: 0,
+                    problem: None,
+                    backlog_bytes: 0,
+                });
+                (slot.route, slot.group) = (Rc::clone(&route), group);
+                self.slots.borrow_mut().insert(key, slot);
+            }
+        }
+    }
+
+    /// Visits the partitions that this node leads.
+    pub(super) fn for_each(&self, mut visit: impl FnMut(Key, &mut Slot, Marks)) {
+        for (&key, slot) in self.slots.borrow_mut().iter_mut() {
+            if let Ok(marks) = self.partitions.marks(slot.group, None) {
+                slot.follow_start(key.1, marks.log_start);
+                visit(key, slot, marks);
+            }
+        }
+    }
+
+    /// Visits one partition, unless it is gone.
+    pub(super) fn with<R>(&self, key: Key, visit: impl FnOnce(&mut Slot) -> R) -> Option<R> {
+        self.slots.borrow_mut().get_mut(&key).map(visit)
+    }
+
+    /// Records an error, and logs it if it is new.
+    pub(super) fn fail(&self, key: Key, why: &str) {
+        self.errors.count();
+        self.with(key, |slot| {
+            if slot.problem.as_deref() != Some(why) {
+                tracing::warn!("cannot forward {}-{}: {why}", slot.route.name, key.1);
+            }
+            slot.problem = Some(why.to_owned());
+            slot.back_off(self.clock.tick());
+        });
+    }
+
+    /// Committed batches as they are sent, and the offset to read on from.
+    pub(super) async fn read(
+        &self,
+        key: Key,
+        from: Offset,
+        bytes_max: usize,
+    ) -> Result<(Vec<StoredBatch>, Offset), String> {
+        let route = self.cluster.route_by_id(key.0);
+        let route = route.ok_or("the topic is deleted")?;
+        let mut cursor = Cursor::new(&route, key.1, from, Isolation::Committed)
+            .map_err(|code| code.to_string())?;
+        let batches = cursor.read(&self.reader, bytes_max).await;
+        let batches = batches.map_err(|error| format!("cannot read offset {from}: {error}"))?;
+        let batches = batches.into_iter().map(StoredBatch::with_record_times);
+        Ok((batches.collect::<Result<_, _>>()?, cursor.next()))
+    }
+}

@@ -1,0 +1,149 @@
+//! Who may write to a core's topic.
+
+use std::fs;
+use std::process::Command;
+
+use super::{await_all, await_cause, await_drained, await_saved, edge, listed, produce, status};
+use crate::authorization::AUTHORIZER;
+use crate::commands::{done, prints, run, single_node};
+use crate::harness::{Broker, becomes, next_port};
+use crate::secure::{self, store};
+
+#[test]
+fn a_wiped_or_restored_edge_is_refused_until_it_is_rebound() {
+    let ((core, _data), folder) = (single_node(), tempfile::tempdir().unwrap());
+    let [first, second, backup] = ["first", "second", "backup"].map(|it| folder.path().join(it));
+    let node = edge(&first, core.port, &[]);
+    produce(&node, "t", "a\nb\n");
+    await_drained(&node);
+    let direct = run(&core, &["produce", "e.t"], b"x\n");
+    assert!(direct.err.contains("bound to edge 'e'"), "{}", direct.err);
+    drop(node);
+
+    let mut node = edge(&second, core.port, &[]);
+    produce(&node, "t", "c\n");
+    await_cause(&node, "the edge was wiped");
+    assert!(status(&core)["bound"][0]["cause"].is_string());
+    prints(&core, "edge rebind e");
+    await_drained(&node);
+    assert!(status(&core)["bound"][0]["cause"].is_null());
+    assert_eq!(listed(&core, "e.t"), "0:a 1:b 2:c");
+
+    await_saved(&node, 1);
+    node.terminate();
+    let copied = Command::new("cp")
+        .arg("-a")
+        .args([&second, &backup])
+        .status();
+    assert!(copied.unwrap().success());
+    let node = edge(&second, core.port, &[]);
+    produce(&node, "t", "d\n");
+    await_drained(&node);
+    drop(node);
+    // Offline, the restored log grows past the core's end.
+    let node = edge(&backup, next_port(), &[]);
+    produce(&node, "t", "e\n");
+    produce(&node, "t", "f\n");
+    drop(node);
+    let node = edge(&backup, core.port, &[]);
+    await_cause(&node, "restore from a backup");
+    prints(&core, "edge rebind e");
+    await_drained(&node);
+    assert_eq!(listed(&core, "e.t"), "0:a 1:b 2:c 3:d 4:e 5:f");
+}
+
+#[test]
+fn a_topic_of_the_core_is_taken_only_if_it_is_empty_and_follows_new_partitions() {
+    let ((core, _data), data) = (single_node(), tempfile::tempdir().unwrap());
+    produce(&core, "e.t", "own\n");
+    let node = edge(data.path(), core.port, &["thalweg.edge.topics=t*"]);
+    produce(&node, "local", "x\n");
+    produce(&node, "t", "a\n");
+    await_cause(&node, "has records of its own");
+    prints(&core, "topic delete e.t --yes");
+    await_drained(&node);
+    prints(&node, "topic add-partitions t --to 2 --yes");
+    done(&node, &["produce", "t", "--partition", "1"], b"b\n");
+    assert!(becomes(|| status(&node)["forwarded"][1].is_object()));
+    await_drained(&node);
+    assert_eq!(
+        core.connect().read_all("e.t", 1).unwrap(),
+        [(0, b"b".to_vec())]
+    );
+    assert!(!prints(&core, "topic list").contains("local"));
+}
+
+#[test]
+fn tls_sasl_acls_and_quotas_apply() {
+    let [core_data, data] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let keystore = format!("ssl.keystore.location={}", store("new.p12").display());
+    let settings = [
+        &keystore,
+        "ssl.keystore.password=secret",
+        "sasl.enabled.mechanisms=PLAIN",
+        "listener.name.sasl_ssl.plain.sasl.jaas.config=PlainLoginModule required user_old=\"hunter2\" user_new=\"hunter2\";",
+        AUTHORIZER,
+        "super.users=User:ANONYMOUS",
+    ];
+    let (core, address) = secure::start(core_data.path(), "SASL_SSL", &settings);
+    let file = data.path().join("core.properties");
+    let start = |user: &str| {
+        let ca = store("node.pem");
+        let properties = format!(
+            "bootstrap.servers={address}\nsecurity.protocol=SASL_SSL\nssl.ca.location={}\nsasl.mechanism=PLAIN\nsasl.username={user}\nsasl.password=hunter2\n",
+            ca.display()
+        );
+        fs::write(&file, properties).unwrap();
+        let config = format!("thalweg.edge.core.config={}", file.display());
+        Broker::start_with(&data.path().join("edge"), &[&config, "thalweg.edge.name=e"])
+    };
+    let node = start("old");
+    produce(&node, "t", "a\n");
+    await_cause(&node, "lacks WRITE");
+    prints(&core, "acl allow old write --topic e.t");
+    await_cause(&node, "lacks CREATE");
+    prints(&core, "topic create e.t");
+    await_drained(&node);
+    drop(node);
+
+    prints(&core, "acl allow new write --topic e.t");
+    let node = start("new");
+    produce(&node, "t", "b\n");
+    await_cause(&node, "another principal");
+    prints(&core, "edge rebind e --principal new");
+    await_drained(&node);
+    assert_eq!(listed(&core, "e.t"), "0:a 1:b");
+    assert!(!node.said().contains("hunter2"));
+
+    // The batch exceeds the quota for minutes, so the one after it waits.
+    prints(&core, "quota set --user new producer_byte_rate=1000");
+    produce(&node, "t", &"x".repeat(500_000));
+    await_drained(&node);
+    produce(&node, "t", "c\n");
+    await_all(&node, |of| {
+        of["backlog_offsets"] == 1 && of["last_contact_ms"].as_i64() > Some(500)
+    });
+}
+
+#[test]
+fn wrong_settings_stop_the_start() {
+    let data = tempfile::tempdir().unwrap();
+    let (name, core) = ("thalweg.edge.name=e", "thalweg.edge.core=127.0.0.1:1");
+    for (settings, expected) in [
+        (&[name][..], "has no core"),
+        (&[core, "thalweg.edge.name=a.b"], "no valid name"),
+        (
+            &[name, core, "thalweg.edge.when.full=wait"],
+            "refuse or drop",
+        ),
+        (
+            &[name, "thalweg.edge.core.config=missing.properties"],
+            "missing.properties",
+        ),
+    ] {
+        let error = Broker::start_on(data.path(), next_port(), settings)
+            .err()
+            .unwrap();
+        assert!(error.contains(expected), "{error}");
+    }
+}

@@ -1,0 +1,243 @@
+//! How far one partition is forwarded. The core's log end is the cursor; what the edge remembers only decides what it may delete.
+
+use std::ops::Range;
+
+use thalweg_model::Offset;
+use thalweg_model::Timestamp;
+use thalweg_model::batch::{StoredBatch, TimestampType};
+
+/// Whether the edge has the core's last batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Comparison {
+    /// It has.
+    Same,
+    /// It has other records at that offset, or has not got so far.
+    Different,
+    /// One side has deleted or compacted it.
+    Unknown,
+}
+
+/// The end of the core's partition, in the edge's offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CoreEnd {
+    /// The offset after the last record.
+    pub offset: Offset,
+    /// The checksum and arrival time of the last batch, if it is as it arrived.
+    pub last: Option<(u32, Timestamp)>,
+}
+
+impl CoreEnd {
+    /// Compares with the edge's first committed batch from the core's last offset on, which the edge has not deleted.
+    #[must_use]
+    pub fn compare(self, own: Option<&StoredBatch>, is_compacted: bool) -> Comparison {
+        let own = own.filter(|own| own.header().first_offset() < self.offset);
+        match (own, self.last) {
+            (Some(own), _) if own.header().next_offset() != self.offset => Comparison::Different,
+            (Some(own), Some((crc, arrival))) if !own.header().is_compacted() => {
+                let kinds = [TimestampType::CreateTime, TimestampType::LogAppendTime];
+                let is_same = |kind| own.arrived(Offset::ZERO, arrival, kind).header().crc == crc;
+                if kinds.into_iter().any(is_same) {
+                    Comparison::Same
+                } else {
+                    Comparison::Different
+                }
+            }
+            (None, Some(_)) if !is_compacted => Comparison::Different,
+            _ => Comparison::Unknown,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum State {
+    /// The core must be asked for its end.
+    #[default]
+    Unsure,
+    /// The core's log ends here.
+    Following(Offset),
+    /// The core has records that this log never had.
+    Diverged,
+}
+
+/// One partition's progress.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    state: State,
+    next: Offset,
+    /// The highest `next` so far. Everything below was forwarded or counted as dropped.
+    settled: Offset,
+    dropped: u64,
+}
+
+impl Progress {
+    /// Continues after a restart, with what [`Self::next`] and [`Self::dropped`] once said.
+    #[must_use]
+    pub fn resumed(next: Offset, dropped: u64) -> Self {
+        Self {
+            state: State::Unsure,
+            next,
+            settled: next,
+            dropped,
+        }
+    }
+
+    /// Where unsent records begin.
+    #[must_use]
+    pub fn next(&self) -> Offset {
+        self.next
+    }
+
+    /// Offsets that were deleted before the core confirmed them.
+    #[must_use]
+    pub fn dropped(&self) -> u64 {
+        self.dropped
+    }
+
+    /// The log end that the next push names. Without one, no records may be sent.
+    #[must_use]
+    pub fn expected_end(&self) -> Option<Offset> {
+        match self.state {
+            State::Following(end) => Some(end),
+            State::Unsure | State::Diverged => None,
+        }
+    }
+
+    /// Whether only an operator can make it continue.
+    #[must_use]
+    pub fn has_diverged(&self) -> bool {
+        self.state == State::Diverged
+    }
+
+    /// A request failed, and may have been carried out.
+    pub fn doubt(&mut self) {
+        if !self.has_diverged() {
+            self.state = State::Unsure;
+        }
+    }
+
+    /// The core has told its committed end.
+    pub fn on_core_end(&mut self, end: Offset, comparison: Comparison) {
+        let has_diverged = match comparison {
+            Comparison::Same => false,
+            Comparison::Different => true,
+            // A log that was too short must not pass once it has grown.
+            Comparison::Unknown => self.has_diverged() && end > self.next,
+        };
+        if has_diverged {
+            self.state = State::Diverged;
+        } else {
+            self.next = end;
+            self.on_forwarded(end, end);
+        }
+    }
+
+    /// The core has committed records up to `end`. Only markers and aborted records lie between there and `next`.
+    pub fn on_forwarded(&mut self, end: Offset, next: Offset) {
+        self.state = State::Following(end);
+        self.next = self.next.max(next);
+        self.settled = self.settled.max(next);
+    }
+
+    /// The edge's log begins here. Returns the offsets that are newly lost.
+    pub fn on_log_start(&mut self, start: Offset) -> Option<Range<Offset>> {
+        self.next = self.next.max(start);
+        let lost = self.settled..start;
+        self.settled = self.settled.max(start);
+        self.dropped += u64::try_from(start - lost.start).unwrap_or(0);
+        (!lost.is_empty()).then_some(lost)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    /// An edge, a core, and a network that loses, delays and repeats requests. Each record is its offset.
+    #[derive(Default)]
+    struct World {
+        log: Range<i64>,
+        progress: Progress,
+        saved: Progress,
+        core: Vec<i64>,
+        delayed: Vec<(i64, Range<i64>)>,
+    }
+
+    impl World {
+        fn core_end(&self) -> i64 {
+            self.core.last().map_or(0, |last| last + 1)
+        }
+
+        fn deliver(&mut self, (expected, records): (i64, Range<i64>)) -> bool {
+            let is_next = expected == self.core_end();
+            self.core.extend(records.filter(|_| is_next));
+            is_next
+        }
+
+        fn exchange(&mut self, arrives: bool, is_answered: bool) {
+            self.progress.on_log_start(Offset::new(self.log.start));
+            let Some(expected) = self.progress.expected_end() else {
+                let end = Offset::new(self.core_end());
+                return self.progress.on_core_end(end, Comparison::Unknown);
+            };
+            let from = self.progress.next().value();
+            let push = (expected.value(), from..self.log.end.min(from + 3));
+            self.delayed.push(push.clone());
+            if arrives && self.deliver(push.clone()) && is_answered {
+                let (end, next) = (Offset::new(self.core_end()), Offset::new(push.1.end));
+                self.progress.on_forwarded(end, next);
+            } else {
+                self.progress.doubt();
+            }
+        }
+
+        fn step(&mut self, action: u8, pick: usize, drops: bool) {
+            match action {
+                0 | 1 => self.log.end += 2,
+                2..=5 => self.exchange(!pick.is_multiple_of(4), !pick.is_multiple_of(3)),
+                6 => {
+                    let push = self.delayed.iter().rev().nth(pick % 8).cloned();
+                    push.map(|push| self.deliver(push));
+                }
+                7 => self.saved = self.progress,
+                8 => self.progress = Progress::resumed(self.saved.next(), self.saved.dropped()),
+                9 if drops => self.log.start = self.log.end.min(self.log.start + 4),
+                _ => self.log.start = self.log.start.max(self.saved.next().value()),
+            }
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(31), ..ProptestConfig::default() })]
+
+        #[test]
+        fn each_record_arrives_once_or_is_counted_as_dropped(
+            steps in prop::collection::vec((0..11_u8, 0..1000_usize), 0..200),
+            drops: bool,
+        ) {
+            let mut world = World::default();
+            for (action, pick) in steps {
+                world.step(action, pick, drops);
+            }
+            (0..200).for_each(|_| world.exchange(true, true));
+            prop_assert!(world.core.is_sorted_by(|a, b| a < b));
+            prop_assert!(world.log.clone().all(|record| world.core.contains(&record)));
+            let missing = world.log.end.unsigned_abs() - world.core.len() as u64;
+            prop_assert!(missing <= world.progress.dropped());
+            prop_assert!(drops || world.progress.dropped() == 0);
+        }
+    }
+
+    #[test]
+    fn a_diverged_log_continues_only_from_its_own_position() {
+        let mut progress = Progress::resumed(Offset::new(3), 0);
+        progress.on_core_end(Offset::new(8), Comparison::Different);
+        progress.doubt();
+        progress.on_core_end(Offset::new(8), Comparison::Unknown);
+        assert!(progress.has_diverged() && progress.expected_end().is_none());
+        progress.on_core_end(Offset::new(3), Comparison::Unknown);
+        assert_eq!(progress.expected_end(), Some(Offset::new(3)));
+    }
+}

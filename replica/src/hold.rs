@@ -1,0 +1,51 @@
+//! Records that an edge node has not forwarded yet, which retention and compaction leave alone (ADR 0044).
+
+use thalweg_log::GroupId;
+use thalweg_log::disk::Disk;
+use thalweg_log::partition::SegmentInfo;
+use thalweg_model::Offset;
+
+use crate::partition::Replica;
+use crate::{AccessError, Shard};
+
+impl<D: Disk> Shard<D> {
+    /// Spares all records of a partition, unless it has a hold already. Holds are not stored.
+    pub fn begin_hold(&mut self, group: GroupId) {
+        if let Some(replica) = self.replicas.get_mut(&group) {
+            replica.hold.get_or_insert(Offset::ZERO);
+        }
+    }
+
+    /// Spares the records from this offset on. [`Self::delete_records`] still removes them.
+    pub fn move_hold(&mut self, group: GroupId, from: Offset) {
+        if let Some(replica) = self.replicas.get_mut(&group) {
+            replica.hold = Some(from);
+        }
+    }
+
+    /// The segments of a partition, and their bytes from an offset on.
+    ///
+    /// # Errors
+    /// The partition is not here, or the disk failed.
+    pub fn usage(
+        &mut self,
+        group: GroupId,
+        from: Offset,
+    ) -> Result<(Vec<SegmentInfo>, u64), AccessError> {
+        let replica = self.replicas.get_mut(&group);
+        let log = &mut replica.ok_or(AccessError::UnknownPartition)?.log;
+        Ok((log.segments().collect(), log.bytes_from(from)?))
+    }
+
+    /// Lowers the memory for the newest batches.
+    pub fn limit_tail(&mut self, bytes: usize) {
+        self.tail_bytes_max = bytes;
+    }
+}
+
+impl<D: Disk> Replica<D> {
+    /// The offset, or the hold if that is lower.
+    pub(crate) fn below_hold(&self, offset: Offset) -> Offset {
+        self.hold.map_or(offset, |hold| hold.min(offset))
+    }
+}
