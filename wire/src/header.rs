@@ -19,6 +19,9 @@ pub struct RequestHeader {
     pub client_id: Option<Str>,
 }
 
+/// Where a text is, and whether it is UTF-8.
+type TextSpan = (std::ops::Range<usize>, bool);
+
 /// Why a request's header was not read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum HeaderError {
@@ -36,6 +39,24 @@ impl RequestHeader {
     /// # Errors
     /// The bytes are not a header, or the API is unknown.
     pub fn split_from(frame: &mut BytesMut) -> Result<Self, HeaderError> {
+        let (mut found, client_id, length) = Self::scan(frame)?;
+        let header = frame.split_to(length).freeze();
+        found.client_id =
+            client_id.map(|(span, is_utf8)| Str::from_frame(header.slice(span), is_utf8));
+        Ok(found)
+    }
+
+    /// The API, the version and the request of a frame, which is left as it is.
+    ///
+    /// # Errors
+    /// As [`Self::split_from`].
+    pub fn skip(frame: &[u8]) -> Result<(ApiKey, i16, &[u8]), HeaderError> {
+        let (header, _, length) = Self::scan(frame)?;
+        Ok((header.key, header.version, &frame[length..]))
+    }
+
+    /// The header without its client id, where that is, and the header's length.
+    fn scan(frame: &[u8]) -> Result<(Self, Option<TextSpan>, usize), HeaderError> {
         let mut reader = Reader::new(frame);
         let code = reader.i16()?;
         let version = reader.i16()?;
@@ -43,23 +64,19 @@ impl RequestHeader {
         let key = ApiKey::from_code(code).ok_or(HeaderError::UnknownApi(code))?;
         // The client id keeps its old encoding in every header version.
         let text = reader.nullable_text()?;
-        let text = text.map(|text| (text.bytes.len(), text.is_utf8));
-        let client_id_end = reader.position();
+        let end = reader.position();
+        let client_id = text.map(|text| (end - text.bytes.len()..end, text.is_utf8));
         if key.request_header_version(version) >= 2 {
             reader.set_flexible(true);
             reader.skip_tagged_fields()?;
         }
-        let header = frame.split_to(reader.position()).freeze();
-        let client_id = text.map(|(length, is_utf8)| {
-            let bytes = header.slice(client_id_end - length..client_id_end);
-            Str::from_frame(bytes, is_utf8)
-        });
-        Ok(Self {
+        let header = Self {
             key,
             version,
             correlation_id,
-            client_id,
-        })
+            client_id: None,
+        };
+        Ok((header, client_id, reader.position()))
     }
 
     /// Writes the header.

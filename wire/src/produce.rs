@@ -64,20 +64,7 @@ impl Produce {
     /// When [`ProduceRequest`] cannot be decoded from the same bytes, or somewhat earlier for want of memory: thousands
     /// of topics without a name or a partition cost more here.
     pub fn decode(body: BytesMut, version: i16) -> Result<Self, DecodeError> {
-        if !(ProduceRequest::MIN_VERSION..=ProduceRequest::MAX_VERSION).contains(&version) {
-            return Err(DecodeError::UnsupportedVersion {
-                message: ProduceRequest::NAME,
-                version,
-            });
-        }
-        let mut reader = Reader::new(&body);
-        reader.set_flexible(version >= ProduceRequest::FLEXIBLE_FROM);
-        let transactional_id = reader.nullable_text()?;
-        let transactional_id = transactional_id.map(|text| text_span(&reader, text));
-        let acks = reader.i16()?;
-        let timeout_ms = reader.i32()?;
-        let topics = read_topics(&mut reader, version)?;
-        reader.skip_tagged_fields()?;
+        let ((transactional_id, acks, timeout_ms), topics) = scan(&body, version)?;
         let mut frame = Frame {
             rest: body,
             passed: 0,
@@ -89,6 +76,69 @@ impl Produce {
             topics: topics.into_iter().map(|topic| frame.topic(topic)).collect(),
         })
     }
+
+    /// The topics of a request and the records of their partitions, in the order of [`Self::decode`], without changing the bytes.
+    ///
+    /// # Errors
+    /// As [`Self::decode`].
+    pub fn peek(
+        body: &[u8],
+        version: i16,
+    ) -> Result<
+        impl Iterator<Item = (TopicKey<'_>, impl Iterator<Item = Option<&[u8]>>)>,
+        DecodeError,
+    > {
+        let (_, topics) = scan(body, version)?;
+        Ok(topics.into_iter().map(move |(topic, partitions)| {
+            let key = match topic {
+                TopicSpan::Name((span, _)) => TopicKey::Name(&body[span]),
+                TopicSpan::Id(id) => TopicKey::Id(id),
+            };
+            let records = move |partition: PartitionSpan| partition.records.map(|span| &body[span]);
+            (key, partitions.into_iter().map(records))
+        }))
+    }
+}
+
+/// A borrowed [`TopicRef`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TopicKey<'a> {
+    /// The bytes of the name.
+    Name(&'a [u8]),
+    /// The id.
+    Id(Uuid),
+}
+
+impl TopicRef {
+    /// Borrows it.
+    #[must_use]
+    pub fn key(&self) -> TopicKey<'_> {
+        match self {
+            Self::Name(name) => TopicKey::Name(name.as_bytes()),
+            Self::Id(id) => TopicKey::Id(*id),
+        }
+    }
+}
+
+/// The transactional id, `acks` and the timeout.
+type Head = (Option<TextSpan>, i16, i32);
+
+fn scan(body: &[u8], version: i16) -> Result<(Head, Vec<TopicSpans>), DecodeError> {
+    if !(ProduceRequest::MIN_VERSION..=ProduceRequest::MAX_VERSION).contains(&version) {
+        return Err(DecodeError::UnsupportedVersion {
+            message: ProduceRequest::NAME,
+            version,
+        });
+    }
+    let mut reader = Reader::new(body);
+    reader.set_flexible(version >= ProduceRequest::FLEXIBLE_FROM);
+    let transactional_id = reader.nullable_text()?;
+    let transactional_id = transactional_id.map(|text| text_span(&reader, text));
+    let acks = reader.i16()?;
+    let timeout_ms = reader.i32()?;
+    let topics = read_topics(&mut reader, version)?;
+    reader.skip_tagged_fields()?;
+    Ok(((transactional_id, acks, timeout_ms), topics))
 }
 
 /// Where a value is in the frame.

@@ -6,7 +6,7 @@ use bytes::BytesMut;
 
 use super::header::{ATTRIBUTES_AT, CRC_AT, HEADER_BYTES, MAX_TIMESTAMP_AT, checksum};
 use super::walk::walk_payload;
-use super::{Attributes, BatchHeader, RecordShape, StoredBatch, WalkError};
+use super::{Attributes, BatchHeader, BatchSummary, RecordShape, StoredBatch, WalkError};
 use crate::compression::Compression;
 use crate::limits::PLAIN_BYTES_UNSAID_MAX;
 use crate::{LeaderEpoch, Offset, Timestamp};
@@ -94,52 +94,86 @@ impl RawBatch {
     /// # Errors
     /// The first thing wrong, in the order in which Kafka looks.
     pub fn check(self) -> Result<CheckedBatch, BatchError> {
+        self.check_with(None)
+    }
+
+    /// As [`Self::check`], with the checksum from a summary of these same bytes.
+    ///
+    /// # Errors
+    /// As [`Self::check`].
+    pub fn check_with(self, summary: Option<&BatchSummary>) -> Result<CheckedBatch, BatchError> {
         let bytes = self.0;
-        let Some(header) = BatchHeader::decode(&bytes) else {
-            let actual = bytes.len();
-            return Err(if actual == 0 {
-                BatchError::Empty
-            } else {
-                BatchError::Truncated {
-                    declared: 0,
-                    actual,
-                }
-            });
-        };
-        if header.magic != 2 {
-            return Err(BatchError::Magic(header.magic));
-        }
-        let (declared, actual) = (header.batch_bytes, bytes.len());
-        if declared > actual {
-            return Err(BatchError::Truncated { declared, actual });
-        }
-        if declared < actual {
-            return Err(BatchError::MoreThanOne(actual - declared));
-        }
-        let computed = checksum(&bytes);
-        if computed != header.crc {
-            return Err(BatchError::Crc {
-                stored: header.crc,
-                computed,
-            });
-        }
-        let (count, last_delta) = (header.record_count, header.last_offset_delta);
-        if count < 1 || last_delta < 0 || last_delta != count - 1 {
-            return Err(BatchError::Count { count, last_delta });
-        }
-        let Some(compression) = header.attributes.compression() else {
-            return Err(BatchError::Codec(header.attributes.0 & 0x07));
-        };
-        if header.attributes.is_control() {
-            return Err(BatchError::Control);
-        }
-        check_producer(&header)?;
+        let computed = |bytes: &[u8]| summary.map_or_else(|| checksum(bytes), |it| it.checksum);
+        let (header, compression) = examine(&bytes, computed)?;
         Ok(CheckedBatch {
             header,
             compression,
             bytes,
         })
     }
+}
+
+pub(super) fn examine(
+    bytes: &[u8],
+    checksum: impl FnOnce(&[u8]) -> u32,
+) -> Result<(BatchHeader, Compression), BatchError> {
+    let Some(header) = BatchHeader::decode(bytes) else {
+        let actual = bytes.len();
+        return Err(if actual == 0 {
+            BatchError::Empty
+        } else {
+            BatchError::Truncated {
+                declared: 0,
+                actual,
+            }
+        });
+    };
+    if header.magic != 2 {
+        return Err(BatchError::Magic(header.magic));
+    }
+    let (declared, actual) = (header.batch_bytes, bytes.len());
+    if declared > actual {
+        return Err(BatchError::Truncated { declared, actual });
+    }
+    if declared < actual {
+        return Err(BatchError::MoreThanOne(actual - declared));
+    }
+    let computed = checksum(bytes);
+    if computed != header.crc {
+        return Err(BatchError::Crc {
+            stored: header.crc,
+            computed,
+        });
+    }
+    let (count, last_delta) = (header.record_count, header.last_offset_delta);
+    if count < 1 || last_delta < 0 || last_delta != count - 1 {
+        return Err(BatchError::Count { count, last_delta });
+    }
+    let Some(compression) = header.attributes.compression() else {
+        return Err(BatchError::Codec(header.attributes.0 & 0x07));
+    };
+    if header.attributes.is_control() {
+        return Err(BatchError::Control);
+    }
+    check_producer(&header)?;
+    Ok((header, compression))
+}
+
+/// Walks `count` records, and returns their plain size.
+pub(super) fn walk_batch(
+    codec: Compression,
+    payload: &[u8],
+    (count, record_bytes_max): (u32, u64),
+    visit: impl FnMut(RecordShape) -> ControlFlow<()>,
+) -> Result<u64, WalkError> {
+    // The size that the data declares has decided which thread reads it, so it may not be exceeded.
+    let plain_bytes_max = codec.plain_bytes_about(payload).max(PLAIN_BYTES_UNSAID_MAX);
+    walk_payload(
+        codec,
+        payload,
+        (count, record_bytes_max, plain_bytes_max),
+        visit,
+    )
 }
 
 fn check_producer(header: &BatchHeader) -> Result<(), BatchError> {
@@ -232,11 +266,8 @@ impl CheckedBatch {
         record_bytes_max: u64,
         mut visit: impl FnMut(RecordShape),
     ) -> Result<u64, WalkError> {
-        // By what the data says of itself it was decided who waits while it is looked at.
-        let said = self.compression.plain_bytes_about(self.payload());
-        let plain_bytes_max = said.max(PLAIN_BYTES_UNSAID_MAX);
-        let limits = (self.record_count(), record_bytes_max, plain_bytes_max);
-        walk_payload(self.compression, self.payload(), limits, |shape| {
+        let limits = (self.record_count(), record_bytes_max);
+        walk_batch(self.compression, self.payload(), limits, |shape| {
             visit(shape);
             ControlFlow::Continue(())
         })

@@ -14,6 +14,7 @@ mod mirrored;
 mod recompress;
 mod records;
 mod stored;
+mod summary;
 mod walk;
 
 pub use builder::{BatchBuilder, BatchOptions, BuildError, NewRecord};
@@ -26,4 +27,5 @@ pub use header::{
 pub use recompress::RecompressError;
 pub use records::{Header, Headers, Record, RecordError, Records, Unpacked};
 pub use stored::{StoredBatch, StoredBatchError};
+pub use summary::{BatchSummary, RecordsSummary};
 pub use walk::{RecordShape, WalkError, walk};
