@@ -49,8 +49,26 @@ pub(crate) const UNCOUNTED_REQUEST_BYTES: usize = 64 << 10;
 pub(crate) const IDLE_BUFFER_BYTES: usize = 0;
 
 /// Bytes of large requests being received or worked on, over all connections. Kafka's largest
-/// request is 100 MiB: two of those and a little beside.
+/// request is 100 MiB: two of those and a little beside. One request at a time may be completed above it.
 pub(crate) const REQUEST_BYTES_MAX: usize = 256 << 20;
+
+/// How often a connection that waits for that memory tries again.
+pub(crate) const REQUEST_BUDGET_RETRY: Duration = Duration::from_millis(50);
+
+/// Most network threads by default: with zstd, about so many keep the shard thread busy (ADR 0045).
+pub(crate) const NETWORK_THREADS_DEFAULT_MAX: usize = 12;
+
+/// A network thread stops reading from a client with so many bytes of requests queued for the shard thread.
+pub(crate) const READ_AHEAD_BYTES: usize = 256 << 10;
+
+/// A session waits while a network thread has more than so many bytes of its responses, those in files included.
+pub(crate) const UNSENT_BYTES_HIGH: usize = ANSWER_BYTES_HIGH;
+
+/// What a network thread moves for one connection before others have their turn.
+pub(crate) const NETWORK_TURN_BYTES: usize = 256 << 10;
+
+/// Topics for which one connection's batches are inspected on its network thread; beyond that the list starts again.
+pub(crate) const INSPECTED_TOPICS_MAX: usize = 4096;
 
 /// Above this many bytes waiting for the disk no further request is read: 16 ms of a journal that
 /// takes 1 GB/s.
@@ -211,6 +229,9 @@ pub(crate) const PEER_TRUSTED_FRAME_BYTES_MAX: usize = 4 << 20;
 
 /// What is taken from one peer before others have their turn.
 pub(crate) const PEER_TURN_BYTES: usize = 1 << 20;
+
+/// A network thread stops reading from a peer with so many bytes queued for the shard thread.
+pub(crate) const PEER_READ_AHEAD_BYTES: usize = 4 << 20;
 
 /// Longest time until a connection to a peer stands, and until it has said who it is.
 pub(crate) const PEER_DIAL_TIME_MAX: Duration = Duration::from_secs(1);

@@ -250,9 +250,12 @@ fn count_tests(mut tests: Command, totals: &mut Totals) -> Result<()> {
 
 /// The randomized tests with more seeds and kills.
 fn campaigns() -> Result<()> {
-    let mut tests = command(&["test", "--workspace", "--test", "process"]);
-    tests.envs(CAMPAIGNS.iter().copied());
-    count_tests(tests, &mut Totals::default())?;
+    for threads in ["0", "3"] {
+        let mut tests = command(&["test", "--workspace", "--test", "process"]);
+        tests.envs(CAMPAIGNS.iter().copied());
+        tests.env("THALWEG_TEST_THREADS", threads);
+        count_tests(tests, &mut Totals::default())?;
+    }
     script(
         "scripts/flow.sh",
         &["test", "--test", "process", "recovery::"],

@@ -24,6 +24,7 @@ use crate::kafka::{Backend, KafkaApi, forward};
 use crate::limits::PEER_HEAD_BYTES_MAX;
 use crate::links::Links;
 use crate::net::Network;
+use crate::net::threads::Threads;
 use crate::partition::{Partitions, housekeeping};
 use crate::peers::{ClusterName, Identity, Peers, Transport, protected};
 use crate::random::{RandomError, random_bytes};
@@ -60,8 +61,11 @@ impl Services {
         data: &DataDir,
         shard: Shard<RealDisk>,
     ) -> anyhow::Result<Rc<Self>> {
-        let network = Network::new(&env);
-        let peers = Rc::new(peers(&env.config, data)?);
+        let threads = Threads::start(env.config.network_threads()).map(Rc::new).context(
+            "cannot start the network threads; check thalweg.network.threads and the limits on processes and open files",
+        )?;
+        let network = Network::new(&env, &threads);
+        let peers = Rc::new(peers(&env.config, data)?.with_threads(threads));
         let partitions = Partitions::start(&env, &peers, shard)
             .context("cannot start the I/O threads; check the limits on memory and processes")?;
         let cluster = Cluster::new(&env, &peers, &partitions);

@@ -56,7 +56,7 @@ use thalweg_metadata::start::{
     DATA_DEFAULT, EdgeSettings, FLUVIO_DOORS, FirstTopic, FluvioListeners, HttpSettings,
     METRICS_LISTENER, MetricsListener, Origin, QuorumSettings, Seed, Settings, TelemetrySettings,
     TieredSettings, across, edge_settings, first_topics, fluvio_listeners, http_settings,
-    metrics_listener, quorum_settings, role, telemetry_settings, tiered_settings,
+    metrics_listener, network_threads, quorum_settings, role, telemetry_settings, tiered_settings,
 };
 use thalweg_model::BrokerId;
 
@@ -95,6 +95,7 @@ pub(crate) struct BrokerConfig {
     cluster_id: Option<String>,
     tiered: Option<TieredSettings>,
     telemetry: TelemetrySettings,
+    network_threads: Option<usize>,
     edge: Option<EdgeSettings>,
     first_topics: Vec<FirstTopic>,
     initial_users: Vec<InitialUser>,
@@ -263,6 +264,10 @@ impl BrokerConfig {
             problems.push(problem);
             None
         });
+        let network_threads = network_threads(&settings).unwrap_or_else(|problem| {
+            problems.push(problem);
+            None
+        });
         let without_zookeeper = zookeeper::check(&settings).unwrap_or_else(|problem| {
             problems.push(problem);
             None
@@ -315,6 +320,7 @@ impl BrokerConfig {
             cluster_id,
             tiered,
             telemetry,
+            network_threads,
             edge,
             first_topics,
             initial_users: Vec::new(),
@@ -559,6 +565,11 @@ impl BrokerConfig {
     /// `auto.create.topics.enable`.
     pub(crate) fn auto_create_topics_enable(&self) -> bool {
         self.flag("auto.create.topics.enable")
+    }
+
+    /// `thalweg.network.threads`; none if it follows the cores.
+    pub(crate) fn network_threads(&self) -> Option<usize> {
+        self.network_threads
     }
 
     /// `socket.request.max.bytes`: the largest request that is read.

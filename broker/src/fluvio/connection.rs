@@ -21,10 +21,10 @@ use super::{Door, FluvioApi, admin, data};
 use crate::kafka::listener::enter;
 use crate::kafka::local::LocalClient;
 use crate::limits::{
-    ANSWER_BYTES_HIGH, APPENDS_WAITING_BYTES_HIGH, REQUEST_BYTES_MAX, TRANSFER_STALL_MAX,
-    UNCOUNTED_REQUEST_BYTES,
+    ANSWER_BYTES_HIGH, APPENDS_WAITING_BYTES_HIGH, REQUEST_BUDGET_RETRY, TRANSFER_STALL_MAX,
 };
 use crate::metrics::Ended;
+use crate::net::budget::RequestShare;
 use crate::net::charge::Charge;
 use crate::net::input::Input;
 use crate::net::output::Output;
@@ -87,7 +87,7 @@ struct Connection {
     output: Output,
     under_way: JoinSet<Result<(), End>>,
     /// This connection's share of the memory for large requests.
-    charge: Charge,
+    requests: RequestShare,
     /// This connection's share of the memory for answers.
     answers: Charge,
     receiving: Option<Pace>,
@@ -116,7 +116,7 @@ pub(super) async fn serve(
         input: fluvio.network.input(),
         output: Output::default(),
         under_way: JoinSet::new(),
-        charge: fluvio.network.request_charge(),
+        requests: fluvio.network.request_share(),
         answers: fluvio.network.response_charge(),
         receiving: None,
         sending: None,
@@ -148,8 +148,17 @@ impl Connection {
         if !self.input.is_inside_frame() {
             self.input.shrink();
         }
+        if self.under_way.is_empty() || !self.input.is_inside_frame() {
+            self.requests.hold(self.input.held());
+        }
         let may_read = throttled.is_none() && self.may_read();
-        let deadline = self.deadline(may_read);
+        if !may_read {
+            self.requests.return_overdraft();
+        }
+        let is_starved = !may_read && self.requests.is_exhausted();
+        let retry = is_starved.then(|| Instant::now() + REQUEST_BUDGET_RETRY);
+        let alarms = [self.deadline(may_read), throttled, retry];
+        let alarm = alarms.into_iter().flatten().min();
         tokio::select! {
             biased;
             () = self.session.outbox.arrived() => {}
@@ -160,8 +169,7 @@ impl Connection {
             }
             Some(ended) = self.under_way.join_next() => ended.map_err(End::Failed)??,
             () = self.session.fluvio.partitions.room(), if !may_read => {}
-            () = sleep_until(throttled.unwrap_or_else(Instant::now)), if throttled.is_some() => {}
-            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
+            () = sleep_until(alarm.unwrap_or_else(Instant::now)), if alarm.is_some() => {
                 return self.check_deadline();
             }
         }
@@ -178,10 +186,10 @@ impl Connection {
         !self.output.is_empty() || self.stream.holds_output()
     }
 
-    fn may_read(&self) -> bool {
+    fn may_read(&mut self) -> bool {
         self.may_begin()
             && self.session.fluvio.partitions.appends_waiting_bytes() < APPENDS_WAITING_BYTES_HIGH
-            && (self.charge.total() < REQUEST_BYTES_MAX || self.charge.held() == 0)
+            && self.requests.may_grow(self.input.is_inside_frame())
     }
 
     /// When a transfer that has begun is too slow.
@@ -214,12 +222,11 @@ impl Connection {
             Ok(0) => Err(End::Closed),
             Ok(read) => {
                 let metrics = &self.session.fluvio.metrics;
-                metrics.connections.received_bytes.add_len(read);
+                metrics.connections.transfers.received(read);
                 if let Some(pace) = &mut self.receiving {
                     pace.on_moved(read);
                 }
-                let counted = self.input.held().saturating_sub(UNCOUNTED_REQUEST_BYTES);
-                self.charge.set(counted);
+                self.requests.hold(self.input.held());
                 Ok(())
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
@@ -234,6 +241,7 @@ impl Connection {
                 return Ok(());
             };
             self.receiving = None;
+            self.requests.return_overdraft();
             let (header, body) = RequestHeader::split_from(frame)?;
             self.begin(header, body);
         }
@@ -264,7 +272,7 @@ impl Connection {
             match self.output.try_send(&mut self.stream) {
                 Ok(sent) => {
                     let metrics = &self.session.fluvio.metrics;
-                    metrics.connections.sent_bytes.add_len(sent);
+                    metrics.connections.transfers.sent(sent);
                     if let Some(pace) = &mut self.sending {
                         pace.on_moved(sent);
                     }

@@ -14,6 +14,7 @@ use super::KafkaApi;
 use super::api::permission::{self, Authorization, Authorize};
 use super::audit::denials::{Denials, Witness};
 pub(super) use super::client::Client;
+use super::inspect::Inspection;
 use super::rights::Rights;
 use crate::net::piece::Piece;
 use crate::records::write::Order;
@@ -50,6 +51,8 @@ pub(crate) struct Call {
     pub(crate) arrived: Instant,
     /// The frame behind the header.
     pub(crate) body: BytesMut,
+    /// What a network thread has found in a Produce request.
+    pub(crate) inspection: Option<Inspection>,
 }
 
 /// What a handler may know about its request beside the request.

@@ -3,6 +3,7 @@
 use std::cell::{Cell, OnceCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_metadata::image::BrokerImage;
@@ -10,6 +11,7 @@ use thalweg_model::BrokerId;
 use thalweg_wire::Str;
 use tokio::time::Instant;
 
+use super::inspect::Inspector;
 use super::{KafkaApi, stalled_producer};
 use crate::net::ConnectionId;
 use crate::security::{Flow, Login, Quotas};
@@ -36,6 +38,8 @@ pub(crate) struct Client {
     pub(super) stall: stalled_producer::Watch,
     /// The name and version of its software, if the node takes client metrics.
     pub(super) software: OnceCell<Box<[String; 2]>>,
+    /// Set when its socket moves to a network thread.
+    pub(super) inspector: OnceCell<Arc<Inspector>>,
 }
 
 impl Client {
@@ -56,6 +60,7 @@ impl Client {
             muted: Cell::default(),
             stall: stalled_producer::Watch::default(),
             software: OnceCell::new(),
+            inspector: OnceCell::new(),
         }
     }
 

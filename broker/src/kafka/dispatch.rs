@@ -5,22 +5,23 @@ use std::rc::Rc;
 use bytes::BytesMut;
 use thalweg_wire::ApiKey;
 use thalweg_wire::header::{HeaderError, RequestHeader};
-use tokio::time::Instant;
 use tracing::Instrument;
 
 use super::answer::{Answer, Call, Reply};
 use super::client::Client;
 use super::forward::forward;
+use super::inspect::Inspection;
 use super::{KafkaApi, api, audit, request_quota};
 use crate::metrics::Stamp;
+use crate::net::channel::Frame;
 
 /// Reads a request's header: what is asked, and the call or why there is none.
 pub(crate) fn receive(
     kafka: &Rc<KafkaApi>,
     peer: &Rc<Client>,
-    mut frame: BytesMut,
-    arrived: Instant,
+    frame: Frame<Inspection>,
 ) -> (Stamp, Result<Call, Answer>) {
+    let (mut frame, arrived, inspection) = (frame.bytes, frame.arrived, frame.inspection);
     if peer.login.is_bare() {
         let answer = api::security::sasl_authenticate::take_bare(kafka, peer, &frame);
         return (Stamp { api: None, arrived }, Err(answer));
@@ -33,6 +34,7 @@ pub(crate) fn receive(
             header,
             arrived,
             body: frame,
+            inspection,
         }
     });
     let api = call.as_ref().ok().map(|call| call.header.key);

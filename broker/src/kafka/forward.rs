@@ -83,7 +83,7 @@ pub(crate) fn serve(kafka: Rc<KafkaApi>, forward: Forward) -> Pin<Box<dyn Future
             Login::known(&forward.principal),
         ));
         let frame = BytesMut::from(forward.frame);
-        let (_, call) = receive(&kafka, &peer, frame, Instant::now());
+        let (_, call) = receive(&kafka, &peer, frame.into());
         let answer = match call.map(handle_here) {
             Ok(Reply::Now(answer)) | Err(answer) => answer,
             Ok(Reply::Later(answer) | Reply::Ordering(_, answer)) => answer.await,
@@ -139,6 +139,7 @@ pub(crate) async fn ask_for<R: Request>(
         },
         arrived: Instant::now(),
         body: body.finish().ok()?,
+        inspection: None,
     };
     let answer = match forward(call) {
         Reply::Now(answer) => answer,

@@ -112,6 +112,7 @@ impl LocalClient {
                 header: self.header::<R>(version),
                 arrived: Instant::now(),
                 body,
+                inspection: None,
             }),
             Err(error) => Reply::Now(Answer::Close(error.to_string())),
         };
@@ -295,7 +296,7 @@ async fn serve(kafka: &Rc<KafkaApi>, forward: Forward) -> Option<Bytes> {
 }
 
 async fn respond(kafka: &Rc<KafkaApi>, peer: &Rc<Client>, frame: BytesMut) -> Option<Bytes> {
-    let (_, call) = receive(kafka, peer, frame, Instant::now());
+    let (_, call) = receive(kafka, peer, frame.into());
     let answer = match call.map(perform) {
         Ok(Reply::Now(answer)) | Err(answer) => answer,
         Ok(Reply::Later(answer) | Reply::Ordering(_, answer)) => answer.await,

@@ -6,6 +6,7 @@ mod audit;
 mod client;
 mod dispatch;
 pub(crate) mod forward;
+mod inspect;
 pub(crate) mod listener;
 pub(crate) mod local;
 mod mutation_quota;

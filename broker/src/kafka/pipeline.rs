@@ -1,9 +1,6 @@
 //! Whether a client sends on while its earlier requests are not answered.
 
-use std::cell::Cell;
-use std::rc::Rc;
-
-use crate::net::charge::Charge;
+use crate::net::charge::{Charge, Total};
 
 /// Requests after which a depth that was not reached again is forgotten.
 const REMEMBERED_REQUESTS: u32 = 32;
@@ -23,7 +20,7 @@ pub(crate) struct Pipeline {
 }
 
 impl Pipeline {
-    pub(crate) fn new(total: &Rc<Cell<usize>>) -> Self {
+    pub(crate) fn new(total: &Total) -> Self {
         Self {
             counted: Charge::new(total),
             under_way: 0,
@@ -62,8 +59,8 @@ impl Pipeline {
 mod tests {
     use super::*;
 
-    fn pipeline() -> (Rc<Cell<usize>>, Pipeline) {
-        let total = Rc::default();
+    fn pipeline() -> (Total, Pipeline) {
+        let total = Total::default();
         let pipeline = Pipeline::new(&total);
         (total, pipeline)
     }

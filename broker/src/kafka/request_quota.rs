@@ -1,4 +1,4 @@
-//! The `request_percentage` quota: the time that the shard thread spends in a request's handler, without the time that it waits.
+//! The `request_percentage` quota: the time spent inspecting a request and in its handler, without the time that it waits.
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
@@ -32,7 +32,10 @@ pub(super) fn metered(call: Call, handle: fn(Call) -> Reply) -> Reply {
         kafka: Rc::clone(&call.kafka),
         peer: Rc::clone(&call.peer),
         header: call.header.clone(),
-        spent: Duration::ZERO,
+        spent: call
+            .inspection
+            .as_ref()
+            .map_or(Duration::ZERO, |it| it.spent),
     };
     match meter.measure(|| handle(call)) {
         Reply::Now(answer) => Reply::Now(meter.finish(answer)),

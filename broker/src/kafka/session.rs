@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use thalweg_wire::ApiKey;
@@ -11,18 +12,21 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::KafkaApi;
 use super::answer::{Answer, Call, Client, Reply};
 use super::dispatch::{perform, receive};
+use super::inspect::Inspection;
 use super::pipeline::Pipeline;
 use super::stalled_producer::SILENCE_MAX;
 use crate::limits::{APPENDS_WAITING_BYTES_HIGH, REQUESTS_IN_FLIGHT_MAX};
 use crate::metrics::Stamp;
-use crate::net::connection::Connection;
+use crate::net::channel::Channel;
 use crate::net::end::End;
 use crate::net::stream::Stream;
 
 struct Session {
     kafka: Rc<KafkaApi>,
     peer: Rc<Client>,
-    connection: Connection,
+    connection: Channel<Inspection>,
+    /// The client has just sent a request that carries or fetches records.
+    moves_records: bool,
     replies: VecDeque<Reply>,
     /// A request that must see the effects of those before it.
     waiting: Option<(Stamp, Call)>,
@@ -37,7 +41,8 @@ pub(super) async fn serve(kafka: Rc<KafkaApi>, stream: Stream, client: Client) {
     let mut session = Session {
         kafka: Rc::clone(&kafka),
         peer: Rc::new(client),
-        connection: Connection::new(&kafka.network, stream),
+        connection: Channel::new(&kafka.network, stream),
+        moves_records: false,
         replies: VecDeque::new(),
         waiting: None,
         stamps: VecDeque::new(),
@@ -47,7 +52,9 @@ pub(super) async fn serve(kafka: Rc<KafkaApi>, stream: Stream, client: Client) {
     let end = session.run().await;
     session.peer.stall.end(&kafka.awaited_commits);
     kafka.shares.connection_closed(session.peer.id);
-    session.connection.close(&end, session.peer.address);
+    session.connection.close().await;
+    kafka.metrics.connections.end(end.reason());
+    end.log(session.peer.address);
 }
 
 impl Session {
@@ -71,7 +78,7 @@ impl Session {
     async fn depart(&mut self, until: Instant) -> Result<End, End> {
         loop {
             self.collect_answers()?;
-            self.connection.send().await?;
+            self.connection.send(false).await?;
             if self.replies.is_empty() {
                 break;
             }
@@ -87,7 +94,10 @@ impl Session {
     async fn turn(&mut self) -> Result<(), End> {
         let is_more = self.take_frames()?;
         self.collect_answers()?;
-        self.connection.send().await?;
+        self.connection.send(self.replies.is_empty()).await?;
+        if std::mem::take(&mut self.moves_records) {
+            self.offload();
+        }
         // Read first: a throttle that ends between the checks below must still wake this connection.
         let muted = self.peer.is_muted_until();
         if is_more && self.may_dispatch() {
@@ -98,7 +108,7 @@ impl Session {
         }
         let may_read = self.may_read();
         let is_idle = self.replies.is_empty();
-        let deadline = self.connection.deadline(may_read, is_idle);
+        let deadline = self.connection.next_check(may_read, is_idle);
         let heard = self.connection.last_activity();
         let may_stall = is_idle && may_read && self.peer.stall.is_active();
         tokio::select! {
@@ -125,6 +135,22 @@ impl Session {
             }
         }
         Ok(())
+    }
+
+    /// Only authenticated connections that move records go to a network thread. For the small requests of the others the
+    /// handoff would cost as much as it saves, and they would distort the balance between the threads.
+    fn offload(&mut self) {
+        let network = &self.kafka.network;
+        if network.threads().all().is_empty()
+            || self.peer.inspector.get().is_some()
+            || !self.peer.login.is_over()
+        {
+            return;
+        }
+        let inspector = Arc::clone(self.peer.inspector.get_or_init(Arc::default));
+        let inspect = move |frame: &[u8]| inspector.inspect(frame);
+        self.connection
+            .offload(network, self.kafka.request_bytes_max, inspect);
     }
 
     /// Whether another request may be worked on: not while too many are under way, or too much of
@@ -159,7 +185,7 @@ impl Session {
 
     /// Whether more may come in: not while no request may be worked on, or too much is waiting for
     /// the disk, or too much of large requests is in memory.
-    fn may_read(&self) -> bool {
+    fn may_read(&mut self) -> bool {
         self.may_dispatch()
             && self.kafka.partitions.appends_waiting_bytes() < APPENDS_WAITING_BYTES_HIGH
             && self.connection.has_room_for_requests()
@@ -181,12 +207,7 @@ impl Session {
             let (stamp, call) = match self.waiting.take() {
                 Some((stamp, call)) => (stamp, Ok(call)),
                 None => match self.connection.next_frame(self.frame_bytes_max())? {
-                    Some(frame) => receive(
-                        &self.kafka,
-                        &self.peer,
-                        frame,
-                        self.connection.last_activity(),
-                    ),
+                    Some(frame) => receive(&self.kafka, &self.peer, frame),
                     None => return Ok(false),
                 },
             };
@@ -201,6 +222,10 @@ impl Session {
             if stamp.api == Some(ApiKey::Produce) {
                 self.pipeline.asked();
             }
+            self.moves_records |= matches!(
+                stamp.api,
+                Some(ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch)
+            );
             self.stamps.push_back(stamp);
             self.connection.reserve(reply.memory());
             self.replies.push_back(reply);

@@ -1,10 +1,11 @@
-//! How much time the thread that does all the work has left.
+//! The idle fraction of a thread.
 
 use std::cell::Cell;
 use std::time::Duration;
 
-use rustix::time::{ClockId, clock_gettime};
 use thalweg_model::Tick;
+
+use super::process::own_thread_cpu;
 
 /// Shortest time over which it is measured: several who ask for it at once get the same number.
 const SPAN_MIN: Duration = Duration::from_secs(1);
@@ -28,11 +29,11 @@ impl Default for Idle {
 impl Idle {
     /// From 0, which is busy all the time, to 1. It has to be called by the thread itself.
     pub(crate) fn share(&self, now: Tick) -> f64 {
-        let busy = clock_gettime(ClockId::ThreadCPUTime);
-        self.measure(now, Duration::try_from(busy).unwrap_or_default())
+        self.measure(now, own_thread_cpu())
     }
 
-    fn measure(&self, now: Tick, busy: Duration) -> f64 {
+    /// As [`Self::share`], for a thread that has used `busy` of CPU time in all.
+    pub(crate) fn measure(&self, now: Tick, busy: Duration) -> f64 {
         let (since, busy_then) = self.since.get();
         let span = Duration::from_micros(now.0.saturating_sub(since.0));
         if span >= SPAN_MIN {

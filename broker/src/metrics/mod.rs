@@ -1,4 +1,4 @@
-//! What is counted while the node works. All of it belongs to the one thread of the shard: no lock, no
+//! What is counted while the node works. Except for [`Transfers`], it belongs to the shard thread: no lock, no
 //! atomic, no allocation and no lookup by name for a request.
 
 mod counter;
@@ -7,10 +7,12 @@ mod idle;
 pub(crate) mod process;
 mod quorum;
 mod recent;
+mod transfers;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_model::ErrorCode;
@@ -23,6 +25,7 @@ pub(crate) use self::histogram::Histogram;
 use self::idle::Idle;
 use self::quorum::Quorum;
 use self::recent::Recent;
+pub(crate) use self::transfers::Transfers;
 
 /// Everything that is counted.
 #[derive(Debug, Default)]
@@ -33,6 +36,8 @@ pub(crate) struct Metrics {
     pub(crate) fetch: Fetch,
     pub(crate) journal: Journal,
     pub(crate) idle: Idle,
+    /// The mean of the network threads.
+    pub(crate) network_idle: Idle,
     pub(crate) quorum: Quorum,
     pub(crate) recent: Recent,
 }
@@ -43,10 +48,8 @@ pub(crate) struct Connections {
     pub(crate) accepted: Counter,
     /// By [`Ended`].
     pub(crate) ended: [Counter; Ended::ALL.len()],
-    pub(crate) received_bytes: Counter,
-    pub(crate) sent_bytes: Counter,
-    /// How often a client took less of its answers than there was.
-    pub(crate) send_stalls: Counter,
+    /// Of the sockets on the shard thread.
+    pub(crate) transfers: Arc<Transfers>,
     by_listener: RefCell<BTreeMap<Rc<str>, Rc<Cell<u64>>>>,
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use rustix::fs::statvfs;
-use rustix::process::{Resource, getrlimit};
+use rustix::process::{Pid, Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
 /// What the operating system knows about this process; 0 where it does not tell.
@@ -46,6 +46,21 @@ impl Process {
     }
 }
 
+/// CPU time of the calling thread.
+pub(crate) fn own_thread_cpu() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
+}
+
+/// CPU time of a thread of this process, in steps of 10 ms.
+pub(crate) fn thread_cpu(thread: Pid) -> Duration {
+    let path = format!("/proc/self/task/{}/stat", thread.as_raw_nonzero());
+    let stat = fs::read_to_string(path).unwrap_or_default();
+    // `utime` and `stime` are the 12th and 13th fields after the name.
+    let fields = stat.rsplit(')').next().unwrap_or_default();
+    let ticks = fields.split_whitespace().skip(11).take(2);
+    Duration::from_millis(10 * ticks.filter_map(|it| it.parse::<u64>().ok()).sum::<u64>())
+}
+
 /// The volume that a folder is on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Volume {
@@ -77,6 +92,16 @@ fn field(status: &str, name: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_thread_s_cpu_time_is_read_from_outside() {
+        while own_thread_cpu() < Duration::from_millis(40) {}
+        let read = thread_cpu(rustix::thread::gettid());
+        assert!(
+            read >= Duration::from_millis(20) && read <= own_thread_cpu(),
+            "{read:?}"
+        );
+    }
 
     #[test]
     fn a_process_knows_itself() {

@@ -5,10 +5,21 @@
 //! memory from there is paid for at the first touch of each page (`docs/perf/produce-path.md`).
 
 use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::BytesMut;
 
 use crate::limits::{POOLED_BUFFER_BYTES_MAX, POOLED_BUFFER_BYTES_MIN, POOLED_BYTES_MAX};
+
+/// One pool serves all threads: a single busy producer needs all of it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SharedPool(Arc<Mutex<BufferPool>>);
+
+impl SharedPool {
+    pub(super) fn lock(&self) -> MutexGuard<'_, BufferPool> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 /// Buffers whose frames were all taken, oldest first: those are free first, as the caches behind them let
 /// go in the order of arrival.

@@ -1,26 +1,39 @@
 //! A connection's share of a total, as of a memory budget.
 
-use std::cell::Cell;
-use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// The sum of charges on all threads.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Total(Arc<AtomicUsize>);
+
+impl Total {
+    pub(crate) fn get(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+}
 
 /// What is charged to a total; given back when the connection ends.
 #[derive(Debug)]
 pub(crate) struct Charge {
-    total: Rc<Cell<usize>>,
+    total: Total,
     held: usize,
 }
 
 impl Charge {
-    pub(crate) fn new(total: &Rc<Cell<usize>>) -> Self {
+    pub(crate) fn new(total: &Total) -> Self {
         Self {
-            total: Rc::clone(total),
+            total: total.clone(),
             held: 0,
         }
     }
 
     pub(crate) fn set(&mut self, share: usize) {
-        self.total.set(self.total.get() + share - self.held);
-        self.held = share;
+        if share != self.held {
+            let change = share.wrapping_sub(self.held);
+            self.total.0.fetch_add(change, Ordering::Relaxed);
+            self.held = share;
+        }
     }
 
     /// This connection's share.

@@ -1,8 +1,7 @@
 //! One client socket: frames in and bytes out, within the memory budgets and timeouts.
 
 use std::io;
-use std::net::SocketAddr;
-use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -10,6 +9,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
 use super::Network;
+use super::budget::RequestShare;
 use super::charge::Charge;
 use super::end::End;
 use super::input::Input;
@@ -17,13 +17,15 @@ use super::output::Output;
 use super::pace::Pace;
 use super::piece::Piece;
 use super::stream::Stream;
-use crate::limits::{
-    ANSWER_BYTES_HIGH, REQUEST_BYTES_MAX, TRANSFER_STALL_MAX, UNCOUNTED_REQUEST_BYTES,
-};
+use crate::limits::{REQUEST_BUDGET_RETRY, TRANSFER_STALL_MAX};
+use crate::metrics::Transfers;
 
-/// The transport of a connection.
+/// The transport of a connection, on the shard thread or on a network thread.
 pub(crate) struct Connection {
-    network: Rc<Network>,
+    /// `connections.max.idle.ms`.
+    idle_max: Duration,
+    /// The counters of the thread that it is on.
+    transfers: Arc<Transfers>,
     stream: Stream,
     input: Input,
     output: Output,
@@ -32,26 +34,33 @@ pub(crate) struct Connection {
     /// Progress of a partly received frame, while the broker is reading.
     pace: Option<Pace>,
     /// This connection's share of the memory for large requests.
-    charge: Charge,
-    /// Bytes of finished responses that wait for earlier ones.
-    queued: usize,
+    requests: RequestShare,
     /// This connection's share of the memory for responses.
     responses: Charge,
 }
 
 impl Connection {
-    pub(crate) fn new(network: &Rc<Network>, stream: Stream) -> Self {
+    pub(crate) fn new(network: &Network, stream: Stream) -> Self {
         Self {
-            network: Rc::clone(network),
+            idle_max: network.idle_max,
+            transfers: Arc::clone(&network.metrics.connections.transfers),
             stream,
             input: network.input(),
             output: Output::default(),
             heard: Instant::now(),
             pace: None,
-            charge: network.request_charge(),
-            queued: 0,
+            requests: network.request_share(),
             responses: network.response_charge(),
         }
+    }
+
+    /// Registers the socket with the calling thread's runtime.
+    pub(super) fn adopt(self, transfers: Arc<Transfers>) -> io::Result<Self> {
+        Ok(Self {
+            stream: self.stream.adopt()?,
+            transfers,
+            ..self
+        })
     }
 
     /// When bytes last moved in either direction.
@@ -68,35 +77,37 @@ impl Connection {
         let frame = self.input.next_frame(bytes_max)?;
         if frame.is_some() {
             self.pace = None;
+            self.requests.return_overdraft();
         }
         Ok(frame)
     }
 
-    /// Returns the receive buffer to the pool, unless a frame has begun.
+    pub(super) fn is_inside_frame(&self) -> bool {
+        self.input.is_inside_frame()
+    }
+
+    pub(super) fn holds_buffer(&self) -> bool {
+        self.input.has_buffer()
+    }
+
+    /// No request is in progress: returns the receive buffer to the pool, unless a frame has begun.
     pub(crate) fn release_buffer(&mut self) {
-        if !self.input.is_inside_frame() {
-            self.input.shrink();
-        }
+        self.count_requests();
+        self.input.shrink();
     }
 
-    pub(crate) fn has_room_for_requests(&self) -> bool {
-        self.charge.total() < REQUEST_BYTES_MAX || self.charge.held() == 0
+    /// Stops counting the frames that were taken.
+    pub(super) fn count_requests(&mut self) {
+        self.requests.hold(self.input.held());
     }
 
-    pub(crate) fn has_room_for_responses(&self) -> bool {
-        self.responses.held() < ANSWER_BYTES_HIGH
+    pub(crate) fn has_room_for_requests(&mut self) -> bool {
+        self.requests.may_grow(self.input.is_inside_frame())
     }
 
-    /// Counts a finished response that cannot be sent yet.
-    pub(crate) fn reserve(&mut self, bytes: usize) {
-        self.queued += bytes;
-        self.count_responses();
-    }
-
-    /// Undoes [`Self::reserve`].
-    pub(crate) fn release(&mut self, bytes: usize) {
-        self.queued -= bytes;
-        self.count_responses();
+    /// Bytes of unsent responses in memory.
+    pub(super) fn unsent_memory(&self) -> usize {
+        self.output.memory()
     }
 
     /// Queues a frame for the next [`Self::send`].
@@ -106,16 +117,28 @@ impl Connection {
     }
 
     fn count_responses(&mut self) {
-        self.responses.set(self.queued + self.output.memory());
+        self.responses.set(self.output.memory());
     }
 
     /// How long a transfer may stand still.
     fn stall_timeout(&self) -> Duration {
-        TRANSFER_STALL_MAX.min(self.network.idle_max)
+        TRANSFER_STALL_MAX.min(self.idle_max)
+    }
+
+    /// When to call [`Self::check_deadline`].
+    pub(crate) fn next_check(&mut self, may_read: bool, is_idle: bool) -> Option<Instant> {
+        let deadline = self.deadline(may_read, is_idle);
+        if may_read {
+            return deadline;
+        }
+        self.requests.return_overdraft();
+        let retry = || Instant::now() + REQUEST_BUDGET_RETRY;
+        let retry = self.requests.is_exhausted().then(retry);
+        deadline.into_iter().chain(retry).min()
     }
 
     /// When nothing more is awaited; none if connections are never idle.
-    pub(crate) fn deadline(&mut self, may_read: bool, is_idle: bool) -> Option<Instant> {
+    fn deadline(&mut self, may_read: bool, is_idle: bool) -> Option<Instant> {
         if may_read && self.input.is_inside_frame() {
             let stall_timeout = self.stall_timeout();
             self.pace
@@ -124,9 +147,7 @@ impl Connection {
         } else {
             self.pace = None;
 
-            self.heard
-                .checked_add(self.network.idle_max)
-                .filter(|_| is_idle)
+            self.heard.checked_add(self.idle_max).filter(|_| is_idle)
         }
     }
 
@@ -137,29 +158,25 @@ impl Connection {
         match self.pace {
             _ if !is_over => Ok(()),
             Some(_) => Err(End::SlowRequest(self.input.held())),
-            None => Err(End::Idle(self.network.idle_max)),
+            None => Err(End::Idle(self.idle_max)),
         }
     }
 
-    pub(crate) fn receive(&mut self) -> Result<(), End> {
+    /// Reads what is there, and returns its size.
+    pub(crate) fn receive(&mut self) -> Result<usize, End> {
         match self.input.try_read(&mut self.stream) {
             Ok(0) if self.input.is_inside_frame() => Err(End::Truncated),
             Ok(0) => Err(End::Closed),
             Ok(read) => {
                 self.heard = Instant::now();
-                self.network
-                    .metrics
-                    .connections
-                    .received_bytes
-                    .add_len(read);
+                self.transfers.received(read);
                 if let Some(pace) = &mut self.pace {
                     pace.on_moved(read);
                 }
-                self.charge
-                    .set(self.input.held().saturating_sub(UNCOUNTED_REQUEST_BYTES));
-                Ok(())
+                self.count_requests();
+                Ok(read)
             }
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
             Err(error) => Err(error.into()),
         }
     }
@@ -178,11 +195,11 @@ impl Connection {
                 Ok(sent) => {
                     pace.iter_mut()
                         .for_each(|pace: &mut Pace| pace.on_moved(sent));
-                    self.network.metrics.connections.sent_bytes.add_len(sent);
+                    self.transfers.sent(sent);
                     self.count_responses();
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.network.metrics.connections.send_stalls.count();
+                    self.transfers.stalled();
                     let stall_timeout = self.stall_timeout();
                     let pace = pace.get_or_insert_with(|| Pace::begin(stall_timeout));
                     self.await_room(pace.deadline()).await?;
@@ -197,6 +214,7 @@ impl Connection {
     async fn await_room(&mut self, deadline: Option<Instant>) -> Result<(), End> {
         // Meanwhile nothing is read: a request that has begun is not slow for that.
         self.pace = None;
+        self.requests.return_overdraft();
         let writable = self.stream.writable();
         let writable = match deadline {
             Some(deadline) => timeout_at(deadline, writable).await,
@@ -226,10 +244,8 @@ impl Connection {
         }
     }
 
-    /// Closes the socket, then counts and logs the reason.
-    pub(crate) fn close(mut self, end: &End, address: SocketAddr) {
+    /// Closes the socket.
+    pub(crate) fn close(mut self) {
         self.stream.say_end();
-        self.network.metrics.connections.end(end.reason());
-        end.log(address);
     }
 }

@@ -1,13 +1,11 @@
 //! Receiving frames: the buffer grows with what arrives, never with what is announced.
 
-use std::cell::RefCell;
 use std::io;
-use std::rc::Rc;
 
 use bytes::BytesMut;
 use thalweg_wire::frame::{FrameError, FrameStatus, LENGTH_BYTES, frame_status, split_frame};
 
-use super::buffers::{Buffer, BufferPool};
+use super::buffers::{Buffer, SharedPool};
 use super::stream::Stream;
 use crate::limits::{
     IDLE_BUFFER_BYTES, POOLED_BUFFER_BYTES_MAX, READ_BUFFER_BYTES, READ_CHUNK_BYTES,
@@ -19,7 +17,7 @@ const USUAL_FRAMES: usize = 16;
 /// What a connection has received and not yet handed on.
 #[derive(Debug)]
 pub(crate) struct Input {
-    pool: Rc<RefCell<BufferPool>>,
+    pool: SharedPool,
     buffer: Buffer,
     /// Bytes received over the connection's life: a peer that has sent much may be trusted with a
     /// buffer that large at once.
@@ -31,9 +29,9 @@ pub(crate) struct Input {
 }
 
 impl Input {
-    pub(crate) fn new(pool: &Rc<RefCell<BufferPool>>) -> Self {
+    pub(crate) fn new(pool: &SharedPool) -> Self {
         Self {
-            pool: Rc::clone(pool),
+            pool: pool.clone(),
             buffer: Buffer::default(),
             received: 0,
             missing: 0,
@@ -62,6 +60,10 @@ impl Input {
         !self.buffer.bytes.is_empty()
     }
 
+    pub(crate) fn has_buffer(&self) -> bool {
+        self.buffer.bytes.capacity() > IDLE_BUFFER_BYTES
+    }
+
     /// Bytes held.
     pub(crate) fn held(&self) -> usize {
         self.buffer.bytes.len()
@@ -69,7 +71,7 @@ impl Input {
 
     /// Gives the buffer back while nothing is under way.
     pub(crate) fn shrink(&mut self) {
-        if self.buffer.bytes.is_empty() && self.buffer.bytes.capacity() > IDLE_BUFFER_BYTES {
+        if self.buffer.bytes.is_empty() && self.has_buffer() {
             self.replace(Buffer::default());
         }
     }
@@ -99,7 +101,7 @@ impl Input {
         }
         let whole = READ_CHUNK_BYTES.max(self.usual);
         let more = self.missing.max(whole.saturating_sub(held)).min(allowed);
-        let larger = self.pool.borrow_mut().take(held + more);
+        let larger = self.pool.lock().take(held + more);
         self.replace(larger);
     }
 
@@ -107,13 +109,13 @@ impl Input {
     fn replace(&mut self, mut buffer: Buffer) {
         buffer.bytes.extend_from_slice(&self.buffer.bytes);
         let before = std::mem::replace(&mut self.buffer, buffer);
-        self.pool.borrow_mut().give(before);
+        self.pool.lock().give(before);
     }
 }
 
 impl Drop for Input {
     fn drop(&mut self) {
         let last = std::mem::take(&mut self.buffer);
-        self.pool.borrow_mut().give(last);
+        self.pool.lock().give(last);
     }
 }

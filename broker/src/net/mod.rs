@@ -1,32 +1,42 @@
 //! Transport: sockets, TLS, framing and memory budgets. Nothing here knows what a frame means.
+//!
+//! A [`connection::Connection`] starts on the shard thread, and its [`channel::Channel`] can move it to a network thread.
 
+pub(crate) mod budget;
 mod buffers;
+pub(crate) mod channel;
 pub(crate) mod charge;
 mod cold;
-pub(crate) mod connection;
+mod connection;
 mod departure;
 mod descriptors;
 pub(crate) mod end;
+mod exchange;
 pub(crate) mod input;
 pub(crate) mod listener;
 pub(crate) mod output;
 pub(crate) mod pace;
 pub(crate) mod piece;
+mod pump;
+mod remote;
 pub(crate) mod stream;
+pub(crate) mod threads;
 pub(crate) mod tls;
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-use self::buffers::BufferPool;
-use self::charge::Charge;
+use self::budget::{RequestBudget, RequestShare};
+use self::buffers::SharedPool;
+use self::charge::{Charge, Total};
 use self::departure::Departure;
 use self::descriptors::connections_max;
 use self::input::Input;
+use self::threads::Threads;
 use crate::environment::Environment;
 use crate::metrics::Metrics;
 
@@ -38,9 +48,10 @@ pub(crate) struct ConnectionId(u64);
 #[derive(Debug)]
 pub(crate) struct Network {
     metrics: Rc<Metrics>,
-    receive_buffers: Rc<RefCell<BufferPool>>,
-    request_bytes: Rc<Cell<usize>>,
-    response_bytes: Rc<Cell<usize>>,
+    threads: Rc<Threads>,
+    receive_buffers: SharedPool,
+    requests: RequestBudget,
+    response_bytes: Total,
     /// One for each connection that may be open.
     permits: Arc<Semaphore>,
     /// `connections.max.idle.ms`.
@@ -50,12 +61,13 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    pub(crate) fn new(env: &Environment) -> Rc<Self> {
+    pub(crate) fn new(env: &Environment, threads: &Rc<Threads>) -> Rc<Self> {
         Rc::new(Self {
             metrics: Rc::clone(&env.metrics),
-            receive_buffers: Rc::default(),
-            request_bytes: Rc::default(),
-            response_bytes: Rc::default(),
+            threads: Rc::clone(threads),
+            receive_buffers: SharedPool::default(),
+            requests: RequestBudget::new(),
+            response_bytes: Total::default(),
             permits: Arc::new(Semaphore::new(connections_max())),
             idle_max: env.config.connections_max_idle(),
             last_id: Cell::new(0),
@@ -68,14 +80,18 @@ impl Network {
         ConnectionId(self.last_id.get())
     }
 
+    pub(crate) fn threads(&self) -> &Threads {
+        &self.threads
+    }
+
     /// The receive buffer of a new connection.
     pub(crate) fn input(&self) -> Input {
         Input::new(&self.receive_buffers)
     }
 
     /// A new connection's share of [`Self::request_bytes`].
-    pub(crate) fn request_charge(&self) -> Charge {
-        Charge::new(&self.request_bytes)
+    pub(crate) fn request_share(&self) -> RequestShare {
+        self.requests.share()
     }
 
     /// A new connection's share of [`Self::response_bytes`].
@@ -85,7 +101,7 @@ impl Network {
 
     /// Bytes of large requests in memory.
     pub(crate) fn request_bytes(&self) -> usize {
-        self.request_bytes.get()
+        self.requests.total.get()
     }
 
     /// Bytes of unsent responses in memory.

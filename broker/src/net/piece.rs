@@ -24,6 +24,14 @@ pub(crate) fn memory(piece: &Piece) -> usize {
     }
 }
 
+/// Bytes of a part, in memory or in a file.
+pub(crate) fn length(piece: &Piece) -> usize {
+    match piece {
+        Piece::Bytes(bytes) => bytes.len(),
+        Piece::Extent(extent) => thalweg_wire::fetch::Extent::byte_len(extent),
+    }
+}
+
 /// A part of what a partition returned.
 pub(crate) fn from_read(piece: thalweg_replica::Piece<RealDisk>) -> Piece {
     match piece {

@@ -17,7 +17,20 @@ pub(crate) enum Stream {
     Tls(Box<TlsStream>),
 }
 
+/// Registers a socket with the calling thread's runtime.
+pub(crate) fn adopt(socket: TcpStream) -> io::Result<TcpStream> {
+    TcpStream::from_std(socket.into_std()?)
+}
+
 impl Stream {
+    /// See [`adopt`].
+    pub(super) fn adopt(self) -> io::Result<Self> {
+        Ok(match self {
+            Self::Plain(socket) => Self::Plain(adopt(socket)?),
+            Self::Tls(stream) => Self::Tls(Box::new(stream.adopt()?)),
+        })
+    }
+
     /// Waits until there is something to read.
     pub(crate) async fn readable(&self) -> io::Result<()> {
         match self {

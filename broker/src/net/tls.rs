@@ -1,6 +1,7 @@
 //! TLS on a connection. Signatures are made by threads of their own: one with an RSA key takes most of a millisecond, and when ten
 //! thousand clients come back at once, nobody else may wait for them.
 
+use std::cell::RefCell;
 use std::io::{self, BufRead, IoSlice, Read, Write};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -12,7 +13,16 @@ use thalweg_credentials::tls::explain;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
-use crate::limits::{HANDSHAKE_THREADS, HANDSHAKES_WAITING_MAX};
+use super::stream::adopt;
+use crate::limits::{HANDSHAKE_THREADS, HANDSHAKES_WAITING_MAX, READ_CHUNK_BYTES};
+
+/// Smallest read: the end of a TLS record may lie beyond the end of the request.
+const READ_BYTES_MIN: usize = 16 << 10;
+
+thread_local! {
+    /// Ciphertext on its way to a session. By itself, rustls would make a system call for every 4 KiB.
+    static CIPHERTEXT: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_CHUNK_BYTES]);
+}
 
 /// A connection inside of TLS.
 #[derive(Debug)]
@@ -21,6 +31,8 @@ pub(crate) struct TlsStream {
     session: ServerConnection,
     /// Bytes that are there to be read.
     plain: usize,
+    /// Ciphertext that was received, and for whose plaintext there was no room.
+    surplus: Vec<u8>,
 }
 
 /// Why a client did not get in.
@@ -82,6 +94,14 @@ impl TlsStream {
             socket,
             plain: plain.plaintext_bytes_to_read(),
             session,
+            surplus: Vec::new(),
+        })
+    }
+
+    pub(super) fn adopt(self) -> io::Result<Self> {
+        Ok(Self {
+            socket: adopt(self.socket)?,
+            ..self
         })
     }
 
@@ -96,7 +116,7 @@ impl TlsStream {
     }
 
     pub(super) async fn readable(&self) -> io::Result<()> {
-        if self.plain > 0 {
+        if self.plain > 0 || !self.surplus.is_empty() {
             return Ok(());
         }
         self.socket.readable().await
@@ -109,23 +129,44 @@ impl TlsStream {
     /// Fills the room that the buffer has, as far as the client has sent.
     pub(super) fn try_read(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         let before = buffer.len();
-        let end = loop {
-            self.take(buffer)?;
-            if buffer.len() == buffer.capacity() {
-                break None;
-            }
-            match self.session.read_tls(&mut Socket(&self.socket)) {
-                Ok(0) => break None,
-                Ok(_) => {}
-                Err(error) => break Some(error),
-            }
-            let state = self.session.process_new_packets();
-            self.plain = state.map_err(io::Error::other)?.plaintext_bytes_to_read();
-        };
-        match (buffer.len() - before, end) {
+        self.take(buffer)?;
+        let surplus = std::mem::take(&mut self.surplus);
+        let mut is_open = self.decrypt(&surplus, buffer)?;
+        let mut failure = None;
+        while is_open && buffer.len() < buffer.capacity() {
+            is_open = CIPHERTEXT.with_borrow_mut(|ciphertext| {
+                let room = (buffer.capacity() - buffer.len()).min(ciphertext.len());
+                match self
+                    .socket
+                    .try_read(&mut ciphertext[..room.max(READ_BYTES_MIN)])
+                {
+                    Ok(0) => Ok(false),
+                    Ok(read) => self.decrypt(&ciphertext[..read], buffer),
+                    Err(error) => {
+                        failure = Some(error);
+                        Ok(false)
+                    }
+                }
+            })?;
+        }
+        match (buffer.len() - before, failure) {
             (0, Some(error)) => Err(error),
             (read, _) => Ok(read),
         }
+    }
+
+    /// Decrypts until the buffer is full, and keeps the rest. False if the client has closed the session.
+    fn decrypt(&mut self, mut ciphertext: &[u8], buffer: &mut BytesMut) -> io::Result<bool> {
+        while !ciphertext.is_empty() && buffer.len() < buffer.capacity() {
+            if self.session.read_tls(&mut ciphertext)? == 0 {
+                return Ok(false);
+            }
+            let state = self.session.process_new_packets();
+            self.plain = state.map_err(io::Error::other)?.plaintext_bytes_to_read();
+            self.take(buffer)?;
+        }
+        self.surplus.extend_from_slice(ciphertext);
+        Ok(true)
     }
 
     /// Moves what was deciphered to where the connection looks for requests.

@@ -36,6 +36,7 @@ use crate::config::compaction::CompactionSettings;
 use crate::environment::Environment;
 use crate::lifecycle::Lifecycle;
 use crate::metrics::Metrics;
+use crate::net::charge::Total;
 use crate::peers::Peers;
 use crate::storage::data_dir::DataDir;
 
@@ -61,7 +62,7 @@ pub(crate) struct Partitions {
     /// Decides whether pending appends wait for more.
     gather: RefCell<Gather>,
     /// Connections that will send more Produce requests before they get a response.
-    clients_sending_on: Rc<Cell<usize>>,
+    clients_sending_on: Total,
     /// The deadline that the timer task sleeps for.
     next_deadline: Cell<Option<Tick>>,
     /// The shard has something to flush.
@@ -111,7 +112,7 @@ impl Partitions {
             fetch_waiters: RefCell::default(),
             leader_hook: OnceCell::new(),
             gather: RefCell::default(),
-            clients_sending_on: Rc::default(),
+            clients_sending_on: Total::default(),
             next_deadline: Cell::default(),
             work_arrived: Notify::new(),
             gathering: Notify::new(),
@@ -175,7 +176,7 @@ impl Partitions {
     }
 
     /// The count of connections that pipeline Produce requests; group commit waits only for those.
-    pub(crate) fn pipelining_producers(&self) -> &Rc<Cell<usize>> {
+    pub(crate) fn pipelining_producers(&self) -> &Total {
         &self.clients_sending_on
     }
 

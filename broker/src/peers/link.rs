@@ -2,26 +2,26 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_cluster::peer::{Lane, Outgoing, Purpose, Subject};
 use thalweg_model::{BrokerId, Uuid};
-use tokio::io::{ReadHalf, split};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::{sleep, timeout};
 
 use super::ask::{AskError, read_answer};
-use super::frame::Frames;
+use super::duplex::Duplex;
 use super::hello::{self, HelloError};
 use super::location::Location;
 use super::outbox::{Outbox, bytes_max, lane_of};
 use super::stream::ByteStream;
 use super::{Claim, LinkEvent, Peers};
 use crate::limits::{PEER_REDIAL_MAX, PEER_REDIAL_MIN};
+use crate::net::threads::Threads;
 
 /// Who waits for an answer: none comes where the node does not answer such questions.
 type Waiting = oneshot::Sender<Option<Bytes>>;
@@ -47,7 +47,8 @@ pub(super) struct Link {
 /// One connection.
 #[derive(Debug, Default)]
 struct Way {
-    outbox: Outbox,
+    /// A new one for each connection: the writer of the last one may not have stopped yet.
+    outbox: RefCell<Arc<Outbox>>,
     /// The incarnation at the other end, while the connection is open.
     process: Cell<Option<Uuid>>,
 }
@@ -68,7 +69,7 @@ impl Link {
             tasks: RefCell::default(),
         });
         for lane in Lane::ALL {
-            let kept = Rc::clone(&link).keep(Rc::downgrade(peers), lane);
+            let kept = Rc::clone(&link).keep(Rc::downgrade(peers), Rc::clone(&peers.threads), lane);
             let task = spawn_local(kept).abort_handle();
             link.tasks.borrow_mut().push(task);
         }
@@ -129,13 +130,13 @@ impl Link {
     }
 
     pub(super) fn can_take(&self, lane: Lane) -> bool {
-        self.is_up() && self.way(lane).outbox.has_room(bytes_max(lane))
+        self.is_up() && self.way(lane).outbox.borrow().has_room(bytes_max(lane))
     }
 
     pub(super) fn push(&self, lane: Lane, message: Outgoing) -> bool {
         let can = self.can_take(lane);
         if can {
-            self.way(lane).outbox.push(message);
+            self.way(lane).outbox.borrow().push(message);
         }
         can
     }
@@ -162,7 +163,7 @@ impl Link {
     }
 
     /// Dials, talks until that ends, and dials again.
-    async fn keep(self: Rc<Self>, peers: Weak<Peers>, lane: Lane) {
+    async fn keep(self: Rc<Self>, peers: Weak<Peers>, threads: Rc<Threads>, lane: Lane) {
         let mut pause = PEER_REDIAL_MIN;
         loop {
             let dialled = self.dial(&peers, lane).await;
@@ -170,7 +171,7 @@ impl Link {
                 Ok((stream, process)) => {
                     pause = PEER_REDIAL_MIN;
                     self.opened(&peers, lane, process);
-                    self.talk(stream, lane).await
+                    self.talk(stream, &threads, lane).await
                 }
                 Err(error) => error,
             };
@@ -235,36 +236,31 @@ impl Link {
         Ok((stream, there.incarnation))
     }
 
-    async fn talk(&self, stream: Box<dyn ByteStream>, lane: Lane) -> HelloError {
-        let (read, mut write) = split(stream);
-        let outbox = &self.way(lane).outbox;
-        let ended = tokio::select! {
-            ended = outbox.write_to(&mut write) => ended,
-            ended = self.take_answers(read) => ended,
-            () = self.cut.notified() => Err(std::io::ErrorKind::ConnectionAborted.into()),
+    async fn talk(&self, stream: Box<dyn ByteStream>, threads: &Threads, lane: Lane) -> HelloError {
+        let duplex = Duplex {
+            stream,
+            outbox: Arc::clone(&self.way(lane).outbox.borrow()),
+            // Responses are as large as their requests make them.
+            frame_bytes_max: usize::MAX,
         };
-        let Err(error) = ended;
-        error.into()
-    }
-
-    async fn take_answers(
-        &self,
-        read: ReadHalf<Box<dyn ByteStream>>,
-    ) -> std::io::Result<Infallible> {
-        // Answers are as large as their questions make them.
-        let mut frames = Frames::new(read, usize::MAX);
-        loop {
-            let (id, answer) = read_answer(frames.next().await?)?;
+        let take = |frame| {
+            let (id, answer) = read_answer(frame)?;
             if let Some(waiting) = self.waiting.borrow_mut().remove(&id) {
-                // Nobody waits any more where the patience ended.
+                // The receiver is gone after a timeout.
                 let _late = waiting.send(answer);
             }
-        }
+            Ok(())
+        };
+        let error = tokio::select! {
+            error = duplex.run((threads, Purpose::Lane(lane)), take) => error,
+            () = self.cut.notified() => std::io::ErrorKind::ConnectionAborted.into(),
+        };
+        error.into()
     }
 
     fn opened(&self, peers: &Weak<Peers>, lane: Lane, process: Uuid) {
         let way = self.way(lane);
-        way.outbox.clear();
+        way.outbox.take();
         way.process.set(Some(process));
         let are_open = self.urgent.process.get().is_some() && self.bulk.process.get().is_some();
         if are_open && !self.is_up.replace(true) {

@@ -25,6 +25,7 @@
 
 mod admission;
 mod ask;
+mod duplex;
 mod frame;
 mod hello;
 mod link;
@@ -33,6 +34,7 @@ mod outbox;
 mod protected;
 mod sasl;
 mod sniff;
+mod socket;
 mod stream;
 mod talk;
 #[cfg(test)]
@@ -65,6 +67,7 @@ pub(crate) use self::protected::protected;
 pub(crate) use self::sniff::is_peer;
 pub(crate) use self::stream::{Remote, Transport};
 use self::talk::Talk;
+use crate::net::threads::Threads;
 
 /// Who says something.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,6 +100,7 @@ type OnClient = Rc<dyn Fn(TcpStream, SocketAddr)>;
 pub(crate) struct Peers {
     identity: RefCell<Identity>,
     transport: Transport,
+    threads: Rc<Threads>,
     /// Largest message that is taken.
     frame_bytes_max: usize,
     links: RefCell<BTreeMap<BrokerId, Rc<Link>>>,
@@ -132,6 +136,7 @@ impl Peers {
         Self {
             identity: RefCell::new(identity),
             transport,
+            threads: Rc::default(),
             frame_bytes_max,
             links: RefCell::default(),
             present: RefCell::default(),
@@ -146,6 +151,11 @@ impl Peers {
             on_client: RefCell::default(),
             metadata_log: Talk::default(),
         }
+    }
+
+    /// Runs the connections that carry records on network threads.
+    pub(crate) fn with_threads(self, threads: Rc<Threads>) -> Self {
+        Self { threads, ..self }
     }
 
     /// Who this node says that it is.

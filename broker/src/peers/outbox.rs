@@ -1,9 +1,9 @@
 //! What waits to leave on a connection, within a bound.
 
-use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io::{self, IoSlice};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf, Bytes};
 use thalweg_cluster::peer::{Lane, Outgoing};
@@ -31,30 +31,35 @@ pub(super) fn bytes_max(lane: Lane) -> usize {
     }
 }
 
-/// Pieces of messages, in order.
+/// Pieces of messages, in order. It belongs to one connection, whose writer may be on another thread.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    pieces: RefCell<VecDeque<Bytes>>,
-    bytes: Cell<usize>,
+    queue: Mutex<Queue>,
     came: Notify,
 }
 
+#[derive(Debug, Default)]
+struct Queue {
+    pieces: VecDeque<Bytes>,
+    bytes: usize,
+}
+
 impl Outbox {
+    fn lock(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Whether something may be put in. One message may always wait, however large it is.
     pub(super) fn has_room(&self, bytes_max: usize) -> bool {
-        self.bytes.get() < bytes_max
+        self.lock().bytes < bytes_max
     }
 
     pub(super) fn push(&self, message: Outgoing) {
-        self.bytes.set(self.bytes.get() + message.bytes);
-        self.pieces.borrow_mut().extend(message.pieces);
+        let mut queue = self.lock();
+        queue.bytes += message.bytes;
+        queue.pieces.extend(message.pieces);
+        drop(queue);
         self.came.notify_one();
-    }
-
-    /// Forgets what was to leave: the connection is another one.
-    pub(super) fn clear(&self) {
-        self.pieces.borrow_mut().clear();
-        self.bytes.set(0);
     }
 
     /// Writes what comes until the stream fails.
@@ -79,13 +84,18 @@ impl Outbox {
     }
 
     fn next(&self) -> Vec<Bytes> {
-        let pieces = self.pieces.borrow();
-        pieces.iter().take(WRITE_SLICES_MAX).cloned().collect()
+        let queue = self.lock();
+        queue
+            .pieces
+            .iter()
+            .take(WRITE_SLICES_MAX)
+            .cloned()
+            .collect()
     }
 
     fn left(&self, mut written: usize) {
-        self.bytes.set(self.bytes.get().saturating_sub(written));
-        let mut pieces = self.pieces.borrow_mut();
+        let Queue { pieces, bytes } = &mut *self.lock();
+        *bytes = bytes.saturating_sub(written);
         while let Some(front) = pieces.front_mut() {
             if written < front.len() {
                 front.advance(written);

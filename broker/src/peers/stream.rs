@@ -17,13 +17,14 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::sasl;
+use super::socket::Socket;
 use crate::limits::{PEER_DIAL_TIME_MAX, PEER_UNHEARD_TIME_MAX};
 use crate::security::NodeSasl;
 
 /// A stream in both directions.
-pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Unpin {}
+pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {}
 
-impl<S: AsyncRead + AsyncWrite + Unpin> ByteStream for S {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> ByteStream for S {}
 
 /// Which side of a connection this node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,7 +94,7 @@ impl Transport {
         let made = timeout(PEER_DIAL_TIME_MAX, async {
             let stream = connecting.await?;
             let address = stream.peer_addr()?.ip().to_canonical();
-            let made = (self.make)(side, name, Box::new(prepare(stream)?)).await?;
+            let made = (self.make)(side, name, Box::new(Socket::new(prepare(stream)?))).await?;
             Ok::<_, io::Error>((address, made))
         });
         let made = made

@@ -4,21 +4,22 @@ use std::cell::Cell;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use thalweg_cluster::peer::{Addresses, Frame, Hello, Lane, Outgoing, Purpose, Said};
 use thalweg_model::Uuid;
-use tokio::io::split;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::{spawn_local, yield_now};
+use tokio::task::spawn_local;
 use tokio::time::sleep;
 
 use super::admission::{Visit, Visits};
-use super::frame::{Frames, damaged};
+use super::duplex::Duplex;
+use super::frame::damaged;
 use super::hello::{self, HelloError};
 use super::outbox::{Outbox, bytes_max};
 use super::stream::ByteStream;
 use super::{Caller, Peers, is_peer};
-use crate::limits::{ACCEPT_PAUSE, PEER_QUESTIONS_MAX, PEER_STRANGERS_MAX, PEER_TURN_BYTES};
+use crate::limits::{ACCEPT_PAUSE, PEER_QUESTIONS_MAX, PEER_STRANGERS_MAX};
 
 /// Reasons for refusals that are said once each, until there are so many.
 const REFUSALS_MAX: usize = 100;
@@ -146,42 +147,25 @@ async fn talk(
     (caller, purpose): (&Caller, Purpose),
     visits: &Visits,
 ) -> io::Error {
-    let (read, mut write) = split(stream);
     let answers = Rc::new(Answers::default());
-    let ended = tokio::select! {
-        ended = answers.outbox.write_to(&mut write) => ended.map(|never| match never {}),
-        ended = listen(peers, Frames::new(read, peers.frame_bytes_max), caller, &answers) => ended,
-        () = visits.ended(purpose) => Err(io::ErrorKind::ConnectionAborted.into()),
+    let duplex = Duplex {
+        stream,
+        outbox: Arc::clone(&answers.outbox),
+        frame_bytes_max: peers.frame_bytes_max,
     };
-    ended
-        .err()
-        .unwrap_or_else(|| io::ErrorKind::UnexpectedEof.into())
+    let take = |frame| take(peers, frame, caller, &answers);
+    tokio::select! {
+        error = duplex.run((&peers.threads, purpose), take) => error,
+        () = visits.ended(purpose) => io::ErrorKind::ConnectionAborted.into(),
+    }
 }
 
 /// Answers that are to leave on a connection.
 #[derive(Debug, Default)]
 struct Answers {
-    outbox: Outbox,
+    outbox: Arc<Outbox>,
     /// Questions that are not answered yet.
     open: Cell<usize>,
-}
-
-async fn listen(
-    peers: &Rc<Peers>,
-    mut frames: Frames<impl tokio::io::AsyncRead + Unpin>,
-    caller: &Caller,
-    answers: &Rc<Answers>,
-) -> io::Result<()> {
-    let mut bytes = 0;
-    loop {
-        let frame = frames.next().await?;
-        bytes += frame.head.len() + frame.body.len();
-        take(peers, frame, caller, answers)?;
-        if bytes > PEER_TURN_BYTES {
-            bytes = 0;
-            yield_now().await; // Others have their turn, and what came goes on its way to the disk.
-        }
-    }
 }
 
 fn take(peers: &Rc<Peers>, frame: Frame, caller: &Caller, answers: &Rc<Answers>) -> io::Result<()> {

@@ -27,6 +27,8 @@ use thalweg_wire::{Request, Str};
 
 use crate::time_limit;
 
+pub(crate) const THREADS: &str = "thalweg.network.threads";
+
 /// The variable that replaces the default address of the metrics listener, and a value for any free port.
 pub(crate) const METRICS_DEFAULT: (&str, &str) = ("THALWEG_METRICS", "127.0.0.1:0");
 
@@ -114,6 +116,11 @@ impl Broker {
         command
             .arg("--override")
             .arg(format!("listeners=PLAINTEXT://127.0.0.1:{port}"));
+        // Most nodes have network threads, whatever the machine that runs the tests would get.
+        let threads = setting("THALWEG_TEST_THREADS", 3);
+        if !overrides.iter().any(|it| it.starts_with(THREADS)) {
+            command.args(["--override", &format!("{THREADS}={threads}")]);
+        }
         for setting in overrides {
             command.arg("--override").arg(setting);
         }

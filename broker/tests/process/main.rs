@@ -43,6 +43,7 @@ mod member;
 mod memory;
 mod metrics;
 mod moves;
+mod network_threads;
 mod node_sasl;
 mod old_data;
 mod pipelined;

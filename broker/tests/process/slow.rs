@@ -26,7 +26,7 @@ fn quick_dir() -> tempfile::TempDir {
         .unwrap()
 }
 
-fn connect(broker: &Broker) -> TcpStream {
+pub(crate) fn connect(broker: &Broker) -> TcpStream {
     let stream = TcpStream::connect(("127.0.0.1", broker.port)).unwrap();
     stream.set_nodelay(true).unwrap();
     stream
@@ -35,7 +35,7 @@ fn connect(broker: &Broker) -> TcpStream {
     stream
 }
 
-fn frame<R: Request>(request: &R, version: i16) -> Vec<u8> {
+pub(crate) fn frame<R: Request>(request: &R, version: i16) -> Vec<u8> {
     let header = RequestHeader {
         key: R::KEY,
         version,
@@ -46,7 +46,7 @@ fn frame<R: Request>(request: &R, version: i16) -> Vec<u8> {
 }
 
 /// A fetch of everything that topic `t` has.
-fn fetch_all() -> Vec<u8> {
+pub(crate) fn fetch_all() -> Vec<u8> {
     let request = FetchRequest {
         max_wait_ms: 0,
         min_bytes: 1,
@@ -68,7 +68,7 @@ fn fetch_all() -> Vec<u8> {
 }
 
 /// Whether the peer has closed the connection; what it sent before is skipped.
-fn is_ended(stream: &mut TcpStream) -> bool {
+pub(crate) fn is_ended(stream: &mut TcpStream) -> bool {
     stream.set_nonblocking(true).unwrap();
     let ended = loop {
         match stream.read(&mut [0; 4096]) {

@@ -30,7 +30,7 @@ const CODECS: [Compression; 4] = [
     Compression::Zstd,
 ];
 
-fn create(client: &mut Client, topic: &str, settings: &[(&str, &str)]) -> i16 {
+pub(crate) fn create(client: &mut Client, topic: &str, settings: &[(&str, &str)]) -> i16 {
     let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
         name: Str::from(*name),
         value: Some(Str::from(*value)),

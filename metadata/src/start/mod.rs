@@ -25,7 +25,7 @@ pub use listeners::{ClientListener, Endpoint, Protocol, client_listeners, contro
 pub use own::{
     Address, FLUVIO_DOORS, FirstTopic, FluvioListeners, IGNORE_SECURITY_CLASSES, LINK_SOURCES_DIR,
     METRICS_LISTENER, MetricsListener, first_topics, fluvio_listeners, is_own_secret,
-    metrics_listener, own_default,
+    metrics_listener, network_threads, own_default,
 };
 pub use problem::Problem;
 pub use quorum::{QuorumSettings, Seed, quorum_settings};

@@ -34,6 +34,9 @@ pub const FLUVIO_DOORS: [(&str, &str); 2] = [
     (FLUVIO_DATA, "127.0.0.1:9010"),
 ];
 
+/// Threads for sockets, TLS and the inspection of batches.
+const NETWORK_THREADS: &str = "thalweg.network.threads";
+
 /// Accepts that custom security classes do not run.
 pub const IGNORE_SECURITY_CLASSES: &str = "thalweg.ignore.security.classes";
 
@@ -154,6 +157,11 @@ const OWN: &[OwnSetting] = &[
         name: telemetry::METRICS_TOPIC,
         default: "false",
         meaning: "Whether the node writes its metrics, and those of its clients, to the [metrics topic](observability.md#metrics-topic).",
+    },
+    OwnSetting {
+        name: NETWORK_THREADS,
+        default: "auto",
+        meaning: "Threads for socket I/O, TLS, checksums and decompression, from 0 to 256; with 0 the shard thread does that work. `auto`: none with one or two cores, otherwise three quarters of the cores and at most 12. CPU affinity and container limits count. See [sizing.md](sizing.md#cpu).",
     },
     OwnSetting {
         name: telemetry::OTLP_CA_FILE,
@@ -329,6 +337,22 @@ pub fn metrics_listener(settings: &Settings) -> Result<Option<MetricsListener>, 
             .origin(METRICS_LISTENER)
             .is_some_and(|origin| *origin != Origin::Default),
     }))
+}
+
+/// The number of network threads; `None` if it follows the available cores.
+///
+/// # Errors
+/// It is neither `auto` nor a number in the range.
+pub fn network_threads(settings: &Settings) -> Result<Option<usize>, Problem> {
+    let text = settings.get(NETWORK_THREADS).unwrap_or_default().trim();
+    if text.is_empty() || text.eq_ignore_ascii_case("auto") {
+        return Ok(None);
+    }
+    let count = text.parse().ok().filter(|count| *count <= 256);
+    count.map(Some).ok_or_else(|| {
+        let remedy = "use auto or a number from 0 to 256";
+        settings.problem(NETWORK_THREADS, format!("{text} is not valid"), remedy)
+    })
 }
 
 /// A host and a port.

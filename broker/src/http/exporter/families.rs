@@ -58,6 +58,10 @@ families! {
     SEND_STALLS Counter "thalweg_network_send_stalls_total" [] "Times that a response waited for a full socket send buffer.";
     REQUEST_MEMORY Gauge "thalweg_large_requests_bytes" [] "Memory held by requests larger than 64 KiB that are being received or processed.";
 
+    SHARD_UTILIZATION Gauge "thalweg_shard_utilization_ratio" [] "Fraction of a core that the shard thread has used since the last scrape, from 0 to 1. Near 1, the node needs more [network threads or less load](sizing.md#cpu).";
+    THREAD_CPU Counter "thalweg_thread_cpu_seconds_total" ["thread"] "CPU time of the shard thread and of each network thread.";
+    THREAD_CONNECTIONS Gauge "thalweg_network_thread_connections" ["thread"] "Connections of clients and peers on each network thread.";
+
     REQUESTS Counter "thalweg_requests_total" ["api"] "Requests received.";
     REQUEST_DURATION Histogram "thalweg_request_duration_seconds" ["api"] "Time from the last byte of a request until its response is queued; for Fetch this includes the requested wait.";
     REQUEST_ERRORS Counter "thalweg_request_errors_total" ["api" "error"] "Error codes in responses, one for each failed topic, partition, group or other part.";

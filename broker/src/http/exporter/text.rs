@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
+use std::time::Duration;
 
 use thalweg_metadata::record::Text;
 use thalweg_model::ErrorCode;
@@ -10,8 +11,8 @@ use thalweg_model::ErrorCode;
 use super::exposition::{Exposition, Scale, seconds};
 use super::{Body, Exporter, families, kafka};
 use crate::links::{Figures, STATES};
-use crate::metrics::process::{Process, Volume};
-use crate::metrics::{Ended, Metrics};
+use crate::metrics::process::{Process, Volume, own_thread_cpu};
+use crate::metrics::{Ended, Metrics, Transfers};
 use crate::tiered::TierTotals;
 
 /// What is not counted but looked up when the page is asked for.
@@ -33,6 +34,12 @@ pub(super) struct Snapshot {
     pub(super) links: BTreeMap<(Text, Text), Figures>,
     pub(super) telemetry_dropped: Vec<(&'static str, u64)>,
     pub(super) large_requests_bytes: usize,
+    /// Bytes received, bytes sent and stalls.
+    pub(super) transfers: [u64; 3],
+    pub(super) shard_cpu: Duration,
+    pub(super) shard_utilization: f64,
+    /// Name, CPU time and connections of each.
+    pub(super) network_threads: Vec<(String, Duration, usize)>,
     pub(super) fetch_sessions: usize,
     pub(super) topics: usize,
     /// Groups by the names of their states.
@@ -43,7 +50,17 @@ impl Snapshot {
     fn of(exporter: &Exporter) -> Self {
         let now = exporter.clock.now();
         let since_start = i64::try_from(now.tick.0 / 1_000).unwrap_or(i64::MAX);
+        let threads = exporter.network.threads().all();
+        let transfers = threads.iter().map(|thread| &*thread.transfers);
+        let inline = &*exporter.metrics.connections.transfers;
         Self {
+            transfers: Transfers::sum(transfers.chain([inline])),
+            shard_cpu: own_thread_cpu(),
+            shard_utilization: 1.0 - exporter.metrics.idle.share(now.tick),
+            network_threads: threads
+                .iter()
+                .map(|thread| (thread.name.clone(), thread.cpu(), thread.connections()))
+                .collect(),
             uptime_micros: now.tick.0,
             started_ms: now.wall.0 - since_start,
             process: Process::read(),
@@ -77,6 +94,7 @@ pub(super) fn fill(metrics: &Metrics, now: &Snapshot) -> Exposition {
         .sample(&[env!("CARGO_PKG_VERSION")], 1);
     page.one(families::UPTIME, seconds(now.uptime_micros));
     connections(&mut page, metrics, now);
+    threads(&mut page, now);
     requests(&mut page, metrics);
     produce(&mut page, metrics);
     fetch(&mut page, metrics, now);
@@ -103,10 +121,24 @@ fn connections(page: &mut Exposition, metrics: &Metrics, now: &Snapshot) {
     for (why, count) in Ended::ALL.iter().zip(&connections.ended) {
         page.sample(&[why.label()], count.get());
     }
-    page.one(families::RECEIVED_BYTES, connections.received_bytes.get());
-    page.one(families::SENT_BYTES, connections.sent_bytes.get());
-    page.one(families::SEND_STALLS, connections.send_stalls.get());
+    let [received, sent, stalls] = now.transfers;
+    page.one(families::RECEIVED_BYTES, received);
+    page.one(families::SENT_BYTES, sent);
+    page.one(families::SEND_STALLS, stalls);
     page.one(families::REQUEST_MEMORY, now.large_requests_bytes);
+}
+
+fn threads(page: &mut Exposition, now: &Snapshot) {
+    page.one(families::SHARD_UTILIZATION, now.shard_utilization);
+    page.family(families::THREAD_CPU);
+    page.sample(&["shard"], now.shard_cpu.as_secs_f64());
+    for (name, cpu, _) in &now.network_threads {
+        page.sample(&[name], cpu.as_secs_f64());
+    }
+    page.family(families::THREAD_CONNECTIONS);
+    for (name, _, connections) in &now.network_threads {
+        page.sample(&[name], connections);
+    }
 }
 
 fn requests(page: &mut Exposition, metrics: &Metrics) {

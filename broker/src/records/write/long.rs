@@ -9,7 +9,7 @@ use std::rc::Rc;
 use bytes::BytesMut;
 use thalweg_metadata::config::RecordValidation;
 use thalweg_model::ErrorCode;
-use thalweg_model::batch::RawBatch;
+use thalweg_model::batch::{BatchSummary, RawBatch};
 use thalweg_wire::produce::TopicRef;
 use tokio::task::spawn_blocking;
 
@@ -28,6 +28,7 @@ pub(super) struct Long {
     place: (usize, usize),
     partition: (TopicRef, i32),
     records: BytesMut,
+    summary: Option<BatchSummary>,
     is_large: bool,
     route: Rc<TopicRoute>,
     request: validate::Request,
@@ -54,6 +55,7 @@ pub(super) fn take(writer: &Writer, request: &mut WriteRequest) -> Vec<Long> {
                     place: (at, partition_at),
                     partition: (topic.topic.clone(), partition.index),
                     records: partition.records.take().unwrap_or_default(),
+                    summary: request.summaries.remove(&(at, partition_at)),
                     is_large,
                     route: Rc::clone(&route),
                     request: validate::Request {
@@ -75,7 +77,14 @@ pub(super) async fn examine(writer: &Writer, long: Vec<Long>) -> Examined {
     let mut outage: Option<Option<String>> = None;
     for batch in long {
         let (rules, (topic, index)) = (batch.route.rules.clone(), batch.partition);
-        let look = move || validate::batch(Some(batch.records), &rules, batch.request);
+        let look = move || {
+            validate::batch(
+                Some(batch.records),
+                batch.summary.as_ref(),
+                &rules,
+                batch.request,
+            )
+        };
         let mut found = if batch.is_large {
             // One at a time over all connections: each may take the memory of a large window.
             let _turn = writer.long_batches.lock().await;

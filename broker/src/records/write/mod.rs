@@ -17,6 +17,7 @@ mod rejection;
 mod schemas;
 mod sequences;
 mod state;
+mod summary;
 mod transaction;
 mod validate;
 
@@ -36,6 +37,7 @@ use self::long::Examined;
 use self::overtaken::Refusals;
 use self::plan::Plan;
 pub(crate) use self::rejection::Rejection;
+pub(crate) use self::summary::{InspectionRules, Summaries};
 use super::read::Reader;
 use crate::clock::Clock;
 use crate::cluster::{Cluster, TopicRoute};
@@ -76,6 +78,8 @@ pub(crate) struct WriteRequest {
     pub(crate) produce: Produce,
     /// Indexes of the topics that the principal may not write to.
     pub(crate) forbidden: Vec<usize>,
+    /// What a network thread has found in its batches.
+    pub(crate) summaries: Summaries,
     /// The Produce version, which selects the codec and transaction rules.
     pub(crate) version: i16,
     pub(crate) acks: Acks,
@@ -184,7 +188,7 @@ impl Writer {
         Submitted::Deferred(order, placed)
     }
 
-    fn route(&self, topic: &TopicRef) -> Option<Rc<TopicRoute>> {
+    pub(crate) fn route(&self, topic: &TopicRef) -> Option<Rc<TopicRoute>> {
         match topic {
             TopicRef::Name(name) => self.cluster.route(name),
             TopicRef::Id(id) => self.cluster.route_by_id(*id),

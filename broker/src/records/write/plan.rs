@@ -80,7 +80,10 @@ impl Plan {
                     .inspect_err(|_| note_unplaced(writer, &partition, &topic.topic))?;
                 let accepted = match examined.remove(&(topic_at, at)) {
                     Some(examined) => examined?,
-                    None => validate::batch(partition.records, &route.rules, rules)?,
+                    None => {
+                        let summary = request.summaries.get(&(topic_at, at));
+                        validate::batch(partition.records, summary, &route.rules, rules)?
+                    }
                 };
                 plan.add(
                     writer,

@@ -1,12 +1,15 @@
 //! What a topic asks of a batch beyond a good checksum. Readers cannot rely on it: `record.validation` may leave it out.
 
 use bytes::BytesMut;
-use thalweg_model::batch::{CheckedBatch, RawBatch, RecompressError, RecordShape, TimestampType};
+use thalweg_model::batch::{
+    BatchSummary, CheckedBatch, RawBatch, RecompressError, RecordShape, TimestampType,
+};
 use thalweg_model::compression::Compression;
 use thalweg_model::{ErrorCode, Timestamp};
 
 use super::believed::{is_believed, newest_by_header};
 use super::rejection::Rejection;
+use super::summary::passes;
 use crate::cluster::TopicRules;
 use crate::errors;
 
@@ -25,15 +28,17 @@ pub(crate) struct Accepted {
     pub(crate) log_append_time: Option<Timestamp>,
 }
 
-/// Checks a batch by its topic's rules and brings it into the form that the topic stores.
+/// Checks a batch by its topic's rules and brings it into the form that the topic stores. A summary saves work, and never
+/// changes the result.
 pub(crate) fn batch(
     records: Option<BytesMut>,
+    summary: Option<&BatchSummary>,
     rules: &TopicRules,
     request: Request,
 ) -> Result<Accepted, Rejection> {
     let raw = RawBatch(records.unwrap_or_default());
     let mut batch = raw
-        .check()
+        .check_with(summary)
         .map_err(|error| Rejection::text(errors::batch(&error), error.to_string()))?;
     // As it was sent: that another codec would make it smaller is no excuse.
     if batch.len() > rules.max_message_bytes {
@@ -68,7 +73,11 @@ pub(crate) fn batch(
     if is_believed(&batch, rules) {
         batch.stamp_create_time(newest_by_header(&batch, rules, request.now)?);
     } else {
-        let (newest, plain_bytes) = records_of(&batch, rules, request.now)?;
+        let summary = summary.and_then(BatchSummary::records);
+        let (newest, plain_bytes) = match summary.filter(|it| passes(it, rules, request.now)) {
+            Some(records) => (records.newest(), records.plain_bytes),
+            None => records_of(&batch, rules, request.now)?,
+        };
         batch.stamp_create_time(newest);
         if let Some(target) = rules.compression
             && target != batch.compression()

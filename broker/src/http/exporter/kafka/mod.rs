@@ -97,7 +97,13 @@ fn node_wide(exporter: &Exporter, page: &mut Exposition, process: &Process) {
         page.sample(&[&listener, "0"], open);
     }
     let idle = metrics.idle.share(exporter.clock.tick());
-    page.one(names::NETWORK_IDLE, idle);
+    let threads = exporter.network.threads().all();
+    let busy: std::time::Duration = threads.iter().map(|thread| thread.cpu()).sum();
+    let mean = u32::try_from(threads.len())
+        .ok()
+        .and_then(|count| busy.checked_div(count));
+    let measure = |mean| metrics.network_idle.measure(exporter.clock.tick(), mean);
+    page.one(names::NETWORK_IDLE, mean.map_or(idle, measure));
     page.one(names::HANDLER_IDLE, idle);
     page.one(names::DISK_READ, process.disk_read_bytes);
     page.one(names::DISK_WRITTEN, process.disk_written_bytes);

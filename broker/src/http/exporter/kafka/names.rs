@@ -13,8 +13,8 @@ families! {
     REQUEST_ERRORS Counter "kafka_network_requestmetrics_errors_total" ["request" "error"] "Error codes in responses. Unlike Kafka's metric, it omits NONE.";
     REQUEST_TIMES Gauge "kafka_network_requestmetrics_totaltimems" ["request" "quantile"] "Request latency quantiles in milliseconds, over the last one to two minutes or the last two scrapes.";
     LISTENER_CONNECTIONS Gauge "kafka_server_socket_server_metrics_connection_count" ["listener" "networkProcessor"] "Open client connections.";
-    NETWORK_IDLE Gauge "kafka_network_socketserver_networkprocessoravgidle_percent" [] "Idle fraction of the shard thread since the last scrape, from 0 to 1.";
-    HANDLER_IDLE Gauge "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent" [] "Idle fraction of the shard thread, which also handles the network.";
+    NETWORK_IDLE Gauge "kafka_network_socketserver_networkprocessoravgidle_percent" [] "Mean idle fraction of the network threads since the last scrape, from 0 to 1. Without them, that of the shard thread.";
+    HANDLER_IDLE Gauge "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent" [] "Idle fraction of the shard thread since the last scrape.";
     DISK_READ Gauge "kafka_server_kafkaserver_linux_disk_read_bytes" [] "Bytes that the process read from disk.";
     DISK_WRITTEN Gauge "kafka_server_kafkaserver_linux_disk_write_bytes" [] "Bytes that the process wrote to disk.";
     OFFLINE_DIRECTORIES Gauge "kafka_log_logmanager_offlinelogdirectorycount" [] "Always 0: a node stops when its log directory fails.";

@@ -49,6 +49,7 @@ fn handle(call: Call) -> Reply {
         header,
         arrived,
         body,
+        inspection,
     } = call;
     let bytes = body.len();
     let mut request = match Produce::decode(body, header.version) {
@@ -57,7 +58,16 @@ fn handle(call: Call) -> Reply {
             return Reply::Now(Answer::Close(format!("malformed Produce request: {error}")));
         }
     };
-    let forbidden = match permission::ask(&kafka, &peer, &mut request, &header) {
+    let permitted = permission::ask(&kafka, &peer, &mut request, &header);
+    if let Some(inspector) = peer.inspector.get() {
+        let is_allowed = |at| {
+            permitted
+                .as_ref()
+                .is_ok_and(|it| it.binary_search(&at).is_err())
+        };
+        inspector.follow(&kafka, &request, is_allowed);
+    }
+    let forbidden = match permitted {
         Ok(forbidden) => forbidden,
         Err(code) => return refuse_all(&kafka, request, &header, code),
     };
@@ -72,6 +82,7 @@ fn handle(call: Call) -> Reply {
     let submitted = kafka.writer.write(WriteRequest {
         produce: request,
         forbidden,
+        summaries: inspection.map(|it| it.summaries).unwrap_or_default(),
         version: header.version,
         acks,
         buffer_bytes: bytes,

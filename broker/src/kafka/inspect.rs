@@ -1,0 +1,108 @@
+//! The part of Produce that runs on a network thread: checksums, decompression and the walk over the records.
+//!
+//! It decides nothing. The shard thread applies the topic's current rules to the summaries, and validates a batch itself if its
+//! summary is missing or shows a fault. Only topics that the shard thread has recently let this connection write to are
+//! inspected, so a client without permission cannot make the node decompress.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use thalweg_wire::ApiKey;
+use thalweg_wire::header::RequestHeader;
+use thalweg_wire::produce::{Produce, TopicKey};
+
+use super::KafkaApi;
+use crate::limits::INSPECTED_TOPICS_MAX;
+use crate::records::write::{InspectionRules, Summaries};
+
+/// What was found in a request.
+#[derive(Debug)]
+pub(crate) struct Inspection {
+    pub(super) summaries: Summaries,
+    /// It counts towards the `request_percentage` quota.
+    pub(super) spent: Duration,
+}
+
+/// The topics of one connection whose batches are inspected.
+#[derive(Debug, Default)]
+pub(crate) struct Inspector(Mutex<Topics>);
+
+/// By name, and by the bytes of the id.
+#[derive(Debug, Default)]
+struct Topics([BTreeMap<Box<[u8]>, InspectionRules>; 2]);
+
+impl Topics {
+    fn of<'a>(
+        &mut self,
+        topic: &'a TopicKey<'_>,
+    ) -> (&mut BTreeMap<Box<[u8]>, InspectionRules>, &'a [u8]) {
+        match topic {
+            TopicKey::Name(name) => (&mut self.0[0], name),
+            TopicKey::Id(id) => (&mut self.0[1], id.as_bytes()),
+        }
+    }
+}
+
+impl Inspector {
+    fn lock(&self) -> MutexGuard<'_, Topics> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn rules(&self, topic: &TopicKey<'_>) -> Option<InspectionRules> {
+        let mut topics = self.lock();
+        let (known, key) = topics.of(topic);
+        known.get(key).copied()
+    }
+
+    fn set_rules(&self, topic: &TopicKey<'_>, rules: Option<InspectionRules>) {
+        let mut topics = self.lock();
+        let (known, key) = topics.of(topic);
+        match rules {
+            None => drop(known.remove(key)),
+            Some(rules) if known.get(key) == Some(&rules) => {}
+            Some(rules) => {
+                if known.len() >= INSPECTED_TOPICS_MAX {
+                    known.clear();
+                }
+                known.insert(key.into(), rules);
+            }
+        }
+    }
+
+    /// Takes over the shard thread's verdict on the topics of a request; `is_allowed` is asked with the index of each.
+    pub(super) fn follow(
+        &self,
+        kafka: &KafkaApi,
+        request: &Produce,
+        is_allowed: impl Fn(usize) -> bool,
+    ) {
+        for (at, topic) in request.topics.iter().enumerate() {
+            let route = kafka.writer.route(&topic.topic).filter(|_| is_allowed(at));
+            let rules = route.map(|route| InspectionRules::of(&route.rules));
+            self.set_rules(&topic.topic.key(), rules);
+        }
+    }
+
+    /// None unless the frame is a well-formed Produce request.
+    pub(super) fn inspect(&self, frame: &[u8]) -> Option<Inspection> {
+        let (ApiKey::Produce, version, body) = RequestHeader::skip(frame).ok()? else {
+            return None;
+        };
+        let start = Instant::now();
+        let mut summaries = Summaries::new();
+        for (topic_at, (topic, batches)) in Produce::peek(body, version).ok()?.enumerate() {
+            let Some(rules) = self.rules(&topic) else {
+                continue;
+            };
+            let found = batches
+                .enumerate()
+                .filter_map(|(at, batch)| Some(((topic_at, at), rules.summarize(batch?)?)));
+            summaries.extend(found);
+        }
+        Some(Inspection {
+            summaries,
+            spent: start.elapsed(),
+        })
+    }
+}

@@ -1,0 +1,188 @@
+//! The half of a connection that runs on a network thread: it receives and inspects frames, and sends responses.
+
+use std::io;
+use std::sync::Arc;
+
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep_until};
+
+use super::connection::Connection;
+use super::end::End;
+use super::exchange::{Closing, Exchange, Frame, State};
+use super::piece::{Piece, length};
+use crate::limits::NETWORK_TURN_BYTES;
+use crate::metrics::Transfers;
+
+/// Marks the connection as closed however its task ends, so that the session never waits in vain.
+pub(super) struct Socket<T>(pub(super) Arc<Exchange<T>>);
+
+impl<T> Drop for Socket<T> {
+    fn drop(&mut self) {
+        let mut state = self.0.lock();
+        let failed = || End::Io(io::Error::other("its network thread has failed"));
+        state.end.get_or_insert_with(failed);
+        (state.is_broken, state.is_closed) = (true, true);
+        drop(state);
+        self.0.to_shard.notify_one();
+    }
+}
+
+struct Pump<'a, T, I> {
+    connection: Connection,
+    exchange: &'a Exchange<T>,
+    inspect: I,
+    frame_bytes_max: usize,
+    /// Frames on their way to the exchange.
+    frames: Vec<Frame<T>>,
+    is_receiving: bool,
+    /// Bytes moved since other connections last had their turn.
+    moved: usize,
+}
+
+/// What the session has asked for.
+struct Orders {
+    may_read: bool,
+    is_idle: bool,
+    /// Bytes of responses that are now in the output.
+    unsent: usize,
+    closing: Option<Closing>,
+}
+
+/// Serves the socket until the session closes it or sending fails.
+pub(super) async fn run<T>(
+    (connection, transfers): (Connection, Arc<Transfers>),
+    socket: Socket<T>,
+    frame_bytes_max: usize,
+    inspect: impl FnMut(&[u8]) -> Option<T>,
+) {
+    let end = match connection.adopt(transfers) {
+        Ok(connection) => {
+            let mut pump = Pump {
+                connection,
+                exchange: &socket.0,
+                inspect,
+                frame_bytes_max,
+                frames: Vec::new(),
+                is_receiving: true,
+                moved: 0,
+            };
+            let end = pump.serve().await.unwrap_or_else(|end| end);
+            pump.connection.close();
+            end
+        }
+        Err(error) => error.into(),
+    };
+    socket.0.lock().end = Some(end);
+}
+
+impl<T, I: FnMut(&[u8]) -> Option<T>> Pump<'_, T, I> {
+    async fn serve(&mut self) -> Result<End, End> {
+        let mut received = Ok(());
+        loop {
+            let end = received.and_then(|()| self.take_frames()).err();
+            let orders = self.exchange(end);
+            received = Ok(());
+            if orders.unsent > 0 {
+                self.connection.send().await?;
+                self.report_sent(orders.unsent);
+            } else if let Some(closing) = orders.closing {
+                return Ok(match closing {
+                    Closing::Now => End::Closed,
+                    Closing::Drain(until) => self.connection.drain(until).await,
+                });
+            } else if self.moved >= NETWORK_TURN_BYTES {
+                self.moved = 0;
+                yield_now().await;
+            } else {
+                received = self.wait(&orders).await;
+            }
+        }
+    }
+
+    fn take_frames(&mut self) -> Result<(), End> {
+        while self.is_receiving
+            && let Some(bytes) = self.connection.next_frame(self.frame_bytes_max)?
+        {
+            self.frames.push(Frame {
+                arrived: self.connection.last_activity(),
+                inspection: (self.inspect)(&bytes),
+                bytes,
+            });
+        }
+        Ok(())
+    }
+
+    fn deliver(&mut self, state: &mut State<T>) {
+        if self.frames.is_empty() {
+            return;
+        }
+        state.frame_bytes += self.frames.iter().map(Frame::weight).sum::<usize>();
+        state.requests.hold(state.frame_bytes);
+        state.frames.extend(std::mem::take(&mut self.frames));
+        self.connection.count_requests();
+    }
+
+    /// Hands over the frames and the end of the input, and takes the responses.
+    fn exchange(&mut self, end: Option<End>) -> Orders {
+        let mut state = self.exchange.lock();
+        self.deliver(&mut state);
+        if end.is_some() {
+            (state.end, self.is_receiving) = (end, false);
+        }
+        let has_news = !state.frames.is_empty() || state.end.is_some();
+        let (may_read, is_idle) = (state.may_read(), state.is_idle());
+        state.last_activity = self.connection.last_activity();
+        state.is_inside_frame = self.connection.is_inside_frame();
+        state.is_paused = self.is_receiving && !may_read;
+        state.holds_buffer = !is_idle && self.connection.holds_buffer();
+        let pieces: Vec<Piece> = std::mem::take(&mut state.pieces);
+        state.responses.set(0);
+        let closing = state.closing;
+        drop(state);
+        if has_news {
+            self.exchange.to_shard.notify_one();
+        }
+        let unsent = pieces.iter().map(length).sum();
+        self.connection.push(pieces);
+        Orders {
+            may_read: may_read && self.is_receiving,
+            is_idle,
+            unsent,
+            closing,
+        }
+    }
+
+    fn report_sent(&mut self, bytes: usize) {
+        self.moved += bytes;
+        let mut state = self.exchange.lock();
+        let was_congested = state.is_congested();
+        state.unsent -= bytes;
+        state.last_activity = self.connection.last_activity();
+        drop(state);
+        if was_congested {
+            self.exchange.to_shard.notify_one();
+        }
+    }
+
+    /// Waits for the session or the client. An error ends the input only.
+    async fn wait(&mut self, orders: &Orders) -> Result<(), End> {
+        if orders.is_idle {
+            self.connection.release_buffer();
+        }
+        let may_read = orders.may_read && self.connection.has_room_for_requests();
+        // The session keeps the idle timeout.
+        let check = self.connection.next_check(may_read, false);
+        tokio::select! {
+            biased;
+            () = self.exchange.to_socket.notified() => {}
+            readable = self.connection.readable(), if may_read => {
+                readable?;
+                self.moved += self.connection.receive()?;
+            }
+            () = async { sleep_until(check.unwrap_or_else(Instant::now)).await }, if check.is_some() => {
+                self.connection.check_deadline(may_read, false)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,148 @@
+//! The network threads: each runs the sockets that are handed to it (ADR 0045).
+
+use std::cell::Cell;
+use std::future::Future;
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::Duration;
+
+use rustix::thread::{Pid, gettid};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::task::{LocalSet, spawn_local};
+
+use super::charge::{Charge, Total};
+use crate::limits::{COLD_READERS_MAX, NETWORK_THREADS_DEFAULT_MAX};
+use crate::metrics::Transfers;
+use crate::metrics::process::thread_cpu;
+
+type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// The threads of a node; none if the shard thread does their work. They end when this is dropped.
+#[derive(Debug, Default)]
+pub(crate) struct Threads {
+    all: Vec<NetworkThread>,
+    /// Where the search for the least loaded one starts, so that equals take turns.
+    next: Cell<usize>,
+}
+
+#[derive(Debug)]
+pub(crate) struct NetworkThread {
+    pub(crate) name: String,
+    pub(crate) transfers: Arc<Transfers>,
+    id: Pid,
+    tasks: UnboundedSender<Task>,
+    connections: Total,
+}
+
+/// The default for so many cores. With one or two, the handoff costs more than it gains; above that, a quarter is left for the
+/// shard and disk threads.
+fn default_count(cores: usize) -> usize {
+    match cores {
+        0..=2 => 0,
+        _ => (cores * 3 / 4).min(NETWORK_THREADS_DEFAULT_MAX),
+    }
+}
+
+impl Threads {
+    /// Starts so many threads, or as many as suit the CPU affinity and cgroup quota of the process.
+    pub(crate) fn start(count: Option<usize>) -> io::Result<Self> {
+        let cores = || thread::available_parallelism().map_or(1, usize::from);
+        let count = count.unwrap_or_else(|| default_count(cores()));
+        let all = (0..count).map(NetworkThread::start);
+        Ok(Self {
+            all: all.collect::<io::Result<_>>()?,
+            next: Cell::new(0),
+        })
+    }
+
+    pub(crate) fn all(&self) -> &[NetworkThread] {
+        &self.all
+    }
+
+    /// The thread with the fewest connections.
+    pub(crate) fn choose(&self) -> Option<&NetworkThread> {
+        let count = self.all.len();
+        let order = (0..count).map(|step| (self.next.get() + step) % count);
+        let chosen = order.min_by_key(|&at| self.all[at].connections.get())?;
+        self.next.set(chosen + 1);
+        Some(&self.all[chosen])
+    }
+}
+
+impl NetworkThread {
+    fn start(index: usize) -> io::Result<Self> {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .max_blocking_threads(COLD_READERS_MAX)
+            .thread_name("cold-reads")
+            .build()?;
+        let (tasks, arrivals) = unbounded_channel();
+        let (report, id) = mpsc::channel();
+        let name = format!("net-{index}");
+        thread::Builder::new().name(name.clone()).spawn(move || {
+            if report.send(gettid()).is_ok() {
+                // A local set is woken once for many tasks; the runtime's own queue makes a system call for each.
+                LocalSet::new().block_on(&runtime, run(arrivals));
+            }
+        })?;
+        Ok(Self {
+            name,
+            transfers: Arc::default(),
+            id: id.recv().map_err(io::Error::other)?,
+            tasks,
+            connections: Total::default(),
+        })
+    }
+
+    /// Runs the task of a connection. If the thread has ended, the task is dropped.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let mut counted = Charge::new(&self.connections);
+        counted.set(1);
+        let _dropped = self.tasks.send(Box::pin(async move {
+            task.await;
+            drop(counted);
+        }));
+    }
+
+    pub(crate) fn connections(&self) -> usize {
+        self.connections.get()
+    }
+
+    pub(crate) fn cpu(&self) -> Duration {
+        thread_cpu(self.id)
+    }
+}
+
+async fn run(mut arrivals: UnboundedReceiver<Task>) {
+    while let Some(task) = arrivals.recv().await {
+        spawn_local(task);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use super::*;
+
+    #[test]
+    fn the_default_follows_the_cores() {
+        let counts = [1, 2, 3, 4, 8, 16, 128].map(default_count);
+        assert_eq!(counts, [0, 0, 2, 3, 6, 12, 12]);
+    }
+
+    #[test]
+    fn connections_go_to_the_least_loaded_thread() {
+        assert!(Threads::start(Some(0)).unwrap().choose().is_none());
+        let threads = Threads::start(Some(3)).unwrap();
+        threads.all()[1].spawn(pending());
+        threads.all()[1].spawn(pending());
+        for _ in 0..4 {
+            threads.choose().unwrap().spawn(pending());
+        }
+        let loads = threads.all().iter().map(NetworkThread::connections);
+        assert_eq!(loads.collect::<Vec<_>>(), [2, 2, 2]);
+    }
+}

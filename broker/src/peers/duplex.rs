@@ -1,0 +1,115 @@
+//! Runs an open peer connection in both directions, on the shard thread or on a network thread.
+//!
+//! Only the bulk lane moves. Votes and heartbeats stay on the shard thread, where no client's decompression delays them.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+
+use thalweg_cluster::peer::{Frame, Lane, Purpose};
+use tokio::io::split;
+use tokio::sync::Semaphore;
+use tokio::sync::mpsc::unbounded_channel;
+use tokio::task::yield_now;
+
+use super::frame::Frames;
+use super::outbox::Outbox;
+use super::stream::ByteStream;
+use crate::limits::{PEER_READ_AHEAD_BYTES, PEER_TURN_BYTES};
+use crate::net::threads::{NetworkThread, Threads};
+
+/// A connection that has completed its handshake.
+pub(super) struct Duplex {
+    pub(super) stream: Box<dyn ByteStream>,
+    pub(super) outbox: Arc<Outbox>,
+    pub(super) frame_bytes_max: usize,
+}
+
+/// Lets other tasks run after some work, so that what has come goes on its way to the disk.
+#[derive(Default)]
+struct Turn(usize);
+
+impl Turn {
+    async fn spend(&mut self, bytes: usize) {
+        self.0 += bytes;
+        if self.0 > PEER_TURN_BYTES {
+            self.0 = 0;
+            yield_now().await;
+        }
+    }
+}
+
+fn weight(frame: &Frame) -> usize {
+    frame.head.len() + frame.body.len() + size_of::<Frame>()
+}
+
+impl Duplex {
+    /// Sends the outbox and gives each frame to `take`, until either fails. The connection closes when this is dropped.
+    pub(super) async fn run(
+        self,
+        (threads, purpose): (&Threads, Purpose),
+        mut take: impl FnMut(Frame) -> io::Result<()>,
+    ) -> io::Error {
+        let is_bulk = purpose == Purpose::Lane(Lane::Bulk);
+        let Err(error) = match is_bulk.then(|| threads.choose()).flatten() {
+            Some(thread) => self.run_on(thread, take).await,
+            None => self.pump(|frame| std::future::ready(take(frame))).await,
+        };
+        error
+    }
+
+    async fn pump<F: Future<Output = io::Result<()>>>(
+        self,
+        mut take: impl FnMut(Frame) -> F,
+    ) -> io::Result<Infallible> {
+        let (read, mut write) = split(self.stream);
+        let mut frames = Frames::new(read, self.frame_bytes_max);
+        let receive = async {
+            let mut turn = Turn::default();
+            loop {
+                let frame = frames.next().await?;
+                let bytes = weight(&frame);
+                take(frame).await?;
+                turn.spend(bytes).await;
+            }
+        };
+        tokio::select! {
+            ended = self.outbox.write_to(&mut write) => ended,
+            ended = receive => ended,
+        }
+    }
+
+    async fn run_on(
+        self,
+        thread: &NetworkThread,
+        mut take: impl FnMut(Frame) -> io::Result<()>,
+    ) -> io::Result<Infallible> {
+        let (sender, mut received) = unbounded_channel();
+        thread.spawn(async move {
+            let credits = Arc::new(Semaphore::new(PEER_READ_AHEAD_BYTES));
+            let forward = |frame: Frame| {
+                let (credits, sender) = (Arc::clone(&credits), &sender);
+                async move {
+                    let bytes = u32::try_from(weight(&frame).min(PEER_READ_AHEAD_BYTES));
+                    let credit = credits.acquire_many_owned(bytes.map_err(io::Error::other)?);
+                    let credit = credit.await.map_err(io::Error::other)?;
+                    let sent = sender.send(Ok((frame, credit)));
+                    sent.map_err(|_closed| io::ErrorKind::ConnectionAborted.into())
+                }
+            };
+            tokio::select! {
+                Err(error) = self.pump(forward) => drop(sender.send(Err(error))),
+                () = sender.closed() => {}
+            }
+        });
+        let mut turn = Turn::default();
+        loop {
+            let next = received.recv().await;
+            let (frame, credit) = next.ok_or(io::ErrorKind::ConnectionAborted)??;
+            let bytes = weight(&frame);
+            take(frame)?;
+            drop(credit);
+            turn.spend(bytes).await;
+        }
+    }
+}

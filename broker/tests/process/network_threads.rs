@@ -1,0 +1,278 @@
+//! A client cannot tell whether its socket is on a network thread.
+
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpStream};
+use std::thread;
+
+use bytes::{Bytes, BytesMut};
+use tempfile::TempDir;
+use thalweg_model::batch::{BatchBuilder, BatchOptions, HEADER_BYTES, NewRecord};
+use thalweg_model::compression::Compression;
+use thalweg_model::{LeaderEpoch, Offset, Timestamp};
+use thalweg_wire::messages::{ApiVersionsRequest, ProduceRequest};
+
+use crate::harness::{Broker, THREADS, batch, becomes, next_port, produced_request, resealed};
+use crate::metrics::Page;
+use crate::slow::{connect, fetch_all, frame, is_ended};
+use crate::validation::create;
+
+fn start(threads: usize, settings: &[&str]) -> (TempDir, Broker) {
+    let dir = tempfile::tempdir().unwrap();
+    let threads = format!("{THREADS}={threads}");
+    let broker = Broker::start_with(dir.path(), &[&[&*threads], settings].concat());
+    assert_eq!(create(&mut broker.connect(), "t", &[]), 0);
+    (dir, broker)
+}
+
+fn skip_response(stream: &mut TcpStream) {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length).unwrap();
+    let mut body = vec![0; usize::try_from(i32::from_be_bytes(length)).unwrap()];
+    stream.read_exact(&mut body).unwrap();
+}
+
+/// A connection that has fetched, and so has moved if there are threads.
+fn moved(broker: &Broker) -> TcpStream {
+    let mut stream = connect(broker);
+    stream.write_all(&fetch_all()).unwrap();
+    skip_response(&mut stream);
+    stream
+}
+
+fn connections(broker: &Broker) -> [u64; 3] {
+    let page = Page::of(broker);
+    [0, 1, 2].map(|at| {
+        page.count(&format!(
+            "thalweg_network_thread_connections{{thread=\"net-{at}\"}}"
+        ))
+    })
+}
+
+#[test]
+fn connections_that_move_records_are_spread_over_the_threads() {
+    let (_dir, broker) = start(3, &[]);
+    // Clients open a connection for metadata before each one for records.
+    let clients = [(); 6].map(|()| {
+        let mut other = broker.connect();
+        other.create("t").unwrap();
+        (other, moved(&broker))
+    });
+    assert!(becomes(|| connections(&broker) == [2; 3]));
+
+    let received = || Page::of(&broker).count("thalweg_network_received_bytes_total");
+    let before = received();
+    let request = frame(&ApiVersionsRequest::default(), 0);
+    for (_, mut stream) in clients {
+        stream.write_all(&request).unwrap();
+        skip_response(&mut stream);
+    }
+    assert_eq!(
+        received() - before,
+        6 * u64::try_from(request.len()).unwrap()
+    );
+    assert!(becomes(|| connections(&broker) == [0; 3]));
+    assert!(becomes(
+        || Page::of(&broker).count("thalweg_connections") == 0
+    ));
+    let page = Page::of(&broker);
+    assert!((0.0..=1.0).contains(&page.get("thalweg_shard_utilization_ratio")));
+    assert!(page.get("thalweg_thread_cpu_seconds_total{thread=\"shard\"}") > 0.0);
+}
+
+#[test]
+fn an_invalid_thread_count_stops_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    for count in ["-1", "257", "many"] {
+        let setting = format!("{THREADS}={count}");
+        let Err(said) = Broker::start_on(dir.path(), next_port(), &[&setting]) else {
+            panic!("{setting} was accepted");
+        };
+        assert!(
+            said.contains("use auto or a number from 0 to 256"),
+            "{said}"
+        );
+    }
+}
+
+/// A timestamp, whether there is a key, and the size of the value.
+type Record = (i64, bool, usize);
+
+fn built(codec: Compression, records: &[Record]) -> BytesMut {
+    let mut builder = BatchBuilder::new(BatchOptions {
+        compression: codec,
+        ..BatchOptions::default()
+    });
+    for &(timestamp, has_key, size) in records {
+        builder.push(&NewRecord {
+            timestamp: Timestamp(timestamp),
+            key: has_key.then_some(b"k"),
+            value: Some(&vec![b'v'; size]),
+            headers: &[],
+        });
+    }
+    let stored = builder
+        .finish()
+        .unwrap()
+        .assign(Offset::ZERO, LeaderEpoch::ZERO);
+    BytesMut::from(&stored.bytes()[..])
+}
+
+/// Good and bad batches. Their faults are in the middle, where the header does not show them.
+fn samples(codec: Compression) -> Vec<Bytes> {
+    const YEAR_2020: i64 = 1_600_000_000_000;
+    let good = (YEAR_2020, true, 10);
+    let around = |middle| built(codec, &[good, middle, good]);
+    let mut flipped = around(good);
+    flipped[HEADER_BYTES + 3] ^= 1;
+    let mut garbage = around(good);
+    garbage[HEADER_BYTES..].fill(0xff);
+    // The header's newest timestamp is too old.
+    let mut understated = around((YEAR_2020 + 5, true, 10));
+    understated[35..43].copy_from_slice(&YEAR_2020.to_be_bytes());
+    let middles = [
+        good,
+        (YEAR_2020, false, 10),
+        (1_000, true, 10),
+        (10 * YEAR_2020, true, 10),
+        (-1, true, 10),
+        (YEAR_2020, true, 5_000),
+    ];
+    let mut all = middles.map(|middle| around(middle).freeze()).to_vec();
+    all.extend([flipped.freeze(), resealed(garbage), resealed(understated)]);
+    all
+}
+
+/// Each response and the stored bytes, while the topic's rules change under one connection.
+fn verdicts(threads: usize) -> (Vec<String>, Bytes) {
+    let (_dir, broker) = start(
+        threads,
+        &["log.cleaner.enable=false", "log.retention.ms=-1"],
+    );
+    let (mut client, mut admin) = (broker.connect(), broker.connect());
+    let mut verdicts = Vec::new();
+    for (key, value) in [
+        ("retention.ms", "-1"),
+        ("record.validation", "header"),
+        ("cleanup.policy", "compact"),
+        ("record.validation", "full"),
+        ("message.timestamp.before.max.ms", "1000000000000"),
+        ("compression.type", "lz4"),
+        ("max.message.bytes", "1000"),
+    ] {
+        assert_eq!(admin.set((2, "t"), key, value), 0, "{key}");
+        for codec in [Compression::Zstd, Compression::None] {
+            for sample in samples(codec) {
+                let response = client.ask(&produced_request("t", 0, sample), 9).unwrap();
+                verdicts.push(format!("{:?}", response.responses));
+            }
+        }
+    }
+    let mut fetched = client.fetch("t", 0, 0).unwrap();
+    let stored = fetched.responses[0].partitions[0].records.take().unwrap();
+    (verdicts, stored)
+}
+
+#[test]
+fn inspection_on_a_network_thread_changes_no_result() {
+    let (inline, stored_inline) = verdicts(0);
+    let (threaded, stored) = verdicts(3);
+    for code in [0, 2, 10, 32, 87] {
+        let code = format!("error_code: {code},");
+        assert!(inline.iter().any(|it| it.contains(&code)), "{code}");
+    }
+    for (at, (threaded, inline)) in threaded.iter().zip(&inline).enumerate() {
+        assert_eq!(threaded, inline, "request {at}");
+    }
+    assert!(stored == stored_inline && !stored.is_empty());
+}
+
+#[test]
+fn requests_before_the_end_of_the_input_are_all_applied_in_order() {
+    let (_dir, broker) = start(3, &[]);
+    let value = |n: usize| format!("{n:1000}").into_bytes();
+    let mut stream = connect(&broker);
+    let requests = (0..2_000).flat_map(|n| {
+        let request = ProduceRequest {
+            acks: 0,
+            ..produced_request("t", 0, batch(&[value(n)], None))
+        };
+        frame(&request, 9)
+    });
+    stream.write_all(&requests.collect::<Vec<_>>()).unwrap();
+    stream
+        .write_all(&frame(&ApiVersionsRequest::default(), 0))
+        .unwrap();
+    stream.shutdown(Shutdown::Write).unwrap();
+    skip_response(&mut stream);
+    assert_eq!(stream.read(&mut [0]).unwrap(), 0);
+    let mut client = broker.connect();
+    assert!(becomes(|| client
+        .read_from("t", 0, 1_999)
+        .is_ok_and(|last| last.len() == 1)));
+    let values = client.read_all("t", 0).unwrap().into_iter();
+    assert!(values.map(|(_, value)| value).eq((0..2_000).map(value)));
+}
+
+#[test]
+fn timeouts_and_limits_hold_on_a_network_thread() {
+    let (_dir, broker) = start(3, &["connections.max.idle.ms=1500"]);
+    let mut streams = [
+        &[][..],
+        &[0, 0],
+        &i32::MAX.to_be_bytes(),
+        &[0xff; 4],
+        &[0; 4096],
+    ]
+    .map(|bytes| {
+        let mut stream = moved(&broker);
+        stream.write_all(bytes).unwrap();
+        stream
+    });
+    assert!(becomes(|| streams.iter_mut().all(is_ended)));
+    for cause in [
+        "timed out receiving a request after 2 bytes",
+        "announces 2147483647 bytes",
+        "announces -1 bytes",
+        "malformed request header",
+    ] {
+        assert!(
+            becomes(|| broker.said().contains(cause)),
+            "{cause}: {}",
+            broker.said()
+        );
+    }
+    assert!(Page::of(&broker).count("thalweg_connections_ended_total{reason=\"idle\"}") >= 1);
+}
+
+#[test]
+fn large_requests_that_fill_the_budget_together_all_complete_within_it() {
+    const MIB: u64 = 1 << 20;
+    let request = frame(&produced_request("t", 0, vec![0; 70 << 20].into()), 9);
+    let (most, rest) = request.split_at(60 << 20);
+    for threads in [0, 3] {
+        let (_dir, broker) = start(threads, &[]);
+        let held = || Page::of(&broker).count("thalweg_large_requests_bytes");
+        let mut streams = [(); 7].map(|()| moved(&broker));
+        let is_full = std::sync::OnceLock::new();
+        thread::scope(|scope| {
+            for stream in &mut streams {
+                scope.spawn(|| {
+                    stream.write_all(most).unwrap();
+                    is_full.wait();
+                    stream.write_all(rest).unwrap();
+                    skip_response(stream);
+                });
+            }
+            let has_filled = becomes(|| held() >= 256 * MIB);
+            let peak = (0..20).map(|_| held()).max().unwrap();
+            is_full.set(()).unwrap();
+            assert!(has_filled);
+            assert!(
+                peak < 360 * MIB,
+                "{peak} bytes of 420 MiB with {threads} threads"
+            );
+        });
+        // The connections are still open.
+        assert!(becomes(|| held() == 0), "{} bytes", held());
+    }
+}
