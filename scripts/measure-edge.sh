@@ -53,6 +53,8 @@ until [ "$(kcat -b "$core" -Q -t edge.load:0:-1)" = "edge.load [0] offset $((dur
     [ $((SECONDS - produced)) -lt 30 ] || { "$thalweg" edge status -b "$edge"; exit 1; }
     sleep 0.2
 done
-peak=$(awk '/^VmHWM/ { print int($2 * 1024 / 1000000) }' "/proc/$edge_pid/status")
-echo "forwarded $duration MB, the last record $((SECONDS - produced)) s after it was produced; peak resident memory of the edge: $peak MB"
+megabytes() { awk -v field="$1:" '$1 == field { print int($2 * 1024 / 1000000) }' "/proc/$edge_pid/status"; }
+peak=$(megabytes VmHWM)
+echo "forwarded $duration MB, the last record $((SECONDS - produced)) s after it was produced"
+echo "peak resident memory of the edge: $peak MB, of which $(megabytes RssFile) MB are mapped from files"
 [ "$peak" -lt 64 ]
