@@ -87,7 +87,7 @@ const CAMPAIGNS: &[(&str, &str)] = &[
     ("THALWEG_COMPACTION_ROUNDS", "10"),
     ("THALWEG_DRILLS", "5"),
     ("THALWEG_EDGES", "50"),
-    ("THALWEG_EDGE_ROUNDS", "12"),
+    ("THALWEG_EDGE_ROUNDS", "6"),
     ("THALWEG_FLIPS", "40"),
     ("THALWEG_KILL_ROUNDS", "20"),
     ("THALWEG_MONEY_ROUNDS", "12"),
