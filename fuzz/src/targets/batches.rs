@@ -5,7 +5,8 @@ use std::ops::ControlFlow;
 use bytes::{Bytes, BytesMut};
 use thalweg_model::Timestamp;
 use thalweg_model::batch::{
-    BatchBuilder, BatchOptions, NewRecord, RawBatch, StoredBatch, Unpacked, walk,
+    BatchBuilder, BatchOptions, BatchSummary, CheckedBatch, NewRecord, RawBatch, RecordsSummary,
+    StoredBatch, Unpacked, walk,
 };
 use thalweg_model::compression::{Compression, Level};
 use thalweg_model::{LeaderEpoch, Offset};
@@ -103,7 +104,23 @@ fn take(input: &[u8]) {
     // Of what comes from a client, the plain form is walked and never held.
     let walked = 2 * input.len() + CODEC_BYTES;
     let unpacked = walked + UNPACKED_BYTES;
-    if let Ok(checked) = twice(input, || RawBatch(BytesMut::from(input)).check()) {
+    let record_bytes_max = [100, u64::MAX][input.len() % 2];
+    let summary = bounded(walked, || BatchSummary::of(input, true, record_bytes_max));
+    let checked = twice(input, || RawBatch(BytesMut::from(input)).check());
+    assert_eq!(
+        summary.is_some(),
+        checked.is_ok(),
+        "a summary agrees with check"
+    );
+    if let (Ok(checked), Some(summary)) = (checked, summary) {
+        let trusted = RawBatch(BytesMut::from(input)).check_with(Some(&summary));
+        assert!(trusted.is_ok_and(|it| it.header() == checked.header()));
+        let expected = summarize(&checked, record_bytes_max);
+        assert_eq!(
+            summary.records(),
+            expected.as_ref(),
+            "a summary agrees with walk"
+        );
         bounded(walked, || {
             if let Ok(reader) = checked.compression().reader(checked.payload()) {
                 let limits = (checked.record_count(), u64::MAX);
@@ -122,6 +139,25 @@ fn take(input: &[u8]) {
             read(&unpacked);
         }
     }
+}
+
+/// What validation without a summary finds; none if it refuses the records.
+fn summarize(batch: &CheckedBatch, record_bytes_max: u64) -> Option<RecordsSummary> {
+    let mut shapes = Vec::new();
+    let plain_bytes = batch.walk(record_bytes_max, |it| shapes.push(it)).ok()?;
+    let base = batch.header().base_timestamp.0;
+    let times = shapes
+        .iter()
+        .map(|it| Timestamp(base.saturating_add(it.timestamp_delta)));
+    let times = times.filter(|&it| it != Timestamp::NONE);
+    let is_in_order = (0..).zip(&shapes).all(|(at, it)| it.offset_delta == at);
+    let fault = batch.compression().is_unreadable_elsewhere(batch.payload());
+    (is_in_order && fault.is_none()).then(|| RecordsSummary {
+        timestamps: times.clone().min().zip(times.max()),
+        has_all_keys: shapes.iter().all(|it| it.has_key),
+        plain_bytes,
+        record_bytes_max,
+    })
 }
 
 fn read(unpacked: &Unpacked) {

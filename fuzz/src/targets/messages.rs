@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use thalweg_wire::codec::DecodeError;
 use thalweg_wire::frame::{FrameStatus, frame_status, split_frame};
 use thalweg_wire::header::RequestHeader;
-use thalweg_wire::produce::Produce;
+use thalweg_wire::produce::{Produce, TopicKey};
 use thalweg_wire::{ApiKey, Message};
 
 use super::{Target, leave};
@@ -32,10 +32,7 @@ pub(super) const HEADERS: Target = Target {
     name: "headers",
     make: make_header,
     repair: leave,
-    take: |input| {
-        let mut frame = BytesMut::from(input);
-        drop(twice(input, || RequestHeader::split_from(&mut frame)));
-    },
+    take: take_header,
 };
 
 pub(super) const REQUESTS: Target = Target {
@@ -56,16 +53,39 @@ pub(super) const PRODUCE: Target = Target {
     name: "produce",
     make: make_produce,
     repair: leave,
-    take: |input| {
-        if let Some((&version, body)) = input.split_first() {
-            let frame = BytesMut::from(body);
-            let version = i16::from(version % 16);
-            drop(bounded(EXPANSION * body.len(), || {
-                Produce::decode(frame, version)
-            }));
-        }
-    },
+    take: take_produce,
 };
+
+fn take_header(input: &[u8]) {
+    let mut frame = BytesMut::from(input);
+    let header = twice(input, || RequestHeader::split_from(&mut frame));
+    let split = header.map(|header| (header.key, header.version, &frame[..]));
+    let skipped = twice(input, || RequestHeader::skip(input));
+    assert_eq!(skipped, split, "skip agrees with split_from");
+}
+
+fn take_produce(input: &[u8]) {
+    let Some((&version, body)) = input.split_first() else {
+        return;
+    };
+    let (frame, version) = (BytesMut::from(body), i16::from(version % 16));
+    let decoded = bounded(EXPANSION * body.len(), || Produce::decode(frame, version));
+    let peeked = bounded(EXPANSION * body.len(), || Produce::peek(body, version));
+    assert_eq!(peeked.as_ref().err(), decoded.as_ref().err());
+    let (Ok(decoded), Ok(mut peeked)) = (decoded, peeked) else {
+        return;
+    };
+    for topic in &decoded.topics {
+        let (key, batches) = peeked.next().expect("peek finds each topic");
+        // `decode` replaces the bytes that are not UTF-8; no topic has such a name.
+        if !matches!(key, TopicKey::Name(name) if str::from_utf8(name).is_err()) {
+            assert_eq!(key, topic.topic.key());
+        }
+        let records = topic.partitions.iter().map(|it| it.records.as_deref());
+        assert!(batches.eq(records), "peek finds the same batches");
+    }
+    assert!(peeked.next().is_none(), "peek finds no other topic");
+}
 
 fn make_frames(dice: &mut Dice) -> Vec<u8> {
     let mut all = Vec::new();
