@@ -20,9 +20,7 @@ use super::session::Session;
 use super::{Door, FluvioApi, admin, data};
 use crate::kafka::listener::enter;
 use crate::kafka::local::LocalClient;
-use crate::limits::{
-    ANSWER_BYTES_HIGH, APPENDS_WAITING_BYTES_HIGH, REQUEST_BUDGET_RETRY, TRANSFER_STALL_MAX,
-};
+use crate::limits::{ANSWER_BYTES_HIGH, APPENDS_WAITING_BYTES_HIGH, TRANSFER_STALL_MAX};
 use crate::metrics::Ended;
 use crate::net::budget::RequestShare;
 use crate::net::charge::Charge;
@@ -152,12 +150,7 @@ impl Connection {
             self.requests.hold(self.input.held());
         }
         let may_read = throttled.is_none() && self.may_read();
-        if !may_read {
-            self.requests.return_overdraft();
-        }
-        let is_starved = !may_read && self.requests.is_exhausted();
-        let retry = is_starved.then(|| Instant::now() + REQUEST_BUDGET_RETRY);
-        let alarms = [self.deadline(may_read), throttled, retry];
+        let alarms = [self.deadline(may_read), throttled, self.requests.retry()];
         let alarm = alarms.into_iter().flatten().min();
         tokio::select! {
             biased;
@@ -241,7 +234,6 @@ impl Connection {
                 return Ok(());
             };
             self.receiving = None;
-            self.requests.return_overdraft();
             let (header, body) = RequestHeader::split_from(frame)?;
             self.begin(header, body);
         }

@@ -3,16 +3,17 @@
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
 use super::charge::{Charge, Total};
-use crate::limits::{REQUEST_BYTES_MAX, UNCOUNTED_REQUEST_BYTES};
+use crate::limits::{REQUEST_BUDGET_RETRY, REQUEST_BYTES_MAX, UNCOUNTED_REQUEST_BYTES};
 
 /// The budget of the node.
 #[derive(Debug)]
 pub(super) struct RequestBudget {
     pub(super) total: Total,
     /// Lets one connection finish its request above the limit. Without it, incomplete requests could fill the budget and wait
-    /// for each other forever.
+    /// for each other forever. It stays with that request until its memory is released.
     overdraft: Arc<Semaphore>,
 }
 
@@ -22,6 +23,8 @@ pub(crate) struct RequestShare {
     charge: Charge,
     overdraft: Arc<Semaphore>,
     permit: Option<OwnedSemaphorePermit>,
+    /// The last [`Self::may_grow`] said no.
+    was_refused: bool,
 }
 
 impl RequestBudget {
@@ -37,36 +40,52 @@ impl RequestBudget {
             charge: Charge::new(&self.total),
             overdraft: Arc::clone(&self.overdraft),
             permit: None,
+            was_refused: false,
         }
     }
 }
 
 impl RequestShare {
-    /// The connection holds so many bytes of requests.
+    /// The connection holds so many bytes of requests. Fewer than before return the overdraft.
     pub(crate) fn hold(&mut self, bytes: usize) {
         let counted = bytes.saturating_sub(UNCOUNTED_REQUEST_BYTES);
+        if counted == 0 || counted < self.charge.held() {
+            self.permit = None;
+        }
         self.charge.set(counted);
     }
 
+    /// Requests have moved here from `source`, and this share now holds so many bytes. The overdraft comes along.
+    pub(super) fn take_over(&mut self, source: &mut Self, bytes: usize) {
+        self.hold(bytes);
+        if source.permit.is_some() {
+            self.permit = source.permit.take();
+        }
+    }
+
+    pub(super) fn is_charged(&self) -> bool {
+        self.charge.held() > 0
+    }
+
     /// Whether the budget is used up, and this connection has a part in that.
-    pub(crate) fn is_exhausted(&self) -> bool {
-        self.charge.held() > 0 && self.charge.total() >= REQUEST_BYTES_MAX
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.is_charged() && self.charge.total() >= REQUEST_BYTES_MAX
     }
 
     /// Whether the connection may read on. Only a request that has begun can get the overdraft.
     pub(crate) fn may_grow(&mut self, is_inside_frame: bool) -> bool {
-        if !self.is_exhausted() {
-            return true;
-        }
-        if is_inside_frame && self.permit.is_none() {
+        let is_exhausted = self.is_exhausted();
+        if is_exhausted && is_inside_frame && self.permit.is_none() {
             self.permit = Arc::clone(&self.overdraft).try_acquire_owned().ok();
         }
-        self.permit.is_some()
+        self.was_refused = is_exhausted && self.permit.is_none();
+        !self.was_refused
     }
 
-    /// The request is complete, or is not being read.
-    pub(crate) fn return_overdraft(&mut self) {
-        self.permit = None;
+    /// When to ask again after a refusal. The total does not tell: another thread may have lowered it since.
+    pub(crate) fn retry(&self) -> Option<Instant> {
+        self.was_refused
+            .then(|| Instant::now() + REQUEST_BUDGET_RETRY)
     }
 }
 
@@ -86,9 +105,25 @@ mod tests {
         assert!(first.may_grow(true) && first.may_grow(true));
         assert!(!second.may_grow(true));
         assert!(small.may_grow(true));
-        first.return_overdraft();
+        let mut queue = budget.share();
+        queue.take_over(&mut first, REQUEST_BYTES_MAX);
+        first.hold(2 * UNCOUNTED_REQUEST_BYTES);
+        assert!(!second.may_grow(true), "the request is still in memory");
+        queue.hold(0);
         assert!(second.may_grow(true) && !first.may_grow(true));
         drop((first, second, small));
         assert_eq!(budget.total.get(), 0);
+    }
+
+    #[test]
+    fn a_refused_connection_tries_again_though_the_budget_has_room_by_then() {
+        let budget = RequestBudget::new();
+        let [mut large, mut refused] = [(); 2].map(|()| budget.share());
+        large.hold(REQUEST_BYTES_MAX);
+        refused.hold(2 * UNCOUNTED_REQUEST_BYTES);
+        assert!(!refused.may_grow(false));
+        drop(large);
+        assert!(refused.retry().is_some());
+        assert!(refused.may_grow(false) && refused.retry().is_none());
     }
 }

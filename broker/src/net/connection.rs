@@ -17,7 +17,7 @@ use super::output::Output;
 use super::pace::Pace;
 use super::piece::Piece;
 use super::stream::Stream;
-use crate::limits::{REQUEST_BUDGET_RETRY, TRANSFER_STALL_MAX};
+use crate::limits::TRANSFER_STALL_MAX;
 use crate::metrics::Transfers;
 
 /// The transport of a connection, on the shard thread or on a network thread.
@@ -77,7 +77,6 @@ impl Connection {
         let frame = self.input.next_frame(bytes_max)?;
         if frame.is_some() {
             self.pace = None;
-            self.requests.return_overdraft();
         }
         Ok(frame)
     }
@@ -86,8 +85,9 @@ impl Connection {
         self.input.is_inside_frame()
     }
 
+    /// Whether [`Self::release_buffer`] may have something to release.
     pub(super) fn holds_buffer(&self) -> bool {
-        self.input.has_buffer()
+        self.input.has_buffer() || self.requests.is_charged()
     }
 
     /// No request is in progress: returns the receive buffer to the pool, unless a frame has begun.
@@ -97,8 +97,14 @@ impl Connection {
     }
 
     /// Stops counting the frames that were taken.
-    pub(super) fn count_requests(&mut self) {
+    fn count_requests(&mut self) {
         self.requests.hold(self.input.held());
+    }
+
+    /// The frames that were taken now count in `share`, which then holds so many bytes.
+    pub(super) fn pass_requests(&mut self, share: &mut RequestShare, bytes: usize) {
+        share.take_over(&mut self.requests, bytes);
+        self.count_requests();
     }
 
     pub(crate) fn has_room_for_requests(&mut self) -> bool {
@@ -128,13 +134,7 @@ impl Connection {
     /// When to call [`Self::check_deadline`].
     pub(crate) fn next_check(&mut self, may_read: bool, is_idle: bool) -> Option<Instant> {
         let deadline = self.deadline(may_read, is_idle);
-        if may_read {
-            return deadline;
-        }
-        self.requests.return_overdraft();
-        let retry = || Instant::now() + REQUEST_BUDGET_RETRY;
-        let retry = self.requests.is_exhausted().then(retry);
-        deadline.into_iter().chain(retry).min()
+        deadline.into_iter().chain(self.requests.retry()).min()
     }
 
     /// When nothing more is awaited; none if connections are never idle.
@@ -214,7 +214,6 @@ impl Connection {
     async fn await_room(&mut self, deadline: Option<Instant>) -> Result<(), End> {
         // Meanwhile nothing is read: a request that has begun is not slow for that.
         self.pace = None;
-        self.requests.return_overdraft();
         let writable = self.stream.writable();
         let writable = match deadline {
             Some(deadline) => timeout_at(deadline, writable).await,
@@ -229,7 +228,10 @@ impl Connection {
         if let Err(error) = self.stream.end_output() {
             return error.into();
         }
-        while let Ok(Ok(())) = timeout_at(until, self.stream.readable()).await {
+        // A timeout does not fire while the socket is readable.
+        while Instant::now() < until
+            && let Ok(Ok(())) = timeout_at(until, self.stream.readable()).await
+        {
             match self.input.try_forget(&mut self.stream) {
                 Ok(0) => return End::Departure,
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => return End::Departure,

@@ -5,9 +5,11 @@ use thalweg_replica::limits::OPEN_FILES_MAX;
 
 use crate::limits::OTHER_DESCRIPTORS;
 
-/// Raises this process's limit as far as it may, and leaves for connections what files do not need,
-/// at least half.
-pub(crate) fn connections_max() -> usize {
+/// What the runtime of a network thread keeps open.
+const THREAD_DESCRIPTORS: usize = 4;
+
+/// Raises this process's limit as far as it may.
+pub(super) fn raise_limit() {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
         current: limit.maximum,
@@ -16,8 +18,13 @@ pub(crate) fn connections_max() -> usize {
     if let Err(error) = setrlimit(Resource::Nofile, raised) {
         tracing::debug!(%error, "cannot raise the limit of open files");
     }
+}
+
+/// Leaves for connections what files and so many network threads do not need, at least half.
+pub(super) fn connections_max(threads: usize) -> usize {
     let most = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let most = usize::try_from(most).unwrap_or(usize::MAX);
+    let most = most.saturating_sub(threads * THREAD_DESCRIPTORS);
     let for_files = OPEN_FILES_MAX + OTHER_DESCRIPTORS;
     most.saturating_sub(for_files)
         .max(most / 2)

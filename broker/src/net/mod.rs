@@ -68,7 +68,7 @@ impl Network {
             receive_buffers: SharedPool::default(),
             requests: RequestBudget::new(),
             response_bytes: Total::default(),
-            permits: Arc::new(Semaphore::new(connections_max())),
+            permits: Arc::new(Semaphore::new(connections_max(threads.all().len()))),
             idle_max: env.config.connections_max_idle(),
             last_id: Cell::new(0),
             departure: Departure::default(),

@@ -117,9 +117,9 @@ impl<T, I: FnMut(&[u8]) -> Option<T>> Pump<'_, T, I> {
             return;
         }
         state.frame_bytes += self.frames.iter().map(Frame::weight).sum::<usize>();
-        state.requests.hold(state.frame_bytes);
+        self.connection
+            .pass_requests(&mut state.requests, state.frame_bytes);
         state.frames.extend(std::mem::take(&mut self.frames));
-        self.connection.count_requests();
     }
 
     /// Hands over the frames and the end of the input, and takes the responses.

@@ -5,6 +5,7 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use thalweg_wire::frame::FrameError;
+use tokio::task::coop::cooperative;
 use tokio::time::Instant;
 
 use super::Network;
@@ -12,6 +13,7 @@ use super::budget::RequestShare;
 use super::end::End;
 use super::exchange::{Closing, Demand, Exchange, Frame, State};
 use super::piece::{Piece, length, memory};
+use crate::limits::REQUESTS_IN_FLIGHT_MAX;
 
 /// Has the operations of a [`super::connection::Connection`]. The socket closes when this is dropped.
 pub(super) struct Remote<T> {
@@ -44,7 +46,7 @@ impl<T> Remote<T> {
     }
 
     pub(super) fn last_activity(&self) -> Instant {
-        self.last_activity
+        self.last_activity.max(self.exchange.lock().last_activity)
     }
 
     async fn until(&self, is_met: impl Fn(&State<T>) -> bool) {
@@ -53,9 +55,9 @@ impl<T> Remote<T> {
         }
     }
 
+    /// Other tasks get their turn even if the network thread always has the next frames ready.
     pub(super) async fn readable(&self) {
-        self.until(|state| !state.frames.is_empty() || state.end.is_some())
-            .await;
+        cooperative(self.until(|state| !state.frames.is_empty() || state.end.is_some())).await;
     }
 
     /// Takes the frames that have arrived, or the end after the last one.
@@ -65,8 +67,9 @@ impl<T> Remote<T> {
             return state.end.take().map_or(Ok(()), Err);
         }
         self.frames.append(&mut state.frames);
-        self.requests
-            .hold(self.frames.iter().map(Frame::weight).sum());
+        state.frames.shrink_to(REQUESTS_IN_FLIGHT_MAX);
+        let bytes = self.frames.iter().map(Frame::weight).sum();
+        self.requests.take_over(&mut state.requests, bytes);
         state.frame_bytes = 0;
         state.requests.hold(0);
         self.last_activity = self.last_activity.max(state.last_activity);
@@ -88,6 +91,7 @@ impl<T> Remote<T> {
     pub(super) fn release_buffer(&mut self) {
         if self.frames.is_empty() {
             self.requests.hold(0);
+            self.frames.shrink_to(REQUESTS_IN_FLIGHT_MAX);
         }
     }
 

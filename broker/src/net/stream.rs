@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use socket2::SockRef;
 use tokio::net::TcpStream;
+use tokio::task::coop::cooperative;
 
 use super::tls::TlsStream;
 
@@ -31,11 +32,11 @@ impl Stream {
         })
     }
 
-    /// Waits until there is something to read.
+    /// Waits until there is something to read. If there always is, other tasks still get their turn.
     pub(crate) async fn readable(&self) -> io::Result<()> {
         match self {
-            Self::Plain(socket) => socket.readable().await,
-            Self::Tls(stream) => stream.readable().await,
+            Self::Plain(socket) => cooperative(socket.readable()).await,
+            Self::Tls(stream) => cooperative(stream.readable()).await,
         }
     }
 

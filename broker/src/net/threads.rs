@@ -13,6 +13,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::{LocalSet, spawn_local};
 
 use super::charge::{Charge, Total};
+use super::descriptors::raise_limit;
 use crate::limits::{COLD_READERS_MAX, NETWORK_THREADS_DEFAULT_MAX};
 use crate::metrics::Transfers;
 use crate::metrics::process::thread_cpu;
@@ -48,6 +49,7 @@ fn default_count(cores: usize) -> usize {
 impl Threads {
     /// Starts so many threads, or as many as suit the CPU affinity and cgroup quota of the process.
     pub(crate) fn start(count: Option<usize>) -> io::Result<Self> {
+        raise_limit();
         let cores = || thread::available_parallelism().map_or(1, usize::from);
         let count = count.unwrap_or_else(|| default_count(cores()));
         let all = (0..count).map(NetworkThread::start);

@@ -14,7 +14,9 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
 use super::stream::adopt;
-use crate::limits::{HANDSHAKE_THREADS, HANDSHAKES_WAITING_MAX, READ_CHUNK_BYTES};
+use crate::limits::{
+    HANDSHAKE_THREADS, HANDSHAKES_WAITING_MAX, POOLED_BUFFER_BYTES_MAX, READ_CHUNK_BYTES,
+};
 
 /// Smallest read: the end of a TLS record may lie beyond the end of the request.
 const READ_BYTES_MIN: usize = 16 << 10;
@@ -33,6 +35,8 @@ pub(crate) struct TlsStream {
     plain: usize,
     /// Ciphertext that was received, and for whose plaintext there was no room.
     surplus: Vec<u8>,
+    /// The client has sent `close_notify`. It may keep the socket open until it gets ours.
+    is_closed: bool,
 }
 
 /// Why a client did not get in.
@@ -95,6 +99,7 @@ impl TlsStream {
             plain: plain.plaintext_bytes_to_read(),
             session,
             surplus: Vec::new(),
+            is_closed: plain.peer_has_closed(),
         })
     }
 
@@ -116,7 +121,7 @@ impl TlsStream {
     }
 
     pub(super) async fn readable(&self) -> io::Result<()> {
-        if self.plain > 0 || !self.surplus.is_empty() {
+        if self.plain > 0 || !self.surplus.is_empty() || self.is_closed {
             return Ok(());
         }
         self.socket.readable().await
@@ -131,42 +136,49 @@ impl TlsStream {
         let before = buffer.len();
         self.take(buffer)?;
         let surplus = std::mem::take(&mut self.surplus);
-        let mut is_open = self.decrypt(&surplus, buffer)?;
-        let mut failure = None;
-        while is_open && buffer.len() < buffer.capacity() {
-            is_open = CIPHERTEXT.with_borrow_mut(|ciphertext| {
-                let room = (buffer.capacity() - buffer.len()).min(ciphertext.len());
-                match self
-                    .socket
-                    .try_read(&mut ciphertext[..room.max(READ_BYTES_MIN)])
-                {
-                    Ok(0) => Ok(false),
-                    Ok(read) => self.decrypt(&ciphertext[..read], buffer),
-                    Err(error) => {
-                        failure = Some(error);
-                        Ok(false)
-                    }
+        self.decrypt(&surplus, buffer)?;
+        let mut received = 0;
+        let failure = CIPHERTEXT.with_borrow_mut(|ciphertext| {
+            while !self.is_closed && buffer.len() < buffer.capacity() {
+                // A huge request, or records that are mostly padding, must not keep this thread.
+                let useful = (buffer.len() - before).min(POOLED_BUFFER_BYTES_MAX);
+                if received > useful + READ_CHUNK_BYTES {
+                    return Ok(Some(io::ErrorKind::WouldBlock.into()));
                 }
-            })?;
-        }
+                let room = buffer.capacity() - buffer.len();
+                let room = room.clamp(READ_BYTES_MIN, ciphertext.len());
+                match self.socket.try_read(&mut ciphertext[..room]) {
+                    Ok(0) => break,
+                    Ok(read) => {
+                        received += read;
+                        self.decrypt(&ciphertext[..read], buffer)?;
+                    }
+                    Err(error) => return Ok(Some(error)),
+                }
+            }
+            io::Result::Ok(None)
+        })?;
         match (buffer.len() - before, failure) {
             (0, Some(error)) => Err(error),
             (read, _) => Ok(read),
         }
     }
 
-    /// Decrypts until the buffer is full, and keeps the rest. False if the client has closed the session.
-    fn decrypt(&mut self, mut ciphertext: &[u8], buffer: &mut BytesMut) -> io::Result<bool> {
-        while !ciphertext.is_empty() && buffer.len() < buffer.capacity() {
-            if self.session.read_tls(&mut ciphertext)? == 0 {
-                return Ok(false);
+    /// Decrypts until the buffer is full, and keeps the rest. What follows `close_notify` is discarded.
+    fn decrypt(&mut self, mut ciphertext: &[u8], buffer: &mut BytesMut) -> io::Result<()> {
+        while !ciphertext.is_empty() && !self.is_closed {
+            if buffer.len() == buffer.capacity() {
+                self.surplus.extend_from_slice(ciphertext);
+                break;
             }
+            self.session.read_tls(&mut ciphertext)?;
             let state = self.session.process_new_packets();
-            self.plain = state.map_err(io::Error::other)?.plaintext_bytes_to_read();
+            let state = state.map_err(io::Error::other)?;
+            self.plain = state.plaintext_bytes_to_read();
+            self.is_closed = state.peer_has_closed();
             self.take(buffer)?;
         }
-        self.surplus.extend_from_slice(ciphertext);
-        Ok(true)
+        Ok(())
     }
 
     /// Moves what was deciphered to where the connection looks for requests.

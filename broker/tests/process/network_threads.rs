@@ -3,17 +3,23 @@
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::thread;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use rustls::{ClientConnection, StreamOwned};
 use tempfile::TempDir;
+use thalweg_credentials::keystore;
+use thalweg_credentials::tls::{self, ServerProof};
 use thalweg_model::batch::{BatchBuilder, BatchOptions, HEADER_BYTES, NewRecord};
 use thalweg_model::compression::Compression;
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_wire::messages::{ApiVersionsRequest, ProduceRequest};
 
+use crate::certificates::{borrowed, file, presenting};
 use crate::harness::{Broker, THREADS, batch, becomes, next_port, produced_request, resealed};
 use crate::metrics::Page;
-use crate::slow::{connect, fetch_all, frame, is_ended};
+use crate::secure;
+use crate::slow::{connect, fetch_all, fetch_all_within, frame, is_ended};
 use crate::validation::create;
 
 fn start(threads: usize, settings: &[&str]) -> (TempDir, Broker) {
@@ -24,7 +30,7 @@ fn start(threads: usize, settings: &[&str]) -> (TempDir, Broker) {
     (dir, broker)
 }
 
-fn skip_response(stream: &mut TcpStream) {
+fn skip_response(stream: &mut impl Read) {
     let mut length = [0; 4];
     stream.read_exact(&mut length).unwrap();
     let mut body = vec![0; usize::try_from(i32::from_be_bytes(length)).unwrap()];
@@ -275,4 +281,117 @@ fn large_requests_that_fill_the_budget_together_all_complete_within_it() {
         // The connections are still open.
         assert!(becomes(|| held() == 0), "{} bytes", held());
     }
+}
+
+#[test]
+fn complete_requests_that_wait_do_not_exceed_the_budget_one_after_another() {
+    // It waits for the Fetch before it.
+    let mut request = frame(&ApiVersionsRequest::default(), 0);
+    request.resize(4 + (90 << 20), 0);
+    request[..4].copy_from_slice(&(90_i32 << 20).to_be_bytes());
+    for threads in [0, 3] {
+        let (_dir, broker) = start(threads, &[]);
+        let mut streams = [(); 4].map(|()| moved(&broker));
+        for stream in &mut streams {
+            stream.write_all(&fetch_all_within(60_000)).unwrap();
+        }
+        let [waiting @ .., last] = &mut streams;
+        for stream in waiting {
+            stream.write_all(&request).unwrap();
+        }
+        let held = || Page::of(&broker).count("thalweg_large_requests_bytes") >> 20;
+        assert!(becomes(|| held() == 269), "{} MiB", held());
+
+        last.set_write_timeout(Some(Duration::from_millis(100)))
+            .unwrap();
+        let mut rest = &request[..];
+        while let Ok(written @ 1..) = last.write(rest) {
+            rest = &rest[written..];
+        }
+        assert!(
+            !rest.is_empty() && held() < 300,
+            "{} MiB with {threads} threads",
+            held()
+        );
+
+        let record = produced_request("t", 0, batch(&[b"v".to_vec()], None));
+        broker.connect().ask(&record, 9).unwrap();
+        last.set_write_timeout(Some(Duration::from_secs(20)))
+            .unwrap();
+        last.write_all(rest).unwrap();
+        assert!(becomes(|| held() == 0), "{} MiB", held());
+    }
+}
+
+#[test]
+fn close_notify_is_answered_while_the_client_keeps_its_socket_open() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_broker, address) = secure::start(dir.path(), "SSL", &borrowed(&presenting("server")));
+    let trusted = keystore::trusted(&std::fs::read(file("ca.pem")).unwrap(), None).unwrap();
+    let config = tls::client(
+        ServerProof {
+            trusted,
+            by_name: true,
+        },
+        None,
+    )
+    .unwrap();
+    let versions = frame(&ApiVersionsRequest::default(), 0);
+    // Fetch moves the connection to a network thread.
+    for first in [&versions, &fetch_all()] {
+        for last_requests in [0, 1, 2_000] {
+            let socket = TcpStream::connect(&address).unwrap();
+            socket
+                .set_read_timeout(Some(Duration::from_secs(20)))
+                .unwrap();
+            let session = ClientConnection::new(config.clone(), "localhost".try_into().unwrap());
+            let mut stream = StreamOwned::new(session.unwrap(), socket);
+            stream.write_all(first).unwrap();
+            skip_response(&mut stream);
+            // They leave in one write with close_notify.
+            stream
+                .conn
+                .writer()
+                .write_all(&versions.repeat(last_requests))
+                .unwrap();
+            stream.conn.send_close_notify();
+            for _ in 0..last_requests {
+                skip_response(&mut stream);
+            }
+            assert_eq!(
+                stream.read(&mut [0]).unwrap(),
+                0,
+                "after {last_requests} requests"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_client_that_never_pauses_does_not_keep_others_waiting() {
+    let (_dir, broker) = start(3, &[]);
+    let request = frame(&ApiVersionsRequest::default(), 0);
+    let many = request.repeat(10_000);
+    for mut busy in [connect(&broker), moved(&broker)] {
+        let (mut other, control) = (connect(&broker), busy.try_clone().unwrap());
+        thread::scope(|scope| {
+            scope.spawn(|| while (&control).write_all(&many).is_ok() {});
+            skip_response(&mut busy);
+            scope.spawn(|| std::io::copy(&mut busy, &mut std::io::sink()));
+            let answered = other
+                .write_all(&request)
+                .and_then(|()| other.read(&mut [0]));
+            control.shutdown(Shutdown::Both).unwrap();
+            assert_eq!(answered.unwrap(), 1);
+        });
+    }
+}
+
+#[test]
+fn threads_are_not_held_to_the_soft_limit_of_open_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let line = format!("ulimit -Sn 128; set -- \"$@\" --override {THREADS}=40");
+    let broker = Broker::start_limited(dir.path(), next_port(), &line).unwrap();
+    let last = "thalweg_network_thread_connections{thread=\"net-39\"}";
+    assert_eq!(Page::of(&broker).count(last), 0);
 }

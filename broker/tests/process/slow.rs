@@ -47,8 +47,13 @@ pub(crate) fn frame<R: Request>(request: &R, version: i16) -> Vec<u8> {
 
 /// A fetch of everything that topic `t` has.
 pub(crate) fn fetch_all() -> Vec<u8> {
+    fetch_all_within(0)
+}
+
+/// As [`fetch_all`], but waits for the first record.
+pub(crate) fn fetch_all_within(max_wait_ms: i32) -> Vec<u8> {
     let request = FetchRequest {
-        max_wait_ms: 0,
+        max_wait_ms,
         min_bytes: 1,
         max_bytes: 64 << 20,
         session_epoch: -1,
