@@ -11,9 +11,10 @@ scripts/setup.sh compat
 [ -n "${THALWEG_BIN:-}" ] || cargo build --workspace --bin thalweg
 thalweg="$(realpath "${THALWEG_BIN:-${CARGO_TARGET_DIR:-target}/debug/thalweg}")"
 jars="${KAFKA_JARS:-$(cargo xtask kafka jars)}"
-cd "$(mktemp -d)"
+work="$(mktemp -d)"
+cd "$work"
 mvn --quiet --batch-mode --file "$checkout/compat-tests/applications/kafka-streams/pom.xml" dependency:build-classpath -Dmdep.outputFile="$PWD/class-path"
-trap '[ $? -eq 0 ] || tail -n 20 ./*.log >&2; jobs -pr | xargs -r kill -9; wait 2>/dev/null; rm -rf "$PWD"' EXIT
+trap '[ $? -eq 0 ] || tail -n 20 ./*.log >&2; jobs -pr | xargs -r kill -9; wait 2>/dev/null; rm -rf "$work"' EXIT
 
 jvm=(java -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$jars/*")
 # start_kafka NAME SETTING...

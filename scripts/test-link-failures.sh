@@ -10,8 +10,9 @@ scripts/setup.sh link
 [ -n "${THALWEG_BIN:-}" ] || cargo build --workspace --bin thalweg
 thalweg="$(realpath "${THALWEG_BIN:-${CARGO_TARGET_DIR:-target}/debug/thalweg}")"
 jars="${KAFKA_JARS:-$(cargo xtask kafka jars)}"
-cd "$(mktemp -d)"
-trap '[ $? -eq 0 ] || tail -n 20 ./*.log >&2; jobs -pr | xargs -r kill -9; wait 2>/dev/null; rm -rf "$PWD"' EXIT
+work="$(mktemp -d)"
+cd "$work"
+trap '[ $? -eq 0 ] || tail -n 20 ./*.log >&2; jobs -pr | xargs -r kill -9; wait 2>/dev/null; rm -rf "$work"' EXIT
 
 cat >kafka.properties <<END
 node.id=0
