@@ -42,6 +42,9 @@ pub(crate) const POOLED_BUFFER_BYTES_MAX: usize = 1280 << 10;
 /// left empty of them, what else came in them, and what is being received. They are in use nearly all the time.
 pub(crate) const POOLED_BYTES_MAX: usize = 48 << 20;
 
+/// The same on an edge node, whose tail cache is small.
+pub(crate) const EDGE_POOLED_BYTES_MAX: usize = 3 << 20;
+
 /// What a frame may take without being counted against the memory for large requests.
 pub(crate) const UNCOUNTED_REQUEST_BYTES: usize = 64 << 10;
 
@@ -107,8 +110,8 @@ pub(crate) const COLD_WINDOW_BYTES: usize = 1 << 20;
 /// How far apart the page cache is asked whether it has a window: the kernel reads ahead further.
 pub(crate) const COLD_PROBE_BYTES: usize = 64 << 10;
 
-/// Buffer of a thread that reads a window.
-pub(crate) const COLD_READ_BYTES: usize = 128 << 10;
+/// Responses that are read ahead after one has waited for the disk. Then a miss has to show that this is still needed.
+pub(crate) const COLD_RESPONSES: u8 = 32;
 
 /// Bytes of a file that are enciphered at a time, for a client with TLS.
 pub(crate) const ENCIPHERED_BYTES: usize = 64 << 10;
@@ -405,7 +408,10 @@ pub(crate) const EDGE_CHECKS_AT_ONCE: usize = 2;
 pub(crate) const EDGE_PARTITIONS_AT_ONCE: usize = 256;
 
 /// How far one request may move a log end. Every 2^30 offsets of a gap take a segment.
-pub(crate) const EDGE_OFFSETS_MAX: i64 = 1 << 40;
+pub(crate) const EDGE_OFFSETS_MAX: i64 = 1 << 33;
+
+/// The same for the first records of a binding, because an old topic begins at a high offset.
+pub(crate) const EDGE_FIRST_OFFSETS_MAX: i64 = 1 << 40;
 
 /// How often a link copies topics, configs, ACLs, quotas and group offsets.
 pub(crate) const LINK_SYNC_EVERY: Duration = Duration::from_secs(5);

@@ -25,12 +25,10 @@ pub(crate) fn servers(entries: &[(String, String)]) -> Option<&str> {
 type Entries = Vec<(String, String)>;
 
 /// The bootstrap servers and all entries of a client properties file.
-///
-/// # Errors
-/// The file is unreadable or malformed.
-pub fn read_client_properties(path: &str) -> Result<(Option<String>, Entries), String> {
-    let entries = canonical(crate::properties::read(path)?);
-    Ok((servers(&entries).map(str::to_owned), entries))
+#[must_use]
+pub fn with_servers(entries: Entries) -> (Option<String>, Entries) {
+    let entries = canonical(entries);
+    (servers(&entries).map(str::to_owned), entries)
 }
 
 /// A key as it may be printed. In a value that lacks its line continuations, such as a private key, each line becomes a key.

@@ -45,7 +45,7 @@ use thalweg_client as client;
 use thalweg_link::support::Support;
 
 pub use client::{http, trust};
-pub use client_properties::read_client_properties;
+pub use client_properties::with_servers;
 pub use export::{Export, ExportOptions, ExportSink};
 pub use import::{Import, ImportFailure, ImportOptions};
 pub use inspect::{Cell, Inspect, Listing};

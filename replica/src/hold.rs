@@ -8,18 +8,37 @@ use thalweg_model::Offset;
 use crate::partition::Replica;
 use crate::{AccessError, Shard};
 
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Hold {
+    /// Retention and compaction spare the records from here on.
+    from: Offset,
+    first_end: Offset,
+}
+
 impl<D: Disk> Shard<D> {
-    /// Spares all records of a partition, unless it has a hold already. Holds are not stored.
-    pub fn begin_hold(&mut self, group: GroupId) {
+    /// Spares all records of a partition, unless it has a hold already; or ends its hold. Holds are not stored.
+    pub fn set_hold(&mut self, group: GroupId, is_held: bool) {
         if let Some(replica) = self.replicas.get_mut(&group) {
-            replica.hold.get_or_insert(Offset::ZERO);
+            replica.hold = is_held.then(|| {
+                replica.hold.unwrap_or(Hold {
+                    from: Offset::ZERO,
+                    first_end: replica.log.log_end(),
+                })
+            });
         }
+    }
+
+    /// The log end when the partition's hold began.
+    #[must_use]
+    pub fn end_before_hold(&self, group: GroupId) -> Option<Offset> {
+        Some(self.replicas.get(&group)?.hold?.first_end)
     }
 
     /// Spares the records from this offset on. [`Self::delete_records`] still removes them.
     pub fn move_hold(&mut self, group: GroupId, from: Offset) {
-        if let Some(replica) = self.replicas.get_mut(&group) {
-            replica.hold = Some(from);
+        let replica = self.replicas.get_mut(&group);
+        if let Some(hold) = replica.and_then(|of| of.hold.as_mut()) {
+            hold.from = from;
         }
     }
 
@@ -46,6 +65,6 @@ impl<D: Disk> Shard<D> {
 impl<D: Disk> Replica<D> {
     /// The offset, or the hold if that is lower.
     pub(crate) fn below_hold(&self, offset: Offset) -> Offset {
-        self.hold.map_or(offset, |hold| hold.min(offset))
+        self.hold.map_or(offset, |hold| hold.from.min(offset))
     }
 }

@@ -203,8 +203,8 @@ pub(crate) struct Replica<D: Disk> {
     pub(crate) proposed: (Term, LogIndex),
     /// The last entry that it proposed, as the current leader, to open or promote a mirror.
     pub(crate) mirror_note: LogIndex,
-    /// Retention and compaction spare the records from here on.
-    pub(crate) hold: Option<Offset>,
+    /// Set while an edge node forwards the partition.
+    pub(crate) hold: Option<crate::hold::Hold>,
     /// In the shard's queue of replicas with something to flush.
     pub(crate) queued: bool,
     /// Its last batch was refused because the disk did not take it. Not one flag for all: others may take theirs in between.

@@ -215,10 +215,9 @@ impl Cluster {
                 let held = self
                     .partitions
                     .with_shard(|shard| hold(shard, here, topic, &settings, now));
-                if forwarding.is_some() {
-                    for group in held.places.iter().filter_map(|place| place.here()) {
-                        self.partitions.with_shard(|shard| shard.begin_hold(group));
-                    }
+                for group in held.places.iter().filter_map(|place| place.here()) {
+                    self.partitions
+                        .with_shard(|shard| shard.set_hold(group, forwarding.is_some()));
                 }
                 self.give_up(&held.obsolete);
                 self.match_paced(topic, &held.places);

@@ -1,4 +1,4 @@
-//! The client properties that an operator has put on this node for a link.
+//! The client properties that an operator has put on this node for a link, or for the core of an edge.
 //!
 //! They may name files and use config providers, because they come with their own address: no request can send them elsewhere.
 
@@ -19,8 +19,13 @@ impl BrokerConfig {
         // Such a name cannot leave the directory.
         check_topic_name(link).map_err(|_invalid| "the link's name is invalid")?;
         let path = Path::new(directory).join(format!("{link}.properties"));
-        read(&path).map_err(|why| format!("{}: {why}", path.display()))
+        read_client_file(&path)
     }
+}
+
+/// The entries of a client properties file, with its placeholders resolved.
+pub(crate) fn read_client_file(path: &Path) -> Result<Vec<(String, String)>, String> {
+    read(path).map_err(|why| format!("{}: {why}", path.display()))
 }
 
 fn read(path: &Path) -> Result<Vec<(String, String)>, String> {

@@ -38,6 +38,7 @@ use std::time::Duration;
 
 use classes::UnsupportedClasses;
 pub(crate) use error::ConfigError;
+pub(crate) use link_sources::read_client_file;
 pub(crate) use listeners::Listener;
 use node_guard::Unprotected;
 use reachable::Surroundings;

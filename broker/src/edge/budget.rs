@@ -4,24 +4,28 @@ use std::rc::Rc;
 
 use thalweg_link::edge::budget::{Usage, fit};
 use thalweg_metadata::start::WhenFull;
-use thalweg_model::{Offset, Tick};
+use thalweg_model::Tick;
+use tokio::sync::Mutex;
 use tokio::time::sleep;
 
-use super::outbox::Outbox;
+use super::outbox::{Key, Outbox, Slot};
 use super::saved::{File, Positions};
 use crate::limits::{EDGE_BUDGET_EVERY, EDGE_SAVE_EVERY};
 use crate::records::write::Writer;
 
-pub(super) async fn keep(outbox: Rc<Outbox>, writer: Rc<Writer>, mut file: File) {
+pub(super) async fn keep(outbox: Rc<Outbox>, writer: Rc<Writer>, file: Rc<Mutex<File>>) {
     let mut save_at = Tick(0);
     loop {
+        let mut file = file.lock().await;
         outbox.follow_topics(&file.positions);
         let (room, has_deleted) = outbox.trim();
         writer.edge_room.set(room);
+        outbox.save_if_needed(&mut file).await;
         let now = outbox.clock.tick();
         if (has_deleted || now >= save_at) && outbox.save(&mut file).await {
             save_at = now.after(EDGE_SAVE_EVERY);
         }
+        drop(file);
         sleep(EDGE_BUDGET_EVERY).await;
     }
 }
@@ -65,27 +69,25 @@ impl Outbox {
         (room, has_deleted)
     }
 
+    /// Saves what must not wait: a restart needs it to tell a restored log from one that has sent more.
+    pub(super) async fn save_if_needed(&self, file: &mut File) {
+        if self.must_save.take() {
+            self.save(file).await;
+        }
+    }
+
     /// Retention gets only what the file calls forwarded, so that a restart does not count it as dropped. Returns whether there
     /// was anything to write.
     async fn save(&self, file: &mut File) -> bool {
-        let mut positions = Positions::new();
-        self.for_each(|key, slot, _| {
-            positions.insert(key, (slot.progress.next(), slot.progress.dropped()));
-        });
-        // Right after the start, not every partition is led yet.
-        for key in self.slots.borrow().keys() {
-            if let Some(&saved) = file.positions.get(key) {
-                positions.entry(*key).or_insert(saved);
-            }
-        }
-        positions.retain(|_, (next, _)| *next > Offset::ZERO);
+        let saved = |(&key, slot): (&Key, &Slot)| (key, slot.progress.saved());
+        let positions: Positions = self.slots.borrow().iter().map(saved).collect();
         let has_changed = positions != file.positions;
         if has_changed && let Err(error) = file.save(positions).await {
             tracing::warn!(%error, "cannot save the progress of forwarding");
         }
         self.for_each(|key, slot, _| {
-            let (saved, _) = file.positions.get(&key).copied().unwrap_or_default();
-            self.partitions.move_hold(slot.group, saved);
+            let saved = file.positions.get(&key).copied().unwrap_or_default();
+            self.partitions.move_hold(slot.group, saved.next);
         });
         has_changed
     }

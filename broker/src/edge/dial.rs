@@ -3,6 +3,7 @@
 use thalweg_client::{Client, Security, parse_bootstrap};
 use thalweg_metadata::start::EdgeSettings;
 
+use crate::config::read_client_file;
 use crate::limits::EDGE_CORE_TIMEOUT;
 
 /// Reads the client properties and the keystores anew, so that credentials can be replaced without a restart.
@@ -10,7 +11,7 @@ pub(super) fn client(settings: &EdgeSettings) -> Result<Client, String> {
     let in_file = |why| format!("thalweg.edge.core.config: {why}");
     let file = settings.core_config.as_deref();
     let (servers, entries) = file
-        .map(thalweg_cli::read_client_properties)
+        .map(|file| read_client_file(file.as_ref()).map(thalweg_cli::with_servers))
         .transpose()
         .map_err(in_file)?
         .unwrap_or_default();

@@ -16,10 +16,12 @@ use thalweg_wire::Str;
 use thalweg_wire::messages::PushEdgeRecordsRequest;
 use thalweg_wire::messages::push_edge_records_request::PushedPartition;
 use thalweg_wire::messages::push_edge_records_response::PushedPartitionResult;
+use tokio::sync::Mutex;
 use tokio::time::sleep;
 
 use super::dial;
 use super::outbox::{Key, Outbox, Slot};
+use super::saved::File;
 use crate::limits::{EDGE_BUDGET_EVERY, EDGE_HEARTBEAT};
 use crate::partition::wait::Awaited;
 
@@ -30,10 +32,12 @@ struct Line {
     window: Window,
 }
 
-pub(super) async fn keep_forwarding(outbox: Rc<Outbox>) {
+pub(super) async fn keep_forwarding(outbox: Rc<Outbox>, file: Rc<Mutex<File>>) {
     let (mut client, mut lines) = (None, BTreeMap::new());
     loop {
         let due = outbox.await_due().await;
+        // The lock also waits for a save that has begun.
+        outbox.save_if_needed(&mut *file.lock().await).await;
         let core = client
             .take()
             .map_or_else(|| dial::client(&outbox.settings), Ok);
@@ -179,6 +183,7 @@ impl Outbox {
         }
         let read = self.read(key, progress.next(), room).await;
         let (batches, next) = read.inspect_err(|why| self.fail(key, why)).ok()?;
+        self.with(key, |slot| slot.progress.on_push(next));
         part.expected_end = expected_end.value();
         part.records = StoredBatch::concat(&batches).0;
         Some((part, next))
@@ -267,7 +272,11 @@ impl Outbox {
         let last = crc.map(|crc| (crc, Timestamp(result.last_arrival)));
         let comparison = self.compare(key, CoreEnd { offset: end, last }).await?;
         let has_diverged = self.with(key, |slot| {
+            let before = slot.progress.saved().unsent_from;
             slot.progress.on_core_end(end, comparison);
+            if slot.progress.saved().unsent_from != before {
+                self.must_save.set(true);
+            }
             slot.needs_binding |= slot.progress.has_diverged();
             slot.progress.has_diverged()
         });

@@ -20,7 +20,7 @@ use std::rc::Rc;
 
 use thalweg_client::Client;
 use thalweg_model::Uuid;
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex, Semaphore};
 use tokio::task::spawn_local;
 
 pub(crate) use self::describe::EdgeTotals;
@@ -84,9 +84,10 @@ impl Edges {
     pub(crate) fn start(&self, local: Client, writer: &Rc<Writer>, data: &Path) {
         self.local.get_or_init(|| local);
         if let Some(outbox) = &self.outbox {
-            let file = saved::File::open(data);
-            spawn_local(budget::keep(Rc::clone(outbox), Rc::clone(writer), file));
-            spawn_local(forward::keep_forwarding(Rc::clone(outbox)));
+            let file = Rc::new(Mutex::new(saved::File::open(data)));
+            let budget = budget::keep(Rc::clone(outbox), Rc::clone(writer), Rc::clone(&file));
+            spawn_local(budget);
+            spawn_local(forward::keep_forwarding(Rc::clone(outbox), file));
         }
     }
 }

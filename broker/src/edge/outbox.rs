@@ -87,6 +87,8 @@ pub(super) struct Outbox {
     pub(super) slots: RefCell<BTreeMap<Key, Slot>>,
     /// The metadata offset that the slots reflect.
     applied: Cell<Option<Offset>>,
+    /// A partition's `unsent_from` has changed since the last save.
+    pub(super) must_save: Cell<bool>,
     pub(super) forwarded_bytes: Counter,
     pub(super) errors: Counter,
 }
@@ -108,6 +110,7 @@ impl Outbox {
             reader: Rc::clone(reader),
             slots: RefCell::default(),
             applied: Cell::new(None),
+            must_save: Cell::new(false),
             forwarded_bytes: Counter::default(),
             errors: Counter::default(),
         })
@@ -126,12 +129,16 @@ impl Outbox {
                 let (key, Some(group)) = ((route.id, index), place.here()) else {
                     continue;
                 };
-                let (next, dropped) = saved.get(&key).copied().unwrap_or_default();
+                let saved = saved.get(&key).copied().unwrap_or_default();
+                let log_end = self.partitions.end_before_hold(group).unwrap_or_default();
+                if !before.contains_key(&key) {
+                    self.must_save.set(true);
+                }
                 let mut slot = before.remove(&key).unwrap_or_else(|| Slot {
                     route: Rc::clone(&route),
                     group,
                     core_topic: core_topic(&self.settings.name, &route.name),
-                    progress: Progress::resumed(next, dropped),
+                    progress: Progress::resumed(saved, log_end),
                     leader: None,
                     needs_binding: false,
                     contact: None,

@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use super::Edges;
 use crate::cluster::{TopicRoute, TopicRules};
 use crate::errors;
-use crate::limits::{EDGE_APPEND_TIMEOUT, EDGE_OFFSETS_MAX, LINK_POLL};
+use crate::limits::{EDGE_APPEND_TIMEOUT, EDGE_FIRST_OFFSETS_MAX, EDGE_OFFSETS_MAX, LINK_POLL};
 
 /// What a leader has last heard from the edge of a topic.
 #[derive(Debug, Default)]
@@ -233,9 +233,14 @@ impl Target {
         } else {
             TimestampType::CreateTime
         };
+        let most = if end > self.start.core {
+            EDGE_OFFSETS_MAX
+        } else {
+            EDGE_FIRST_OFFSETS_MAX
+        };
         let place = |batch: &StoredBatch| {
             let base = self.start.to_core(batch.header().first_offset());
-            let base = base.filter(|&base| base - end <= EDGE_OFFSETS_MAX);
+            let base = base.filter(|&base| base - end <= most);
             let base = base.ok_or_else(|| invalid("a batch is too far from the core's log end"))?;
             Ok(batch.arrived(base, now, kind))
         };

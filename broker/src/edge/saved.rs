@@ -1,13 +1,14 @@
 //! The file `edge-progress`: how far each partition is forwarded, so that a node that starts offline knows what it may delete.
 //!
-//! After a line with the format's number, each line has a topic id, a partition, the next offset and the dropped offsets. Without the file,
-//! all records count as unsent until the core responds.
+//! After a line with the format's number, each line has a topic id, a partition, the next offset, the dropped offsets and, until the core
+//! has responded, the first offset that was never sent. Without the file, all records count as unsent until the core responds.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use thalweg_link::edge::progress::Saved;
 use thalweg_model::Offset;
 use tokio::task::spawn_blocking;
 
@@ -15,8 +16,7 @@ use super::outbox::Key;
 
 const FORMAT: &str = "1";
 
-/// The next offset and the dropped offsets of each partition.
-pub(super) type Positions = BTreeMap<Key, (Offset, u64)>;
+pub(super) type Positions = BTreeMap<Key, Saved>;
 
 #[derive(Debug)]
 pub(super) struct File {
@@ -56,9 +56,11 @@ impl File {
 }
 
 fn text(positions: &Positions) -> String {
-    let lines = positions
-        .iter()
-        .map(|((topic, index), (next, dropped))| format!("{topic} {index} {next} {dropped}\n"));
+    let lines = positions.iter().map(|((topic, index), saved)| {
+        let unsent = saved.unsent_from.map(|from| format!(" {from}"));
+        let (next, dropped, unsent) = (saved.next, saved.dropped, unsent.unwrap_or_default());
+        format!("{topic} {index} {next} {dropped}{unsent}\n")
+    });
     format!("{FORMAT}\n{}", lines.collect::<String>())
 }
 
@@ -68,8 +70,16 @@ fn parse(text: &str) -> Option<Positions> {
     let entry = |line: &str| {
         let mut words = line.split(' ');
         let key = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-        let next = Offset::from_wire(words.next()?.parse().ok()?)?;
-        Some((key, (next, words.next()?.parse().ok()?)))
+        let offset = |word: &str| Offset::from_wire(word.parse().ok()?);
+        let saved = Saved {
+            next: offset(words.next()?)?,
+            dropped: words.next()?.parse().ok()?,
+            unsent_from: match words.next() {
+                Some(word) => Some(offset(word)?),
+                None => None,
+            },
+        };
+        Some((key, saved))
     };
     lines.map(entry).collect()
 }
@@ -82,7 +92,15 @@ mod tests {
 
     #[test]
     fn only_a_whole_file_of_this_format_is_read() {
-        let positions = Positions::from([((Uuid::from_bytes([7; 16]), 2), (Offset::new(40), 3))]);
+        let positions = [(1, Some(Offset::new(50))), (2, None)].map(|(index, unsent_from)| {
+            let saved = Saved {
+                next: Offset::new(40),
+                dropped: 3,
+                unsent_from,
+            };
+            ((Uuid::from_bytes([7; 16]), index), saved)
+        });
+        let positions = Positions::from(positions);
         let text = text(&positions);
         assert_eq!(parse(&text), Some(positions));
         for damaged in ["", "2\n", &text[..text.len() - 3]] {

@@ -12,6 +12,10 @@ impl Partitions {
         self.with_shard(|shard| shard.move_hold(group, from));
     }
 
+    pub(crate) fn end_before_hold(&self, group: GroupId) -> Option<Offset> {
+        self.with_shard(|shard| shard.end_before_hold(group))
+    }
+
     pub(crate) fn usage(
         &self,
         group: GroupId,

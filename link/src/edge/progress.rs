@@ -59,6 +59,18 @@ enum State {
     Diverged,
 }
 
+/// What an edge stores about one partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Saved {
+    /// See [`Progress::next`].
+    pub next: Offset,
+    /// See [`Progress::dropped`].
+    pub dropped: u64,
+    /// Records from here on were never sent. It is set from a start until the core's end is accepted, and its removal must be stored
+    /// before the next push.
+    pub unsent_from: Option<Offset>,
+}
+
 /// One partition's progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
@@ -67,17 +79,34 @@ pub struct Progress {
     /// The highest `next` so far. Everything below was forwarded or counted as dropped.
     settled: Offset,
     dropped: u64,
+    /// This log has sent nothing from here on. If the core has more, that came from another copy of the log.
+    unsent_from: Offset,
+    /// Whether the core's end was accepted since the start, or since the logs diverged.
+    is_accepted: bool,
 }
 
 impl Progress {
-    /// Continues after a restart, with what [`Self::next`] and [`Self::dropped`] once said.
+    /// Continues after a restart. `log_end` is the end before any new record; in a backup, `saved` may be ahead of it.
     #[must_use]
-    pub fn resumed(next: Offset, dropped: u64) -> Self {
+    pub fn resumed(saved: Saved, log_end: Offset) -> Self {
+        let next = saved.next.min(log_end);
         Self {
             state: State::Unsure,
             next,
             settled: next,
-            dropped,
+            dropped: saved.dropped,
+            unsent_from: saved.unsent_from.unwrap_or(log_end).min(log_end),
+            is_accepted: false,
+        }
+    }
+
+    /// What to store for the next start.
+    #[must_use]
+    pub fn saved(&self) -> Saved {
+        Saved {
+            next: self.next,
+            dropped: self.dropped,
+            unsent_from: (!self.is_accepted).then_some(self.unsent_from),
         }
     }
 
@@ -120,15 +149,24 @@ impl Progress {
         let has_diverged = match comparison {
             Comparison::Same => false,
             Comparison::Different => true,
-            // A log that was too short must not pass once it has grown.
-            Comparison::Unknown => self.has_diverged() && end > self.next,
+            // Only records that this log may have sent are skipped.
+            Comparison::Unknown => {
+                end > self.next && (self.has_diverged() || end > self.unsent_from)
+            }
         };
+        self.is_accepted = !has_diverged;
         if has_diverged {
             self.state = State::Diverged;
         } else {
             self.next = end;
+            self.on_push(end);
             self.on_forwarded(end, end);
         }
+    }
+
+    /// Records below `next` are about to be sent.
+    pub fn on_push(&mut self, next: Offset) {
+        self.unsent_from = self.unsent_from.max(next);
     }
 
     /// The core has committed records up to `end`. Only markers and aborted records lie between there and `next`.
@@ -160,7 +198,7 @@ mod tests {
     struct World {
         log: Range<i64>,
         progress: Progress,
-        saved: Progress,
+        saved: Saved,
         core: Vec<i64>,
         delayed: Vec<(i64, Range<i64>)>,
     }
@@ -182,8 +220,12 @@ mod tests {
                 let end = Offset::new(self.core_end());
                 return self.progress.on_core_end(end, Comparison::Unknown);
             };
+            if self.saved.unsent_from.is_some() {
+                self.saved = self.progress.saved();
+            }
             let from = self.progress.next().value();
             let push = (expected.value(), from..self.log.end.min(from + 3));
+            self.progress.on_push(Offset::new(push.1.end));
             self.delayed.push(push.clone());
             if arrives && self.deliver(push.clone()) && is_answered {
                 let (end, next) = (Offset::new(self.core_end()), Offset::new(push.1.end));
@@ -201,10 +243,10 @@ mod tests {
                     let push = self.delayed.iter().rev().nth(pick % 8).cloned();
                     push.map(|push| self.deliver(push));
                 }
-                7 => self.saved = self.progress,
-                8 => self.progress = Progress::resumed(self.saved.next(), self.saved.dropped()),
+                7 => self.saved = self.progress.saved(),
+                8 => self.progress = Progress::resumed(self.saved, Offset::new(self.log.end)),
                 9 if drops => self.log.start = self.log.end.min(self.log.start + 4),
-                _ => self.log.start = self.log.start.max(self.saved.next().value()),
+                _ => self.log.start = self.log.start.max(self.saved.next.value()),
             }
         }
     }
@@ -230,9 +272,29 @@ mod tests {
         }
     }
 
+    fn resumed(next: i64, log_end: i64) -> Progress {
+        let saved = Saved {
+            next: Offset::new(next),
+            ..Saved::default()
+        };
+        Progress::resumed(saved, Offset::new(log_end))
+    }
+
+    #[test]
+    fn a_restored_log_is_noticed_without_a_batch_to_compare() {
+        for (core_end, has_diverged) in [(5, false), (6, true)] {
+            // It ended at 5, grew while it was offline, and was started again.
+            let mut progress = Progress::resumed(resumed(3, 5).saved(), Offset::new(20));
+            progress.on_core_end(Offset::new(core_end), Comparison::Unknown);
+            assert_eq!(progress.has_diverged(), has_diverged);
+            assert_eq!(progress.saved().unsent_from.is_some(), has_diverged);
+        }
+        assert_eq!(resumed(9, 5).next(), Offset::new(5));
+    }
+
     #[test]
     fn a_diverged_log_continues_only_from_its_own_position() {
-        let mut progress = Progress::resumed(Offset::new(3), 0);
+        let mut progress = resumed(3, 10);
         progress.on_core_end(Offset::new(8), Comparison::Different);
         progress.doubt();
         progress.on_core_end(Offset::new(8), Comparison::Unknown);

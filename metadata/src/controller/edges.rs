@@ -35,6 +35,8 @@ pub struct EdgeClaim {
     pub principal: String,
     /// Whether the principal may create the topic and its partitions.
     pub may_create: bool,
+    /// Whether it may take an existing topic, which shuts out all other producers.
+    pub may_take: bool,
 }
 
 impl EdgeBound {
@@ -126,6 +128,13 @@ impl Controller<'_> {
                     topic.name
                 );
                 return Err(Refusal::new(ErrorCode::TopicAlreadyExists, why));
+            }
+            None if !claim.may_take => {
+                let why = format!(
+                    "{} lacks ALTER on the core's topic '{}', which exists already",
+                    claim.principal, topic.name
+                );
+                return Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, why));
             }
             None => Some(claim.binding(topic.id)),
         };

@@ -3,10 +3,14 @@
 use std::fs;
 use std::process::Command;
 
+use thalweg_model::{ErrorCode, Uuid};
+use thalweg_wire::messages::push_edge_records_request::PushedPartition;
+use thalweg_wire::messages::{BindEdgeTopicRequest, PushEdgeRecordsRequest};
+
 use super::{await_all, await_cause, await_drained, await_saved, edge, listed, produce, status};
 use crate::authorization::AUTHORIZER;
 use crate::commands::{done, prints, run, single_node};
-use crate::harness::{Broker, becomes, next_port};
+use crate::harness::{Broker, batch, becomes, next_port};
 use crate::secure::{self, store};
 
 #[test]
@@ -50,6 +54,22 @@ fn a_wiped_or_restored_edge_is_refused_until_it_is_rebound() {
     prints(&core, "edge rebind e");
     await_drained(&node);
     assert_eq!(listed(&core, "e.t"), "0:a 1:b 2:c 3:d 4:e 5:f");
+    drop(node);
+
+    // The same, when the core has no batch left to compare.
+    prints(&core, "topic delete-records e.t --all --yes");
+    let node = edge(&second, next_port(), &[]);
+    produce(&node, "t", "g\n");
+    produce(&node, "t", "h\n");
+    await_cause(&node, "cannot reach");
+    drop(node);
+    let node = edge(&second, core.port, &[]);
+    await_cause(&node, "restore from a backup");
+    prints(&core, "edge rebind e");
+    await_drained(&node);
+    // Whether `d` is sent again depends on the last save.
+    let all = listed(&core, "e.t");
+    assert!(["6:g 7:h", "6:d 7:g 8:h"].contains(&&*all), "{all}");
 }
 
 #[test]
@@ -74,6 +94,48 @@ fn a_topic_of_the_core_is_taken_only_if_it_is_empty_and_follows_new_partitions()
 }
 
 #[test]
+fn a_topic_that_an_edge_takes_at_another_edge_is_no_longer_held() {
+    let [data, middle_data] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let settings = ["log.retention.check.interval.ms=20"];
+    let middle = edge(middle_data.path(), next_port(), &settings);
+    prints(&middle, "topic create e.t --config retention.ms=1");
+    let node = edge(data.path(), middle.port, &[]);
+    produce(&node, "t", "a\n");
+    await_drained(&node);
+    assert!(becomes(|| middle.connect().read_some("e.t", 0, 0).is_err()));
+}
+
+#[test]
+fn only_the_first_push_may_skip_many_offsets() {
+    let ((core, _data), source_id) = (single_node(), Uuid::from_bytes([7; 16]));
+    let mut client = core.connect();
+    let bind = BindEdgeTopicRequest {
+        edge: "e".into(),
+        topic: "t".into(),
+        source_id,
+        partitions: 1,
+        ..BindEdgeTopicRequest::default()
+    };
+    assert_eq!(client.ask(&bind, 0).unwrap().error_code, 0);
+    let mut push = |expected_end, offset: i64| {
+        let records = [&offset.to_be_bytes(), &batch(&[b"v".to_vec()], None)[8..]].concat();
+        let partitions = vec![PushedPartition {
+            topic: "e.t".into(),
+            source_id,
+            expected_end,
+            records: records.into(),
+            ..PushedPartition::default()
+        }];
+        let response = client.ask(&PushEdgeRecordsRequest { partitions }, 0);
+        response.unwrap().partitions[0].error_code
+    };
+    let first = (1 << 33) + 1;
+    assert!(becomes(|| push(0, first) == 0));
+    assert_eq!(push(first + 1, 3 * first), ErrorCode::InvalidRecord.code());
+    assert_eq!(push(first + 1, first + 1000), 0);
+}
+
+#[test]
 fn tls_sasl_acls_and_quotas_apply() {
     let [core_data, data] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let keystore = format!("ssl.keystore.location={}", store("new.p12").display());
@@ -87,11 +149,13 @@ fn tls_sasl_acls_and_quotas_apply() {
     ];
     let (core, address) = secure::start(core_data.path(), "SASL_SSL", &settings);
     let file = data.path().join("core.properties");
+    fs::write(data.path().join("password"), "hunter2\n").unwrap();
     let start = |user: &str| {
         let ca = store("node.pem");
         let properties = format!(
-            "bootstrap.servers={address}\nsecurity.protocol=SASL_SSL\nssl.ca.location={}\nsasl.mechanism=PLAIN\nsasl.username={user}\nsasl.password=hunter2\n",
-            ca.display()
+            "bootstrap.servers={address}\nsecurity.protocol=SASL_SSL\nssl.ca.location={}\nsasl.mechanism=PLAIN\nsasl.username={user}\nconfig.providers=dir\nsasl.password=${{dir:{}:password}}\n",
+            ca.display(),
+            data.path().display()
         );
         fs::write(&file, properties).unwrap();
         let config = format!("thalweg.edge.core.config={}", file.display());
@@ -103,6 +167,8 @@ fn tls_sasl_acls_and_quotas_apply() {
     prints(&core, "acl allow old write --topic e.t");
     await_cause(&node, "lacks CREATE");
     prints(&core, "topic create e.t");
+    await_cause(&node, "lacks ALTER");
+    prints(&core, "acl allow old alter --topic e.t");
     await_drained(&node);
     drop(node);
 

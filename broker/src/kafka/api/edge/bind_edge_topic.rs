@@ -2,7 +2,7 @@
 //!
 //! Versions: 0
 //! Behaviour: it creates the topic or its missing partitions, which needs CREATE and counts towards the mutation quota. An existing topic
-//! must be empty, or bound to the same owner, or released. `Restarts` count only if it is released.
+//! must be bound to the same owner, or released, or empty, which needs ALTER. `Restarts` count only if it is released.
 //! Not done: later changes of the edge's configs.
 
 use thalweg_metadata::controller::{EdgeClaim, Refusal, core_topic};
@@ -67,6 +67,9 @@ async fn bind(request: &BindEdgeTopicRequest, caller: &Caller) -> Result<(), Ref
             .collect(),
         principal: caller.peer.login.principal().to_string(),
         may_create,
+        may_take: caller
+            .rights()
+            .is_none_or(|rights| rights.topic(Operation::Alter, &name)),
     };
     Box::pin(kafka.edges.bind(&claim)).await
 }
