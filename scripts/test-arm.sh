@@ -37,8 +37,9 @@ for architecture in "$@"; do
     binaries[$architecture]="$(realpath "${!variable}")"
     "qemu-$(sed 's/arm64/aarch64/; s/armv7/arm/' <<<"$architecture")" "${binaries[$architecture]}" --version
 done
-cd "$(mktemp -d)"
-trap '[ $? -eq 0 ] || tail -n 20 broker.log >&2; jobs -pr | xargs -r kill -9; wait 2>/dev/null; rm -rf "$PWD"' EXIT
+work="$(mktemp -d)"
+cd "$work"
+trap '[ $? -eq 0 ] || tail -n 20 broker.log >&2; jobs -pr | xargs -r kill -9; wait 2>/dev/null; rm -rf "$work"' EXIT
 
 kafka() { timeout 120 kcat -b "$address" "$@"; }
 thalweg() { "$binary" "$@" --timeout 2m; }
