@@ -133,6 +133,20 @@ impl<D: Disk> PartitionLog<D> {
         self.segments.iter().map(|segment| segment.bytes).sum()
     }
 
+    /// Bytes of the batch that holds an offset, and of all later ones.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn bytes_from(&mut self, offset: Offset) -> Result<u64, super::ReadError> {
+        let at = self.segments.partition_point(|of| of.next_offset <= offset);
+        let bytes: u64 = self.segments[at..].iter().map(|of| of.bytes).sum();
+        if self.segments.get(at).is_none_or(|of| of.base >= offset) {
+            return Ok(bytes);
+        }
+        self.write_out()?;
+        Ok(bytes - self.segments[at].find(&self.home, offset)?.position)
+    }
+
     /// The segments in order.
     pub fn segments(&self) -> impl Iterator<Item = SegmentInfo> {
         self.segments.iter().map(|segment| SegmentInfo {
