@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use thalweg_log::aligned::AlignedBuf;
 use thalweg_log::disk::{Disk, DiskFile};
-use thalweg_log::journal::{BlockSequence, BlockWrite};
+use thalweg_log::journal::{BlockBody, BlockSequence, BlockWrite};
 use thalweg_model::defect::{self, Defect};
 
 /// What performing a block write gives.
@@ -26,19 +26,26 @@ pub struct BlockJob<D: Disk> {
     pub(crate) disk: D,
     pub(crate) syncs: Vec<SegmentSync<D>>,
     pub(crate) write: BlockWrite<D>,
+    pub(crate) body: BlockBody,
 }
 
 impl<D: Disk> BlockJob<D> {
     /// Size of the block, and how many entries share it.
     #[must_use]
     pub fn size(&self) -> (usize, usize) {
-        (self.write.bytes.len(), self.write.entries)
+        (self.body.block_bytes(), self.write.entries)
     }
 
     /// Syncs the segments that the block only names, then writes the block. After an error nothing
     /// may be acknowledged any more.
     pub fn perform(self) -> BlockWritten {
-        let Self { disk, syncs, write } = self;
+        let Self {
+            disk,
+            syncs,
+            mut write,
+            body,
+        } = self;
+        body.copy_into(&mut write);
         let skipped = defect::is_on(Defect::LargeEntryNotSynced);
         let synced = syncs.iter().filter(|_| !skipped).try_for_each(|sync| {
             sync.file.sync_data()?;

@@ -110,7 +110,7 @@ impl<D: Disk> Shard<D> {
     }
 
     fn write(&mut self, block: BlockBuilder, cargo: Cargo<D>) {
-        let write = self.journal.seal(block);
+        let (write, body) = self.journal.seal_without_copy(block);
         let Cargo {
             mut arrivals,
             syncs,
@@ -126,7 +126,12 @@ impl<D: Disk> Shard<D> {
             arrivals,
         });
         let disk = self.disk.clone();
-        let job = BlockJob { disk, syncs, write };
+        let job = BlockJob {
+            disk,
+            syncs,
+            write,
+            body,
+        };
         self.effects.push(Effect::WriteBlock(job));
     }
 

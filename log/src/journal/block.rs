@@ -102,19 +102,47 @@ impl BlockBuilder {
         header.payload_bytes = narrow(self.payload_bytes);
     }
 
-    /// Writes the block into an empty buffer and returns its checksum.
-    pub(super) fn write_to(&self, header: &Header, bytes: &mut AlignedBuf) -> u64 {
+    /// Writes the header and the table into an empty buffer. Returns the block's checksum and the rest of the block.
+    pub(super) fn write_table(
+        &mut self,
+        header: &Header,
+        bytes: &mut AlignedBuf,
+    ) -> (u64, BlockBody) {
         assert!(
             self.block_bytes() <= BLOCK_BYTES_MAX,
             "a block is within its limit"
         );
         let (table, checksum) = header.encode(&self.rows);
         bytes.extend(&table);
+        let body = BlockBody {
+            block_bytes: self.block_bytes(),
+            pieces: self.pieces.drain(..).collect(),
+        };
+        (checksum, body)
+    }
+}
+
+/// The payloads of a sealed block, before they are copied into it.
+#[derive(Debug)]
+#[must_use = "the block is incomplete without it"]
+pub struct BlockBody {
+    pieces: Vec<Bytes>,
+    block_bytes: usize,
+}
+
+impl BlockBody {
+    /// Bytes that the whole block takes on disk.
+    #[must_use]
+    pub fn block_bytes(&self) -> usize {
+        self.block_bytes
+    }
+
+    /// Completes the block that it was sealed with.
+    pub fn copy_into<D: Disk>(self, write: &mut BlockWrite<D>) {
         for piece in &self.pieces {
-            bytes.extend(piece);
+            write.bytes.extend(piece);
         }
-        bytes.resize(self.block_bytes());
-        checksum
+        write.bytes.resize(self.block_bytes);
     }
 }
 

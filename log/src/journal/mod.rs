@@ -22,7 +22,7 @@ mod saved;
 mod scan;
 mod writer;
 
-pub use block::{BlockBuilder, BlockWrite};
+pub use block::{BlockBody, BlockBuilder, BlockWrite};
 pub use chunk::{GrowJob, Growth};
 pub use entry::{EntryKind, HardState, JournalEntry, Payload};
 pub use error::JournalError;

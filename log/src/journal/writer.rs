@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::block::{BlockBuilder, BlockWrite};
+use super::block::{BlockBody, BlockBuilder, BlockWrite};
 use super::chunk::{self, Chunk, ChunkId, GrowJob, Growth};
 use super::format::Header;
 use super::opening::Opening;
@@ -268,7 +268,17 @@ impl<D: Disk> Journal<D> {
     ///
     /// # Panics
     /// If more blocks are sealed than [`Self::begin_block`] allowed.
-    pub fn seal(&mut self, mut builder: BlockBuilder) -> BlockWrite<D> {
+    pub fn seal(&mut self, builder: BlockBuilder) -> BlockWrite<D> {
+        let (mut write, body) = self.seal_without_copy(builder);
+        body.copy_into(&mut write);
+        write
+    }
+
+    /// As [`Self::seal`], but leaves the copy of the payloads to the thread that writes the block.
+    ///
+    /// # Panics
+    /// As [`Self::seal`].
+    pub fn seal_without_copy(&mut self, mut builder: BlockBuilder) -> (BlockWrite<D>, BlockBody) {
         assert!(
             self.progress.in_flight() < self.options.depth,
             "a block is sealed before another begins"
@@ -289,19 +299,21 @@ impl<D: Disk> Journal<D> {
         };
         builder.describe(&mut header);
         let mut bytes = self.buffer(builder.block_bytes());
-        self.tail.checksum = builder.write_to(&header, &mut bytes);
+        let (checksum, body) = builder.write_table(&header, &mut bytes);
+        self.tail.checksum = checksum;
         self.tail.sequence = sequence;
         let place = self.ring.place(sequence, u64::from(header.block_bytes));
         let entries = builder.entries();
         builder.clear();
         self.spare_builder = Some(builder);
-        BlockWrite {
+        let write = BlockWrite {
             sequence,
             file: place.file,
             position: place.position,
             entries,
             bytes,
-        }
+        };
+        (write, body)
     }
 
     fn buffer(&mut self, bytes: usize) -> AlignedBuf {
