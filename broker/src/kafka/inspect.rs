@@ -30,13 +30,12 @@ pub(crate) struct Inspector(Mutex<Topics>);
 
 /// By name, and by the bytes of the id.
 #[derive(Debug, Default)]
-struct Topics([BTreeMap<Box<[u8]>, InspectionRules>; 2]);
+struct Topics([Known; 2]);
+
+type Known = BTreeMap<Box<[u8]>, InspectionRules>;
 
 impl Topics {
-    fn of<'a>(
-        &mut self,
-        topic: &'a TopicKey<'_>,
-    ) -> (&mut BTreeMap<Box<[u8]>, InspectionRules>, &'a [u8]) {
+    fn of<'a>(&mut self, topic: &'a TopicKey<'_>) -> (&mut Known, &'a [u8]) {
         match topic {
             TopicKey::Name(name) => (&mut self.0[0], name),
             TopicKey::Id(id) => (&mut self.0[1], id.as_bytes()),

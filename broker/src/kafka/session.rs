@@ -26,8 +26,6 @@ struct Session {
     kafka: Rc<KafkaApi>,
     peer: Rc<Client>,
     connection: Channel<Inspection>,
-    /// The client has just sent a request that carries or fetches records.
-    moves_records: bool,
     replies: VecDeque<Reply>,
     /// A request that must see the effects of those before it.
     waiting: Option<(Stamp, Call)>,
@@ -43,7 +41,6 @@ pub(super) async fn serve(kafka: Rc<KafkaApi>, stream: Stream, client: Client) {
         kafka: Rc::clone(&kafka),
         peer: Rc::new(client),
         connection: Channel::new(&kafka.network, stream),
-        moves_records: false,
         replies: VecDeque::new(),
         waiting: None,
         stamps: VecDeque::new(),
@@ -96,9 +93,7 @@ impl Session {
         let is_more = self.take_frames()?;
         self.collect_answers()?;
         self.connection.send(self.replies.is_empty()).await?;
-        if std::mem::take(&mut self.moves_records) {
-            self.offload();
-        }
+        self.offload();
         // Read first: a throttle that ends between the checks below must still wake this connection.
         let muted = self.peer.is_muted_until();
         if is_more && self.may_dispatch() {
@@ -144,18 +139,27 @@ impl Session {
 
     /// Only authenticated connections that move records go to a network thread. For the small requests of the others the
     /// handoff would cost as much as it saves, and they would distort the balance between the threads.
-    fn offload(&mut self) {
-        let network = &self.kafka.network;
-        if network.threads().all().is_empty()
-            || self.peer.inspector.get().is_some()
-            || !self.peer.login.is_over()
-        {
-            return;
+    fn note_request(&self, api: Option<ApiKey>) {
+        let moves_records = matches!(
+            api,
+            Some(ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch)
+        );
+        let has_threads = !self.kafka.network.threads().all().is_empty();
+        if moves_records && has_threads && self.peer.login.is_over() {
+            self.peer.inspector.get_or_init(Arc::default);
         }
-        let inspector = Arc::clone(self.peer.inspector.get_or_init(Arc::default));
-        let inspect = move |frame: &[u8]| inspector.inspect(frame);
-        self.connection
-            .offload(network, self.kafka.request_bytes_max, inspect);
+    }
+
+    /// Moves the socket, once that is decided.
+    fn offload(&mut self) {
+        if let Some(inspector) = self.peer.inspector.get()
+            && self.connection.is_inline()
+        {
+            let inspector = Arc::clone(inspector);
+            let inspect = move |frame: &[u8]| inspector.inspect(frame);
+            let (network, bytes_max) = (&self.kafka.network, self.kafka.request_bytes_max);
+            self.connection.offload(network, bytes_max, inspect);
+        }
     }
 
     /// Whether another request may be worked on: not while too many are under way, or too much of
@@ -216,6 +220,7 @@ impl Session {
                     None => return Ok(false),
                 },
             };
+            self.note_request(stamp.api);
             let reply = match call {
                 Ok(call) if self.must_wait(&stamp) => {
                     self.waiting = Some((stamp, call));
@@ -227,10 +232,6 @@ impl Session {
             if stamp.api == Some(ApiKey::Produce) {
                 self.pipeline.asked();
             }
-            self.moves_records |= matches!(
-                stamp.api,
-                Some(ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch)
-            );
             self.stamps.push_back(stamp);
             self.connection.reserve(reply.memory());
             self.replies.push_back(reply);

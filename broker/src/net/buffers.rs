@@ -9,13 +9,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::BytesMut;
 
-use crate::limits::{POOLED_BUFFER_BYTES_MAX, POOLED_BUFFER_BYTES_MIN, POOLED_BYTES_MAX};
+use crate::limits::{POOLED_BUFFER_BYTES_MAX, POOLED_BUFFER_BYTES_MIN};
 
 /// One pool serves all threads: a single busy producer needs all of it.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct SharedPool(Arc<Mutex<BufferPool>>);
 
 impl SharedPool {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self(Arc::new(Mutex::new(BufferPool::new(bytes_max))))
+    }
+
     pub(super) fn lock(&self) -> MutexGuard<'_, BufferPool> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -23,10 +27,11 @@ impl SharedPool {
 
 /// Buffers whose frames were all taken, oldest first: those are free first, as the caches behind them let
 /// go in the order of arrival.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct BufferPool {
     used: VecDeque<Used>,
     bytes: usize,
+    bytes_max: usize,
 }
 
 #[derive(Debug)]
@@ -45,6 +50,14 @@ pub(crate) struct Buffer {
 }
 
 impl BufferPool {
+    fn new(bytes_max: usize) -> Self {
+        Self {
+            used: VecDeque::new(),
+            bytes: 0,
+            bytes_max,
+        }
+    }
+
     /// An empty buffer with room for `bytes`.
     pub(crate) fn take(&mut self, bytes: usize) -> Buffer {
         if !(POOLED_BUFFER_BYTES_MIN..=POOLED_BUFFER_BYTES_MAX).contains(&bytes) {
@@ -88,7 +101,7 @@ impl BufferPool {
         if capacity == 0 {
             return;
         }
-        while self.bytes + capacity > POOLED_BYTES_MAX
+        while self.bytes + capacity > self.bytes_max
             && let Some(oldest) = self.used.pop_front()
         {
             self.bytes -= oldest.capacity;
@@ -102,6 +115,7 @@ impl BufferPool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::POOLED_BYTES_MAX;
 
     const BYTES: usize = POOLED_BUFFER_BYTES_MIN;
 
@@ -112,7 +126,7 @@ mod tests {
 
     #[test]
     fn a_buffer_is_used_again_when_its_frames_are_gone() {
-        let mut pool = BufferPool::default();
+        let mut pool = BufferPool::new(POOLED_BYTES_MAX);
         let mut buffer = pool.take(BYTES);
         let frame = fill(&mut buffer);
         let place = frame.as_ptr();
@@ -127,7 +141,7 @@ mod tests {
 
     #[test]
     fn one_that_is_held_for_long_does_not_keep_the_others() {
-        let mut pool = BufferPool::default();
+        let mut pool = BufferPool::new(POOLED_BYTES_MAX);
         let mut buffer = pool.take(BYTES);
         let _held = fill(&mut buffer);
         pool.give(buffer);
@@ -145,7 +159,7 @@ mod tests {
 
     #[test]
     fn what_is_too_much_or_too_small_is_given_up() {
-        let mut pool = BufferPool::default();
+        let mut pool = BufferPool::new(POOLED_BYTES_MAX);
         for _ in 0..3 {
             let mut buffer = pool.take(BYTES);
             drop(fill(&mut buffer));

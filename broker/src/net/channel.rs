@@ -37,6 +37,11 @@ impl<T: Send + 'static> Channel<T> {
         }
     }
 
+    /// Whether the socket is on the shard thread.
+    pub(crate) fn is_inline(&self) -> bool {
+        matches!(self.place, Place::Inline(_))
+    }
+
     /// Moves the socket to a network thread, if there is one and it is not there yet. Nothing may be unsent.
     pub(crate) fn offload(
         &mut self,
@@ -44,7 +49,7 @@ impl<T: Send + 'static> Channel<T> {
         frame_bytes_max: usize,
         inspect: impl FnMut(&[u8]) -> Option<T> + Send + 'static,
     ) {
-        if matches!(self.place, Place::Remote(_)) {
+        if !self.is_inline() {
             return;
         }
         let Some(thread) = network.threads.choose() else {

@@ -6,7 +6,7 @@ use thalweg_log::disk::{DiskFile, RealFile};
 use thalweg_log::partition::Extent;
 
 use super::output::unreadable;
-use crate::limits::{COLD_PROBE_BYTES, COLD_READ_BYTES, COLD_WINDOW_BYTES};
+use crate::limits::{COLD_PROBE_BYTES, COLD_WINDOW_BYTES};
 
 /// The next stretch of an extent.
 #[derive(Debug)]
@@ -25,27 +25,27 @@ impl ColdRange {
         }
     }
 
-    /// Whether it is in the page cache, as far as a look here and there tells.
-    pub(super) fn is_cached(&self) -> bool {
+    /// Places that stand for the whole range: the kernel reads further than they are apart.
+    fn probes(&self) -> impl Iterator<Item = u64> {
         let last = self.length.saturating_sub(1);
-        (0..self.length)
-            .step_by(COLD_PROBE_BYTES)
-            .chain([last])
-            .all(|at| {
-                let read = self.extent.file.read_cached_at(&mut [0], self.position(at));
-                // What cannot be read at all is told by the one who sends it.
-                !read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
-            })
+        let places = (0..self.length).step_by(COLD_PROBE_BYTES).chain([last]);
+        places.map(|at| self.position(at))
     }
 
-    /// Brings it into the page cache. Waits for the disk.
+    pub(super) fn is_cached(&self) -> bool {
+        self.probes().all(|position| {
+            let read = self.extent.file.read_cached_at(&mut [0], position);
+            // What cannot be read at all is told by the one who sends it.
+            !read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        })
+    }
+
+    /// Brings it into the page cache, without copying it. Waits for the disk.
     pub(super) fn read(self) -> io::Result<Self> {
-        let mut buffer = vec![0; COLD_READ_BYTES.min(self.length)];
-        for at in (0..self.length).step_by(COLD_READ_BYTES) {
-            let bytes = COLD_READ_BYTES.min(self.length - at);
-            self.extent
-                .file
-                .read_exact_at(&mut buffer[..bytes], self.position(at))
+        let file = &self.extent.file;
+        file.prefetch(self.extent.position, self.length);
+        for position in self.probes() {
+            file.read_exact_at(&mut [0], position)
                 .map_err(|error| unreadable(&self.extent, &error.to_string()))?;
         }
         Ok(self)
@@ -53,5 +53,23 @@ impl ColdRange {
 
     fn position(&self, at: usize) -> u64 {
         self.extent.position + u64::try_from(at).expect("a length fits 64 bits")
+    }
+}
+
+/// The extents of a response to a consumer that reads from the disk.
+#[derive(Debug)]
+pub(crate) struct ReadAhead(pub(super) Vec<Extent<RealFile>>);
+
+impl ReadAhead {
+    /// Asks the disk for all of them at once, and for twice as much behind each: the consumer's next fetch, and the batch headers
+    /// that the shard thread reads to find its end. It may block.
+    pub(super) fn start(self) {
+        for step in 0..3 {
+            for extent in &self.0 {
+                let window = ColdRange::first_of(extent);
+                let position = window.position(step * window.length);
+                extent.file.prefetch(position, window.length);
+            }
+        }
     }
 }

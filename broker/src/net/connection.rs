@@ -187,7 +187,11 @@ impl Connection {
         }
         let mut pace = None;
         while !self.output.is_empty() || self.stream.holds_output() {
-            if let Some(cold) = self.output.cold() {
+            let cold = self.output.cold();
+            if let Some(ahead) = self.output.read_ahead() {
+                drop(spawn_blocking(|| ahead.start()));
+            }
+            if let Some(cold) = cold {
                 let read = spawn_blocking(|| cold.read()).await;
                 self.output.warmed(&read.map_err(io::Error::other)??);
             }

@@ -38,6 +38,7 @@ use self::descriptors::connections_max;
 use self::input::Input;
 use self::threads::Threads;
 use crate::environment::Environment;
+use crate::limits::{EDGE_POOLED_BYTES_MAX, POOLED_BYTES_MAX};
 use crate::metrics::Metrics;
 
 /// Identifies a client connection for the life of the process.
@@ -65,7 +66,10 @@ impl Network {
         Rc::new(Self {
             metrics: Rc::clone(&env.metrics),
             threads: Rc::clone(threads),
-            receive_buffers: SharedPool::default(),
+            receive_buffers: SharedPool::new(match env.config.edge() {
+                Some(_) => EDGE_POOLED_BYTES_MAX,
+                None => POOLED_BYTES_MAX,
+            }),
             requests: RequestBudget::new(),
             response_bytes: Total::default(),
             permits: Arc::new(Semaphore::new(connections_max(threads.all().len()))),

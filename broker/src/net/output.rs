@@ -7,15 +7,16 @@ use std::os::fd::{AsFd, AsRawFd};
 
 use bytes::{Buf, Bytes, BytesMut};
 use rustix::fs::sendfile;
+use rustix::io::Errno;
 use thalweg_log::disk::{DiskFile, RealFile};
 use thalweg_log::partition::Extent;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-use super::cold::ColdRange;
+use super::cold::{ColdRange, ReadAhead};
 use super::piece::{FileExtent, Piece, memory};
 use super::stream::Stream;
-use crate::limits::{ENCIPHERED_BYTES, SENDFILE_BYTES_MIN, WRITE_SLICES_MAX};
+use crate::limits::{COLD_RESPONSES, ENCIPHERED_BYTES, SENDFILE_BYTES_MIN, WRITE_SLICES_MAX};
 
 /// What has been answered and not yet sent.
 #[derive(Debug, Default)]
@@ -25,6 +26,10 @@ pub(crate) struct Output {
     memory: usize,
     /// Bytes of the first extent, if that is next, that are in the page cache.
     cached: usize,
+    /// Further responses that are read ahead, since one had to wait for the disk.
+    cold_responses: u8,
+    /// Whether extents have come since the last [`Self::read_ahead`].
+    has_new_extents: bool,
 }
 
 impl Output {
@@ -64,7 +69,21 @@ impl Output {
             self.cached = range.length;
             return None;
         }
+        self.cold_responses = COLD_RESPONSES;
         Some(range)
+    }
+
+    /// What the disk should begin to read, once for each response.
+    pub(crate) fn read_ahead(&mut self) -> Option<ReadAhead> {
+        if self.cold_responses == 0 || !std::mem::take(&mut self.has_new_extents) {
+            return None;
+        }
+        self.cold_responses -= 1;
+        let extents = self.pieces.iter().filter_map(|piece| match piece {
+            Piece::Extent(FileExtent(extent)) => Some(extent.clone()),
+            Piece::Bytes(_) => None,
+        });
+        Some(ReadAhead(extents.collect()))
     }
 
     /// A cold range was read.
@@ -74,6 +93,7 @@ impl Output {
 
     fn add(&mut self, piece: Piece) {
         self.memory += memory(&piece);
+        self.has_new_extents |= matches!(piece, Piece::Extent(_));
         self.pieces.push_back(piece);
     }
 
@@ -151,7 +171,11 @@ fn send_extent(
         let mut position = extent.position;
         let left = usize::try_from(extent.length).map_err(io::Error::other)?;
         let left = left.min(cached);
-        let sent = sendfile(stream, extent.file.as_fd(), Some(&mut position), left)?;
+        let sent = sendfile(stream, extent.file.as_fd(), Some(&mut position), left);
+        let sent = sent.map_err(|error| match error {
+            Errno::IO => unreadable(extent, &error.to_string()),
+            _ => error.into(),
+        })?;
         if sent == 0 {
             return Err(unreadable(extent, "the file is shorter than its log"));
         }
