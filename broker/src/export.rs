@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use thalweg_cli::{ExportOptions, ExportSink};
+use thalweg_cluster::metadata_log::METADATA_TOPIC;
 use thalweg_log::producers::ProducerStates;
 use thalweg_model::batch::BatchHeader;
 use thalweg_replica::Piece;
@@ -17,6 +18,10 @@ const READ_BYTES: u64 = 1 << 20;
 
 /// Reads a partition into the sink, and returns warnings.
 pub(crate) fn export(options: &ExportOptions, sink: ExportSink<'_>) -> Result<Vec<String>> {
+    ensure!(
+        options.topic != METADATA_TOPIC,
+        "the metadata log holds credentials and cannot be exported; `thalweg debug log` shows it without them"
+    );
     let (_, data) = open_existing(&options.data)?;
     // After a crash the newest records may be in the journal only.
     let shard = open_shard(&data, Clock::start().now())?;

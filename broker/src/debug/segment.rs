@@ -217,10 +217,11 @@ fn record_rows(batch: &StoredBatch, notices: &mut Vec<String>) -> Vec<Vec<Cell>>
     rows
 }
 
-/// A record's value. That of a link in the metadata log is shown without its credentials.
+/// A record's value. That of a link or a user in the metadata log is shown without its credentials.
 fn shown(value: &[u8]) -> String {
     match MetadataRecord::decode(&Bytes::copy_from_slice(value)) {
         Ok(MetadataRecord::LinkSet(link)) => format!("{link:?}"),
+        Ok(MetadataRecord::ScramSet(user)) => format!("{user:?}"),
         Ok(_) | Err(_) => text(value),
     }
 }

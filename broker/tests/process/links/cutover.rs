@@ -5,7 +5,7 @@ use thalweg_model::{ErrorCode, ProducerEpoch, ProducerId};
 use thalweg_wire::messages::OffsetFetchRequest;
 
 use super::{await_drained, await_topic, commit, create, hurry, produce, records, refusal, status};
-use crate::commands::{prints, run, single_node};
+use crate::commands::{done, prints, run, single_node};
 use crate::harness::{Broker, batch, becomes};
 use crate::transactions::producer::{Producer, SECOND};
 
@@ -222,10 +222,17 @@ fn a_compacted_topic_keeps_its_gaps_and_follows_the_source() {
         .produce("new", 0, batch(&[Vec::new()], None));
     assert_eq!(early.unwrap().0, ErrorCode::InvalidTopicException.code());
 
+    done(&mirror, &["user", "set", "bob"], b"hunter2\n");
     assert!(mirror.terminate().success());
     let exported = prints(
         &mirror,
         &format!("export t --partition 0 --data {}", data.path().display()),
     );
     assert_eq!(exported.lines().count(), copied.len());
+    let data = data.path().to_str().unwrap();
+    let export = ["export", "__cluster_metadata", "-p", "0", "--data", data];
+    let refused = run(&mirror, &export, b"");
+    assert!(refused.out.is_empty() && refused.err.contains("holds credentials"));
+    let dump = format!("debug log {data}/__cluster_metadata-0 --records");
+    assert!(prints(&mirror, &dump).contains("ScramSet { user: \"bob\""));
 }
