@@ -20,7 +20,7 @@ impl<D: Disk> Shard<D> {
     pub fn set_hold(&mut self, group: GroupId, is_held: bool) {
         if let Some(replica) = self.replicas.get_mut(&group) {
             replica.hold = is_held.then(|| {
-                replica.hold.unwrap_or(Hold {
+                replica.hold.unwrap_or_else(|| Hold {
                     from: Offset::ZERO,
                     first_end: replica.log.log_end(),
                 })
