@@ -265,6 +265,15 @@ impl BrokerConfig {
             problems.push(problem);
             None
         });
+        let id = settings.sound_integer("node.id");
+        let id = id.and_then(|id| i32::try_from(id).ok());
+        if edge.is_some() && id.is_some_and(|id| quorum.has_others(BrokerId(id))) {
+            problems.push(settings.problem(
+                "thalweg.edge.name",
+                "an edge is a single node, but the controller quorum names others",
+                "remove the edge settings, and mirror this cluster with thalweg link",
+            ));
+        }
         let network_threads = network_threads(&settings).unwrap_or_else(|problem| {
             problems.push(problem);
             None

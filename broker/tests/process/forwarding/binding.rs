@@ -199,6 +199,10 @@ fn wrong_settings_stop_the_start() {
         (&[name][..], "has no core"),
         (&[core, "thalweg.edge.name=a.b"], "no valid name"),
         (
+            &[name, core, "controller.quorum.voters=7@127.0.0.1:1"],
+            "an edge is a single node",
+        ),
+        (
             &[name, core, "thalweg.edge.when.full=wait"],
             "refuse or drop",
         ),
