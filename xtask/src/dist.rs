@@ -22,6 +22,8 @@ struct Cross {
     archiver: &'static str,
 }
 
+const ARMV7: &str = "armv7-unknown-linux-gnueabihf";
+
 const CROSS: [Cross; 2] = [
     Cross {
         name: "arm64",
@@ -30,7 +32,7 @@ const CROSS: [Cross; 2] = [
     },
     Cross {
         name: "armv7",
-        triple: "armv7-unknown-linux-gnueabihf",
+        triple: ARMV7,
         archiver: "arm-linux-gnueabihf-ar",
     },
 ];
@@ -63,7 +65,10 @@ impl Options {
 /// Entry point of the command. Prints the binary's path last, so that scripts can take it.
 pub(crate) fn run(args: &[String]) -> Result<()> {
     let Options { is_edge, cross } = Options::parse(args)?;
-    let host = format!("{}-unknown-linux-musl", std::env::consts::ARCH);
+    let host = match std::env::consts::ARCH {
+        "arm" => ARMV7.to_owned(),
+        other => format!("{other}-unknown-linux-musl"),
+    };
     let target = cross.map_or(host.as_str(), |cross| cross.triple);
     rustup(target)?;
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
