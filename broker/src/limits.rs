@@ -59,7 +59,7 @@ pub(crate) const REQUEST_BYTES_MAX: usize = 256 << 20;
 pub(crate) const REQUEST_BUDGET_RETRY: Duration = Duration::from_millis(50);
 
 /// Most network threads by default: with zstd, about so many keep the shard thread busy (ADR 0045).
-pub(crate) const NETWORK_THREADS_DEFAULT_MAX: usize = 12;
+pub(crate) const NETWORK_THREADS_DEFAULT_MAX: usize = 8;
 
 /// A network thread stops reading from a client with so many bytes of requests queued for the shard thread.
 pub(crate) const READ_AHEAD_BYTES: usize = 256 << 10;

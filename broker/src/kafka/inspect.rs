@@ -6,11 +6,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use thalweg_wire::ApiKey;
 use thalweg_wire::header::RequestHeader;
 use thalweg_wire::produce::{Produce, TopicKey};
+use tokio::time::Instant;
 
 use super::KafkaApi;
 use crate::limits::INSPECTED_TOPICS_MAX;

@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn the_default_follows_the_cores() {
         let counts = [1, 2, 3, 4, 8, 16, 128].map(default_count);
-        assert_eq!(counts, [0, 0, 2, 3, 6, 12, 12]);
+        assert_eq!(counts, [0, 0, 2, 3, 6, 8, 8]);
     }
 
     #[test]

@@ -161,7 +161,7 @@ const OWN: &[OwnSetting] = &[
     OwnSetting {
         name: NETWORK_THREADS,
         default: "auto",
-        meaning: "Threads for socket I/O, TLS, checksums and decompression, from 0 to 256; with 0 the shard thread does that work. `auto`: none with one or two cores, otherwise three quarters of the cores and at most 12. CPU affinity and container limits count. See [sizing.md](sizing.md#cpu).",
+        meaning: "Threads for socket I/O, TLS, checksums and decompression, from 0 to 256; with 0 the shard thread does that work. `auto`: none with one or two cores, otherwise three quarters of the cores and at most 8. CPU affinity and container limits count. See [sizing.md](sizing.md#cpu).",
     },
     OwnSetting {
         name: telemetry::OTLP_CA_FILE,
