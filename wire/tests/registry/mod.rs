@@ -182,14 +182,6 @@ macro_rules! for_each_api_message {
             ReleaseEdgeTopicsResponse,
             DescribeEdgesRequest,
             DescribeEdgesResponse,
-            PushEdgeRecordsRequest,
-            PushEdgeRecordsResponse,
-            BindEdgeTopicRequest,
-            BindEdgeTopicResponse,
-            ReleaseEdgeTopicsRequest,
-            ReleaseEdgeTopicsResponse,
-            DescribeEdgesRequest,
-            DescribeEdgesResponse,
         )
     };
 }
