@@ -142,7 +142,7 @@ async fn serve(
         profile = Some(doors.admin);
     }
     lifecycle.enter(Phase::Serving);
-    http.serve();
+    http.serve().await;
     announce(&services, &data, &http, profile);
     let failure = tokio::select! {
         () = stop.wait() => None,

@@ -167,7 +167,7 @@ fn policy(config: &BrokerConfig) -> Policy {
 /// Returns what builds the API's routes; none on a controller-only node. They respond with 503 until the node serves.
 pub(super) fn start(
     services: &Rc<Exporter>,
-    serving: oneshot::Receiver<()>,
+    serving: oneshot::Receiver<super::Opening>,
 ) -> Option<impl FnOnce() -> Router + Send + use<>> {
     let config = &services.config;
     let listener: Rc<str> = config.listeners().first()?.bound.name.as_str().into();
@@ -191,7 +191,9 @@ pub(super) fn start(
     let (services, policy) = (Rc::clone(services), policy(config));
     let cluster = Rc::clone(&services.cluster);
     spawn_local(async move {
-        if serving.await.is_ok() {
+        if let Ok(opening) = serving.await {
+            // Its receiver runs only after the image below is published.
+            drop(opening);
             loop {
                 let changed = cluster.image_changed();
                 images.send_replace(Some(cluster.image()));

@@ -53,14 +53,19 @@ pub(crate) struct Http {
     pub(crate) metrics: Option<SocketAddr>,
     /// The base URLs of the API.
     pub(crate) urls: Vec<String>,
-    serving: Option<oneshot::Sender<()>>,
+    serving: Option<oneshot::Sender<Opening>>,
 }
 
+/// Dropped when the API is open.
+type Opening = oneshot::Sender<()>;
+
 impl Http {
-    /// Opens the API, once the node serves.
-    pub(crate) fn serve(&mut self) {
+    /// Opens the API, once the node serves. Returns when it is open.
+    pub(crate) async fn serve(&mut self) {
+        let (opening, opened) = oneshot::channel();
         // Nothing waits for it on a node without the API.
-        let _unused = self.serving.take().map(|serving| serving.send(()));
+        drop(self.serving.take().map(|serving| serving.send(opening)));
+        let _dropped = opened.await;
     }
 }
 
