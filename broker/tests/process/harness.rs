@@ -116,7 +116,7 @@ impl Broker {
         command
             .arg("--override")
             .arg(format!("listeners=PLAINTEXT://127.0.0.1:{port}"));
-        // Most nodes have network threads, whatever the machine that runs the tests would get.
+        // Production machines get network threads by default; a test machine may not.
         let threads = setting("THALWEG_TEST_THREADS", 3);
         if !overrides.iter().any(|it| it.starts_with(THREADS)) {
             command.args(["--override", &format!("{THREADS}={threads}")]);

@@ -199,7 +199,13 @@ fn wrong_settings_stop_the_start() {
         (&[name][..], "has no core"),
         (&[core, "thalweg.edge.name=a.b"], "no valid name"),
         (
-            &[name, core, "controller.quorum.voters=7@127.0.0.1:1"],
+            &[
+                name,
+                core,
+                "controller.quorum.voters=7@127.0.0.1:1",
+                "controller.listener.names=CONTROLLER",
+                "listeners=PLAINTEXT://127.0.0.1:2,CONTROLLER://127.0.0.1:3",
+            ],
             "an edge is a single node",
         ),
         (

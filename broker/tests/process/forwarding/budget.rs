@@ -61,7 +61,12 @@ fn forwarded_records_make_room_and_dropped_ones_are_reported() {
     let core = Broker::start(core_data.path());
     let node = edge(data.path(), core.port, &[BUDGET]);
     for _ in 0..2 {
-        assert_eq!(fill(&node, 20), 20);
+        // The room is measured periodically, and until then producers retry.
+        let mut left = 20;
+        assert!(becomes(|| {
+            left -= fill(&node, left);
+            left == 0
+        }));
         await_drained(&node);
     }
     await_saved(&node, 40);
