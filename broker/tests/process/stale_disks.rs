@@ -173,13 +173,16 @@ fn a_replica_whose_folder_was_deleted_or_corrupted_is_replaced() {
         written.write(&trio, 5);
         arrives(&trio, brokers);
         assert_eq!(records_on(&trio, 2), written.values);
+        // The node forgets the damaged replica a moment after its replacement has caught up.
+        let is_forgotten = becomes(|| trio.node(1).said().contains("replica in t-0 was replaced"));
+        assert!(is_forgotten, "{}", trio.node(1).said());
         assert_eq!(folder.exists(), !is_deleted, "damaged files are kept");
 
         stop(&mut trio, 1);
         trio.start_missing();
         let node = trio.running[1].as_ref().unwrap();
         assert!(becomes(|| node.said().contains("Kafka Server started")));
-        assert!(!node.said().contains("cannot be"), "{}", node.said());
+        assert!(!node.said().contains("is offline"), "{}", node.said());
         assert_eq!(trio.records(), written.values);
     }
 }

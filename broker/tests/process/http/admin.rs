@@ -126,7 +126,6 @@ fn any_of_three_nodes_administers_the_cluster() {
             shown()
         );
     };
-    nodes.await_leader();
     // Each node makes changes, so two of them forward to the controller, and the next node shows them.
     for (node, next) in [(0, 1), (1, 2), (2, 0)] {
         let (name, topic) = (format!("n{node}"), format!("/topics/n{node}"));
@@ -167,7 +166,6 @@ fn any_of_three_nodes_administers_the_cluster() {
     nodes.kill(2);
     shows(&nodes, 0, "/cluster", r#""healthy":false"#);
     shows(&nodes, 1, "/topics?search=n2", r#""records":3"#);
-    nodes.await_leader();
     ask(&nodes, 1, "DELETE /topics/n2", "").ok();
     shows(&nodes, 0, "/topics?search=n", r#""total":2"#);
 }
