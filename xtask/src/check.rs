@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::brokers::{Place, System};
 use crate::stopwatch::Stopwatch;
+use crate::totals::Totals;
 use crate::{bank, brokers, docs, import, paths, prebuild, schema, tidy};
 
 /// One step: its name and what it does.
@@ -98,13 +99,6 @@ const CAMPAIGNS: &[(&str, &str)] = &[
 /// First of the ports that the comparison of answers takes on loopback.
 const ANSWERS_PORT: u16 = 22400;
 
-/// Tests over all crates.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Totals {
-    passed: u64,
-    failed: u64,
-}
-
 /// Entry point of the command. Every step runs, or every one that is named, whatever the ones before it found.
 pub(crate) fn run(args: &[String]) -> Result<()> {
     let only: Vec<&str> = args
@@ -154,6 +148,9 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     let all: Duration = outcomes.iter().map(|(_, took, _)| *took).sum();
     println!("{:<10} {:>6.1} s", "all", all.as_secs_f64());
     // Last, so that a reader of the tail sees them: steps other than tests count as one test each.
+    for line in &totals.panics {
+        println!("{line}");
+    }
     let steps_failed = outcomes
         .iter()
         .filter(|(name, _, ok)| !ok && *name != "tests")
@@ -219,6 +216,7 @@ fn flow(totals: &mut Totals) -> Result<()> {
     let mut own = Totals::default();
     let outcome = count_tests(tests, &mut own);
     totals.passed += own.passed;
+    totals.panics.extend(own.panics);
     outcome
 }
 
@@ -338,47 +336,4 @@ fn clients() -> Result<()> {
         &broker,
     ];
     succeed(compat_tests("thalweg-compat-tests")?, &views)
-}
-
-impl Totals {
-    /// Reads a line such as `test result: ok. 9 passed; 0 failed; 0 ignored; …`.
-    fn add(&mut self, line: &str) {
-        let Some(summary) = line.strip_prefix("test result: ") else {
-            return;
-        };
-        for part in summary.split([';', '.']) {
-            let mut words = part.split_whitespace();
-            let (Some(number), Some(what)) = (words.next(), words.next()) else {
-                continue;
-            };
-            let Ok(number) = number.parse::<u64>() else {
-                continue;
-            };
-            match what {
-                "passed" => self.passed += number,
-                "failed" => self.failed += number,
-                _ => {}
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn summaries_add_up() {
-        let mut totals = Totals::default();
-        totals.add("test result: ok. 9 passed; 0 failed; 0 ignored; 0 measured; 1 filtered out");
-        totals.add("test result: FAILED. 32 passed; 3 failed; 0 ignored; finished in 0.24s");
-        totals.add("test a::b ... ok");
-        assert_eq!(
-            totals,
-            Totals {
-                passed: 41,
-                failed: 3
-            }
-        );
-    }
 }

@@ -26,6 +26,7 @@ mod soak;
 mod stopwatch;
 mod tidy;
 mod tools_diff;
+mod totals;
 mod trio;
 
 use std::process::ExitCode;
