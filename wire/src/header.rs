@@ -4,6 +4,7 @@ use bytes::BytesMut;
 use thiserror::Error;
 
 use crate::codec::{DecodeError, Decoder, Encoder, Reader};
+use crate::produce::{TextSpan, text_span};
 use crate::{ApiKey, Str};
 
 /// What stands before every request.
@@ -18,9 +19,6 @@ pub struct RequestHeader {
     /// How the client calls itself.
     pub client_id: Option<Str>,
 }
-
-/// Where a text is, and whether it is UTF-8.
-type TextSpan = (std::ops::Range<usize>, bool);
 
 /// Why a request's header was not read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -64,8 +62,7 @@ impl RequestHeader {
         let key = ApiKey::from_code(code).ok_or(HeaderError::UnknownApi(code))?;
         // The client id keeps its old encoding in every header version.
         let text = reader.nullable_text()?;
-        let end = reader.position();
-        let client_id = text.map(|text| (end - text.bytes.len()..end, text.is_utf8));
+        let client_id = text.map(|text| text_span(&reader, text));
         if key.request_header_version(version) >= 2 {
             reader.set_flexible(true);
             reader.skip_tagged_fields()?;

@@ -150,9 +150,9 @@ fn span(reader: &Reader<'_>, length: usize) -> Span {
 }
 
 /// Where a text is, and whether it is UTF-8.
-type TextSpan = (Span, bool);
+pub(crate) type TextSpan = (Span, bool);
 
-fn text_span(reader: &Reader<'_>, text: RawText<'_>) -> TextSpan {
+pub(crate) fn text_span(reader: &Reader<'_>, text: RawText<'_>) -> TextSpan {
     (span(reader, text.bytes.len()), text.is_utf8)
 }
 

@@ -104,6 +104,12 @@ pub(crate) struct BrokerConfig {
     report: ConfigReport,
 }
 
+/// Whether the controller quorum names a node other than this one; none if `node.id` is invalid.
+fn has_other_nodes(settings: &Settings, quorum: &QuorumSettings) -> Option<bool> {
+    let id = i32::try_from(settings.sound_integer("node.id")?).ok()?;
+    Some(quorum.has_others(BrokerId(id)))
+}
+
 /// A file's text, in any encoding that people save it in.
 fn read_text(path: &Path) -> Result<String, ConfigError> {
     let bytes = std::fs::read(path).map_err(|cause| ConfigError::Unreadable {
@@ -265,9 +271,7 @@ impl BrokerConfig {
             problems.push(problem);
             None
         });
-        let id = settings.sound_integer("node.id");
-        let id = id.and_then(|id| i32::try_from(id).ok());
-        if edge.is_some() && id.is_some_and(|id| quorum.has_others(BrokerId(id))) {
+        if edge.is_some() && has_other_nodes(&settings, &quorum) == Some(true) {
             problems.push(settings.problem(
                 "thalweg.edge.name",
                 "an edge is a single node, but the controller quorum names others",

@@ -4,9 +4,8 @@ use std::path::Path;
 
 use thalweg_metadata::record::Role;
 use thalweg_metadata::start::{Problem, QuorumSettings, Settings};
-use thalweg_model::BrokerId;
 
-use super::read_text;
+use super::{has_other_nodes, read_text};
 use crate::security::{Guard, NodeGuard, guards};
 
 /// Why the controller listener cannot be protected as configured.
@@ -46,9 +45,7 @@ pub(super) fn of(
             )
         });
     guard.map_err(|problem| {
-        let id = settings.sound_integer("node.id");
-        let id = id.and_then(|id| i32::try_from(id).ok());
-        if id.is_none_or(|id| quorum.has_others(BrokerId(id))) {
+        if has_other_nodes(settings, quorum).unwrap_or(true) {
             Unprotected::Fatal(problem)
         } else {
             Unprotected::Closed(problem)

@@ -108,10 +108,7 @@ pub(super) async fn examine(writer: &Writer, long: Vec<Long>) -> Examined {
             };
             if let Some(rejection) = found.as_ref().err().filter(|it| transaction::passes(it)) {
                 outage = Some(rejection.text.clone());
-                if let Some(producer) = producer {
-                    let mut refusals = writer.refusals.borrow_mut();
-                    refusals.note(producer, &topic, index, writer.clock.tick());
-                }
+                writer.note_refusal(producer, &topic, index);
             }
         }
         examined.insert(batch.place, found);

@@ -25,6 +25,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use thalweg_log::GroupId;
+use thalweg_model::batch::ProducerStamp;
 use thalweg_replica::Acks;
 use thalweg_wire::produce::{Produce, TopicRef};
 use tokio::sync::{Mutex, oneshot};
@@ -192,6 +193,14 @@ impl Writer {
         match topic {
             TopicRef::Name(name) => self.cluster.route(name),
             TopicRef::Id(id) => self.cluster.route_by_id(*id),
+        }
+    }
+
+    /// Remembers a retriable refusal of an idempotent producer's batch, so that no later batch overtakes it.
+    fn note_refusal(&self, producer: Option<ProducerStamp>, topic: &TopicRef, index: i32) {
+        if let Some(producer) = producer {
+            let mut refusals = self.refusals.borrow_mut();
+            refusals.note(producer, topic, index, self.clock.tick());
         }
     }
 }

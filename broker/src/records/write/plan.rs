@@ -135,13 +135,8 @@ impl Plan {
         {
             let to_ask = (&mut self.joining, self.batches.len());
             let admitted = sender.admit(writer, &batch, (&route.name, index, group), to_ask);
-            if admitted.as_ref().is_err_and(transaction::passes)
-                && let Some(producer) = producer
-            {
-                writer
-                    .refusals
-                    .borrow_mut()
-                    .note(producer, topic, index, writer.clock.tick());
+            if admitted.as_ref().is_err_and(transaction::passes) {
+                writer.note_refusal(producer, topic, index);
             }
             admitted?;
         }
@@ -169,13 +164,9 @@ impl Plan {
                 Part::Appended { producer, .. } => Some((topic, *index, *producer)),
             })
         });
-        let now = writer.clock.tick();
-        let mut refusals = writer.refusals.borrow_mut();
         for (at, (topic, index, producer)) in (0..).zip(parts) {
-            if let Some(producer) = producer
-                && refused.contains(&at)
-            {
-                refusals.note(producer, topic, index, now);
+            if refused.contains(&at) {
+                writer.note_refusal(producer, topic, index);
             }
         }
     }
@@ -243,10 +234,7 @@ fn take_edge_room(
         writer.edge_room.set(left);
         return Ok(());
     }
-    if let Some(producer) = batch.header().producer() {
-        let mut refusals = writer.refusals.borrow_mut();
-        refusals.note(producer, topic, index, writer.clock.tick());
-    }
+    writer.note_refusal(batch.header().producer(), topic, index);
     let why = "records that are not forwarded yet fill thalweg.edge.budget.bytes; see `thalweg edge status`";
     Err(Rejection::text(ErrorCode::KafkaStorageError, why.into()))
 }
@@ -254,11 +242,8 @@ fn take_edge_room(
 /// Remembers a batch whose partition is not known here, or not yet.
 fn note_unplaced(writer: &Writer, partition: &ProducePartition, topic: &TopicRef) {
     let header = partition.records.as_deref().and_then(BatchHeader::decode);
-    if let Some(producer) = header.and_then(|header| header.producer()) {
-        let now = writer.clock.tick();
-        let mut refusals = writer.refusals.borrow_mut();
-        refusals.note(producer, topic, partition.index, now);
-    }
+    let producer = header.and_then(|header| header.producer());
+    writer.note_refusal(producer, topic, partition.index);
 }
 
 /// Refuses a batch that comes before one which was refused a moment ago.
