@@ -157,7 +157,7 @@ pub struct BlockWrite<D: Disk> {
     pub position: u64,
     /// How many entries are in it.
     pub entries: usize,
-    /// The whole block.
+    /// The block. One that was sealed without a copy lacks its payloads until the writing thread has copied them.
     pub bytes: AlignedBuf,
 }
 

@@ -41,8 +41,8 @@ pub(super) struct WriteBehind {
     pub(super) turn: Option<Arc<Turn>>,
     /// A stretch could not be written.
     pub(super) failed: bool,
-    /// Stretches to come that a reader would rather find in the page cache.
-    pub(super) cached_stretches: u32,
+    /// Bytes to come that a reader would rather find in the page cache.
+    pub(super) cached_bytes: u64,
 }
 
 #[derive(Debug)]

@@ -19,8 +19,9 @@ use crate::aligned::AlignedBuf;
 use crate::disk::{DIRECT_ALIGNMENT, Disk, DiskFile};
 use crate::segment::{FileKind, Segment};
 
-/// Stretches that go through the page cache after somebody read the file: 16 MiB of the default size.
-const CACHED_STRETCHES: u32 = 64;
+/// Full stretches that go through the page cache after a read of the file: 4 MiB by default, or four fetches. Each read renews
+/// them. A write to the page cache costs more than a read from the disk, so few are cached for a reader that may not return.
+const CACHED_STRETCHES: u64 = 8;
 
 /// A part of a log's end on its way to its segment.
 #[derive(Debug)]
@@ -177,12 +178,12 @@ impl<D: Disk> PartitionLog<D> {
         let file = self.home.file_to_write(id, FileKind::Log)?;
         let bytes = end - start;
         let is_long = bytes >= u64::from(self.config.write_behind_bytes / 8);
-        let direct = if is_long && self.behind.cached_stretches == 0 {
+        let direct = if is_long && self.behind.cached_bytes == 0 {
             Some(self.home.file_to_write_directly(id)?)
         } else {
             None
         };
-        self.behind.cached_stretches = self.behind.cached_stretches.saturating_sub(1);
+        self.behind.cached_bytes = self.behind.cached_bytes.saturating_sub(bytes);
         let turn = Arc::new(Turn::default());
         self.behind.turn = Some(Arc::clone(&turn));
         Ok(Some(Stretch {
@@ -218,6 +219,6 @@ impl<D: Disk> PartitionLog<D> {
 
     /// Notes that somebody reads the file: who reads on will come to what is written next.
     pub(super) fn note_reader(&mut self) {
-        self.behind.cached_stretches = CACHED_STRETCHES;
+        self.behind.cached_bytes = CACHED_STRETCHES * u64::from(self.config.write_behind_bytes);
     }
 }

@@ -105,6 +105,22 @@ on_both_disks! {
         assert_eq!(log.bases(0), (0..40).collect::<Vec<_>>());
     }
 
+    fn a_reader_that_does_not_return_keeps_eight_stretches_in_the_page_cache(disk, home) {
+        let mut log = Fixture::new(disk, home, config());
+        log.append(vec![batch(&[1], 900)]);
+        log.bases(0);
+        let mut are_direct = Vec::new();
+        while are_direct.len() < 10 {
+            log.append(vec![batch(&[1], 900)]);
+            if log.log.wants_stretch() {
+                let stretch = log.log.stretch().unwrap().unwrap();
+                are_direct.push(stretch.is_direct());
+                log.log.stretch_written(stretch.perform(&mut AlignedBuf::new(1 << 16)));
+            }
+        }
+        assert_eq!(are_direct, [[false; 8].as_slice(), &[true; 2]].concat());
+    }
+
     fn a_failed_stretch_is_an_error_of_the_next_append(disk, home) {
         let disk = FullDisk::new(disk.clone());
         let mut log = Fixture::new(&disk, home, config());
