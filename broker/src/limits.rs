@@ -111,7 +111,14 @@ pub(crate) const COLD_WINDOW_BYTES: usize = 1 << 20;
 pub(crate) const COLD_PROBE_BYTES: usize = 64 << 10;
 
 /// Responses that are read ahead after one has waited for the disk. Then a miss has to show that this is still needed.
-pub(crate) const COLD_RESPONSES: u8 = 32;
+pub(crate) const COLD_RESPONSES: u16 = 1024;
+
+/// How far a response's extents are read ahead, in multiples of their length: this fetch, the next, and two more, because the shard
+/// thread reads the batch header behind a fetch while the previous read-ahead is still running.
+pub(crate) const READ_AHEAD_FETCHES: u64 = 4;
+
+/// Threads of a blocking pool that read ahead at once. Each waits for one file at a time.
+pub(crate) const READ_AHEAD_JOBS: usize = COLD_READERS_MAX / 2;
 
 /// Bytes of a file that are enciphered at a time, for a client with TLS.
 pub(crate) const ENCIPHERED_BYTES: usize = 64 << 10;

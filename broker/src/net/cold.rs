@@ -6,6 +6,7 @@ use thalweg_log::disk::{DiskFile, RealFile};
 use thalweg_log::partition::Extent;
 
 use super::output::unreadable;
+use super::read_ahead::load;
 use crate::limits::{COLD_PROBE_BYTES, COLD_WINDOW_BYTES};
 
 /// The next stretch of an extent.
@@ -43,7 +44,7 @@ impl ColdRange {
     /// Brings it into the page cache, without copying it. Waits for the disk.
     pub(super) fn read(self) -> io::Result<Self> {
         let file = &self.extent.file;
-        file.prefetch(self.extent.position, self.length);
+        load(file, self.extent.position, self.length);
         for position in self.probes() {
             file.read_exact_at(&mut [0], position)
                 .map_err(|error| unreadable(&self.extent, &error.to_string()))?;
@@ -53,23 +54,5 @@ impl ColdRange {
 
     fn position(&self, at: usize) -> u64 {
         self.extent.position + u64::try_from(at).expect("a length fits 64 bits")
-    }
-}
-
-/// The extents of a response to a consumer that reads from the disk.
-#[derive(Debug)]
-pub(crate) struct ReadAhead(pub(super) Vec<Extent<RealFile>>);
-
-impl ReadAhead {
-    /// Asks the disk for all of them at once, and for twice as much behind each: the consumer's next fetch, and the batch headers
-    /// that the shard thread reads to find its end. It may block.
-    pub(super) fn start(self) {
-        for step in 0..3 {
-            for extent in &self.0 {
-                let window = ColdRange::first_of(extent);
-                let position = window.position(step * window.length);
-                extent.file.prefetch(position, window.length);
-            }
-        }
     }
 }

@@ -16,6 +16,7 @@ use super::input::Input;
 use super::output::Output;
 use super::pace::Pace;
 use super::piece::Piece;
+use super::read_ahead::ReadAheadJobs;
 use super::stream::Stream;
 use crate::limits::TRANSFER_STALL_MAX;
 use crate::metrics::Transfers;
@@ -29,6 +30,7 @@ pub(crate) struct Connection {
     stream: Stream,
     input: Input,
     output: Output,
+    read_ahead: ReadAheadJobs,
     /// When bytes last moved in either direction.
     heard: Instant,
     /// Progress of a partly received frame, while the broker is reading.
@@ -47,6 +49,7 @@ impl Connection {
             stream,
             input: network.input(),
             output: Output::default(),
+            read_ahead: ReadAheadJobs::default(),
             heard: Instant::now(),
             pace: None,
             requests: network.request_share(),
@@ -189,7 +192,7 @@ impl Connection {
         while !self.output.is_empty() || self.stream.holds_output() {
             let cold = self.output.cold();
             if let Some(ahead) = self.output.read_ahead() {
-                drop(spawn_blocking(|| ahead.start()));
+                self.read_ahead.start(ahead).await;
             }
             if let Some(cold) = cold {
                 let read = spawn_blocking(|| cold.read()).await;

@@ -18,6 +18,7 @@ pub(crate) mod output;
 pub(crate) mod pace;
 pub(crate) mod piece;
 mod pump;
+mod read_ahead;
 mod remote;
 pub(crate) mod stream;
 pub(crate) mod threads;

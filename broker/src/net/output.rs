@@ -13,8 +13,9 @@ use thalweg_log::partition::Extent;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-use super::cold::{ColdRange, ReadAhead};
+use super::cold::ColdRange;
 use super::piece::{FileExtent, Piece, memory};
+use super::read_ahead::ReadAhead;
 use super::stream::Stream;
 use crate::limits::{COLD_RESPONSES, ENCIPHERED_BYTES, SENDFILE_BYTES_MIN, WRITE_SLICES_MAX};
 
@@ -27,7 +28,7 @@ pub(crate) struct Output {
     /// Bytes of the first extent, if that is next, that are in the page cache.
     cached: usize,
     /// Further responses that are read ahead, since one had to wait for the disk.
-    cold_responses: u8,
+    cold_responses: u16,
     /// Whether extents have come since the last [`Self::read_ahead`].
     has_new_extents: bool,
 }
@@ -78,12 +79,16 @@ impl Output {
         if self.cold_responses == 0 || !std::mem::take(&mut self.has_new_extents) {
             return None;
         }
+        let is_continued = self.cold_responses < COLD_RESPONSES;
         self.cold_responses -= 1;
         let extents = self.pieces.iter().filter_map(|piece| match piece {
             Piece::Extent(FileExtent(extent)) => Some(extent.clone()),
             Piece::Bytes(_) => None,
         });
-        Some(ReadAhead(extents.collect()))
+        Some(ReadAhead {
+            extents: extents.collect(),
+            is_continued,
+        })
     }
 
     /// A cold range was read.
@@ -93,7 +98,13 @@ impl Output {
 
     fn add(&mut self, piece: Piece) {
         self.memory += memory(&piece);
-        self.has_new_extents |= matches!(piece, Piece::Extent(_));
+        if let Piece::Extent(FileExtent(extent)) = &piece {
+            self.has_new_extents = true;
+            // Its verification has just read it, so it does not look cold.
+            if extent.is_unverified() && self.cold_responses == 0 {
+                self.cold_responses = COLD_RESPONSES;
+            }
+        }
         self.pieces.push_back(piece);
     }
 

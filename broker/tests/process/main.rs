@@ -12,6 +12,7 @@ mod bucket;
 mod certificates;
 mod chain_state;
 mod chains;
+mod cold_reads;
 mod commands;
 mod compaction;
 #[cfg(feature = "http-api")]

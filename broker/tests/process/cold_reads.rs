@@ -1,0 +1,111 @@
+//! Consumers read from the disk, with read-ahead.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::thread;
+
+use rustix::fs::{Advice, fadvise};
+use thalweg_model::batch::StoredBatch;
+
+use crate::harness::{Broker, Client, THREADS, batch, fetch_request};
+
+/// More than the threads that read ahead for one response.
+const PARTITIONS: i32 = 5;
+const RECORD_BYTES: usize = 70_000;
+
+fn value(partition: i32, offset: i64) -> Vec<u8> {
+    let unit = format!("{partition}:{offset:07} ").into_bytes();
+    unit.repeat(RECORD_BYTES / unit.len())
+}
+
+fn append(client: &mut Client, offset: i64) {
+    for partition in 0..PARTITIONS {
+        let records = batch(&[value(partition, offset)], None);
+        assert_eq!(
+            client.produce("t", partition, records).unwrap(),
+            (0, offset)
+        );
+    }
+}
+
+fn evict(data: &Path) {
+    for partition in 0..PARTITIONS {
+        for entry in fs::read_dir(data.join(format!("t-{partition}"))).unwrap() {
+            let file = File::open(entry.unwrap().path()).unwrap();
+            file.sync_all().unwrap();
+            fadvise(&file, 0, None, Advice::DontNeed).unwrap();
+        }
+    }
+}
+
+/// Fetches from all partitions, checks the records and advances the offsets.
+fn fetch(client: &mut Client, offsets: &mut [i64], records_max: usize) {
+    let mut request = fetch_request("t", 0, 0);
+    let partitions = (0..).zip(&*offsets).map(|(partition, &offset)| {
+        let mut wanted = request.topics[0].partitions[0].clone();
+        (wanted.partition, wanted.fetch_offset) = (partition, offset);
+        wanted.partition_max_bytes = i32::try_from(records_max * (RECORD_BYTES + 100)).unwrap();
+        wanted
+    });
+    request.topics[0].partitions = partitions.collect();
+    let mut response = client.ask(&request, 11).unwrap();
+    for found in response.responses.remove(0).partitions {
+        assert_eq!(found.error_code, 0);
+        let offset = &mut offsets[usize::try_from(found.partition_index).unwrap()];
+        let mut bytes = found.records.unwrap_or_default();
+        while !bytes.is_empty() {
+            let batch = StoredBatch::split_first(&mut bytes).unwrap();
+            for record in batch.unpack().unwrap().records() {
+                let expected = value(found.partition_index, *offset);
+                assert!(record.unwrap().value.unwrap() == expected, "at {offset}");
+                *offset += 1;
+            }
+        }
+    }
+}
+
+/// Bytes that the process has read from the disk.
+fn disk_reads(broker: &Broker) -> usize {
+    let counters = fs::read_to_string(format!("/proc/{}/io", broker.pid())).unwrap();
+    let mut lines = counters.lines();
+    let bytes = lines.find_map(|line| line.strip_prefix("read_bytes: "));
+    bytes.unwrap().parse().unwrap()
+}
+
+#[test]
+fn consumers_catch_up_from_the_disk_with_records_from_before_and_after_a_restart() {
+    // The last 95 records of each partition fill the tail cache.
+    const END: i64 = 140;
+    for threads in [0, 1] {
+        // The system's temporary folder may be in memory.
+        let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        let settings = [
+            &*format!("{THREADS}={threads}"),
+            &*format!("num.partitions={PARTITIONS}"),
+        ];
+        let mut broker = Broker::start_with(dir.path(), &settings);
+        let mut producer = broker.connect();
+        producer.create("t").unwrap();
+        (0..20).for_each(|offset| append(&mut producer, offset));
+        // Records from before a restart are verified when they are read.
+        assert!(broker.terminate().success());
+        let broker = Broker::start_with(dir.path(), &settings);
+        let mut producer = broker.connect();
+        (20..END).for_each(|offset| append(&mut producer, offset));
+        evict(dir.path());
+        let before = disk_reads(&broker);
+        // Two at once need more threads than may read ahead.
+        thread::scope(|scope| {
+            for mut consumer in [broker.connect(), broker.connect()] {
+                scope.spawn(move || {
+                    let mut offsets = [0; PARTITIONS as usize];
+                    let mut sizes = [3, 1, 8].into_iter().cycle();
+                    while offsets != [END; PARTITIONS as usize] {
+                        fetch(&mut consumer, &mut offsets, sizes.next().unwrap());
+                    }
+                });
+            }
+        });
+        assert!(disk_reads(&broker) - before > 40 * PARTITIONS as usize * RECORD_BYTES);
+    }
+}
