@@ -115,7 +115,7 @@ on_both_disks! {
             if log.log.wants_stretch() {
                 let stretch = log.log.stretch().unwrap().unwrap();
                 are_direct.push(stretch.is_direct());
-                log.log.stretch_written(stretch.perform(&mut AlignedBuf::new(1 << 16)));
+                log.log.stretch_written(stretch.perform(&mut AlignedBuf::with_capacity(8_192)));
             }
         }
         assert_eq!(are_direct, [[false; 8].as_slice(), &[true; 2]].concat());
