@@ -105,12 +105,12 @@ on_both_disks! {
         assert_eq!(log.bases(0), (0..40).collect::<Vec<_>>());
     }
 
-    fn a_reader_that_does_not_return_keeps_eight_stretches_in_the_page_cache(disk, home) {
+    fn a_reader_that_does_not_return_keeps_few_stretches_in_the_page_cache(disk, home) {
         let mut log = Fixture::new(disk, home, config());
         log.append(vec![batch(&[1], 900)]);
         log.bases(0);
         let mut are_direct = Vec::new();
-        while are_direct.len() < 10 {
+        while are_direct.len() < 11 {
             log.append(vec![batch(&[1], 900)]);
             if log.log.wants_stretch() {
                 let stretch = log.log.stretch().unwrap().unwrap();
@@ -118,7 +118,8 @@ on_both_disks! {
                 log.log.stretch_written(stretch.perform(&mut AlignedBuf::with_capacity(8_192)));
             }
         }
-        assert_eq!(are_direct, [[false; 8].as_slice(), &[true; 2]].concat());
+        // The read has written the start of the first stretch, so the ninth begins within the length of eight.
+        assert_eq!(are_direct, [[false; 9].as_slice(), &[true; 2]].concat());
     }
 
     fn a_failed_stretch_is_an_error_of_the_next_append(disk, home) {
