@@ -1,9 +1,10 @@
 //! Copies the committed offsets of groups.
 //!
-//! They are committed without a leader epoch: the source's epochs mean nothing here, and a Java consumer that finds one which is too
-//! high waits forever.
+//! The source's leader epochs mean nothing here, and a Java consumer that finds one which is too high waits forever. So consumers get
+//! no epoch, and the stored one marks the offset as the link's: see [`COPIED_EPOCH`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -14,9 +15,15 @@ use thalweg_wire::Str;
 use thalweg_wire::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use thalweg_wire::messages::{OffsetCommitRequest, OffsetFetchRequest};
+use thalweg_wire::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+use thalweg_wire::messages::{OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
 
-use crate::settings::Patterns;
+use crate::settings::{CLIENT_ID, Patterns};
+
+/// The leader epoch of the offsets that a link commits. It tells them from a consumer's own, also after a change of the controller.
+const COPIED_EPOCH: i32 = i32::MAX;
 
 /// The last version for one group, and the last one with topic names.
 const OFFSET_FETCH_VERSION: i16 = 7;
@@ -77,11 +84,30 @@ pub async fn fetch(
     Ok(offsets)
 }
 
+/// The leader epoch that OffsetFetch returns for a stored one. Only links see their mark.
+#[must_use]
+pub fn visible_epoch(stored: i32, client_id: Option<&str>) -> i32 {
+    if stored == COPIED_EPOCH && client_id != Some(CLIENT_ID) {
+        -1
+    } else {
+        stored
+    }
+}
+
 /// Commits offsets, without their epochs, for a group that has no members.
 pub async fn commit(
     coordinator: &Connection,
     group: &str,
     offsets: &GroupOffsets,
+) -> Result<(), ClientError> {
+    commit_with_epoch(coordinator, group, offsets, -1).await
+}
+
+async fn commit_with_epoch(
+    coordinator: &Connection,
+    group: &str,
+    offsets: &GroupOffsets,
+    epoch: i32,
 ) -> Result<(), ClientError> {
     let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
     for (partition, committed) in offsets {
@@ -91,7 +117,7 @@ pub async fn commit(
             .push(OffsetCommitRequestPartition {
                 partition_index: partition.partition,
                 committed_offset: committed.offset,
-                committed_leader_epoch: -1,
+                committed_leader_epoch: epoch,
                 committed_metadata: committed.metadata.clone(),
             });
     }
@@ -113,16 +139,34 @@ pub async fn commit(
     partitions.try_for_each(|partition| check(partition.error_code, "OffsetCommit"))
 }
 
+async fn delete(
+    coordinator: &Connection,
+    group: &str,
+    offsets: &GroupOffsets,
+) -> Result<(), ClientError> {
+    let partitions: Vec<_> = offsets.keys().collect();
+    let partition = |of: &&TopicPartition| OffsetDeleteRequestPartition {
+        partition_index: of.partition,
+    };
+    let topic = |same: &[&TopicPartition]| OffsetDeleteRequestTopic {
+        name: (&*same[0].topic).into(),
+        partitions: same.iter().map(partition).collect(),
+    };
+    let topics = partitions.chunk_by(|a, b| a.topic == b.topic);
+    let request = OffsetDeleteRequest {
+        group_id: group.into(),
+        topics: topics.map(topic).collect(),
+    };
+    let response = coordinator.send(&request).await?;
+    check(response.error_code, "OffsetDelete")?;
+    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.try_for_each(|partition| check(partition.error_code, "OffsetDelete"))
+}
+
 /// Whether a group in this state has members.
 #[must_use]
 pub fn is_active(state: &str) -> bool {
     !["Empty", "Dead"].contains(&state)
-}
-
-/// Whether a local offset is the link's own, so that it may be replaced with `wanted`. `written` is what the link last committed,
-/// which a new controller does not know.
-fn is_replaceable(local: &Committed, written: Option<i64>, wanted: i64) -> bool {
-    local.epoch < 0 && written.map_or(local.offset <= wanted, |written| written == local.offset)
 }
 
 /// What one pass found.
@@ -138,9 +182,23 @@ pub struct Synced {
     pub errors: Vec<String>,
 }
 
-/// The offsets that a link has committed, by group.
+impl Synced {
+    /// Notes an error that concerns only this group. Others end the pass.
+    fn note(&mut self, group: &str, error: ClientError) -> Result<(), ClientError> {
+        if error.code().is_none() {
+            return Err(error);
+        }
+        self.errors.push(format!(
+            "the offsets of group '{group}' are not copied: {error}"
+        ));
+        Ok(())
+    }
+}
+
+/// Copies the offsets of a link's groups, pass after pass.
 #[derive(Debug, Default)]
 pub struct GroupSync {
+    /// What the last pass left here, by group. Unchanged groups need no local request.
     written: BTreeMap<String, Offsets>,
     /// When all of them were last committed.
     renewed: Option<Tick>,
@@ -179,14 +237,11 @@ impl GroupSync {
         groups.retain(|of| {
             pass.groups.matches(&of.group) && !of.r#type.eq_ignore_ascii_case("share")
         });
-        let names: BTreeSet<_> = groups.iter().map(|of| &of.group).collect();
-        self.written.retain(|group, _| names.contains(group));
+        let mut before = std::mem::take(&mut self.written);
         // A group that has only ever had offsets committed has no protocol.
-        let local = listed(pass.local, &[]).await?.into_iter();
-        let joined: BTreeSet<_> = local
-            .filter(|of| !of.protocol_type.is_empty())
-            .map(|of| of.group)
-            .collect();
+        let (unjoined, joined): (Vec<_>, Vec<_>) = (listed(pass.local, &[]).await?.into_iter())
+            .partition(|of| of.protocol_type.is_empty());
+        let joined: BTreeSet<_> = joined.into_iter().map(|of| of.group).collect();
         for some in groups.chunks(GROUPS_AT_ONCE) {
             let mut requests = Vec::new();
             for listed in some {
@@ -198,23 +253,28 @@ impl GroupSync {
             }
             for (listed, wanted) in some.iter().zip(join_all(requests).await) {
                 let group = &listed.group;
+                let written = before.remove(group).filter(|_| !(pass.is_last || renews));
                 let copied = match wanted {
                     Ok(wanted) if wanted.is_empty() => continue,
-                    Ok(_) if joined.contains(group) => Ok(false),
-                    Ok(wanted) => self.write(pass, group, wanted, renews).await,
+                    Ok(_) if joined.contains(group) => Ok(None),
+                    Ok(wanted) => pass.write(group, wanted, written, renews).await,
                     Err(error) => Err(error),
                 };
                 synced
                     .active
                     .extend(is_active(&listed.state).then(|| group.clone()));
                 match copied {
-                    Ok(true) => {}
-                    Ok(false) => synced.local.push(group.clone()),
-                    Err(error) if error.code().is_none() => return Err(error),
-                    Err(error) => synced.errors.push(format!(
-                        "the offsets of group '{group}' are not copied: {error}"
-                    )),
+                    Ok(Some(offsets)) => drop(self.written.insert(group.clone(), offsets)),
+                    Ok(None) => synced.local.push(group.clone()),
+                    Err(error) => synced.note(group, error)?,
                 }
+            }
+        }
+        // Not before the promotion: deleting a topic at the source deletes its offsets too, and the mirror must keep them.
+        let unjoined = unjoined.iter().map(|of| &of.group);
+        for group in unjoined.filter(|group| pass.is_last && pass.groups.matches(group)) {
+            if let Err(error) = pass.follow_deletions(group, self.written.get(group)).await {
+                synced.note(group, error)?;
             }
         }
         if renews {
@@ -222,79 +282,65 @@ impl GroupSync {
         }
         Ok(synced)
     }
+}
 
-    /// False if the group has committed here by itself.
+async fn coordinator_of(client: &Client, group: &str) -> Result<Arc<Connection>, ClientError> {
+    client.broker(client.coordinator(group).await?).await
+}
+
+impl Pass<'_> {
+    /// Returns the group's offsets here; none if it has committed by itself.
     async fn write(
-        &mut self,
-        pass: Pass<'_>,
+        &self,
         group: &str,
         mut wanted: GroupOffsets,
+        written: Option<Offsets>,
         renews: bool,
-    ) -> Result<bool, ClientError> {
+    ) -> Result<Option<Offsets>, ClientError> {
+        let mut all = Offsets::new();
         for (partition, committed) in &mut wanted {
-            committed.offset = committed.offset.min(pass.ends[partition]);
+            committed.offset = committed.offset.min(self.ends[partition]);
+            all.insert(partition.clone(), committed.offset);
         }
-        let written = self.written.entry(group.to_owned()).or_default();
-        if !(pass.is_last || renews)
-            && wanted
-                .iter()
-                .all(|(partition, of)| written.get(partition) == Some(&of.offset))
-        {
-            return Ok(true);
+        if written.as_ref() == Some(&all) {
+            return Ok(written);
         }
-        let coordinator = pass
-            .local
-            .broker(pass.local.coordinator(group).await?)
-            .await?;
+        let coordinator = coordinator_of(self.local, group).await?;
         let local = fetch(&coordinator, group, false, |of| wanted.contains_key(of)).await?;
-        let is_own = |(partition, wanted): (&TopicPartition, &Committed)| {
-            let local = local
-                .get(partition)
-                .filter(|local| local.offset != wanted.offset);
-            local.is_none_or(|local| {
-                is_replaceable(local, written.get(partition).copied(), wanted.offset)
-            })
-        };
-        if !wanted.iter().all(is_own) {
-            return Ok(false);
+        if (local.iter())
+            .any(|(partition, of)| of.epoch != COPIED_EPOCH && of.offset != all[partition])
+        {
+            return Ok(None);
         }
-        let all: Vec<_> = wanted
-            .iter()
-            .map(|(partition, of)| (partition.clone(), of.offset))
-            .collect();
         let text = |of: &Committed| (of.offset, of.metadata.clone().unwrap_or_default());
         wanted.retain(|partition, wanted| {
             renews || local.get(partition).map(text) != Some(text(wanted))
         });
         if !wanted.is_empty() {
-            // A commit that fails may still take effect.
-            written.retain(|partition, _| !wanted.contains_key(partition));
-            commit(&coordinator, group, &wanted).await?;
+            commit_with_epoch(&coordinator, group, &wanted, COPIED_EPOCH).await?;
         }
-        written.extend(all);
-        Ok(true)
+        Ok(Some(all))
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_links_own_commits_are_replaced() {
-        let local = |offset, epoch| Committed {
-            offset,
-            epoch,
-            metadata: None,
-        };
-        assert!(is_replaceable(&local(5, -1), Some(5), 9));
-        assert!(
-            is_replaceable(&local(5, -1), Some(5), 2),
-            "the source was rewound"
-        );
-        assert!(!is_replaceable(&local(6, -1), Some(5), 9));
-        assert!(!is_replaceable(&local(5, 3), Some(5), 9));
-        assert!(is_replaceable(&local(5, -1), None, 9));
-        assert!(!is_replaceable(&local(5, -1), None, 2));
+    /// Deletes the link's offsets that the source no longer has. A list of groups can be incomplete, so the group's coordinator is asked.
+    async fn follow_deletions(
+        &self,
+        group: &str,
+        written: Option<&Offsets>,
+    ) -> Result<(), ClientError> {
+        let here = coordinator_of(self.local, group).await?;
+        let mut stale = fetch(&here, group, false, |of| self.ends.contains_key(of)).await?;
+        let has_committed = stale.values().any(|of| of.epoch != COPIED_EPOCH);
+        stale.retain(|partition, _| written.is_none_or(|all| !all.contains_key(partition)));
+        if has_committed || stale.is_empty() {
+            return Ok(());
+        }
+        let there = coordinator_of(self.source, group).await?;
+        let kept = fetch(&there, group, true, |of| stale.contains_key(of)).await?;
+        stale.retain(|partition, _| !kept.contains_key(partition));
+        if !stale.is_empty() {
+            delete(&here, group, &stale).await?;
+        }
+        Ok(())
     }
 }

@@ -23,6 +23,9 @@ pub const QUOTAS: &str = "copy.quotas";
 /// Bytes per second that each node may fetch; 0 for no limit.
 pub const THROTTLE: &str = "throttle.bytes";
 
+/// The client id of a link's requests, to both clusters.
+pub const CLIENT_ID: &str = "thalweg-link";
+
 /// All other keys are about the connection.
 const OPTIONS: [&str; 6] = [TOPICS, EXCLUDED_TOPICS, GROUPS, ACLS, QUOTAS, THROTTLE];
 
@@ -169,7 +172,7 @@ pub fn client_of_node(entries: &[(String, String)], timeout: Duration) -> Result
 
 fn client(bootstrap: &str, security: Security, timeout: Duration) -> Result<Client, String> {
     let addresses = parse_bootstrap(bootstrap).map_err(|why| format!("{BOOTSTRAP}: {why}"))?;
-    Ok(Client::new(addresses, timeout, security).named("thalweg-link"))
+    Ok(Client::new(addresses, timeout, security).named(CLIENT_ID))
 }
 
 /// The settings after a change. Connection settings are replaced together, so that stored credentials cannot be sent elsewhere.

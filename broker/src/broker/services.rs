@@ -130,7 +130,8 @@ impl Services {
         self.writer.start();
         self.shares.start();
         self.kafka.start();
-        self.links.start(self.kafka.own_client("thalweg-link"));
+        self.links
+            .start(self.kafka.own_client(thalweg_link::settings::CLIENT_ID));
         let local = self.kafka.own_client("thalweg-edge");
         self.edges.start(local, &self.writer, &data.path);
         spawn_local(push_metrics(self.exporter()));

@@ -236,3 +236,41 @@ fn a_compacted_topic_keeps_its_gaps_and_follows_the_source() {
     let dump = format!("debug log {data}/__cluster_metadata-0 --records");
     assert!(prints(&mirror, &dump).contains("ScramSet { user: \"bob\""));
 }
+
+#[test]
+fn groups_that_are_rewound_or_deleted_at_the_source_follow_after_a_restart() {
+    let ((source, _source_data), (mirror, data)) = (single_node(), single_node());
+    produce(&source, "t", "a=0\nb=1\nc=2\nd=3\n");
+    let groups = ["deleted", "moved", "recreated", "rewound"];
+    groups
+        .iter()
+        .for_each(|group| commit(&source, group, "t", 3));
+    create(&mirror, &source, "");
+    await_drained(&mirror, "t");
+    let offsets = |mirror: &Broker| groups.map(|group| committed(mirror, group).map(|of| of.0));
+    assert!(becomes(|| offsets(&mirror) == [Some(3); 4]));
+    // Like Flink, this commits without joining and without an epoch.
+    prints(
+        &mirror,
+        "group reset-offsets moved --topic t --to-offset 4 --execute",
+    );
+
+    mirror.kill();
+    prints(&source, "group delete deleted recreated --yes");
+    groups[1..]
+        .iter()
+        .for_each(|group| commit(&source, group, "t", 1));
+    let mirror = Broker::start_with(data.path(), &["transaction.state.log.num.partitions=1"]);
+    await_drained(&mirror, "t");
+    assert!(becomes(|| committed(&mirror, "moved").is_some()));
+    let promoted = run(&mirror, &["link", "promote", "l", "--wait"], b"");
+    assert_eq!(promoted.code, Some(0), "{}", promoted.err);
+    assert_eq!(offsets(&mirror), [None, Some(4), Some(1), Some(1)]);
+    assert_eq!(committed(&mirror, "rewound").unwrap().1, -1);
+    assert_eq!(
+        promoted.err.matches("has joined or committed here").count(),
+        1,
+        "{}",
+        promoted.err
+    );
+}

@@ -5,6 +5,7 @@ use thalweg_coordinator::messages::{
     Reply as GroupReply,
 };
 use thalweg_coordinator::{GroupId, GroupShard, MemberId, TopicName};
+use thalweg_link::groups::visible_epoch;
 use thalweg_model::{ErrorCode, LeaderEpoch, PartitionIndex, Uuid};
 use thalweg_wire::Str;
 use thalweg_wire::messages::offset_fetch_request::{
@@ -134,24 +135,26 @@ fn respond(
             return None;
         }
     }
+    let partitions = topic.partitions.into_iter();
     Some(OffsetFetchResponseTopics {
         name: Str::from(topic.name.as_str()),
         topic_id,
-        partitions: topic.partitions.into_iter().map(position).collect(),
+        partitions: partitions.map(|of| position(of, caller)).collect(),
     })
 }
 
-fn position(fetched: FetchedPartition) -> OffsetFetchResponsePartitions {
+fn position(fetched: FetchedPartition, caller: &Caller) -> OffsetFetchResponsePartitions {
     if fetched.is_unstable {
         return absent(fetched.partition.0, ErrorCode::UnstableOffsetCommit.code());
     }
     let Some(committed) = fetched.committed else {
         return absent(fetched.partition.0, ErrorCode::None.code());
     };
+    let epoch = LeaderEpoch::to_wire(committed.leader_epoch);
     OffsetFetchResponsePartitions {
         partition_index: fetched.partition.0,
         committed_offset: committed.offset,
-        committed_leader_epoch: LeaderEpoch::to_wire(committed.leader_epoch),
+        committed_leader_epoch: visible_epoch(epoch, caller.client_id.as_deref()),
         metadata: Some(Str::from(&*committed.metadata)),
         error_code: ErrorCode::None.code(),
     }
