@@ -99,8 +99,10 @@ pub struct Cursor {
 impl Cursor {
     /// Continues a mirror that was created at `created`, ends at `end` and has this last batch.
     #[must_use]
-    pub fn new(end: Offset, last: Option<BatchHeader>, created: Timestamp) -> Self {
+    pub fn new(end: Offset, last: Option<BatchHeader>, created: Timestamp, now: Timestamp) -> Self {
         let last = last.filter(|last| last.record_count > 0);
+        // A producer's clock can be ahead.
+        let written = last.map(|last| last.max_timestamp).filter(|at| *at <= now);
         Self {
             end,
             next: end,
@@ -108,7 +110,7 @@ impl Cursor {
             is_checked: false,
             origin: None,
             is_cut: false,
-            complete_at: last.map_or(created, |last| last.max_timestamp.max(created)),
+            complete_at: written.map_or(created, |at| at.max(created)),
             goal: None,
         }
     }
@@ -116,12 +118,20 @@ impl Cursor {
     /// The same cursor for a mirror whose log did not take all that it was given.
     #[must_use]
     pub fn rewound(&self, end: Offset, last: Option<BatchHeader>) -> Self {
-        Self::new(end, last, self.complete_at).with_origin(self.origin)
+        Self::new(end, last, self.complete_at, self.complete_at).with_origin(self.origin)
     }
 
-    /// The same cursor with what an earlier one knew, if the mirror has that offset.
+    /// The same cursor with what an earlier one knew. The mirror may have grown under another leader since.
     #[must_use]
-    pub fn with_origin(self, origin: Option<Origin>) -> Self {
+    pub fn after(mut self, earlier: &Self) -> Self {
+        if earlier.end == self.end {
+            self.complete_at = earlier.complete_at;
+        }
+        self.with_origin(earlier.origin)
+    }
+
+    /// Keeps the origin only if the mirror has that offset.
+    fn with_origin(self, origin: Option<Origin>) -> Self {
         Self {
             origin: origin.filter(|origin| origin.offset < self.end),
             ..self
@@ -263,7 +273,9 @@ impl Cursor {
 fn continues(last: &BatchHeader, found: &BatchHeader, is_compacted: bool) -> bool {
     let origin = |of: &BatchHeader| (of.base_offset, of.last_offset_delta, of.producer());
     let is_removed = found.first_offset() > last.last_offset() || found.record_count == 0;
-    let is_rewritten = found.record_count < last.record_count
+    // Either side may compact the batch first.
+    let is_rewritten = last.is_compacted()
+        || found.record_count < last.record_count
         || (found.attributes.has_delete_horizon() && found.max_timestamp == last.max_timestamp);
     let is_same = origin(last) == origin(found);
     (is_same && found.crc == last.crc)
@@ -339,7 +351,7 @@ mod tests {
 
     /// A mirror whose last record is "a" at offset 4.
     fn resumed() -> Cursor {
-        Cursor::new(at(5), Some(*batch(4, "a").header()), NOW)
+        Cursor::new(at(5), Some(*batch(4, "a").header()), NOW, NOW)
     }
 
     fn step(batches: &[(i64, &str)], end: i64) -> Option<Step> {
@@ -399,6 +411,54 @@ mod tests {
     }
 
     #[test]
+    fn the_mirror_may_compact_its_last_batch_before_the_source() {
+        let whole = *batch(4, "a").header();
+        let whole = BatchHeader {
+            record_count: 2,
+            last_offset_delta: 1,
+            ..whole
+        };
+        let compacted = BatchHeader {
+            record_count: 1,
+            crc: !whole.crc,
+            ..whole
+        };
+        assert!(continues(&compacted, &whole, true) && continues(&whole, &compacted, true));
+        assert!(!continues(&compacted, &whole, false));
+        let longer = BatchHeader {
+            record_count: 3,
+            last_offset_delta: 2,
+            ..whole
+        };
+        assert!(!continues(&compacted, &longer, true));
+    }
+
+    #[test]
+    fn a_timestamp_in_the_future_hides_no_lag() {
+        let (last, created) = (Some(*batch(4, "a").header()), Timestamp(0));
+        let gap = || response(&[(4, "a"), (7, "b")], (0, 8));
+        let mut restarted = Cursor::new(at(5), last, created, Timestamp(11));
+        assert_eq!(
+            restarted.on_response(gap(), Some(10), Timestamp(11)),
+            Err(Stop::Stale(at(5)))
+        );
+        let mut paused = Cursor::new(at(5), last, created, created);
+        let same = response(&[(4, "a")], (0, 5));
+        paused
+            .on_response(same, Some(10), Timestamp(NOW.0 - 11))
+            .unwrap();
+        let mut resumed = Cursor::new(at(5), last, created, NOW).after(&paused);
+        assert_eq!(
+            resumed.clone().on_response(gap(), Some(11), NOW),
+            Ok(step(&[(7, "b")], 8))
+        );
+        assert_eq!(
+            resumed.on_response(gap(), Some(10), NOW),
+            Err(Stop::Stale(at(5)))
+        );
+    }
+
+    #[test]
     fn an_epoch_that_ended_early_tells_a_truncation_from_compaction() {
         for (epoch_end, expected) in [
             (Some(at(4)), Err(Stop::Diverged(at(4)))),
@@ -408,7 +468,7 @@ mod tests {
             let mut before = resumed();
             let same = response(&[(4, "a")], (0, 5));
             before.on_response(same, Some(10), NOW).unwrap();
-            let mut cursor = resumed().with_origin(before.origin());
+            let mut cursor = resumed().after(&before);
             cursor.on_epoch_end(epoch_end);
             let without = response(&[(7, "b")], (0, 8));
             assert_eq!(cursor.on_response(without, Some(10), NOW), expected);
@@ -436,7 +496,7 @@ mod tests {
 
     #[test]
     fn empty_batches_and_deleted_records_become_gaps() {
-        let mut cursor = Cursor::new(at(0), None, NOW);
+        let mut cursor = Cursor::new(at(0), None, NOW, NOW);
         cursor.on_out_of_range(at(90)).unwrap();
         assert_eq!(
             cursor.on_response(response(&[], (90, 90)), None, NOW),

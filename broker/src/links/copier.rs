@@ -91,9 +91,12 @@ impl Copier {
                 continue;
             };
             let history = Rc::clone(self.histories.borrow_mut().entry(key.0).or_default());
-            let origin = history.origins.borrow().get(&key.1).copied();
+            let mut cursor = Cursor::new(end, last, mirror.created, self.clock.now().wall);
+            if let Some(earlier) = history.cursors.borrow().get(&key.1) {
+                cursor = cursor.after(earlier);
+            }
             let slot = Slot {
-                cursor: Cursor::new(end, last, mirror.created).with_origin(origin),
+                cursor,
                 history,
                 mirror,
                 group,
@@ -355,9 +358,10 @@ impl Copier {
         if slot.cursor.is_checked() {
             (slot.source, slot.problem) = (Some(source), None);
         }
-        let origin = slot.cursor.origin();
-        let origin = origin.map(|origin| (data.partition_index, origin));
-        slot.history.origins.borrow_mut().extend(origin);
+        let cursors = &slot.history.cursors;
+        cursors
+            .borrow_mut()
+            .insert(data.partition_index, slot.cursor.clone());
         let step = step?;
         let mirrored = Mirrored {
             expected_end,

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use thalweg_link::cursor::Origin;
+use thalweg_link::cursor::Cursor;
 use thalweg_model::Uuid;
 use thalweg_model::batch::StoredBatch;
 
@@ -22,8 +22,8 @@ pub(crate) struct Totals {
 #[derive(Debug, Default)]
 pub(super) struct History {
     pub(super) totals: Cell<Totals>,
-    /// By partition.
-    pub(super) origins: RefCell<BTreeMap<i32, Origin>>,
+    /// By partition, as of the last response.
+    pub(super) cursors: RefCell<BTreeMap<i32, Cursor>>,
 }
 
 impl History {
