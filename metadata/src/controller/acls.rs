@@ -1,6 +1,6 @@
 //! Access rules, with Kafka's checks and words.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use thalweg_model::acl::{PatternType, ResourceType};
@@ -19,9 +19,14 @@ impl Controller<'_> {
         mut fresh_id: impl FnMut() -> Uuid,
     ) -> Outcome<Vec<Result<(), Refusal>>> {
         let mut new: Vec<AclSet> = Vec::new();
+        let (mut copied, mut replaced) = (self.copied_acls(), Vec::new());
         let reply = acls.iter().map(|acl| {
             sound(acl)?;
-            if !self.image.acls().contains(acl) && !new.iter().any(|known| known.acl == *acl) {
+            // Under a new id, the ACL stays when the link's source removes it.
+            let copy = copied.remove(acl);
+            replaced.extend(copy.map(|id| MetadataRecord::AclRemoved(AclRemoved { id })));
+            let is_missing = copy.is_some() || !self.image.acls().contains(acl);
+            if is_missing && !new.iter().any(|known| known.acl == *acl) {
                 new.push(AclSet {
                     id: fresh_id(),
                     acl: acl.clone(),
@@ -31,9 +36,21 @@ impl Controller<'_> {
         });
         let reply = reply.collect();
         Outcome {
-            records: new.into_iter().map(MetadataRecord::AclSet).collect(),
+            records: (new.into_iter().map(MetadataRecord::AclSet))
+                .chain(replaced)
+                .collect(),
             reply,
         }
+    }
+
+    /// The ACLs that links have copied, with their ids.
+    fn copied_acls(&self) -> BTreeMap<&Acl, Uuid> {
+        let links = self.image.links().values();
+        let copied = links.flat_map(|link| {
+            let all = self.image.acls().iter();
+            all.filter(|(id, _)| id.as_bytes().starts_with(link.acl_prefix()))
+        });
+        copied.map(|(id, acl)| (&**acl, id)).collect()
     }
 
     /// Takes back all rules that are like one of these; for each of these, which there were.

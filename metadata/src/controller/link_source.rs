@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use thalweg_model::acl::{Operation, Permission, ResourceType};
+use thalweg_model::acl::{Operation, PatternType, Permission, ResourceType};
 use thalweg_model::{Timestamp, Uuid};
 
 use super::{
@@ -50,6 +50,13 @@ impl Acl {
             Permission::Deny,
             "User:*",
         )
+    }
+}
+
+impl LinkSet {
+    /// How the ids of the ACLs that it has copied begin.
+    pub(super) fn acl_prefix(&self) -> &[u8] {
+        &self.id.as_bytes()[..8]
     }
 }
 
@@ -182,7 +189,7 @@ impl Controller<'_> {
 
     /// Adds the source's ACLs, and removes those that the link has added and the source no longer has, in one step.
     ///
-    /// The ids of a link's ACLs begin like its own. [Write fences](Acl::is_write_fence) are copied only when the link is created.
+    /// The ACLs of promoted topics stay as they are. [Write fences](Acl::is_write_fence) are copied only when the link is created.
     pub fn follow_acls(
         &self,
         link: &LinkSet,
@@ -197,16 +204,21 @@ impl Controller<'_> {
         if !self.is_following(link) {
             return outcome;
         }
-        let prefix = &link.id.as_bytes()[..8];
+        let promoted: BTreeSet<_> = (self.image.mirrors_of(&link.name))
+            .filter(|of| matches!(of.state, MirrorState::Promoting | MirrorState::Promoted))
+            .map(|of| (ResourceType::Topic, PatternType::Literal, &of.name))
+            .collect();
+        let follows = |acl: &Acl| !promoted.contains(&(acl.resource, acl.pattern, &acl.name));
+        let prefix = link.acl_prefix();
         let missing = acls
             .iter()
-            .filter(|acl| !self.image.acls().contains(acl))
+            .filter(|acl| !self.image.acls().contains(acl) && follows(acl))
             .cloned();
         let (fences, missing): (Vec<_>, Vec<_>) =
             missing.partition(|acl| acl.is_write_fence() && !is_first);
         let created = self.create_acls(&missing, || {
             let mut id = *new_id().as_bytes();
-            id[..8].copy_from_slice(prefix);
+            id[..prefix.len()].copy_from_slice(prefix);
             Uuid::from_bytes(id)
         });
         outcome.records = created.records;
@@ -222,7 +234,7 @@ impl Controller<'_> {
             .acls()
             .iter()
             .filter(|(id, _)| id.as_bytes().starts_with(prefix));
-        let revoked = own.filter(|(_, acl)| !acls.contains(&***acl));
+        let revoked = own.filter(|(_, acl)| !acls.contains(&***acl) && follows(acl));
         outcome
             .records
             .extend(revoked.map(|(id, _)| MetadataRecord::AclRemoved(AclRemoved { id })));

@@ -126,6 +126,42 @@ fn acls_and_quotas_follow_and_missing_rights_stop_one_topic() {
     );
 }
 
+#[test]
+fn acls_of_promoted_topics_and_those_repeated_here_stay() {
+    let data = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let rights = [
+        AUTHORIZER,
+        "super.users=User:ANONYMOUS",
+        "offsets.topic.num.partitions=1",
+    ];
+    let [source, mirror] = [0, 1].map(|at| Broker::start_with(data[at].path(), &rights));
+    for topic in ["first", "second"] {
+        produce(&source, topic, "a=0\n");
+        prints(
+            &source,
+            &format!("acl allow of-{topic} read --topic {topic}"),
+        );
+    }
+    let repeated = "acl deny repeated read --topic second";
+    prints(&source, repeated);
+    super::create(&mirror, &source, "");
+    await_drained(&mirror, "first");
+    prints(&mirror, repeated);
+    prints(&mirror, "link promote l --topic first --wait");
+
+    prints(&source, "acl deny fenced write --topic first");
+    for user in ["of-first", "repeated", "of-second"] {
+        prints(&source, &format!("acl remove --user {user} --yes"));
+    }
+    super::hurry(&mirror);
+    assert!(becomes(
+        || !prints(&mirror, "acl list").contains("of-second")
+    ));
+    let acls = prints(&mirror, "acl list");
+    let counts = ["of-first", "repeated", "fenced"].map(|user| acls.matches(user).count());
+    assert_eq!(counts, [1, 1, 0], "{acls}");
+}
+
 #[cfg(feature = "http-api")]
 #[test]
 fn the_registry_is_read_only_until_its_topic_is_promoted() {
