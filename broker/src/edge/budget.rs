@@ -40,14 +40,20 @@ impl Outbox {
                 return;
             };
             slot.backlog_bytes = unsent_bytes;
-            // Old records of a topic that is only compacted are still current.
+            // Old records of a topic that is only compacted are still current. They count only until they are forwarded, or other
+            // topics would lose their records at once.
+            let is_deletable = slot.route.rules.deletable;
             let deletable = segments.iter().filter(|of| {
-                slot.route.rules.deletable && of.bytes > 0 && of.next_offset <= marks.high_watermark
+                is_deletable && of.bytes > 0 && of.next_offset <= marks.high_watermark
             });
             groups.push(slot.group);
             usages.push(Usage {
                 segments: deletable.map(|of| (of.next_offset, of.bytes)).collect(),
-                bytes: segments.iter().map(|of| of.bytes).sum(),
+                bytes: if is_deletable {
+                    segments.iter().map(|of| of.bytes).sum()
+                } else {
+                    unsent_bytes
+                },
                 unsent_bytes,
                 sent,
                 new_start: None,

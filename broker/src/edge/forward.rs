@@ -171,6 +171,7 @@ impl Outbox {
                 source_id: key.0,
                 partition_index: key.1,
                 start_offset: start.value(),
+                has_diverged: slot.progress.has_diverged(),
                 ..PushedPartition::default()
             };
             Some((part, slot.progress))

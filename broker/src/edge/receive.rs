@@ -74,6 +74,10 @@ impl Edges {
             }
             let contact = contacts.entry(route.id).or_default();
             match served {
+                Ok(()) if part.has_diverged => {
+                    let why = "the edge lacks records that this topic has, as after a restore from a backup; to continue, run `thalweg edge rebind`";
+                    (contact.at, contact.problem) = (Some(self.clock.tick()), Some(why.to_owned()));
+                }
                 Ok(()) if part.expected_end < 0 => contact.at = Some(self.clock.tick()),
                 Ok(()) => (contact.at, contact.problem) = (Some(self.clock.tick()), None),
                 Err(refusal)

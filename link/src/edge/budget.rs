@@ -9,7 +9,7 @@ use thalweg_model::Offset;
 pub struct Usage {
     /// The end offset and the bytes of each segment that may be deleted, oldest first.
     pub segments: VecDeque<(Offset, u64)>,
-    /// The bytes of all segments.
+    /// The bytes that count towards the budget.
     pub bytes: u64,
     /// Those of them that are not forwarded.
     pub unsent_bytes: u64,

@@ -58,6 +58,8 @@ pub struct PushedPartition {
     /// Versions 0+.
     pub start_offset: i64,
     /// Versions 0+.
+    pub has_diverged: bool,
+    /// Versions 0+.
     pub records: Bytes,
 }
 
@@ -69,13 +71,14 @@ impl Default for PushedPartition {
             partition_index: 0,
             expected_end: -1,
             start_offset: 0,
+            has_diverged: false,
             records: Bytes::new(),
         }
     }
 }
 
 impl Element for PushedPartition {
-    const MIN_WIRE_SIZE: usize = 39;
+    const MIN_WIRE_SIZE: usize = 40;
 
     fn read(d: &mut Decoder<'_>, _version: i16) -> Result<Self, DecodeError> {
         let m = Self {
@@ -84,6 +87,7 @@ impl Element for PushedPartition {
             partition_index: d.i32()?,
             expected_end: d.i64()?,
             start_offset: d.i64()?,
+            has_diverged: d.bool()?,
             records: d.bytes()?,
         };
         d.skip_tagged_fields()?;
@@ -96,6 +100,7 @@ impl Element for PushedPartition {
         e.i32(self.partition_index);
         e.i64(self.expected_end);
         e.i64(self.start_offset);
+        e.bool(self.has_diverged);
         e.bytes(&self.records);
         e.no_tagged_fields();
     }

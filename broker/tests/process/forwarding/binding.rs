@@ -51,8 +51,13 @@ fn a_wiped_or_restored_edge_is_refused_until_it_is_rebound() {
     drop(node);
     let node = edge(&backup, core.port, &[]);
     await_cause(&node, "restore from a backup");
+    let cause = || status(&core)["bound"][0]["cause"].clone();
+    assert!(becomes(|| cause()
+        .to_string()
+        .contains("restore from a backup")));
     prints(&core, "edge rebind e");
     await_drained(&node);
+    assert!(cause().is_null());
     assert_eq!(listed(&core, "e.t"), "0:a 1:b 2:c 3:d 4:e 5:f");
     drop(node);
 

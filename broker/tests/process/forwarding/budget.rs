@@ -3,7 +3,7 @@
 use thalweg_model::ErrorCode;
 
 use super::{await_all, await_cause, await_drained, await_saved, edge, status};
-use crate::commands::prints;
+use crate::commands::{done, prints};
 use crate::harness::{Broker, batch, becomes};
 use crate::metrics::Page;
 use crate::trio::free_port;
@@ -94,4 +94,26 @@ fn forwarded_records_make_room_and_dropped_ones_are_reported() {
         .said()
         .contains("the edge deleted its offsets 40 to")));
     assert!(prints(&core, "edge status").contains("User:ANONYMOUS"));
+}
+
+#[test]
+fn forwarded_records_of_a_compacted_topic_take_no_room_from_others() {
+    let [data, core_data] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let core = Broker::start(core_data.path());
+    let node = edge(data.path(), core.port, &[BUDGET]);
+    assert!(becomes(|| fill(&node, 5) == 5));
+    prints(&node, "topic create state -c cleanup.policy=compact");
+    for round in 0..3 {
+        let line = |key| format!("{round}-{key}={}\n", "x".repeat(30_000));
+        let lines: String = (0..20).map(line).collect();
+        done(
+            &node,
+            &["produce", "state", "--key-separator", "="],
+            lines.as_bytes(),
+        );
+        await_drained(&node);
+    }
+    // The budget is applied before the positions are saved.
+    await_saved(&node, 60);
+    assert!(has_first_record(&node));
 }

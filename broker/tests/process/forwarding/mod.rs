@@ -53,10 +53,10 @@ fn await_drained(edge: &Broker) {
     });
 }
 
-/// Waits until an edge with one partition has saved its progress.
+/// Waits until an edge has saved this position for one of its partitions.
 fn await_saved(edge: &Broker, next: i64) {
     let saved = || std::fs::read_to_string(edge.data.join("edge-progress"));
-    let is_saved = |text: String| text.ends_with(&format!(" {next} 0\n"));
+    let is_saved = |text: String| text.contains(&format!(" {next} 0\n"));
     assert!(becomes(|| saved().is_ok_and(is_saved)));
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Versions: 0
 //! Behaviour: offsets are the edge's. Batches are appended only if the partition ends at `ExpectedEnd`, and the response comes when they are
-//! committed. With an `ExpectedEnd` of -1 it tells the committed end and the checksum of the last batch. Bytes count towards the producer quota.
+//! committed. With an `ExpectedEnd` of -1 it tells the committed end and the checksum of the last batch. `HasDiverged` only sets the cause in
+//! the status. Bytes count towards the producer quota.
 //! Not done: transforms, schema validation and recompression at the core.
 
 use futures_util::future::join_all;
