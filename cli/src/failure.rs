@@ -167,7 +167,7 @@ const ADVICE: &[(ErrorCode, &str, &str)] = &[
     ),
     (
         ErrorCode::InvalidTopicException,
-        "a topic name has 1 to 249 letters, digits, '.', '_' or '-'; views and internal topics are read-only",
+        "the topic is read-only (a view, a mirror, an edge's or an internal topic), or its name is not 1 to 249 letters, digits, '.', '_' or '-'",
         "choose another topic",
     ),
     (

@@ -71,7 +71,7 @@ impl Links {
                 .map(|of| (of.source_end_offset - of.promoted_offset).max(0))
                 .sum::<i64>()
             {
-                notices.push(format!("topic '{}' has {left} offsets at the source that were not copied before its promotion", mirror.name));
+                notices.push(format!("topic '{}' has {left} offsets at the source beyond its promotion; unless a rollback wrote them, they are missing here", mirror.name));
             }
             let time_left = keeper
                 .as_ref()
