@@ -70,6 +70,9 @@ pub(crate) const UNSENT_BYTES_HIGH: usize = ANSWER_BYTES_HIGH;
 /// What a network thread moves for one connection before others have their turn.
 pub(crate) const NETWORK_TURN_BYTES: usize = 256 << 10;
 
+/// The same in time spent on its batches. One request is never interrupted.
+pub(crate) const NETWORK_TURN_TIME: Duration = Duration::from_millis(2);
+
 /// Topics for which one connection's batches are inspected on its network thread; beyond that the list starts again.
 pub(crate) const INSPECTED_TOPICS_MAX: usize = 4096;
 

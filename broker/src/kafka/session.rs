@@ -27,7 +27,7 @@ struct Session {
     peer: Rc<Client>,
     connection: Channel<Inspection>,
     replies: VecDeque<Reply>,
-    /// A request that must see the effects of those before it.
+    /// A request that must see the effects of those before it, or waits for the disk to catch up.
     waiting: Option<(Stamp, Call)>,
     /// The API and arrival time of each reply's request.
     stamps: VecDeque<Stamp>,
@@ -92,7 +92,7 @@ impl Session {
     async fn turn(&mut self) -> Result<(), End> {
         let is_more = self.take_frames()?;
         self.collect_answers()?;
-        self.connection.send(self.replies.is_empty()).await?;
+        self.connection.send(self.is_idle()).await?;
         self.offload();
         // Read first: a throttle that ends between the checks below must still wake this connection.
         let muted = self.peer.is_muted_until();
@@ -101,11 +101,11 @@ impl Session {
             yield_now().await;
             return Ok(());
         }
-        if self.replies.is_empty() {
+        let is_idle = self.is_idle();
+        if is_idle {
             self.connection.release_buffer();
         }
         let may_read = self.may_read();
-        let is_idle = self.replies.is_empty();
         let deadline = self.connection.next_check(may_read, is_idle);
         let heard = self.connection.last_activity();
         let may_stall = is_idle && may_read && self.peer.stall.is_active();
@@ -162,6 +162,14 @@ impl Session {
         }
     }
 
+    fn is_idle(&self) -> bool {
+        self.replies.is_empty() && self.waiting.is_none()
+    }
+
+    fn is_disk_behind(&self) -> bool {
+        self.kafka.partitions.appends_waiting_bytes() >= APPENDS_WAITING_BYTES_HIGH
+    }
+
     /// Whether another request may be worked on: not while too many are under way, or too much of
     /// their answers is waiting to leave, or one waits for those before it.
     fn may_dispatch(&self) -> bool {
@@ -177,16 +185,19 @@ impl Session {
     /// Only Produce goes ahead of unfinished ones: its order is fixed when it is taken, and neither
     /// another Produce nor a Fetch, which changes nothing, can tell. One whose records wait for a
     /// transaction's coordinator has no order yet.
+    ///
+    /// Produce also waits for the disk. Pausing the reads is not enough: many connections can complete a request at once.
     fn must_wait(&self, stamp: &Stamp) -> bool {
         let mut unfinished = (self.replies.iter().zip(&self.stamps))
             .filter(|(reply, _)| !matches!(reply, Reply::Now(_)));
         if stamp.api == Some(ApiKey::Produce) {
-            unfinished.any(|(reply, ahead)| match reply {
-                Reply::Ordering(order, _) => !order.is_fixed(),
-                Reply::Now(_) | Reply::Later(_) => {
-                    !matches!(ahead.api, Some(ApiKey::Produce | ApiKey::Fetch))
-                }
-            })
+            self.is_disk_behind()
+                || unfinished.any(|(reply, ahead)| match reply {
+                    Reply::Ordering(order, _) => !order.is_fixed(),
+                    Reply::Now(_) | Reply::Later(_) => {
+                        !matches!(ahead.api, Some(ApiKey::Produce | ApiKey::Fetch))
+                    }
+                })
         } else {
             unfinished.next().is_some()
         }
@@ -195,9 +206,7 @@ impl Session {
     /// Whether more may come in: not while no request may be worked on, or too much is waiting for
     /// the disk, or too much of large requests is in memory.
     fn may_read(&mut self) -> bool {
-        self.may_dispatch()
-            && self.kafka.partitions.appends_waiting_bytes() < APPENDS_WAITING_BYTES_HIGH
-            && self.connection.has_room_for_requests()
+        self.may_dispatch() && !self.is_disk_behind() && self.connection.has_room_for_requests()
     }
 
     /// Who has not logged in has little to say.

@@ -20,11 +20,19 @@ pub(super) fn raise_limit() {
     }
 }
 
+fn limit() -> usize {
+    let most = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    usize::try_from(most).unwrap_or(usize::MAX)
+}
+
+/// The most network threads: they may take a quarter of the descriptors.
+pub(super) fn threads_max() -> usize {
+    limit() / 4 / THREAD_DESCRIPTORS
+}
+
 /// Leaves for connections what files and so many network threads do not need, at least half.
 pub(super) fn connections_max(threads: usize) -> usize {
-    let most = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    let most = usize::try_from(most).unwrap_or(usize::MAX);
-    let most = most.saturating_sub(threads * THREAD_DESCRIPTORS);
+    let most = limit().saturating_sub(threads * THREAD_DESCRIPTORS);
     let for_files = OPEN_FILES_MAX + OTHER_DESCRIPTORS;
     most.saturating_sub(for_files)
         .max(most / 2)

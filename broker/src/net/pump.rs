@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
@@ -10,7 +11,7 @@ use super::connection::Connection;
 use super::end::End;
 use super::exchange::{Closing, Exchange, Frame, State};
 use super::piece::{Piece, length};
-use crate::limits::NETWORK_TURN_BYTES;
+use crate::limits::{NETWORK_TURN_BYTES, NETWORK_TURN_TIME};
 use crate::metrics::Transfers;
 
 /// Marks the connection as closed however its task ends, so that the session never waits in vain.
@@ -37,6 +38,10 @@ struct Pump<'a, T, I> {
     is_receiving: bool,
     /// Bytes moved since other connections last had their turn.
     moved: usize,
+    /// The time spent inspecting since then. Small requests can decompress to much.
+    inspected: Duration,
+    /// The last turn ended before all received frames were taken. Nothing is read until they are.
+    has_frames_left: bool,
 }
 
 /// What the session has asked for.
@@ -65,6 +70,8 @@ pub(super) async fn run<T>(
                 frames: Vec::new(),
                 is_receiving: true,
                 moved: 0,
+                inspected: Duration::ZERO,
+                has_frames_left: false,
             };
             let end = pump.serve().await.unwrap_or_else(|end| end);
             pump.connection.close();
@@ -77,11 +84,18 @@ pub(super) async fn run<T>(
 
 impl<T, I: FnMut(&[u8]) -> Option<T>> Pump<'_, T, I> {
     async fn serve(&mut self) -> Result<End, End> {
-        let mut received = Ok(());
+        let (mut received, mut may_take) = (Ok(()), true);
         loop {
-            let end = received.and_then(|()| self.take_frames()).err();
-            let orders = self.exchange(end);
+            if may_take {
+                received = received.and_then(|()| self.take_frames());
+            }
+            let orders = self.exchange(received.err());
             received = Ok(());
+            // Work for a session that is throttled or busy waits until it asks for more.
+            may_take = orders.may_read || !self.has_frames_left;
+            if self.inspected >= NETWORK_TURN_TIME {
+                self.end_turn().await;
+            }
             if orders.unsent > 0 {
                 self.connection.send().await?;
                 self.report_sent(orders.unsent);
@@ -91,23 +105,32 @@ impl<T, I: FnMut(&[u8]) -> Option<T>> Pump<'_, T, I> {
                     Closing::Drain(until) => self.connection.drain(until).await,
                 });
             } else if self.moved >= NETWORK_TURN_BYTES {
-                self.moved = 0;
-                yield_now().await;
-            } else {
+                self.end_turn().await;
+            } else if !(self.has_frames_left && may_take) {
                 received = self.wait(&orders).await;
             }
         }
     }
 
+    async fn end_turn(&mut self) {
+        (self.moved, self.inspected) = (0, Duration::ZERO);
+        yield_now().await;
+    }
+
     fn take_frames(&mut self) -> Result<(), End> {
+        self.has_frames_left = false;
         while self.is_receiving
+            && !self.has_frames_left
             && let Some(bytes) = self.connection.next_frame(self.frame_bytes_max)?
         {
+            let begun = Instant::now();
             self.frames.push(Frame {
                 arrived: self.connection.last_activity(),
                 inspection: (self.inspect)(&bytes),
                 bytes,
             });
+            self.inspected += begun.elapsed();
+            self.has_frames_left = self.inspected >= NETWORK_TURN_TIME;
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::{LocalSet, spawn_local};
 
 use super::charge::{Charge, Total};
-use super::descriptors::raise_limit;
+use super::descriptors::{raise_limit, threads_max};
 use crate::limits::{COLD_READERS_MAX, NETWORK_THREADS_DEFAULT_MAX};
 use crate::metrics::Transfers;
 use crate::metrics::process::thread_cpu;
@@ -51,7 +51,15 @@ impl Threads {
     pub(crate) fn start(count: Option<usize>) -> io::Result<Self> {
         raise_limit();
         let cores = || thread::available_parallelism().map_or(1, usize::from);
-        let count = count.unwrap_or_else(|| default_count(cores()));
+        let most = threads_max();
+        let count = count.unwrap_or_else(|| default_count(cores()).min(most));
+        if count > most {
+            let why = format!("the limit of open files allows {most} threads, not {count}");
+            return Err(io::Error::other(why));
+        }
+        if count > 0 {
+            tracing::info!("using {count} network threads on {} cores", cores());
+        }
         let all = (0..count).map(NetworkThread::start);
         Ok(Self {
             all: all.collect::<io::Result<_>>()?,

@@ -16,6 +16,7 @@ use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_wire::messages::{ApiVersionsRequest, ProduceRequest};
 
 use crate::certificates::{borrowed, file, presenting};
+use crate::commands::refused;
 use crate::harness::{Broker, THREADS, batch, becomes, next_port, produced_request, resealed};
 use crate::metrics::Page;
 use crate::secure;
@@ -197,13 +198,7 @@ fn requests_before_the_end_of_the_input_are_all_applied_in_order() {
     let (_dir, broker) = start(3, &[]);
     let value = |n: usize| format!("{n:1000}").into_bytes();
     let mut stream = connect(&broker);
-    let requests = (0..2_000).flat_map(|n| {
-        let request = ProduceRequest {
-            acks: 0,
-            ..produced_request("t", 0, batch(&[value(n)], None))
-        };
-        frame(&request, 9)
-    });
+    let requests = (0..2_000).flat_map(|n| unacknowledged(batch(&[value(n)], None)));
     stream.write_all(&requests.collect::<Vec<_>>()).unwrap();
     stream
         .write_all(&frame(&ApiVersionsRequest::default(), 0))
@@ -217,6 +212,76 @@ fn requests_before_the_end_of_the_input_are_all_applied_in_order() {
         .is_ok_and(|last| last.len() == 1)));
     let values = client.read_all("t", 0).unwrap().into_iter();
     assert!(values.map(|(_, value)| value).eq((0..2_000).map(value)));
+}
+
+fn unacknowledged(records: Bytes) -> Vec<u8> {
+    let request = ProduceRequest {
+        acks: 0,
+        ..produced_request("t", 0, records)
+    };
+    frame(&request, 9)
+}
+
+/// Waits for the earlier requests of the connection, which must still be open.
+fn await_applied(stream: &mut TcpStream) {
+    let request = frame(&ApiVersionsRequest::default(), 0);
+    stream.write_all(&request).unwrap();
+    skip_response(stream);
+}
+
+fn next_offset(broker: &Broker) -> i64 {
+    let (code, offset) = broker
+        .connect()
+        .produce("t", 0, batch(&[Vec::new()], None))
+        .unwrap();
+    assert_eq!(code, 0);
+    offset
+}
+
+#[test]
+fn requests_that_complete_together_wait_for_the_disk() {
+    let request = unacknowledged(batch(&[vec![7; 8 << 20]], None));
+    let (most, last) = request.split_at(request.len() - 1);
+    for threads in [0, 3] {
+        let (_dir, broker) = start(threads, &["message.max.bytes=10000000"]);
+        let mut streams = [(); 20].map(|()| moved(&broker));
+        for part in [most, last] {
+            streams
+                .iter_mut()
+                .for_each(|it| it.write_all(part).unwrap());
+        }
+        streams.iter_mut().for_each(await_applied);
+        assert_eq!(next_offset(&broker), 20, "{threads} threads");
+    }
+}
+
+#[test]
+fn requests_that_take_several_turns_to_inspect_are_all_applied() {
+    let (_dir, broker) = start(1, &["log.retention.ms=-1"]);
+    let request = unacknowledged(built(Compression::Zstd, &[(1, true, 900_000); 8]).freeze());
+    let mut stream = moved(&broker);
+    // The thread inspects a topic once the connection has written to it.
+    stream.write_all(&request).unwrap();
+    await_applied(&mut stream);
+    stream.write_all(&request.repeat(99)).unwrap();
+    stream
+        .write_all(&frame(&ApiVersionsRequest::default(), 0))
+        .unwrap();
+    stream.shutdown(Shutdown::Write).unwrap();
+    skip_response(&mut stream);
+    assert_eq!(next_offset(&broker), 800);
+}
+
+#[test]
+fn the_thread_count_cannot_be_changed_at_run_time() {
+    let (_dir, broker) = start(3, &[]);
+    assert!(broker.said().contains("using 3 network threads"));
+    let setting = format!("{THREADS}=1");
+    let error = refused(&broker, &["config", "set", "broker", "1", &setting]);
+    assert!(
+        error.contains("cannot be changed while the broker runs"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -388,10 +453,15 @@ fn a_client_that_never_pauses_does_not_keep_others_waiting() {
 }
 
 #[test]
-fn threads_are_not_held_to_the_soft_limit_of_open_files() {
+fn threads_are_held_to_the_hard_limit_of_open_files_only() {
     let dir = tempfile::tempdir().unwrap();
-    let line = format!("ulimit -Sn 128; set -- \"$@\" --override {THREADS}=40");
-    let broker = Broker::start_limited(dir.path(), next_port(), &line).unwrap();
+    let start = |limit| {
+        let line = format!("ulimit {limit}; set -- \"$@\" --override {THREADS}=40");
+        Broker::start_limited(dir.path(), next_port(), &line)
+    };
+    let said = start("-n 256").err().unwrap();
+    assert!(said.contains("allows 16 threads, not 40"), "{said}");
+    let broker = start("-Sn 128").unwrap();
     let last = "thalweg_network_thread_connections{thread=\"net-39\"}";
     assert_eq!(Page::of(&broker).count(last), 0);
 }

@@ -8,6 +8,7 @@ use super::list;
 use super::requirements::{Unmet, unmet};
 use super::table::broker_keys;
 use crate::image::ConfigMap;
+use crate::start::own_default;
 
 /// Checks all dynamic settings of one broker, or of all brokers, together.
 ///
@@ -129,9 +130,14 @@ fn number(own: &ConfigMap, layers: &ConfigLayers<'_>, name: &str) -> i64 {
     own.unwrap_or_else(|| layers.broker_integer(name))
 }
 
-/// Kafka opens and closes listeners while it runs; here that would be said and not done.
+/// Kafka opens and closes listeners while it runs; here that would be said and not done. The same holds for Thalweg's own settings.
 fn check_fixed(own: &ConfigMap, layers: &ConfigLayers<'_>) -> Result<(), ConfigError> {
-    for name in ["listeners", "listener.security.protocol.map"] {
+    let names = own.keys().map(|name| &**name);
+    let at_start = names.filter(|name| own_default(name).is_some());
+    for name in ["listeners", "listener.security.protocol.map"]
+        .into_iter()
+        .chain(at_start)
+    {
         let wanted = own.get(name).map(|value| value.trim());
         if wanted.is_some_and(|wanted| layers.broker_value(name).map(str::trim) != Some(wanted)) {
             return Err(ConfigError::Rule(format!(
