@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use thalweg_model::Tick;
 
-use super::process::own_thread_cpu;
+use super::process::{own_thread_cpu, own_thread_delay};
 
 /// Shortest time over which it is measured: several who ask for it at once get the same number.
 const SPAN_MIN: Duration = Duration::from_secs(1);
@@ -27,9 +27,9 @@ impl Default for Idle {
 }
 
 impl Idle {
-    /// From 0, which is busy all the time, to 1. It has to be called by the thread itself.
+    /// From 0, which is busy all the time, to 1. Waiting for a core counts as busy. It has to be called by the thread itself.
     pub(crate) fn share(&self, now: Tick) -> f64 {
-        self.measure(now, own_thread_cpu())
+        self.measure(now, own_thread_cpu() + own_thread_delay())
     }
 
     /// As [`Self::share`], for a thread that has used `busy` of CPU time in all.

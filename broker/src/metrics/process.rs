@@ -51,6 +51,13 @@ pub(crate) fn own_thread_cpu() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
 }
 
+/// How long the calling thread has been ready to run without having a core; zero if the kernel does not tell.
+pub(crate) fn own_thread_delay() -> Duration {
+    let stat = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+    let nanos = stat.split(' ').nth(1).and_then(|it| it.parse().ok());
+    Duration::from_nanos(nanos.unwrap_or(0))
+}
+
 /// CPU time of a thread of this process, in steps of 10 ms.
 pub(crate) fn thread_cpu(thread: Pid) -> Duration {
     let path = format!("/proc/self/task/{}/stat", thread.as_raw_nonzero());

@@ -58,7 +58,7 @@ families! {
     SEND_STALLS Counter "thalweg_network_send_stalls_total" [] "Times that a response waited for a full socket send buffer.";
     REQUEST_MEMORY Gauge "thalweg_large_requests_bytes" [] "Memory held by requests larger than 64 KiB that are being received or processed.";
 
-    SHARD_UTILIZATION Gauge "thalweg_shard_utilization_ratio" [] "Fraction of a core that the shard thread has used since the last scrape, from 0 to 1. Near 1, the node needs more [network threads or less load](sizing.md#cpu).";
+    SHARD_UTILIZATION Gauge "thalweg_shard_utilization_ratio" [] "Fraction of the time since the last scrape in which the shard thread ran or waited for a core, from 0 to 1. Near 1, the node needs more [network threads or less load](sizing.md#cpu).";
     THREAD_CPU Counter "thalweg_thread_cpu_seconds_total" ["thread"] "CPU time of the shard thread and of each network thread.";
     THREAD_CONNECTIONS Gauge "thalweg_network_thread_connections" ["thread"] "Connections of clients and peers on each network thread.";
 
