@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
+use thalweg_model::Timestamp;
 use thalweg_wire_json::schema::Schema;
 
 use super::codes;
-use crate::batches::{Mask, summarize};
+use crate::batches::{Mask, Summary, summarize};
 use crate::message::{each, number, text, walk};
 use crate::recording::{Exchange, Fetched, Start};
 
@@ -51,8 +52,8 @@ pub(super) struct Plan {
     /// The leader's assignments for each group and generation.
     pub(super) assignments: BTreeMap<(String, i64), Value>,
     names: BTreeMap<String, String>,
-    /// The digests of the batches that were produced.
-    produced: BTreeMap<Partition, BTreeSet<String>>,
+    /// The digests of the batches that were produced, each with the timestamps that it was sent with.
+    produced: BTreeMap<Partition, BTreeMap<String, BTreeSet<i64>>>,
     /// Partitions whose offsets a replay cannot reproduce.
     inexact: BTreeSet<Partition>,
     deletes_records: bool,
@@ -180,7 +181,9 @@ impl Plan {
                         self.produced
                             .entry(partition.clone())
                             .or_default()
-                            .insert(batch.digest);
+                            .entry(batch.digest)
+                            .or_default()
+                            .insert(batch.create_time.unwrap_or(Timestamp::NONE.0));
                     }
                 }
             }
@@ -193,7 +196,7 @@ impl Plan {
             let partition = (self.name(&fetched.topic).to_owned(), fetched.partition);
             self.topics.insert(partition.0.clone());
             let mut data = fetched.batches.iter().filter(|batch| !batch.is_marker());
-            if data.any(|batch| !self.was_produced(&partition, &batch.digest)) {
+            if data.any(|batch| !self.was_produced(&partition, batch)) {
                 self.inexact.insert(partition);
             }
         }
@@ -213,10 +216,15 @@ impl Plan {
         (name.to_owned(), number(index))
     }
 
-    pub(super) fn was_produced(&self, partition: &Partition, digest: &str) -> bool {
-        self.produced
-            .get(partition)
-            .is_some_and(|digests| digests.contains(digest))
+    /// Whether the recording holds the request that wrote a fetched batch. Only the timestamp tells it from an earlier equal one.
+    pub(super) fn was_produced(&self, partition: &Partition, batch: &Summary) -> bool {
+        let digests = self.produced.get(partition);
+        let times = digests.and_then(|digests| digests.get(&batch.digest));
+        // Some clients leave the largest timestamp for the broker to fill in.
+        times.is_some_and(|times| {
+            times.contains(&Timestamp::NONE.0)
+                || batch.create_time.is_none_or(|time| times.contains(&time))
+        })
     }
 
     /// Whether the partition was empty and had one producer, so that its offsets must be equal.

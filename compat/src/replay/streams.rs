@@ -33,18 +33,34 @@ enum Place {
     After(i64),
 }
 
+/// Whether two batches with the same records are also equal in the rest, except for their offsets.
+fn agrees(wanted: &Summary, found: &Summary) -> bool {
+    (wanted.kind, wanted.create_time) == (found.kind, found.create_time)
+}
+
 impl Stream {
+    /// The counterpart of a batch. Of several with the same records, it is the first that also agrees in the rest, if one does.
     fn find(&self, wanted: &Summary, place: Place) -> Option<&Summary> {
-        let offset = match place {
-            Place::SameOffset => wanted.offset,
-            Place::After(offset) => {
-                let offsets = self
-                    .offsets
-                    .get(&(wanted.producer, wanted.digest.clone()))?;
-                *offsets.range(offset + 1..).next()?
-            }
+        let Place::After(offset) = place else {
+            return self.batches.get(&wanted.offset);
         };
-        self.batches.get(&offset)
+        let offsets = self
+            .offsets
+            .get(&(wanted.producer, wanted.digest.clone()))?;
+        let mut equal = offsets.range(offset + 1..).map(|at| &self.batches[at]);
+        let agreeing = equal.clone().find(|found| agrees(wanted, found));
+        agreeing.or_else(|| equal.next())
+    }
+
+    /// Whether reading on cannot find a better counterpart.
+    fn has_reached(&self, wanted: &Summary, place: Place) -> bool {
+        match place {
+            Place::SameOffset => self.next > wanted.offset,
+            // If only one cluster sets the timestamps itself, no batch agrees.
+            Place::After(_) => self.find(wanted, place).is_some_and(|found| {
+                agrees(wanted, found) || wanted.create_time.is_some() != found.create_time.is_some()
+            }),
+        }
     }
 
     fn extend(&mut self, batches: Vec<Summary>) {
@@ -96,7 +112,7 @@ impl Player<'_> {
                 self.tally.skip(&subject, "the source compacted them");
                 continue;
             }
-            if !batch.is_marker() && !self.plan.was_produced(partition, &batch.digest) {
+            if !batch.is_marker() && !self.plan.was_produced(partition, batch) {
                 self.tally
                     .skip(&subject, "they were written outside the recording");
                 continue;
@@ -109,8 +125,7 @@ impl Player<'_> {
                 _ => Place::After(-1),
             };
             let (begun, mut code) = (Instant::now(), 0);
-            while stream.find(&wanted, place).is_none() && !(is_exact && stream.next > batch.offset)
-            {
+            while !stream.has_reached(&wanted, place) {
                 let before = stream.next;
                 code = self.fetch(exchange, (fetched, *isolation), stream).await?;
                 if stream.next == before {

@@ -4,6 +4,9 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Child, Command};
 
+use serde_json::json;
+use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord};
+use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_wire::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use thalweg_wire::messages::{AlterUserScramCredentialsRequest, MetadataRequest};
 
@@ -122,6 +125,43 @@ fn a_recording_holds_no_secrets_and_its_replay_finds_a_planted_difference() {
     let bytes = fs::read(&file).unwrap();
     fs::write(&file, &bytes[..bytes.len() / 2]).unwrap();
     assert!(refused(&source, &again).contains("truncated"));
+}
+
+#[test]
+fn equal_records_without_a_producer_id_are_told_apart() {
+    let data = tempfile::tempdir().unwrap();
+    let source = Broker::start(&data.path().join("data"));
+    prints(&source, "topic create t -c retention.ms=-1");
+    let ping = |port, time| {
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        builder.push(&NewRecord {
+            timestamp: Timestamp(time),
+            key: None,
+            value: Some(b"ping"),
+            headers: &[],
+        });
+        let stored = builder.finish().unwrap();
+        let stored = stored.assign(Offset::ZERO, LeaderEpoch::ZERO);
+        let mut client = Client::connect(port).unwrap();
+        assert_eq!(client.produce("t", 0, stored.bytes().clone()).unwrap().0, 0);
+    };
+    ping(source.port, 1);
+    let file = data.path().join("traffic.jsonl");
+    let recorder = Recorder::start(&file, &format!("-b 127.0.0.1:{}", source.port));
+    let mut consumer = Client::connect(recorder.port).unwrap();
+    ping(recorder.port, 2);
+    ping(recorder.port, 3);
+    consumer.fetch("t", 0, 0).unwrap();
+    ping(recorder.port, 4);
+    consumer.fetch("t", 0, 3).unwrap();
+    recorder.stop();
+
+    let (code, report) = report(&source, &format!("replay {}", file.display()));
+    assert_eq!(code, Some(0), "{report:#}");
+    let mut findings = report["findings"].as_array().unwrap().iter();
+    let batches = findings.find(|of| of["kind"] == "batches").unwrap();
+    let outside = "1 not compared: they were written outside the recording";
+    assert_eq!(batches["notes"], json!(["3 equal", outside]));
 }
 
 #[test]
