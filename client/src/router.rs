@@ -50,7 +50,7 @@ pub struct Topic {
 
 impl Topic {
     /// The leader of a partition and its leader epoch.
-    pub(crate) fn leader(&self, index: i32) -> Result<(i32, i32), ClientError> {
+    pub fn leader(&self, index: i32) -> Result<(i32, i32), ClientError> {
         let found = self
             .partitions
             .binary_search_by_key(&index, |partition| partition.index);

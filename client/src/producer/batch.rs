@@ -3,7 +3,9 @@
 //! Records are written once, in place, behind room for the header; the checksum is computed once.
 
 use bytes::{BufMut, Bytes};
-use thalweg_model::batch::{CHECKSUM_FROM, HEADER_BYTES, NewRecord, ProducerStamp, checksum};
+use thalweg_model::batch::{
+    CHECKSUM_FROM, HEADER_BYTES, NewRecord, ProducerStamp, StoredBatch, checksum,
+};
 use thalweg_model::compression::{Compression, CompressionError, Level};
 
 const TRANSACTIONAL: i16 = 0x10;
@@ -21,8 +23,27 @@ pub struct Batch {
 }
 
 impl Batch {
-    pub(super) fn count(&self) -> i32 {
+    /// The records of a stored batch, as they are compressed there. None if compaction has left gaps, which a producer may not send.
+    pub fn copy_of(stored: &StoredBatch) -> Option<Self> {
+        let header = stored.header();
+        let compression = header.attributes.compression()?;
+        (header.record_count - 1 == header.last_offset_delta).then(|| Self {
+            bytes: stored.bytes().to_vec(),
+            compression,
+            count: header.record_count,
+            base_timestamp: header.base_timestamp.0,
+            max_timestamp: header.max_timestamp.0,
+        })
+    }
+
+    /// The number of records.
+    pub fn count(&self) -> i32 {
         self.count
+    }
+
+    /// The bytes that count against `max.message.bytes`.
+    pub fn size(&self) -> usize {
+        self.bytes.len()
     }
 
     /// Writes the header.
@@ -168,7 +189,6 @@ fn put_field(out: &mut Vec<u8>, field: Option<&[u8]>) {
 
 #[cfg(test)]
 mod tests {
-    use thalweg_model::batch::StoredBatch;
     use thalweg_model::{ProducerEpoch, ProducerId, Timestamp};
 
     use super::*;

@@ -108,6 +108,11 @@ impl Producer {
         Ok(producer)
     }
 
+    /// The id that its batches carry.
+    pub fn id(&self) -> ProducerId {
+        ProducerId(self.identity.id)
+    }
+
     /// Writes batches and waits for all in-sync replicas. Returns the offset behind the last record of each partition.
     pub async fn send(
         &mut self,
