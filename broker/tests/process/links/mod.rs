@@ -3,6 +3,8 @@
 mod cluster;
 mod cutover;
 mod failures;
+mod messages;
+mod rollback;
 mod security;
 
 use serde_json::Value;

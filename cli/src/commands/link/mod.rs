@@ -14,7 +14,7 @@ use thalweg_link::settings::{ON_NODES, Settings, THROTTLE};
 use thalweg_wire::messages::alter_link_request::AlteredLinkSetting;
 use thalweg_wire::messages::{AlterLinkRequest, AlterLinkResponse};
 
-use self::options::{SelectionArgs, SourceArgs};
+use self::options::{CHECK_SOURCE, SelectionArgs, SourceArgs, UNREADABLE_SOURCE};
 use crate::client::{ClientError, check_text};
 use crate::failure::Failure;
 use crate::output::FormatArgs;
@@ -53,7 +53,7 @@ enum Action {
     /// Make mirror topics writable, unless that would lose records
     Promote(promote::PromoteArgs),
     /// Copy records and group offsets written since the promotion back to the source
-    Rollback(CompareArgs),
+    Rollback(rollback::RollbackArgs),
     /// Delete a link; promoted topics stay
     #[command(visible_alias = "rm")]
     Delete {
@@ -221,10 +221,20 @@ async fn change(
     done: &str,
 ) -> Result<(), Failure> {
     let response = session.client.ask(&request).await?;
-    outcome(
-        &response,
-        &format!("link '{}' was not {done}", request.name),
-    )?;
+    let what = format!("link '{}' was not {done}", request.name);
+    outcome(&response, &what).map_err(|failure| {
+        let why = response.error_message.as_deref().unwrap_or_default();
+        if !why.starts_with(UNREADABLE_SOURCE) {
+            failure
+        } else if request.settings.iter().any(|of| *of.key == *ON_NODES) {
+            failure.fix(format!(
+                "check the address and the TLS and SASL settings in {}.properties on the nodes",
+                request.name
+            ))
+        } else {
+            failure.fix(CHECK_SOURCE)
+        }
+    })?;
     warn(session, &response);
     session
         .out

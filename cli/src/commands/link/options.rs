@@ -12,6 +12,11 @@ use crate::commands::quantity;
 use crate::failure::Failure;
 use crate::{client_properties, properties};
 
+/// The brokers begin their message with the same words.
+pub(super) const UNREADABLE_SOURCE: &str = "cannot read the source";
+pub(super) const CHECK_SOURCE: &str =
+    "check --source, and pass its TLS and SASL settings with --source-config";
+
 #[derive(Args, Debug)]
 pub(super) struct SourceArgs {
     /// Bootstrap servers of the source cluster [default: bootstrap.servers of --source-config]
@@ -111,9 +116,9 @@ impl SourceArgs {
             Security::of(&entries).map_err(invalid)?,
         );
         let metadata = client.metadata(Some(&[]), false).await.map_err(|error| {
-            Failure::new("cannot read the source")
+            Failure::new(UNREADABLE_SOURCE)
                 .why(error.to_string())
-                .fix("check --source, and pass its TLS and SASL settings with --source-config")
+                .fix(CHECK_SOURCE)
         })?;
         let found = metadata.cluster_id.unwrap_or_default();
         match link.filter(|link| link.source_cluster_id != found) {

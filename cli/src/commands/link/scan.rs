@@ -1,6 +1,6 @@
 //! Reads the committed records of one partition, to compare them with those of another cluster.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(super) struct Digest {
     pub(super) is_tombstone: bool,
 }
 
-fn hash(value: &impl Hash) -> u64 {
+pub(super) fn hash(value: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()
@@ -123,6 +123,13 @@ impl Scan {
             .pop_front()
             .filter(|record| self.end.is_none_or(|end| record.offset < end)))
     }
+}
+
+/// Whether a topic with these configs is compacted.
+pub(super) fn is_compacted(configs: &BTreeMap<String, String>) -> bool {
+    configs
+        .get("cleanup.policy")
+        .is_some_and(|policy| policy.contains("compact"))
 }
 
 /// The log start offset and the last stable offset.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::CompareArgs;
-use super::scan::{Digest, Scan, bounds, offset};
+use super::scan::{Digest, Scan, bounds, is_compacted, offset};
 use super::status::describe;
 use crate::client::{Client, OffsetAt, TopicPartition};
 use crate::failure::Failure;
@@ -56,13 +56,17 @@ impl Row for Verified {
 
 pub(super) async fn execute(session: &mut Session, args: &CompareArgs) -> Result<(), Failure> {
     let link = describe(&session.client, &args.link.name, &args.topics).await?;
+    if link.topics.is_empty() {
+        let name = &link.name;
+        return Err(
+            Failure::new(format!("nothing was compared: link '{name}' has no topics"))
+                .fix(format!("see why with `thalweg link status {name}`")),
+        );
+    }
     let source = args.source.connect(Some(&link), session.timeout).await?;
     let (mut rows, progress) = (Vec::new(), Progress::start(&session.out, "compared", false));
     for topic in &link.topics {
-        let configs = session.client.topic_configs(&topic.name).await?;
-        let is_compacted = configs
-            .get("cleanup.policy")
-            .is_some_and(|policy| policy.contains("compact"));
+        let is_compacted = is_compacted(&session.client.topic_configs(&topic.name).await?);
         for of in &topic.partitions {
             let partition = TopicPartition::new(topic.name.as_str(), of.partition_index);
             let promoted = (of.promoted_offset >= 0).then_some(of.promoted_offset);

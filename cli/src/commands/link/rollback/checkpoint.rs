@@ -1,0 +1,68 @@
+//! How far a rollback has come, kept as the committed offsets of a group here.
+//!
+//! Comparing the logs cannot tell: both clusters compact and delete records between two runs.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use thalweg_link::groups::{Committed, GroupOffsets};
+
+use super::{Route, offsets};
+use crate::failure::Failure;
+
+/// The same place in both logs. `local` is the committed offset, and the rest is its metadata.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Checkpoint {
+    /// Everything here before this offset is copied.
+    #[serde(skip)]
+    pub(super) local: i64,
+    /// The source's log end offset at that time.
+    pub(super) source: i64,
+    /// The source's offset of the first record that was copied back.
+    pub(super) first: i64,
+    /// The id of the producer that may have written beyond `source`.
+    pub(super) producer: Option<i64>,
+}
+
+pub(super) struct Checkpoints {
+    group: String,
+    /// Those of earlier runs.
+    saved: GroupOffsets,
+}
+
+impl Checkpoints {
+    /// Takes its own group out of the groups here. The name has the source's id, because another link may copy the group.
+    pub(super) fn take(groups: &mut BTreeMap<String, GroupOffsets>, source_cluster: &str) -> Self {
+        let group = format!("thalweg-rollback-{source_cluster}");
+        let saved = groups.remove(&group).unwrap_or_default();
+        Self { group, saved }
+    }
+
+    /// Where an earlier run has come.
+    pub(super) fn of(&self, route: &Route) -> Option<Checkpoint> {
+        let committed = self.saved.get(&route.partition)?;
+        Some(Checkpoint {
+            local: committed.offset,
+            ..serde_json::from_str(committed.metadata.as_ref()?).ok()?
+        })
+    }
+
+    pub(super) async fn save(&self, route: &Route, at: Checkpoint) -> Result<(), Failure> {
+        let metadata = serde_json::to_string(&at).expect("numbers can be serialized");
+        let committed = Committed {
+            offset: at.local,
+            epoch: -1,
+            metadata: Some(metadata.as_str().into()),
+        };
+        let all = [(route.partition.clone(), committed)].into();
+        let saved = offsets::commit(&route.local, &self.group, &all).await;
+        saved.map_err(|error| {
+            Failure::new(format!(
+                "cannot save the progress in group '{}' here",
+                self.group
+            ))
+            .why(error.to_string())
+            .fix("check that you have READ on that group, and run the command again")
+        })
+    }
+}

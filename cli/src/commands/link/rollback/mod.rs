@@ -1,0 +1,213 @@
+//! `thalweg link rollback`: produces the committed records since a promotion to the source, and translates group offsets.
+//!
+//! Every partition is checked before anything is written.
+
+mod batches;
+mod checkpoint;
+mod copy;
+mod deletions;
+mod divergence;
+mod offsets;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use clap::Args;
+use serde::Serialize;
+use thalweg_link::groups::GroupOffsets;
+
+use self::checkpoint::{Checkpoint, Checkpoints};
+use self::copy::Copier;
+use self::divergence::Resumption;
+use super::CompareArgs;
+use super::scan::{bounds, offset};
+use super::status::describe;
+use crate::client::{Client, OffsetAt, TopicPartition};
+use crate::failure::Failure;
+use crate::output::{Row, counted};
+use crate::session::Session;
+
+#[derive(Args, Debug)]
+pub(super) struct RollbackArgs {
+    #[command(flatten)]
+    compared: CompareArgs,
+    /// Go on although records written since the promotion have expired or were deleted here
+    #[arg(long)]
+    allow_missing_records: bool,
+}
+
+/// A promoted partition in both clusters.
+struct Route {
+    source: Arc<Client>,
+    local: Arc<Client>,
+    partition: TopicPartition,
+    promoted: i64,
+    /// The log start offset here.
+    start: i64,
+    /// The log end offset here.
+    end: i64,
+}
+
+/// What was written to one partition of the source.
+#[derive(Serialize)]
+struct Returned {
+    topic: String,
+    partition: i32,
+    promoted_offset: i64,
+    records: i64,
+    /// For keys whose own tombstones are gone here.
+    tombstones: i64,
+}
+
+impl Row for Returned {
+    const HEADS: &'static [&'static str] =
+        &["TOPIC", "PARTITION", "PROMOTED AT", "RECORDS COPIED BACK"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![
+            self.topic.clone(),
+            self.partition.to_string(),
+            self.promoted_offset.to_string(),
+            self.records.to_string(),
+        ]
+    }
+}
+
+fn refusal() -> Failure {
+    Failure::new("nothing was copied back")
+}
+
+pub(super) async fn execute(session: &mut Session, args: &RollbackArgs) -> Result<(), Failure> {
+    let CompareArgs {
+        link,
+        source,
+        topics,
+    } = &args.compared;
+    let link = describe(&session.client, &link.name, topics).await?;
+    let source = source.connect(Some(&link), session.timeout).await?;
+    let local = Arc::clone(&session.client);
+    let mut routes = BTreeMap::new();
+    for topic in link.topics.iter().filter(|of| *of.state == *"promoted") {
+        for of in &topic.partitions {
+            let partition = TopicPartition::new(topic.name.as_str(), of.partition_index);
+            let route = Route::of([&source, &local], partition, of.promoted_offset).await?;
+            routes.insert(route.partition.clone(), route);
+        }
+    }
+    let mut groups = offsets::of_groups(&local, |of| routes.contains_key(of)).await?;
+    let checkpoints = Checkpoints::take(&mut groups, &link.source_cluster_id);
+    let starts = check(session, args, &routes, &checkpoints, &groups).await?;
+
+    let (mut copier, mut rows) = (Copier::new(checkpoints), Vec::new());
+    for (route, at) in routes.values().zip(starts) {
+        let committed = offsets::Translation::of(&mut groups, route);
+        let row = Box::pin(copier.copy(route, at, committed)).await?;
+        if row.tombstones > 0 {
+            session.out.notice(format!(
+                "{}: wrote {} that compaction has removed here",
+                route.partition,
+                counted(row.tombstones, "tombstone")
+            ));
+        }
+        rows.push(row);
+    }
+    for (partition, route) in &routes {
+        if offset(&local, partition, OffsetAt::Latest).await? != route.end {
+            return Err(
+                Failure::new(format!("{partition} is still being written here"))
+                    .fix("stop its producers, and run the command again"),
+            );
+        }
+    }
+    offsets::advance(&source, groups).await?;
+    if rows.is_empty() {
+        let name = &link.name;
+        session.out.notice(format!(
+            "nothing to copy back: no selected topic of link '{name}' is promoted"
+        ));
+    }
+    Ok(session.out.rows(&rows)?)
+}
+
+/// Where the copy of each partition begins. Warns of the losses that are accepted, and refuses the others.
+async fn check(
+    session: &mut Session,
+    args: &RollbackArgs,
+    routes: &BTreeMap<TopicPartition, Route>,
+    checkpoints: &Checkpoints,
+    groups: &BTreeMap<String, GroupOffsets>,
+) -> Result<Vec<Checkpoint>, Failure> {
+    let (mut starts, mut warnings, mut losses) = (Vec::new(), Vec::new(), Vec::new());
+    for (partition, route) in routes {
+        let saved = checkpoints.of(route);
+        let Resumption { at, repeats } = Box::pin(divergence::resume(route, saved)).await?;
+        starts.push(at);
+        if repeats {
+            warnings.push(format!(
+                "{partition} has been cleaned since an interrupted run, so some records from offset {} on may be copied twice",
+                at.local
+            ));
+        }
+        let needed = saved.map_or(route.promoted, |saved| saved.local);
+        if needed < route.start {
+            let loss = format!(
+                "{partition} no longer has offsets {needed} to {}, which were written since the promotion",
+                route.start - 1
+            );
+            if route.is_purged_by_streams(groups) {
+                warnings.push(format!("{loss}; Kafka Streams has processed them"));
+            } else if args.allow_missing_records {
+                warnings.push(loss);
+            } else {
+                losses.push(loss);
+            }
+        }
+    }
+    if !losses.is_empty() {
+        let failure = losses.into_iter().fold(refusal(), Failure::why);
+        return Err(failure.fix("copy the rest with --allow-missing-records"));
+    }
+    for warning in warnings {
+        session.out.notice(format!("warning: {warning}"));
+    }
+    Ok(starts)
+}
+
+impl Route {
+    async fn of(
+        [source, local]: [&Arc<Client>; 2],
+        partition: TopicPartition,
+        promoted: i64,
+    ) -> Result<Self, Failure> {
+        if promoted < 0 {
+            return Err(refusal().why(format!(
+                "{partition} has no leader, or was added after the promotion"
+            )));
+        }
+        let (start, end) = bounds(local, &partition).await?;
+        if end != offset(local, &partition, OffsetAt::Latest).await? {
+            return Err(refusal().why(format!(
+                "{partition} is still being written here, or has an open transaction"
+            )));
+        }
+        Ok(Self {
+            source: Arc::clone(source),
+            local: Arc::clone(local),
+            partition,
+            promoted,
+            start,
+            end,
+        })
+    }
+
+    /// Whether this is a repartition topic whose only reader, the application that it is named after, is past the deleted records.
+    fn is_purged_by_streams(&self, groups: &BTreeMap<String, GroupOffsets>) -> bool {
+        let topic = &self.partition.topic;
+        topic.ends_with("-repartition")
+            && groups.iter().any(|(group, offsets)| {
+                let committed = offsets.get(&self.partition);
+                topic.starts_with(&format!("{group}-"))
+                    && committed.is_some_and(|of| of.offset >= self.start)
+            })
+    }
+}

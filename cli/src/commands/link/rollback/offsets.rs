@@ -1,0 +1,108 @@
+//! The offsets of groups: read here, translated, and committed at the source.
+
+use std::collections::BTreeMap;
+
+use thalweg_link::groups::{self, GroupOffsets};
+
+use super::{Route, refusal};
+use crate::client::groups::list::listed;
+use crate::client::{Client, ClientError, Retry, TopicPartition};
+use crate::failure::Failure;
+
+/// The offsets that groups have committed here for the wanted partitions.
+pub(super) async fn of_groups(
+    local: &Client,
+    is_wanted: impl Fn(&TopicPartition) -> bool,
+) -> Result<BTreeMap<String, GroupOffsets>, Failure> {
+    let mut all = BTreeMap::new();
+    for group in listed(local, &[])
+        .await?
+        .into_iter()
+        .filter(|of| !of.r#type.eq_ignore_ascii_case("share"))
+    {
+        let coordinator = local.broker(group.coordinator).await?;
+        let offsets = groups::fetch(&coordinator, &group.group, true, &is_wanted).await?;
+        if offsets.is_empty() {
+            continue;
+        }
+        if groups::is_active(&group.state) {
+            return Err(refusal()
+                .why(format!("group '{}' has members here", group.group))
+                .fix("stop its consumers"));
+        }
+        all.insert(group.group, offsets);
+    }
+    Ok(all)
+}
+
+/// The committed offsets of one partition that are not yet those of the source, in descending order.
+pub(super) struct Translation<'a>(Vec<&'a mut i64>);
+
+impl<'a> Translation<'a> {
+    /// Up to the promotion, both clusters have the same offsets.
+    pub(super) fn of(groups: &'a mut BTreeMap<String, GroupOffsets>, route: &Route) -> Self {
+        let mut pending: Vec<_> = groups
+            .values_mut()
+            .filter_map(|group| Some(&mut group.get_mut(&route.partition)?.offset))
+            .filter(|offset| **offset > route.promoted)
+            .collect();
+        pending.sort_unstable_by(|a, b| b.cmp(a));
+        Self(pending)
+    }
+
+    pub(super) fn has_any_before(&self, local: i64) -> bool {
+        self.0.last().is_some_and(|offset| **offset < local)
+    }
+
+    /// Turns the offsets up to `local` into `source`.
+    pub(super) fn reach(&mut self, local: i64, source: i64) {
+        while let Some(offset) = self.0.pop_if(|offset| **offset <= local) {
+            *offset = source;
+        }
+    }
+}
+
+/// Commits those offsets at the source that are ahead of its own.
+pub(super) async fn advance(
+    source: &Client,
+    all: BTreeMap<String, GroupOffsets>,
+) -> Result<(), Failure> {
+    for (group, mut offsets) in all {
+        let coordinator = source.broker(source.coordinator(&group).await?).await?;
+        let known =
+            groups::fetch(&coordinator, &group, true, |of| offsets.contains_key(of)).await?;
+        offsets.retain(|partition, of| {
+            known
+                .get(partition)
+                .is_none_or(|known| known.offset < of.offset)
+        });
+        if !offsets.is_empty() {
+            commit(source, &group, &offsets).await.map_err(|error| {
+                Failure::new(format!(
+                    "cannot commit the offsets of group '{group}' at the source"
+                ))
+                .why(error.to_string())
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// Commits with metadata, and waits for a coordinator that is loading or moving.
+pub(super) async fn commit(
+    client: &Client,
+    group: &str,
+    offsets: &GroupOffsets,
+) -> Result<(), ClientError> {
+    let mut retry = Retry::within(client.timeout());
+    loop {
+        let attempt = async {
+            let coordinator = client.broker(client.coordinator(group).await?).await?;
+            groups::commit(&coordinator, group, offsets).await
+        };
+        match attempt.await {
+            Ok(()) => return Ok(()),
+            Err(error) => retry.after(error).await?,
+        }
+    }
+}
