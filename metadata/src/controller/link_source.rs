@@ -36,6 +36,18 @@ pub struct FollowedTopic {
 }
 
 impl Acl {
+    /// Whether it names one of these topics, or denies access to one. Removing a DENY while an ALLOW stays would widen access.
+    fn is_needed_by(&self, topics: &BTreeSet<&str>) -> bool {
+        let (name, denies) = (&*self.name, self.permission == Permission::Deny);
+        self.resource == ResourceType::Topic
+            && if self.pattern == PatternType::Prefixed {
+                let next = topics.range(name..).next();
+                denies && next.is_some_and(|topic| topic.starts_with(name))
+            } else {
+                topics.contains(name) || (denies && name == "*" && !topics.is_empty())
+            }
+    }
+
     /// Whether it denies every user to write to topics, as is done at the source to stop producers for a cutover.
     #[must_use]
     pub fn is_write_fence(&self) -> bool {
@@ -189,7 +201,7 @@ impl Controller<'_> {
 
     /// Adds the source's ACLs, and removes those that the link has added and the source no longer has, in one step.
     ///
-    /// The ACLs of promoted topics stay as they are. [Write fences](Acl::is_write_fence) are copied only when the link is created.
+    /// Those that promoted topics need are not removed. [Write fences](Acl::is_write_fence) are copied only when the link is created.
     pub fn follow_acls(
         &self,
         link: &LinkSet,
@@ -204,15 +216,10 @@ impl Controller<'_> {
         if !self.is_following(link) {
             return outcome;
         }
-        let promoted: BTreeSet<_> = (self.image.mirrors_of(&link.name))
-            .filter(|of| matches!(of.state, MirrorState::Promoting | MirrorState::Promoted))
-            .map(|of| (ResourceType::Topic, PatternType::Literal, &of.name))
-            .collect();
-        let follows = |acl: &Acl| !promoted.contains(&(acl.resource, acl.pattern, &acl.name));
         let prefix = link.acl_prefix();
         let missing = acls
             .iter()
-            .filter(|acl| !self.image.acls().contains(acl) && follows(acl))
+            .filter(|acl| !self.image.acls().contains(acl))
             .cloned();
         let (fences, missing): (Vec<_>, Vec<_>) =
             missing.partition(|acl| acl.is_write_fence() && !is_first);
@@ -234,7 +241,12 @@ impl Controller<'_> {
             .acls()
             .iter()
             .filter(|(id, _)| id.as_bytes().starts_with(prefix));
-        let revoked = own.filter(|(_, acl)| !acls.contains(&***acl) && follows(acl));
+        let promoted = (self.image.mirrors_of(&link.name))
+            .filter(|of| matches!(of.state, MirrorState::Promoting | MirrorState::Promoted))
+            .map(|of| &*of.name)
+            .collect();
+        let revoked =
+            own.filter(|(_, acl)| !acls.contains(&***acl) && !acl.is_needed_by(&promoted));
         outcome
             .records
             .extend(revoked.map(|(id, _)| MetadataRecord::AclRemoved(AclRemoved { id })));

@@ -143,23 +143,34 @@ fn acls_of_promoted_topics_and_those_repeated_here_stay() {
         );
     }
     let repeated = "acl deny repeated read --topic second";
-    prints(&source, repeated);
+    for line in [
+        repeated,
+        "acl deny of-all read --topic *",
+        "acl deny of-fi read --topic fi --prefix",
+        "acl deny of-se read --topic se --prefix",
+    ] {
+        prints(&source, line);
+    }
     super::create(&mirror, &source, "");
     await_drained(&mirror, "first");
     prints(&mirror, repeated);
     prints(&mirror, "link promote l --topic first --wait");
 
-    prints(&source, "acl deny fenced write --topic first");
-    for user in ["of-first", "repeated", "of-second"] {
+    prints(&source, "acl deny added read --topic first");
+    let kept = ["of-all", "of-fi", "of-first", "repeated"];
+    for user in kept.into_iter().chain(["of-se", "of-second"]) {
         prints(&source, &format!("acl remove --user {user} --yes"));
     }
     super::hurry(&mirror);
-    assert!(becomes(
-        || !prints(&mirror, "acl list").contains("of-second")
-    ));
-    let acls = prints(&mirror, "acl list");
-    let counts = ["of-first", "repeated", "fenced"].map(|user| acls.matches(user).count());
-    assert_eq!(counts, [1, 1, 0], "{acls}");
+    let acls = || prints(&mirror, "acl list");
+    assert!(becomes(|| !acls().contains("of-second")));
+    let acls = acls();
+    let users = acls
+        .lines()
+        .filter_map(|line| line.strip_prefix("User:")?.split('\t').next());
+    let mut users: Vec<_> = users.collect();
+    users.sort_unstable();
+    assert_eq!(users, [&["added"][..], &kept].concat());
 }
 
 #[cfg(feature = "http-api")]
