@@ -10,6 +10,9 @@ use thalweg_model::{Offset, Timestamp};
 /// Where a batch says which format it has, in all formats.
 const MAGIC_AT: usize = 16;
 
+/// A timestamp further in the future says nothing about when its record was written.
+const CLOCK_LEAD_MAX_MS: i64 = 3_600_000;
+
 /// Why a response is not appended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stop {
@@ -101,8 +104,8 @@ impl Cursor {
     #[must_use]
     pub fn new(end: Offset, last: Option<BatchHeader>, created: Timestamp, now: Timestamp) -> Self {
         let last = last.filter(|last| last.record_count > 0);
-        // A producer's clock can be ahead.
-        let written = last.map(|last| last.max_timestamp).filter(|at| *at <= now);
+        let written = last.map(|last| last.max_timestamp);
+        let written = written.filter(|at| at.0.saturating_sub(now.0) <= CLOCK_LEAD_MAX_MS);
         Self {
             end,
             next: end,
@@ -110,7 +113,7 @@ impl Cursor {
             is_checked: false,
             origin: None,
             is_cut: false,
-            complete_at: written.map_or(created, |at| at.max(created)),
+            complete_at: written.map_or(created, |at| at.min(now).max(created)),
             goal: None,
         }
     }
@@ -437,11 +440,14 @@ mod tests {
     fn a_timestamp_in_the_future_hides_no_lag() {
         let (last, created) = (Some(*batch(4, "a").header()), Timestamp(0));
         let gap = || response(&[(4, "a"), (7, "b")], (0, 8));
-        let mut restarted = Cursor::new(at(5), last, created, Timestamp(11));
-        assert_eq!(
-            restarted.on_response(gap(), Some(10), Timestamp(11)),
-            Err(Stop::Stale(at(5)))
-        );
+        for (lead, expected) in [
+            (CLOCK_LEAD_MAX_MS, Ok(step(&[(7, "b")], 8))),
+            (CLOCK_LEAD_MAX_MS + 1, Err(Stop::Stale(at(5)))),
+        ] {
+            let now = Timestamp(NOW.0 - lead);
+            let mut restarted = Cursor::new(at(5), last, Timestamp(now.0 - 11), now);
+            assert_eq!(restarted.on_response(gap(), Some(10), now), expected);
+        }
         let mut paused = Cursor::new(at(5), last, created, created);
         let same = response(&[(4, "a")], (0, 5));
         paused
