@@ -139,8 +139,9 @@ async fn commit_with_epoch(
     partitions.try_for_each(|partition| check(partition.error_code, "OffsetCommit"))
 }
 
-async fn delete(
-    coordinator: &Connection,
+/// Deletes these offsets of a group.
+pub async fn delete(
+    client: &Client,
     group: &str,
     offsets: &GroupOffsets,
 ) -> Result<(), ClientError> {
@@ -157,7 +158,7 @@ async fn delete(
         group_id: group.into(),
         topics: topics.map(topic).collect(),
     };
-    let response = coordinator.send(&request).await?;
+    let response = coordinator_of(client, group).await?.send(&request).await?;
     check(response.error_code, "OffsetDelete")?;
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.try_for_each(|partition| check(partition.error_code, "OffsetDelete"))
@@ -176,6 +177,8 @@ pub struct Synced {
     pub active: Vec<String>,
     /// Groups whose offsets stay as they are, because they have joined or committed here.
     pub local: Vec<String>,
+    /// After the last pass: the link's offsets that the source no longer has, by group.
+    pub stale: BTreeMap<String, GroupOffsets>,
     /// A warning for each pattern that selects no group.
     pub unmatched: Vec<String>,
     /// Why other groups were not copied.
@@ -273,8 +276,10 @@ impl GroupSync {
         // Not before the promotion: deleting a topic at the source deletes its offsets too, and the mirror must keep them.
         let unjoined = unjoined.iter().map(|of| &of.group);
         for group in unjoined.filter(|group| pass.is_last && pass.groups.matches(group)) {
-            if let Err(error) = pass.follow_deletions(group, self.written.get(group)).await {
-                synced.note(group, error)?;
+            match pass.stale(group, self.written.get(group)).await {
+                Ok(stale) if stale.is_empty() => {}
+                Ok(stale) => drop(synced.stale.insert(group.clone(), stale)),
+                Err(error) => synced.note(group, error)?,
             }
         }
         if renews {
@@ -322,25 +327,22 @@ impl Pass<'_> {
         Ok(Some(all))
     }
 
-    /// Deletes the link's offsets that the source no longer has. A list of groups can be incomplete, so the group's coordinator is asked.
-    async fn follow_deletions(
+    /// The link's offsets that the source no longer has. A list of groups can be incomplete, so the group's coordinator is asked.
+    async fn stale(
         &self,
         group: &str,
         written: Option<&Offsets>,
-    ) -> Result<(), ClientError> {
+    ) -> Result<GroupOffsets, ClientError> {
         let here = coordinator_of(self.local, group).await?;
         let mut stale = fetch(&here, group, false, |of| self.ends.contains_key(of)).await?;
         let has_committed = stale.values().any(|of| of.epoch != COPIED_EPOCH);
         stale.retain(|partition, _| written.is_none_or(|all| !all.contains_key(partition)));
         if has_committed || stale.is_empty() {
-            return Ok(());
+            return Ok(GroupOffsets::new());
         }
         let there = coordinator_of(self.source, group).await?;
         let kept = fetch(&there, group, true, |of| stale.contains_key(of)).await?;
         stale.retain(|partition, _| !kept.contains_key(partition));
-        if !stale.is_empty() {
-            delete(&here, group, &stale).await?;
-        }
-        Ok(())
+        Ok(stale)
     }
 }

@@ -156,7 +156,7 @@ impl Links {
                 && reports().filter(|of| of.promoted_at.is_some()).count() == partitions
             {
                 tracing::info!("link {}: topic {} is promoted", link.name, mirror.name);
-                promoted.push((mirror.topic, ""));
+                promoted.push((mirror.topic, &*mirror.cause));
             } else if mirror.state == MirrorState::Mirroring
                 && let Some(report) = reports().find(|of| of.has_failed)
             {

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use thalweg_link::cutover::Observed;
+use thalweg_link::groups;
 use thalweg_link::survey::{self, Bound};
 use thalweg_metadata::controller::Refusal;
 use thalweg_metadata::record::{LinkSet, MirrorSet, MirrorState};
@@ -66,7 +67,12 @@ impl Links {
                 .max()
                 .unwrap_or(-1),
         );
-        let topics: Vec<_> = mirrors.iter().map(|mirror| mirror.topic).collect();
+        let cause = if obstacles.is_empty() {
+            ""
+        } else {
+            "the promotion was forced"
+        };
+        let topics: Vec<_> = mirrors.iter().map(|mirror| (mirror.topic, cause)).collect();
         let begun = self
             .cluster
             .command(|of| of.promote_mirrors(&topics, highest))
@@ -162,6 +168,16 @@ impl Links {
         );
         notices.extend([unfollowed, group_warnings(&synced)].concat());
         obstacles.extend(synced.errors);
+        // A forced promotion keeps them: its source may have lost them.
+        if let Some(local) = self.local.get().filter(|_| obstacles.is_empty()) {
+            for (group, stale) in &synced.stale {
+                let deleted = groups::delete(local, group, stale).await;
+                deleted.map_err(|error| {
+                    format!("cannot delete offsets of group '{group}': {error}")
+                })?;
+                notices.push(format!("the source has deleted or expired offsets of group '{group}', so they are deleted here too"));
+            }
+        }
         Ok(obstacles)
     }
 }

@@ -119,11 +119,10 @@ impl Controller<'_> {
         }
     }
 
-    /// Begins a promotion. Later blocks of producer ids start above `highest`, which a client of the source may still use.
+    /// Begins a promotion; only a forced one has a cause. Later blocks of producer ids start above `highest`, which a client of the source may still use.
     #[must_use]
-    pub fn promote_mirrors(&self, topics: &[Uuid], highest: ProducerId) -> Outcome<()> {
-        let topics: Vec<_> = topics.iter().map(|&topic| (topic, "")).collect();
-        let mut outcome = self.advance_mirrors(&topics, MirrorState::Promoting);
+    pub fn promote_mirrors(&self, topics: &[(Uuid, &str)], highest: ProducerId) -> Outcome<()> {
+        let mut outcome = self.advance_mirrors(topics, MirrorState::Promoting);
         if (self.image.producer_id_next().0..SOURCE_PRODUCER_ID_MAX).contains(&highest.0) {
             outcome
                 .records

@@ -263,7 +263,20 @@ fn groups_that_are_rewound_or_deleted_at_the_source_follow_after_a_restart() {
     let mirror = Broker::start_with(data.path(), &["transaction.state.log.num.partitions=1"]);
     await_drained(&mirror, "t");
     assert!(becomes(|| committed(&mirror, "moved").is_some()));
+    let mut producer = transactional(&source);
+    transact(&mut producer, "open", None);
+    assert!(refusal(&mirror, "link promote l").contains("not safe"));
+    assert_eq!(offsets(&mirror)[0], Some(3));
+    assert_eq!(producer.end(true).unwrap(), 0);
+    assert!(becomes(|| records(&mirror, "t").len() == 5));
     let promoted = run(&mirror, &["link", "promote", "l", "--wait"], b"");
+    assert!(
+        promoted
+            .err
+            .contains("group 'deleted', so they are deleted"),
+        "{}",
+        promoted.err
+    );
     assert_eq!(promoted.code, Some(0), "{}", promoted.err);
     assert_eq!(offsets(&mirror), [None, Some(4), Some(1), Some(1)]);
     assert_eq!(committed(&mirror, "rewound").unwrap().1, -1);

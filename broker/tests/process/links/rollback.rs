@@ -131,6 +131,26 @@ fn a_repartition_topic_may_lack_what_its_application_has_processed() {
 }
 
 #[test]
+fn after_a_forced_promotion_only_later_keys_are_taken_for_deleted() {
+    let pair = Pair::start();
+    let (source, here) = (&pair.source, &pair.here);
+    prints(source, "topic create t -c cleanup.policy=compact");
+    produce(source, "t", "early=0\n");
+    create(here, source, "");
+    await_drained(here, "t");
+    prints(here, "link pause l");
+    prints(here, "link promote l --force");
+    produce(here, "t", "late=1\n");
+    pair.roll_back("");
+    produce(here, "t", "early=\nlate=\n");
+    pair.compact_away("early");
+    pair.compact_away("late");
+    let (_, notices) = pair.roll_back("");
+    assert!(notices.contains("keeps 1 key at the source"), "{notices}");
+    assert_eq!(table(source), ["early=0", "filler=x"]);
+}
+
+#[test]
 fn a_key_whose_tombstone_is_gone_is_deleted_but_an_expired_one_is_not() {
     let pair = Pair::start();
     let (source, here) = (&pair.source, &pair.here);

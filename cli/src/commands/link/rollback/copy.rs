@@ -32,6 +32,7 @@ impl Copier {
         mut committed: Translation<'_>,
     ) -> Result<Returned, Failure> {
         let (partition, mut records, mut tombstones) = (&route.partition, 0, 0);
+        let mut missed = deletions::Missed::default();
         if route.end > route.promoted {
             translate_copied(route, at, &mut committed).await?;
             let configs = route.source.topic_configs(&partition.topic).await?;
@@ -51,8 +52,10 @@ impl Copier {
                 at.local = fetched.next_offset;
             }
             if is_compacted(&configs) {
-                let keys = deletions::missed(route, at.source).await?;
-                tombstones = self.send(route, &mut at, packer.tombstones(&keys)?).await?;
+                missed = deletions::missed(route, at.source).await?;
+                tombstones = self
+                    .send(route, &mut at, packer.tombstones(&missed.keys)?)
+                    .await?;
             }
             self.checkpoints.save(route, at).await?;
         }
@@ -63,6 +66,7 @@ impl Copier {
             promoted_offset: route.promoted,
             records,
             tombstones,
+            doubtful_keys: missed.doubtful,
         })
     }
 

@@ -7,13 +7,21 @@ use crate::client::OffsetAt;
 use crate::commands::link::scan::{Scan, hash, offset, unreadable};
 use crate::failure::Failure;
 
-/// The keys that have a value at the source, which ends at `source_end` after the copy, and no record here.
-pub(super) async fn missed(route: &Route, source_end: i64) -> Result<Vec<Vec<u8>>, Failure> {
+/// The keys that have a value at the source and no record here.
+#[derive(Default)]
+pub(super) struct Missed {
+    pub(super) keys: Vec<Vec<u8>>,
+    /// How many others may have been aborted or never copied instead. After compaction, the logs do not tell.
+    pub(super) doubtful: usize,
+}
+
+/// The source ends at `source_end` after the copy.
+pub(super) async fn missed(route: &Route, source_end: i64) -> Result<Missed, Failure> {
     let (source, local, partition) = (&route.source, &route.local, &route.partition);
     let start = offset(local, partition, OffsetAt::Earliest).await?;
     if start > route.promoted {
         // No key can pass the test of the log start offset at the end.
-        return Ok(Vec::new());
+        return Ok(Missed::default());
     }
     let (mut here, mut present) = (Scan::new(local, partition, start, None), BTreeSet::new());
     while let Some(record) = here.next().await? {
@@ -38,5 +46,10 @@ pub(super) async fn missed(route: &Route, source_end: i64) -> Result<Vec<Vec<u8>
     // copied back had some offset here from the promotion on.
     let start = offset(local, partition, OffsetAt::Earliest).await?;
     absent.retain(|_, offset| route.promoted.min(*offset) >= start);
-    Ok(absent.into_keys().collect())
+    let all = absent.len();
+    absent.retain(|_, offset| !route.is_forced || *offset >= route.promoted);
+    Ok(Missed {
+        doubtful: all - absent.len(),
+        keys: absent.into_keys().collect(),
+    })
 }

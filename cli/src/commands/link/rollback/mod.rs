@@ -42,6 +42,8 @@ struct Route {
     local: Arc<Client>,
     partition: TopicPartition,
     promoted: i64,
+    /// Whether the promotion may have given up records of the source below `promoted`.
+    is_forced: bool,
     /// The log start offset here.
     start: i64,
     /// The log end offset here.
@@ -57,6 +59,8 @@ struct Returned {
     records: i64,
     /// For keys whose own tombstones are gone here.
     tombstones: i64,
+    /// Keys that are missing here and stay at the source, because a forced promotion may be the cause.
+    doubtful_keys: usize,
 }
 
 impl Row for Returned {
@@ -90,7 +94,8 @@ pub(super) async fn execute(session: &mut Session, args: &RollbackArgs) -> Resul
     for topic in link.topics.iter().filter(|of| *of.state == *"promoted") {
         for of in &topic.partitions {
             let partition = TopicPartition::new(topic.name.as_str(), of.partition_index);
-            let route = Route::of([&source, &local], partition, of.promoted_offset).await?;
+            let promotion = (of.promoted_offset, !topic.cause.is_empty());
+            let route = Route::of([&source, &local], partition, promotion).await?;
             routes.insert(route.partition.clone(), route);
         }
     }
@@ -107,6 +112,13 @@ pub(super) async fn execute(session: &mut Session, args: &RollbackArgs) -> Resul
                 "{}: wrote {} that compaction has removed here",
                 route.partition,
                 counted(row.tombstones, "tombstone")
+            ));
+        }
+        if row.doubtful_keys > 0 {
+            session.out.notice(format!(
+                "warning: {} keeps {} at the source: either deleted here, or given up by the forced promotion",
+                route.partition,
+                counted(row.doubtful_keys as u64, "key")
             ));
         }
         rows.push(row);
@@ -177,7 +189,7 @@ impl Route {
     async fn of(
         [source, local]: [&Arc<Client>; 2],
         partition: TopicPartition,
-        promoted: i64,
+        (promoted, is_forced): (i64, bool),
     ) -> Result<Self, Failure> {
         if promoted < 0 {
             return Err(refusal().why(format!(
@@ -195,6 +207,7 @@ impl Route {
             local: Arc::clone(local),
             partition,
             promoted,
+            is_forced,
             start,
             end,
         })
