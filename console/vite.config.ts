@@ -1,6 +1,6 @@
 import { defineConfig } from "vite";
 
-// The broker embeds the files by name (api/src/console.rs), so the names have no hashes.
+// The broker embeds the files by name (crates/api/src/console.rs), so the names have no hashes.
 export default defineConfig({
   base: "./",
   build: {

@@ -1,6 +1,6 @@
 //! `cargo xtask fuzz`: builds the targets and runs them, all or some, each for so many seconds.
 //!
-//! Beside the targets of `fuzz/`, each of which is a function, `broker` is one: sequences of requests to a whole process.
+//! Beside the targets of `crates/fuzz/`, each of which is a function, `broker` is one: sequences of requests to a whole process.
 
 use std::process::Command;
 
@@ -19,7 +19,7 @@ const SECONDS: u64 = 60;
 struct Wanted {
     seconds: u64,
     seed: u64,
-    /// Targets of `fuzz/`; `None` if none of them is to run, empty for all.
+    /// Targets of `crates/fuzz/`; `None` if none of them is to run, empty for all.
     functions: Option<Vec<String>>,
     broker: bool,
 }
@@ -86,7 +86,7 @@ fn functions(wanted: &Wanted, names: &[String]) -> Result<()> {
         .context("cannot run cargo")?;
     ensure!(
         status.success(),
-        "a target found something, see fuzz/regressions"
+        "a target found something, see crates/fuzz/regressions"
     );
     Ok(())
 }

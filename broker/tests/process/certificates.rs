@@ -1,4 +1,4 @@
-//! Certificates and keys as deployments have them. `credentials/tests/chains/make.sh` describes each file.
+//! Certificates and keys as deployments have them. `crates/credentials/tests/chains/make.sh` describes each file.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use crate::trio::{Trio, free_port};
 
 pub(crate) fn file(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../credentials/tests/chains")
+        .join("../crates/credentials/tests/chains")
         .join(name)
 }
 

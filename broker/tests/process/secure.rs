@@ -9,7 +9,7 @@ use crate::harness::{Broker, becomes, next_port};
 
 /// A store of the credentials' own tests.
 pub(crate) fn store(name: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../credentials/tests/stores");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/credentials/tests/stores");
     folder.join(name)
 }
 

@@ -59,9 +59,9 @@ recompression and implausible headers.
 ";
 
 pub(super) fn page() -> Result<String> {
-    let topics = table("metadata/configs/topic.txt")?;
-    let brokers = table("metadata/configs/broker.txt")?;
-    let groups = table("metadata/configs/group.txt")?;
+    let topics = table("crates/metadata/configs/topic.txt")?;
+    let brokers = table("crates/metadata/configs/broker.txt")?;
+    let groups = table("crates/metadata/configs/group.txt")?;
     let in_use = topic_settings_in_use()?;
     let effective = words_of_const(EFFECTS, "EFFECTIVE")?;
     let mut text = format!("# Configuration\n\n{BANNER}\n{INTRODUCTION}");

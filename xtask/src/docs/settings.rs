@@ -10,7 +10,7 @@ use crate::paths;
 /// Settings whose field is read and that change nothing all the same: the lz4 library has one level.
 const WITHOUT_EFFECT: &[&str] = &["compression.lz4.level"];
 
-/// A line of `metadata/configs`.
+/// A line of `crates/metadata/configs`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Setting {
     pub(super) name: String,
@@ -59,11 +59,11 @@ pub(super) struct OwnSetting {
     pub(super) meaning: String,
 }
 
-/// The settings of `metadata/src/start/own.rs`.
+/// The settings of `crates/metadata/src/start/own.rs`.
 pub(super) fn own_settings() -> Result<Vec<OwnSetting>> {
     let source = ["own", "edge", "http", "telemetry", "tiered"]
         .into_iter()
-        .map(|file| super::read(&format!("metadata/src/start/{file}.rs")))
+        .map(|file| super::read(&format!("crates/metadata/src/start/{file}.rs")))
         .collect::<Result<String>>()?;
     let name = Regex::new(r#"const ([A-Z_]+): &str = "([^"]+)";"#)?;
     let names: BTreeMap<String, String> = name
@@ -101,7 +101,7 @@ pub(super) fn words_of_const(path: &str, name: &str) -> Result<BTreeSet<String>>
 
 /// Settings of topics whose field of `TopicConfig` the broker reads.
 pub(super) fn topic_settings_in_use() -> Result<BTreeSet<String>> {
-    let config = super::read("metadata/src/config/topic.rs")?;
+    let config = super::read("crates/metadata/src/config/topic.rs")?;
     let folder = paths::workspace_root().join("broker/src/cluster");
     let users: String = super::sources(&folder)?
         .into_iter()

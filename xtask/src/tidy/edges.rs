@@ -77,10 +77,12 @@ fn edges(metadata: &Value) -> Result<Vec<Edge>> {
     Ok(edges)
 }
 
-/// The crate's place in the checkout: its first folder.
+/// The name of the crate's folder, at the root of the checkout or under `crates/`.
 fn folder(path: &Path) -> String {
     let inside = path.strip_prefix(paths::workspace_root()).unwrap_or(path);
     inside
+        .strip_prefix("crates")
+        .unwrap_or(inside)
         .components()
         .next()
         .map_or_else(String::new, |first| {

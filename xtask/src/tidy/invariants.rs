@@ -99,7 +99,7 @@ fn exists(files: &Tracked, test: &str) -> bool {
 mod tests {
     use super::*;
 
-    const SOURCE: (&str, &str) = ("replica/src/append.rs", "fn acked_is_durable() {}\n");
+    const SOURCE: (&str, &str) = ("crates/replica/src/append.rs", "fn acked_is_durable() {}\n");
 
     fn messages(list: &str) -> Vec<String> {
         let text = format!("# A\n\n# Invariants\n\n{list}\n# Next\n\n1. Not one.\n");
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn an_invariant_may_name_a_crate_or_a_file() {
         let list = "1. Acked means\n   durable. (test: replica::append::acked_is_durable)\n\
-                    2. Twice. (test: `replica/src/append.rs::acked_is_durable`,\n   \
+                    2. Twice. (test: `crates/replica/src/append.rs::acked_is_durable`,\n   \
                     thalweg_replica::acked_is_durable)\n";
         assert_eq!(messages(list), Vec::<String>::new());
     }

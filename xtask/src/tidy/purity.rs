@@ -40,13 +40,13 @@ mod tests {
         let text = "use std::collections::HashMap; // why\n";
         let test = "#[cfg(test)]\nmod tests {\n    use std::collections::HashMap;\n}\n";
         let files = Tracked::of(&[
-            ("replica/src/append.rs", text),
+            ("crates/replica/src/append.rs", text),
             ("broker/src/net/listener.rs", text),
             ("log/src/segment.rs", "// a HashMap would do\n"),
             ("log/src/reader.rs", test),
         ]);
         let findings = check(&files);
         assert_eq!(findings.len(), 1, "{findings:?}");
-        assert_eq!(findings[0].place, "replica/src/append.rs:1");
+        assert_eq!(findings[0].place, "crates/replica/src/append.rs:1");
     }
 }

@@ -43,9 +43,10 @@ impl TextFile {
         self.path.rsplit('/').next().unwrap_or(&self.path)
     }
 
-    /// The first part of the path: the crate's folder.
+    /// The name of the crate's folder: the first part of the path, or the second under `crates/`.
     pub(super) fn top(&self) -> &str {
-        self.path.split('/').next().unwrap_or(&self.path)
+        let path = self.path.strip_prefix("crates/").unwrap_or(&self.path);
+        path.split('/').next().unwrap_or(path)
     }
 
     /// Whether the whole file is test code.

@@ -90,7 +90,7 @@ fn lists_and_references_reveal_no_other_subject() {
 #[test]
 fn every_route_has_a_row() {
     let node = Secured::start(&[]);
-    let source = include_str!("../../../../api/src/registry/mod.rs");
+    let source = include_str!("../../../../crates/api/src/registry/mod.rs");
     let paths: Vec<_> = source
         .split('"')
         .skip(1)

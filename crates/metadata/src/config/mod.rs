@@ -1,6 +1,6 @@
 //! Settings as Kafka defines them: which keys exist, what they may say, and where a value comes from.
 //!
-//! The tables in `metadata/configs` hold the facts (name, type, default, check); this module reads them once, checks
+//! The tables in `crates/metadata/configs` hold the facts (name, type, default, check); this module reads them once, checks
 //! values with Kafka's words, and resolves a key over the layers topic > broker > cluster default > start > default.
 
 mod broker_rules;

@@ -4,7 +4,7 @@ use thalweg_model::defect::Defect;
 
 use super::courses::Course;
 
-const TABLE: &str = include_str!("../../../docs/internals/bug-bank.md");
+const TABLE: &str = include_str!("../../../../docs/internals/bug-bank.md");
 
 /// Whether a defect was found when the table was written.
 #[must_use]

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::{env, fs, io};
 
-const FOLDER: &str = "../wire/schema/api";
+const FOLDER: &str = "../../wire/schema/api";
 
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed={FOLDER}");

@@ -173,7 +173,7 @@ fn described(text: Option<&clap::builder::StyledStr>) -> String {
 
 #[test]
 fn the_page_is_what_the_program_says() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/cli.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/cli.md");
     let expected = page();
     if std::env::var_os(UPDATE_VARIABLE).is_some() {
         std::fs::write(&path, &expected).unwrap();

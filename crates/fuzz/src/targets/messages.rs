@@ -10,7 +10,7 @@ use thalweg_wire::{ApiKey, Message};
 use super::{Target, leave};
 use crate::{Dice, bounded, twice};
 
-#[path = "../../../wire/tests/registry/mod.rs"]
+#[path = "../../../../wire/tests/registry/mod.rs"]
 mod registry;
 
 use registry::{for_each_api_message, for_each_stored_message};

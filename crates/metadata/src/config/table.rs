@@ -1,4 +1,4 @@
-//! The tables of `metadata/configs`, read once.
+//! The tables of `crates/metadata/configs`, read once.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

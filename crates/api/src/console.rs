@@ -13,22 +13,22 @@ const FILES: [(&str, &str, &str); 4] = [
     (
         "/ui/",
         "text/html; charset=utf-8",
-        include_str!("../../console/dist/index.html"),
+        include_str!("../../../console/dist/index.html"),
     ),
     (
         "/ui/console.js",
         "text/javascript; charset=utf-8",
-        include_str!("../../console/dist/console.js"),
+        include_str!("../../../console/dist/console.js"),
     ),
     (
         "/ui/console.css",
         "text/css; charset=utf-8",
-        include_str!("../../console/dist/console.css"),
+        include_str!("../../../console/dist/console.css"),
     ),
     (
         "/ui/icon.svg",
         "image/svg+xml",
-        include_str!("../../console/dist/icon.svg"),
+        include_str!("../../../console/dist/icon.svg"),
     ),
 ];
 
