@@ -1,0 +1,8 @@
+//! The integration tests of the metadata state machine, as one program.
+
+#![expect(clippy::unwrap_used, reason = "a test fails where a value is missing")]
+
+mod cluster;
+mod replay;
+mod scenarios;
+mod smartmodules;

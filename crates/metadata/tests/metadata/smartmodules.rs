@@ -1,0 +1,259 @@
+//! SmartModules and views: what the controller makes of them, and that the image is the fold of it.
+
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::controller::{
+    AlterConfigs, ConfigUpdates, CreatePartitions, CreateTopics, MorePartitions, NewTopic, Refusal,
+    ReplicationFactor, ResourceUpdate, StoreSmartModule, TopicTarget,
+};
+use thalweg_metadata::record::SmartModuleStored;
+use thalweg_model::Timestamp;
+
+use crate::cluster::Cluster;
+
+fn cluster() -> Cluster {
+    let mut cluster = Cluster::new();
+    cluster.register(1, None);
+    assert_eq!(create(&mut cluster, "orders", Some(3), &[]), Ok(3));
+    cluster
+}
+
+fn create(
+    cluster: &mut Cluster,
+    name: &str,
+    partitions: Option<i32>,
+    configs: &[(&str, &str)],
+) -> Result<i32, Refusal> {
+    let configs = configs.iter();
+    let topic = NewTopic {
+        name: name.to_owned(),
+        partitions,
+        replication: ReplicationFactor::Default,
+        assignments: Vec::new(),
+        configs: configs
+            .map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned())))
+            .collect(),
+    };
+    let command = CreateTopics {
+        topics: vec![topic],
+        validate_only: false,
+    };
+    let (_, mut replies) =
+        cluster.run(|controller, new_id| controller.create_topics(&command, new_id));
+    replies.remove(0).result.map(|created| created.partitions)
+}
+
+fn store(cluster: &mut Cluster, name: &str, version: u8, kind: &str) -> Result<(), Refusal> {
+    let command = StoreSmartModule {
+        module: SmartModuleStored {
+            name: name.into(),
+            hash: [version; 32],
+            offset: version.into(),
+            bytes: 60_000,
+            kind: kind.into(),
+            remembers: kind == "aggregate",
+            at: Timestamp(1),
+        },
+        replace: version > 1,
+    };
+    cluster
+        .run(|controller, _| controller.store_smart_module(command))
+        .1
+}
+
+fn delete(cluster: &mut Cluster, names: &[&str]) -> Vec<Option<String>> {
+    let targets: Vec<_> = names
+        .iter()
+        .map(|name| TopicTarget {
+            name: Some((*name).to_owned()),
+            id: None,
+        })
+        .collect();
+    let (_, replies) = cluster.run(|controller, _| controller.delete_topics(&targets));
+    let texts = replies.into_iter();
+    texts
+        .map(|reply| reply.refusal.and_then(|refusal| refusal.message))
+        .collect()
+}
+
+fn set(cluster: &mut Cluster, topic: &str, configs: &[(&str, &str)]) -> Result<(), Refusal> {
+    let configs = configs.iter();
+    let command = AlterConfigs {
+        resources: vec![ResourceUpdate {
+            kind: 2,
+            name: topic.to_owned(),
+            updates: ConfigUpdates::ReplaceAll(
+                configs
+                    .map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned())))
+                    .collect(),
+            ),
+        }],
+        validate_only: false,
+    };
+    let (_, mut replies) = cluster.run(|controller, _| controller.alter_configs(&command));
+    replies.remove(0).result
+}
+
+fn text(result: Result<impl std::fmt::Debug, Refusal>) -> String {
+    result.unwrap_err().message.unwrap()
+}
+
+const EU: &[(&str, &str)] = &[("view.source", "orders"), ("view.transforms", "eu")];
+
+#[test]
+fn a_view_has_its_sources_partitions_whatever_happens_to_them() {
+    let mut cluster = cluster();
+    store(&mut cluster, "eu", 1, "filter").unwrap();
+    assert_eq!(create(&mut cluster, "orders-eu", None, EU), Ok(3));
+    let of = |cluster: &Cluster, name: &str| cluster.image.topic(name).unwrap().partitions.clone();
+    assert_eq!(of(&cluster, "orders-eu"), of(&cluster, "orders"));
+    let more = CreatePartitions {
+        topics: vec![MorePartitions {
+            topic: "orders".to_owned(),
+            count: 5,
+            assignments: None,
+        }],
+        validate_only: false,
+    };
+    cluster.run(|controller, _| controller.create_partitions(&more));
+    assert_eq!(of(&cluster, "orders").len(), 5);
+    assert_eq!(of(&cluster, "orders-eu"), of(&cluster, "orders"));
+    // A snapshot makes the same image, and so does the log from its beginning.
+    let (replayed, _) = MetadataImage::default().apply(&cluster.log).unwrap();
+    assert_eq!(replayed, cluster.image);
+    let snapshot = cluster.image.to_records();
+    let (restored, _) = MetadataImage::default().apply(&snapshot).unwrap();
+    assert_eq!(restored, cluster.image);
+    assert_eq!(delete(&mut cluster, &["orders-eu", "orders"]), [None, None]);
+    assert_eq!(cluster.image.topics().len(), 0);
+}
+
+#[test]
+fn what_cannot_be_a_view_is_told_why() {
+    let mut cluster = cluster();
+    store(&mut cluster, "eu", 1, "filter").unwrap();
+    store(&mut cluster, "words", 1, "array-map").unwrap();
+    store(&mut cluster, "sum", 1, "aggregate").unwrap();
+    create(&mut cluster, "orders-eu", Some(1), EU).unwrap();
+    let mut refused = |name: &str, partitions, configs: &[(&str, &str)], part: &str| {
+        let why = text(create(&mut cluster, name, partitions, configs));
+        assert!(why.contains(part), "{why}");
+    };
+    let source = ("view.source", "orders");
+    refused("a", Some(2), EU, "which are 3: leave their number out");
+    refused(
+        "a",
+        None,
+        &[("view.source", "none")],
+        "there is no topic 'none'",
+    );
+    refused(
+        "a",
+        None,
+        &[("view.source", "orders-eu")],
+        "is a view itself",
+    );
+    refused("a", None, &EU[1..], "view.transforms needs view.source");
+    refused(
+        "a",
+        None,
+        &[source, ("view.transforms", "us")],
+        "smartmodule create us",
+    );
+    refused(
+        "a",
+        None,
+        &[source, ("view.transforms", "words")],
+        "turns one record into several",
+    );
+    refused(
+        "a",
+        None,
+        &[source, ("view.transforms", "sum")],
+        "is stateful",
+    );
+    refused(
+        "a",
+        None,
+        &[source, ("view.transforms", "eu(a: 1")],
+        "is not closed",
+    );
+    let why = text(set(&mut cluster, "orders-eu", &[("view.source", "other")]));
+    assert!(why.contains("view.source cannot change"), "{why}");
+    let why = text(set(&mut cluster, "orders", &[("view.transforms", "eu")]));
+    assert!(why.contains("'orders' is not a view"), "{why}");
+}
+
+#[test]
+fn nothing_goes_that_a_topic_needs() {
+    let mut cluster = cluster();
+    store(&mut cluster, "eu", 1, "filter").unwrap();
+    create(&mut cluster, "orders-eu", None, EU).unwrap();
+    let why = delete(&mut cluster, &["orders"]).remove(0).unwrap();
+    assert!(why.ends_with("delete orders-eu first"), "{why}");
+    let remove = |cluster: &mut Cluster, name: &str| {
+        cluster
+            .run(|controller, _| controller.remove_smart_module(name))
+            .1
+    };
+    let why = text(remove(&mut cluster, "eu"));
+    assert!(why.contains("is used by orders-eu"), "{why}");
+    assert_eq!(delete(&mut cluster, &["orders-eu"]), [None]);
+    assert_eq!(remove(&mut cluster, "eu"), Ok(()));
+    let why = text(remove(&mut cluster, "eu"));
+    assert!(why.contains("there is no SmartModule 'eu'"), "{why}");
+}
+
+#[test]
+fn a_topic_keeps_its_module_until_it_is_told_to_take_the_new_one() {
+    let mut cluster = cluster();
+    store(&mut cluster, "eu", 1, "filter").unwrap();
+    let why = text(store(&mut cluster, "eu", 1, "filter"));
+    assert!(why.contains("exists already"), "{why}");
+    create(&mut cluster, "orders-eu", None, EU).unwrap();
+    store(&mut cluster, "eu", 2, "filter").unwrap();
+    let used = |cluster: &Cluster| cluster.image.topic("orders-eu").unwrap().modules[0].hash[0];
+    assert_eq!(used(&cluster), 1);
+    set(&mut cluster, "orders-eu", EU).unwrap();
+    assert_eq!(used(&cluster), 2);
+    assert!(
+        text(store(&mut cluster, "a b", 1, "filter")).contains("is not a valid SmartModule name")
+    );
+}
+
+#[test]
+fn a_topic_names_what_is_done_before_it_takes_records() {
+    let mut cluster = cluster();
+    store(&mut cluster, "eu", 1, "filter").unwrap();
+    store(&mut cluster, "words", 1, "array-map").unwrap();
+    let chain = [("produce.transforms", "eu | words")];
+    assert_eq!(create(&mut cluster, "chained", Some(1), &chain), Ok(1));
+    let modules = |cluster: &Cluster, topic: &str| {
+        let topic = cluster.image.topic(topic).unwrap();
+        let names = topic.modules.iter().map(|used| used.name.to_string());
+        names.collect::<Vec<_>>()
+    };
+    assert_eq!(modules(&cluster, "chained"), ["eu", "words"]);
+    assert_eq!(set(&mut cluster, "orders", &chain), Ok(()));
+    assert_eq!(modules(&cluster, "orders"), ["eu", "words"]);
+    assert_eq!(set(&mut cluster, "orders", &[]), Ok(()));
+    assert!(modules(&cluster, "orders").is_empty());
+    let mut refused = |topic: &str, configs: &[(&str, &str)], part: &str| {
+        let why = text(set(&mut cluster, topic, configs));
+        assert!(why.contains(part), "{why}");
+    };
+    refused(
+        "orders",
+        &[("produce.transforms", "us")],
+        "produce.transforms: there is no SmartModule 'us'",
+    );
+    let queue = "produce.errors.deadletterqueue.topic.name";
+    refused("orders", &[(queue, "none")], "there is no topic 'none'");
+    refused(
+        "orders",
+        &[(queue, "orders")],
+        "cannot be its own dead-letter topic",
+    );
+    let view = [EU[0], chain[0]];
+    let why = text(create(&mut cluster, "orders-eu", None, &view));
+    assert!(why.contains("a view is read-only"), "{why}");
+}

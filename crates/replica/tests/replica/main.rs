@@ -1,0 +1,10 @@
+//! The integration tests of replication, as one program.
+
+#![expect(clippy::unwrap_used, reason = "a test fails where a value is missing")]
+
+mod cluster;
+mod copies;
+mod members;
+mod messages;
+mod restart;
+mod shard;

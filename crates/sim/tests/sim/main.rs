@@ -1,0 +1,7 @@
+//! The integration tests of the simulator, except those that have a `--test` name of their own.
+
+#![expect(clippy::unwrap_used, reason = "a test fails where a value is missing")]
+
+mod anomalies;
+mod history;
+mod replacement;

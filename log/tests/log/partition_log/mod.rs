@@ -1,0 +1,20 @@
+//! The log of one partition, on the real disk and on the simulated one.
+
+mod adopted;
+mod append_read;
+mod checkpoints;
+mod compaction;
+mod copies;
+mod fixture;
+mod full_disk;
+mod kafka_files;
+mod mirror;
+mod power_cuts;
+mod producer_rules;
+mod recovery;
+mod retention;
+mod stretches;
+mod tier;
+mod times;
+mod transactions;
+mod truncation;
