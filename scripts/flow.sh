@@ -12,15 +12,12 @@ root=$(cd "$(dirname "$0")/.." && pwd)
 "$root/scripts/setup.sh" flow >&2
 
 if [ -z "${ROCKSDB_LIB_DIR:-}${ROCKSDB_COMPILE:-}" ]; then
-    # The crate's bindings are written for the C API of RocksDB 7.
-    if pkg-config --exists 'rocksdb >= 7.8 rocksdb < 8' 2>/dev/null; then
+    # The bindings come from the crate's own header. Every function that the worker calls is in RocksDB 7.8 and later.
+    if pkg-config --atleast-version=7.8 rocksdb 2>/dev/null; then
         ROCKSDB_LIB_DIR=$(pkg-config --variable=libdir rocksdb)
-        ROCKSDB_INCLUDE_DIR=$(pkg-config --variable=includedir rocksdb)
-        export ROCKSDB_LIB_DIR ROCKSDB_INCLUDE_DIR
+        export ROCKSDB_LIB_DIR
     else
-        echo "No RocksDB 7.8 to 7.10 found: the first build compiles the bundled one, which takes much longer." >&2
-        # Its headers rely on an include that GCC 13 no longer implies.
-        export CXXFLAGS="${CXXFLAGS:-} -include cstdint"
+        echo "No RocksDB 7.8 or later found: the first build compiles the bundled one, which takes much longer." >&2
     fi
 fi
 
