@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# Sourced by the examples of thalweg-flow. Starts a temporary broker on $PORT, and changes to the checkout's root.
+# Sourced by the examples of thalweg-flow and by scripts/demo.sh. Starts a temporary broker, and changes to the checkout's root.
+# The broker listens on $PORT, and its console on $CONSOLE_PORT if that is set. If a port is busy, it takes later ones.
 # It builds both programs unless THALWEG_BIN and THALWEG_FLOW_BIN name them. Background processes end with the script.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -14,6 +15,8 @@ fi
 scratch=$(mktemp -d)
 started=()
 stop_all() {
+    # A second Ctrl-C must not leave the directory behind.
+    trap '' INT
     # In reverse order, so that jobs commit before their servers stop.
     for ((index = ${#started[@]} - 1; index >= 0; index--)); do
         if kill "${started[index]}" 2>/dev/null; then
@@ -45,7 +48,31 @@ await() {
     done
 }
 
-export THALWEG_BOOTSTRAP=127.0.0.1:${PORT:-19092}
-start broker "$THALWEG_BIN" start --data "$scratch/data" --override "listeners=PLAINTEXT://$THALWEG_BOOTSTRAP" \
-    --override thalweg.metrics.listener=
-await grep -q 'Kafka Server started' "$scratch/broker.log"
+# Settings that are meant for another broker must not reach this one.
+unset "${!KAFKA_@}"
+
+has_started() { grep -q 'Kafka Server started' "$scratch/broker.log"; }
+
+# Binding is the only reliable test of a port, so the broker itself tries each.
+start_broker() {
+    local port=${PORT:-19092} deadline=$((SECONDS + 300)) attempt
+    for ((attempt = 0; attempt < 50; attempt++)); do
+        export THALWEG_BOOTSTRAP=127.0.0.1:$((port + attempt))
+        start broker "$THALWEG_BIN" start --data "$scratch/data" --override "listeners=PLAINTEXT://$THALWEG_BOOTSTRAP" \
+            --override "thalweg.metrics.listener=${CONSOLE_PORT:+127.0.0.1:$CONSOLE_PORT}"
+        while ! has_started && kill -0 "${started[0]}" 2>/dev/null && [ "$SECONDS" -le "$deadline" ]; do
+            sleep 0.1
+        done
+        ! has_started || return 0
+        if [ "$SECONDS" -gt "$deadline" ] || ! grep -q 'cannot listen on' "$scratch/broker.log"; then
+            break
+        fi
+        started=()
+        rm -rf "$scratch/data"
+        [ -z "${CONSOLE_PORT:-}" ] || CONSOLE_PORT=$((CONSOLE_PORT + 1))
+    done
+    echo "The broker did not start:" >&2
+    tail -n 20 "$scratch/broker.log" >&2
+    exit 1
+}
+start_broker

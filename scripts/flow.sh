@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds thalweg-flow, with the system's RocksDB where there is one and the bundled source otherwise.
 #   flow.sh install [OPTION…]   installs it beside cargo's other programs
-#   flow.sh test [ARGUMENT…]    builds the broker and runs the tests of flow/
+#   flow.sh test [ARGUMENT…]    builds the broker and runs the tests of flow/; FLOW_TEST_SETUP=test skips `setup.sh connectors`
 #   flow.sh lint                runs ruff and mypy on the Python that is part of it
 #   flow.sh record [NAME]       records the results of Flink that the tests compare with
 #   flow.sh bench [ARGUMENT…]   measures it, alone and beside Flink
@@ -21,8 +21,23 @@ if [ -z "${ROCKSDB_LIB_DIR:-}${ROCKSDB_COMPILE:-}" ]; then
     fi
 fi
 
+# Release builds share the broker's target directory, so that the libraries of both are compiled once.
+target=$(cd "$root" && realpath -m "${CARGO_TARGET_DIR:-target}")
+
+# Only Rust operators need this target, so a failed download stops nothing.
+offer_wasm() {
+    "$root/scripts/setup.sh" wasm >&2 || echo "Continuing. Before you use Rust operators, run: rustup target add wasm32-wasip1" >&2
+}
+
 case "${1:-}" in
-    install) exec cargo install --locked --path "$root/flow/worker" "${@:2}" ;;
+    install)
+        offer_wasm
+        package=(--path "$root/flow/worker")
+        for option in "${@:2}"; do
+            case "$option" in --git | --git=*) package=(flow-worker) ;; esac
+        done
+        CARGO_TARGET_DIR=$target exec cargo install --locked "${package[@]}" "${@:2}"
+        ;;
     test)
         cd "$root"
         if [ -z "${THALWEG_BIN:-}" ]; then
@@ -38,7 +53,7 @@ case "${1:-}" in
             "$venv/bin/pip" install --quiet --requirement "$requirements"
             cp "$requirements" "$venv"
         fi
-        scripts/setup.sh connectors >&2
+        [ "${FLOW_TEST_SETUP:-}" = test ] || scripts/setup.sh connectors >&2
         export FLOW_PYTHON=$venv/bin/python
         exec cargo test --manifest-path flow/Cargo.toml --locked --profile worker --workspace "${@:2}"
         ;;
@@ -58,8 +73,13 @@ case "${1:-}" in
         ;;
     record) exec "$root/flow/flink/record.sh" "${@:2}" ;;
     cargo)
+        [ "${2:-}" != test ] || offer_wasm
         cd "$root/flow"
         exec "$@"
         ;;
-    *) exec cargo run --manifest-path "$root/flow/Cargo.toml" --locked --release --bin thalweg-flow -- "$@" ;;
+    *)
+        offer_wasm
+        exec cargo run --manifest-path "$root/flow/Cargo.toml" --locked --release --package flow-worker --bin thalweg-flow \
+            --target-dir "$target" -- "$@"
+        ;;
 esac

@@ -1,16 +1,160 @@
 #!/usr/bin/env bash
-# Builds thalweg and installs it in cargo's bin directory.
-#   scripts/install.sh [--edge] [OPTIONS OF CARGO INSTALL]    --edge leaves out tiered storage
+# Installs thalweg and thalweg-flow.
+#   install.sh [--broker-only] [--edge] [OPTIONS OF CARGO INSTALL]
+#       builds them from this checkout, or with --git URL from there, and installs them in cargo's bin directory
+#   install.sh ARCHIVE [--broker-only] [--root DIRECTORY]
+#       installs an archive of `cargo xtask dist` in DIRECTORY/bin; the default is ~/.local, and /usr/local for root
+# In an unpacked archive, it installs the programs of that archive.
+# --edge builds the broker alone and without tiered storage. Options that select features, a target or a binary apply to
+# the broker, and leave the worker out too.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-scripts/setup.sh build
-options=(--locked --path broker)
-for option in "$@"; do
-    if [ "$option" = --edge ]; then
-        # The profile of the shipped binary, for which the size limit holds.
-        options+=(--no-default-features --profile dist)
-    else
-        options+=("$option")
-    fi
+top=$(cd "$(dirname "$0")/.." && pwd)
+
+fail() {
+    echo "error: $*" >&2
+    exit 1
+}
+
+archive=
+root=
+is_git=false
+with_worker=true
+# The first option that cannot apply to the worker.
+broker_option=
+options=()
+while [ $# -gt 0 ]; do
+    name=${1%%=*}
+    words=("$1")
+    case "$1" in
+        --root | --git | --branch | --tag | --rev | --features | -F | --profile | --target | --target-dir | --jobs | -j | --bin | \
+            --example | --config | --color | --message-format | --index | --registry | --version | --lockfile-path | -Z)
+            [ $# -gt 1 ] || fail "$1 needs a value"
+            words+=("$2")
+            value=$2
+            ;;
+        *) value=${1#*=} ;;
+    esac
+    shift "${#words[@]}"
+    case "$name" in
+        -h | --help)
+            sed -n '2,/^set /s/^# //p' "$0"
+            exit
+            ;;
+        --broker-only | thalweg-broker) with_worker=false ;;
+        --edge)
+            with_worker=false
+            # The profile of the shipped binary, for which the size limit holds.
+            options+=(--no-default-features --profile dist)
+            ;;
+        --root) root=$(realpath -ms -- "$value") || fail "--root needs a directory" ;;
+        --locked) ;;
+        -*)
+            options+=("${words[@]}")
+            case "$name" in
+                --git) is_git=true ;;
+                --list) with_worker=false ;;
+                --profile) [[ "$value" =~ ^(release|dev)$ ]] || broker_option=${broker_option:-$name} ;;
+                --features | -F* | --all-features | --no-default-features | --target | --bin | --example | --examples)
+                    broker_option=${broker_option:-$name}
+                    ;;
+            esac
+            ;;
+        *)
+            [ -z "$archive" ] || fail "expected one archive, but got '$archive' and '${words[0]}'"
+            [ -f "${words[0]}" ] || fail "'${words[0]}' is not a file; see $0 --help"
+            archive=${words[0]}
+            ;;
+    esac
 done
-cargo install "${options[@]}"
+
+install_from_source() {
+    cd "$top"
+    [ -f broker/Cargo.toml ] || fail "this script is not in a checkout: name an archive, or see $0 --help"
+    if "$with_worker" && [ -n "$broker_option" ]; then
+        echo "With $broker_option, only the broker is installed. scripts/flow.sh install installs thalweg-flow."
+        with_worker=false
+    fi
+    if "$with_worker"; then scripts/setup.sh flow; else scripts/setup.sh build; fi
+    # With one target directory, the libraries that both programs use are compiled once.
+    CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+    export CARGO_TARGET_DIR
+    [ -z "$root" ] || options+=(--root "$root")
+    local package=(--path broker)
+    ! "$is_git" || package=(thalweg-broker)
+    cargo install --locked "${package[@]}" "${options[@]}"
+    ! "$with_worker" || scripts/flow.sh install "${options[@]}"
+}
+
+verify_checksum() {
+    if [ ! -e "$archive.sha256" ]; then
+        echo "There is no $archive.sha256, so the archive is not verified."
+        return
+    fi
+    local expected actual
+    read -r expected _ <"$archive.sha256" || true
+    actual=$(sha256sum <"$archive")
+    [ "${actual%% *}" = "${expected,,}" ] || fail "$archive does not match the checksum in $archive.sha256; copy both again"
+    echo "The checksum is correct."
+}
+
+# Replaces nothing unless all programs start on this machine.
+install_binaries() {
+    local option listing program found programs=(thalweg)
+    for option in "${options[@]}"; do
+        [[ "$option" =~ ^(-f|--force)$ ]] || fail "an archive is already built, and takes only --root and --broker-only"
+    done
+    if [ -n "$archive" ]; then
+        verify_checksum
+        listing=$(tar -tz <"$archive" 2>/dev/null) || fail "$archive is not a complete .tar.gz file"
+        grep -qxE '[^/]+/thalweg' <<<"$listing" || fail "$archive is not an archive of 'cargo xtask dist': it has no thalweg"
+    else
+        listing=$(cd "$top" && printf '%s\n' ./thalweg*)
+    fi
+    if "$with_worker"; then
+        if grep -qxE '[^/]+/thalweg-flow' <<<"$listing"; then
+            programs+=(thalweg-flow)
+        else
+            echo "This archive contains only the broker."
+        fi
+    fi
+
+    if [ -z "$root" ]; then
+        if [ "$(id -u)" -eq 0 ]; then root=/usr/local; else root=$HOME/.local; fi
+    fi
+    local bin=${root%/}/bin
+    # Beside the destination, because a rename also replaces a running program, and /tmp may forbid execution.
+    staging=$(mkdir -p "$bin" && mktemp -d "$bin/.thalweg-XXXXXX") || fail "cannot write to $bin; choose another directory with --root"
+    trap 'rm -rf "$staging"' EXIT
+    if [ -n "$archive" ]; then
+        tar -xz -C "$staging" --no-same-owner --strip-components=1 --wildcards --no-wildcards-match-slash \
+            "${programs[@]/#/*/}" <"$archive"
+    else
+        cp "${programs[@]/#/"$top/"}" "$staging"
+    fi
+    for program in "${programs[@]}"; do
+        [[ -f "$staging/$program" && ! -L "$staging/$program" ]] || fail "$program in the archive is not a regular file"
+        chmod 755 "$staging/$program"
+        "$staging/$program" --version >/dev/null && continue
+        [ "$program" != thalweg ] || fail "thalweg does not start on this machine ($(uname -m)); is the archive for another architecture?"
+        fail "thalweg-flow does not start. It needs a glibc and a libstdc++ as new as where it was built. --broker-only leaves it out."
+    done
+    for program in "${programs[@]}"; do
+        mv -fT "$staging/$program" "$bin/$program"
+        echo "Installed $("$bin/$program" --version) as $bin/$program"
+    done
+
+    if [[ ":$PATH:" != *":$bin:"* && ":$PATH:" != *":$bin/:"* ]]; then
+        echo "$bin is not on PATH. Add it with: export PATH=\"$bin:\$PATH\""
+        return
+    fi
+    for program in "${programs[@]}"; do
+        found=$(command -v "$program")
+        [ "$found" -ef "$bin/$program" ] || echo "$found comes earlier on PATH, and hides the new $program."
+    done
+}
+
+if [ -n "$archive" ] || [[ -f "$top/thalweg" && ! -e "$top/Cargo.toml" ]]; then
+    install_binaries
+else
+    install_from_source
+fi

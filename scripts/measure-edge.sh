@@ -3,9 +3,9 @@
 # every record arrives, and the edge's resident memory stays within 64 MB. THALWEG_BIN names the binary; the default is a release build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-scripts/setup.sh test
+scripts/setup.sh measure-edge
 if [ -z "${THALWEG_BIN:-}" ]; then
-    cargo build --release --bin thalweg
+    cargo build --locked --release --package thalweg-broker --bin thalweg
 fi
 thalweg=${THALWEG_BIN:-${CARGO_TARGET_DIR:-target}/release/thalweg}
 duration=${DURATION:-120}

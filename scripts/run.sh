@@ -3,4 +3,4 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 scripts/setup.sh build
-exec cargo run --release --package thalweg-broker --bin thalweg -- start "$@"
+exec cargo run --locked --release --package thalweg-broker --bin thalweg -- start "$@"

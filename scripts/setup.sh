@@ -1,97 +1,159 @@
 #!/usr/bin/env bash
-# Installs what is missing: `setup.sh build` what the broker needs, `setup.sh image` what its container images need,
-# `setup.sh test` what tests need, `setup.sh s3` what test-s3.sh needs, `setup.sh flow` what thalweg-flow needs,
-# `setup.sh upgrade` what test-upgrade.sh needs, `setup.sh link` what test-link.sh needs,
-# `setup.sh compat` what test-compat.sh needs, `setup.sh migration` what test-migration.sh needs,
-# `setup.sh arm64` and `setup.sh armv7` a cross compiler, `setup.sh arm-test` what test-arm.sh needs,
-# `setup.sh flow-test` the clients that its tests use,
-# `setup.sh postgres` a PostgreSQL server, `setup.sh mqtt` Mosquitto,
-# `setup.sh console` Node.js, `setup.sh browser` Chromium,
-# `setup.sh registry` what test-registry.sh needs, `setup.sh telemetry` what test-telemetry.sh needs,
-# `setup.sh connectors` all servers that the tests of connectors start.
+# Installs what is missing for the named groups, in one run of apt: scripts/setup.sh [GROUP…]
+#   build          what building the broker needs
+#   flow           what building thalweg-flow needs
+#   wasm           the Rust target for which operators are compiled
+#   kcat           a Kafka client; the only group that needs no Rust
+#   dist, image    what the release archive and the container images need
+#   arm64, armv7   a cross compiler
+#   test           what test.sh needs; the default
+#   connectors     all servers that the tests of connectors start; needs micromamba
+#   ci             test and connectors
+#   flow-test      the clients that the tests of thalweg-flow use
+#   postgres, mqtt, console, browser, cost    PostgreSQL, Mosquitto, Node.js, Chromium, wrk
+#   s3, upgrade, link, compat, migration, registry, telemetry    what test-GROUP.sh needs
+#   arm-test, measure-edge    what test-arm.sh and measure-edge.sh need
 set -euo pipefail
-
-# command or file -> Debian package
-build_needs=(cc:build-essential git:git)
-image_needs=(musl-gcc:musl-tools busybox:busybox-static bash-static:bash-static curl:curl update-ca-certificates:ca-certificates)
-test_needs=(python3:python3 java:openjdk-17-jre-headless mvn:maven kcat:kcat)
-postgres_needs=(psql:postgresql-client initdb:postgresql)
-
-needs=("${build_needs[@]}")
-case "${1:-test}" in
-    build | console) ;;
-    arm64) needs+=(aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu /usr/aarch64-linux-gnu/include/linux/mman.h:linux-libc-dev-arm64-cross) ;;
-    armv7) needs+=(arm-linux-gnueabihf-gcc:gcc-arm-linux-gnueabihf /usr/arm-linux-gnueabihf/include/stdio.h:libc6-dev-armhf-cross) ;;
-    arm-test) needs+=(qemu-arm:qemu-user kcat:kcat unshare:util-linux /usr/arm-linux-gnueabihf/lib/libc.so.6:libc6-dev-armhf-cross) ;;
-    browser) needs+=(chromium:chromium) ;;
-    cost) needs+=(wrk:wrk) ;;
-    image) needs+=("${image_needs[@]}") ;;
-    test) needs+=("${test_needs[@]}" curl:curl) ;;
-    s3) needs+=(curl:curl openssl:openssl python3:python3) ;;
-    upgrade | link) needs+=(openssl:openssl python3:python3 javac:openjdk-17-jdk-headless mvn:maven) ;;
-    compat | migration) needs+=(javac:openjdk-17-jdk-headless mvn:maven kcat:kcat curl:curl) ;;
-    registry | telemetry)
-        needs+=(curl:curl openssl:openssl python3:python3 javac:openjdk-17-jdk-headless mvn:maven go:golang-go)
-        [ "$1" = telemetry ] || needs+=(npm:npm)
-        python3 -c 'import ensurepip' 2>/dev/null || needs+=(python3-venv:python3-venv)
-        ;;
-    flow) needs+=(pkg-config:pkg-config) ;;
-    flow-test)
-        needs+=(psql:postgresql-client openssl:openssl)
-        python3 -c 'import ensurepip' 2>/dev/null || needs+=(python3-venv:python3-venv)
-        ;;
-    postgres) needs+=("${postgres_needs[@]}") ;;
-    mqtt) needs+=(mosquitto:mosquitto mosquitto_pub:mosquitto-clients) ;;
-    connectors)
-        needs+=("${postgres_needs[@]}" "${test_needs[@]}" curl:curl sqlite3:sqlite3 carbon-cache:graphite-carbon)
-        needs+=(mosquitto:mosquitto mosquitto_pub:mosquitto-clients nats-server:nats-server)
-        ;;
-    *)
-        echo "usage: $0 [build|arm64|armv7|arm-test|console|browser|image|test|s3|upgrade|link|compat|migration|registry|telemetry|flow|flow-test|postgres|mqtt|connectors]" >&2
-        exit 2
-        ;;
-esac
-
-if ! command -v cargo >/dev/null; then
-    echo "Rust is missing: install it from https://rustup.rs, then run this again." >&2
-    exit 1
-fi
-
-# Rust operators of dataflows are compiled for it.
-if [ "${1:-}" = flow ] && command -v rustup >/dev/null && [ ! -d "$(rustc --print sysroot)/lib/rustlib/wasm32-wasip1" ]; then
-    rustup target add wasm32-wasip1
-fi
 
 for directory in /usr/sbin /usr/lib/postgresql/*/bin; do
     PATH="$PATH:$directory"
 done
+
+groups=()
 missing=()
-for need in "${needs[@]}"; do
-    command -v "${need%%:*}" >/dev/null || [[ "$need" = /* && -e "${need%%:*}" ]] || missing+=("${need##*:}")
-done
-if [ "${1:-}" = flow ] && command -v dpkg-query >/dev/null; then
-    for library in libclang-dev librocksdb-dev; do
-        [ "$(dpkg-query -W -f '${db:Status-Status}' "$library" 2>/dev/null)" = installed ] || missing+=("$library")
+wants() { [[ " ${groups[*]} " = *" $1 "* ]]; }
+add_missing() { [[ " ${missing[*]} " = *" $1 "* ]] || missing+=("$1"); }
+
+# need COMMAND:PACKAGE…, with an absolute path in place of the command for a file.
+need() {
+    local pair
+    for pair in "$@"; do
+        command -v "${pair%%:*}" >/dev/null || [[ "$pair" = /* && -e "${pair%%:*}" ]] || add_missing "${pair##*:}"
     done
+}
+
+# For a package without a command to look for. Other distributions are assumed to have it.
+need_package() {
+    command -v dpkg-query >/dev/null || return 0
+    [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ] || add_missing "$1"
+}
+
+need_venv() {
+    need python3:python3
+    python3 -c 'import ensurepip' 2>/dev/null || add_missing python3-venv
+}
+
+# Leaves out a package that flow.sh would not link to.
+need_rocksdb() {
+    [ -z "${ROCKSDB_LIB_DIR:-}${ROCKSDB_COMPILE:-}" ] || return 0
+    ! pkg-config --atleast-version=7.8 rocksdb 2>/dev/null || return 0
+    local offered
+    offered=$(LC_ALL=C apt-cache policy librocksdb-dev 2>/dev/null | sed -n 's/^ *Candidate: \([0-9]\)/\1/p') || true
+    if [ -z "$offered" ] || dpkg --compare-versions "$offered" ge 7.8; then
+        need_package librocksdb-dev
+    fi
+}
+
+add_groups() {
+    local group
+    for group in "$@"; do
+        ! wants "$group" || continue
+        groups+=("$group")
+        [ "$group" = kcat ] || add_groups build
+        case "$group" in
+            build)
+                need cc:build-essential git:git
+                need_package ca-certificates
+                ;;
+            flow)
+                need c++:build-essential pkg-config:pkg-config
+                need_package libclang-dev
+                need_rocksdb
+                ;;
+            wasm | console) ;;
+            kcat) need kcat:kcat ;;
+            dist) need musl-gcc:musl-tools ;;
+            image) need musl-gcc:musl-tools busybox:busybox-static bash-static:bash-static curl:curl update-ca-certificates:ca-certificates ;;
+            arm64) need aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu /usr/aarch64-linux-gnu/include/linux/mman.h:linux-libc-dev-arm64-cross ;;
+            armv7) need arm-linux-gnueabihf-gcc:gcc-arm-linux-gnueabihf /usr/arm-linux-gnueabihf/include/stdio.h:libc6-dev-armhf-cross ;;
+            test)
+                add_groups flow flow-test postgres mqtt
+                need curl:curl kcat:kcat strace:strace ps:procps sqlite3:sqlite3 nats-server:nats-server
+                ;;
+            connectors)
+                add_groups postgres mqtt
+                need python3:python3 java:openjdk-17-jre-headless mvn:maven kcat:kcat curl:curl
+                need sqlite3:sqlite3 carbon-cache:graphite-carbon nats-server:nats-server
+                ;;
+            ci) add_groups test connectors ;;
+            flow-test)
+                add_groups wasm
+                need psql:postgresql-client openssl:openssl
+                need_venv
+                ;;
+            postgres) need psql:postgresql-client initdb:postgresql ;;
+            mqtt) need mosquitto:mosquitto mosquitto_pub:mosquitto-clients ;;
+            browser) need chromium:chromium ;;
+            cost) need wrk:wrk ;;
+            s3) need curl:curl openssl:openssl python3:python3 ;;
+            upgrade | link) need openssl:openssl python3:python3 javac:openjdk-17-jdk-headless mvn:maven ;;
+            compat | migration) need javac:openjdk-17-jdk-headless mvn:maven kcat:kcat curl:curl ;;
+            registry | telemetry)
+                need curl:curl openssl:openssl javac:openjdk-17-jdk-headless mvn:maven go:golang-go
+                need_venv
+                [ "$group" = telemetry ] || need npm:npm
+                ;;
+            arm-test) need qemu-arm:qemu-user kcat:kcat unshare:util-linux /usr/arm-linux-gnueabihf/lib/libc.so.6:libc6-dev-armhf-cross ;;
+            measure-edge) need python3:python3 kcat:kcat ;;
+            *)
+                echo "There is no group '$group'." >&2
+                sed -n '2,/^set /s/^# //p' "$0" >&2
+                exit 2
+                ;;
+        esac
+    done
+}
+add_groups "${@:-test}"
+
+if wants build && ! command -v cargo >/dev/null; then
+    echo "Rust is missing: install it from https://rustup.rs, then run this again." >&2
+    exit 1
 fi
 
-install_packages() {
+# A subshell, so that its trap runs when apt has ended.
+install_packages() (
     if ! command -v apt-get >/dev/null; then
-        echo "Please install: $*" >&2
+        echo "Please install what Debian calls: $*" >&2
         exit 1
     fi
     as_root=()
     if [ "$(id -u)" -ne 0 ]; then
+        if ! command -v sudo >/dev/null; then
+            echo "Packages are missing, and so is sudo. Run this as root, then try again: apt-get update && apt-get install $*" >&2
+            exit 1
+        fi
         as_root=(sudo)
     fi
     echo "Installing $*"
+    log=$(mktemp)
+    policy=
+    trap 'rm -f "$log"; [ -z "$policy" ] || "${as_root[@]}" rm -f "$policy"' EXIT
     # Debian would start the servers among them, now and at each boot. Tests start their own.
     if [ ! -e /usr/sbin/policy-rc.d ]; then
-        trap '"${as_root[@]}" rm -f /usr/sbin/policy-rc.d' EXIT
-        printf '#!/bin/sh\nexit 101\n' | "${as_root[@]}" install /dev/stdin /usr/sbin/policy-rc.d
+        policy=/usr/sbin/policy-rc.d
+        printf '#!/bin/sh\nexit 101\n' | "${as_root[@]}" tee "$policy" >/dev/null
+        "${as_root[@]}" chmod 755 "$policy"
     fi
-    "${as_root[@]}" apt-get update -qq
-    "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@"
+    apt_get() {
+        "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300 "$@" >>"$log" 2>&1
+    }
+    # One broken source fails the update, although the packages may be in another.
+    apt_get update || true
+    if ! apt_get install -y --no-install-recommends "$@"; then
+        tail -n 30 "$log" >&2
+        echo "apt-get could not install: $*" >&2
+        exit 1
+    fi
     for package in "$@"; do
         case "$package" in
             postgresql | mosquitto | nats-server | graphite-carbon)
@@ -99,8 +161,12 @@ install_packages() {
                 ;;
         esac
     done
-}
+)
 [ "${#missing[@]}" -eq 0 ] || install_packages "${missing[@]}"
+
+if wants wasm && command -v rustup >/dev/null && [ ! -d "$(rustc --print sysroot)/lib/rustlib/wasm32-wasip1" ]; then
+    rustup target add wasm32-wasip1
+fi
 
 # from_conda PROGRAM PACKAGE…: Debian has no package for it.
 from_conda() {
@@ -110,14 +176,14 @@ from_conda() {
 }
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/thalweg"
 # Vite needs `require` of ES modules, which Node.js has since 20.19.
-if [ "${1:-}" = console ] && ! node -e 'process.exit(process.features.require_module ? 0 : 1)' 2>/dev/null; then
+if wants console && ! node -e 'process.exit(process.features.require_module ? 0 : 1)' 2>/dev/null; then
     from_conda node nodejs=22
 fi
-if [ "${1:-}" = connectors ]; then
+if wants connectors; then
     from_conda minio minio-server
     from_conda duckdb libduckdb duckdb-cli
 fi
-if [ "${1:-}" = connectors ] || [ "${1:-}" = telemetry ]; then
+if wants connectors || wants telemetry; then
     # The directory and its stamp are those of xtask.
     pom="$(dirname "$0")/../xtask/reference-kafka/pom.xml"
     kafka="$cache/reference-kafka-$(sed -n 's|.*<kafka.version>\(.*\)</.*|\1|p' "$pom")"

@@ -2,8 +2,7 @@
 # Publishes readings to Mosquitto, counts them per minute with Rust operators, and prints the PostgreSQL table of anomalies.
 # All servers are temporary, on $PORT, $MQTT_PORT and $POSTGRES_PORT. The first run compiles the operators' dependencies.
 source "$(dirname "$0")/../flow-setup.sh"
-scripts/setup.sh mqtt >&2
-scripts/setup.sh postgres >&2
+scripts/setup.sh mqtt postgres wasm >&2
 here=examples/sensor-anomalies
 mqtt_port=${MQTT_PORT:-11883}
 postgres_port=${POSTGRES_PORT:-15432}

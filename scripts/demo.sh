@@ -1,0 +1,178 @@
+#!/usr/bin/env bash
+# Builds both programs, starts a temporary broker, and runs a Flink SQL job on records that a Kafka client produced.
+#   demo.sh [--installed]    --installed uses the programs on PATH instead of building them
+# THALWEG_BIN and THALWEG_FLOW_BIN name programs to use, and PORT is the first port that the broker tries.
+# On a terminal, the broker and its console keep running until Ctrl-C.
+set -euo pipefail
+top=$(cd "$(dirname "$0")/.." && pwd)
+
+# What a first build takes, with the system's RocksDB.
+readonly BROKER_CPU_MINUTES=14
+readonly WORKER_CPU_MINUTES=18
+# The largest crates are compiled one after another, so further cores save little.
+readonly USEFUL_CORES=6
+
+fail() {
+    echo "error: $*" >&2
+    exit 1
+}
+
+case "$*" in
+    '') ;;
+    --installed)
+        THALWEG_BIN=${THALWEG_BIN:-thalweg}
+        THALWEG_FLOW_BIN=${THALWEG_FLOW_BIN:-thalweg-flow}
+        ;;
+    -h | --help)
+        sed -n '2,/^set /s/^# //p' "$0"
+        exit
+        ;;
+    *)
+        echo "usage: $0 [--installed]" >&2
+        exit 2
+        ;;
+esac
+# An unpacked release archive has the programs in place of the source.
+if [ ! -e "$top/Cargo.toml" ]; then
+    THALWEG_BIN=${THALWEG_BIN:-$top/thalweg}
+    THALWEG_FLOW_BIN=${THALWEG_FLOW_BIN:-$top/thalweg-flow}
+fi
+
+# The absolute path of a program, given its path or its name on PATH.
+locate() {
+    local path
+    path=$(type -P -- "$1") || fail "cannot find the program $1; scripts/install.sh installs it"
+    realpath -s -- "$path"
+}
+
+groups=(kcat)
+steps=4
+if [ -n "${THALWEG_BIN:-}" ]; then
+    THALWEG_BIN=$(locate "$THALWEG_BIN")
+else
+    groups+=(build)
+    steps=$((steps + 1))
+fi
+if [ -n "${THALWEG_FLOW_BIN:-}" ]; then
+    THALWEG_FLOW_BIN=$(locate "$THALWEG_FLOW_BIN")
+else
+    groups+=(flow)
+    steps=$((steps + 1))
+fi
+cd "$top"
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+
+current_step=0
+step() {
+    current_step=$((current_step + 1))
+    printf '\n[%d/%d] %s\n' "$current_step" "$steps" "$1"
+}
+
+# The CPU minutes that PROGRAM still needs: cpu_minutes PROGRAM MINUTES_OF_A_FIRST_BUILD
+cpu_minutes() { if [ -x "$target/release/$1" ]; then echo 0; else echo "$2"; fi; }
+
+cores=$(nproc)
+duration() {
+    local used=$((cores < USEFUL_CORES ? cores : USEFUL_CORES))
+    echo "about $((($1 + used - 1) / used)) minutes"
+}
+
+# Copies cargo's lines, and shows that the build is alive while one large crate is compiled.
+relay() {
+    local line status began=$SECONDS
+    while true; do
+        status=0
+        IFS= read -r -t 60 line || status=$?
+        printf '%s' "$line"
+        if [ "$status" -eq 0 ]; then
+            echo
+        elif [ "$status" -gt 128 ]; then
+            echo "    Still building, after $(((SECONDS - began) / 60)) min"
+        else
+            return 0
+        fi
+    done
+}
+
+# build PROGRAM CPU_MINUTES COMMAND…: the packages and features are those of install.sh, so that neither repeats the other's work.
+build() {
+    if [ "$2" -eq 0 ]; then
+        step "Checking that $1 is up to date"
+    else
+        step "Building $1, which takes $(duration "$2")"
+    fi
+    local command=("${@:3}" --locked --release --bin "$1" --target-dir "$target")
+    # On a terminal, cargo draws its own progress bar.
+    if [ -t 2 ]; then "${command[@]}"; else "${command[@]}" 2>&1 | relay; fi
+}
+
+broker_minutes=0
+worker_minutes=0
+[ -n "${THALWEG_BIN:-}" ] || broker_minutes=$(cpu_minutes thalweg "$BROKER_CPU_MINUTES")
+[ -n "${THALWEG_FLOW_BIN:-}" ] || worker_minutes=$(cpu_minutes thalweg-flow "$WORKER_CPU_MINUTES")
+echo "This runs a Flink SQL job against a temporary Thalweg broker."
+if [ $((broker_minutes + worker_minutes)) -gt 0 ]; then
+    echo "The first build takes $(duration $((broker_minutes + worker_minutes))) on this machine (cores: $cores). Later runs take seconds."
+fi
+
+step "Installing missing packages, if any"
+scripts/setup.sh "${groups[@]}"
+
+if [ -z "${THALWEG_BIN:-}" ]; then
+    build thalweg "$broker_minutes" cargo build --package thalweg-broker
+    THALWEG_BIN=$target/release/thalweg
+fi
+if [ -z "${THALWEG_FLOW_BIN:-}" ]; then
+    build thalweg-flow "$worker_minutes" scripts/flow.sh cargo build --package flow-worker
+    THALWEG_FLOW_BIN=$target/release/thalweg-flow
+fi
+
+step "Starting a broker"
+CONSOLE_PORT=${CONSOLE_PORT:-19644}
+# shellcheck source=examples/flow-setup.sh
+source examples/flow-setup.sh
+echo "$("$THALWEG_BIN" --version) listens on $THALWEG_BOOTSTRAP."
+
+client() { timeout 60 kcat -F /dev/null -q -b "$THALWEG_BOOTSTRAP" "$@"; }
+
+step "Producing to the topic 'orders' with kcat, a Kafka client"
+orders='{"product": "tea", "quantity": 2, "price": 3.25}
+{"product": "cake", "quantity": 1, "price": 4.75}
+{"product": "coffee", "quantity": 3, "price": 2.80}
+{"product": "tea", "quantity": 1, "price": 3.25}'
+echo "$orders"
+client -P -t orders <<<"$orders"
+
+step "Running examples/flow-revenue/job.sql"
+grep '^INSERT' examples/flow-revenue/job.sql
+sed "s/localhost:9092/$THALWEG_BOOTSTRAP/" examples/flow-revenue/job.sql >"$scratch/revenue.sql"
+THALWEG_FLOW_POSTGRES=127.0.0.1:0 THALWEG_FLOW_ARROW=127.0.0.1:0 \
+    start job "$THALWEG_FLOW_BIN" run "$scratch/revenue.sql" --state-dir "$scratch/state"
+if ! wait "${started[-1]}"; then
+    cat "$scratch/job.log" >&2
+    fail "the job failed"
+fi
+unset 'started[-1]'
+
+# In an upsert topic, the last record of a key is its current row.
+result=$(client -C -e -t revenue -X isolation.level=read_committed -f '%k %s\n' | tac | sort -s -u -k 1,1 | cut -d ' ' -f 2-)
+expected='{"product":"cake","total":4.75}
+{"product":"coffee","total":8.4}
+{"product":"tea","total":9.75}'
+printf "\nThe topic 'revenue', as kcat reads it:\n%s\n" "$result"
+[ "$result" = "$expected" ] || fail "the result should be:"$'\n'"$expected"
+echo "The result is correct."
+
+[[ -t 0 && -t 1 ]] || exit 0
+trap 'echo; exit 0' INT
+cat <<END
+
+The broker keeps running. Ctrl-C stops it and deletes its data.
+  Kafka clients  $THALWEG_BOOTSTRAP
+  Console        http://127.0.0.1:$CONSOLE_PORT/ui
+  Try            kcat -b $THALWEG_BOOTSTRAP -C -e -t revenue
+END
+if ! wait "${started[0]}"; then
+    tail -n 20 "$scratch/broker.log" >&2
+    fail "the broker has stopped"
+fi
