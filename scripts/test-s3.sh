@@ -24,9 +24,9 @@ finish() {
 }
 trap finish EXIT
 
-# 4e3d9af tiered 64 of 80 records in events-0, then lost its metadata log. objects/ is its bucket, with + for /.
+# 0.2.0 tiered 64 of 80 records in events-0, then lost its metadata log. objects/ is its bucket, with + for /.
 mkdir "$work/data"
-tar -xzf broker/tests/process/old_data/data/4e3d9af-expired-tiered.tar.gz -C "$work/data"
+tar -xzf broker/tests/process/old_data/data/0.2.0-expired-tiered.tar.gz -C "$work/data"
 cd "$work"
 mv data/objects .
 "$binary" repair --data data >repair.log 2>&1
@@ -143,7 +143,7 @@ start_broker AWS_SHARED_CREDENTIALS_FILE=credentials
 old="$(thalweg topic list | grep -o 'recovered-[^[:space:]]*')"
 is_remote events 63
 has_records "$old" 80
-echo "ok: objects written by 4e3d9af are read"
+echo "ok: objects written by 0.2.0 are read"
 
 thalweg topic create small -c remote.storage.enable=true -c local.retention.bytes=1 -c internal.segment.bytes=20000
 stop "$minio"

@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
-# Upgrades three nodes from release 4e3d9af one by one, with TLS and ACLs, while a Java client writes and copies in transactions.
+# Upgrades three nodes from release 0.2.0 one by one, with TLS and ACLs, while a Java client writes and copies in transactions.
 # No write may fail or be lost. Everything listens on loopback.
 #   scripts/test-upgrade.sh    builds the old binary unless THALWEG_OLD_BIN is set, and the new one unless THALWEG_BIN is
 set -euo pipefail
 cd "$(dirname "$0")/.."
 checkout="$PWD"
-release=4e3d9af
+release=0.2.0
+commit=$(sed -n "s/^| $release | .\([0-9a-f]\{7,\}\). |.*/\1/p" docs/upgrades.md)
+[ -n "$commit" ] || { echo "The table of releases in docs/upgrades.md has no commit for $release." >&2; exit 1; }
 
 scripts/setup.sh upgrade
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/thalweg/upgrade"
@@ -20,7 +22,7 @@ trap finish EXIT
 
 old="$(realpath -m "${THALWEG_OLD_BIN:-$cache/$release/thalweg}")"
 if [ -z "${THALWEG_OLD_BIN:-}" ] && [ ! -x "$old" ]; then
-    git archive --prefix=source/ "$release" | tar -x -C "$work"
+    git archive --prefix=source/ "$commit" | tar -x -C "$work"
     (cd "$work/source" && CARGO_TARGET_DIR="$work/target" cargo build --workspace --bin thalweg)
     install -D "$work/target/debug/thalweg" "$old"
 fi

@@ -229,7 +229,7 @@ impl Cluster {
         }
     }
 
-    /// Whether every node reads the records that `4e3d9af` does not know.
+    /// Whether every node reads the records that 0.2.0 does not know.
     pub(super) fn supports_new_records(&self) -> bool {
         let image = self.image();
         let quorum = image.quorum();

@@ -67,7 +67,7 @@ fn the_topic_setting_is_refused_and_other_topics_survive_a_restart() {
 fn a_directory_with_a_tiered_topic_is_refused_and_keeps_its_data() {
     let dir = TempDir::new().unwrap();
     let data = dir.path();
-    unpack("4e3d9af-expired-tiered", data);
+    unpack("0.2.0-expired-tiered", data);
     fs::remove_dir_all(data.join("objects")).unwrap();
     // The fixture lost its metadata log, which every build refuses first.
     let mut repair = Command::new(env!("CARGO_BIN_EXE_thalweg"));

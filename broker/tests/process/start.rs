@@ -330,3 +330,16 @@ fn a_directory_of_another_owner_is_named_and_left_alone() {
     let broker = Broker::start(&data);
     assert!(broker.connect().read_all("t", 0).unwrap().is_empty());
 }
+
+#[test]
+fn version_prints_the_package_version() {
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_thalweg"))
+        .arg("--version")
+        .output()
+        .unwrap();
+    assert!(output.status.success());
+    assert_eq!(
+        String::from_utf8(output.stdout).unwrap(),
+        concat!("thalweg ", env!("CARGO_PKG_VERSION"), "\n")
+    );
+}

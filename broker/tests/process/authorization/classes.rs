@@ -41,7 +41,7 @@ fn a_released_directory_starts_with_a_custom_class_and_logs_an_error() {
     let data = tempfile::tempdir().unwrap();
     let archive = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/tests/process/old_data/data/314288d-clean.tar.gz"
+        "/tests/process/old_data/data/0.1.0-clean.tar.gz"
     );
     let mut tar = Command::new("tar");
     assert!(

@@ -191,7 +191,7 @@ fn three_nodes() {
 #[test]
 fn a_directory_of_format_2() {
     let (dir, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    unpack("4e3d9af-objects", dir.path());
+    unpack("0.2.0-objects", dir.path());
     // It ages with the calendar, so only days after the last expiry have a fixed result.
     check(
         &[(dir.path().into(), free_port(), Vec::new())],
@@ -204,8 +204,8 @@ fn a_directory_of_format_2() {
 #[test]
 fn a_directory_of_format_1() {
     let (dir, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    unpack("314288d-killed", dir.path());
-    let expected = fs::read_to_string(stored("314288d-killed", "txt")).unwrap();
+    unpack("0.1.0-killed", dir.path());
+    let expected = fs::read_to_string(stored("0.1.0-killed", "txt")).unwrap();
     let settings = [(
         dir.path().into(),
         free_port(),

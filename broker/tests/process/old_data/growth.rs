@@ -94,7 +94,7 @@ fn the_node_of_an_earlier_build_becomes_three_under_load() {
     let ports: Vec<u16> = trio.settings.iter().map(|(_, port, _)| *port).collect();
     let data = &trio.settings[0].0;
     fs::create_dir_all(data).unwrap();
-    unpack("314288d-killed", data);
+    unpack("0.1.0-killed", data);
     trio.start_one(0);
     trio.running[0]
         .as_ref()

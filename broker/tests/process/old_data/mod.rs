@@ -1,6 +1,6 @@
 //! A data directory that an earlier build wrote opens whole: every record, offset, position and setting.
 //!
-//! `data/` has two directories that the commit `314288d` wrote, one that was ended cleanly and one that was killed, and for
+//! `data/` has two directories that release 0.1.0 wrote, one that was ended cleanly and one that was killed, and for
 //! each what that build itself said of it. To add those of another build:
 //! `THALWEG_BIN=<its binary> THALWEG_KEEP_DATA=<name> cargo test -p thalweg-broker --test process old_data`.
 
@@ -72,7 +72,7 @@ fn tar(arguments: &[&str], archive: &Path, dir: &Path) {
     assert!(tar.status().unwrap().success());
 }
 
-/// Lays out a directory that an earlier build wrote: `314288d-clean` or `314288d-killed`.
+/// Lays out a directory that an earlier build wrote: `0.1.0-clean` or `0.1.0-killed`.
 pub(crate) fn unpack(name: &str, dir: &Path) {
     tar(&["-xzf"], &stored(name, "tar.gz"), dir);
 }
@@ -117,7 +117,7 @@ fn opens_whole(dir: &Path, expected: &str) {
 #[test]
 fn directories_of_earlier_builds_open_whole() {
     for end in End::ALL {
-        let name = format!("314288d-{}", end.name());
+        let name = format!("0.1.0-{}", end.name());
         let dir = TempDir::new().unwrap();
         unpack(&name, dir.path());
         let expected = fs::read_to_string(stored(&name, "txt")).unwrap();

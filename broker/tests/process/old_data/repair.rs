@@ -1,4 +1,4 @@
-//! Directories whose metadata log `4e3d9af` deleted, and in which it then created the topic `keep` again.
+//! Directories whose metadata log 0.2.0 deleted, and in which it then created the topic `keep` again.
 
 use std::process::Command;
 
@@ -40,7 +40,7 @@ fn has_everything(broker: &Broker) {
 fn one_node_refuses_to_start_until_repaired_and_stays_closed() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    unpack("4e3d9af-expired-1", dir);
+    unpack("0.2.0-expired-1", dir);
     let refusal = |settings: &[&str]| Broker::start_on(dir, next_port(), settings).err().unwrap();
     assert!(refusal(&[]).contains("thalweg repair"));
     assert!(repair(&[dir]));
@@ -53,7 +53,7 @@ fn one_node_refuses_to_start_until_repaired_and_stays_closed() {
 fn three_nodes_are_repaired_together() {
     let mut trio = Trio::prepare("controller.quorum.voters", |id| format!("{id}@"));
     let dirs: Vec<_> = trio.settings.iter().map(|of| of.0.as_path()).collect();
-    unpack("4e3d9af-expired-3", dirs[0].parent().unwrap());
+    unpack("0.2.0-expired-3", dirs[0].parent().unwrap());
     assert!(!repair(&dirs[..2]));
     assert!(repair(&dirs));
     trio.start_missing();
@@ -64,7 +64,7 @@ fn three_nodes_are_repaired_together() {
 fn an_interrupted_repair_blocks_the_start_until_it_is_repeated() {
     let mut trio = Trio::prepare("controller.quorum.voters", |id| format!("{id}@"));
     let dirs: Vec<_> = trio.settings.iter().map(|of| of.0.as_path()).collect();
-    unpack("4e3d9af-expired-3", dirs[0].parent().unwrap());
+    unpack("0.2.0-expired-3", dirs[0].parent().unwrap());
     let obstacle = dirs[2].join("acls.lost");
     std::fs::create_dir(&obstacle).unwrap();
     assert!(!repair(&dirs));
@@ -83,7 +83,7 @@ fn an_interrupted_repair_blocks_the_start_until_it_is_repeated() {
 fn a_node_without_the_marker_file_stays_closed() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    unpack("4e3d9af-expired-1", dir);
+    unpack("0.2.0-expired-1", dir);
     assert!(repair(&[dir]));
     std::fs::remove_file(dir.join("acls.lost")).unwrap();
     let broker = Broker::start_with(dir, &[AUTHORIZER, "allow.everyone.if.no.acl.found=true"]);

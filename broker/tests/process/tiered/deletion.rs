@@ -240,11 +240,11 @@ fn an_old_copy_of_the_directory_reads_its_records_and_leaves_newer_objects_alone
     }
 }
 
-/// `4e3d9af` tiered 80 records, deleted its metadata log, and created the topic again without tiering. `objects/` is its bucket.
+/// 0.2.0 tiered 80 records, deleted its metadata log, and created the topic again without tiering. `objects/` is its bucket.
 #[test]
 fn a_topic_that_a_repair_renames_keeps_its_objects() {
     let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
-    unpack("4e3d9af-expired-tiered", dir.path());
+    unpack("0.2.0-expired-tiered", dir.path());
     let objects = dir.path().join("objects");
     for file in fs::read_dir(&objects).unwrap().map(Result::unwrap) {
         let name = file.file_name().to_string_lossy().replace('+', "/");

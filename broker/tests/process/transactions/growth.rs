@@ -126,7 +126,7 @@ fn are_compacted(client: &mut Client) -> bool {
 #[test]
 fn internal_topics_of_an_earlier_build_stop_growing_too() {
     let dir = tempfile::tempdir().unwrap();
-    old_data::unpack("314288d-killed", dir.path());
+    old_data::unpack("0.1.0-killed", dir.path());
     let broker = Broker::start_with(dir.path(), &OVERRIDES);
     let mut client = broker.connect();
     // Coordinators load their logs first.

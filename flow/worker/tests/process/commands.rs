@@ -120,3 +120,11 @@ fn submit_sends_each_statement_to_the_gateway() {
         ))
         .fails_with(&format!("session at {address}: "));
 }
+
+#[test]
+fn version_prints_the_package_version() {
+    assert_eq!(
+        Workspace::new("").flow("--version").succeeds(),
+        concat!("thalweg-flow ", env!("CARGO_PKG_VERSION"), "\n")
+    );
+}
