@@ -28,6 +28,7 @@ mod repair;
 mod security;
 mod shares;
 mod storage;
+mod task;
 mod telemetry;
 mod tiered;
 mod transform;

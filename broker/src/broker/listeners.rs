@@ -10,6 +10,7 @@ use super::services::Services;
 use crate::config::{BrokerConfig, Listener};
 use crate::kafka::listener::{accept_at_controller, accept_with_peers};
 use crate::net::listener;
+use crate::task::spawn_local;
 
 /// Whether other nodes connect to this client listener too.
 fn is_shared(config: &BrokerConfig, listener: &Listener) -> bool {
@@ -31,7 +32,7 @@ pub(super) fn open_to_peers(services: &Services, listener: &Listener) -> anyhow:
         for socket in bind_one(shared)? {
             let owners = (Rc::clone(kafka), Rc::clone(lifecycle));
             let name = Rc::from(shared.bound.name.as_str());
-            tokio::task::spawn_local(accept_with_peers(owners, socket, name));
+            spawn_local(accept_with_peers(owners, socket, name));
         }
         return Ok(());
     }
@@ -43,7 +44,7 @@ pub(super) fn open_to_peers(services: &Services, listener: &Listener) -> anyhow:
     match bind_one(listener) {
         Ok(sockets) => {
             for socket in sockets {
-                tokio::task::spawn_local(Rc::clone(peers).accept(socket));
+                spawn_local(Rc::clone(peers).accept(socket));
             }
             Ok(())
         }

@@ -32,6 +32,7 @@ use crate::lifecycle::Phase;
 use crate::limits::COLD_READERS_MAX;
 use crate::storage::data_dir::{DataDir, predates_class_check, refuse_foreign};
 use crate::storage::owner::become_ordinary;
+use crate::task::spawn_local;
 
 /// Runs a node until it is told to stop or its storage fails.
 pub(crate) fn start(options: &StartOptions) -> ExitCode {
@@ -133,7 +134,7 @@ async fn serve(
     let mut accepting = Vec::new();
     for (name, socket) in sockets {
         let task = listener::accept(Rc::clone(&services.kafka), socket, name);
-        accepting.push(tokio::task::spawn_local(task));
+        accepting.push(spawn_local(task));
     }
     let mut profile = None;
     if let Some(wanted) = config.fluvio() {

@@ -11,7 +11,6 @@ use thalweg_log::disk::RealDisk;
 use thalweg_metadata::image::TopicImage;
 use thalweg_model::Uuid;
 use thalweg_replica::Shard;
-use tokio::task::spawn_local;
 
 use crate::cluster::{Cluster, Hooks};
 use crate::config::BrokerConfig;
@@ -33,6 +32,7 @@ use crate::records::write::Writer;
 use crate::security::{key_sets, watch_certificates};
 use crate::shares::Shares;
 use crate::storage::data_dir::DataDir;
+use crate::task::spawn_local;
 use crate::telemetry::Telemetry;
 use crate::tiered::Tiered;
 use crate::transform::Transforms;

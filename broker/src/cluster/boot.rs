@@ -33,6 +33,7 @@ use crate::limits::UPKEEP_EVERY;
 use crate::peers::ClusterName;
 use crate::random::{RandomError, random_bytes};
 use crate::storage::data_dir::{DataDir, DataDirError};
+use crate::task::spawn_local;
 
 /// Level of `metadata.version` that a new cluster begins with: Apache Kafka 4.4's.
 const METADATA_VERSION: i16 = 33;
@@ -89,17 +90,17 @@ pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), Bo
     cluster.meet_others();
     cluster.partitions.schedule_flush();
     cluster.partitions.reschedule_timer();
-    tokio::task::spawn_local(keep_following(Rc::clone(cluster), group));
-    tokio::task::spawn_local(meet_seeds(Rc::clone(cluster)));
-    tokio::task::spawn_local(keep_moving(Rc::clone(cluster)));
-    tokio::task::spawn_local(keep_up(Rc::clone(cluster)));
-    tokio::task::spawn_local(keep_preferred(Rc::clone(cluster)));
+    spawn_local(keep_following(Rc::clone(cluster), group));
+    spawn_local(meet_seeds(Rc::clone(cluster)));
+    spawn_local(keep_moving(Rc::clone(cluster)));
+    spawn_local(keep_up(Rc::clone(cluster)));
+    spawn_local(keep_preferred(Rc::clone(cluster)));
     if cluster.config.peer_listener().is_some() {
-        tokio::task::spawn_local(keep_taking_over(Rc::clone(cluster)));
-        tokio::task::spawn_local(keep_watching(Rc::clone(cluster)));
-        tokio::task::spawn_local(keep_resigning(Rc::clone(cluster)));
-        tokio::task::spawn_local(keep_telling(Rc::clone(cluster)));
-        tokio::task::spawn_local(keep_comparing(Rc::clone(cluster)));
+        spawn_local(keep_taking_over(Rc::clone(cluster)));
+        spawn_local(keep_watching(Rc::clone(cluster)));
+        spawn_local(keep_resigning(Rc::clone(cluster)));
+        spawn_local(keep_telling(Rc::clone(cluster)));
+        spawn_local(keep_comparing(Rc::clone(cluster)));
     }
     // The founder may have lost its disk, and be one of many with another replica.
     if is_first
@@ -117,9 +118,9 @@ pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), Bo
     cluster.await_current().await;
     belong(cluster, data)?;
     cluster.settle_markers().await?;
-    tokio::task::spawn_local(keep_electing(Rc::clone(cluster)));
-    tokio::task::spawn_local(replace_damaged(Rc::clone(cluster)));
-    tokio::task::spawn_local(super::snapshots::keep_trimming(Rc::clone(cluster)));
+    spawn_local(keep_electing(Rc::clone(cluster)));
+    spawn_local(replace_damaged(Rc::clone(cluster)));
+    spawn_local(super::snapshots::keep_trimming(Rc::clone(cluster)));
     if is_new {
         cluster.await_vote().await;
     }

@@ -13,6 +13,7 @@ use thalweg_replica::{Acks, Origin};
 
 use super::Cluster;
 use super::native_steps::HostSteps;
+use crate::task::spawn_local;
 
 /// Why a command did not happen, or may not have.
 #[derive(Debug, thiserror::Error)]
@@ -94,7 +95,7 @@ impl Cluster {
         }
         let placed = placed(&records);
         let cluster = Rc::clone(self);
-        let carried_out = tokio::task::spawn_local(async move {
+        let carried_out = spawn_local(async move {
             let committed = cluster.commit_metadata(&records).await;
             cluster.follow_metadata();
             drop(commanding);

@@ -11,6 +11,7 @@ use super::Cluster;
 use crate::limits::{CONTROLLER_AWAITED, UPKEEP_EVERY};
 use crate::partition::housekeeping::checkpoint;
 use crate::peers::Subject;
+use crate::task::spawn_local;
 
 /// Asks a node to make the effects of the log up to an offset durable. The response is its snapshot format.
 const CONFIRM: Subject = Subject(12);
@@ -39,7 +40,7 @@ pub(super) fn listen(cluster: &Rc<Cluster>) {
 }
 
 pub(super) async fn keep_trimming(cluster: Rc<Cluster>) {
-    tokio::task::spawn_local(await_sole_voters(Rc::clone(&cluster)));
+    spawn_local(await_sole_voters(Rc::clone(&cluster)));
     let mut too_large_at = None;
     loop {
         tokio::time::sleep(UPKEEP_EVERY).await;

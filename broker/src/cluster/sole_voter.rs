@@ -5,11 +5,12 @@ use std::rc::Rc;
 use thalweg_cluster::message::Ask;
 use thalweg_cluster::sole_voter;
 use thalweg_metadata::image::SoleVoter;
-use tokio::task::{JoinHandle, spawn_local};
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::Cluster;
 use crate::limits::TAKEOVER_CHECK_INTERVAL;
+use crate::task::spawn_local;
 
 /// Runs as long as the node does.
 pub(super) async fn keep_taking_over(cluster: Rc<Cluster>) {

@@ -23,6 +23,7 @@ use super::groups::OFFSETS_TOPIC;
 use super::seats::SeatId;
 use crate::errors;
 use crate::limits::MARKER_RETRY;
+use crate::task::spawn_local;
 
 /// Writes markers until every partition has its own, and tells the coordinator, as long as it is the one.
 pub(super) async fn write(coordinators: Rc<Coordinators>, seat: SeatId, markers: Markers) {
@@ -131,9 +132,9 @@ impl Coordinators {
             .into_iter()
             .map(|(leader, partitions)| {
                 let coordinators = Rc::clone(self);
-                tokio::task::spawn_local(async move {
-                    coordinators.mark_elsewhere(leader, &end, partitions).await
-                })
+                spawn_local(
+                    async move { coordinators.mark_elsewhere(leader, &end, partitions).await },
+                )
             })
             .collect();
         let mut written = self.write_markers_here(end, here).await;

@@ -17,7 +17,6 @@ use thalweg_coordinator::share::ShareStateShard;
 use thalweg_coordinator::transaction::TransactionShard;
 use thalweg_metadata::image::TopicImage;
 use tokio::sync::Mutex;
-use tokio::task::spawn_local;
 
 use self::seats::Seats;
 use crate::clock::Clock;
@@ -26,6 +25,7 @@ use crate::config::BrokerConfig;
 use crate::environment::Environment;
 use crate::partition::Partitions;
 use crate::peers::Peers;
+use crate::task::spawn_local;
 
 /// The group, transaction and share coordinators of the partitions that this node leads.
 #[derive(Debug)]

@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::{Coordinators, markers};
 use crate::limits::COORDINATOR_LOAD_PATIENCE;
 use crate::partition::appends::{AppendWait, Outcome};
+use crate::task::spawn_local;
 
 /// What a step of a coordinator wants done.
 pub(crate) type Wanted<K> = Effects<<K as Kind>::Record, <K as Kind>::Reply, <K as Kind>::Job>;
@@ -291,7 +292,7 @@ impl Coordinators {
             epoch,
         };
         seats.put(id, None);
-        tokio::task::spawn_local(load::<K>(Rc::clone(self), id));
+        spawn_local(load::<K>(Rc::clone(self), id));
         Ok(false)
     }
 
@@ -402,7 +403,7 @@ async fn load<K: Kind>(coordinators: Rc<Coordinators>, id: SeatId) {
     }
     let (appends, outcomes) = mpsc::unbounded_channel();
     seats.put(id, Some(Sitting { machine, appends }));
-    tokio::task::spawn_local(report_outcomes::<K>(Rc::clone(&coordinators), id, outcomes));
+    spawn_local(report_outcomes::<K>(Rc::clone(&coordinators), id, outcomes));
     coordinators.carry_out_for::<K>(partition, effects);
     seats.loaded.notify_waiters();
 }

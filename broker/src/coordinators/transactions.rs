@@ -14,6 +14,7 @@ use thalweg_wire::codec::EncodeError;
 
 use super::seats::{Kind, SeatId, Seats};
 use super::{Coordinators, markers};
+use crate::task::spawn_local;
 
 /// Name of the topic that transaction coordinators keep their state in.
 pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
@@ -80,10 +81,10 @@ impl Kind for TransactionShard {
         let coordinators = Rc::clone(coordinators);
         match job {
             Job::WriteMarkers(markers) => {
-                tokio::task::spawn_local(markers::write(coordinators, seat, markers));
+                spawn_local(markers::write(coordinators, seat, markers));
             }
             Job::NewProducerId => {
-                tokio::task::spawn_local(async move {
+                spawn_local(async move {
                     let id = coordinators.new_producer_id().await;
                     coordinators.report(seat, |shard: &mut TransactionShard, now| {
                         shard.take_producer_id(now, id)

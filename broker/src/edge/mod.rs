@@ -21,7 +21,6 @@ use std::rc::Rc;
 use thalweg_client::Client;
 use thalweg_model::Uuid;
 use tokio::sync::{Mutex, Semaphore};
-use tokio::task::spawn_local;
 
 pub(crate) use self::describe::EdgeTotals;
 use self::outbox::Outbox;
@@ -34,6 +33,7 @@ use crate::links::Links;
 use crate::partition::Partitions;
 use crate::records::read::Reader;
 use crate::records::write::Writer;
+use crate::task::spawn_local;
 use crate::transform::Transforms;
 
 /// This node as an edge, and as the core of others.

@@ -34,6 +34,7 @@ use crate::net::Network;
 use crate::net::listener::bind;
 use crate::partition::Partitions;
 use crate::peers::Peers;
+use crate::task::spawn_local;
 use crate::transform::Transforms;
 
 /// The services that the Fluvio listeners use. Records are written and read through `kafka`.
@@ -83,10 +84,10 @@ pub(crate) fn open(fluvio: &Rc<FluvioApi>, wanted: &FluvioListeners) -> anyhow::
         }
     });
     let follow = Rc::clone(&directory).follow();
-    let mut tasks = vec![tokio::task::spawn_local(follow)];
+    let mut tasks = vec![spawn_local(follow)];
     for (door, socket) in [(Door::Admin, admin), (Door::Data, data)] {
         let accepting = accept(Rc::clone(fluvio), Rc::clone(&directory), door, socket);
-        tasks.push(tokio::task::spawn_local(accepting));
+        tasks.push(spawn_local(accepting));
     }
     Ok(Doors {
         admin: begin,
@@ -119,7 +120,7 @@ async fn accept(
             door,
             (stream, address),
         );
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             served.await;
             drop(permit);
         });

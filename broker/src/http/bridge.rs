@@ -15,7 +15,6 @@ use thalweg_model::BrokerId;
 use thalweg_model::acl::{Operation, ResourceType};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
-use tokio::task::spawn_local;
 use tokio::time::{sleep, sleep_until};
 
 use super::{Exporter, LISTENER};
@@ -24,6 +23,7 @@ use crate::kafka::local::LocalClient;
 use crate::limits::CONTROLLER_AWAITED;
 use crate::security::passwords::Accounts;
 use crate::security::{ANONYMOUS, Access, INTERNAL, Login};
+use crate::task::spawn_local;
 use crate::telemetry::audit::Actor;
 
 /// Bytes in flight in each direction of a connection. The buffer grows as it is needed.

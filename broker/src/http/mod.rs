@@ -18,7 +18,6 @@ use std::sync::Arc;
 use anyhow::Context;
 use rustls::ServerConfig;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::spawn_local;
 
 use self::exporter::Body;
 pub(crate) use self::exporter::{Exporter, push_metrics};
@@ -26,6 +25,7 @@ use self::server::Socket;
 use crate::config::BrokerConfig;
 use crate::limits::METRICS_REQUESTS_MAX;
 use crate::security::Certificates;
+use crate::task::spawn_local;
 
 /// The name of the HTTP listeners in audit events.
 const LISTENER: &str = "HTTP";

@@ -5,7 +5,6 @@ use std::rc::Rc;
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
 use super::answer::Client;
@@ -17,6 +16,7 @@ use crate::net::stream::Stream;
 use crate::net::tls::{HandshakeError, TlsStream};
 use crate::peers::is_peer;
 use crate::security::{ANONYMOUS, Certificates, Login};
+use crate::task::spawn_local;
 
 /// Accepts connections until the task is aborted.
 pub(crate) async fn accept(kafka: Rc<KafkaApi>, listener: TcpListener, name: Rc<str>) {

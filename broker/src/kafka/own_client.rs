@@ -8,12 +8,12 @@ use thalweg_client::Client;
 use thalweg_model::BrokerId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::sync::mpsc;
-use tokio::task::spawn_local;
 
 use super::KafkaApi;
 use super::local::LocalClient;
 use crate::limits::LINK_SOURCE_TIMEOUT;
 use crate::security::{INTERNAL, Login};
+use crate::task::spawn_local;
 
 /// Bytes in flight in each direction of a connection.
 const BUFFER_BYTES: usize = 64 << 10;

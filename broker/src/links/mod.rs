@@ -22,7 +22,7 @@ use std::rc::Rc;
 
 use thalweg_client::Client;
 use thalweg_model::Uuid;
-use tokio::task::{JoinSet, spawn_local};
+use tokio::task::JoinSet;
 
 use self::copier::Copier;
 pub(crate) use self::figures::{Figures, STATES};
@@ -34,6 +34,7 @@ use crate::config::BrokerConfig;
 use crate::environment::Environment;
 use crate::partition::Partitions;
 use crate::peers::Peers;
+use crate::task::spawn_local;
 
 /// State, and the tasks that work on it until it is dropped.
 #[derive(Debug)]

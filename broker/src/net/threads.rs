@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use rustix::thread::{Pid, gettid};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::task::{LocalSet, spawn_local};
+use tokio::task::LocalSet;
 
 use super::charge::{Charge, Total};
 use super::descriptors::{raise_limit, threads_max};
 use crate::limits::{COLD_READERS_MAX, NETWORK_THREADS_DEFAULT_MAX};
 use crate::metrics::Transfers;
 use crate::metrics::process::thread_cpu;
+use crate::task::spawn_local;
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 

@@ -25,7 +25,6 @@ use thalweg_model::Tick;
 use thalweg_replica::{Shard, WaiterId};
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, mpsc, oneshot};
-use tokio::task::spawn_local;
 
 use self::appends::Appends;
 use self::gather::Gather;
@@ -39,6 +38,7 @@ use crate::metrics::Metrics;
 use crate::net::charge::Total;
 use crate::peers::Peers;
 use crate::storage::data_dir::DataDir;
+use crate::task::spawn_local;
 
 /// Told when the leader or the ISR of a local partition changes.
 pub(crate) trait LeaderHook {

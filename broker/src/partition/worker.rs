@@ -16,6 +16,7 @@ use super::gather::keep_gathering;
 use super::io_threads::Done;
 use crate::limits::VOUCH_AFTER;
 use crate::peers::{LinkEvent, Subject};
+use crate::task::spawn_local;
 
 /// A shard tells another node's that it is there.
 const BEAT: Subject = Subject(1);
@@ -23,11 +24,11 @@ const BEAT: Subject = Subject(1);
 /// Starts the shell's tasks on the current local set.
 pub(crate) fn spawn(partitions: &Rc<Partitions>, done: UnboundedReceiver<Done>) {
     take_messages_of_peers(partitions);
-    tokio::task::spawn_local(flush_when_work_arrives(Rc::clone(partitions)));
-    tokio::task::spawn_local(keep_gathering(Rc::clone(partitions)));
-    tokio::task::spawn_local(take_finished_io(Rc::clone(partitions), done));
-    tokio::task::spawn_local(keep_deadlines(Rc::clone(partitions)));
-    tokio::task::spawn_local(vouch_when_quiet(Rc::clone(partitions)));
+    spawn_local(flush_when_work_arrives(Rc::clone(partitions)));
+    spawn_local(keep_gathering(Rc::clone(partitions)));
+    spawn_local(take_finished_io(Rc::clone(partitions), done));
+    spawn_local(keep_deadlines(Rc::clone(partitions)));
+    spawn_local(vouch_when_quiet(Rc::clone(partitions)));
 }
 
 /// What other replicas say goes to the shard, and what that makes of it shares a block with all else of the turn.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use thalweg_cluster::peer::{Lane, Outgoing, Purpose, Subject};
 use thalweg_model::{BrokerId, Uuid};
 use tokio::sync::{Notify, oneshot};
-use tokio::task::{AbortHandle, spawn_local};
+use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
 use super::ask::{AskError, read_answer};
@@ -22,6 +22,7 @@ use super::stream::ByteStream;
 use super::{Claim, LinkEvent, Peers};
 use crate::limits::{PEER_REDIAL_MAX, PEER_REDIAL_MIN};
 use crate::net::threads::Threads;
+use crate::task::spawn_local;
 
 /// Who waits for an answer: none comes where the node does not answer such questions.
 type Waiting = oneshot::Sender<Option<Bytes>>;

@@ -10,11 +10,12 @@ use thalweg_model::{PartitionIndex, Uuid};
 use thalweg_replica::FilePart;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::task::{LocalSet, spawn_local};
+use tokio::task::LocalSet;
 use tokio::time::{sleep, timeout};
 
 use super::stream::{ByteStream, Side};
 use super::*;
+use crate::task::spawn_local;
 
 const ECHO: Subject = Subject(7);
 const NEWS: Subject = Subject(8);

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use thalweg_cluster::peer::{Addresses, Frame, Hello, Lane, Outgoing, Purpose, Said};
 use thalweg_model::Uuid;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::spawn_local;
 use tokio::time::sleep;
 
 use super::admission::{Visit, Visits};
@@ -20,6 +19,7 @@ use super::outbox::{Outbox, bytes_max};
 use super::stream::ByteStream;
 use super::{Caller, Peers, is_peer};
 use crate::limits::{ACCEPT_PAUSE, PEER_QUESTIONS_MAX, PEER_STRANGERS_MAX};
+use crate::task::spawn_local;
 
 /// Reasons for refusals that are said once each, until there are so many.
 const REFUSALS_MAX: usize = 100;

@@ -6,6 +6,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{Guard, Place, Tokens};
 use crate::limits::KEY_SET_PAUSE;
+use crate::task::spawn_local;
 
 /// Keeps the keys of all listeners.
 pub(crate) fn keep<'a>(guards: impl Iterator<Item = (&'a str, &'a Guard)>) {
@@ -23,7 +24,7 @@ pub(crate) fn keep<'a>(guards: impl Iterator<Item = (&'a str, &'a Guard)>) {
             }
             Some(Place::Provider(_) | Place::File(_)) => {}
         }
-        tokio::task::spawn_local(keep_one(listener, tokens));
+        spawn_local(keep_one(listener, tokens));
     }
 }
 

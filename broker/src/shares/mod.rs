@@ -32,6 +32,7 @@ use crate::net::ConnectionId;
 use crate::partition::Partitions;
 use crate::peers::Peers;
 use crate::records::read::Reader;
+use crate::task::spawn_local;
 
 /// What this node knows of share groups as a leader of partitions.
 #[derive(Debug)]
@@ -126,7 +127,7 @@ impl Shares {
     pub(crate) fn connection_closed(self: &Rc<Self>, connection: ConnectionId) {
         let ended = self.sessions.borrow_mut().end_of(connection);
         for key in ended {
-            tokio::task::spawn_local(Rc::clone(self).release_shared(key));
+            spawn_local(Rc::clone(self).release_shared(key));
         }
     }
 }

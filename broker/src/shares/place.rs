@@ -22,6 +22,7 @@ use crate::errors;
 use crate::limits::SHARED_BYTES_MAX;
 use crate::net::ConnectionId;
 use crate::records::read::cursor::Cursor;
+use crate::task::spawn_local;
 
 /// How often the log is looked at for one member, where all that was found is nothing for it.
 const LOOKS_MAX: usize = 16;
@@ -147,7 +148,7 @@ impl Shares {
         partition.log_starts_at(marks.log_start.value());
         if partition.expire(self.clock.tick(), rules) {
             let (shares, key, life) = (Rc::clone(self), key.clone(), loaded.life);
-            tokio::task::spawn_local(async move {
+            spawn_local(async move {
                 let _uncounted = shares.store_shared(&key, life).await;
             });
         }
@@ -304,7 +305,7 @@ impl Shares {
     /// Stores what changed in a place, or waits for who does. It goes on if whoever waits is gone: there may be others.
     async fn store_shared(self: &Rc<Self>, key: &ShareKey, life: u64) -> Result<(), ErrorCode> {
         let (shares, key) = (Rc::clone(self), key.clone());
-        let stored = tokio::task::spawn_local(async move { shares.write_shared(&key, life).await });
+        let stored = spawn_local(async move { shares.write_shared(&key, life).await });
         // It ends without an answer only with the node.
         stored.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
     }

@@ -8,7 +8,7 @@ use thalweg_model::batch::CheckedBatch;
 use thalweg_model::compression::{Compression, CompressionError, Level};
 use thalweg_model::{ErrorCode, Timestamp};
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::{spawn_local, yield_now};
+use tokio::task::yield_now;
 
 use super::limits::{JOBS_MAX, PUSH_JSON_BYTES_MAX, PUSH_RESOURCES_MAX};
 use super::otlp::proto::{
@@ -21,6 +21,7 @@ use super::{Loss, Losses, json, queue, topics};
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::environment::Environment;
+use crate::task::spawn_local;
 
 /// The metrics of a PushTelemetry request.
 #[derive(Debug)]

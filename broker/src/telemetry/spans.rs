@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use thalweg_wire::header::RequestHeader;
-use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep};
 
 use super::limits::{SPANS_INTERVAL, SPANS_MAX};
@@ -13,6 +12,7 @@ use super::otlp::proto::{KeyValue, Span, SpanStatus, Value};
 use super::pipeline::nanos;
 use super::{Loss, Losses, Pipeline, clipped};
 use crate::random::random_uuid;
+use crate::task::spawn_local;
 
 const KIND_SERVER: i32 = 2;
 const STATUS_ERROR: i32 = 2;

@@ -30,7 +30,7 @@ use thalweg_log::GroupId;
 use thalweg_model::{ErrorCode, Uuid};
 use thalweg_replica::AccessError;
 use thalweg_tiering::Uploader;
-use tokio::task::{JoinHandle, spawn_local};
+use tokio::task::JoinHandle;
 
 use self::bucket::{Bucket, BucketError};
 pub(crate) use self::bucket::{check_data_supported, check_settings_supported};
@@ -48,6 +48,7 @@ use crate::limits::{TIER_COPIES_AT_ONCE, TIER_READS_AT_ONCE};
 use crate::metrics::Counter;
 use crate::partition::Partitions;
 use crate::peers::Peers;
+use crate::task::spawn_local;
 
 /// Why older records cannot be read or copied now.
 #[derive(Clone, Debug, thiserror::Error)]

@@ -17,6 +17,7 @@ use thalweg_smartmodule_host::{Chain, Item, OnRefusal, Refused, Session};
 
 use super::{ReadError, Reader};
 use crate::partition::scan::{ScanError, batches_of};
+use crate::task::spawn_local;
 use crate::transform::results::{Known, Place};
 use crate::transform::topic::{ChainError, TopicTransforms};
 
@@ -161,7 +162,7 @@ impl ViewReader {
             // A task of its own: who is less patient than this takes finds it done when he comes again.
             let look = Look::begin(reader, (place, self.next));
             let step = self.source.clone().step(look);
-            let found_some = tokio::task::spawn_local(step).await;
+            let found_some = spawn_local(step).await;
             if !found_some.map_err(|_panicked| ReadError::Thread)?? {
                 return Ok(());
             }

@@ -29,7 +29,6 @@ use thalweg_model::batch::ProducerStamp;
 use thalweg_replica::Acks;
 use thalweg_wire::produce::{Produce, TopicRef};
 use tokio::sync::{Mutex, oneshot};
-use tokio::task::spawn_local;
 use tokio::time::Instant;
 
 pub(crate) use self::hand_over::{InFlight, PartitionResult, Placed};
@@ -47,6 +46,7 @@ use crate::environment::Environment;
 use crate::metrics::Metrics;
 use crate::partition::Partitions;
 use crate::peers::Peers;
+use crate::task::spawn_local;
 use crate::transform::Transforms;
 
 /// Writes the records of all listeners.

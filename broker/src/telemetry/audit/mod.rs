@@ -16,7 +16,6 @@ use thalweg_model::acl::{Operation, ResourceType};
 use thalweg_model::batch::{CheckedBatch, RawBatch};
 use thalweg_model::{AUDIT_TOPIC, LeaderEpoch, Offset, Uuid};
 use tokio::sync::Notify;
-use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::backlog::Backlog;
@@ -29,6 +28,7 @@ use crate::cluster::Cluster;
 use crate::environment::Environment;
 use crate::random::random_uuid;
 use crate::security::ANONYMOUS;
+use crate::task::spawn_local;
 
 /// How often dropped events are reported, and the topic's configs compared with the settings.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);

@@ -4,11 +4,11 @@ use std::rc::Rc;
 
 use thalweg_coordinator::share::{Acknowledgement, ShareKey, Verdict};
 use thalweg_model::{ErrorCode, Uuid};
-use tokio::task::spawn_local;
 
 use crate::config::shares::ShareSettings;
 use crate::kafka::KafkaApi;
 use crate::shares::SessionKey;
+use crate::task::spawn_local;
 
 /// Verdicts about one partition: the first offset, the last one, and numbers of verdicts.
 pub(super) type Said = Vec<(i64, i64, Vec<i8>)>;

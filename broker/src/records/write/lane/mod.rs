@@ -30,6 +30,7 @@ use crate::cluster::TopicRoute;
 use crate::errors;
 use crate::limits::{LANE_BYTES_MAX, LANE_JOB_BYTES, LANES_BYTES_MAX};
 use crate::partition::wait::Awaited;
+use crate::task::spawn_local;
 use crate::transform::topic::{OnRefused, ProduceChain, TopicTransforms};
 
 /// All lanes of a node: one for each partition whose topic has a chain, once something came.
@@ -234,7 +235,7 @@ impl Writer {
             batch: Some(batch),
         });
         if !lane.is_at_work.replace(true) {
-            tokio::task::spawn_local(serve(Rc::clone(self), lane));
+            spawn_local(serve(Rc::clone(self), lane));
         }
         LaneWait { answer, client }
     }
@@ -436,12 +437,7 @@ impl Lane {
         let chained = match (turn, chained) {
             (Turn::Next, Some(chained)) => chained,
             (Turn::Repeated(stored), _) => {
-                tokio::task::spawn_local(answer_again(
-                    Rc::clone(writer),
-                    self.group,
-                    entry,
-                    stored,
-                ));
+                spawn_local(answer_again(Rc::clone(writer), self.group, entry, stored));
                 return;
             }
             (Turn::Refused(error), _) => {
@@ -544,7 +540,7 @@ impl Lane {
         let wait = writer.partitions.append(batches, from, entry.acks);
         self.note_stored(writer, &entry.header);
         let writer = Rc::clone(writer);
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             let parts = wait
                 .wait(&writer.partitions, Instant::now(), entry.client.left())
                 .await;

@@ -16,6 +16,7 @@ use super::format::Key;
 use crate::peers::{AskError, Subject};
 use crate::records::read::cursor::Cursor;
 use crate::records::write::Writer;
+use crate::task::spawn_local;
 
 /// A [`ReadRequest`], answered by a [`ReadResponse`]. A node that answers it supports the topic.
 const READ: Subject = Subject(42);
@@ -208,7 +209,7 @@ impl StatePartition {
         let mut cache = self.cache(writer).lock().await;
         cache.take_if(|cache| cache.topic != self.topic);
         let cache = cache.get_or_insert_with(|| {
-            tokio::task::spawn_local(self.expire(Rc::clone(writer)));
+            spawn_local(self.expire(Rc::clone(writer)));
             Cache {
                 topic: self.topic,
                 ..Cache::default()
