@@ -27,13 +27,19 @@ use tokio_rustls::TlsConnector;
 use crate::limits::{CONNECT_TIMEOUT, QUEUED_REQUESTS_MAX, RESPONSE_BYTES_MAX};
 use crate::security::Login;
 use crate::versions::ApiRanges;
-use crate::{Address, ClientError, Security, lock};
+use crate::{Address, Boxed, ClientError, Security, lock};
 
 /// A request whose response has not been read.
 pub(crate) struct InFlight<R> {
     version: i16,
     response: oneshot::Receiver<Bytes>,
     request: PhantomData<fn(R)>,
+}
+
+/// An encoded request.
+struct Frame {
+    correlation_id: i32,
+    bytes: BytesMut,
 }
 
 /// A frame to be sent, and who waits for the answer.
@@ -83,23 +89,25 @@ pub struct Connection {
 
 impl Connection {
     /// Connects and asks for the broker's versions.
-    pub(crate) async fn open(
+    pub(crate) fn open<'a>(
         address: Address,
         wait: Duration,
-        security: &Security,
+        security: &'a Security,
         client_name: &'static str,
-    ) -> Result<Self, ClientError> {
-        let connected = connect(&address, security).await;
-        let stream = connected.map_err(|cause| ClientError::Connect {
-            address: address.clone(),
-            cause,
-            known: false,
-        })?;
-        let connection = Self::over(stream, address, wait, client_name).await?;
-        if let Some(login) = &security.login {
-            connection.log_in(login).await?;
-        }
-        Ok(connection)
+    ) -> Boxed<'a, Self> {
+        Box::pin(async move {
+            let connected = connect(&address, security).await;
+            let stream = connected.map_err(|cause| ClientError::Connect {
+                address: address.clone(),
+                cause,
+                known: false,
+            })?;
+            let connection = Self::over(stream, address, wait, client_name).await?;
+            if let Some(login) = &security.login {
+                connection.log_in(login).await?;
+            }
+            Ok(connection)
+        })
     }
 
     /// Asks for the versions of the broker at the other end of a stream.
@@ -175,7 +183,7 @@ impl Connection {
     /// Sends a request that has no answer (a produce request with acks=0).
     pub async fn send_unanswered<R: Request>(&self, request: &R) -> Result<(), ClientError> {
         let version = self.version_of(R::KEY)?;
-        let (_, frame) = self.frame(request, version)?;
+        let frame = self.frame(request, version)?.bytes;
         let outgoing = Outgoing {
             frame,
             waiting: None,
@@ -215,7 +223,12 @@ impl Connection {
         newest: i16,
     ) -> Result<InFlight<R>, ClientError> {
         let version = self.version_of(R::KEY)?.min(newest);
-        self.enqueue(request, version, self.timeout).await
+        let frame = self.frame(request, version)?;
+        Ok(InFlight {
+            version,
+            response: self.enqueue(R::KEY, frame, self.timeout).await?,
+            request: PhantomData,
+        })
     }
 
     /// Waits for the response to a request that [`Self::start`] queued.
@@ -223,48 +236,49 @@ impl Connection {
         &self,
         request: InFlight<R>,
     ) -> Result<R::Response, ClientError> {
-        let version = request.version;
-        let frame = self.receive(request, self.timeout).await?;
-        self.decode::<R>(&frame, version)
+        let frame = self.wait(R::KEY, self.timeout, request.response).await?;
+        self.decode::<R>(&frame, request.version)
     }
 
-    async fn exchange<R: Request>(
+    /// Only the encoding depends on the type of the request.
+    fn exchange<R: Request>(
         &self,
         request: &R,
         version: i16,
         within: Duration,
-    ) -> Result<Bytes, ClientError> {
-        let request = self.enqueue(request, version, within).await?;
-        self.receive(request, within).await
+    ) -> Boxed<'_, Bytes> {
+        self.exchange_frame(R::KEY, self.frame(request, version), within)
     }
 
-    async fn enqueue<R: Request>(
+    fn exchange_frame(
         &self,
-        request: &R,
-        version: i16,
+        key: ApiKey,
+        frame: Result<Frame, ClientError>,
         within: Duration,
-    ) -> Result<InFlight<R>, ClientError> {
-        let (correlation_id, frame) = self.frame(request, version)?;
+    ) -> Boxed<'_, Bytes> {
+        Box::pin(async move {
+            let response = self.enqueue(key, frame?, within).await?;
+            self.wait(key, within, response).await
+        })
+    }
+
+    async fn enqueue(
+        &self,
+        key: ApiKey,
+        Frame {
+            correlation_id,
+            bytes: frame,
+        }: Frame,
+        within: Duration,
+    ) -> Result<oneshot::Receiver<Bytes>, ClientError> {
         let (answer, response) = oneshot::channel();
         let waiting = Some(Waiting {
             correlation_id,
             answer,
         });
         let queued = self.outgoing.send(Outgoing { frame, waiting });
-        self.wait(R::KEY, within, queued).await?;
-        Ok(InFlight {
-            version,
-            response,
-            request: PhantomData,
-        })
-    }
-
-    async fn receive<R: Request>(
-        &self,
-        request: InFlight<R>,
-        within: Duration,
-    ) -> Result<Bytes, ClientError> {
-        self.wait(R::KEY, within, request.response).await
+        self.wait(key, within, queued).await?;
+        Ok(response)
     }
 
     /// Waits on one of the connection's channels, which close when it ends.
@@ -290,7 +304,7 @@ impl Connection {
         }
     }
 
-    fn frame<R: Request>(&self, request: &R, version: i16) -> Result<(i32, BytesMut), ClientError> {
+    fn frame<R: Request>(&self, request: &R, version: i16) -> Result<Frame, ClientError> {
         let correlation_id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let header = RequestHeader {
             key: R::KEY,
@@ -298,7 +312,10 @@ impl Connection {
             correlation_id,
             client_id: Some(Str::from_static(self.client_name)),
         };
-        Ok((correlation_id, request_frame(request, &header)?))
+        Ok(Frame {
+            correlation_id,
+            bytes: request_frame(request, &header)?,
+        })
     }
 
     fn decode<R: Request>(&self, frame: &Bytes, version: i16) -> Result<R::Response, ClientError> {

@@ -33,6 +33,7 @@ mod token;
 mod users;
 mod versions;
 
+use std::pin::Pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use address::{Address, DEFAULT_PORT, parse_bootstrap};
@@ -48,6 +49,10 @@ pub use registry::{RegistryClient, RegistryError};
 pub use retry::Retry;
 pub use router::{Client, Partition, Topic};
 pub use security::{Security, trust};
+
+/// The future of an operation that sends requests. The body of an `async fn` is compiled again in
+/// every crate that awaits it, but behind a box it is compiled once, here.
+type Boxed<'a, T> = Pin<Box<dyn Future<Output = Result<T, ClientError>> + Send + 'a>>;
 
 /// Every critical section of this crate is one operation on a collection, so a poisoned lock still guards a valid value.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -1,7 +1,7 @@
 //! Who leads what, and the connections to them.
 
 use std::collections::BTreeMap;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -17,7 +17,7 @@ use tokio::io::{DuplexStream, split};
 use tokio::time::timeout;
 
 use crate::limits::{CREATION_TIMEOUT, NEXT_BROKER_DELAY};
-use crate::{Address, ClientError, Connection, Retry, Security, check, check_text, lock};
+use crate::{Address, Boxed, ClientError, Connection, Retry, Security, check, check_text, lock};
 
 /// What a coordinator is responsible for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -176,26 +176,25 @@ impl Client {
     ///
     /// # Panics
     /// If the client was given no bootstrap address.
-    pub async fn any(&self) -> Result<Arc<Connection>, ClientError> {
-        if let Some(connection) = usable(lock(&self.first).as_ref()) {
-            return Ok(connection);
-        }
-        let mut addresses: Vec<Address> = lock(&self.addresses).values().cloned().collect();
-        addresses.retain(|address| !self.bootstrap.contains(address));
-        addresses.splice(..0, self.bootstrap.iter().cloned());
-        let connection = Arc::new(match &self.in_process {
-            Some(via) => self.open_in_process(via, None).await?,
-            None => self.open_any(&addresses).await?,
-        });
-        *lock(&self.first) = Some(Arc::clone(&connection));
-        Ok(connection)
+    pub fn any(&self) -> Boxed<'_, Arc<Connection>> {
+        Box::pin(async move {
+            if let Some(connection) = usable(lock(&self.first).as_ref()) {
+                return Ok(connection);
+            }
+            let mut addresses: Vec<Address> = lock(&self.addresses).values().cloned().collect();
+            addresses.retain(|address| !self.bootstrap.contains(address));
+            addresses.splice(..0, self.bootstrap.iter().cloned());
+            let connection = Arc::new(match &self.in_process {
+                Some(via) => self.open_in_process(via, None).await?,
+                None => self.open_any(&addresses).await?,
+            });
+            *lock(&self.first) = Some(Arc::clone(&connection));
+            Ok(connection)
+        })
     }
 
     /// Tries the addresses in order, without waiting long for any: a broker that hangs must not hide the others.
-    fn open_any<'a>(
-        &'a self,
-        addresses: &'a [Address],
-    ) -> Pin<Box<dyn Future<Output = Result<Connection, ClientError>> + Send + 'a>> {
+    fn open_any<'a>(&'a self, addresses: &'a [Address]) -> Boxed<'a, Connection> {
         Box::pin(async move {
             let (address, rest) = addresses
                 .split_first()
@@ -238,31 +237,35 @@ impl Client {
     }
 
     /// The connection to one broker.
-    pub async fn broker(&self, id: i32) -> Result<Arc<Connection>, ClientError> {
-        if let Some(connection) = usable(lock(&self.brokers).get(&id)) {
-            return Ok(connection);
-        }
-        let connection = Arc::new(self.separate(id).await?);
-        let mut brokers = lock(&self.brokers);
-        brokers.insert(id, Arc::clone(&connection));
-        Ok(connection)
+    pub fn broker(&self, id: i32) -> Boxed<'_, Arc<Connection>> {
+        Box::pin(async move {
+            if let Some(connection) = usable(lock(&self.brokers).get(&id)) {
+                return Ok(connection);
+            }
+            let connection = Arc::new(self.separate(id).await?);
+            let mut brokers = lock(&self.brokers);
+            brokers.insert(id, Arc::clone(&connection));
+            Ok(connection)
+        })
     }
 
     /// A connection of its own to one broker, for requests that the broker answers late.
-    pub async fn separate(&self, id: i32) -> Result<Connection, ClientError> {
-        if let Some(via) = &self.in_process {
-            return self.open_in_process(via, Some(id)).await;
-        }
-        let known = lock(&self.addresses).get(&id).cloned();
-        let address = match known {
-            Some(address) => address,
-            None => {
-                self.metadata(Some(&[]), false).await?;
-                let now = lock(&self.addresses).get(&id).cloned();
-                now.ok_or_else(|| unknown_broker(id))?
+    pub fn separate(&self, id: i32) -> Boxed<'_, Connection> {
+        Box::pin(async move {
+            if let Some(via) = &self.in_process {
+                return self.open_in_process(via, Some(id)).await;
             }
-        };
-        self.open(address).await
+            let known = lock(&self.addresses).get(&id).cloned();
+            let address = match known {
+                Some(address) => address,
+                None => {
+                    self.metadata(Some(&[]), false).await?;
+                    let now = lock(&self.addresses).get(&id).cloned();
+                    now.ok_or_else(|| unknown_broker(id))?
+                }
+            };
+            self.open(address).await
+        })
     }
 
     async fn open(&self, address: Address) -> Result<Connection, ClientError> {
@@ -281,29 +284,31 @@ impl Client {
     }
 
     /// Asks about the cluster and some topics, or all.
-    pub async fn metadata(
-        &self,
-        topics: Option<&[&str]>,
+    pub fn metadata<'a>(
+        &'a self,
+        topics: Option<&'a [&'a str]>,
         create: bool,
-    ) -> Result<MetadataResponse, ClientError> {
-        let by_name = |name: &&str| MetadataRequestTopic {
-            name: Some((*name).into()),
-            ..MetadataRequestTopic::default()
-        };
-        let request = MetadataRequest {
-            topics: topics.map(|names| names.iter().map(by_name).collect()),
-            allow_auto_topic_creation: create,
-            ..MetadataRequest::default()
-        };
-        let answer = self.ask(&request).await?;
-        let mut addresses = lock(&self.addresses);
-        for broker in &answer.brokers {
-            let port = u16::try_from(broker.port).unwrap_or(0);
-            let host = broker.host.as_str().to_owned();
-            addresses.insert(broker.node_id, Address { host, port });
-        }
-        drop(addresses);
-        Ok(answer)
+    ) -> Boxed<'a, MetadataResponse> {
+        Box::pin(async move {
+            let by_name = |name: &&str| MetadataRequestTopic {
+                name: Some((*name).into()),
+                ..MetadataRequestTopic::default()
+            };
+            let request = MetadataRequest {
+                topics: topics.map(|names| names.iter().map(by_name).collect()),
+                allow_auto_topic_creation: create,
+                ..MetadataRequest::default()
+            };
+            let answer = self.ask(&request).await?;
+            let mut addresses = lock(&self.addresses);
+            for broker in &answer.brokers {
+                let port = u16::try_from(broker.port).unwrap_or(0);
+                let host = broker.host.as_str().to_owned();
+                addresses.insert(broker.node_id, Address { host, port });
+            }
+            drop(addresses);
+            Ok(answer)
+        })
     }
 
     /// All topics, by name; those with an error are left out.
@@ -329,21 +334,23 @@ impl Client {
     }
 
     /// One topic as it is now; with `create`, the broker may create it, and leaders are waited for.
-    pub async fn refreshed(&self, name: &str, create: bool) -> Result<Arc<Topic>, ClientError> {
-        let mut retry = Retry::within(self.timeout);
-        let mut creation = Retry::within(self.timeout.min(CREATION_TIMEOUT));
-        loop {
-            let error = match self.refresh_once(name, create).await {
-                Ok(topic) => return Ok(topic),
-                Err(error) => error,
-            };
-            // A topic that is being created is unknown for a moment, if the broker creates topics at all.
-            if create && error.code() == Some(ErrorCode::UnknownTopicOrPartition) {
-                creation.after_if(error, true).await?;
-            } else {
-                retry.after(error).await?;
+    pub fn refreshed<'a>(&'a self, name: &'a str, create: bool) -> Boxed<'a, Arc<Topic>> {
+        Box::pin(async move {
+            let mut retry = Retry::within(self.timeout);
+            let mut creation = Retry::within(self.timeout.min(CREATION_TIMEOUT));
+            loop {
+                let error = match self.refresh_once(name, create).await {
+                    Ok(topic) => return Ok(topic),
+                    Err(error) => error,
+                };
+                // A topic that is being created is unknown for a moment, if the broker creates topics at all.
+                if create && error.code() == Some(ErrorCode::UnknownTopicOrPartition) {
+                    creation.after_if(error, true).await?;
+                } else {
+                    retry.after(error).await?;
+                }
             }
-        }
+        })
     }
 
     async fn refresh_once(&self, name: &str, create: bool) -> Result<Arc<Topic>, ClientError> {
@@ -373,15 +380,17 @@ impl Client {
     }
 
     /// The broker that coordinates a group.
-    pub async fn coordinator(&self, group: &str) -> Result<i32, ClientError> {
-        let mut retry = Retry::within(self.timeout);
-        let key = CoordinatorKey::Group(group.to_owned());
-        loop {
-            match self.coordinator_once(&key).await {
-                Ok(id) => return Ok(id),
-                Err(error) => retry.after(error).await?,
+    pub fn coordinator<'a>(&'a self, group: &'a str) -> Boxed<'a, i32> {
+        Box::pin(async move {
+            let mut retry = Retry::within(self.timeout);
+            let key = CoordinatorKey::Group(group.to_owned());
+            loop {
+                match self.coordinator_once(&key).await {
+                    Ok(id) => return Ok(id),
+                    Err(error) => retry.after(error).await?,
+                }
             }
-        }
+        })
     }
 
     /// Sends a request to a coordinator until `error_code` finds no transient error in the response.
@@ -419,17 +428,19 @@ impl Client {
     }
 
     /// A connection of the coordinator's own, so that its requests do not wait behind records.
-    pub(crate) async fn coordinator_connection(
-        &self,
-        key: &CoordinatorKey,
-    ) -> Result<Arc<Connection>, ClientError> {
-        if let Some(connection) = usable(lock(&self.coordinators).get(key)) {
-            return Ok(connection);
-        }
-        let broker = self.coordinator_once(key).await?;
-        let connection = Arc::new(self.separate(broker).await?);
-        lock(&self.coordinators).insert(key.clone(), Arc::clone(&connection));
-        Ok(connection)
+    pub(crate) fn coordinator_connection<'a>(
+        &'a self,
+        key: &'a CoordinatorKey,
+    ) -> Boxed<'a, Arc<Connection>> {
+        Box::pin(async move {
+            if let Some(connection) = usable(lock(&self.coordinators).get(key)) {
+                return Ok(connection);
+            }
+            let broker = self.coordinator_once(key).await?;
+            let connection = Arc::new(self.separate(broker).await?);
+            lock(&self.coordinators).insert(key.clone(), Arc::clone(&connection));
+            Ok(connection)
+        })
     }
 
     pub(crate) fn forget_coordinator(&self, key: &CoordinatorKey) {
