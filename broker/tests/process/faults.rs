@@ -1,21 +1,16 @@
-//! A full disk, and bytes on the disk that are not what was written: nothing acknowledged is lost,
-//! nothing wrong is served, and what is damaged is named and left as it is.
+//! Bytes on the disk that are not what was written: nothing wrong is served, and what is damaged
+//! is named and left as it is.
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-use thalweg_wire::messages::ProduceRequest;
-
-use crate::harness::{Broker, Client, Dice, batch, becomes, produced_request, setting};
+use crate::harness::{Broker, Dice, batch, becomes, setting};
 
 pub(crate) const KAFKA_STORAGE_ERROR: i16 = 56;
-
-const REQUEST_TIMED_OUT: i16 = 7;
 
 /// A port on which nothing is ever opened: the process ends before.
 const UNUSED_PORT: u16 = 26_998;
@@ -23,139 +18,11 @@ const UNUSED_PORT: u16 = 26_998;
 /// The port of brokers that follow each other on one damaged directory.
 const FLIPPED_PORT: u16 = 26_997;
 
-/// A file system in memory, gone when dropped.
-pub(crate) struct SmallDisk(tempfile::TempDir);
-
-impl SmallDisk {
-    /// None for a user who may not mount.
-    pub(crate) fn mount(options: &str) -> Option<Self> {
-        let dir = tempfile::tempdir().unwrap();
-        let mounted = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", options, "tmpfs"])
-            .arg(dir.path())
-            .stderr(Stdio::null())
-            .status();
-        mounted
-            .is_ok_and(|status| status.success())
-            .then_some(Self(dir))
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        self.0.path()
-    }
-
-    /// Changes how it is mounted.
-    pub(crate) fn remount(&self, how: &str) {
-        let options = format!("remount,{how}");
-        let mut mount = Command::new("mount");
-        mount.args(["-o", &options]).arg(self.path());
-        assert!(mount.status().unwrap().success());
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        // The broker was declared later and is gone; if not, the mount goes with it.
-        let _unmounted = Command::new("umount").arg("-l").arg(self.path()).status();
-    }
-}
-
 /// Records of 1 KiB, different in each batch.
 pub(crate) fn numbered(n: usize, records: usize) -> Vec<Vec<u8>> {
     (0..records)
         .map(|k| format!("{n}/{k} {}", "x".repeat(1000)).into_bytes())
         .collect()
-}
-
-/// Produces until something is refused: how many batches went well, and the code.
-fn fill(client: &mut Client, topic: &str, acked: &mut BTreeMap<i64, Vec<u8>>) -> i16 {
-    for n in 0..200 {
-        let values = numbered(n, 400);
-        let (code, base) = client.produce(topic, 0, batch(&values, None)).unwrap();
-        if code != 0 {
-            return code;
-        }
-        acked.extend((base..).zip(values));
-    }
-    panic!("80 MB fit into a disk of 64 MiB");
-}
-
-#[test]
-fn a_full_disk_refuses_and_goes_on_when_there_is_room() {
-    let Some(disk) = SmallDisk::mount("size=64m") else {
-        println!("not checked: only a superuser can mount a small disk");
-        return;
-    };
-    let data = disk.path().join("data");
-    let ballast = disk.path().join("ballast");
-    fs::write(&ballast, vec![1; 32 << 20]).unwrap();
-    let broker = Broker::start_with(&data, &["num.partitions=1"]);
-    let mut client = broker.connect();
-    client.create("full").unwrap();
-    let mut acked = BTreeMap::new();
-    let code = fill(&mut client, "full", &mut acked);
-    assert_eq!(code, KAFKA_STORAGE_ERROR, "{}", broker.said());
-    assert!(acked.len() > 4000, "{} records fit", acked.len());
-    // Who only reads does not notice, and who writes is refused, not kept waiting.
-    check(&mut broker.connect(), &acked);
-    let again = client.produce("full", 0, batch(&numbered(0, 400), None));
-    assert_eq!(again.unwrap().0, KAFKA_STORAGE_ERROR);
-    fs::remove_file(&ballast).unwrap();
-    let resumed = becomes(|| {
-        let values = numbered(999, 10);
-        let (code, base) = client.produce("full", 0, batch(&values, None)).unwrap();
-        if code == 0 {
-            acked.extend((base..).zip(values));
-        }
-        code == 0
-    });
-    assert!(resumed, "{}", broker.said());
-    let (data, port) = broker.kill();
-    let broker = Broker::start_on(&data, port, &[]).unwrap();
-    check(&mut broker.connect(), &acked);
-}
-
-/// What waits for the journal to grow gets no place in it before somebody makes room.
-#[test]
-fn who_writes_to_a_full_journal_is_answered_in_time() {
-    let Some(disk) = SmallDisk::mount("size=64m") else {
-        println!("not checked: only a superuser can mount a small disk");
-        return;
-    };
-    let broker = Broker::start_with(&disk.path().join("data"), &["num.partitions=1"]);
-    let mut client = broker.connect();
-    client.create("t").unwrap();
-    let ballast = disk.path().join("ballast");
-    assert!(fs::write(&ballast, vec![1; 64 << 20]).is_err());
-    // Room for a segment, not for a piece of the journal.
-    let filled = fs::metadata(&ballast).unwrap().len();
-    let file = OpenOptions::new().write(true).open(&ballast).unwrap();
-    file.set_len(filled - (1 << 20)).unwrap();
-    drop(file); // Else it keeps its room when it is removed.
-    let mut write = || {
-        let request = ProduceRequest {
-            timeout_ms: 500,
-            ..produced_request("t", 0, batch(&[b"a".to_vec()], None))
-        };
-        let answer = client.ask(&request, 9).unwrap();
-        answer.responses[0].partition_responses[0].error_code
-    };
-    // Each small record takes a block of the journal and next to nothing of its segment.
-    let refused = (0..10_000).map(|_| write()).find(|&code| code != 0);
-    assert_eq!(refused, Some(REQUEST_TIMED_OUT), "{}", broker.said());
-    fs::remove_file(&ballast).unwrap();
-    assert!(becomes(|| write() == 0), "{}", broker.said());
-}
-
-/// Everything acknowledged is there, and nothing else.
-fn check(client: &mut Client, acked: &BTreeMap<i64, Vec<u8>>) {
-    let found: BTreeMap<_, _> = client.read_all("full", 0).unwrap().into_iter().collect();
-    assert!(
-        found == *acked,
-        "{} of {} records",
-        found.len(),
-        acked.len()
-    );
 }
 
 /// A directory with a topic `t` of 40 records, on which no broker runs any more.

@@ -17,12 +17,12 @@ use thalweg_wire::messages::{
 use thalweg_wire::{MetadataValue, Str};
 
 use crate::commands::done;
-use crate::faults::{SmallDisk, files};
+use crate::faults::files;
 use crate::harness::{Broker, batch};
 
 /// A stopped Kafka's log directory.
-struct Kafka {
-    dir: PathBuf,
+pub(crate) struct Kafka {
+    pub(crate) dir: PathBuf,
     /// The log of its controllers.
     records: Vec<Vec<u8>>,
 }
@@ -34,7 +34,7 @@ fn id(topic: &str) -> Uuid {
 }
 
 impl Kafka {
-    fn new(dir: PathBuf) -> Self {
+    pub(crate) fn new(dir: PathBuf) -> Self {
         fs::create_dir_all(&dir).unwrap();
         let text = "version=1\nnode.id=4\ncluster.id=dGhhbHdlZy1yZWZlcmVuYw\n";
         fs::write(dir.join("meta.properties"), text).unwrap();
@@ -52,7 +52,7 @@ impl Kafka {
     }
 
     /// A topic of one partition, whose log holds these bytes.
-    fn topic(&mut self, name: &str, log: &[u8]) -> PathBuf {
+    pub(crate) fn topic(&mut self, name: &str, log: &[u8]) -> PathBuf {
         self.topic_on(name, log, &[4])
     }
 
@@ -86,7 +86,7 @@ impl Kafka {
         });
     }
 
-    fn close(&self) {
+    pub(crate) fn close(&self) {
         let mut builder = BatchBuilder::new(BatchOptions::default());
         for value in &self.records {
             builder.push(&NewRecord {
@@ -105,7 +105,7 @@ impl Kafka {
 }
 
 /// Runs the import: what it said, and whether it did it.
-fn import(from: &Path, to: &Path, more: &[&str]) -> (String, bool) {
+pub(crate) fn import(from: &Path, to: &Path, more: &[&str]) -> (String, bool) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_thalweg"));
     command.arg("import").arg("--log-dir").arg(from);
     let out = command.arg("--data").arg(to).args(more).output().unwrap();
@@ -113,7 +113,7 @@ fn import(from: &Path, to: &Path, more: &[&str]) -> (String, bool) {
     (String::from_utf8(said).unwrap(), out.status.success())
 }
 
-fn records(values: &[&str]) -> Bytes {
+pub(crate) fn records(values: &[&str]) -> Bytes {
     let values: Vec<_> = values
         .iter()
         .map(|value| value.as_bytes().to_vec())
@@ -323,22 +323,6 @@ fn a_kafka_that_runs_and_other_directories_are_refused() {
     refused(dir.path(), &new, &below);
     fs::write(old.join("meta.properties"), "version=0\nbroker.id=4\n").unwrap();
     refused(&old, &new, "ZooKeeper");
-}
-
-#[test]
-fn a_disk_without_room_is_named_before_anything_is_copied() {
-    let Some(disk) = SmallDisk::mount("size=64m") else {
-        println!("not checked: only a superuser can mount a small disk");
-        return;
-    };
-    let dir = tempfile::tempdir().unwrap();
-    let mut kafka = Kafka::new(dir.path().join("kafka"));
-    kafka.topic("t", &records(&["a"]));
-    kafka.close();
-    let new = disk.path().join("new");
-    let (said, done) = import(&kafka.dir, &new, &[]);
-    assert!(!done && said.contains("MB free, and"), "{said}");
-    assert!(!new.join("t-0").exists());
 }
 
 /// Imports a metadata log of these segments, each a list of offsets of `records`, with one batch per record.

@@ -1,7 +1,6 @@
 //! Starting and ending: what stands in the way is named, and a clean end leaves nothing to do.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -16,7 +15,7 @@ fn refusal(data: &Path, port: u16, overrides: &[&str]) -> String {
 }
 
 /// Ports on which nothing is ever opened: the process ends before.
-const UNUSED_PORT: u16 = 26_999;
+pub(crate) const UNUSED_PORT: u16 = 26_999;
 
 #[test]
 fn a_second_broker_on_one_data_directory_is_refused() {
@@ -291,44 +290,6 @@ fn a_connection_refuses_what_is_written_to_it_after_a_clean_end() {
     // The client did not look, as some do not. A request that was taken would be lost, and found missing later.
     let written = client.send_raw(&[0; 64]);
     assert!(written.is_err(), "it is reset");
-}
-
-/// Puts the command line of a shell's `exec "$@"` under a user who owns nothing.
-const AS_NOBODY: &str = r#"set -- setpriv --reuid=65534 --regid=65534 --clear-groups -- "$@""#;
-
-#[test]
-fn a_directory_of_another_owner_is_named_and_left_alone() {
-    let dir = tempfile::tempdir().unwrap();
-    let open = |path: &Path, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode));
-    open(dir.path(), 0o755).unwrap();
-    let data = dir.path().join("data");
-    let mut broker = Broker::start(&data);
-    broker.connect().create("t").unwrap();
-    assert!(broker.terminate().success());
-    let mode = fs::metadata(&data).unwrap().permissions().mode();
-    assert_eq!(mode & 0o007, 0, "others stay out, but {mode:o}");
-    open(&data, 0o755).unwrap();
-    let before = files(&data);
-    let start = || Broker::start_limited(&data, UNUSED_PORT, AS_NOBODY);
-    let said = start().err().expect("it is not this user's");
-    if !said.contains("thalweg: ") {
-        println!("not checked: only a superuser can become somebody else: {said}");
-        return;
-    }
-    assert!(said.contains(&data.display().to_string()), "{said}");
-    assert!(said.contains("cannot be used by user 65534"), "{said}");
-    assert!(said.contains("belongs to user 0"), "{said}");
-    assert!(said.contains("make it writable for this user"), "{said}");
-    // The directory would do, but what is in it is another user's.
-    open(&data, 0o777).unwrap();
-    open(&data.join(".lock"), 0o666).unwrap();
-    open(&data.join("meta.properties"), 0o644).unwrap();
-    let said = start().err().expect("it is not this user's");
-    assert!(said.contains(&data.display().to_string()), "{said}");
-    assert!(said.contains("denied"), "{said}");
-    assert!(before == files(&data), "nothing is changed");
-    let broker = Broker::start(&data);
-    assert!(broker.connect().read_all("t", 0).unwrap().is_empty());
 }
 
 #[test]

@@ -3,9 +3,9 @@
 use std::process::Command;
 use std::time::Duration;
 
-use crate::device::moving_clock;
 use crate::harness::{Broker, becomes, becomes_within};
 use crate::metrics::ANY_PORT;
+use crate::moving_clock::moving_clock;
 use crate::trio::{Trio, create, free_port};
 
 /// Much longer than two looks: a busy machine takes its time.
@@ -67,10 +67,7 @@ fn without_a_majority_the_last_node_says_for_whom_partitions_wait() {
 fn a_wrong_clock_is_told_by_the_others() {
     let mut trio = Trio::start("controller.quorum.voters", |id| format!("{id}@"));
     let beside = tempfile::tempdir().unwrap();
-    let Some(library) = moving_clock(beside.path()) else {
-        println!("not checked: there is no compiler for C");
-        return;
-    };
+    let library = moving_clock(beside.path());
     let moved = beside.path().join("moved");
     std::fs::write(&moved, "7200").unwrap();
     trio.kill(2);

@@ -9,8 +9,8 @@ use std::{fs, thread};
 
 use super::await_drained;
 use crate::commands::prints;
-use crate::device::moving_clock;
 use crate::harness::{Broker, Dice, batch, becomes, setting};
+use crate::moving_clock::moving_clock;
 use crate::trio::{COMBINED, Trio, free_port};
 
 const YEAR_SECONDS: i64 = 365 * 86_400;
@@ -142,7 +142,7 @@ fn each_record_arrives_once_and_in_order() {
         setting("THALWEG_EDGE_ROUNDS", 4),
     );
     let (folder, network) = (tempfile::tempdir().unwrap(), Arc::<Network>::default());
-    let (clock, mut dice) = (moving_clock(folder.path()).unwrap(), Dice(count));
+    let (clock, mut dice) = (moving_clock(folder.path()), Dice(count));
     let (mut core, servers) = core(&network);
     let node = |at| Node {
         name: format!("e{at}"),

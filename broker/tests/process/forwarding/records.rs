@@ -8,15 +8,16 @@ use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 
 use super::{await_cause, await_drained, edge, listed, produce};
 use crate::commands::{done, prints, single_node};
-use crate::device::moving_clock;
 use crate::harness::{Broker, becomes};
+use crate::moving_clock::moving_clock;
 use crate::transactions::producer::{Producer, SECOND};
 use crate::trio::free_port;
 
 fn kcat(broker: &Broker, line: &str) -> String {
     let mut command = Command::new("kcat");
     command.args(["-b", &format!("127.0.0.1:{}", broker.port)]);
-    let ended = command.args(line.split(' ')).output().unwrap();
+    let ended = command.args(line.split(' ')).output();
+    let ended = ended.expect("this test needs kcat; run `scripts/setup.sh test`");
     assert!(ended.status.success(), "{ended:?}");
     String::from_utf8(ended.stdout).unwrap()
 }
@@ -112,7 +113,7 @@ fn retention_at_the_core_counts_from_the_arrival() {
     let (port, moved) = (free_port(), core_data.path().join("moved"));
     let core_data = core_data.path().join("core");
     let mut command = Broker::command(&core_data, port, &["log.retention.check.interval.ms=20"]);
-    command.env("LD_PRELOAD", moving_clock(moved.parent().unwrap()).unwrap());
+    command.env("LD_PRELOAD", moving_clock(moved.parent().unwrap()));
     command.env("MOVED_SECONDS_FILE", &moved);
     let core = Broker::await_ready(command, &core_data, port).unwrap();
     let settings = ["log.message.timestamp.after.max.ms=9223372036854775807"];

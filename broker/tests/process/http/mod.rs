@@ -57,7 +57,7 @@ pub(crate) fn curl(url: &str, options: &[&str], body: Option<&[u8]>) -> Reply {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .unwrap();
+        .expect("this test needs curl; run `scripts/setup.sh test`");
     child
         .stdin
         .take()

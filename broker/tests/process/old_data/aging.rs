@@ -11,8 +11,8 @@ use thalweg_wire::messages::{
 
 use super::{KEEP_ALL, account, objects, stored, unpack};
 use crate::commands::done;
-use crate::device::moving_clock;
 use crate::harness::{Broker, becomes};
+use crate::moving_clock::moving_clock;
 use crate::trio::{Trio, free_port};
 
 pub(super) type Settings = (PathBuf, u16, Vec<String>);
@@ -30,7 +30,7 @@ const SETTINGS: &[&str] = &[
 ];
 
 fn start(nodes: &[Settings], day: u64, scratch: &Path) -> Vec<Broker> {
-    let (library, moved) = (moving_clock(scratch).unwrap(), scratch.join("moved"));
+    let (library, moved) = (moving_clock(scratch), scratch.join("moved"));
     fs::write(&moved, (day * 86_400).to_string()).unwrap();
     thread::scope(|scope| {
         let mut starting = Vec::new();

@@ -11,8 +11,8 @@ use super::{
 };
 use crate::bucket::{Bucket, Mood};
 use crate::commands::done;
-use crate::device::moving_clock;
 use crate::harness::{Broker, Client, batch, next_port};
+use crate::moving_clock::moving_clock;
 use crate::old_data::unpack;
 
 /// Appends records and waits until all but the active segment's are only in the bucket.
@@ -90,7 +90,7 @@ fn start_on_day(dir: &TempDir, bucket: &Bucket, scratch: &TempDir, day: u64) -> 
     let (settings, port) = (settings(bucket), next_port());
     let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
     let mut command = Broker::command(dir.path(), port, &settings);
-    command.env("LD_PRELOAD", moving_clock(scratch.path()).unwrap());
+    command.env("LD_PRELOAD", moving_clock(scratch.path()));
     command.env("MOVED_SECONDS_FILE", moved);
     Broker::await_ready(command, dir.path(), port).unwrap()
 }

@@ -1,0 +1,18 @@
+//! The tests that need more rights than an ordinary user has. Each fails without its rights;
+//! `--skip privileged::` leaves them all out.
+//!
+//! - `small_disk` mounts file systems: root with `CAP_SYS_ADMIN`.
+//! - `owner` changes the owner of files and processes: root.
+//! - `syscalls` attaches `strace` to a broker: `CAP_SYS_PTRACE`, or `kernel.yama.ptrace_scope=0`.
+
+mod owner;
+mod small_disk;
+mod syscalls;
+
+#[track_caller]
+fn require_root(purpose: &str) {
+    assert!(
+        rustix::process::geteuid().is_root(),
+        "this test needs root {purpose}; `--skip privileged::` leaves it out"
+    );
+}

@@ -1,0 +1,86 @@
+//! Data directories that belong to another user.
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use super::require_root;
+use crate::faults::files;
+use crate::harness::{Broker, METRICS_DEFAULT};
+use crate::start::UNUSED_PORT;
+use crate::trio::free_port;
+
+/// Puts the command line of a shell's `exec "$@"` under a user who owns nothing.
+const AS_NOBODY: &str = r#"set -- setpriv --reuid=65534 --regid=65534 --clear-groups -- "$@""#;
+
+#[test]
+fn a_directory_of_another_owner_is_named_and_left_alone() {
+    require_root("to run the broker as another user");
+    let dir = tempfile::tempdir().unwrap();
+    let open = |path: &Path, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode));
+    open(dir.path(), 0o755).unwrap();
+    let data = dir.path().join("data");
+    let mut broker = Broker::start(&data);
+    broker.connect().create("t").unwrap();
+    assert!(broker.terminate().success());
+    let mode = fs::metadata(&data).unwrap().permissions().mode();
+    assert_eq!(mode & 0o007, 0, "others stay out, but {mode:o}");
+    open(&data, 0o755).unwrap();
+    let before = files(&data);
+    let start = || Broker::start_limited(&data, UNUSED_PORT, AS_NOBODY);
+    let said = start().err().expect("it is not this user's");
+    assert!(said.contains(&data.display().to_string()), "{said}");
+    assert!(said.contains("cannot be used by user 65534"), "{said}");
+    assert!(said.contains("belongs to user 0"), "{said}");
+    assert!(said.contains("make it writable for this user"), "{said}");
+    // The directory would do, but what is in it is another user's.
+    open(&data, 0o777).unwrap();
+    open(&data.join(".lock"), 0o666).unwrap();
+    open(&data.join("meta.properties"), 0o644).unwrap();
+    let said = start().err().expect("it is not this user's");
+    assert!(said.contains(&data.display().to_string()), "{said}");
+    assert!(said.contains("denied"), "{said}");
+    assert!(before == files(&data), "nothing is changed");
+    let broker = Broker::start(&data);
+    assert!(broker.connect().read_all("t", 0).unwrap().is_empty());
+}
+
+/// The container images set `THALWEG_USER`, and start as root.
+#[test]
+fn a_folder_is_given_with_all_that_is_in_it() {
+    require_root("to change the owner of files");
+    let dir = tempfile::tempdir().unwrap();
+    fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    let data = dir.path().join("data");
+    assert!(Broker::start(&data).terminate().success());
+    let inner = data.join("journal/a/b");
+    fs::create_dir_all(&inner).unwrap();
+
+    // The broker runs itself again as that user, who may have no access to the build directory.
+    let port = free_port();
+    let plain = Broker::command(&data, port, &[]);
+    let program = dir.path().join("thalweg");
+    let copied = Command::new("cp")
+        .arg(plain.get_program())
+        .arg(&program)
+        .status();
+    assert!(copied.unwrap().success());
+    let owner_after_a_start = || {
+        let mut command = Command::new(&program);
+        command.args(plain.get_args());
+        command.envs([METRICS_DEFAULT, ("THALWEG_USER", "1000:0")]);
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut broker = Broker::await_ready(command, &data, port).unwrap();
+        assert!(broker.terminate().success());
+        fs::metadata(&inner).unwrap().uid()
+    };
+
+    assert_eq!(owner_after_a_start(), 1000);
+    lchown(&inner, Some(0), None).unwrap();
+    assert_eq!(
+        owner_after_a_start(),
+        0,
+        "a folder that the user owns is not walked"
+    );
+}
