@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds both images on a machine that may have nothing but Rust and a Docker engine:
-#   docker/build.sh [BINARY]    thalweg and thalweg:small; without a static binary, `cargo xtask dist` makes one
+#   docker/build.sh [BINARY]    thalweg and thalweg:small; without a static binary, `cargo xtask dist --broker-only` makes one
 # Where images can be pulled, `docker compose -f docker/compose.yaml build` does the same without Rust.
 set -euo pipefail
 cd "$(dirname "$0")/.."

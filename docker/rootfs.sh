@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Lays out the files of both images: docker/rootfs.sh FOLDER [BINARY]
-# Without a static binary, `cargo xtask dist` makes one. The shell of the compatible image is Debian's busybox and bash.
+# Without a static binary, `cargo xtask dist --broker-only` makes one. The shell of the compatible image is Debian's busybox and bash.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 into="$1"
 scripts/setup.sh image
-binary="$(realpath "${2:-$(cargo run --package xtask -- dist | tail -n 1)}")"
+binary="$(realpath "${2:-$(cargo run --package xtask -- dist --broker-only | tail -n 1)}")"
 
 rm -rf "$into"
 mkdir -p "$into/small" "$into/compatible" "$into/folders"

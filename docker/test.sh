@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds both images and tries them in a real engine: the small one by itself, the compatible one with compose.yaml and every compose
 # file of docker/stacks.
-#   docker/test.sh [BINARY]    without a static binary, `cargo xtask dist` makes one
+#   docker/test.sh [BINARY]    without a static binary, `cargo xtask dist --broker-only` makes one
 # Installs Debian's docker.io and docker-compose if they are missing. Without a running engine it starts one of its own,
 # with its own socket and data, and ends it again.
 set -euo pipefail

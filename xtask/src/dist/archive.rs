@@ -1,0 +1,81 @@
+//! The release archive. Its scripts have the same paths as in a checkout, so the README's commands work in it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use super::output;
+use crate::paths;
+
+const FILES: [&str; 3] = ["LICENSE", "README.md", "scripts/install.sh"];
+
+/// The demo needs both programs.
+const DEMO_FILES: [&str; 4] = [
+    "examples/flow-revenue/job.sql",
+    "examples/flow-setup.sh",
+    "scripts/demo.sh",
+    "scripts/setup.sh",
+];
+
+/// Writes `NAME.tar.gz`, which unpacks to `NAME/`, and `NAME.tar.gz.sha256`. Returns the archive's path.
+pub(super) fn write(
+    broker: &Path,
+    worker: Option<&Path>,
+    folder: &Path,
+    name: &str,
+) -> Result<PathBuf> {
+    let staged = folder.join(name);
+    if staged.exists() {
+        fs::remove_dir_all(&staged)?;
+    }
+    copy(broker, &staged.join("thalweg"))?;
+    let mut files = FILES.to_vec();
+    if let Some(worker) = worker {
+        copy(worker, &staged.join("thalweg-flow"))?;
+        files.extend(DEMO_FILES);
+    }
+    for file in files {
+        copy(&paths::workspace_root().join(file), &staged.join(file))?;
+    }
+    let file = format!("{name}.tar.gz");
+    let args = ["--sort=name", "--owner=0", "--group=0", "-czf", &file, name];
+    output(folder, "tar", &args)?;
+    fs::remove_dir_all(staged)?;
+    let checksum = output(folder, "sha256sum", &[&file])?;
+    fs::write(folder.join(format!("{file}.sha256")), checksum)?;
+    Ok(folder.join(file))
+}
+
+fn copy(from: &Path, to: &Path) -> Result<()> {
+    if let Some(folder) = to.parent() {
+        fs::create_dir_all(folder)?;
+    }
+    fs::copy(from, to).with_context(|| from.display().to_string())?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_archive_has_runnable_binaries_and_matches_its_checksum() {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        let program = Path::new("/bin/echo");
+        write(program, None, folder, "t").unwrap();
+        let files = output(folder, "tar", &["-tf", "t.tar.gz"]).unwrap();
+        assert_eq!(
+            files,
+            "t/\nt/LICENSE\nt/README.md\nt/scripts/\nt/scripts/install.sh\nt/thalweg\n"
+        );
+
+        write(program, Some(program), folder, "t").unwrap();
+        output(folder, "sha256sum", &["--check", "t.tar.gz.sha256"]).unwrap();
+        output(folder, "tar", &["-xf", "t.tar.gz"]).unwrap();
+        for file in ["t/thalweg", "t/thalweg-flow", "t/scripts/demo.sh"] {
+            output(folder, "test", &["-x", file]).unwrap();
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Checks that a built program will start on another machine, and that the edge build is small enough.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+
+use super::output;
+
+/// The size limit of the edge build.
+const EDGE_BYTES_MAX: usize = 37_000_000;
+
+/// How the names of the C and C++ runtime libraries start. Even a minimal Debian has them.
+const RUNTIME_LIBRARIES: [&str; 8] = [
+    "ld-linux",
+    "libc.so",
+    "libdl.so",
+    "libgcc_s.so",
+    "libm.so",
+    "libpthread.so",
+    "librt.so",
+    "libstdc++.so",
+];
+
+pub(super) fn check_broker(binary: &[u8], is_edge: bool, is_static: bool) -> Result<()> {
+    ensure!(
+        !is_edge || binary.len() <= EDGE_BYTES_MAX,
+        "the edge build has {} bytes; the limit is {EDGE_BYTES_MAX}",
+        binary.len()
+    );
+    ensure!(
+        !is_static || !asks_for_loader(binary)?,
+        "the binary needs a dynamic loader and would not start in an empty image"
+    );
+    Ok(())
+}
+
+pub(super) fn check_worker(libraries: &[String]) -> Result<()> {
+    for library in libraries {
+        ensure!(
+            RUNTIME_LIBRARIES
+                .iter()
+                .any(|name| library.starts_with(name)),
+            "the worker needs {library}, which other machines may lack"
+        );
+    }
+    Ok(())
+}
+
+/// The shared libraries that a dynamic program names.
+pub(super) fn shared_libraries(program: &Path) -> Result<Vec<String>> {
+    let path = program.to_str().context("the path is not UTF-8")?;
+    let section = output(Path::new("."), "readelf", &["--dynamic", path])?;
+    let needed = section.lines().filter(|line| line.contains("(NEEDED)"));
+    let names = needed.filter_map(|line| line.split(['[', ']']).nth(1));
+    Ok(names.map(str::to_owned).collect())
+}
+
+/// Whether a 64-bit little-endian ELF file has a program header of type `PT_INTERP`.
+fn asks_for_loader(binary: &[u8]) -> Result<bool> {
+    const PT_INTERP: u32 = 3;
+    ensure!(
+        binary.starts_with(b"\x7fELF\x02\x01"),
+        "not a 64-bit little-endian ELF file"
+    );
+    let headers = usize::try_from(u64::from_le_bytes(field(binary, 32)?))?;
+    let size = usize::from(u16::from_le_bytes(field(binary, 54)?));
+    let count = usize::from(u16::from_le_bytes(field(binary, 56)?));
+    for number in 0..count {
+        if u32::from_le_bytes(field(binary, headers + number * size)?) == PT_INTERP {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn field<const BYTES: usize>(binary: &[u8], at: usize) -> Result<[u8; BYTES]> {
+    match binary.get(at..).and_then(|rest| rest.first_chunk()) {
+        Some(bytes) => Ok(*bytes),
+        None => bail!("the ELF file ends before byte {at}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An ELF header with two program headers of 56 bytes behind it.
+    fn elf(types: [u32; 2]) -> Vec<u8> {
+        let mut binary = vec![0; 64 + 2 * 56];
+        binary[..6].copy_from_slice(b"\x7fELF\x02\x01");
+        binary[32] = 64;
+        binary[54] = 56;
+        binary[56] = 2;
+        for (number, kind) in types.into_iter().enumerate() {
+            let at = 64 + number * 56;
+            binary[at..at + 4].copy_from_slice(&kind.to_le_bytes());
+        }
+        binary
+    }
+
+    #[test]
+    fn only_the_edge_build_has_a_size_limit() {
+        let mut binary = elf([1, 1]);
+        assert!(check_broker(&binary, true, true).is_ok());
+        binary.extend(vec![0; EDGE_BYTES_MAX]);
+        assert!(check_broker(&binary, true, true).is_err());
+        assert!(check_broker(&binary, false, true).is_ok());
+    }
+
+    #[test]
+    fn a_dynamic_binary_is_told_from_a_static_one() {
+        assert!(asks_for_loader(&elf([1, 3])).unwrap());
+        assert!(!asks_for_loader(&elf([1, 1])).unwrap());
+        assert!(asks_for_loader(&elf([1, 1])[..100]).is_err());
+        assert!(asks_for_loader(b"#!/bin/sh").is_err());
+    }
+
+    #[test]
+    fn the_worker_may_need_only_the_runtime_libraries() {
+        let mut libraries = shared_libraries(&std::env::current_exe().unwrap()).unwrap();
+        assert!(libraries.iter().any(|name| name.starts_with("libc.so")));
+        check_worker(&libraries).unwrap();
+        libraries.push("librocksdb.so.7.8".to_owned());
+        let error = check_worker(&libraries).unwrap_err().to_string();
+        assert!(error.contains("librocksdb.so.7.8"), "{error}");
+    }
+}

@@ -1,0 +1,218 @@
+//! `scripts/install.sh` with stand-ins for the programs and for cargo, so that nothing is built or downloaded.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use super::{archive, output};
+use crate::paths;
+
+const ARCHIVE: &str = "my downloads/release.tar.gz";
+const BOTH: [&str; 2] = ["thalweg", "thalweg-flow"];
+
+/// A directory with a space in its name, and with copies of the scripts in `checkout/`.
+struct Machine(TempDir);
+
+impl Machine {
+    fn new() -> Self {
+        let machine = Self(TempDir::with_prefix("a machine ").unwrap());
+        for script in ["install.sh", "flow.sh"] {
+            let source = paths::workspace_root().join("scripts").join(script);
+            machine.copy(&source, &format!("checkout/scripts/{script}"));
+        }
+        machine.program("checkout/scripts/setup.sh", "");
+        machine.program("checkout/broker/Cargo.toml", "");
+        machine.program(
+            "tools/cargo",
+            r#"echo "$CARGO_TARGET_DIR: $*" >>"$HOME/calls""#,
+        );
+        machine
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    /// A child writes the file, because one that this process had open could fail to execute with `ETXTBSY`.
+    fn copy(&self, source: &Path, name: &str) {
+        output(
+            self.0.path(),
+            "install",
+            &["-D", source.to_str().unwrap(), name],
+        )
+        .unwrap();
+    }
+
+    fn program(&self, name: &str, body: &str) -> PathBuf {
+        fs::write(self.path("text"), format!("#!/bin/sh\n{body}\n")).unwrap();
+        self.copy(&self.path("text"), name);
+        self.path(name)
+    }
+
+    /// Writes [`ARCHIVE`], with this script as its worker.
+    fn pack(&self, worker: Option<&str>) {
+        let broker = self.program("broker", "echo thalweg 9");
+        let worker = worker.map(|body| self.program("worker", body));
+        archive::write(
+            &broker,
+            worker.as_deref(),
+            &self.path("my downloads"),
+            "release",
+        )
+        .unwrap();
+    }
+
+    /// What the script printed, as an error if it failed.
+    fn run(&self, script: &str, args: &[&str]) -> Result<String, String> {
+        let output = Command::new(self.path(script))
+            .args(args)
+            .current_dir(&self.0)
+            .env_clear()
+            .env("HOME", self.0.path())
+            .env(
+                "PATH",
+                format!("{}:/usr/bin:/bin", self.path("tools").display()),
+            )
+            .output()
+            .unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        if output.status.success() {
+            Ok(text)
+        } else {
+            Err(text)
+        }
+    }
+
+    fn install(&self, args: &[&str]) -> Result<String, String> {
+        self.run(
+            "checkout/scripts/install.sh",
+            &[args, &["--root", "my root"]].concat(),
+        )
+    }
+
+    fn installed(&self) -> Vec<String> {
+        let entries = fs::read_dir(self.path("my root/bin")).into_iter().flatten();
+        let mut names: Vec<_> = entries
+            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+            .collect();
+        names.sort();
+        names
+    }
+}
+
+/// The calls of cargo, without the target directory and the root, which must be the same in all.
+fn cargo_calls(args: &str) -> Vec<String> {
+    let machine = Machine::new();
+    let args: Vec<_> = args.split_whitespace().collect();
+    machine.install(&args).unwrap();
+    let calls = fs::read_to_string(machine.path("calls")).unwrap();
+    let calls = calls.replace(machine.0.path().to_str().unwrap(), "~");
+    let middle = |line: &str| {
+        let rest = line.strip_prefix("~/checkout/target: install --locked ");
+        rest.and_then(|rest| rest.strip_suffix(" --root ~/my root"))
+            .expect(line)
+            .to_owned()
+    };
+    calls.lines().map(middle).collect()
+}
+
+#[test]
+fn both_programs_are_built_in_one_target_directory() {
+    assert_eq!(
+        cargo_calls("-j 1"),
+        ["--path broker -j 1", "--path ~/checkout/flow/worker -j 1"]
+    );
+    assert_eq!(
+        cargo_calls("--git URL --tag v1"),
+        [
+            "thalweg-broker --git URL --tag v1",
+            "flow-worker --git URL --tag v1"
+        ]
+    );
+}
+
+#[test]
+fn options_of_the_broker_leave_the_worker_out() {
+    assert_eq!(cargo_calls("--broker-only"), ["--path broker"]);
+    assert_eq!(
+        cargo_calls("--edge"),
+        ["--path broker --no-default-features --profile dist"]
+    );
+    for options in [
+        "--no-default-features",
+        "--features http-api",
+        "-Fhttp-api",
+        "--profile=dist",
+        "--target t",
+    ] {
+        assert_eq!(cargo_calls(options), [format!("--path broker {options}")]);
+    }
+}
+
+#[test]
+fn an_archive_is_verified_and_installed_without_cargo() {
+    let machine = Machine::new();
+    machine.pack(Some("echo thalweg-flow 9"));
+    machine.install(&[ARCHIVE, "--broker-only"]).unwrap();
+    assert_eq!(machine.installed(), ["thalweg"]);
+    let said = machine.install(&[ARCHIVE]).unwrap();
+    assert!(
+        said.contains("checksum is correct") && said.contains("is not on PATH"),
+        "{said}"
+    );
+    assert_eq!(machine.installed(), BOTH);
+    assert_eq!(
+        machine.run("my root/bin/thalweg-flow", &[]).unwrap(),
+        "thalweg-flow 9\n"
+    );
+    assert!(!machine.path("calls").exists());
+}
+
+#[test]
+fn an_archive_may_lack_its_checksum_and_the_worker() {
+    let machine = Machine::new();
+    machine.pack(None);
+    fs::remove_file(machine.path(&format!("{ARCHIVE}.sha256"))).unwrap();
+    let said = machine.install(&[ARCHIVE]).unwrap();
+    assert!(
+        said.contains("not verified") && said.contains("only the broker"),
+        "{said}"
+    );
+    assert_eq!(machine.installed(), ["thalweg"]);
+}
+
+#[test]
+fn an_unpacked_archive_installs_itself() {
+    let machine = Machine::new();
+    machine.pack(Some("true"));
+    output(machine.0.path(), "tar", &["-xf", ARCHIVE]).unwrap();
+    machine
+        .run("release/scripts/install.sh", &["--root=my root"])
+        .unwrap();
+    assert_eq!(machine.installed(), BOTH);
+}
+
+#[test]
+fn a_bad_archive_installs_nothing() {
+    let machine = Machine::new();
+    let refuses = |args: &[&str], reason: &str| {
+        let said = machine.install(args).unwrap_err();
+        assert!(said.contains(reason), "{said}");
+        assert_eq!(machine.installed(), [""; 0]);
+    };
+    machine.pack(Some("exit 127"));
+    refuses(&[ARCHIVE], "thalweg-flow does not start");
+    refuses(&[ARCHIVE, "--edge"], "already built");
+    refuses(&["absent.tar.gz"], "is not a file");
+    refuses(&["broker"], "not a complete .tar.gz");
+    output(machine.0.path(), "tar", &["-czf", "other.tar.gz", "tools"]).unwrap();
+    refuses(&["other.tar.gz"], "it has no thalweg");
+
+    let whole = fs::read(machine.path(ARCHIVE)).unwrap();
+    fs::write(machine.path(ARCHIVE), &whole[..whole.len() - 9]).unwrap();
+    refuses(&[ARCHIVE], "does not match the checksum");
+    fs::remove_file(machine.path(&format!("{ARCHIVE}.sha256"))).unwrap();
+    refuses(&[ARCHIVE], "not a complete .tar.gz");
+}
