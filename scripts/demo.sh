@@ -133,7 +133,7 @@ CONSOLE_PORT=${CONSOLE_PORT:-19644}
 source examples/flow-setup.sh
 echo "$("$THALWEG_BIN" --version) listens on $THALWEG_BOOTSTRAP."
 
-client() { timeout 60 kcat -F /dev/null -q -b "$THALWEG_BOOTSTRAP" "$@"; }
+client() { timeout 60 kcat -q -F /dev/null -b "$THALWEG_BOOTSTRAP" "$@"; }
 
 step "Producing to the topic 'orders' with kcat, a Kafka client"
 orders='{"product": "tea", "quantity": 2, "price": 3.25}

@@ -1,5 +1,6 @@
 //! The examples that the README runs.
 
+use std::net::TcpListener;
 use std::process::Command;
 
 use crate::broker::thalweg;
@@ -16,6 +17,22 @@ fn run(example: &str) -> Vec<String> {
         .envs(["PORT", "MQTT_PORT", "POSTGRES_PORT"].map(|name| (name, free_port().to_string())));
     let output = Process::spawn(&mut script).succeeds();
     output.lines().map(str::to_owned).collect()
+}
+
+#[test]
+fn the_demo_passes_on_a_busy_port_and_leaves_no_file() {
+    let busy = TcpListener::bind(("127.0.0.1", free_port())).unwrap();
+    let temporary = tempfile::tempdir().unwrap();
+    let mut script = Command::new("../../scripts/demo.sh");
+    shop::with_tools(&mut script)
+        .env("THALWEG_BIN", thalweg().get_program())
+        .env("THALWEG_FLOW_BIN", env!("CARGO_BIN_EXE_thalweg-flow"))
+        .env("TMPDIR", temporary.path())
+        .env("PORT", busy.local_addr().unwrap().port().to_string())
+        .env("CONSOLE_PORT", free_port().to_string());
+    let output = Process::spawn(&mut script).succeeds();
+    assert!(output.ends_with("The result is correct.\n"), "{output}");
+    assert_eq!(temporary.path().read_dir().unwrap().count(), 0);
 }
 
 #[test]
