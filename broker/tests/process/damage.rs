@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::faults::{KAFKA_STORAGE_ERROR, by_kill, cleanly, files, numbered, restore};
+use crate::faults::{KAFKA_STORAGE_ERROR, by_kill, cleanly, numbered, restore};
+use crate::files::files;
 use crate::harness::{Broker, batch, becomes, next_port};
 use crate::member::Member;
 use thalweg_model::batch::ProducerStamp;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::Duration;
 
+use crate::files::files;
 use crate::harness::{Broker, Dice, batch, becomes, setting};
 
 pub(crate) const KAFKA_STORAGE_ERROR: i16 = 56;
@@ -52,21 +53,6 @@ pub(crate) fn by_kill(broker: Broker) {
     };
     assert!(becomes(|| quiet(&broker)));
     broker.kill();
-}
-
-/// All files of a directory but the lock.
-pub(crate) fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let mut found = BTreeMap::new();
-    for entry in fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            found.extend(files(&path));
-        } else if !path.ends_with(".lock") {
-            let bytes = fs::read(&path).unwrap();
-            found.insert(path, bytes);
-        }
-    }
-    found
 }
 
 /// The topic's segment.

@@ -17,7 +17,7 @@ use thalweg_wire::messages::{
 use thalweg_wire::{MetadataValue, Str};
 
 use crate::commands::done;
-use crate::faults::files;
+use crate::files::files;
 use crate::harness::{Broker, batch};
 
 /// A stopped Kafka's log directory.

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use crate::faults::files;
+use crate::files::files;
 use crate::harness::{Broker, batch, setting};
 
 /// What a broker says that cannot start.

@@ -26,14 +26,14 @@ use crate::commands::run;
 use crate::harness::{Broker, Client, becomes, fetch_request, next_port};
 
 /// Answers every question with what it holds, and notes the questions.
-struct Server {
+pub(crate) struct Server {
     port: u16,
     says: Arc<Mutex<String>>,
-    heard: Arc<Mutex<Vec<String>>>,
+    pub(crate) heard: Arc<Mutex<Vec<String>>>,
 }
 
 impl Server {
-    fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let door = TcpListener::bind("127.0.0.1:0").unwrap();
         let server = Self {
             port: door.local_addr().unwrap().port(),
@@ -64,18 +64,18 @@ impl Server {
     }
 
     /// The setting that names it.
-    fn named(&self, key: &str) -> String {
+    pub(crate) fn named(&self, key: &str) -> String {
         format!("{key}=http://127.0.0.1:{}/", self.port)
     }
 
-    fn say(&self, status: &str, content: &Value) {
+    pub(crate) fn say(&self, status: &str, content: &Value) {
         *self.says.lock().unwrap() =
             format!("HTTP/1.1 {status}\r\nConnection: close\r\n\r\n{content}");
     }
 }
 
 /// A key of whoever makes tokens.
-struct Maker {
+pub(crate) struct Maker {
     id: &'static str,
     pair: EcdsaKeyPair,
 }
@@ -85,20 +85,20 @@ fn encode(bytes: &[u8]) -> String {
 }
 
 impl Maker {
-    fn new(id: &'static str) -> Self {
+    pub(crate) fn new(id: &'static str) -> Self {
         let (kind, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
         let key = EcdsaKeyPair::generate_pkcs8(kind, &random).unwrap();
         let pair = EcdsaKeyPair::from_pkcs8(kind, key.as_ref(), &random).unwrap();
         Self { id, pair }
     }
 
-    fn keys(&self) -> Value {
+    pub(crate) fn keys(&self) -> Value {
         let (x, y) = self.pair.public_key().as_ref()[1..].split_at(32);
         json!({"keys": [{"kty": "EC", "crv": "P-256", "kid": self.id, "x": encode(x), "y": encode(y)}]})
     }
 
     /// A token that is good for so many seconds.
-    fn token(&self, name: &str, seconds: i64) -> String {
+    pub(crate) fn token(&self, name: &str, seconds: i64) -> String {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap()
@@ -118,7 +118,7 @@ impl Maker {
 }
 
 /// A broker whose clients log in, and where they do.
-fn start(data: &Path, settings: &[&str]) -> (Broker, u16) {
+pub(crate) fn start(data: &Path, settings: &[&str]) -> (Broker, u16) {
     loop {
         let (plain, door) = (next_port(), next_port());
         let listeners =
@@ -153,7 +153,7 @@ fn is_served(client: &mut Client) -> bool {
 }
 
 /// Logs in with tokens, and says what comes of it.
-struct Person<'a> {
+pub(crate) struct Person<'a> {
     broker: &'a Broker,
     door: String,
     /// Where the token is that is shown.
@@ -161,7 +161,7 @@ struct Person<'a> {
 }
 
 impl<'a> Person<'a> {
-    fn new(broker: &'a Broker, door: u16, folder: &Path) -> Self {
+    pub(crate) fn new(broker: &'a Broker, door: u16, folder: &Path) -> Self {
         Self {
             broker,
             door: format!("127.0.0.1:{door}"),
@@ -170,7 +170,7 @@ impl<'a> Person<'a> {
     }
 
     /// What the command that creates a topic says, and whether it did so.
-    fn create(&self, topic: &str, settings: &[&str]) -> (bool, String) {
+    pub(crate) fn create(&self, topic: &str, settings: &[&str]) -> (bool, String) {
         let mut words = vec!["topic", "create", topic, "-b", &self.door];
         for setting in [
             "security.protocol=SASL_PLAINTEXT",
@@ -185,91 +185,25 @@ impl<'a> Person<'a> {
         (ended.code == Some(0), ended.out + &ended.err)
     }
 
-    fn create_with(&self, token: &str, topic: &str) -> (bool, String) {
+    pub(crate) fn create_with(&self, token: &str, topic: &str) -> (bool, String) {
         std::fs::write(&self.file, token).unwrap();
         let source = self.file.display();
         let source = format!("sasl.oauthbearer.token.endpoint.url=file:{source}");
         self.create(topic, &[&source])
     }
 
-    fn is_in(&self, token: &str, topic: &str) -> bool {
+    pub(crate) fn is_in(&self, token: &str, topic: &str) -> bool {
         self.create_with(token, topic).0
     }
 }
 
-const RULES: [&str; 5] = [
+pub(crate) const RULES: [&str; 5] = [
     "sasl.enabled.mechanisms=OAUTHBEARER",
     "sasl.oauthbearer.expected.audience=kafka",
     "sasl.oauthbearer.expected.issuer=me",
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users=User:alice;User:ANONYMOUS",
 ];
-
-#[test]
-fn a_token_of_the_provider_lets_its_owner_in_and_new_keys_are_fetched() {
-    let dir = tempdir().unwrap();
-    let (provider, old) = (Server::start(), Maker::new("old"));
-    provider.say("503 Service Unavailable", &json!({}));
-    let url = provider.named("sasl.oauthbearer.jwks.endpoint.url");
-    let settings = [&RULES[..], &[&*url]].concat();
-    let (broker, door) = start(&dir.path().join("data"), &settings);
-    let says = |what: &str| becomes(|| broker.said().contains(what));
-    assert!(says("responded with status 503"));
-    provider.say("302 Found", &json!({}));
-    assert!(says("(status 302) is not followed"));
-    provider.say("200 OK", &old.keys());
-
-    let person = Person::new(&broker, door, dir.path());
-    assert!(says("JWKS loaded"));
-    let (is_in, said) = person.create_with(&old.token("alice", 600), "one");
-    assert!(is_in, "{said}");
-    for (token, why) in [
-        (old.token("alice", -40), "invalid_token"),
-        (Maker::new("old").token("alice", 600), "invalid_token"),
-        ("no token".to_owned(), "Invalid OAUTHBEARER message"),
-        (old.token("bob", 600), "AUTHORIZATION_FAILED"),
-    ] {
-        let (is_in, said) = person.create_with(&token, "two");
-        assert!(!is_in && said.contains(why), "{why}: {said}");
-    }
-    #[cfg(feature = "http-api")]
-    for (token, status, text) in [
-        (old.token("bob", 600), 200, "User:bob"),
-        (old.token("bob", -40), 401, "invalid credentials"),
-        (
-            Maker::new("old").token("bob", 600),
-            401,
-            "invalid credentials",
-        ),
-    ] {
-        let bearer = ["--oauth2-bearer", &token];
-        crate::http::send(&broker, "GET /api/v1/session", "", &bearer).assert(status, text);
-    }
-    // A token with a new key has the keys fetched, and the old ones are forgotten.
-    let new = Maker::new("new");
-    provider.say("200 OK", &new.keys());
-    assert!(becomes(|| person.is_in(&new.token("alice", 600), "two")));
-    assert!(!person.is_in(&old.token("alice", 600), "three"));
-
-    // A token that is made when it is needed.
-    let maker = Server::start();
-    maker.say(
-        "200 OK",
-        &json!({"access_token": new.token("alice", 600), "expires_in": 600}),
-    );
-    let source = [
-        &*maker.named("sasl.oauthbearer.token.endpoint.url"),
-        "sasl.oauthbearer.client.id=id",
-        "sasl.oauthbearer.client.secret=pw",
-    ];
-    let (is_in, said) = person.create("three", &source);
-    assert!(is_in, "{said}");
-    let heard = maker.heard.lock().unwrap();
-    assert!(
-        heard[0].contains("Authorization: Basic aWQ6cHc="),
-        "{heard:?}"
-    );
-}
 
 #[test]
 fn keys_may_be_in_a_file_and_tokens_without_a_signature_have_to_be_asked_for() {

@@ -18,10 +18,10 @@ use crate::harness::{Broker, Client, batch, becomes};
 use crate::telemetry::json_records;
 use crate::trio::{BROKER, CONTROLLER, Trio, free_port};
 
-const ENABLE: &str = "thalweg.audit.enable=true";
+pub(crate) const ENABLE: &str = "thalweg.audit.enable=true";
 
 /// An event as `USER OPERATION RESOURCE STATUS`.
-fn summary(event: &Value) -> String {
+pub(crate) fn summary(event: &Value) -> String {
     let paths = [
         "/user/name",
         "/actor/user/name",
@@ -38,7 +38,7 @@ fn summary(event: &Value) -> String {
 }
 
 /// All events, once there is one with each summary.
-fn events_with(client: &mut Client, summaries: &[&str]) -> Vec<Value> {
+pub(crate) fn events_with(client: &mut Client, summaries: &[&str]) -> Vec<Value> {
     let (mut events, mut seen) = (Vec::new(), Vec::new());
     let are_there = becomes(|| {
         events = json_records(client, AUDIT_TOPIC);
@@ -51,7 +51,7 @@ fn events_with(client: &mut Client, summaries: &[&str]) -> Vec<Value> {
     events
 }
 
-fn all<'a>(events: &'a [Value], wanted: &str) -> Vec<&'a Value> {
+pub(crate) fn all<'a>(events: &'a [Value], wanted: &str) -> Vec<&'a Value> {
     events.iter().filter(|it| summary(it) == wanted).collect()
 }
 
@@ -155,77 +155,6 @@ fn logins_denials_and_changes_are_recorded_without_secrets() {
         !text.contains("hunter2") && !text.contains("\"dry\""),
         "{text}"
     );
-}
-
-#[cfg(feature = "http-api")]
-#[test]
-fn http_logins_and_registry_changes_are_recorded() {
-    let node = Secured::start(&[ENABLE]);
-    let schema = r#"{"schema": "{\"type\":\"fixed\",\"name\":\"hunter2\",\"size\":1}"}"#;
-    for (user, request, body, status) in [
-        ("admin:hunter2", "GET /subjects", "", 401),
-        ("admin:pw", "POST /subjects/a%2Fb/versions", schema, 200),
-        ("admin:pw", "POST /subjects/a%2Fb", schema, 200),
-        ("alice:pw", "DELETE /subjects/a%2Fb", "", 403),
-        ("admin:pw", "DELETE /subjects/a%2Fb/versions/1", "", 200),
-        (
-            "admin:pw",
-            "PUT /config",
-            r#"{"compatibility":"NONE"}"#,
-            200,
-        ),
-        ("admin:pw", "POST /api/v1/topics", r#"{"name":"web"}"#, 201),
-    ] {
-        crate::http::send(&node.broker, request, body, &["-u", user]).assert(status, "");
-    }
-    let registered = "admin RegisterSchema a/b Success";
-    let events = events_with(
-        &mut node.connect("admin"),
-        &[
-            "admin Basic Failure",
-            "admin Basic Success",
-            registered,
-            "alice HTTP DELETE a/b Failure",
-            "alice DeleteSubject a/b Failure",
-            "admin DeleteSchemaVersion a/b Success",
-            "admin SetRegistryConfig  Success",
-            "admin CreateTopics web Success",
-        ],
-    );
-    assert_eq!(all(&events, registered).len(), 1);
-    assert!(!Value::from(events).to_string().contains("hunter2"));
-}
-
-#[cfg(feature = "http-api")]
-#[test]
-fn client_certificates_and_rejected_handshakes_are_recorded() {
-    use crate::certificates::{borrowed, file, presenting};
-    let (data, port) = (tempfile::tempdir().unwrap(), free_port());
-    let mut settings = presenting("ip-san");
-    let https = format!("thalweg.http.listeners=https://127.0.0.1:{port}");
-    settings.extend([ENABLE, "ssl.client.auth=required", &https].map(str::to_owned));
-    let (broker, kafka) = crate::secure::start(data.path(), "SSL", &borrowed(&settings));
-    let [ca, certificate, key] =
-        ["ca.pem", "no-san.pem", "leaf.key"].map(|name| file(name).display().to_string());
-    let options = ["--cacert", &ca, "--cert", &certificate, "--key", &key];
-    for address in [kafka, format!("127.0.0.1:{port}")] {
-        for options in [&options[..], &options[..2]] {
-            crate::http::curl(&format!("https://{address}/livez"), options, None);
-        }
-    }
-    let mut seen = Vec::new();
-    becomes(|| {
-        let events = json_records(&mut broker.connect(), AUDIT_TOPIC);
-        let named = events.iter().map(|it| {
-            let has_name = summary(it).starts_with("CN=");
-            serde_json::json!([it["dst_endpoint"]["name"], it["status"], has_name]).to_string()
-        });
-        seen = named.collect();
-        seen.len() >= 4
-    });
-    seen.sort();
-    let expected = r#"["HTTP","Failure",false]["HTTP","Success",true]["SSL","Failure",false]["SSL","Success",true]"#;
-    assert_eq!(seen.concat(), expected);
 }
 
 #[test]

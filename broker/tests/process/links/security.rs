@@ -2,7 +2,7 @@
 
 use super::{await_cause, await_drained, produce, records, refusal, status};
 use crate::authorization::AUTHORIZER;
-use crate::commands::prints;
+use crate::commands::{prints, run};
 use crate::harness::{Broker, becomes};
 use crate::secure::{self, store};
 
@@ -48,7 +48,7 @@ fn acls_and_quotas_follow_and_missing_rights_stop_one_topic() {
         ca.display()
     );
     std::fs::write(&file, &properties).unwrap();
-    let plan = super::run(
+    let plan = run(
         &mirror,
         &["link", "plan", "--source-config", file.to_str().unwrap()],
         b"",

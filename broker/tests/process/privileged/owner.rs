@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use super::require_root;
-use crate::faults::files;
+use crate::files::files;
 use crate::harness::{Broker, METRICS_DEFAULT};
 use crate::start::UNUSED_PORT;
 use crate::trio::free_port;

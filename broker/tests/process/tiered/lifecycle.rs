@@ -1,0 +1,125 @@
+//! A tiered topic on one node: upload, read, retention and deletion.
+
+use tempfile::TempDir;
+use thalweg_model::ErrorCode;
+use thalweg_wire::Str;
+use thalweg_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use thalweg_wire::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
+
+use super::{
+    EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, SMALL, TOPIC, assert_all_there, becomes, create, fill,
+    offset_at, start,
+};
+use crate::bucket::{Bucket, Mood};
+use crate::harness::{Broker, Client};
+
+#[test]
+fn a_topic_reads_as_if_all_of_it_were_here_also_after_a_kill() {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    let broker = start(&dir, &bucket);
+    let mut client = broker.connect();
+    assert_eq!(create(&mut client, SMALL), 0);
+    fill(&mut client, 0, 200);
+    assert!(
+        becomes(|| offset_at(&mut client, EARLIEST_LOCAL) > 100),
+        "{}",
+        broker.said()
+    );
+    assert_eq!(offset_at(&mut client, EARLIEST), 0);
+    let tiered = offset_at(&mut client, LATEST_TIERED);
+    assert!(tiered >= offset_at(&mut client, EARLIEST_LOCAL) - 1);
+    assert_all_there(&mut client, 0, 200);
+    assert!(bucket.reads() > 0, "some of it came from the bucket");
+    for from in [1, 3, 50, 99, 150, 199] {
+        assert_all_there(&mut client, from, 200);
+    }
+    let (data, _) = broker.kill();
+    assert_eq!(data, dir.path());
+    let broker = start(&dir, &bucket);
+    let mut client = broker.connect();
+    fill(&mut client, 200, 240);
+    assert_all_there(&mut client, 0, 240);
+    assert!(becomes(|| bucket.is_tidy()), "{:?}", bucket.all());
+}
+
+#[test]
+fn what_is_deleted_goes_from_the_bucket() {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    let broker = start(&dir, &bucket);
+    let mut client = broker.connect();
+    assert_eq!(create(&mut client, SMALL), 0);
+    fill(&mut client, 0, 200);
+    assert!(becomes(|| offset_at(&mut client, EARLIEST_LOCAL) > 160));
+    let before = bucket.names(".segment").len();
+    let delete = DeleteRecordsRequest {
+        topics: vec![DeleteRecordsTopic {
+            name: Str::from(TOPIC),
+            partitions: vec![DeleteRecordsPartition {
+                partition_index: 0,
+                offset: 50,
+            }],
+        }],
+        timeout_ms: 10_000,
+    };
+    let deleted = client.ask(&delete, 2).unwrap();
+    let deleted = &deleted.topics[0].partitions[0];
+    assert_eq!((deleted.error_code, deleted.low_watermark), (0, 50));
+    assert_all_there(&mut client, 50, 200);
+    assert!(becomes(|| bucket.names(".segment").len() < before - 1));
+    // By what the topic may keep.
+    assert_eq!(client.set((2, TOPIC), "retention.bytes", "60000"), 0);
+    assert!(
+        becomes(|| offset_at(&mut client, EARLIEST) > 100),
+        "{}",
+        broker.said()
+    );
+    assert!(becomes(|| bucket.names(".segment").len() < before / 2));
+    let start_of_log = offset_at(&mut client, EARLIEST);
+    assert_all_there(&mut client, start_of_log, 200);
+    // Nothing is forgotten while the bucket refuses, nor by a kill.
+    bucket.set(Mood::Refuses);
+    let request = DeleteTopicsRequest {
+        topic_names: vec![Str::from(TOPIC)],
+        timeout_ms: 10_000,
+        ..DeleteTopicsRequest::default()
+    };
+    assert_eq!(client.ask(&request, 4).unwrap().responses[0].error_code, 0);
+    broker.kill();
+    let _broker = start(&dir, &bucket);
+    assert!(!bucket.all().is_empty());
+    bucket.set(Mood::Well);
+    assert!(becomes(|| bucket.all().is_empty()), "{:?}", bucket.all());
+}
+
+#[test]
+fn a_topic_comes_back_from_the_bucket_with_what_is_here() {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    let broker = start(&dir, &bucket);
+    let mut client = broker.connect();
+    assert_eq!(create(&mut client, SMALL), 0);
+    fill(&mut client, 0, 100);
+    assert!(becomes(|| offset_at(&mut client, EARLIEST_LOCAL) > 60));
+    let invalid = ErrorCode::InvalidConfig.code();
+    let set = |client: &mut Client, name, value| client.set((2, TOPIC), name, value);
+    assert_eq!(set(&mut client, "remote.storage.enable", "false"), invalid);
+    assert_eq!(set(&mut client, "remote.log.delete.on.disable", "true"), 0);
+    assert_eq!(set(&mut client, "remote.storage.enable", "false"), 0);
+    assert!(becomes(|| bucket.all().is_empty()), "{:?}", bucket.all());
+    let local = offset_at(&mut client, EARLIEST_LOCAL);
+    assert_eq!(offset_at(&mut client, EARLIEST), local);
+    assert_all_there(&mut client, local, 100);
+    // And goes there again.
+    assert_eq!(set(&mut client, "remote.storage.enable", "true"), 0);
+    fill(&mut client, 100, 160);
+    assert!(becomes(|| offset_at(&mut client, EARLIEST_LOCAL) > 120));
+    assert_all_there(&mut client, local, 160);
+    assert!(becomes(|| bucket.is_tidy()), "{:?}", bucket.all());
+}
+
+#[test]
+fn a_topic_needs_a_bucket() {
+    let dir = TempDir::new().unwrap();
+    let broker = Broker::start(dir.path());
+    let invalid = ErrorCode::InvalidConfig.code();
+    assert_eq!(create(&mut broker.connect(), SMALL), invalid);
+}

@@ -1,0 +1,55 @@
+//! Which records a transaction accepts, and which of them consumers see.
+
+use thalweg_model::ErrorCode;
+
+use super::producer::{FIRST, Producer, SECOND};
+use super::reader::all;
+use crate::commands::done;
+use crate::harness::Broker;
+
+#[test]
+fn a_partition_that_did_not_join_takes_no_record() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(dir.path());
+    let mut producer = Producer::new(broker.connect(), "id", FIRST);
+    producer.create("t");
+    assert_eq!(producer.init().unwrap(), 0);
+    let refused = ErrorCode::TransactionAbortable.code();
+    assert_eq!(producer.write("t", 0, "early").unwrap().0, refused);
+    assert_eq!(producer.join("t", &[0]).unwrap(), 0);
+    assert_eq!(producer.write("t", 0, "in").unwrap().0, 0);
+    assert_eq!(producer.write("t", 1, "out").unwrap().0, refused);
+    let missing = ErrorCode::UnknownTopicOrPartition.code();
+    assert_eq!(producer.join("t", &[7]).unwrap(), missing);
+    assert_eq!(producer.end(true).unwrap(), 0);
+    // The transaction is over: its producer is not, but the record comes too late.
+    assert_ne!(producer.write("t", 0, "late").unwrap().0, 0);
+    let mut client = broker.connect();
+    assert_eq!(all(&mut client, "t", 0), ["in"]);
+    assert!(all(&mut client, "t", 1).is_empty());
+}
+
+#[test]
+fn the_command_line_leaves_out_what_was_aborted_or_is_open() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(dir.path());
+    let mut producer = Producer::new(broker.connect(), "t", SECOND);
+    producer.create("t");
+    assert_eq!(producer.init().unwrap(), 0);
+    for (value, ends) in [
+        ("a", Some(true)),
+        ("b", Some(false)),
+        ("c", Some(true)),
+        ("d", None),
+    ] {
+        assert_eq!(producer.join("t", &[0]).unwrap(), 0);
+        assert_eq!(producer.write("t", 0, value).unwrap().0, 0);
+        if let Some(committed) = ends {
+            assert_eq!(producer.end(committed).unwrap(), 0);
+        }
+    }
+    let read = ["consume", "t", "-p", "0", "--from-beginning"];
+    assert_eq!(done(&broker, &read, b""), "a\nb\nc\nd\n");
+    let committed = [&read[..], &["--committed"]].concat();
+    assert_eq!(done(&broker, &committed, b""), "a\nc\n");
+}
