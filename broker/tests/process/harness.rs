@@ -1,16 +1,16 @@
 //! A running `thalweg` and a small synchronous client, for tests of the whole process.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord, ProducerStamp, StoredBatch};
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
+pub(crate) use thalweg_testkit::thalweg::METRICS_DEFAULT;
+use thalweg_testkit::{Error, Node, Output, Pid, after_shell, loopback, signal_named, thalweg};
 use thalweg_wire::frame::{decode_response, request_frame};
 use thalweg_wire::header::RequestHeader;
 use thalweg_wire::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -29,31 +29,24 @@ use crate::time_limit;
 
 pub(crate) const THREADS: &str = "thalweg.network.threads";
 
-/// The variable that replaces the default address of the metrics listener, and a value for any free port.
-pub(crate) const METRICS_DEFAULT: (&str, &str) = ("THALWEG_METRICS", "127.0.0.1:0");
-
-/// Ports of this process's brokers: tests of one file run side by side.
-static NEXT_PORT: AtomicU16 = AtomicU16::new(0);
+/// A campaign may replay a large journal on a busy machine.
+const START_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A broker process; killed when dropped.
 pub(crate) struct Broker {
-    child: Child,
+    node: Node,
     pub(crate) port: u16,
     pub(crate) data: PathBuf,
-    /// Where its metrics are, if it offers them.
+    /// The address of its metrics listener, if it has one.
     pub(crate) metrics: Option<String>,
-    /// Milliseconds to the ready line, as the process says.
+    /// The startup time that it reports.
     pub(crate) ready_ms: u64,
-    /// What it has logged so far.
-    said: Arc<Mutex<String>>,
 }
 
-/// A port that this process did not use of late; others may have it. The system gives none of these to connections.
+/// Reserves a port for the current test.
 pub(crate) fn next_port() -> u16 {
     time_limit::start();
-    let offset = NEXT_PORT.fetch_add(1, Ordering::Relaxed);
-    let base = 27_000 + u16::try_from(std::process::id() % 10).unwrap() * 500;
-    base + offset % 500
+    thalweg_testkit::free_port().unwrap()
 }
 
 impl Broker {
@@ -63,165 +56,107 @@ impl Broker {
     }
 
     pub(crate) fn start_with(data: &Path, overrides: &[&str]) -> Self {
-        loop {
-            match Self::start_on(data, next_port(), overrides) {
-                Ok(broker) => return broker,
-                // Tests of another build may run beside these.
-                Err(said) => assert!(said.contains("Address already in use"), "{said}"),
-            }
-        }
+        Self::start_on(data, next_port(), overrides).unwrap_or_else(|log| panic!("{log}"))
     }
 
-    /// Starts a broker in a folder; its data are at a path from there.
+    /// Starts a broker in a working directory, to which `data` is relative.
     pub(crate) fn start_in(folder: &Path, data: &Path) -> Self {
-        loop {
-            let port = next_port();
-            let mut command = Self::command(data, port, &[]);
-            command.current_dir(folder);
-            match Self::await_ready(command, &folder.join(data), port) {
-                Ok(broker) => return broker,
-                Err(said) => assert!(said.contains("Address already in use"), "{said}"),
-            }
-        }
+        let port = next_port();
+        let mut command = Self::command(data, port, &[]);
+        command.current_dir(folder);
+        Self::await_ready(command, &folder.join(data), port).unwrap_or_else(|log| panic!("{log}"))
     }
 
-    /// Starts a broker on a given port; what it said if it ended instead of getting ready.
+    /// Starts a broker on a given port. If it exits instead, the error is its log output.
     pub(crate) fn start_on(data: &Path, port: u16, overrides: &[&str]) -> Result<Self, String> {
         Self::await_ready(Self::command(data, port, overrides), data, port)
     }
 
-    /// Starts a broker after a line of the shell, as one that sets a limit.
+    /// Starts a broker after a shell line, such as one that sets a limit.
     pub(crate) fn start_limited(data: &Path, port: u16, line: &str) -> Result<Self, String> {
-        let plain = Self::command(data, port, &[]);
-        let mut command = Command::new("sh");
-        command
-            .arg("-c")
-            .arg(format!("{line}; exec \"$@\""))
-            .arg("sh");
-        command.arg(plain.get_program()).args(plain.get_args());
-        command.envs([METRICS_DEFAULT]);
-        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let command = after_shell(line, &Self::command(data, port, &[]));
         Self::await_ready(command, data, port)
     }
 
-    /// What starts a broker.
+    /// The command that starts a broker.
     pub(crate) fn command(data: &Path, port: u16, overrides: &[&str]) -> Command {
         time_limit::start();
-        // Another build can be tested instead, as the one that is shipped.
-        let binary = std::env::var_os("THALWEG_BIN");
-        let mut command =
-            Command::new(binary.unwrap_or_else(|| env!("CARGO_BIN_EXE_thalweg").into()));
-        command.arg("start").arg("--data").arg(data);
-        command.envs([METRICS_DEFAULT]);
-        command
-            .arg("--override")
-            .arg(format!("listeners=PLAINTEXT://127.0.0.1:{port}"));
         // Production machines get network threads by default; a test machine may not.
-        let threads = setting("THALWEG_TEST_THREADS", 3);
-        if !overrides.iter().any(|it| it.starts_with(THREADS)) {
-            command.args(["--override", &format!("{THREADS}={threads}")]);
-        }
-        for setting in overrides {
-            command.arg("--override").arg(setting);
-        }
+        let threads = format!("{THREADS}={}", setting("THALWEG_TEST_THREADS", 3));
+        let has_threads = overrides.iter().any(|it| it.starts_with(THREADS));
+        let default = (!has_threads).then_some(threads.as_str());
+
+        let binary = thalweg::binary(env!("CARGO_BIN_EXE_thalweg"));
+        let settings = default.iter().chain(overrides);
+        let mut command = thalweg::start(&binary, data, loopback(port), settings);
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
 
     /// Starts a broker that may never get ready, and does not wait.
     pub(crate) fn begin(data: &Path, port: u16, overrides: &[&str]) -> Self {
-        let mut command = Self::command(data, port, overrides);
-        let mut child = command.stdout(Stdio::null()).spawn().unwrap();
-        let said = collect(child.stderr.take().unwrap());
+        Self::spawn(Self::command(data, port, overrides), data, port)
+    }
+
+    fn spawn(mut command: Command, data: &Path, port: u16) -> Self {
         Self {
-            child,
+            node: Node::spawn(&mut command, Output::Memory).unwrap(),
             port,
-            metrics: None,
             data: data.to_path_buf(),
+            metrics: None,
             ready_ms: 0,
-            said,
         }
     }
 
-    /// Starts and waits for the ready line; what it said if it ended instead.
-    pub(crate) fn await_ready(
-        mut command: Command,
-        data: &Path,
-        port: u16,
-    ) -> Result<Self, String> {
-        let mut child = command.spawn().unwrap();
-        let out = BufReader::new(child.stdout.take().unwrap());
-        let mut metrics = None;
-        for line in out.lines().map_while(Result::ok) {
-            if let Some(url) = line.trim().strip_prefix("metrics http://") {
-                metrics = url.strip_suffix("/metrics").map(str::to_owned);
-            }
-            if let Some((_, ready)) = line.split_once("ready in ") {
-                let ready_ms = ready.split(' ').next().unwrap().parse().unwrap();
-                let said = collect(child.stderr.take().unwrap());
-                return Ok(Self {
-                    child,
-                    port,
-                    metrics,
-                    data: data.to_path_buf(),
-                    ready_ms,
-                    said,
-                });
-            }
-        }
-        let mut said = String::new();
-        child
-            .stderr
-            .take()
-            .unwrap()
-            .read_to_string(&mut said)
-            .unwrap();
-        assert!(!child.wait().unwrap().success(), "it ended unready: {said}");
-        Err(said)
+    /// Runs a command and waits for the ready line. If it exits instead, the error is its log
+    /// output.
+    pub(crate) fn await_ready(command: Command, data: &Path, port: u16) -> Result<Self, String> {
+        let mut broker = Self::spawn(command, data, port);
+        let banner = match broker.node.wait_for_banner(START_TIMEOUT) {
+            Ok(banner) => banner,
+            Err(Error::Exited { status, log }) if !status.success() => return Err(log),
+            Err(error) => panic!("{error}"),
+        };
+        broker.metrics = banner.metrics;
+        broker.ready_ms = banner.ready_ms;
+        Ok(broker)
     }
 
-    /// Ends the process as a power cut of the process would: no handler runs.
+    /// Sends SIGKILL and waits.
     pub(crate) fn kill(mut self) -> (PathBuf, u16) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
-        (self.data.clone(), self.port)
+        self.node.kill().unwrap();
+        (self.data, self.port)
     }
 
-    /// Asks the process to end, as a service manager does, and waits until it has.
+    /// Sends SIGTERM and waits.
     pub(crate) fn terminate(&mut self) -> ExitStatus {
         self.signal("TERM");
-        self.child.wait().unwrap()
+        self.node.wait().unwrap()
     }
 
     /// Sends the process a signal by its name.
     pub(crate) fn signal(&self, name: &str) {
-        signal(&self.child, name);
+        self.node.signal(signal_named(name).unwrap()).unwrap();
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.child.id()
+        self.node.id()
     }
 
-    /// Whether a signal keeps the process from running.
+    /// Whether a signal has suspended the process.
     pub(crate) fn is_stopped(&self) -> bool {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id())).unwrap();
-        let (_, state) = stat.rsplit_once(") ").unwrap();
-        state.starts_with('T')
+        self.node.pid().is_stopped()
     }
 
-    /// Waits until the process has ended by itself, at most ten seconds; its exit code.
+    /// Waits for the process to exit; `None` if it keeps running or a signal killed it.
     pub(crate) fn ended(&mut self) -> Option<i32> {
-        let mut code = None;
-        becomes(|| {
-            code = self.child.try_wait().unwrap();
-            code.is_some()
-        });
-        code.and_then(|status| status.code())
+        let status = self.node.wait_timeout(Duration::from_secs(40));
+        status.unwrap()?.code()
     }
 
     /// What the process has logged so far.
     pub(crate) fn said(&self) -> String {
-        self.said.lock().unwrap().clone()
+        self.node.log()
     }
 
     pub(crate) fn connect(&self) -> Client {
@@ -230,51 +165,16 @@ impl Broker {
 
     /// Resident memory in KiB.
     pub(crate) fn resident_kib(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
-        let line = status
-            .lines()
-            .find(|line| line.starts_with("VmRSS:"))
-            .unwrap();
-        line.split_whitespace().nth(1).unwrap().parse().unwrap()
+        self.node.pid().usage().unwrap().resident_bytes / 1024
+    }
+
+    /// CPU time so far, in hundredths of a second.
+    pub(crate) fn processor_ticks(&self) -> u64 {
+        self.node.pid().cpu_ticks().unwrap().into()
     }
 
     pub(crate) fn is_running(&mut self) -> bool {
-        self.child.try_wait().unwrap().is_none()
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        // It may have been killed by the test already.
-        let _ended = self.child.kill();
-        let _reaped = self.child.wait();
-    }
-}
-
-/// Keeps the pipe empty, so that the broker never waits for its log to be read.
-fn collect(stderr: impl Read + Send + 'static) -> Arc<Mutex<String>> {
-    let said = Arc::new(Mutex::new(String::new()));
-    let into = Arc::clone(&said);
-    std::thread::spawn(move || {
-        for line in BufReader::new(stderr).lines().map_while(Result::ok) {
-            let mut said = into.lock().unwrap();
-            said.push_str(&line);
-            said.push('\n');
-        }
-    });
-    said
-}
-
-impl Broker {
-    /// Processor time that it took so far, in ticks of the kernel.
-    pub(crate) fn processor_ticks(&self) -> u64 {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id())).unwrap();
-        let (_, fields) = stat.rsplit_once(')').unwrap();
-        let fields: Vec<_> = fields.split_whitespace().collect();
-        [11, 12]
-            .map(|at| fields[at].parse::<u64>().unwrap())
-            .iter()
-            .sum()
+        self.node.try_wait().unwrap().is_none()
     }
 }
 
@@ -286,9 +186,8 @@ pub(crate) fn becomes(is_so: impl FnMut() -> bool) -> bool {
 
 /// Sends a process a signal by its name.
 pub(crate) fn signal(process: &Child, name: &str) {
-    let kill = format!("kill -{name} {}", process.id());
-    let sent = Command::new("sh").args(["-c", &kill]).status();
-    assert!(sent.unwrap().success());
+    let signal = signal_named(name).unwrap();
+    Pid::of(process).signal(signal).unwrap();
 }
 
 /// Asks again until it is so; false if it is not in that time.

@@ -27,12 +27,6 @@ fn pages() -> Vec<String> {
         .collect()
 }
 
-fn free_port() -> u16 {
-    std::iter::repeat_with(next_port)
-        .find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
-        .unwrap()
-}
-
 fn uses_http(page: &str) -> bool {
     read(page).contains("curl -s localhost:9644")
 }
@@ -76,10 +70,10 @@ fn run(page: &str, examples: &str) {
     let port = if examples.contains("thalweg up") {
         three_ports()
     } else {
-        free_port()
+        next_port()
     };
     let address = format!("127.0.0.1:{port}");
-    let http_port = free_port();
+    let http_port = next_port();
     let mut script = prelude(page, bucket.local_addr().unwrap().port(), http_port);
     for line in examples
         .replace("localhost:9092", &address)

@@ -1,29 +1,20 @@
 //! Three nodes that form a cluster from ordinary settings, and lose their leaders.
 
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
 use thalweg_model::batch::ProducerStamp;
 use thalweg_model::{ErrorCode, ProducerEpoch, ProducerId};
+use thalweg_testkit::{Member, concurrently, loopback};
 use thalweg_wire::Str;
 use thalweg_wire::messages::create_topics_request::CreatableTopic;
 use thalweg_wire::messages::metadata_request::MetadataRequestTopic;
 use thalweg_wire::messages::{CreateTopicsRequest, MetadataRequest};
 
-use crate::harness::{Broker, Client, batch, becomes, next_port};
+pub(crate) use crate::harness::next_port as free_port;
+use crate::harness::{Broker, Client, batch, becomes};
 use crate::metrics::ANY_PORT;
-
-/// A port that nobody has now: two nodes would wait for ever for one that cannot start.
-pub(crate) fn free_port() -> u16 {
-    loop {
-        let port = next_port();
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
-    }
-}
 
 /// Values of `process.roles`.
 pub(crate) const COMBINED: &str = "broker,controller";
@@ -60,24 +51,16 @@ impl Trio {
         let nodes: Vec<_> = nodes.collect();
         let voters = nodes.iter().filter(|node| node.1 != BROKER);
         let voters = voters.map(|(id, _, _, peers)| format!("{}127.0.0.1:{peers}", name(*id)));
-        let voters = voters.collect::<Vec<_>>().join(",");
+        let quorum = format!("{key}={}", voters.collect::<Vec<_>>().join(","));
         let settings = nodes.iter().map(|&(id, role, clients, peers)| {
-            let of_clients = format!("PLAINTEXT://127.0.0.1:{clients}");
-            let of_peers = format!("CONTROLLER://127.0.0.1:{peers}");
-            let (listeners, port) = match role {
-                BROKER => (of_clients, clients),
-                CONTROLLER => (of_peers, peers),
-                _ => (format!("{of_clients},{of_peers}"), clients),
+            let member = Member {
+                id,
+                broker: (role != CONTROLLER).then(|| loopback(clients).to_string()),
+                controller: (role != BROKER).then(|| loopback(peers).to_string()),
             };
-            let overrides = vec![
-                format!("node.id={id}"),
-                format!("process.roles={role}"),
-                "controller.listener.names=CONTROLLER".to_owned(),
-                format!("{key}={voters}"),
-                format!("listeners={listeners}"),
-                "offsets.topic.num.partitions=2".to_owned(),
-                ANY_PORT.to_owned(),
-            ];
+            let mut overrides = member.settings(&quorum);
+            overrides.extend(["offsets.topic.num.partitions=2", ANY_PORT].map(str::to_owned));
+            let port = if role == CONTROLLER { peers } else { clients };
             (directory.path().join(id.to_string()), port, overrides)
         });
         Self {
@@ -109,7 +92,7 @@ impl Trio {
 
     /// Starts one of them.
     pub(crate) fn start_one(&mut self, node: usize) {
-        self.running[node] = Some(started(&self.settings[node]));
+        self.running[node] = Some(start(&self.settings[node]).unwrap());
     }
 
     pub(crate) fn start_missing(&mut self) {
@@ -118,15 +101,12 @@ impl Trio {
 
     /// Starts those of these nodes that do not run, all at once.
     pub(crate) fn start_some(&mut self, nodes: &[usize]) {
-        thread::scope(|scope| {
-            for (node, (running, settings)) in
-                self.running.iter_mut().zip(&self.settings).enumerate()
-            {
-                if running.is_none() && nodes.contains(&node) {
-                    scope.spawn(move || *running = Some(started(settings)));
-                }
-            }
+        let all = self.running.iter_mut().zip(&self.settings).enumerate();
+        let missing = all.filter(|(node, (running, _))| running.is_none() && nodes.contains(node));
+        let started = concurrently(missing, |(_, (running, settings))| {
+            start(settings).map(|broker| *running = Some(broker))
         });
+        started.unwrap_or_else(|log| panic!("{log}"));
     }
 
     pub(crate) fn kill(&mut self, node: usize) {
@@ -338,7 +318,7 @@ fn nobody_is_told_of_a_leader_that_has_just_fallen_silent() {
     assert_ne!(told, i32::try_from(leader).unwrap() + 1);
 }
 
-fn started((data, port, overrides): &(PathBuf, u16, Vec<String>)) -> Broker {
+fn start((data, port, overrides): &(PathBuf, u16, Vec<String>)) -> Result<Broker, String> {
     let overrides: Vec<_> = overrides.iter().map(String::as_str).collect();
-    Broker::start_on(data, *port, &overrides).unwrap()
+    Broker::start_on(data, *port, &overrides)
 }

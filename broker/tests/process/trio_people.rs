@@ -4,7 +4,6 @@ use std::io::{BufRead, BufReader, Read};
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 
 use thalweg_wire::messages::MetadataRequest;
 
@@ -20,20 +19,9 @@ fn brokers(port: u16) -> usize {
     answer.map_or(0, |answer| answer.brokers.len())
 }
 
-/// The first of three ports in a row that are free, for clients and for nodes, and that no other test takes: their own are above.
+/// Reserves what `thalweg up --port` uses: three client ports, and three controller ports above.
 pub(crate) fn three_ports() -> u16 {
-    static TURN: AtomicU16 = AtomicU16::new(0);
-    let of_process = 20_000 + u16::try_from(std::process::id() % 10).unwrap() * 10;
-    loop {
-        let first = of_process + TURN.fetch_add(1, Ordering::Relaxed) % 3 * 3;
-        let all = (first..first + 3).chain(first + 100..first + 103);
-        if all
-            .into_iter()
-            .all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok())
-        {
-            return first;
-        }
-    }
+    thalweg_testkit::free_ports((0..3).chain(100..103)).unwrap()
 }
 
 fn up(port: u16, data: &Path) -> Command {

@@ -1,10 +1,8 @@
 //! A single-node broker on loopback, and reading and writing its topics.
 
-use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use tempfile::TempDir;
 use thalweg_client::{
@@ -14,10 +12,10 @@ use thalweg_client::{
 use thalweg_model::Timestamp;
 use thalweg_model::batch::{NewRecord, Record};
 use thalweg_model::compression::Compression;
+use thalweg_testkit::{Node, NodeConfig, Program};
 use tokio::runtime::Runtime;
 
 use crate::Result;
-use crate::process::Process;
 
 const PARTITIONS: [i32; 4] = [0, 1, 2, 3];
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -28,7 +26,7 @@ const RECORDS_PER_SEND: usize = 50_000;
 pub(crate) type Message = (u64, String);
 
 pub(crate) struct Broker {
-    process: Process,
+    _node: Node,
     pub(crate) directory: TempDir,
     pub(crate) address: String,
     client: Arc<Client>,
@@ -38,53 +36,31 @@ pub(crate) struct Broker {
 impl Broker {
     pub(crate) fn start(program: &Path) -> Result<Self> {
         let directory = TempDir::with_prefix("flow-bench-")?;
-        let bind = || TcpListener::bind("127.0.0.1:0");
-        let (address, controller) = (bind()?.local_addr()?.to_string(), bind()?.local_addr()?);
-        let properties = format!(
-            "process.roles=broker,controller
-            node.id=1
-            controller.quorum.voters=1@{controller}
-            controller.listener.names=CONTROLLER
-            listeners=PLAINTEXT://{address},CONTROLLER://{controller}
-            log.dirs=data
-            log.record.validation=header
+        let program = Program::Thalweg(std::path::absolute(program)?);
+        let mut config = NodeConfig::new(program, directory.path())?;
+        config.set(
+            "log.record.validation=header
             log.cleaner.enable=false
-            offsets.topic.replication.factor=1
             offsets.topic.num.partitions=2
-            transaction.state.log.replication.factor=1
-            transaction.state.log.min.isr=1
             transaction.state.log.num.partitions=2
-            thalweg.metrics.listener=\n"
+            thalweg.metrics.listener=",
         );
-        std::fs::write(directory.path().join("server.properties"), properties)?;
-        let mut command = Command::new(std::path::absolute(program)?);
-        command.args(["start", "-f", "server.properties"]);
-        let mut broker = Self {
-            process: Process::spawn(command.current_dir(&directory).stdout(Stdio::null()))?,
-            client: Arc::new(Client::new(
-                parse_bootstrap(&address)?,
-                TIMEOUT,
-                Security::default(),
-            )),
-            runtime: Runtime::new()?,
+        let mut node = config.start()?;
+
+        let address = config.address().to_string();
+        let client = Client::new(parse_bootstrap(&address)?, TIMEOUT, Security::default());
+        let runtime = Runtime::new()?;
+        node.wait_until(TIMEOUT, || {
+            let metadata = runtime.block_on(client.metadata(Some(&[]), false));
+            metadata.is_ok_and(|metadata| !metadata.brokers.is_empty())
+        })?;
+        Ok(Self {
+            _node: node,
             directory,
             address,
-        };
-        let started = Instant::now();
-        while !broker.is_ready() {
-            if broker.process.child.try_wait()?.is_some() || started.elapsed() > TIMEOUT {
-                return broker.process.fail("the broker did not start");
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        Ok(broker)
-    }
-
-    fn is_ready(&self) -> bool {
-        let metadata = self
-            .runtime
-            .block_on(self.client.metadata(Some(&[]), false));
-        metadata.is_ok_and(|metadata| !metadata.brokers.is_empty())
+            client: Arc::new(client),
+            runtime,
+        })
     }
 
     pub(crate) fn create(&self, name: &str) -> Result {

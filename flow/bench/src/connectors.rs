@@ -1,6 +1,5 @@
 //! The PostgreSQL sink and the CDC source, against a temporary PostgreSQL.
 
-use std::net::TcpListener;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -36,7 +35,7 @@ struct Postgres {
 
 impl Postgres {
     fn start(broker: &Broker) -> Result<Self> {
-        let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+        let port = thalweg_testkit::free_port()?;
         let mut script = Command::new(concat!(
             env!("CARGO_MANIFEST_DIR"),
             "/../../scripts/postgres.sh"

@@ -102,8 +102,8 @@ impl<'a> Flink<'a> {
 
     fn request(&mut self, line: &str) -> Result {
         let child = &mut self.jvm.child;
-        writeln!(child.stdin.as_mut().expect("it is piped"), "{line}")?;
-        let responses = BufReader::new(child.stdout.as_mut().expect("it is piped")).lines();
+        writeln!(child.stdin().as_mut().expect("it is piped"), "{line}")?;
+        let responses = BufReader::new(child.stdout().as_mut().expect("it is piped")).lines();
         if responses
             .map_while(std::io::Result::ok)
             .any(|line| line == "done")

@@ -2,11 +2,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
+use thalweg_testkit::Signal;
 
 use crate::Result;
 
@@ -23,7 +24,7 @@ pub(crate) struct Usage {
 
 /// Killed with SIGKILL when dropped.
 pub(crate) struct Process {
-    pub(crate) child: Child,
+    pub(crate) child: thalweg_testkit::Process,
     stderr: NamedTempFile,
 }
 
@@ -40,9 +41,7 @@ pub(crate) fn cpu_seconds(directory: &Path) -> Result<f64> {
 impl Process {
     pub(crate) fn spawn(command: &mut Command) -> Result<Self> {
         let stderr = NamedTempFile::new()?;
-        let child = command.stderr(stderr.reopen()?).spawn();
-        let child = child
-            .map_err(|cause| format!("cannot run {}: {cause}", command.get_program().display()))?;
+        let child = thalweg_testkit::Process::spawn(command.stderr(stderr.reopen()?))?;
         Ok(Self { child, stderr })
     }
 
@@ -64,8 +63,7 @@ impl Process {
 
     /// Sends SIGTERM and waits for a successful exit.
     pub(crate) fn stop(self) -> Result<Usage> {
-        let kill = format!("kill {}", self.child.id());
-        Command::new("sh").args(["-c", &kill]).status()?;
+        self.child.signal(Signal::TERM)?;
         self.finish()
     }
 
@@ -84,12 +82,5 @@ impl Process {
             }),
             status => self.fail(status),
         }
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have exited already.
-        let _ = self.child.kill().and_then(|()| self.child.wait());
     }
 }

@@ -14,15 +14,15 @@ use thalweg_client::{
 use thalweg_model::Timestamp;
 use thalweg_model::batch::{NewRecord, Record};
 use thalweg_model::compression::Compression;
+use thalweg_testkit::{Kafka, Node, NodeConfig, Program, loopback};
 use tokio::runtime::Runtime;
 
-use crate::harness::{Process, free_port, wait_until};
+use crate::harness::{Process, TIME_LIMIT, free_port, wait_until};
 
 pub(crate) struct Broker {
-    process: Option<Process>,
+    node: Option<Node>,
+    config: NodeConfig,
     directory: TempDir,
-    /// None for Thalweg.
-    kafka_classpath: Option<OsString>,
     pub(crate) address: String,
     /// A listener that requires SASL/PLAIN as `alice` with the password `secret`.
     pub(crate) sasl_address: String,
@@ -30,18 +30,13 @@ pub(crate) struct Broker {
     pub(crate) runtime: Runtime,
 }
 
-fn kafka(classpath: &Option<OsString>, class: &str) -> Option<Command> {
-    let mut command = Command::new("java");
-    command
-        .args(["-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp"])
-        .arg(classpath.as_ref()?)
-        .arg(class);
-    Some(command)
+fn binary() -> PathBuf {
+    let built = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("debug/thalweg");
+    thalweg_testkit::thalweg::binary(built)
 }
 
 pub(crate) fn thalweg() -> Command {
-    let built = || Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("debug/thalweg");
-    Command::new(std::env::var_os("THALWEG_BIN").map_or_else(built, PathBuf::from))
+    Command::new(binary())
 }
 
 impl Broker {
@@ -57,52 +52,38 @@ impl Broker {
     /// Apache Kafka if there is a class path.
     pub(crate) fn start_from(kafka_classpath: Option<OsString>, overrides: &str) -> Self {
         let directory = TempDir::new().unwrap();
+        let program = match kafka_classpath {
+            Some(class_path) => Program::Kafka(Kafka::for_tests(class_path)),
+            None => Program::Thalweg(binary()),
+        };
+        let mut config = NodeConfig::new(program, directory.path()).unwrap();
         let [address, sasl_address, controller] =
-            [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
-        let properties = format!(
-            "process.roles=broker,controller
-            node.id=1
-            controller.quorum.voters=1@{controller}
-            controller.listener.names=CONTROLLER
-            listeners=PLAINTEXT://{address},SASL_PLAINTEXT://{sasl_address},CONTROLLER://{controller}
+            [config.port, free_port(), config.controller_port]
+                .map(|port| loopback(port).to_string());
+        let data = directory.path().join("data").display().to_string();
+        config.set(&format!(
+            "listeners=PLAINTEXT://{address},SASL_PLAINTEXT://{sasl_address},CONTROLLER://{controller}
             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT
             sasl.enabled.mechanisms=PLAIN
             listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"secret\";
-            log.dirs=data
-            offsets.topic.replication.factor=1
+            log.dirs={data}
             offsets.topic.num.partitions=2
-            transaction.state.log.replication.factor=1
-            transaction.state.log.min.isr=1
             transaction.state.log.num.partitions=2
             group.initial.rebalance.delay.ms=0
             group.min.session.timeout.ms=1000
             thalweg.metrics.listener=
-            {overrides}\n"
-        );
-        std::fs::write(directory.path().join("server.properties"), properties).unwrap();
-        if let Some(mut format) = kafka(&kafka_classpath, "kafka.tools.StorageTool") {
-            Process::spawn(
-                format
-                    .args([
-                        "format",
-                        "-t",
-                        "dGhhbHdlZy1yZWZlcmVuYw",
-                        "-c",
-                        "server.properties",
-                    ])
-                    .current_dir(&directory),
-            )
-            .succeeds();
-        }
+            {overrides}"
+        ));
+
         let client = Arc::new(Client::new(
             parse_bootstrap(&address).unwrap(),
             Duration::from_secs(60),
             Security::default(),
         ));
         let mut broker = Self {
-            process: None,
+            node: None,
+            config,
             directory,
-            kafka_classpath,
             address,
             sasl_address,
             client,
@@ -114,29 +95,23 @@ impl Broker {
 
     /// Kills the broker with SIGKILL and starts it again.
     pub(crate) fn restart(&mut self) {
-        self.process = None;
-        let mut command = kafka(&self.kafka_classpath, "kafka.Kafka").unwrap_or_else(|| {
-            let mut command = thalweg();
-            command.args(["start", "-f"]);
-            command
-        });
-        let mut process = Process::spawn(
-            command
-                .arg("server.properties")
-                .current_dir(&self.directory),
-        );
-        wait_until("the broker responds", || {
-            assert!(process.is_running());
+        self.node = None;
+        let mut node = self
+            .config
+            .start()
+            .unwrap_or_else(|error| panic!("{error}"));
+        let is_registered = || {
             self.runtime
                 .block_on(self.client.metadata(Some(&[]), false))
                 .is_ok_and(|metadata| !metadata.brokers.is_empty())
-        });
-        self.process = Some(process);
+        };
+        node.wait_until(TIME_LIMIT, is_registered).unwrap();
+        self.node = Some(node);
     }
 
     /// Kills the broker, replaces one of its directories by a copy of another, and starts it again. Its log is in `data`.
     pub(crate) fn copy_directory(&mut self, from: &str, to: &str) {
-        self.process = None;
+        self.node = None;
         let script = format!("rm -rf {to} && cp -a {from} {to}");
         Process::spawn(
             Command::new("sh")

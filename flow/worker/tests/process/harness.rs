@@ -1,15 +1,15 @@
 //! Child processes that end with their test.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use tempfile::{NamedTempFile, TempDir};
+use thalweg_testkit::signal_named;
 
 /// Reached only by a test that fails.
-const TIME_LIMIT: Duration = Duration::from_secs(120);
+pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(120);
 
 pub(crate) const FREE_QUERY_PORTS: [(&str, &str); 2] = [
     ("THALWEG_FLOW_POSTGRES", "127.0.0.1:0"),
@@ -28,16 +28,14 @@ pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
-/// Below the ephemeral range, so that no outgoing connection takes it while a broker restarts.
+/// Reserves a port for the current test.
 pub(crate) fn free_port() -> u16 {
-    std::iter::repeat_with(|| fastrand::u16(12_000..32_000))
-        .find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
-        .unwrap()
+    thalweg_testkit::free_port().unwrap()
 }
 
 /// Killed with SIGKILL when dropped.
 pub(crate) struct Process {
-    child: Child,
+    child: thalweg_testkit::Process,
     stdout: NamedTempFile,
     stderr: NamedTempFile,
 }
@@ -45,13 +43,12 @@ pub(crate) struct Process {
 impl Process {
     pub(crate) fn spawn(command: &mut Command) -> Self {
         let (stdout, stderr) = (NamedTempFile::new().unwrap(), NamedTempFile::new().unwrap());
-        let child = command
+        command
             .stdin(Stdio::null())
             .stdout(stdout.reopen().unwrap())
-            .stderr(stderr.reopen().unwrap())
-            .spawn();
+            .stderr(stderr.reopen().unwrap());
         Self {
-            child: child.unwrap_or_else(|cause| panic!("cannot run {command:?}: {cause}")),
+            child: thalweg_testkit::Process::spawn(command).unwrap(),
             stdout,
             stderr,
         }
@@ -66,14 +63,7 @@ impl Process {
     }
 
     pub(crate) fn signal(&self, name: &str) {
-        assert!(
-            Command::new("sh")
-                .arg("-c")
-                .arg(format!("kill -{name} {}", self.child.id()))
-                .status()
-                .unwrap()
-                .success()
-        );
+        self.child.signal(signal_named(name).unwrap()).unwrap();
     }
 
     pub(crate) fn is_running(&mut self) -> bool {
@@ -109,7 +99,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        self.child.kill().and_then(|()| self.child.wait()).unwrap();
+        self.child.kill().unwrap();
         if std::thread::panicking() {
             eprintln!(
                 "--- standard error of process {}\n{}",
