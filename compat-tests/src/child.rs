@@ -1,23 +1,20 @@
 //! Client processes: run to their end within a time limit, or driven line by line.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::os::unix::process::CommandExt;
-use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
+use std::process::{ChildStdin, Command, ExitStatus, Stdio};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use thalweg_testkit::{Process, Signal};
 
 use crate::clock::Deadline;
 use crate::toolchain::Program;
 
-/// How often a running process is asked whether it has ended.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
 /// A process of our own in a process group of its own, killed with its children when dropped.
 #[derive(Debug)]
 pub(crate) struct Running {
-    child: Child,
+    process: Process,
     stderr: Option<JoinHandle<String>>,
 }
 
@@ -38,29 +35,26 @@ impl Running {
     /// # Errors
     /// When the program cannot be started.
     pub(crate) fn spawn(command: &mut Command) -> Result<Self> {
-        command.stderr(Stdio::piped()).process_group(0);
-        let mut child = command
-            .spawn()
-            .with_context(|| format!("cannot start {}", command.get_program().display()))?;
-        let stream = child
-            .stderr
+        let mut process = Process::spawn_group(command.stderr(Stdio::piped()))?;
+        let stream = process
+            .stderr()
             .take()
             .context("standard error was asked for")?;
         let stderr = std::thread::spawn(move || text_of(stream));
         Ok(Self {
-            child,
+            process,
             stderr: Some(stderr),
         })
     }
 
     /// Standard input, once.
     pub(crate) fn take_input(&mut self) -> Option<ChildStdin> {
-        self.child.stdin.take()
+        self.process.stdin().take()
     }
 
     /// Calls `each` with every line of standard output, on a thread of its own.
     pub(crate) fn each_line(&mut self, mut each: impl FnMut(String) + Send + 'static) {
-        if let Some(stdout) = self.child.stdout.take() {
+        if let Some(stdout) = self.process.stdout().take() {
             std::thread::spawn(move || {
                 for line in BufReader::new(stdout).lines().map_while(Result::ok) {
                     each(line);
@@ -74,7 +68,7 @@ impl Running {
     /// # Errors
     /// When the system does not know the process.
     pub(crate) fn has_ended(&mut self) -> Result<bool> {
-        Ok(self.child.try_wait()?.is_some())
+        Ok(self.process.try_wait()?.is_some())
     }
 
     /// Waits for the end; past the deadline the process is killed.
@@ -82,16 +76,11 @@ impl Running {
     /// # Errors
     /// When it does not end in time.
     pub(crate) fn wait(&mut self, deadline: Deadline) -> Result<ExitStatus> {
-        loop {
-            if let Some(status) = self.child.try_wait()? {
-                return Ok(status);
-            }
-            if deadline.passed() {
-                self.kill();
-                bail!("it did not end in time and was killed");
-            }
-            std::thread::park_timeout(POLL_INTERVAL);
-        }
+        let Some(status) = self.process.wait_timeout(deadline.left())? else {
+            self.kill();
+            bail!("it did not end in time and was killed");
+        };
+        Ok(status)
     }
 
     /// Waits for a successful end.
@@ -108,14 +97,13 @@ impl Running {
 
     /// Asks the process to end, as a service manager does.
     pub(crate) fn terminate(&self) {
-        self.signal("-TERM");
+        // A group that has already exited cannot be signalled, and need not be.
+        drop(self.process.signal(Signal::TERM));
     }
 
     /// Kills the process and its children at once.
     pub(crate) fn kill(&mut self) {
-        self.signal("-KILL");
-        // The signal cannot be refused: this only collects the exit status.
-        drop(self.child.wait());
+        drop(self.process.kill());
     }
 
     /// Standard error until its end; call it once the process has ended.
@@ -124,30 +112,6 @@ impl Running {
         reader
             .and_then(|reader| reader.join().ok())
             .unwrap_or_default()
-    }
-
-    /// The process's id.
-    pub(crate) fn id(&self) -> u32 {
-        self.child.id()
-    }
-
-    /// Sends a signal, as `-STOP`, to the process and its children.
-    pub(crate) fn signal(&self, signal: &str) {
-        let group = format!("-{}", self.child.id());
-        let sent = Command::new("kill")
-            .args([signal, "--", &group])
-            .stderr(Stdio::null())
-            .status();
-        // A group that has already ended cannot be signalled, and need not be.
-        drop(sent);
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        if !matches!(self.child.try_wait(), Ok(Some(_))) {
-            self.kill();
-        }
     }
 }
 
@@ -169,8 +133,8 @@ pub(crate) fn run(
         });
     }
     let stdout = running
-        .child
-        .stdout
+        .process
+        .stdout()
         .take()
         .context("standard output was asked for")?;
     let reader = std::thread::spawn(move || text_of(stdout));

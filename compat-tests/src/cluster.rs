@@ -18,7 +18,7 @@ const LEADER_LIMIT: Duration = Duration::from_secs(30);
 /// What clients take for one address.
 #[derive(Debug)]
 pub(crate) enum Cluster {
-    One(Node),
+    One(Box<Node>),
     Three(Nodes),
 }
 
@@ -40,7 +40,7 @@ impl Cluster {
         let (data, log) = (folder.join("data"), folder.join("broker.log"));
         let mut node = Node::new(binary, data, log, settings)?;
         node.start()?;
-        Ok(Self::One(node))
+        Ok(Self::One(Box::new(node)))
     }
 
     /// Where clients find it.

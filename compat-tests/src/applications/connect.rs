@@ -3,9 +3,9 @@
 use std::process::{Command, Stdio};
 
 use anyhow::Result;
+use thalweg_testkit::free_port;
 
 use super::stage::{Results, Stage, written};
-use crate::broker::free_port;
 use crate::child::Running;
 
 /// Writes numbers in bursts of twenty until its input is closed, and says how many.

@@ -1,9 +1,10 @@
 //! `MirrorMaker` 2 between Apache Kafka and Thalweg, in both directions, with the positions of groups.
 
 use anyhow::{Context, Result, ensure};
+use thalweg_testkit::free_port;
 
 use super::stage::{Results, Stage, written};
-use crate::broker::{Broker, free_port};
+use crate::broker::Broker;
 use crate::child::Running;
 
 /// Records that go each way in a second.

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use thalweg_testkit::{self as testkit, Error, Output, free_port, signal_named, thalweg};
 
-use crate::broker::free_port;
-use crate::child::{self, Running};
-use crate::clock::Deadline;
+use crate::child;
 
 /// A start replays at most a full journal.
 const START_LIMIT: Duration = Duration::from_secs(60);
@@ -36,7 +35,7 @@ pub(crate) struct Node {
     namespace: Option<String>,
     log: PathBuf,
     settings: Vec<String>,
-    running: Option<Running>,
+    running: Option<testkit::Node>,
     /// Where in the log the fault began.
     mark: usize,
 }
@@ -106,11 +105,9 @@ impl Node {
     /// When it ends instead: with what it said.
     pub(crate) fn start_after(&mut self, line: &str) -> Result<()> {
         self.running = None;
-        let (running, said) = self.spawn(line, self.port, &self.log)?;
-        self.running = Some(running);
-        if let Err(refusal) = said {
-            self.running = None;
-            bail!("the broker does not start: {refusal}");
+        match self.spawn(line, self.port, &self.log)? {
+            Ok(running) => self.running = Some(running),
+            Err(log) => bail!("the broker does not start: {log}"),
         }
         Ok(())
     }
@@ -121,56 +118,43 @@ impl Node {
     /// When it gets ready.
     pub(crate) fn refusal(&self, line: &str) -> Result<String> {
         let log = self.log.with_extension("refused.log");
-        let (_ended, said) = self.spawn(line, free_port()?, &log)?;
-        match said {
-            Err(said) => Ok(said),
-            Ok(()) => bail!("a broker started that had to refuse"),
+        match self.spawn(line, free_port()?, &log)? {
+            Err(log) => Ok(log),
+            Ok(_) => bail!("a broker started that had to refuse"),
         }
     }
 
-    /// A process and, when it is over before it is ready, what it said.
-    fn spawn(&self, line: &str, port: u16, log: &Path) -> Result<(Running, Result<(), String>)> {
-        let out = log.with_extension("out");
-        drop(std::fs::remove_file(&out));
-        let before = read(log).len();
-        let script = format!(
-            "echo $$ >\"{}\"; {line}; exec \"$@\" >\"{}\" 2>>\"{}\"",
-            log.with_extension("pid").display(),
-            out.display(),
-            log.display()
-        );
-        let mut command = match &self.namespace {
-            Some(namespace) => {
-                let mut command = Command::new("ip");
-                command.args(["netns", "exec", namespace, "sh"]);
-                command
-            }
-            None => Command::new("sh"),
-        };
-        command.args(["-c", &script, "sh"]).arg(&self.binary);
-        command.arg("start").arg("--data").arg(&self.data);
-        let listener = format!("listeners=PLAINTEXT://{}:{port}", self.host);
+    /// A process that is ready, or the end of the log of one that exited first.
+    fn spawn(&self, line: &str, port: u16, log: &Path) -> Result<Result<testkit::Node, String>> {
         let own = self.settings.iter().map(String::as_str);
-        for setting in SETTINGS.into_iter().chain([&*listener]).chain(own) {
-            command.args(["--override", setting]);
+        let settings = SETTINGS.into_iter().chain(own);
+        let listener = format!("{}:{port}", self.host);
+        let start = thalweg::start(&self.binary, &self.data, listener, settings);
+
+        let pid_file = log.with_extension("pid");
+        let line = format!("echo $$ >\"{}\"; {line}", pid_file.display());
+        let mut command = testkit::after_shell(&line, &start);
+        if let Some(namespace) = &self.namespace {
+            let mut ip = Command::new("ip");
+            ip.args(["netns", "exec", namespace]);
+            command = testkit::wrapped(ip, &command);
         }
-        let mut running = Running::spawn(command.stdin(Stdio::null()).stdout(Stdio::null()))?;
-        let deadline = Deadline::after(START_LIMIT);
-        loop {
-            if read(&out).contains("ready in ") {
-                return Ok((running, Ok(())));
-            }
-            if running.has_ended()? {
-                let mut said = read(log).split_off(before);
-                said.push_str(&running.said());
-                return Ok((running, Err(child::tail(&said))));
-            }
-            ensure!(!deadline.passed(), "the broker does not get ready");
-            std::thread::park_timeout(Duration::from_millis(10));
+
+        let stdout = &log.with_extension("out");
+        drop(std::fs::remove_file(stdout));
+        let output = Output::Files {
+            stdout,
+            stderr: log,
+        };
+        let mut node = testkit::Node::spawn_group(&mut command, output)?;
+        match node.wait_for_banner(START_LIMIT) {
+            Ok(_) => Ok(Ok(node)),
+            Err(Error::Exited { log, .. }) => Ok(Err(child::tail(&log))),
+            Err(error) => Err(error.into()),
         }
     }
 
-    fn running(&mut self) -> Result<&mut Running> {
+    fn running(&mut self) -> Result<&mut testkit::Node> {
         self.running.as_mut().context("the broker is not running")
     }
 
@@ -208,8 +192,7 @@ impl Node {
     /// # Errors
     /// When it does not run.
     pub(crate) fn signal(&mut self, signal: &str) -> Result<()> {
-        self.running()?.signal(signal);
-        Ok(())
+        Ok(self.running()?.signal(signal_named(signal)?)?)
     }
 
     /// Whether it runs.
@@ -218,7 +201,7 @@ impl Node {
     /// When the system does not know the process.
     pub(crate) fn is_running(&mut self) -> Result<bool> {
         match &mut self.running {
-            Some(running) => Ok(!running.has_ended()?),
+            Some(running) => Ok(running.try_wait()?.is_none()),
             None => Ok(false),
         }
     }
@@ -229,7 +212,7 @@ impl Node {
     /// When it has: with what it said last.
     pub(crate) fn check(&mut self) -> Result<()> {
         if let Some(running) = &mut self.running
-            && running.has_ended()?
+            && running.try_wait()?.is_some()
         {
             bail!(
                 "the broker ended by itself: {}",
@@ -242,7 +225,7 @@ impl Node {
     /// Ends it as the end of its machine would: nothing of it runs any more.
     pub(crate) fn kill(&mut self) {
         if let Some(mut running) = self.running.take() {
-            running.kill();
+            drop(running.kill());
         }
     }
 
@@ -252,8 +235,7 @@ impl Node {
     /// When it does not end so.
     pub(crate) fn terminate(&mut self) -> Result<()> {
         let mut running = self.running.take().context("the broker is not running")?;
-        running.terminate();
-        let status = running.wait(Deadline::after(END_LIMIT))?;
+        let status = running.stop(END_LIMIT)?;
         ensure!(status.success(), "after SIGTERM: {status}");
         Ok(())
     }
@@ -265,7 +247,7 @@ impl Node {
     pub(crate) fn ended(&mut self) -> Result<ExitStatus> {
         let mut running = self.running.take().context("the broker is not running")?;
         running
-            .wait(Deadline::after(END_LIMIT))
+            .wait_timeout(END_LIMIT)?
             .context("the broker has to end")
     }
 

@@ -6,10 +6,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use thalweg_testkit::{Member, free_port, static_quorum};
 
 use super::Cast;
 use super::load::{self, Doors, Load};
-use crate::broker::free_port;
 use crate::faults::{Client, Node};
 use crate::three::start_missing;
 use crate::toolchain::Program;
@@ -97,19 +97,14 @@ fn ensure_nodes(doors: &Doors, cast: &Cast, is_live: impl Fn(usize) -> bool) -> 
 /// Three nodes that do not run yet, and the port of all at which Fluvio's clients begin.
 fn nodes(binary: &Path, folder: &Path) -> Result<(Vec<Node>, u16)> {
     let [peers, admin, data] = [free_port()?, free_port()?, free_port()?];
-    let voters = (1..=3).map(|id| format!("{id}@127.0.0.{id}:{peers}"));
-    let voters = voters.collect::<Vec<_>>().join(",");
-    let node = |id: usize| {
+    let quorum = static_quorum((1..=3).map(|id| format!("127.0.0.{id}:{peers}")));
+    let node = |id: i32| {
         let log = folder.join(format!("node-{id}.log"));
         let data_folder = folder.join(format!("node-{id}"));
         let mut node = Node::new(binary, data_folder, log, &[])?;
         let (clients, host) = (node.address(), format!("127.0.0.{id}"));
+        node.set(Member::combined(id, clients, format!("{host}:{peers}")).settings(&quorum));
         node.set([
-            format!("node.id={id}"),
-            "process.roles=broker,controller".to_owned(),
-            "controller.listener.names=CONTROLLER".to_owned(),
-            format!("controller.quorum.voters={voters}"),
-            format!("listeners=PLAINTEXT://{clients},CONTROLLER://{host}:{peers}"),
             format!("thalweg.fluvio.admin.listener={host}:{admin}"),
             format!("thalweg.fluvio.data.listener={host}:{data}"),
             format!("thalweg.fluvio.advertised.listener={NAME}:{data}"),

@@ -9,8 +9,8 @@ mod load;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use thalweg_testkit::free_port;
 
-use crate::broker::free_port;
 use crate::faults::{Client, Node};
 use crate::manifest::Manifest;
 use crate::outcome::Outcome;

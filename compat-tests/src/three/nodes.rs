@@ -3,17 +3,15 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use thalweg_testkit::{Member, concurrently, free_port, static_quorum};
 
 use super::machines::Machines;
 use super::network::Network;
-use crate::broker::free_port;
 use crate::child;
 use crate::faults::Node;
 
 /// Settings of each node: everything has three replicas.
-const SETTINGS: [&str; 7] = [
-    "process.roles=broker,controller",
-    "controller.listener.names=CONTROLLER",
+const SETTINGS: [&str; 5] = [
     "default.replication.factor=3",
     "offsets.topic.replication.factor=3",
     "offsets.topic.num.partitions=3",
@@ -122,20 +120,9 @@ impl Nodes {
     }
 
     fn join(mut nodes: Vec<Node>, (network, homes): (Between, Vec<Home>)) -> Result<Self> {
-        let voters = (1..)
-            .zip(&homes)
-            .map(|(id, home)| format!("{id}@{}", home.door));
-        let voters = voters.collect::<Vec<_>>().join(",");
+        let quorum = static_quorum(homes.iter().map(|home| &home.door));
         for ((id, node), home) in (1..).zip(&mut nodes).zip(homes) {
-            let clients = node.address();
-            node.set([
-                format!("node.id={id}"),
-                format!(
-                    "listeners=PLAINTEXT://{clients},CONTROLLER://{}",
-                    home.listens
-                ),
-                format!("controller.quorum.voters={voters}"),
-            ]);
+            node.set(Member::combined(id, node.address(), home.listens).settings(&quorum));
         }
         let mut nodes = Self { nodes, network };
         nodes.start_missing()?;
@@ -233,20 +220,10 @@ fn prepare(binary: &Path, folder: &Path, settings: &[&str]) -> Result<Vec<Node>>
 /// # Errors
 /// When one does not get ready.
 pub(crate) fn start_missing(nodes: &mut [Node]) -> Result<()> {
-    std::thread::scope(|scope| {
-        let start = |node: &mut Node| {
-            if node.is_running()? {
-                return Ok(());
-            }
-            node.start()
-        };
-        let starts = nodes.iter_mut();
-        let starts: Vec<_> = starts
-            .map(|node| scope.spawn(move || start(node)))
-            .collect();
-        let mut ended = starts
-            .into_iter()
-            .map(|start| start.join().expect("a start does not panic"));
-        ended.try_for_each(|ended| ended)
+    concurrently(nodes, |node| {
+        if node.is_running()? {
+            return Ok(());
+        }
+        node.start()
     })
 }

@@ -7,9 +7,9 @@ use std::thread::park_timeout;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use thalweg_testkit::free_port;
 
 use super::stage::{Means, create, judge, listen_for_fluvio, shell, view};
-use crate::broker::free_port;
 use crate::child::{self, Running, tail};
 use crate::clock::Deadline;
 use crate::faults::{Client, Node};

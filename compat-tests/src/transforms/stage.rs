@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use thalweg_testkit::free_port;
 
-use crate::broker::free_port;
 use crate::child::{self, Running};
 use crate::clock::{self, Deadline};
 use crate::faults::{Client, Node};
