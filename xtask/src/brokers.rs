@@ -1,23 +1,22 @@
 //! The systems that are compared, and how each is started.
 
 use std::fmt;
-use std::fs::{self, File};
-use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::fs;
+use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
+use thalweg_testkit::{Node, Output, Pid, loopback, thalweg};
 
-use crate::kafka::{KafkaNode, NodeOptions};
-use crate::process::Pid;
-use crate::ready;
-use crate::stopwatch::Stopwatch;
+use crate::kafka;
 
-const READY_MAX: Duration = Duration::from_secs(60);
-const STOP_PATIENCE: Duration = Duration::from_secs(30);
-const KAFKA_HEAP: &str = "1g";
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The heap of Kafka's start script.
+pub(crate) const KAFKA_HEAP: &str = "1g";
 
 /// What both nodes are told, so that neither differs by chance.
 const ALIKE: &[(&str, &str)] = &[
@@ -121,115 +120,75 @@ pub(crate) struct Place {
     pub(crate) overrides: Vec<(String, String)>,
 }
 
-/// A broker that runs; it ends with this value.
+/// A running broker. It is stopped by SIGTERM when dropped.
 #[derive(Debug)]
 pub(crate) struct Running {
-    child: Child,
+    node: Node,
     pub(crate) pid: Pid,
     pub(crate) address: SocketAddr,
-    /// Since the spawn.
-    pub(crate) started: Stopwatch,
-    /// From spawn to the first answer.
+    /// From spawn to the first response.
     pub(crate) ready_after: Duration,
 }
 
 impl System {
-    /// Starts the broker on the data that `place` holds and waits until it answers.
+    /// Starts the broker on the data that `place` holds and waits until it responds.
     pub(crate) fn start(self, place: &Place) -> Result<Running> {
-        fs::create_dir_all(&place.home)?;
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, place.port));
-        match self {
-            Self::Kafka => kafka(place, address, &[]),
-            Self::KafkaSync => kafka(place, address, &[("log.flush.interval.messages", "1")]),
-            Self::Thalweg | Self::Before => thalweg(place, address),
-        }
+        let node = match self {
+            Self::Kafka => start_kafka(place, &[]),
+            Self::KafkaSync => start_kafka(place, &[("log.flush.interval.messages", "1")]),
+            Self::Thalweg | Self::Before => start_thalweg(place),
+        }?;
+        Ok(Running {
+            ready_after: node.uptime(),
+            pid: node.pid(),
+            address: loopback(place.port),
+            node,
+        })
     }
 }
 
-fn kafka(place: &Place, address: SocketAddr, extra: &[(&str, &str)]) -> Result<Running> {
-    let mut overrides = place.overrides.clone();
-    overrides.extend(
-        extra
-            .iter()
-            .map(|(key, value)| ((*key).to_owned(), (*value).to_owned())),
-    );
-    let node = KafkaNode::start(&NodeOptions {
-        port: place.port,
-        controller_port: place.port + 1,
-        home: place.home.clone(),
-        overrides,
-        heap: KAFKA_HEAP.to_owned(),
-        detached: false,
-    })?;
-    let (pid, started, ready_after) = (node.pid, node.started, node.ready_after);
-    Ok(Running {
-        child: node.into_child(),
-        pid,
-        address,
-        started,
-        ready_after,
-    })
+fn start_kafka(place: &Place, extra: &[(&str, &str)]) -> Result<Node> {
+    let overrides = [place.overrides.clone(), owned(extra)].concat();
+    let (program, home) = (kafka::program(KAFKA_HEAP)?, place.home.clone());
+    Ok(kafka::node_config(program, home, place.port, place.port + 1, &overrides).start()?)
 }
 
-fn thalweg(place: &Place, address: SocketAddr) -> Result<Running> {
-    let binary: &Path = place.thalweg.as_deref().context("no binary of Thalweg")?;
-    let log = File::create(place.home.join("server.log"))?;
-    let started = Stopwatch::start();
-    let child = Command::new(binary)
-        .env("THALWEG_METRICS", "127.0.0.1:0")
-        .arg("start")
-        .arg("--data")
-        .arg(place.home.join("data"))
-        .arg("--override")
-        .arg(format!("listeners=PLAINTEXT://{address}"))
-        .args(
-            place
-                .overrides
-                .iter()
-                .flat_map(|(key, value)| ["--override".to_owned(), format!("{key}={value}")]),
-        )
-        .stdin(Stdio::null())
-        .stdout(log.try_clone()?)
-        .stderr(log)
-        .spawn()
-        .with_context(|| format!("cannot run {}", binary.display()))?;
-    let pid = Pid::of(&child)?;
-    let mut running = Running {
-        child,
-        pid,
-        address,
-        started,
-        ready_after: Duration::ZERO,
-    };
-    running.ready_after = ready::wait_until_ready(address, pid, started, READY_MAX)
-        .with_context(|| format!("see {}", place.home.join("server.log").display()))?;
-    Ok(running)
+fn start_thalweg(place: &Place) -> Result<Node> {
+    let binary = place.thalweg.as_deref().context("no binary of Thalweg")?;
+    let address = loopback(place.port);
+    let overrides = place.overrides.iter();
+    let settings = overrides.map(|(key, value)| format!("{key}={value}"));
+    let mut command = thalweg::start(binary, &place.home.join("data"), address, settings);
+
+    fs::create_dir_all(&place.home)?;
+    let mut node = Node::spawn(&mut command, Output::File(&place.home.join("server.log")))?;
+    node.wait_for_listener(address, START_TIMEOUT)?;
+    Ok(node)
 }
 
 impl Running {
-    /// Ends the broker and waits for it.
-    pub(crate) fn stop(mut self) -> Result<()> {
-        self.end()
+    /// The time since the spawn.
+    pub(crate) fn uptime(&self) -> Duration {
+        self.node.uptime()
     }
 
-    /// Ends the broker without a warning.
-    pub(crate) fn kill(mut self) -> Result<()> {
-        self.child.kill()?;
-        self.child.wait()?;
+    /// Sends SIGTERM and waits.
+    pub(crate) fn stop(mut self) -> Result<()> {
+        self.node.stop(STOP_TIMEOUT)?;
         Ok(())
     }
 
-    fn end(&mut self) -> Result<()> {
-        self.pid.end(STOP_PATIENCE)?;
-        self.child.wait()?;
+    /// Sends SIGKILL and waits.
+    pub(crate) fn kill(mut self) -> Result<()> {
+        self.node.kill()?;
         Ok(())
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        if let Err(error) = self.end() {
-            eprintln!("cannot end process {}: {error:#}", self.pid.raw());
+        if let Err(error) = self.node.stop(STOP_TIMEOUT) {
+            eprintln!("cannot stop process {}: {error}", self.pid.raw());
         }
     }
 }

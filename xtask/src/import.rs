@@ -15,9 +15,6 @@ use crate::brokers::{Place, System, alike};
 use crate::stopwatch::Stopwatch;
 use crate::{kafka, paths};
 
-/// First of the ports that it takes on loopback.
-const PORT: u16 = 23600;
-
 /// Where users log in, from the port of a node on.
 const LOGINS: u16 = 10;
 
@@ -75,7 +72,8 @@ pub(crate) fn check(thalweg: &Path) -> Result<()> {
             overrides,
         }
     };
-    let running = System::Kafka.start(&place("kafka", PORT))?;
+    let first = thalweg_testkit::free_ports((0..6).chain(LOGINS..LOGINS + 6))?;
+    let running = System::Kafka.start(&place("kafka", first))?;
     witness("fill", running.address)?;
     let expected = tell(running.address)?;
     let (ended, torn) = (home.join("kafka/logs"), home.join("torn"));
@@ -83,7 +81,7 @@ pub(crate) fn check(thalweg: &Path) -> Result<()> {
     copy(&ended, &torn)?;
     running.stop()?;
     tear(&torn.join(TORN))?;
-    for (name, from, port) in [("ended", ended, PORT + 2), ("crashed", torn, PORT + 4)] {
+    for (name, from, port) in [("ended", ended, first + 2), ("crashed", torn, first + 4)] {
         let place = place(name, port);
         let before = files(&from)?;
         let said = import(thalweg, &from, &place.home.join("data"))?;

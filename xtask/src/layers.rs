@@ -4,6 +4,7 @@
 
 /// The crates of the workspace by folder, and the folders each may depend on.
 pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
+    ("shared-features", &[]),
     ("model", &[]),
     ("wire", &["model"]),
     ("wire-json", &[]),
@@ -52,6 +53,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
     (
         "broker",
         &[
+            "shared-features",
             "api",
             "model",
             "wire",
@@ -98,14 +100,19 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "cli",
         ],
     ),
-    ("compat-tests", &["wire-json"]),
+    ("testkit", &[]),
+    ("compat-tests", &["wire-json", "testkit"]),
     ("examples", &[]),
-    ("xtask", &[]),
+    ("xtask", &["testkit"]),
 ];
 
-/// Edges that tests alone may have: histories of real processes are checked as those of the simulator are, and the client stands in for
-/// a worker.
-pub(crate) const TEST_EDGES: &[(&str, &str)] = &[("broker", "client"), ("broker", "sim")];
+/// Edges that tests alone may have: histories of real processes are checked as those of the simulator are, the client stands in for
+/// a worker, and `testkit` starts the processes.
+pub(crate) const TEST_EDGES: &[(&str, &str)] = &[
+    ("broker", "client"),
+    ("broker", "sim"),
+    ("broker", "testkit"),
+];
 
 /// Crates from outside that only some of ours may depend on, tests included.
 pub(crate) const RESTRICTED: &[(&str, &[&str])] = &[
@@ -139,7 +146,7 @@ pub(crate) const PURE: &[&str] = &[
 
 /// The top-level modules of `broker/src`, lowest layer first. A module may use only those of lower layers.
 pub(crate) const BROKER_LAYERS: &[&[&str]] = &[
-    &["clock", "errors", "lifecycle", "limits", "random"],
+    &["clock", "errors", "lifecycle", "limits", "random", "task"],
     &["metrics", "security"],
     &["config"],
     &["environment"],

@@ -18,9 +18,8 @@ mod kafka;
 mod layers;
 mod paths;
 mod prebuild;
-mod process;
-mod ready;
 mod schema;
+mod shared_build;
 mod sim;
 mod soak;
 mod stopwatch;
@@ -42,9 +41,9 @@ const USAGE: &str = "usage: cargo xtask <command>
   bench-scale  many partitions on three nodes: at rest, when one is killed or stopped, and when it starts again
   bench-threads  CPU time of the shard thread by the number of network threads
   bench-workloads  TLS, zstd, groups, many connections and other production loads beside Apache Kafka
-  check       run everything CI runs, or the named steps; --full adds the slow ones
+  check       run everything CI runs, one of its tiers (--basic, --peers) or the named steps; --full adds the slow ones
   codegen     rewrite the generated sources of wire; --check fails when they are stale
-  dist        build the binary and its release archive; --edge leaves out tiered storage, --target arm64|armv7 cross-compiles
+  dist        build both programs and their release archive; --broker-only, --edge (no tiered storage) and --target arm64|armv7 build only the broker
   docs        rewrite the pages about requests and settings; --check fails when they are stale
   fuzz        feed hostile bytes to every decoder, and requests to a broker beside a model: --seconds N --seed N [target]...
   history     check histories of clients, files with one operation a line in JSON

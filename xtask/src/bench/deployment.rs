@@ -8,12 +8,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use thalweg_testkit::Pid;
 
 use super::generator;
 use super::options::Options;
 use super::thread_cpu::Threads;
 use crate::brokers::{Place, Running, System};
-use crate::process::Pid;
 use crate::trio::{REPLICATED, Trio};
 
 const PORTS: u16 = 10;
@@ -111,7 +111,7 @@ impl Contender {
             deployment.homes = ["1", "2", "3"].map(|id| home.join(id)).to_vec();
             let mut trio = Trio::prepare(self.binary.as_deref(), home, port, &settings)?;
             trio.start_missing()?;
-            deployment.pids = trio.pids()?;
+            deployment.pids = trio.pids();
             deployment.three = Some(trio);
             return Ok(deployment);
         }

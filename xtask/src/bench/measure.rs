@@ -5,11 +5,11 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use thalweg_testkit::{Pid, Usage};
 
 use super::generator::Load;
 use super::thread_cpu::{COMPILERS, NETWORK, SHARD, Threads};
 use crate::brokers::Running;
-use crate::process::{Pid, Usage};
 use crate::stopwatch::Stopwatch;
 
 /// How long a broker rests before and while it is measured at rest.

@@ -3,13 +3,12 @@
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 
-use anyhow::{Context, Result};
-use rustix::process::{Signal, kill_process};
+use anyhow::Result;
+use thalweg_testkit::{Pid, Process, Signal};
 
 use crate::kafka;
-use crate::process::Pid;
 
 /// What differs from the defaults. `docs/perf/links.md` states the tuning.
 const SETTINGS: &str = "
@@ -36,7 +35,7 @@ config.storage.replication.factor=1
 /// A running process; it is killed with this value.
 #[derive(Debug)]
 pub(super) struct MirrorMaker {
-    child: Child,
+    process: Process,
     pub(super) pid: Pid,
 }
 
@@ -65,15 +64,11 @@ impl MirrorMaker {
         let properties = home.join("mirror-maker.properties");
         fs::write(&properties, flow + SETTINGS)?;
         let log = File::create(home.join("mirror-maker.log"))?;
-        let child = kafka::mirror_maker()?
-            .arg(properties)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .context("cannot run java")?;
-        let pid = Pid::of(&child)?;
-        Ok(Self { child, pid })
+        let mut java = kafka::mirror_maker()?;
+        java.arg(properties).stdin(Stdio::null());
+        let process = Process::spawn(java.stdout(log.try_clone()?).stderr(log))?;
+        let pid = process.pid();
+        Ok(Self { process, pid })
     }
 
     /// Suspends or continues the process, which lets a backlog build up behind a warm JVM.
@@ -83,17 +78,6 @@ impl MirrorMaker {
         } else {
             Signal::CONT
         };
-        Ok(kill_process(
-            rustix::process::Pid::from_child(&self.child),
-            signal,
-        )?)
-    }
-}
-
-impl Drop for MirrorMaker {
-    fn drop(&mut self) {
-        if let Err(error) = self.child.kill().and_then(|()| self.child.wait()) {
-            eprintln!("cannot end MirrorMaker: {error}");
-        }
+        Ok(self.process.signal(signal)?)
     }
 }

@@ -139,7 +139,7 @@ fn compare(
             load.light(&target, "create", &["--replicas=3".to_owned()])?;
             rustix::fs::sync();
             let sample =
-                measure::under_load(&trio.pids()?, || work(plan, load, &target, scenario.work))?;
+                measure::under_load(&trio.pids(), || work(plan, load, &target, scenario.work))?;
             load.light(&target, "delete", &[])?;
             samples.push((at, sample));
         }

@@ -73,7 +73,7 @@ impl Bench {
             for index in self.order(round) {
                 let running = self.systems[index].start(&self.place(scenario, index, round)?)?;
                 first_produce::until_acknowledged(running.address)?;
-                let acknowledged = running.started.elapsed();
+                let acknowledged = running.uptime();
                 let mut sample = measure::at_rest(&running)?;
                 sample.insert(Metric::ReadyMs, millis(running.ready_after));
                 sample.insert(Metric::FirstProduceMs, millis(acknowledged));
@@ -102,7 +102,7 @@ impl Bench {
                 broker.kill()?;
                 let broker = system.start(&self.place(scenario, index, 0)?)?;
                 first_produce::until_acknowledged(broker.address)?;
-                let acknowledged = millis(broker.started.elapsed());
+                let acknowledged = millis(broker.uptime());
                 let sample = Sample::from([
                     (Metric::ReadyMs, millis(broker.ready_after)),
                     (Metric::FirstProduceMs, acknowledged),

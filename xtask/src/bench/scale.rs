@@ -136,10 +136,10 @@ impl Cluster {
 
     /// Watches the nodes while nobody wants anything.
     fn rest(&self, time: Duration) -> Result<()> {
-        let pids = self.trio.pids()?;
+        let pids = self.trio.pids();
         let usage = || {
             pids.iter()
-                .map(|pid| pid.usage())
+                .map(|pid| Ok(pid.usage()?))
                 .collect::<Result<Vec<_>>>()
         };
         let (before, watched) = (usage()?, Stopwatch::start());

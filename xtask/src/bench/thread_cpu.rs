@@ -5,8 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-
-use crate::process::Pid;
+use thalweg_testkit::Pid;
 
 /// The name given to Thalweg's main thread. Its real one is the binary's, which unnamed threads inherit.
 pub(super) const SHARD: &str = "shard";

@@ -74,20 +74,14 @@ pub(crate) fn run(args: Vec<String>) -> Result<()> {
                     .context("no port above 65535 for the controller")?,
             };
             let home = std::path::absolute(data)?;
-            let options = node::NodeOptions {
-                port,
-                controller_port,
-                home,
-                overrides,
-                heap,
-                detached: true,
-            };
-            let node = node::KafkaNode::start(&options)?;
+            let (program, pid_file) = (node::program(&heap)?, node::pid_file(&home));
+            let config = node::node_config(program, home, port, controller_port, &overrides);
+            let node = config.start_detached(&pid_file)?;
             println!(
                 "Kafka answers on 127.0.0.1:{port} after {} ms, pid {}, {} MB resident",
-                node.ready_after.as_millis(),
-                node.pid.raw(),
-                node.pid.usage()?.resident_bytes / 1_000_000
+                node.uptime().as_millis(),
+                node.id(),
+                node.pid().usage()?.resident_bytes / 1_000_000
             );
             Ok(())
         }

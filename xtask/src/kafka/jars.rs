@@ -15,6 +15,11 @@ pub(crate) fn reference_dir() -> PathBuf {
     paths::workspace_root().join("xtask/reference-kafka")
 }
 
+/// The Log4j configuration of servers and tools.
+pub(super) fn log4j_config() -> PathBuf {
+    reference_dir().join("log4j2.properties")
+}
+
 /// The version that is pinned.
 pub(crate) fn version() -> Result<String> {
     version_in(&reference_dir())

@@ -7,5 +7,5 @@ mod tool;
 
 pub(crate) use command::{key_value, run};
 pub(crate) use jars::{jar_dir, mirror_maker_version, version};
-pub(crate) use node::{KafkaNode, NodeOptions, prepare, write_properties};
+pub(crate) use node::{node_config, program};
 pub(crate) use tool::{load_tool, mirror_maker, speed_up_tools, tool, wait_program};

@@ -9,13 +9,13 @@ use anyhow::{Result, ensure};
 use super::jars;
 
 /// A JVM with Kafka's class path and quiet logging; the caller adds flags, main class, arguments.
-pub(super) fn java() -> Result<Command> {
+fn java() -> Result<Command> {
     Ok(java_with(&jars::jar_dir()?))
 }
 
 fn java_with(jar_dir: &Path) -> Command {
     let mut command = Command::new("java");
-    let logging = jars::reference_dir().join("log4j2.properties");
+    let logging = jars::log4j_config();
     command
         .arg(format!("-Dlog4j2.configurationFile={}", logging.display()))
         .args(["-cp", &format!("{}/*", jar_dir.display())]);

@@ -74,7 +74,7 @@ impl Nodes {
     pub(super) fn down(&mut self, node: usize) -> Result<()> {
         match self {
             Self::One(..) => bail!("there is one node only"),
-            Self::Three(trio) => trio.stop(node),
+            Self::Three(trio) => Ok(trio.stop(node)?),
         }
     }
 
@@ -82,7 +82,7 @@ impl Nodes {
     pub(super) fn up(&mut self) -> Result<()> {
         match self {
             Self::One(..) => bail!("there is one node only"),
-            Self::Three(trio) => trio.start_missing(),
+            Self::Three(trio) => Ok(trio.start_missing()?),
         }
     }
 
@@ -90,7 +90,7 @@ impl Nodes {
     pub(super) fn end(&mut self) -> Result<()> {
         match self {
             Self::One(_, node) => node.take().map_or(Ok(()), Running::stop),
-            Self::Three(trio) => trio.end(),
+            Self::Three(trio) => Ok(trio.stop_all()?),
         }
     }
 }

@@ -8,12 +8,12 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use thalweg_testkit::Pid;
 
 use super::mask;
 use super::nodes::Nodes;
 use super::script::{Run, Servers, Step};
 use crate::kafka;
-use crate::process::Pid;
 use crate::stopwatch::Stopwatch;
 
 /// A tool that takes longer hangs: Kafka's give up after a minute by themselves, and a busy machine may need another to start them.
@@ -185,7 +185,7 @@ impl Session {
             .started
             .remove(label)
             .with_context(|| format!("no {label} runs"))?;
-        Pid::of(&child)?.end(TOOL_MAX)?;
+        Pid::of(&child).stop(TOOL_MAX)?;
         child.wait()?;
         Ok(())
     }
