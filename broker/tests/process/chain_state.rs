@@ -2,12 +2,11 @@
 //!
 //! `THALWEG_CHAIN_SEEDS` sets how many seeds the property test runs.
 
-use std::path::Path;
-
 use bytes::Bytes;
 use tempfile::TempDir;
 use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord, ProducerStamp};
 use thalweg_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use thalweg_smartmodule_host::Allocation;
 use thalweg_wire::Str;
 use thalweg_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use thalweg_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -15,6 +14,7 @@ use thalweg_wire::messages::{CreateTopicsRequest, DeleteRecordsRequest, ProduceR
 
 use crate::chains::store;
 use crate::harness::{Broker, Client, Dice, becomes, produced, produced_request, setting};
+use crate::module_cache;
 use crate::trio::{Trio, free_port};
 use crate::views::view;
 
@@ -97,12 +97,8 @@ fn read(client: &mut Client, topic: &str, from: i64) -> Option<String> {
     Some(values.collect::<Vec<_>>().join(" "))
 }
 
-/// Lets these tests' brokers share compiled modules: a debug build takes seconds for each.
-fn share_module_cache(broker: &Broker) {
-    let shared = Path::new(env!("CARGO_TARGET_TMPDIR")).join("broker-modules");
-    std::fs::create_dir_all(&shared).unwrap();
-    std::os::unix::fs::symlink(shared, broker.data.join("smartmodules")).unwrap();
-}
+/// The modules that [`store_modules`] stores.
+const MODULES: &[&str] = &["aggregate.wasm.gz", "filter-map.wasm.gz"];
 
 fn store_modules(client: &mut Client) {
     store(client, "sum", "aggregate.wasm.gz");
@@ -132,7 +128,7 @@ fn a_restart_changes_no_result() {
     let dir = TempDir::new().unwrap();
     let broker = Broker::start(dir.path());
     let mut client = broker.connect();
-    share_module_cache(&broker);
+    module_cache::share(&broker, MODULES);
     store_modules(&mut client);
     for (topic, (chain, before, ..)) in cases.iter().enumerate() {
         create(&mut client, &topic.to_string(), (1, 1), chain);
@@ -188,11 +184,16 @@ fn a_large_window_outlives_its_records_and_several_snapshots() {
 
 #[test]
 fn modules_and_dedup_run_on_a_thousand_partitions_with_any_address_space() {
-    for limit in ["true", "ulimit -v 67108864"] {
+    for (limit, allocation) in [
+        ("true", Allocation::Pooled),
+        ("ulimit -v 67108864", Allocation::OnDemand),
+    ] {
         let dir = TempDir::new().unwrap();
         let broker = Broker::start_limited(dir.path(), free_port(), limit).unwrap();
         let mut client = broker.connect();
-        share_module_cache(&broker);
+        module_cache::share(&broker, &[]);
+        module_cache::precompile("filter-map.wasm.gz", allocation);
+        module_cache::precompile("look-back.wasm.gz", allocation);
         store(&mut client, "double", "filter-map.wasm.gz");
         store(&mut client, "rising", "look-back.wasm.gz");
         create(
@@ -289,7 +290,9 @@ fn any_chain_gives_the_same_output_with_restarts_and_failovers_as_without() {
     const CHAINS: usize = 12;
     const ROUNDS: i32 = 10;
     let mut trio = Trio::start("controller.quorum.voters", |id| format!("{id}@"));
-    trio.running.iter().flatten().for_each(share_module_cache);
+    for node in trio.running.iter().flatten() {
+        module_cache::share(node, MODULES);
+    }
     store_modules(&mut trio.running[0].as_ref().unwrap().connect());
     for seed in 0..setting("THALWEG_CHAIN_SEEDS", 1) {
         let mut dice = Dice(seed);

@@ -13,6 +13,7 @@ use thalweg_wire::messages::StoreSmartModuleRequest;
 use thalweg_wire::messages::produce_response::PartitionProduceResponse;
 
 use crate::harness::{Broker, Client, batch, produced_request};
+use crate::module_cache;
 
 const TOPIC: i8 = 2;
 const NOT_ENOUGH_REPLICAS: i16 = 19;
@@ -147,6 +148,7 @@ fn a_refused_record_fails_with_the_modules_words_or_goes_where_the_topic_says() 
     let dir = TempDir::new().unwrap();
     let broker = Broker::start(dir.path());
     let mut client = broker.connect();
+    module_cache::share(&broker, &["filter.wasm.gz"]);
     store(&mut client, "eu", "filter.wasm.gz");
     client.create("refused").unwrap();
     topic(&mut client, "orders", &[("produce.transforms", "eu")]);
@@ -201,6 +203,7 @@ fn a_bad_module_costs_its_own_topic_and_stops() {
     let dir = TempDir::new().unwrap();
     let broker = Broker::start(dir.path());
     let mut client = broker.connect();
+    module_cache::share(&broker, &["filter.wasm.gz"]);
     store(&mut client, "eu", "filter.wasm.gz");
     topic(&mut client, "orders", &[("produce.transforms", "eu")]);
     client.create("others").unwrap();
@@ -240,6 +243,7 @@ fn a_module_that_went_to_a_limit_rests_wherever_it_is_used() {
     let dir = TempDir::new().unwrap();
     let broker = Broker::start(dir.path());
     let mut client = broker.connect();
+    module_cache::share(&broker, &["filter.wasm.gz"]);
     store(&mut client, "eu", "filter.wasm.gz");
     topic(&mut client, "orders", &[("produce.transforms", "eu")]);
     topic(&mut client, "payments", &[("produce.transforms", "eu")]);
@@ -310,6 +314,7 @@ fn dead_letters_are_masked() {
     let dir = TempDir::new().unwrap();
     let broker = Broker::start(dir.path());
     let mut client = broker.connect();
+    module_cache::share(&broker, &["aggregate.wasm.gz"]);
     store(&mut client, "sum", "aggregate.wasm.gz");
     client.create("refused").unwrap();
     topic(

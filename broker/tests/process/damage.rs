@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::thread;
 
-use crate::faults::{KAFKA_STORAGE_ERROR, by_kill, cleanly, numbered, restore};
+use crate::faults::{KAFKA_STORAGE_ERROR, by_kill, cleanly, numbered, restore, used_length};
 use crate::files::files;
 use crate::harness::{Broker, batch, becomes, next_port};
 use crate::member::Member;
@@ -45,8 +46,7 @@ impl Damage {
         let mut bytes = bytes.to_vec();
         match self {
             Self::Flip(percent) => {
-                // Most of a journal is empty.
-                let used = bytes.iter().rposition(|&byte| byte != 0).unwrap_or(0) + 1;
+                let used = used_length(&bytes);
                 if let Some(byte) = bytes.get_mut(used * percent / 100) {
                     *byte ^= 0x10;
                 }
@@ -204,30 +204,37 @@ fn judge(dir: &Path, path: &Path) -> Result<&'static str, String> {
     outcome
 }
 
-#[test]
-fn every_kind_of_file_that_is_damaged_is_named_or_does_not_matter() {
+/// Applies each damage to each kind of file of a broker that ended this way; returns the failures.
+fn damage_each_file(how: &str, end: fn(Broker)) -> Vec<String> {
     let mut wrong = Vec::new();
-    for (how, end) in [("clean", cleanly as fn(Broker)), ("killed", by_kill)] {
-        let dir = written(end);
-        let all = files(dir.path());
-        for path in chosen(dir.path(), &all) {
-            let kind = kind(dir.path(), &path);
-            for damage in DAMAGES {
-                if all[&path].is_empty() && !matches!(damage, Damage::Gone) {
-                    continue;
-                }
-                damage.apply(&path, &all[&path]);
-                let judged = judge(dir.path(), &path);
-                println!("{how} {kind} {damage:?}: {judged:?}");
-                if let Err(what) = judged {
-                    wrong.push(format!(
-                        "{how} {kind} {damage:?} {}: {what}",
-                        path.display()
-                    ));
-                }
-                restore(dir.path(), &all);
+    let dir = written(end);
+    let all = files(dir.path());
+    for path in chosen(dir.path(), &all) {
+        let kind = kind(dir.path(), &path);
+        for damage in DAMAGES {
+            if all[&path].is_empty() && !matches!(damage, Damage::Gone) {
+                continue;
             }
+            damage.apply(&path, &all[&path]);
+            let judged = judge(dir.path(), &path);
+            println!("{how} {kind} {damage:?}: {judged:?}");
+            if let Err(what) = judged {
+                wrong.push(format!(
+                    "{how} {kind} {damage:?} {}: {what}",
+                    path.display()
+                ));
+            }
+            restore(dir.path(), &all);
         }
     }
+    wrong
+}
+
+#[test]
+fn every_kind_of_file_that_is_damaged_is_named_or_does_not_matter() {
+    let wrong = thread::scope(|scope| {
+        let killed = scope.spawn(|| damage_each_file("killed", by_kill));
+        [damage_each_file("clean", cleanly), killed.join().unwrap()].concat()
+    });
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

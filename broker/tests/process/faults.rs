@@ -9,12 +9,9 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use crate::files::files;
-use crate::harness::{Broker, Dice, batch, becomes, setting};
+use crate::harness::{Broker, Dice, batch, becomes, next_port, setting};
 
 pub(crate) const KAFKA_STORAGE_ERROR: i16 = 56;
-
-/// A port on which nothing is ever opened: the process ends before.
-const UNUSED_PORT: u16 = 26_998;
 
 /// The port of brokers that follow each other on one damaged directory.
 const FLIPPED_PORT: u16 = 26_997;
@@ -92,7 +89,7 @@ fn flip(path: &Path, at: u64) {
 /// more of what the journal has for them; the records that they had are untouched.
 fn refusal(dir: &Path) -> String {
     let before = files(dir);
-    let said = Broker::start_on(dir, UNUSED_PORT, &[])
+    let said = Broker::start_on(dir, next_port(), &[])
         .err()
         .expect("it does not start on damaged data");
     let after = files(dir);
@@ -152,7 +149,7 @@ fn damage_in_the_manifest_is_named() {
     // One copy: the other one has what it said.
     fs::write(&path, &whole).unwrap();
     flip(&path, 5);
-    let broker = Broker::start_on(dir.path(), UNUSED_PORT, &[]).unwrap();
+    let broker = Broker::start_on(dir.path(), next_port(), &[]).unwrap();
     assert_eq!(broker.connect().read_all("t", 0).unwrap().len(), 40);
 }
 
@@ -234,12 +231,24 @@ fn a_segment_that_was_cut_is_named() {
 
 /// Makes a directory's files what they were.
 pub(crate) fn restore(dir: &Path, all: &BTreeMap<PathBuf, Vec<u8>>) {
-    for path in files(dir).keys().filter(|path| !all.contains_key(*path)) {
+    let found = files(dir);
+    for path in found.keys().filter(|path| !all.contains_key(*path)) {
         fs::remove_file(path).unwrap();
     }
     for (path, bytes) in all {
-        fs::write(path, bytes).unwrap();
+        if found.get(path) != Some(bytes) {
+            fs::write(path, bytes).unwrap();
+        }
     }
+}
+
+/// The length of a file without its trailing zeros, at least 1. Most of a journal is empty.
+pub(crate) fn used_length(mut bytes: &[u8]) -> usize {
+    // Whole pages first: a debug build takes a second to scan a journal byte by byte.
+    while let Some(rest) = bytes.strip_suffix(&[0; 4096]) {
+        bytes = rest;
+    }
+    bytes.iter().rposition(|&byte| byte != 0).unwrap_or(0) + 1
 }
 
 /// One flipped bit anywhere: what is read is what was written, or somebody says what is damaged.
@@ -274,8 +283,7 @@ fn a_bit_that_flips_anywhere_is_never_served() {
         for _ in 0..setting("THALWEG_FLIPS", 20) {
             let chosen = dice.roll(u64::try_from(paths.len()).unwrap());
             let (path, bytes) = paths[usize::try_from(chosen).unwrap()];
-            // Where something is: most of a journal is empty.
-            let used = bytes.iter().rposition(|&byte| byte != 0).unwrap_or(0) + 1;
+            let used = used_length(bytes);
             let at = dice.roll(u64::try_from(used).unwrap());
             assert_survives_or_says(dir.path(), path, at);
             restore(dir.path(), &all);

@@ -46,6 +46,7 @@ mod manual;
 mod member;
 mod memory;
 mod metrics;
+mod module_cache;
 mod moves;
 mod moves_failures;
 mod moving_clock;

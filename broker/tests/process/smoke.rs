@@ -28,6 +28,7 @@ mod import;
 mod kill_nine;
 mod member;
 mod metrics;
+mod module_cache;
 mod moves;
 mod pipelined;
 mod quotas;
@@ -54,7 +55,7 @@ mod authorization {
 }
 
 mod commands {
-    mod consuming;
+    mod escaping;
     mod files;
     mod fixture;
 

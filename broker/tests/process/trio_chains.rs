@@ -5,6 +5,7 @@ use thalweg_wire::messages::create_topics_request::{CreatableTopic, CreatableTop
 use thalweg_wire::messages::{CreateTopicsRequest, ProduceRequest, StoreSmartModuleRequest};
 
 use crate::harness::{Client, batch, becomes, produced_request};
+use crate::module_cache;
 use crate::trio::Trio;
 
 const NOT_LEADER: i16 = 6;
@@ -35,6 +36,7 @@ fn create(client: &mut Client, name: &str, partitions: i32, configs: &[(&str, &s
 fn every_node_has_the_modules_and_the_dead_letters_find_their_topic() {
     let trio = Trio::start("controller.quorum.voters", |id| format!("{id}@"));
     let nodes = || trio.running.iter().flatten();
+    nodes().for_each(|node| module_cache::share(node, &["filter.wasm.gz"]));
     let mut clients: Vec<_> = nodes().map(|node| node.connect()).collect();
     let module = include_bytes!("../../../smartmodule-host/tests/modules/filter.wasm.gz");
     // Whoever is not the controller passes it on.

@@ -10,6 +10,7 @@ use thalweg_wire::messages::create_topics_request::{CreatableTopic, CreatableTop
 use thalweg_wire::messages::{CreateTopicsRequest, FetchRequest, StoreSmartModuleRequest};
 
 use crate::harness::{Broker, Client, batch, becomes, fetch_request};
+use crate::module_cache;
 
 const INVALID_TOPIC: i16 = 17;
 const STORAGE_ERROR: i16 = 56;
@@ -183,6 +184,7 @@ fn what_an_impatient_reader_asked_for_is_there_when_it_comes_again() {
     let broker = Broker::start(dir.path());
     let mut client = broker.connect();
     client.create("orders").unwrap();
+    module_cache::share(&broker, &["filter.wasm.gz"]);
     store_filter(&mut client);
     view(&mut client, "orders-eu", "orders", "eu");
     produce(&mut client, "orders", &["EU 1", "refuse", "EU 3"]);
@@ -203,6 +205,7 @@ fn a_module_is_kept_and_one_that_fails_too_often_stops_its_own_view_only() {
     let broker = Broker::start(dir.path());
     let mut client = broker.connect();
     client.create("orders").unwrap();
+    module_cache::share(&broker, &["filter.wasm.gz"]);
     store_filter(&mut client);
     view(&mut client, "orders-eu", "orders", "eu");
     view(&mut client, "orders-all", "orders", "");

@@ -11,6 +11,7 @@ use thalweg_model::{ErrorCode, QUERIES_TOPIC};
 use super::{Right, Secured, cluster, group, topic};
 use crate::harness::batch;
 use crate::http::send;
+use crate::module_cache;
 
 /// A route as the OpenAPI document names it, the body (or `?query`, or `@file`) to send, and the rights that it needs. Parameters are named after their values.
 pub(super) type Row = (&'static str, &'static str, &'static [Right]);
@@ -164,6 +165,7 @@ fn status(node: &Secured, (route, body, _): &Row, user: &[&str]) -> u16 {
 #[test]
 fn every_route_needs_credentials_and_its_rights() {
     let node = Secured::start(&[]);
+    module_cache::share(&node.broker, &["filter.wasm.gz"]);
     node.create("topic", &[]);
     super::worker::start(&node);
     let document = send(

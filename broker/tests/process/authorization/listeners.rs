@@ -11,6 +11,7 @@ use thalweg_wire::fluvio::{ErrorCode, Field, data, encode};
 use super::fill::s;
 use super::{Right, Secured, cluster, group, module, topic};
 use crate::fluvio::{ADMIN_VERSION, DATA_VERSION, Fluvio, records};
+use crate::module_cache;
 use crate::trio::free_port;
 
 const ANONYMOUS: &str = "ANONYMOUS";
@@ -104,6 +105,7 @@ fn names_secret(response: &Typed) -> bool {
 fn every_fluvio_admin_request_needs_its_rights() {
     use admin_key::{CREATE, DELETE, LIST, UPDATE, WATCH};
     let mut listener = Listener::start("admin");
+    module_cache::share(&listener.node.broker, &["filter.wasm.gz"]);
     let head = || CreateHead {
         name: s("secret"),
         ..Default::default()

@@ -15,6 +15,7 @@ use thalweg_wire::{ApiKey, Request, Response};
 use super::fill::s;
 use super::{Right, Secured, cluster, group, module, topic};
 use crate::harness::{batch, becomes};
+use crate::module_cache;
 
 const DENIALS: [(ResourceType, ErrorCode); 5] = [
     (ResourceType::Topic, ErrorCode::TopicAuthorizationFailed),
@@ -74,6 +75,7 @@ impl Matrix {
             "delegation.token.secret.key=k",
             "thalweg.metrics.topic.enable=true",
         ]);
+        module_cache::share(&node.broker, &["filter.wasm.gz"]);
         node.prepare(
             &request!(StoreSmartModuleRequest { name = s("m"), module = module() }),
             0,

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 
 use super::{done, fails, prints, run, single_node};
 use crate::chains::store;
+use crate::module_cache;
 
 fn sorted(text: &str) -> Vec<&str> {
     let mut lines: Vec<_> = text.lines().collect();
@@ -92,6 +93,7 @@ fn partitions_that_are_added_meanwhile_are_consumed_from_their_start() {
 #[test]
 fn smartmodules_transform_what_is_consumed_and_leave_no_topic() {
     let (broker, _data) = single_node();
+    module_cache::share(&broker, &["aggregate.wasm.gz"]);
     store(&mut broker.connect(), "sum", "aggregate.wasm.gz");
     prints(&broker, "produce a -v 1");
     prints(&broker, "produce a -v 2 -H lang=en");

@@ -1,17 +1,12 @@
-//! Fluvio clients that produce, consume and use SmartModules.
+//! Fluvio clients that produce and consume.
 
-use std::fs;
-use std::path::Path;
-
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use tempfile::TempDir;
 use thalweg_wire::fluvio::ErrorCode;
 use thalweg_wire::fluvio::api::data_key;
-use thalweg_wire::fluvio::batch::SentBatch;
 use thalweg_wire::fluvio::data::{
     ConsumerFilter, ConsumerOffsetUpdated, ConsumerOffsets, FetchConsumerOffsets, FetchOffsets,
-    FetchedOffsets, Invocation, LookBack, ModuleSource, OffsetUpdate, StreamFetch, Streamed,
-    TopicPartitions, UpdateConsumerOffset, UpdateOffsets,
+    FetchedOffsets, OffsetUpdate, Streamed, TopicPartitions, UpdateConsumerOffset, UpdateOffsets,
 };
 
 use super::{DATA_VERSION, Fluvio, start, values};
@@ -77,55 +72,6 @@ fn clients_of_both_protocols_share_a_topic() {
         fluvio.ask((data_key::FETCH_CONSUMER_OFFSETS, DATA_VERSION), &wanted);
     let found = &found.consumers[0];
     assert_eq!((found.consumer.as_str(), found.offset), ("reader", 3));
-}
-
-#[test]
-fn a_client_brings_its_smart_modules_along() {
-    let dir = TempDir::new().unwrap();
-    let (_broker, admin, data) = start(&dir);
-    assert_eq!(Fluvio::connect(admin).create("t"), ErrorCode::None);
-    let mut fluvio = Fluvio::connect(data);
-    fluvio.produce("t", &["1 US", "2 EU", "3 US", "4 EU", "5 US"]);
-    let modules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../smartmodule-host/tests/modules");
-    let invocation = |name: &str| Invocation {
-        source: ModuleSource::AdHoc(fs::read(modules.join(name)).unwrap().into()),
-        ..Invocation::default()
-    };
-    let mut stream = |topic: &str, invocation: Invocation| {
-        let request = StreamFetch {
-            topic: topic.into(),
-            bytes_max: 1 << 20,
-            modules: vec![invocation],
-            ..StreamFetch::default()
-        };
-        fluvio.ask::<Streamed>((data_key::STREAM_FETCH, DATA_VERSION), &request)
-    };
-    let eu = stream("t", invocation("filter.wasm.gz"));
-    assert_eq!(values(&eu), ["2 EU", "4 EU"]);
-    // Each unbroken run of records is a batch of its own, and all offsets are covered.
-    let mut bytes = eu.records;
-    let mut covered = Vec::new();
-    while !bytes.is_empty() {
-        let (base, last) = (bytes.slice(..8).get_i64(), bytes.slice(23..).get_i32());
-        covered.push((base, base + i64::from(last)));
-        SentBatch::split_first(&mut bytes).unwrap();
-    }
-    assert_eq!(covered, [(0, 0), (1, 2), (3, 4)]);
-    let refused = stream("t", invocation("filter-map.wasm.gz"));
-    assert!(matches!(
-        refused.error,
-        ErrorCode::SmartModuleInvalid { .. }
-    ));
-    assert_eq!(Fluvio::connect(admin).create("numbers"), ErrorCode::None);
-    Fluvio::connect(data).produce("numbers", &["1", "7", "3", "8"]);
-    let highest = |last| Invocation {
-        look_back: Some(LookBack { last, age: None }),
-        ..invocation("look-back.wasm.gz")
-    };
-    // It lets numbers pass that are higher than all it has seen: here one record, then two.
-    assert_eq!(values(&stream("numbers", highest(1))), [""; 0]);
-    Fluvio::connect(data).produce("numbers", &["2"]);
-    assert_eq!(values(&stream("numbers", highest(1))), ["7", "8"]);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod clients;
 mod fixture;
 mod hostile;
+mod smartmodules;
 mod tls;
 mod validation;
 

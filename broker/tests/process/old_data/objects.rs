@@ -13,6 +13,7 @@ use thalweg_wire::messages::{
 use super::aging::{Settings, cli, reads};
 use crate::authorization::authenticate;
 use crate::harness::{Broker, becomes};
+use crate::module_cache;
 use crate::shares::{ACCEPT, GROUP, Sharer, heartbeat, id_of, keeper, stands};
 use crate::transactions::producer::{Producer, SECOND};
 use crate::trio::free_port;
@@ -60,6 +61,12 @@ pub(super) fn fill(nodes: &[Broker], sasl: u16) {
     fill_transactions(nodes);
     fill_share_group(nodes);
     fill_streams_group(nodes);
+    // A directory that is kept must hold its own cache.
+    if std::env::var_os("THALWEG_KEEP_DATA").is_none() {
+        for node in nodes {
+            module_cache::share(node, &["filter.wasm.gz"]);
+        }
+    }
     let mut client = nodes[0].connect();
     crate::views::store_filter(&mut client);
     crate::views::view(&mut client, "filtered", "t", "eu");
