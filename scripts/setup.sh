@@ -82,7 +82,7 @@ add_groups() {
                 ;;
             connectors)
                 add_groups postgres mqtt
-                need python3:python3 java:openjdk-17-jre-headless mvn:maven kcat:kcat curl:curl
+                need python3:python3 java:default-jre-headless mvn:maven kcat:kcat curl:curl
                 need sqlite3:sqlite3 carbon-cache:graphite-carbon nats-server:nats-server
                 ;;
             ci) add_groups test connectors ;;
@@ -96,10 +96,10 @@ add_groups() {
             browser) need chromium:chromium ;;
             cost) need wrk:wrk ;;
             s3) need curl:curl openssl:openssl python3:python3 ;;
-            upgrade | link) need openssl:openssl python3:python3 javac:openjdk-17-jdk-headless mvn:maven ;;
-            compat | migration) need javac:openjdk-17-jdk-headless mvn:maven kcat:kcat curl:curl ;;
+            upgrade | link) need openssl:openssl python3:python3 javac:default-jdk-headless mvn:maven ;;
+            compat | migration) need javac:default-jdk-headless mvn:maven kcat:kcat curl:curl ;;
             registry | telemetry)
-                need curl:curl openssl:openssl javac:openjdk-17-jdk-headless mvn:maven go:golang-go
+                need curl:curl openssl:openssl javac:default-jdk-headless mvn:maven go:golang-go
                 need_venv
                 [ "$group" = telemetry ] || need npm:npm
                 ;;
