@@ -8,6 +8,7 @@ mod edges;
 mod invariants;
 mod lexer;
 mod links;
+mod locks;
 mod names;
 mod purity;
 mod text;
@@ -66,6 +67,7 @@ fn findings() -> Result<Vec<Finding>> {
     findings.extend(api_headers::check(&files));
     findings.extend(text::check(&files));
     findings.extend(links::check(&files));
+    findings.extend(locks::check(&files));
     findings.sort();
     Ok(findings)
 }

@@ -27,7 +27,7 @@ impl RowStore {
     pub(super) fn create(memory_bytes: usize) -> Result<Arc<Self>> {
         let directory = Directory::scratch()?;
         let mut blocks = BlockBasedOptions::default();
-        blocks.set_block_cache(&Cache::new_lru_cache(memory_bytes / 2)?);
+        blocks.set_block_cache(&Cache::new_lru_cache(memory_bytes / 2));
         let mut options = Options::default();
         options.create_if_missing(true);
         options.set_block_based_table_factory(&blocks);

@@ -54,7 +54,7 @@ impl LocalStore {
         budget: MemoryBudget,
         is_usable: impl Fn(&Position) -> bool,
     ) -> Result<Self> {
-        let (directory, options) = (Directory::slot(directory)?, options(budget)?);
+        let (directory, options) = (Directory::slot(directory)?, options(budget));
         let path = &directory.path;
         let kept = (path.exists() && !path.join(DAMAGED_FILE).exists())
             .then(|| DB::open(&options, path).ok())
@@ -76,7 +76,7 @@ impl LocalStore {
 
     /// An empty store that is deleted when it is dropped.
     pub fn temporary(budget: MemoryBudget) -> Result<Self> {
-        let (directory, options) = (Directory::scratch()?, options(budget)?);
+        let (directory, options) = (Directory::scratch()?, options(budget));
         Ok(Self {
             db: DB::open(&options, &directory.path)?,
             options: options.into(),
@@ -274,10 +274,10 @@ fn position(db: &DB) -> Option<Position> {
     serde_json::from_slice(&db.get(POSITION_KEY).ok()??).ok()
 }
 
-fn options(budget: MemoryBudget) -> Result<Options> {
+fn options(budget: MemoryBudget) -> Options {
     // Partitioned indexes and filters live in the block cache, so memory does not grow with the number of keys.
     let mut table = BlockBasedOptions::default();
-    table.set_block_cache(&Cache::new_lru_cache(budget.block_cache())?);
+    table.set_block_cache(&Cache::new_lru_cache(budget.block_cache()));
     table.set_bloom_filter(10.0, false);
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
@@ -302,7 +302,7 @@ fn options(budget: MemoryBudget) -> Result<Options> {
     options.set_max_open_files(256);
     options.set_max_log_file_size(4 << 20);
     options.set_keep_log_file_num(2);
-    Ok(options)
+    options
 }
 
 #[cfg(test)]
