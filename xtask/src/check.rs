@@ -1,4 +1,5 @@
-//! `cargo xtask check`: everything CI runs, each step timed. `--full` adds the slow steps, of which CI runs a sample.
+//! `cargo xtask check`: everything CI runs, each step timed. `--basic` and `--peers` select one of
+//! its two tiers, and `--full` adds the slow steps, of which CI runs a sample.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
@@ -10,25 +11,25 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::brokers::{Place, System};
 use crate::stopwatch::Stopwatch;
 use crate::totals::Totals;
-use crate::{bank, brokers, docs, import, paths, prebuild, schema, tidy};
+use crate::{bank, brokers, docs, import, paths, prebuild, schema, shared_build, tidy};
 
 /// One step: its name and what it does.
 type Step = (&'static str, fn(&mut Totals) -> Result<()>);
 
-const STEPS: &[Step] = &[
+/// The README's test command: both programs, with only Rust and Debian's packages.
+const BASIC_STEPS: &[Step] = &[("quick", quick_tests), ("flow-tests", flow_basic_tests)];
+
+/// The rest of CI: all process tests, real clients and servers, and lints. The steps that mostly
+/// wait come first, so that the lints and the bank can be compiled meanwhile.
+const PEER_STEPS: &[Step] = &[
+    ("process", process_tests),
+    ("answers", |_| answers()),
+    ("import", |_| import::check(&thalweg()?)),
+    ("clients", |_| clients()),
+    ("flow-peers", flow_peer_tests),
     ("tidy", |_| tidy::run()),
     ("format", |_| cargo(&["fmt", "--all", "--check"])),
-    ("clippy", |_| {
-        cargo(&[
-            "clippy",
-            "--workspace",
-            "--all-targets",
-            "--quiet",
-            "--",
-            "-D",
-            "warnings",
-        ])
-    }),
+    ("clippy", |_| clippy()),
     ("console", |_| {
         succeed(
             Command::new(paths::workspace_root().join("scripts/console.sh")),
@@ -37,12 +38,23 @@ const STEPS: &[Step] = &[
     }),
     ("codegen", |_| schema::run_codegen(&["--check".to_owned()])),
     ("documents", |_| docs::run(&["--check".to_owned()])),
-    ("tests", tests),
-    ("answers", |_| answers()),
-    ("import", |_| import::check(&thalweg()?)),
-    ("clients", |_| clients()),
-    ("flow", flow),
+    ("shared-build", |_| shared_build::check()),
+    ("flow-lints", |_| flow_lints()),
     ("bank", |_| bank::run_sample()),
+];
+
+/// Names that stand for several steps.
+const GROUPS: &[(&str, &[&str])] = &[
+    ("tests", &["quick", "process"]),
+    ("flow", &["flow-tests", "flow-peers", "flow-lints"]),
+];
+
+/// The worker's tests that need Apache Kafka, MinIO, DuckDB or Graphite.
+const FLOW_PEER_TESTS: [&str; 4] = [
+    "connectors::kafka::",
+    "connectors::s3::",
+    "connectors::databases::duckdb_",
+    "connectors::series::carbon_",
 ];
 
 /// Steps that run only with `--full`, or by name.
@@ -96,67 +108,75 @@ const CAMPAIGNS: &[(&str, &str)] = &[
     ("FLOW_KILLS", "100"),
 ];
 
-/// First of the ports that the comparison of answers takes on loopback.
-const ANSWERS_PORT: u16 = 22400;
+/// Tests that run at once, beyond one for each core.
+const EXTRA_TEST_THREADS: usize = 3;
 
-/// Entry point of the command. Every step runs, or every one that is named, whatever the ones before it found.
-pub(crate) fn run(args: &[String]) -> Result<()> {
-    let only: Vec<&str> = args
-        .iter()
-        .map(String::as_str)
-        .filter(|arg| *arg != "--full")
-        .collect();
-    let steps = if args.is_empty() {
-        STEPS.to_vec()
-    } else {
-        [STEPS, FULL_STEPS].concat()
-    };
-    let unknown = only
-        .iter()
-        .find(|wanted| !steps.iter().any(|(name, _)| name == *wanted));
-    if let Some(unknown) = unknown {
-        let names: Vec<&str> = steps.iter().map(|(name, _)| *name).collect();
-        bail!("no step {unknown}: there are {}", names.join(", "));
+/// The steps that the arguments select.
+fn select(args: &[String]) -> Result<Vec<Step>> {
+    let all = [BASIC_STEPS, PEER_STEPS, FULL_STEPS].concat();
+    let names: Vec<&str> = args.iter().map(String::as_str).collect();
+    match names[..] {
+        [] => return Ok([BASIC_STEPS, PEER_STEPS].concat()),
+        ["--basic"] => return Ok(BASIC_STEPS.to_vec()),
+        ["--peers"] => return Ok(PEER_STEPS.to_vec()),
+        ["--full"] => return Ok(all),
+        _ => {}
     }
-    let prebuilding = only.is_empty().then(prebuild::start).transpose()?;
+
+    let mut wanted = Vec::new();
+    for name in names.into_iter().filter(|name| *name != "--full") {
+        match GROUPS.iter().find(|(group, _)| *group == name) {
+            Some((_, members)) => wanted.extend(*members),
+            None if all.iter().any(|(step, _)| *step == name) => wanted.push(name),
+            None => {
+                let steps: Vec<&str> = all.iter().map(|(step, _)| *step).collect();
+                bail!(
+                    "no step {name}: give one of --basic, --peers and --full, or some of {}",
+                    steps.join(", ")
+                );
+            }
+        }
+    }
+    let is_wanted = |(name, _): &Step| wanted.contains(name);
+    Ok(all.into_iter().filter(is_wanted).collect())
+}
+
+/// Entry point of the command. Every selected step runs, whatever the ones before it found.
+pub(crate) fn run(args: &[String]) -> Result<()> {
+    let steps = select(args)?;
+    let prebuilding = prebuild::start(steps.iter().skip(1).map(|(name, _)| *name))?;
     let mut totals = Totals::default();
     let mut outcomes = Vec::new();
-    let wanted = |name: &str| only.is_empty() || only.contains(&name);
-    for (name, step) in steps.iter().filter(|(name, _)| wanted(name)) {
+    for (name, step) in &steps {
         println!("==> {name}");
-        let started = Stopwatch::start();
+        let (started, failed_before) = (Stopwatch::start(), totals.failed);
         let outcome = step(&mut totals);
         if let Err(error) = &outcome {
             println!("{error:#}");
+            // A step that fails without a failed test counts as one.
+            totals.failed = totals.failed.max(failed_before + 1);
         }
         outcomes.push((*name, started.elapsed(), outcome.is_ok()));
     }
-    if let Some(thread) = prebuilding {
-        ensure!(
-            thread.join().is_ok(),
-            "the builds in the background panicked"
-        );
-    }
+    ensure!(
+        prebuilding.join().is_ok(),
+        "the builds in the background panicked"
+    );
     println!();
     for (name, took, ok) in &outcomes {
         println!(
-            "{name:<10} {:>6.1} s  {}",
+            "{name:<13} {:>6.1} s  {}",
             took.as_secs_f64(),
             if *ok { "ok" } else { "FAILED" }
         );
     }
     let all: Duration = outcomes.iter().map(|(_, took, _)| *took).sum();
-    println!("{:<10} {:>6.1} s", "all", all.as_secs_f64());
-    // Last, so that a reader of the tail sees them: steps other than tests count as one test each.
+    println!("{:<13} {:>6.1} s", "all", all.as_secs_f64());
+    // Last, so that a reader of the tail sees them.
     for line in &totals.panics {
         println!("{line}");
     }
-    let steps_failed = outcomes
-        .iter()
-        .filter(|(name, _, ok)| !ok && *name != "tests")
-        .count();
-    let failed = totals.failed + u64::try_from(steps_failed)?;
-    println!("\n{} passed, {failed} failed", totals.passed);
+    println!("\n{} passed, {} failed", totals.passed, totals.failed);
     ensure!(
         outcomes.iter().all(|(_, _, ok)| *ok),
         "not everything passed"
@@ -189,43 +209,71 @@ fn succeed(mut program: Command, args: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// All tests of all crates; their summaries are added up.
-fn tests(totals: &mut Totals) -> Result<()> {
+/// What plain `cargo test` runs, and the tests of the tools.
+fn quick_tests(totals: &mut Totals) -> Result<()> {
     count_tests(command(&["test", "--workspace", "--no-fail-fast"]), totals)
 }
 
-/// Format, lints and tests of the workspace in `flow/`.
-fn flow(totals: &mut Totals) -> Result<()> {
-    let script = |args: &str| {
-        let mut script = Command::new(paths::workspace_root().join("scripts/flow.sh"));
-        script
-            .args(args.split(' '))
-            .env("CARGO_TARGET_DIR", paths::target_dir());
-        script
-    };
-    for args in [
-        "cargo fmt --check",
-        "lint",
-        "cargo clippy --profile worker --workspace --all-targets --quiet -- -D warnings",
-    ] {
-        let status = script(args).status().context("cannot run flow.sh")?;
-        ensure!(status.success(), "{args} ended with {status}");
-    }
-    let mut tests = script("test --no-fail-fast");
-    tests.env("THALWEG_BIN", thalweg()?);
-    let mut own = Totals::default();
-    let outcome = count_tests(tests, &mut own);
-    totals.passed += own.passed;
-    totals.panics.extend(own.panics);
-    outcome
+fn process_tests(totals: &mut Totals) -> Result<()> {
+    let tests = command(&["test", "--workspace", "--test", "process"]);
+    count_tests(tests, totals)
 }
 
+fn clippy() -> Result<()> {
+    // `--all-targets` leaves out the targets that plain `cargo test` does not run.
+    for targets in ["--all-targets", "--test=process"] {
+        cargo(&[
+            "clippy",
+            "--workspace",
+            targets,
+            "--quiet",
+            "--",
+            "-D",
+            "warnings",
+        ])?;
+    }
+    Ok(())
+}
+
+fn flow_script(args: &str) -> Command {
+    let mut script = Command::new(paths::workspace_root().join("scripts/flow.sh"));
+    script
+        .args(args.split(' '))
+        .env("CARGO_TARGET_DIR", paths::target_dir());
+    script
+}
+
+fn flow_basic_tests(totals: &mut Totals) -> Result<()> {
+    let mut tests = flow_script("test --no-fail-fast --");
+    tests
+        .args(FLOW_PEER_TESTS.iter().flat_map(|name| ["--skip", name]))
+        .env("FLOW_TEST_SETUP", "test")
+        .env("THALWEG_BIN", thalweg()?);
+    count_tests(tests, totals)
+}
+
+fn flow_peer_tests(totals: &mut Totals) -> Result<()> {
+    let mut tests = flow_script("test --test process --");
+    tests.args(FLOW_PEER_TESTS).env("THALWEG_BIN", thalweg()?);
+    count_tests(tests, totals)
+}
+
+fn flow_lints() -> Result<()> {
+    for args in ["cargo fmt --check", "lint", prebuild::FLOW_CLIPPY] {
+        let status = flow_script(args).status().context("cannot run flow.sh")?;
+        ensure!(status.success(), "{args} ended with {status}");
+    }
+    Ok(())
+}
+
+/// Runs `cargo test` and adds up its summaries.
 fn count_tests(mut tests: Command, totals: &mut Totals) -> Result<()> {
     if std::env::var_os("RUST_TEST_THREADS").is_none() {
         // Process tests spend much of their time waiting.
-        let threads = std::thread::available_parallelism()?.get() + 1;
+        let threads = std::thread::available_parallelism()?.get() + EXTRA_TEST_THREADS;
         tests.env("RUST_TEST_THREADS", threads.to_string());
     }
+    let (passed_before, failed_before) = (totals.passed, totals.failed);
     let mut child = tests
         .stdout(Stdio::piped())
         .spawn()
@@ -237,12 +285,10 @@ fn count_tests(mut tests: Command, totals: &mut Totals) -> Result<()> {
         writeln!(std::io::stdout(), "{line}")?;
     }
     let status = child.wait()?;
-    ensure!(
-        status.success() || totals.failed > 0,
-        "cargo test ended with {status}"
-    );
-    ensure!(totals.failed == 0, "{} tests failed", totals.failed);
-    ensure!(totals.passed > 0, "no test ran");
+    let failed = totals.failed - failed_before;
+    ensure!(failed == 0, "{failed} tests failed");
+    ensure!(status.success(), "cargo test ended with {status}");
+    ensure!(totals.passed > passed_before, "no test ran");
     Ok(())
 }
 
@@ -305,8 +351,9 @@ fn compare_answers(settings: &[(String, String)], options: &[&str]) -> Result<()
         thalweg,
         overrides: settings.to_vec(),
     };
-    let kafka = System::Kafka.start(&place("kafka", ANSWERS_PORT, None))?;
-    let thalweg = System::Thalweg.start(&place("thalweg", ANSWERS_PORT + 2, Some(thalweg()?)))?;
+    let port = thalweg_testkit::free_ports(0..3)?;
+    let kafka = System::Kafka.start(&place("kafka", port, None))?;
+    let thalweg = System::Thalweg.start(&place("thalweg", port + 2, Some(thalweg()?)))?;
     let (left, right) = (kafka.address.to_string(), thalweg.address.to_string());
     let addresses = ["--kafka", &left, "--thalweg", &right];
     let compared = succeed(
@@ -336,4 +383,28 @@ fn clients() -> Result<()> {
         &broker,
     ];
     succeed(compat_tests("thalweg-compat-tests")?, &views)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(line: &str) -> Result<Vec<&'static str>> {
+        let args: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+        Ok(select(&args)?.into_iter().map(|(name, _)| name).collect())
+    }
+
+    #[test]
+    fn the_two_tiers_together_are_all_of_ci() {
+        let tiers = [names("--basic").unwrap(), names("--peers").unwrap()];
+        assert_eq!(tiers.concat(), names("").unwrap());
+        assert!(names("--full").unwrap().starts_with(&tiers.concat()));
+    }
+
+    #[test]
+    fn steps_are_selected_by_name_and_by_group() {
+        assert_eq!(names("tidy tests").unwrap(), ["quick", "process", "tidy"]);
+        assert_eq!(names("--full s3").unwrap(), ["s3"]);
+        assert!(names("--basic tidy").is_err());
+    }
 }

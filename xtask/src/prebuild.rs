@@ -1,4 +1,5 @@
-//! Builds for later steps of the check, in the CPU time that earlier steps leave idle while they wait for brokers and clients.
+//! Builds for later steps of the check, in the CPU time that earlier steps leave idle while they
+//! wait for brokers and clients.
 
 use std::process::{Command, Stdio};
 use std::thread::{self, JoinHandle};
@@ -7,23 +8,37 @@ use anyhow::{Context, Result, ensure};
 
 use crate::{bank, paths};
 
-/// What the step `flow` compiles.
-const FLOW: [&str; 2] = [
-    "scripts/flow.sh cargo test --locked --profile worker --workspace --no-run",
-    "scripts/flow.sh cargo clippy --profile worker --workspace --all-targets -- -D warnings",
-];
+/// The arguments of `flow.sh` that lint the worker's workspace.
+pub(crate) const FLOW_CLIPPY: &str =
+    "cargo clippy --profile worker --workspace --all-targets --quiet -- -D warnings";
 
-/// Starts the builds at the lowest priority. Their errors are ignored: the steps repeat them and report the errors.
-pub(crate) fn start() -> Result<JoinHandle<()>> {
-    // In the foreground, because the package manager runs only once at a time.
-    let setup = Command::new(paths::workspace_root().join("scripts/setup.sh"))
-        .arg("flow")
-        .status()
-        .context("cannot run setup.sh")?;
-    ensure!(setup.success(), "setup.sh ended with {setup}");
+/// The command that compiles what a step needs. The broker's own lints are not among them: they
+/// would hold the lock on the directory in which the running steps build.
+fn build_for(step: &str) -> Option<String> {
+    match step {
+        "flow-tests" | "flow-peers" => Some(
+            "scripts/flow.sh cargo test --locked --profile worker --workspace --no-run".to_owned(),
+        ),
+        "flow-lints" => Some(format!("scripts/flow.sh {FLOW_CLIPPY}")),
+        "bank" => Some(format!("cargo {}", bank::BUILD)),
+        _ => None,
+    }
+}
+
+/// Starts the builds for these steps at the lowest priority. Their errors are ignored: the steps
+/// repeat them and report the errors.
+pub(crate) fn start<'a>(steps: impl Iterator<Item = &'a str>) -> Result<JoinHandle<()>> {
+    let builds: Vec<String> = steps.filter_map(build_for).collect();
+    if builds.iter().any(|build| build.contains("flow.sh")) {
+        // In the foreground, because the package manager runs only once at a time.
+        let setup = Command::new(paths::workspace_root().join("scripts/setup.sh"))
+            .arg("flow")
+            .status()
+            .context("cannot run setup.sh")?;
+        ensure!(setup.success(), "setup.sh ended with {setup}");
+    }
     Ok(thread::spawn(|| {
-        let bank = format!("cargo {}", bank::BUILD);
-        for build in FLOW.into_iter().chain([bank.as_str()]) {
+        for build in builds {
             let started = Command::new("nice")
                 .args(["-n", "19"])
                 .args(build.split(' '))

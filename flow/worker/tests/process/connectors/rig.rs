@@ -137,9 +137,12 @@ impl Rig {
                 "THALWEG_DUCKDB_LIBRARY",
                 installed("duckdb/lib/libduckdb.so"),
             )
-            // That build of DuckDB needs a newer C++ library than Debian has.
-            .env("LD_PRELOAD", installed("duckdb/lib/libstdc++.so.6"))
             .env("THALWEG_SECRET_PASSWORD", PASSWORD);
+        // That build of DuckDB needs a newer C++ library than Debian has. Only its own tests need it.
+        let library = installed("duckdb/lib/libstdc++.so.6");
+        if library.exists() {
+            command.env("LD_PRELOAD", library);
+        }
         Process::spawn(&mut command)
     }
 
