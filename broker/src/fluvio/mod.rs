@@ -114,14 +114,10 @@ async fn accept(
 ) {
     loop {
         let (stream, address, permit) = fluvio.network.accept(&listener).await;
-        let served = connection::serve(
-            Rc::clone(&fluvio),
-            Rc::clone(&directory),
-            door,
-            (stream, address),
-        );
+        let (fluvio, directory) = (Rc::clone(&fluvio), Rc::clone(&directory));
+        // A future that is made outside the block would take its size twice in the task.
         spawn_local(async move {
-            served.await;
+            connection::serve(fluvio, directory, door, (stream, address)).await;
             drop(permit);
         });
     }
