@@ -13,8 +13,9 @@ use thalweg_smartmodule_host::{Allocation, Engine, Module, unpack};
 
 use crate::harness::Broker;
 
+/// The tests of `smartmodule-host` compile the same modules into this directory.
 fn directory() -> PathBuf {
-    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("broker-modules");
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("modules");
     fs::create_dir_all(&directory).unwrap();
     directory
 }

@@ -49,7 +49,10 @@ fn grown_kib(acks: i16) -> u64 {
 
 #[test]
 fn what_nobody_awaits_is_not_kept() {
-    let (awaited, unawaited) = (grown_kib(1), grown_kib(0));
+    let (awaited, unawaited) = std::thread::scope(|scope| {
+        let unawaited = scope.spawn(|| grown_kib(0));
+        (grown_kib(1), unawaited.join().unwrap())
+    });
     let allowed = awaited + REQUESTS * BYTES_MORE / 1024;
     assert!(
         unawaited < allowed,

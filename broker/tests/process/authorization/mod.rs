@@ -17,6 +17,7 @@ mod peers;
 #[cfg(feature = "http-api")]
 mod registry;
 mod requests;
+#[cfg(feature = "http-api")]
 mod worker;
 
 pub(crate) use self::fixture::*;

@@ -7,6 +7,7 @@ mod files;
 mod fixture;
 mod profiles;
 mod prompt;
+#[cfg(feature = "http-api")]
 mod schemas;
 
 pub(crate) use self::fixture::*;

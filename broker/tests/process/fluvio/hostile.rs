@@ -15,6 +15,7 @@ use thalweg_wire::fluvio::objects::TopicSpec;
 use thalweg_wire::fluvio::{ErrorCode, encode};
 
 use super::{ADMIN_VERSION, DATA_VERSION, Fluvio, frame, records, start, values};
+use crate::harness::becomes;
 
 #[test]
 fn hostile_frames_cost_their_connection_only() {
@@ -34,7 +35,11 @@ fn hostile_frames_cost_their_connection_only() {
     // The header of a request for the topics' watch, and a list that announces 2^31 - 1 names.
     let list =
         b"\0\0\0\x1e\x03\xeb\0\x13\0\0\0\x01\0\0\0\x05Topic\0\0\0\x09\x7f\xff\xff\xff\0\0\0\0\0";
-    let before = broker.resident_kib();
+    let mut before = 0;
+    assert!(becomes(|| {
+        std::thread::sleep(Duration::from_millis(100));
+        std::mem::replace(&mut before, broker.resident_kib()) == before
+    }));
     for port in [admin, data] {
         assert!(is_closed(port, &(-1_i32).to_be_bytes()), "negative length");
         assert!(is_closed(port, &i32::MAX.to_be_bytes()), "huge length");
@@ -130,7 +135,8 @@ fn idle_clients_cost_next_to_nothing() {
         }
         client
     };
-    let _first = open();
+    // What the first clients cost once, such as the pages of the program, is not measured.
+    let _first: Vec<_> = (0..20).map(|_| open()).collect();
     // The HTTP thread builds its routes after the start, which takes memory too.
     crate::metrics::ask(&broker, "GET /livez HTTP/1.0\r\n\r\n");
     let before = broker.resident_kib();

@@ -5,6 +5,7 @@ mod fixture;
 mod hostile;
 mod smartmodules;
 mod tls;
+#[cfg(feature = "http-api")]
 mod validation;
 
 pub(crate) use self::fixture::*;

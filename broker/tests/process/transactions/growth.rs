@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::thread;
 use std::time::Duration;
 
 use thalweg_wire::Str;
@@ -48,7 +49,7 @@ fn commit_positions(client: &mut Client, group: &str) {
 
 /// Three transactions that partition after partition joins: each time all that joined are written down again, 3 MB together.
 fn widen_transactions(broker: &Broker, round: u32) {
-    for n in 0..3 {
+    let widen = |n| {
         let mut producer = Producer::new(broker.connect(), &format!("{round}/{n}"), FIRST);
         // Hundreds of steps are to fit into one transaction, on a slow machine too.
         assert_eq!(producer.init_for(600_000).unwrap(), 0);
@@ -57,7 +58,13 @@ fn widen_transactions(broker: &Broker, round: u32) {
         for partition in 700..PARTITIONS {
             assert_eq!(producer.join(TOPIC, &[partition]).unwrap(), 0);
         }
-    }
+    };
+    // Side by side, they share the waits for the disk.
+    thread::scope(|scope| {
+        for n in 0..3 {
+            scope.spawn(move || widen(n));
+        }
+    });
 }
 
 /// Works for a group and for transactions; what is kept of that stays small.
