@@ -7,8 +7,9 @@ mod kinds;
 mod native;
 mod state;
 
+use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use thalweg_model::Timestamp;
 use thalweg_smartmodule_host::{
@@ -25,6 +26,11 @@ fn engine() -> &'static Engine {
 
 /// A module of `tests/guests`.
 fn module(name: &str) -> Module {
+    // Compiling takes seconds. A test that needs the same module waits, and finds it in the cache.
+    static LOCKS: Mutex<BTreeMap<String, Arc<Mutex<()>>>> = Mutex::new(BTreeMap::new());
+    let lock = Arc::clone(LOCKS.lock().unwrap().entry(name.to_owned()).or_default());
+    let _compiling = lock.lock().unwrap();
+
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/modules/{name}.wasm.gz"));
     let bytes = unpack(&std::fs::read(path).unwrap()).unwrap();
     Module::compile(engine(), &bytes).unwrap()
