@@ -11,6 +11,7 @@ mod brokers;
 mod check;
 mod dist;
 mod docs;
+mod environment;
 mod fuzz;
 mod history;
 mod import;
@@ -65,6 +66,7 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Result<()> {
+    environment::remove_package_variables()?;
     let mut words = std::env::args().skip(1);
     let command = words.next().unwrap_or_default();
     let args: Vec<String> = words.collect();

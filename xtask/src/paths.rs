@@ -5,11 +5,15 @@ use std::sync::LazyLock;
 
 use anyhow::{Context, Result};
 
+use crate::environment;
+
 /// The root of the checkout this command works on: the one cargo runs it in, since checkouts that
 /// share a target folder share this binary.
 pub(crate) fn workspace_root() -> &'static Path {
     static ROOT: LazyLock<PathBuf> = LazyLock::new(|| {
-        let xtask = std::env::var_os("CARGO_MANIFEST_DIR")
+        let xtask = [environment::XTASK_DIR, "CARGO_MANIFEST_DIR"]
+            .into_iter()
+            .find_map(std::env::var_os)
             .map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")), PathBuf::from);
         xtask
             .parent()
