@@ -33,7 +33,7 @@ impl Change {
     fn apply(&self, file: &mut Vec<u8>) {
         match self {
             Self::Write { at, bytes } => put(file, *at, bytes),
-            Self::SetLen(len) => file.resize(*len, 0),
+            Self::SetLen(len) => set_len(file, *len),
         }
     }
 
@@ -63,10 +63,16 @@ impl Change {
     }
 }
 
+/// As `Vec::resize` with zeros, which writes them one by one in the unoptimized build of the tests.
+fn set_len(file: &mut Vec<u8>, len: usize) {
+    file.truncate(len);
+    file.extend_from_slice(&vec![0; len - file.len()]);
+}
+
 fn put(file: &mut Vec<u8>, at: usize, bytes: &[u8]) {
     let end = at + bytes.len();
     if file.len() < end {
-        file.resize(end, 0);
+        set_len(file, end);
     }
     file[at..end].copy_from_slice(bytes);
 }
@@ -189,7 +195,7 @@ impl Contents {
         let sectors_end = longest.next_multiple_of(SECTOR_BYTES);
         let mut image = Vec::with_capacity(sectors_end);
         image.extend_from_slice(&self.durable);
-        image.resize(sectors_end, 0);
+        set_len(&mut image, sectors_end);
         for number in self.touched_sectors() {
             let start = number * SECTOR_BYTES;
             if start >= image.len() {
@@ -209,7 +215,7 @@ impl Contents {
         let len = self.pending[..moment]
             .iter()
             .fold(self.durable.len(), |len, change| change.len_after(len));
-        image.resize(len, 0);
+        set_len(&mut image, len);
         self.durable = Arc::new(image);
     }
 
