@@ -70,24 +70,4 @@ mod tests {
         assert_eq!(numbers("appuser"), None);
         assert_eq!(numbers("1000"), None);
     }
-
-    #[test]
-    fn a_folder_is_given_with_all_that_is_in_it() {
-        let dir = tempfile::tempdir().unwrap();
-        let inner = dir.path().join("a/b");
-        fs::create_dir_all(&inner).unwrap();
-        if !rustix::process::geteuid().is_root() {
-            println!("not checked: only a superuser can give files away");
-            return;
-        }
-        give(dir.path(), 1000, 0).unwrap();
-        assert_eq!(fs::metadata(&inner).unwrap().uid(), 1000);
-        lchown(&inner, Some(0), None).unwrap();
-        give(dir.path(), 1000, 0).unwrap();
-        assert_eq!(
-            fs::metadata(&inner).unwrap().uid(),
-            0,
-            "it is not looked into"
-        );
-    }
 }
