@@ -15,6 +15,9 @@ use super::Cluster;
 use super::native_steps::HostSteps;
 use crate::task::spawn_local;
 
+/// Turns a command into the records that carry it out.
+type Decide<'a> = Box<dyn FnOnce(&Controller<'_>) -> Vec<MetadataRecord> + 'a>;
+
 /// Why a command did not happen, or may not have.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CommandError {
@@ -77,6 +80,22 @@ impl Cluster {
         start: &StaticConfigs,
         handle: impl FnOnce(&Controller<'_>) -> Outcome<R>,
     ) -> Result<R, CommandError> {
+        let mut reply = None;
+        let decide = Box::new(|controller: &Controller<'_>| {
+            let outcome = handle(controller);
+            reply = Some(outcome.reply);
+            outcome.records
+        });
+        self.run_command(start, decide).await?;
+        Ok(reply.expect("a command that succeeds has been decided"))
+    }
+
+    /// The part of a command that does not depend on its types, and so is compiled once.
+    async fn run_command(
+        self: &Rc<Self>,
+        start: &StaticConfigs,
+        decide: Decide<'_>,
+    ) -> Result<(), CommandError> {
         let commanding = Arc::clone(&self.commanding).lock_owned().await;
         if !self.is_controller() {
             return Err(CommandError::NotController);
@@ -89,9 +108,9 @@ impl Cluster {
         let controller = Controller::new(&image, self.broker, start)
             .with_native_steps(&HostSteps)
             .with_brokers_down(&down);
-        let Outcome { records, reply } = handle(&controller);
+        let records = decide(&controller);
         if records.is_empty() {
-            return Ok(reply);
+            return Ok(());
         }
         let placed = placed(&records);
         let cluster = Rc::clone(self);
@@ -109,7 +128,7 @@ impl Cluster {
             },
         }
         self.await_led(&placed).await;
-        Ok(reply)
+        Ok(())
     }
 
     async fn commit_metadata(&self, records: &[MetadataRecord]) -> Result<(), CommandError> {

@@ -1,5 +1,6 @@
 //! One command against a cluster, from its arguments to its exit code.
 
+use std::pin::Pin;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,6 +81,8 @@ fn finish(out: &mut Output, outcome: Result<(), Failure>) -> ExitCode {
 
 /// Runs a command's work on this thread.
 pub(crate) fn block_on(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    // Behind a box, the runtime is compiled once for all commands.
+    let work: Pin<Box<dyn Future<Output = _>>> = Box::pin(work);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
