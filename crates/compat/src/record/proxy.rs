@@ -1,5 +1,10 @@
 //! The listeners, and the connections between an application and a broker.
 
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the broker's `spawn_local` is out of reach, and two tasks cost little to compile"
+)]
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
