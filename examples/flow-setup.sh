@@ -3,7 +3,7 @@
 # The broker listens on $PORT, and its console on $CONSOLE_PORT if that is set. If a port is busy, it takes later ones.
 # It builds both programs unless THALWEG_BIN and THALWEG_FLOW_BIN name them. Background processes end with the script.
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
+CDPATH='' cd "$(dirname "${BASH_SOURCE[0]}")/.."
 if [ -z "${THALWEG_BIN:-}" ] || [ -z "${THALWEG_FLOW_BIN:-}" ]; then
     target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
     scripts/flow.sh cargo build --locked --profile worker --bin thalweg-flow --target-dir "$target"

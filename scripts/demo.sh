@@ -4,7 +4,7 @@
 # THALWEG_BIN and THALWEG_FLOW_BIN name programs to use, and PORT is the first port that the broker tries.
 # On a terminal, the broker and its console keep running until Ctrl-C.
 set -euo pipefail
-top=$(cd "$(dirname "$0")/.." && pwd)
+top=$(CDPATH='' cd "$(dirname "$0")/.." && pwd)
 
 # What a first build takes, with the system's RocksDB.
 readonly BROKER_CPU_MINUTES=14

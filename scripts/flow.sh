@@ -8,7 +8,7 @@
 #   flow.sh cargo ARGUMENT…     runs cargo in flow/
 #   flow.sh COMMAND…            builds it and runs it in the current directory, as in `flow.sh run job.sql`
 set -euo pipefail
-root=$(cd "$(dirname "$0")/.." && pwd)
+root=$(CDPATH='' cd "$(dirname "$0")/.." && pwd)
 "$root/scripts/setup.sh" flow >&2
 
 if [ -z "${ROCKSDB_LIB_DIR:-}${ROCKSDB_COMPILE:-}" ]; then

@@ -8,7 +8,7 @@
 # --edge builds the broker alone and without tiered storage. Options that select features, a target or a binary apply to
 # the broker, and leave the worker out too.
 set -euo pipefail
-top=$(cd "$(dirname "$0")/.." && pwd)
+top=$(CDPATH='' cd "$(dirname "$0")/.." && pwd)
 
 fail() {
     echo "error: $*" >&2
@@ -46,7 +46,11 @@ while [ $# -gt 0 ]; do
             # The profile of the shipped binary, for which the size limit holds.
             options+=(--no-default-features --profile dist)
             ;;
-        --root) root=$(realpath -ms -- "$value") || fail "--root needs a directory" ;;
+        --root)
+            # The shell leaves the tilde in --root=~/DIRECTORY.
+            [[ "$value/" != \~/* ]] || value=$HOME${value:1}
+            root=$(realpath -ms -- "$value") || fail "--root needs a directory"
+            ;;
         --locked) ;;
         -*)
             options+=("${words[@]}")
@@ -91,7 +95,8 @@ verify_checksum() {
         return
     fi
     local expected actual
-    read -r expected _ <"$archive.sha256" || true
+    # Tools differ in where they put the name of the file, and in their line ends.
+    expected=$(grep -m 1 -owE '[0-9a-fA-F]{64}' <"$archive.sha256") || true
     actual=$(sha256sum <"$archive")
     [ "${actual%% *}" = "${expected,,}" ] || fail "$archive does not match the checksum in $archive.sha256; copy both again"
     echo "The checksum is correct."
@@ -133,6 +138,9 @@ install_binaries() {
     fi
     for program in "${programs[@]}"; do
         [[ -f "$staging/$program" && ! -L "$staging/$program" ]] || fail "$program in the archive is not a regular file"
+        # The shell would run an empty file successfully.
+        [ -s "$staging/$program" ] || fail "$program is empty; unpack or copy the archive again"
+        [ ! -d "$bin/$program" ] || fail "$bin/$program is a directory; move it, or choose another directory with --root"
         chmod 755 "$staging/$program"
         "$staging/$program" --version >/dev/null && continue
         [ "$program" != thalweg ] || fail "thalweg does not start on this machine ($(uname -m)); is the archive for another architecture?"
