@@ -8,7 +8,7 @@
 #   arm64, armv7   a cross compiler
 #   test           what test.sh needs; the default
 #   connectors     all servers that the tests of connectors start; needs micromamba
-#   ci             test and connectors
+#   ci             test, connectors and compat
 #   flow-test      the clients that the tests of thalweg-flow use
 #   postgres, mqtt, console, browser, cost    PostgreSQL, Mosquitto, Node.js, Chromium, wrk
 #   s3, upgrade, link, compat, migration, registry, telemetry    what test-GROUP.sh needs
@@ -18,6 +18,10 @@ set -euo pipefail
 for directory in /usr/sbin /usr/lib/postgresql/*/bin; do
     PATH="$PATH:$directory"
 done
+
+# Kafka needs Java 17, and the default of these releases is 11.
+java=default
+! grep -qsxE 'VERSION_CODENAME=(bullseye|focal|jammy)' /etc/os-release || java=openjdk-17
 
 groups=()
 missing=()
@@ -82,10 +86,10 @@ add_groups() {
                 ;;
             connectors)
                 add_groups postgres mqtt
-                need python3:python3 java:default-jre-headless mvn:maven kcat:kcat curl:curl
+                need python3:python3 "java:$java-jre-headless" mvn:maven kcat:kcat curl:curl
                 need sqlite3:sqlite3 carbon-cache:graphite-carbon nats-server:nats-server
                 ;;
-            ci) add_groups test connectors ;;
+            ci) add_groups test connectors compat ;;
             flow-test)
                 add_groups wasm
                 need psql:postgresql-client openssl:openssl
@@ -96,10 +100,10 @@ add_groups() {
             browser) need chromium:chromium ;;
             cost) need wrk:wrk ;;
             s3) need curl:curl openssl:openssl python3:python3 ;;
-            upgrade | link) need openssl:openssl python3:python3 javac:default-jdk-headless mvn:maven ;;
-            compat | migration) need javac:default-jdk-headless mvn:maven kcat:kcat curl:curl ;;
+            upgrade | link) need openssl:openssl python3:python3 "javac:$java-jdk-headless" mvn:maven ;;
+            compat | migration) need "javac:$java-jdk-headless" mvn:maven kcat:kcat curl:curl ;;
             registry | telemetry)
-                need curl:curl openssl:openssl javac:default-jdk-headless mvn:maven go:golang-go
+                need curl:curl openssl:openssl "javac:$java-jdk-headless" mvn:maven go:golang-go
                 need_venv
                 [ "$group" = telemetry ] || need npm:npm
                 ;;

@@ -7,9 +7,19 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 [ $# -gt 0 ] || set -- --basic
-if [ "$1" = --basic ]; then
-    scripts/setup.sh test
-else
-    scripts/setup.sh ci
-fi
+case "$*" in
+    -h | --help)
+        sed -n '2,/^set /s/^# //p' scripts/test.sh
+        exit
+        ;;
+    --peers | --full) groups=(ci) ;;
+    *)
+        # The steps that need MinIO or DuckDB install them, so naming others needs no micromamba.
+        groups=(test)
+        for step in "$@"; do
+            [[ "$step" =~ ^(--basic|quick|flow-tests)$ ]] || groups=(test compat)
+        done
+        ;;
+esac
+scripts/setup.sh "${groups[@]}"
 exec cargo xtask check "$@"
