@@ -205,6 +205,10 @@ fn judge(dir: &Path, path: &Path) -> Result<&'static str, String> {
 }
 
 /// Applies each damage to each kind of file of a broker that ended this way; returns the failures.
+#[expect(
+    clippy::print_stdout,
+    reason = "the output of a failed test shows each verdict"
+)]
 fn damage_each_file(how: &str, end: fn(Broker)) -> Vec<String> {
     let mut wrong = Vec::new();
     let dir = written(end);
