@@ -7,6 +7,7 @@ fn main() {
     for variable in ["ROCKSDB_COMPILE", "ROCKSDB_LIB_DIR", "ROCKSDB_STATIC"] {
         println!("cargo::rerun-if-env-changed={variable}");
     }
+    println!("cargo::rustc-check-cfg=cfg(shared_rocksdb)");
     let bundled = env::var("ROCKSDB_COMPILE")
         .is_ok_and(|value| value == "1" || value.eq_ignore_ascii_case("true"));
     if bundled || env::var_os("ROCKSDB_STATIC").is_some() {
@@ -17,5 +18,6 @@ fn main() {
         .filter(|directory| !directory.is_empty())
     {
         println!("cargo::rustc-link-arg=-Wl,-rpath,{directory}");
+        println!("cargo::rustc-cfg=shared_rocksdb");
     }
 }

@@ -5,6 +5,8 @@ mod claims;
 pub(crate) mod compacted;
 pub(crate) mod directory;
 pub mod manifest;
+#[cfg(shared_rocksdb)]
+mod older_rocksdb;
 mod store;
 pub mod tables;
 
