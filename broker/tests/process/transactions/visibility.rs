@@ -3,9 +3,9 @@
 use thalweg_model::ErrorCode;
 
 use super::producer::{FIRST, Producer, SECOND};
-use super::reader::all;
+use super::reader::{all, committed};
 use crate::commands::done;
-use crate::harness::Broker;
+use crate::harness::{Broker, becomes};
 
 #[test]
 fn a_partition_that_did_not_join_takes_no_record() {
@@ -22,9 +22,11 @@ fn a_partition_that_did_not_join_takes_no_record() {
     let missing = ErrorCode::UnknownTopicOrPartition.code();
     assert_eq!(producer.join("t", &[7]).unwrap(), missing);
     assert_eq!(producer.end(true).unwrap(), 0);
+    // The marker follows the response, and ends the transaction in the partition.
+    let mut client = broker.connect();
+    assert!(becomes(|| committed(&mut client, "t", 0) == ["in"]));
     // The transaction is over: its producer is not, but the record comes too late.
     assert_ne!(producer.write("t", 0, "late").unwrap().0, 0);
-    let mut client = broker.connect();
     assert_eq!(all(&mut client, "t", 0), ["in"]);
     assert!(all(&mut client, "t", 1).is_empty());
 }
