@@ -23,7 +23,7 @@ need() {
 quietly() { "$@" >"$cache/log" 2>&1 || { cat "$cache/log" >&2; return 1; }; }
 
 java() {
-    need javac openjdk-17-jdk-headless
+    need javac default-jdk-headless
     need mvn maven
     quietly mvn -q -B -f java/pom.xml dependency:build-classpath "-Dmdep.outputFile=$cache/jars"
     quietly javac -encoding UTF-8 -cp "$(cat "$cache/jars")" -d "$cache/java" java/Substitute.java

@@ -155,7 +155,7 @@ fn java(target: &Path) -> Result<Program> {
 
 /// Compiles sources of one folder with the jars that a `pom.xml` names.
 fn build_maven(folder: &Path, sources: &[PathBuf], target: &Path) -> Result<()> {
-    provide("javac", &["openjdk-17-jdk-headless"])?;
+    provide("javac", &["default-jdk-headless"])?;
     provide("mvn", &["maven"])?;
     let class_path = target.join("class-path");
     let mut maven = Command::new("mvn");

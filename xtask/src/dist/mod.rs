@@ -129,13 +129,6 @@ fn build_worker() -> Result<PathBuf> {
 }
 
 fn build(cargo: &mut Command) -> Result<()> {
-    // `cargo run` set these for xtask. Build scripts that watch them would run again, and their dependents would be recompiled.
-    for (name, _) in std::env::vars_os() {
-        let text = name.to_string_lossy();
-        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
-            cargo.env_remove(&name);
-        }
-    }
     let status = cargo
         .current_dir(paths::workspace_root())
         .status()

@@ -21,15 +21,17 @@ fn run(example: &str) -> Vec<String> {
 
 #[test]
 fn the_demo_passes_on_a_busy_port_and_leaves_no_file() {
-    let busy = TcpListener::bind(("127.0.0.1", free_port())).unwrap();
+    // The demo moves both of its ports up by one.
+    let port = thalweg_testkit::free_ports(0..4).unwrap();
+    let _busy = TcpListener::bind(("127.0.0.1", port)).unwrap();
     let temporary = tempfile::tempdir().unwrap();
     let mut script = Command::new("../../scripts/demo.sh");
     shop::with_tools(&mut script)
         .env("THALWEG_BIN", thalweg().get_program())
         .env("THALWEG_FLOW_BIN", env!("CARGO_BIN_EXE_thalweg-flow"))
         .env("TMPDIR", temporary.path())
-        .env("PORT", busy.local_addr().unwrap().port().to_string())
-        .env("CONSOLE_PORT", free_port().to_string());
+        .env("PORT", port.to_string())
+        .env("CONSOLE_PORT", (port + 2).to_string());
     let output = Process::spawn(&mut script).succeeds();
     assert!(output.ends_with("The result is correct.\n"), "{output}");
     assert_eq!(temporary.path().read_dir().unwrap().count(), 0);
