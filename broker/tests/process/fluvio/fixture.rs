@@ -29,8 +29,8 @@ pub(crate) struct Fluvio<S = TcpStream> {
 impl Fluvio {
     pub(crate) fn connect(port: u16) -> Self {
         let stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        let patience = Some(Duration::from_secs(60));
-        stream.set_read_timeout(patience).unwrap();
+        let timeout = Some(Duration::from_secs(60));
+        stream.set_read_timeout(timeout).unwrap();
         Self {
             stream,
             correlation: 0,

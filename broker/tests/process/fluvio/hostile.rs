@@ -23,8 +23,8 @@ fn hostile_frames_cost_their_connection_only() {
     let (mut broker, admin, data) = start(&dir);
     let is_closed = |port, frame: &[u8]| {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        let patience = Some(Duration::from_secs(10));
-        stream.set_read_timeout(patience).unwrap();
+        let timeout = Some(Duration::from_secs(10));
+        stream.set_read_timeout(timeout).unwrap();
         // The peer may close before it has read everything.
         let _refused = stream.write_all(frame);
         match stream.read(&mut [0; 64]) {
