@@ -91,7 +91,7 @@ const FULL_STEPS: &[Step] = &[
             "--no-default-features",
             // Keeps the features of shared dependencies, which would be recompiled.
             "--features",
-            "object_store/ring",
+            "object_store/ring,thalweg-shared-features/zstd",
             "--test",
             "process",
             "edge::",
@@ -246,7 +246,7 @@ fn clippy() -> Result<()> {
         "clippy",
         "--workspace",
         "--no-default-features",
-        "--features=object_store/ring",
+        "--features=object_store/ring,thalweg-shared-features/zstd",
         "--quiet",
         "--",
         "-D",

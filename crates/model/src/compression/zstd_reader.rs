@@ -61,7 +61,10 @@ fn failed(code: ErrorCode) -> io::Error {
 }
 
 /// A decoder that goes back to the spare ones of its thread.
-struct Borrowed(Option<DCtx<'static>>);
+struct Borrowed {
+    decoder: Option<DCtx<'static>>,
+    at_frame_start: bool,
+}
 
 impl Borrowed {
     fn take() -> io::Result<Self> {
@@ -79,11 +82,14 @@ impl Borrowed {
                 decoder
             }
         };
-        Ok(Self(Some(decoder)))
+        Ok(Self {
+            decoder: Some(decoder),
+            at_frame_start: true,
+        })
     }
 
     fn decoder(&mut self) -> &mut DCtx<'static> {
-        self.0.as_mut().expect("it is given back at the drop only")
+        self.decoder.as_mut().expect("only `drop` takes it")
     }
 }
 
@@ -91,7 +97,7 @@ impl Drop for Borrowed {
     fn drop(&mut self) {
         SPARE.with(|spare| {
             let mut spare = spare.borrow_mut();
-            let decoder = self.0.take();
+            let decoder = self.decoder.take();
             let decoder = decoder.filter(|decoder| decoder.sizeof() <= ZSTD_SPARE_BYTES_MAX);
             if spare.len() < ZSTD_SPARE_DECODERS {
                 spare.extend(decoder);
@@ -106,11 +112,22 @@ impl Operation for Borrowed {
         input: &mut InBuffer<'_>,
         output: &mut OutBuffer<'_, C>,
     ) -> io::Result<usize> {
+        let unread = &input.src[input.pos..];
+        if self.at_frame_start && !unread.is_empty() {
+            // The library may be built with these decoders. They ignore the window limit, and
+            // most consumers cannot read their formats.
+            if let [0x1E..=0x27, 0xB5, 0x2F, 0xFD, ..] | [0xFD, 0x2F, 0xB5, 0x1E, ..] = unread {
+                return Err(io::Error::other("the frame is older than zstd 1.0"));
+            }
+            self.at_frame_start = false;
+        }
+
         let decoder = self.decoder();
         decoder.decompress_stream(output, input).map_err(failed)
     }
 
     fn reinit(&mut self) -> io::Result<()> {
+        self.at_frame_start = true;
         let decoder = self.decoder();
         decoder.reset(ResetDirective::SessionOnly).map_err(failed)?;
         Ok(())
@@ -157,6 +174,18 @@ mod tests {
                 .sum::<usize>()
         });
         assert!(spare <= 1 << 20, "{spare} bytes are kept");
+    }
+
+    #[test]
+    fn frames_of_zstd_before_1_0_are_refused() {
+        // Version 0.7: the header, a raw block of one byte, and the end mark.
+        let old = b"\x27\xB5\x2F\xFD\x00\x00\x40\x00\x01x\xC0\x00\x00";
+        let current = Compression::Zstd.compress(b"x", Level::Default).unwrap();
+        for frames in [old.to_vec(), [&current[..], old].concat()] {
+            let mut reader = super::reader(&frames, 64).unwrap();
+            let error = std::io::copy(&mut reader, &mut std::io::sink()).unwrap_err();
+            assert_eq!(error.to_string(), "the frame is older than zstd 1.0");
+        }
     }
 
     #[test]
