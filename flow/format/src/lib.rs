@@ -1,7 +1,8 @@
-//! Record formats with Flink's options and conversions: `json`, `debezium-json`, `csv`, `raw`, `avro`, `protobuf`, and those that use a schema
+//! Record formats with Flink's options and conversions: the [`FORMATS`], and those that use a schema
 //! registry.
 
 mod avro;
+mod binlog_json;
 mod columns;
 mod confluent;
 mod csv;
@@ -17,6 +18,7 @@ mod text;
 
 use std::sync::Arc;
 
+use binlog_json::Tool;
 pub use columns::{SchemaColumns, schema_columns};
 pub use confluent::{AvroFile, Binding, REGISTRY_FORMATS, Registered, Registry, registry_option};
 pub use csv::{Csv, CsvFile, CsvHeader};
@@ -27,7 +29,16 @@ use source_notes::SourceNotes;
 pub use text::{TextDecoder, text_or_hex};
 
 /// The names that [`Format::new`] accepts.
-pub const FORMATS: &[&str] = &["json", "debezium-json", "csv", "raw", "avro", "protobuf"];
+pub const FORMATS: &[&str] = &[
+    "json",
+    "debezium-json",
+    "canal-json",
+    "maxwell-json",
+    "csv",
+    "raw",
+    "avro",
+    "protobuf",
+];
 
 /// What is to blame for a [`RecordError`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,6 +106,7 @@ enum Syntax {
     Json(json::Settings),
     StrictJson(json::StrictJson),
     Debezium(debezium::Settings),
+    Binlog(binlog_json::Settings),
     Csv(csv::Csv),
     Raw(raw::Raw),
     Avro(Box<avro::Avro>),
@@ -112,6 +124,7 @@ impl Format {
         fields: Vec<Field>,
     ) -> Result<Self, String> {
         let prefix = format!("{prefix}{name}.");
+        let binlog = |tool| binlog_json::Settings::new(tool, &prefix, options, &fields);
         let syntax = match name {
             "json" => Syntax::Json(json::Settings::new(&prefix, options, &fields)?),
             "json-strict" => Syntax::StrictJson(json::StrictJson::new(false, &fields)?),
@@ -119,6 +132,8 @@ impl Format {
             "debezium-json" => {
                 Syntax::Debezium(debezium::Settings::new(&prefix, options, &fields)?)
             }
+            "canal-json" => Syntax::Binlog(binlog(Tool::Canal)?),
+            "maxwell-json" => Syntax::Binlog(binlog(Tool::Maxwell)?),
             "csv" => Syntax::Csv(csv::Csv::new(&prefix, options, &fields)?),
             "raw" => Syntax::Raw(raw::Raw::new(&prefix, options, &fields)?),
             "avro" => Syntax::Avro(Box::new(avro::Avro::new(&prefix, options, &fields)?)),
@@ -192,16 +207,22 @@ impl Format {
     pub fn metadata_type(name: &str, key: &str) -> Result<DataType, String> {
         match name {
             "debezium-json" => debezium::Metadata::parse(key).map(debezium::Metadata::data_type),
+            "canal-json" => Ok(binlog_json::Metadata::parse(Tool::Canal, key)?.data_type()),
+            "maxwell-json" => Ok(binlog_json::Metadata::parse(Tool::Maxwell, key)?.data_type()),
             _ => Err(format!("format '{name}' has no metadata")),
         }
     }
 
     /// Makes decoders append the value of a metadata key to each row.
     pub fn append_metadata(&mut self, key: &str) -> Result<(), String> {
-        let Syntax::Debezium(settings) = &mut self.syntax else {
-            return Err("the format has no metadata".to_owned());
-        };
-        debezium::Metadata::parse(key).map(|metadata| settings.metadata.push(metadata))
+        match &mut self.syntax {
+            Syntax::Debezium(it) => it.metadata.push(debezium::Metadata::parse(key)?),
+            Syntax::Binlog(it) => it
+                .metadata
+                .push(binlog_json::Metadata::parse(it.tool, key)?),
+            _ => return Err("the format has no metadata".to_owned()),
+        }
+        Ok(())
     }
 
     /// Names the columns of the table's primary key. With one, an update needs no old row.
@@ -222,7 +243,7 @@ impl Format {
     /// The kinds of change that the format can carry.
     pub fn changelog(&self) -> Changelog {
         match &self.syntax {
-            Syntax::Debezium(_) => Changelog::Retract,
+            Syntax::Debezium(_) | Syntax::Binlog(_) => Changelog::Retract,
             Syntax::ConfluentAvro(avro) if avro.is_debezium => Changelog::Retract,
             _ => Changelog::Append,
         }
@@ -283,6 +304,15 @@ impl Format {
                 let notes = SourceNotes::new(changes, &self.fields, &need, &self.primary_key);
                 (Box::new(notes), settings.json.ignore_errors)
             }
+            Syntax::Binlog(settings) => (
+                Box::new(binlog_json::Reader::new(
+                    settings,
+                    &self.fields,
+                    need,
+                    &remark,
+                )),
+                settings.json.ignore_errors,
+            ),
             Syntax::Csv(csv) => (Box::new((csv.clone(), remark.clone())), csv.ignore_errors),
             Syntax::Raw(raw) => (Box::new(raw.clone()), false),
             Syntax::Avro(avro) => (avro.clone(), false),
@@ -331,6 +361,10 @@ impl Format {
                 &settings.json,
                 &self.fields,
             ))),
+            Syntax::Binlog(settings) => Box::new(binlog_json::Writer(
+                settings.tool,
+                json::Writer::new(&settings.json, &self.fields),
+            )),
             Syntax::Csv(csv) => Box::new(csv.clone()),
             Syntax::Raw(raw) => Box::new(raw.clone()),
             Syntax::Avro(avro) => avro.clone(),

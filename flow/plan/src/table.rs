@@ -61,7 +61,12 @@ impl Column {
             let key = key.strip_prefix("value.").unwrap_or(key);
             matches!(
                 key,
-                "topic" | "source.database" | "source.schema" | "source.table"
+                "topic"
+                    | "database"
+                    | "table"
+                    | "source.database"
+                    | "source.schema"
+                    | "source.table"
             )
         })
     }

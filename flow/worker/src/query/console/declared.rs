@@ -17,7 +17,7 @@ const KAFKA_OPTIONS: [&str; 7] = [
     "properties.auto.offset.reset",
     "properties.isolation.level",
 ];
-const KAFKA_PREFIXES: [&str; 13] = [
+const KAFKA_PREFIXES: [&str; 15] = [
     "scan.startup.",
     "scan.bounded.",
     "scan.watermark.",
@@ -25,6 +25,8 @@ const KAFKA_PREFIXES: [&str; 13] = [
     "value.",
     "json.",
     "debezium-json.",
+    "canal-json.",
+    "maxwell-json.",
     "csv.",
     "raw.",
     "avro.",
