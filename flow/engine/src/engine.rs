@@ -440,6 +440,18 @@ impl Engine {
         garbage
     }
 
+    /// Makes periodic watermarks follow their rows at the next call, as if their timers had fired.
+    pub fn end_watermark_periods(&mut self) {
+        self.sources
+            .iter_mut()
+            .for_each(SourceWatermark::end_period);
+    }
+
+    /// The watermark of a source; `i64::MIN` before the first.
+    pub fn source_watermark(&self, source: usize) -> i64 {
+        self.sources[source].current
+    }
+
     /// The event time that a partition has reached.
     pub fn partition_watermark(&self, source: usize, partition: &str) -> Option<i64> {
         self.sources[source]

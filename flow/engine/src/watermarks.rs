@@ -116,6 +116,10 @@ impl SourceWatermark {
                 .any(|partition| partition.activity == Activity::Idle)
     }
 
+    pub(crate) fn end_period(&mut self) {
+        self.due_ms = i64::MIN;
+    }
+
     /// Follows the partitions, unless the period is not over. With none active, the furthest one counts.
     pub(crate) fn refresh(&mut self, now_ms: i64) -> i64 {
         if now_ms < self.due_ms

@@ -16,6 +16,7 @@ mod node;
 mod old_rows;
 mod prune;
 mod rank_limit;
+mod replay;
 mod table;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ pub use node::{
     Attribute, Clock, Frame, Join, JoinKind, Keyed, Lookup, MergedWindows, Node, OldRows, Operator,
     Rank, Role, Service, SortKey, SortedOver, Time, UnknownRows, WindowShape, Windows,
 };
+pub use replay::{Derivation, ReleaseTime, WindowedInput};
 pub use table::{Column, Position, Sink, Source, Table};
 
 /// A job.
@@ -46,6 +48,8 @@ pub struct Plan {
     pub named_states: Vec<StateDescription>,
     /// For a job that has state of format 1, the plan with that format's operators, if they differ.
     pub earlier: Option<Box<Plan>>,
+    /// The catalogs of type `hive`. They have only the tables that the script declares.
+    pub hive_catalogs: Vec<String>,
 }
 
 impl Plan {
@@ -58,6 +62,7 @@ impl Plan {
             settings,
             named_states: Vec::new(),
             earlier: None,
+            hive_catalogs: Vec::new(),
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod ast;
 mod catalog;
+mod lines;
 mod parse;
 mod planner;
 mod session;
@@ -14,6 +15,8 @@ pub use catalog::{
 };
 use flow_model::{Changelog, DataType, Field, Options, Value, Zone};
 use flow_plan::{Plan, Position, Table};
+use lines::Lines;
+pub use parse::excerpt::Excerpt;
 pub use session::{Outcome, Session};
 
 /// What is wrong or unsupported in a script, and where.
@@ -172,13 +175,18 @@ pub struct Outline {
     pub result_table: Option<String>,
     /// Whether its only output is one `SELECT`.
     pub is_one_query: bool,
+    /// How many jobs Flink starts for it. A statement set is one.
+    pub flink_jobs: usize,
 }
 
 /// Statements that cannot be parsed are skipped.
 pub fn outline(script: &str) -> Outline {
     use ast::{Object, Statement};
     let (mut outline, mut queries, mut writes) = (Outline::default(), 0, 0);
+    let mut is_in_set = false;
     for parser in parse::statements(script).unwrap_or_default() {
+        let (opens_set, outputs) = (parser.is("_ STATEMENT SET"), queries + writes);
+        is_in_set = opens_set || (is_in_set && !parser.is("END"));
         match parser.lenient().statement() {
             Ok(Statement::Set(key, value)) if key == "pipeline.name" => {
                 outline.pipeline_name = value
@@ -202,6 +210,7 @@ pub fn outline(script: &str) -> Outline {
             }
             Ok(_) | Err(_) => {}
         }
+        outline.flink_jobs += usize::from(opens_set || (!is_in_set && queries + writes > outputs));
     }
     outline.is_one_query = (queries, writes) == (1, 0);
     outline
@@ -232,25 +241,14 @@ pub fn field(name: &str, text: &str) -> Result<Field> {
 
 /// As [`split`], with the position at which each statement starts.
 pub fn split_with_positions(script: &str) -> Result<Vec<(Position, String)>> {
-    let script = script.trim_start_matches('\u{feff}');
-    let lines: Vec<_> = std::iter::once(0)
-        .chain(script.match_indices('\n').map(|(at, _)| at + 1))
-        .collect();
-    let offset = |at: Position| {
-        lines[at.line - 1]
-            + script[lines[at.line - 1]..]
-                .chars()
-                .take(at.column - 1)
-                .map(char::len_utf8)
-                .sum::<usize>()
-    };
+    let lines = Lines::new(script);
     let (mut texts, mut set_start) = (Vec::new(), None);
     for parser in parse::statements(script)? {
         if parser.is("EXECUTE STATEMENT SET") {
             set_start = Some(parser.position());
         } else if set_start.is_none() || parser.is("END") {
             let start = set_start.take().unwrap_or(parser.position());
-            texts.push((start, script[offset(start)..offset(parser.end)].to_owned()));
+            texts.push((start, lines.text(start..parser.end).to_owned()));
         }
     }
     set_start.map_or(Ok(texts), |start| {

@@ -3,6 +3,7 @@
 mod calls;
 mod cursor;
 mod data_type;
+pub(crate) mod excerpt;
 mod expression;
 mod literal;
 mod query;

@@ -116,6 +116,12 @@ impl Planner<'_> {
             self.import(&like.0, Access::Read)?;
             self.inherit(&mut definition, &like)?;
         }
+        if self.is_in_hive(name) && definition.options.get("connector").is_none() {
+            return fail(
+                name.position,
+                "a table in a Hive catalog needs a 'connector'",
+            );
+        }
         let is_result = query.is_some() && self.is_result_table(&definition);
         self.names_columns |= is_result;
         let (rows, mut filled) = (

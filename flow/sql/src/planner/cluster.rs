@@ -138,6 +138,8 @@ impl Planner<'_> {
     /// The catalog's statement for a name that the script has not declared.
     pub(crate) fn undeclared(&self, name: &Name, access: Access) -> Result<Option<String>> {
         let schema = match &name.qualifiers[..] {
+            // A topic must not stand in for a table of the metastore.
+            _ if self.is_in_hive(name) => return Ok(None),
             [] => None,
             [schema] if self.namespaces.new_path(name).is_err() => Some(schema.as_str()),
             _ => return Ok(None),

@@ -67,6 +67,11 @@ impl Namespaces {
 }
 
 impl Planner<'_> {
+    pub(super) fn is_in_hive(&self, name: &Name) -> bool {
+        let Path([catalog, _], _) = self.namespaces.path(name);
+        self.plan.hive_catalogs.contains(&catalog)
+    }
+
     pub(super) fn manage(
         &mut self,
         namespace: Namespace,
@@ -100,7 +105,9 @@ impl Planner<'_> {
             }
             (NamespaceAction::Create { options, .. }, None) => {
                 let kind = options.required("type")?;
-                if kind != "generic_in_memory" {
+                if kind == "hive" {
+                    self.plan.hive_catalogs.push(catalog.clone());
+                } else if kind != "generic_in_memory" {
                     return Err(format!(
                         "catalogs of type '{kind}' are not supported; declare the tables in the script"
                     ));
