@@ -9,6 +9,7 @@
 #   test           what test.sh needs; the default
 #   connectors     all servers that the tests of connectors start; needs micromamba
 #   zookeeper      Apache Kafka 3.9 with ZooKeeper, or the release in ZOOKEEPER_KAFKA
+#   handover       Java and Maven, which fetches Apache Flink
 #   ci             test, connectors and compat
 #   flow-test      the clients that the tests of thalweg-flow use
 #   postgres, mqtt, console, browser, cost    PostgreSQL, Mosquitto, Node.js, Chromium, wrk
@@ -91,6 +92,7 @@ add_groups() {
                 need sqlite3:sqlite3 carbon-cache:graphite-carbon nats-server:nats-server
                 ;;
             zookeeper) need "java:$java-jre-headless" mvn:maven ;;
+            handover) need "javac:$java-jdk-headless" mvn:maven ;;
             ci) add_groups test connectors compat ;;
             flow-test)
                 add_groups wasm

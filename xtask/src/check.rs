@@ -72,7 +72,8 @@ const FULL_STEPS: &[Step] = &[
     ("link-failures", |_| {
         script("scripts/test-link-failures.sh", &[], &[])
     }),
-    ("zookeeper", zookeeper_tests),
+    ("zookeeper", |totals| flow_suite("zookeeper", totals)),
+    ("handover", |totals| flow_suite("handover", totals)),
     ("compat", |_| script("scripts/test-compat.sh", &[], &[])),
     ("migration", |_| {
         script("scripts/test-migration.sh", &[], &[])
@@ -278,9 +279,10 @@ fn flow_peer_tests(totals: &mut Totals) -> Result<()> {
 }
 
 /// Jobs, commands and links against Apache Kafka 3.9 with ZooKeeper.
-fn zookeeper_tests(totals: &mut Totals) -> Result<()> {
-    script("scripts/setup.sh", &["zookeeper"], &[])?;
-    let mut tests = flow_script("test --test zookeeper");
+/// Runs a test target of the worker, after the group of `setup.sh` that has its name.
+fn flow_suite(name: &str, totals: &mut Totals) -> Result<()> {
+    script("scripts/setup.sh", &[name], &[])?;
+    let mut tests = flow_script(&format!("test --test {name}"));
     tests
         .env("FLOW_TEST_SETUP", "test")
         .env("THALWEG_BIN", thalweg()?);

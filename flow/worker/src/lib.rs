@@ -10,6 +10,7 @@ pub mod epoch;
 mod error;
 mod fleet;
 mod flink_gateway;
+mod handover;
 pub mod job;
 mod log;
 mod metrics;

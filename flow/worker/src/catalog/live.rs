@@ -25,6 +25,10 @@ pub(crate) struct LiveCatalog {
 }
 
 impl LiveCatalog {
+    /// What it says about each table if the cluster does not respond.
+    pub(crate) const UNREACHABLE: &str =
+        "it is not declared, and the cluster's topics cannot be listed";
+
     /// With `rights`, it has only the tables that they allow.
     pub(crate) fn new(cluster: ClusterConfig, rights: Option<Arc<Rights>>) -> Arc<Self> {
         Arc::new(Self {
@@ -40,9 +44,7 @@ impl LiveCatalog {
     }
 
     fn find(&self, schema: Option<&str>, name: &str, access: Access) -> Result<Option<String>> {
-        let unreachable = |cause| {
-            format!("it is not declared, and the cluster's topics cannot be listed: {cause}")
-        };
+        let unreachable = |cause| format!("{}: {cause}", Self::UNREACHABLE);
         let client = wait(self.client()).map_err(unreachable)?;
         let (topics, mut tables) = wait(list(client)).map_err(unreachable)?;
         let rights = self.rights.as_deref();

@@ -11,11 +11,13 @@ use java_properties::PropertiesIter;
 use thalweg_client::parse_bootstrap;
 
 use super::new::Template;
+use super::submit::SubmitOptions;
 use super::test::TestOptions;
 use crate::catalog::LiveCatalog;
 use crate::cluster::ClusterConfig;
 use crate::connect::ConnectorOptions;
 use crate::fleet::registry::Registry;
+use crate::handover::TakeoverFlags;
 use crate::job::{Environment, Job, MemoryBudget, Purpose, Script, cache_directory, check_name};
 #[cfg(feature = "query")]
 use crate::query::{listeners::Listeners, shell::ShellOptions};
@@ -47,6 +49,8 @@ pub(super) enum Command {
         watch: bool,
         #[command(flatten)]
         resources: Resources,
+        #[command(flatten)]
+        takeover: TakeoverFlags,
     },
     /// Create a directory to start from.
     #[command(subcommand)]
@@ -58,7 +62,7 @@ pub(super) enum Command {
     },
     /// Run a dataflow over the lines of files, and print its output and state. Needs no broker.
     Test(TestOptions),
-    /// Report everything in a script that is wrong or unsupported. Needs a broker only for tables that it does not declare.
+    /// Report everything in a script that is wrong or unsupported. What needs a server or a jar that is absent is a warning.
     Check {
         #[command(flatten)]
         script: ScriptFile,
@@ -101,6 +105,8 @@ pub(super) enum Command {
         /// Discard the job's state and start over. Earlier output stays.
         #[arg(long)]
         reset: bool,
+        #[command(flatten)]
+        takeover: TakeoverFlags,
     },
     /// List the deployed jobs.
     List {
@@ -145,14 +151,8 @@ pub(super) enum Command {
         #[arg(short, long)]
         yes: bool,
     },
-    /// Start a script on an Apache Flink cluster. State does not move with it.
-    Submit {
-        #[command(flatten)]
-        script: ScriptFile,
-        /// Flink's SQL Gateway, such as http://flink:8083.
-        #[arg(long, value_name = "URL")]
-        flink: String,
-    },
+    /// Start a script on an Apache Flink cluster. A job that has run here stops, and continues there.
+    Submit(SubmitOptions),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -175,12 +175,25 @@ pub(super) struct ScriptFile {
     /// The job's name [default: 'pipeline.name' or meta.name, or else the file's name].
     #[arg(long)]
     pub(super) name: Option<String>,
+    #[arg(skip)]
+    pub(super) takeover: TakeoverFlags,
 }
 
 impl ScriptFile {
     /// It uses the connection only for tables that the script does not declare.
     pub(super) fn plan(&self, connection: &Connection, purpose: Purpose) -> Result<(Script, Job)> {
         let mut script = Script::read(&self.file)?;
+        let settings = self.takeover.statements(&script.text)?;
+        if !settings.is_empty() && (script.is_dataflow() || script.plan_connector(None)?.is_some())
+        {
+            return Err(format!(
+                "{}: only a SQL script can take over from Flink",
+                script.file
+            )
+            .into());
+        }
+        script.text += &settings;
+
         let catalog = || Ok(LiveCatalog::new(connection.config_or_default()?, None));
         let job = script.resolve(self.name.as_deref(), purpose, catalog)?;
         Ok((script, job))
@@ -338,6 +351,12 @@ impl Connection {
                 .map_err(|cause| format!("THALWEG_BOOTSTRAP: {cause}"))?;
         }
         Ok(config)
+    }
+
+    /// Whether [`Self::config_or_default`] is more than a guess.
+    pub(super) fn names_cluster(&self) -> bool {
+        self.bootstrap.is_some()
+            || std::env::var("THALWEG_BOOTSTRAP").is_ok_and(|it| !it.is_empty())
     }
 
     /// A job that names all its servers does not depend on the default.

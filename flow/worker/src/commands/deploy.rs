@@ -126,6 +126,22 @@ async fn store(
         script.zone.clone_from(&deployed.script.zone);
     }
     let stored = changelog::read_manifest(&registry.client, name).await?;
+    let takes_over = |it: &Deployment| {
+        it.script
+            .plan(Some(name))
+            .is_ok_and(|job| job.takeover.take_over)
+    };
+    if !reset
+        && stored.is_none()
+        && !job.takeover.take_over
+        && deployed.as_ref().is_some_and(takes_over)
+    {
+        return Err(format!(
+            "job '{name}' has not taken over from Flink yet; add --take-over, or --reset to write all results again"
+        )
+        .into());
+    }
+
     let manifest = Manifest::of_job(job);
     for (action, state) in manifest.changes(stored.as_ref(), reset) {
         print(format_args!("{action:<8}{state}"))?;

@@ -5,13 +5,36 @@ use std::time::Duration;
 use super::arguments::{Connection, ScriptFile};
 use super::{deploy, print};
 use crate::Result;
+use crate::catalog::LiveCatalog;
 use crate::cluster::ClusterConfig;
 use crate::connectors::{guarantee, kafka, location};
+use crate::handover::assessment::Assessment;
+use crate::handover::continuation;
 use crate::job::{Job, Purpose, check_name};
 use crate::state::changelog;
 
 /// For the servers of a table to say which cluster they belong to.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Without a broker, a statement that uses a table of the cluster gets a warning.
+pub(super) fn check_script(script: &ScriptFile, connection: &Connection) -> Result<()> {
+    let errors = match script.plan(connection, Purpose::RUN) {
+        Ok((_, job)) => return check(&job),
+        Err(error) => error.to_string(),
+    };
+
+    // A view over such a table is missing in turn.
+    let is_unverified =
+        |line: &str| line.contains(LiveCatalog::UNREACHABLE) || line.contains(": table or view `");
+    if !errors.contains(LiveCatalog::UNREACHABLE) || !errors.lines().all(is_unverified) {
+        return Err(errors.into());
+    }
+
+    for line in errors.lines() {
+        print(format_args!("warning: {line}"))?;
+    }
+    print("those statements were only parsed; the others are valid")
+}
 
 pub(super) fn check(job: &Job) -> Result<()> {
     job.operators.check_syntax()?;
@@ -72,6 +95,11 @@ pub(super) async fn explain(script: &ScriptFile, connection: &Connection) -> Res
             location(table),
             guarantee(table, home.as_ref())?
         ))?;
+    }
+
+    if home.is_some() && !job.plan.is_dataflow() {
+        print(format_args!("\n{}", Assessment::explain(&job)))?;
+        print(format_args!("\n{}", continuation::explain(&job.plan)))?;
     }
     Ok(())
 }

@@ -159,6 +159,9 @@ fn print_status(status: JobStatus) -> Result<()> {
         status.back_pressure * 1e2,
         status.restarts
     ))?;
+    if status.is_replaying {
+        print("Replaying the input of a Flink job, with its sinks muted\n")?;
+    }
     for (count, what) in status.dropped() {
         print(format_args!("Rows {what}: {count}\n"))?;
     }

@@ -18,7 +18,7 @@ use clap::Parser;
 
 use crate::job::Purpose;
 use crate::{Error, Result};
-use arguments::{Cli, Command};
+use arguments::{Cli, Command, ScriptFile};
 
 /// Runs the command that the process's arguments name. Exit codes: 0 done, 1 failed, 2 invalid arguments.
 pub fn main() -> ExitCode {
@@ -56,7 +56,9 @@ fn execute(
                 resources,
                 reset,
                 watch,
+                takeover,
             } => {
+                let script = ScriptFile { takeover, ..script };
                 let purpose = Purpose::RUN.resetting(reset);
                 let watch = watch.then(|| watch::Watch::new(&script, &connection, purpose));
                 let (_, job) = script.compile(&connection, purpose)?;
@@ -71,7 +73,7 @@ fn execute(
             Command::Logs { job, follow } => {
                 logs::logs(&connection.registry().await?, &job.name, follow).await
             }
-            Command::Check { script } => inspect::check(&script.plan(&connection, Purpose::RUN)?.1),
+            Command::Check { script } => inspect::check_script(&script, &connection),
             Command::Explain { script } => inspect::explain(&script, &connection).await,
             Command::Worker {
                 resources,
@@ -107,7 +109,11 @@ fn execute(
                 dry_run,
                 reset,
                 env,
-            } => deploy::deploy(&script, &connection, dry_run, reset, env).await,
+                takeover,
+            } => {
+                let script = ScriptFile { takeover, ..script };
+                deploy::deploy(&script, &connection, dry_run, reset, env).await
+            }
             Command::List { output } => list::list(&connection.registry().await?, output).await,
             Command::Describe { job, output } => {
                 list::describe(&connection.registry().await?, &job.name, output).await
@@ -131,7 +137,7 @@ fn execute(
                 )
                 .await
             }
-            Command::Submit { script, flink } => submit::submit(&script, &flink),
+            Command::Submit(options) => submit::submit(&options, &connection).await,
         }
     })
 }

@@ -211,6 +211,9 @@ fn summary(status: &JobStatus) -> String {
                     .map_or("unknown".to_owned(), |lag| HumanCount(lag).to_string()),
                 HumanBytes(status.state_bytes)
             );
+            if status.is_replaying {
+                text += ", muted up to Flink's offsets";
+            }
             let slowest: Vec<&str> = status
                 .sources
                 .iter()

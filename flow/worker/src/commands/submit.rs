@@ -1,27 +1,175 @@
-//! `submit --flink`. The script is not planned here, so it may use what only Flink supports.
+//! `submit --flink`. A job that has run here continues where it stops. Any other script is sent as
+//! it is, so it may use what only Flink supports.
 
-use serde_json::json;
+use std::sync::Arc;
 
-use super::arguments::ScriptFile;
-use super::print;
-use crate::Result;
+use clap::Args;
+use flow_plan::Position;
+use serde_json::{Value, json};
+
+use super::arguments::{Connection, ScriptFile};
+use super::{deploy, print};
+use crate::cluster::{Cluster, ClusterConfig};
+use crate::connectors::kafka::is_kafka;
+use crate::connectors::sink_ids;
+use crate::epoch::Epoch;
+use crate::fleet::registry::{
+    Deployment, JOBS_TOPIC, Registry, Report, STATUS_TOPIC, foreground_key,
+};
 use crate::flink_gateway::Session;
-use crate::job::Script;
+use crate::handover::Doubts;
+use crate::handover::continuation::Continuation;
+use crate::handover::cut::Cut;
+use crate::handover::stored::{self, FlinkJobs};
+use crate::job::{Job, MemoryBudget, Script, check_name};
+use crate::log::log;
+use crate::state::LocalStore;
+use crate::state::changelog::{self, Changelog};
+use crate::state::groups::ForeignGroups;
+use crate::state::manifest::Manifest;
+use crate::{Error, Result};
 
-pub(super) fn submit(file: &ScriptFile, gateway: &str) -> Result<()> {
-    let script = Script::read(&file.file)?;
+/// Unless the script sets one. Flink's exactly-once output appears at each checkpoint.
+const CHECKPOINT_INTERVAL: &str = "10 s";
+const AS_WRITTEN: &str = "--as-written sends the script without continuing a job";
+
+#[derive(Args)]
+pub(super) struct SubmitOptions {
+    #[command(flatten)]
+    script: ScriptFile,
+    /// Flink's SQL Gateway, such as http://flink:8083.
+    #[arg(long, value_name = "URL")]
+    flink: String,
+    /// Go on with a warning where results may be repeated, missing or different.
+    #[arg(long)]
+    allow_inexact: bool,
+    /// Send the script unchanged, and leave the worker's job of that name alone.
+    #[arg(long, conflicts_with = "allow_inexact")]
+    as_written: bool,
+}
+
+pub(super) async fn submit(options: &SubmitOptions, connection: &Connection) -> Result<()> {
+    let mut script = Script::read(&options.script.file)?;
     if script.is_dataflow() {
         return Err(format!("{}: Flink runs SQL scripts, not dataflows", script.file).into());
     } else if script.plan_connector(None)?.is_some() {
         return Err(format!("{}: Flink runs SQL scripts, not connectors", script.file).into());
     }
+
+    let setting = flow_sql::outline(&script.text).pipeline_name;
+    let name = script.job_name(options.script.name.as_deref(), setting.as_deref());
+    if options.as_written || check_name(&name).is_err() {
+        return send_as_written(options, &script);
+    }
+    let Some(home) = find_home(&script, &name, connection).await? else {
+        log(format_args!(
+            "found no state of job '{name}', so Flink starts it as the script says"
+        ));
+        return send_as_written(options, &script);
+    };
+
+    let registry = Registry::new(Arc::clone(&home.client));
+    let deployed: Option<Deployment> = registry.read(JOBS_TOPIC).await?.get(&name)?;
+    if let Some(deployed) = &deployed {
+        script.zone.clone_from(&deployed.script.zone);
+    }
+    let job = script.plan(Some(&name));
+    let job = job.map_err(|error| format!("{error}\n{AS_WRITTEN}"))?;
+    let mut handover = Handover {
+        options,
+        defaults: connection.config_for(&job)?,
+        job: job.in_cluster(&home.config),
+        script,
+        registry,
+    };
+
+    handover.validate().await?;
+    if deployed.is_some() {
+        deploy::pause(&mut handover.registry, &name).await?;
+    }
+    let started = handover.start().await;
+    started.map_err(|error| format!("{error}\njob '{name}' stays stopped on the worker").into())
+}
+
+/// The cluster that has the job's state: where `run` keeps it, or where `deploy` does.
+async fn find_home(
+    script: &Script,
+    name: &str,
+    connection: &Connection,
+) -> Result<Option<Cluster>> {
+    let job = script.plan(Some(name)).ok();
+    let mut candidates = Vec::new();
+    if let Some(job) = &job {
+        candidates.extend(job.home(&connection.config_for(job)?));
+    }
+    if connection.names_cluster() {
+        candidates.push(connection.config_or_default()?);
+    }
+
+    let reads_topics = job.is_some_and(|job| job.plan.sources.iter().any(|it| is_kafka(&it.table)));
+    for config in candidates {
+        let cluster = match config.connect().await {
+            Ok(cluster) => cluster,
+            Err(error) if reads_topics => {
+                return Err(format!(
+                    "cannot look for the state of job '{name}': {error}\n{AS_WRITTEN}"
+                )
+                .into());
+            }
+            Err(error) => {
+                log(format_args!("warning: {error}"));
+                continue;
+            }
+        };
+        if cluster
+            .client
+            .find_topic(&changelog::topic_name(name))
+            .await?
+            .is_some()
+        {
+            return Ok(Some(cluster));
+        }
+    }
+    Ok(None)
+}
+
+fn send_as_written(options: &SubmitOptions, script: &Script) -> Result<()> {
     let statements = flow_sql::split_with_positions(&script.text)
         .map_err(|error| format!("{}:{error}", script.file))?;
-    let stem = file.file.file_stem().unwrap_or_default().to_string_lossy();
-    let properties = json!({ "pipeline.name": file.name.as_deref().unwrap_or(&stem), "table.local-time-zone": script.zone });
-    let session = Session::open(gateway, &properties)?;
-    let mut has_started_job = false;
-    for (at, statement) in &statements {
+    let stem = options
+        .script
+        .file
+        .file_stem()
+        .unwrap_or_default()
+        .to_string_lossy();
+    let properties = properties(options.script.name.as_deref().unwrap_or(&stem), script);
+
+    let session = Session::open(&options.flink, &properties)?;
+    execute(&session, script, &statements)?
+        .map(drop)
+        .ok_or_else(|| no_job(script))
+}
+
+fn properties(name: &str, script: &Script) -> Value {
+    json!({ "pipeline.name": name, "table.local-time-zone": script.zone })
+}
+
+fn no_job(script: &Script) -> Error {
+    format!(
+        "{}: the script started no job; it needs an INSERT statement",
+        script.file
+    )
+    .into()
+}
+
+/// Returns the id of the last job that the statements have started.
+fn execute(
+    session: &Session,
+    script: &Script,
+    statements: &[(Position, String)],
+) -> Result<Option<String>> {
+    let mut last = None;
+    for (at, statement) in statements {
         let job = session.execute(statement).map_err(|cause| {
             format!(
                 "{}:{}: the statement failed on Flink: {cause}",
@@ -29,16 +177,147 @@ pub(super) fn submit(file: &ScriptFile, gateway: &str) -> Result<()> {
             )
         })?;
         if let Some(id) = job {
-            has_started_job = true;
             print(format_args!("started Flink job {id}"))?;
+            last = Some(id);
         }
     }
-    if !has_started_job {
-        return Err(format!(
-            "{}: the script started no job; it needs an INSERT statement",
-            script.file
-        )
-        .into());
+    Ok(last)
+}
+
+struct Handover<'a> {
+    options: &'a SubmitOptions,
+    script: Script,
+    job: Job,
+    defaults: ClusterConfig,
+    registry: Registry,
+}
+
+impl Handover<'_> {
+    /// Finds what stands in the way while the job still runs.
+    async fn validate(&mut self) -> Result<()> {
+        let name = &self.job.name;
+        if self.job.plan.sinks.iter().any(|sink| sink.is_query) {
+            return Err(format!(
+                "{}: a SELECT cannot continue on Flink; use INSERT INTO",
+                self.script.file
+            )
+            .into());
+        }
+        let reports = self.registry.read(STATUS_TOPIC).await?;
+        if let Some(report) = reports
+            .get(&foreground_key(name))?
+            .filter(Report::is_active)
+        {
+            return Err(format!(
+                "job '{name}' is running in process {}; stop it first",
+                report.worker
+            )
+            .into());
+        }
+        let stored = changelog::read_manifest(&self.registry.client, name).await?;
+        let manifest = Manifest::of_job(&self.job).continue_from(stored.as_ref(), name)?;
+        manifest.apply_to(Arc::make_mut(&mut self.job.plan));
+
+        let (mut doubts, mut jobs) = (Doubts::default(), Vec::new());
+        for sink in 0..self.job.plan.sinks.len() {
+            jobs.push(self.continuation(None).flink_job(sink, &mut doubts).await?);
+        }
+        if !self.options.allow_inexact {
+            doubts.settle(false)?;
+        }
+
+        for mut job in jobs {
+            if let Some((_, output)) = job.statements.last_mut() {
+                output.insert_str(0, "EXPLAIN ");
+            }
+            execute(&self.session()?, &self.script, &job.statements)?;
+        }
+        Ok(())
     }
-    Ok(())
+
+    /// Claims the job, so that its last commit is final, and starts Flink from that commit.
+    async fn start(&self) -> Result<()> {
+        let (client, name) = (&self.registry.client, &self.job.name);
+        let tables = changelog::read_tables(client, name).await?;
+        let claim = Changelog::claim(
+            client,
+            name,
+            fastrand::u64(..),
+            &tables,
+            None,
+            ForeignGroups::default(),
+        );
+        let (mut changelog, _) = claim.await?;
+        let directory =
+            tempfile::tempdir().map_err(Error::file("write to", &std::env::temp_dir()))?;
+        let store = Arc::new(
+            changelog
+                .restore(directory.path(), MemoryBudget::SCRATCH, |_| Ok(()))
+                .await?,
+        );
+        let checkpoints = stored::checkpoints(&store);
+        if checkpoints
+            .get::<Cut>(stored::CUT)?
+            .is_some_and(|cut| !cut.is_reached())
+        {
+            let cause = "the job has not finished its takeover; restore Flink's savepoint instead";
+            return Err(cause.to_owned().into());
+        }
+
+        // After a failure halfway, only the remaining outputs are started.
+        let mut submitted: FlinkJobs = checkpoints.get(stored::SUBMITTED)?.unwrap_or_default();
+        let ids = sink_ids(&self.job.plan);
+        let is_complete = submitted.values().flatten().count() >= ids.len();
+        let (mut doubts, mut jobs) = (Doubts::default(), Vec::new());
+        for (sink, id) in ids.into_iter().enumerate() {
+            match submitted.get(&id) {
+                Some(Some(_)) if !is_complete => continue,
+                Some(Some(job)) => doubts.add(format!(
+                    "Flink job {job} was started for {id}; a second one repeats its output"
+                )),
+                Some(None) => doubts.add(format!(
+                    "an earlier attempt may have started a Flink job for {id}"
+                )),
+                None => {}
+            }
+            jobs.push((
+                id,
+                self.continuation(Some(&store))
+                    .flink_job(sink, &mut doubts)
+                    .await?,
+            ));
+        }
+        doubts.settle(self.options.allow_inexact)?;
+
+        let mut record = async |sink: &str, flink_job| {
+            submitted.insert(sink.to_owned(), flink_job);
+            let mut epoch = Epoch::default();
+            epoch.checkpoint(checkpoints.key(stored::SUBMITTED), &submitted);
+            changelog.commit_state(&epoch, &store).await
+        };
+        for (sink, job) in jobs {
+            let session = self.session()?;
+            print(&job.summary)?;
+            record(&sink, None).await?;
+            let id = execute(&session, &self.script, &job.statements)?;
+            record(&sink, Some(id.ok_or_else(|| no_job(&self.script))?)).await?;
+        }
+        Ok(())
+    }
+
+    fn continuation<'a>(&'a self, store: Option<&'a Arc<LocalStore>>) -> Continuation<'a> {
+        Continuation {
+            script: &self.script,
+            job: &self.job,
+            defaults: &self.defaults,
+            store,
+        }
+    }
+
+    fn session(&self) -> Result<Session, String> {
+        let mut properties = properties(&self.job.name, &self.script);
+        properties["execution.checkpointing.interval"] = CHECKPOINT_INTERVAL.into();
+        properties["execution.checkpointing.mode"] = "EXACTLY_ONCE".into();
+        Session::open(&self.options.flink, &properties)
+    }
 }

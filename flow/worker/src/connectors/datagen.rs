@@ -7,6 +7,7 @@ use fastrand::Rng;
 use flow_model::{DataType, Options, Row, Timestamp, Value, Zone, decimal};
 use flow_plan::Table;
 
+use super::faker::{Faker, is_faker};
 use super::{Availability, Context, Emit, Source, TypedOptions};
 use crate::epoch::Epoch;
 use crate::state::Checkpoints;
@@ -27,6 +28,8 @@ type Generator = Box<dyn Fn(&mut Draw) -> Value>;
 
 pub(super) struct Datagen {
     columns: Vec<Generator>,
+    /// Makes the rows in place of `columns`.
+    faker: Option<Faker>,
     rows_per_second: u64,
     /// `number-of-rows`, or the length of the shortest sequence.
     rows: u64,
@@ -41,10 +44,18 @@ impl Datagen {
             .map_or(ROWS_PER_SECOND, NonZeroU64::get);
         let mut datagen = Self {
             columns: Vec::new(),
+            faker: is_faker(table).then(|| Faker::parse(table)).transpose()?,
             rows_per_second,
-            rows: options.number("number-of-rows")?.unwrap_or(u64::MAX),
+            rows: match options.get("number-of-rows") {
+                Some("-1") if is_faker(table) => u64::MAX,
+                _ => options.number("number-of-rows")?.unwrap_or(u64::MAX),
+            },
             zone,
         };
+        if datagen.faker.is_some() {
+            return Ok(datagen);
+        }
+
         for column in &table.columns {
             let path = format!("fields.{}", column.name);
             let generator =
@@ -55,6 +66,15 @@ impl Datagen {
             datagen.columns.push(generator);
         }
         Ok(datagen)
+    }
+
+    fn row(&mut self, draw: &mut Draw) -> Result<Row, String> {
+        let values = match &mut self.faker {
+            Some(faker) => faker.row()?,
+            None => self.columns.iter().map(|generate| generate(draw)).collect(),
+        };
+        draw.row += 1;
+        Ok(Row::insert(values))
     }
 
     fn sequence(
@@ -313,17 +333,9 @@ impl Source for DatagenSource {
     fn read(&mut self, _: usize, emit: &mut Emit<'_>) -> Result<()> {
         self.draw.now = Timestamp::from_millis(clock::now_ms());
         let first = self.draw.row;
-        let rows = (first..self.due_row.min(first + self.chunk_rows)).map(|_| {
-            let values = self
-                .datagen
-                .columns
-                .iter()
-                .map(|generate| generate(&mut self.draw))
-                .collect();
-            self.draw.row += 1;
-            Row::insert(values)
-        });
-        emit(rows.collect()).map_err(|error| {
+        let rows = (first..self.due_row.min(first + self.chunk_rows))
+            .map(|_| self.datagen.row(&mut self.draw));
+        emit(rows.collect::<Result<_, _>>()?).map_err(|error| {
             error.locate(|row| format!("generated row {}", first + row as u64 + 1))
         })
     }

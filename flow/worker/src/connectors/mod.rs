@@ -1,6 +1,7 @@
 //! Sources and sinks, with Flink's names and options.
 
 mod datagen;
+pub(crate) mod faker;
 pub(crate) mod filesystem;
 pub(crate) mod jdbc;
 pub mod kafka;
@@ -9,6 +10,7 @@ mod print;
 mod schedule;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use flow_model::{Changelog, DataType, Options, Row, Zone};
@@ -18,7 +20,7 @@ use tokio::runtime::Handle;
 use crate::Result;
 use crate::cluster::{Cluster, ClusterConfig};
 use crate::epoch::Epoch;
-use crate::state::Checkpoints;
+use crate::state::{Checkpoints, LocalStore};
 use options::TypedOptions;
 
 /// What connectors know of their job.
@@ -57,9 +59,14 @@ pub enum Availability {
     Loading,
     /// There are none at present.
     CaughtUp,
+    /// It may have, but [waits at an offset](Source::hold_at).
+    Held,
     /// It has reached its bound.
     Finished,
 }
+
+/// An offset for each partition, by its name.
+pub type PartitionOffsets = BTreeMap<String, i64>;
 
 /// Receives a chunk of rows.
 pub type Emit<'a> = dyn FnMut(Vec<Row>) -> Result<()> + 'a;
@@ -78,6 +85,12 @@ pub trait Source {
     /// that precede those of [`Self::read`]. Returns whether the partition has been read for now.
     fn recall(&mut self, _partition: usize, _emit: &mut Emit<'_>) -> Result<bool> {
         Ok(false)
+    }
+    /// Reads only up to these offsets, without any effect outside the job; with `None`, goes on.
+    fn hold_at(&mut self, _offsets: Option<PartitionOffsets>) {}
+    /// Whether all partitions have reached those offsets.
+    fn is_held(&self) -> bool {
+        false
     }
     /// Adds the positions behind the emitted rows to an epoch.
     fn checkpoint(&mut self, epoch: &mut Epoch) -> Result<()>;
@@ -129,18 +142,20 @@ enum Connector {
     UpsertKafka,
     Filesystem,
     Jdbc,
+    /// Also `faker`, which differs only in its values.
     Datagen,
     Print,
     Blackhole,
 }
 
 impl Connector {
-    const NAMES: [(&str, Self); 7] = [
+    const NAMES: [(&str, Self); 8] = [
         ("kafka", Self::Kafka),
         ("upsert-kafka", Self::UpsertKafka),
         ("filesystem", Self::Filesystem),
         ("jdbc", Self::Jdbc),
         ("datagen", Self::Datagen),
+        ("faker", Self::Datagen),
         ("print", Self::Print),
         ("blackhole", Self::Blackhole),
     ];
@@ -162,7 +177,7 @@ impl Connector {
 
 pub(crate) const EMIT_STRATEGY: &str = "scan.watermark.emit.strategy";
 const WRITE_ONLY: &str = "the connectors 'print' and 'blackhole' cannot be read";
-const READ_ONLY: &str = "the connector 'datagen' cannot be written";
+const READ_ONLY: &str = "the connectors 'datagen' and 'faker' cannot be written";
 
 /// Validates tables for the planner, without any I/O.
 pub struct BuiltIn;
@@ -208,7 +223,7 @@ impl flow_sql::Connectors for BuiltIn {
     }
 
     fn has_lookups(&self, table: &Table) -> bool {
-        Connector::of(&table.options) == Ok(Connector::Jdbc)
+        Connector::of(&table.options) == Ok(Connector::Jdbc) || faker::is_faker(table)
     }
 
     fn has_periodic_watermark(&self, table: &Table) -> bool {
@@ -333,6 +348,15 @@ pub fn location(table: &Table) -> String {
 
 pub(crate) fn source_ids(plan: &Plan) -> Vec<String> {
     unique_names(plan.sources.iter().map(|source| source.table.name.clone()))
+}
+
+/// For each source.
+pub(crate) fn source_checkpoints(plan: &Plan, store: &Arc<LocalStore>) -> Vec<Checkpoints> {
+    let sources = plan.sources.iter().zip(source_ids(plan));
+    let owners = sources.map(|(source, id)| format!("source {id} {}", location(&source.table)));
+    owners
+        .map(|owner| Checkpoints::new(Arc::clone(store), &owner))
+        .collect()
 }
 
 pub(crate) fn sink_ids(plan: &Plan) -> Vec<String> {

@@ -7,10 +7,10 @@ use flow_engine::{Activity, Engine};
 use flow_plan::Plan;
 
 use super::SourceStatus;
-use crate::connectors::{self, Availability, Context, Source};
+use crate::connectors::{self, Availability, Context, PartitionOffsets, Source};
 use crate::epoch::Epoch;
 use crate::log::log;
-use crate::state::{Checkpoints, LocalStore};
+use crate::state::LocalStore;
 use crate::{Result, clock};
 
 /// How long the other partitions wait for the records of the one with the lowest watermark.
@@ -52,7 +52,7 @@ impl Partition {
         }
         match availability {
             Availability::Finished => Activity::Finished,
-            Availability::Ready => Activity::Active,
+            Availability::Ready | Availability::Held => Activity::Active,
             _ if now < self.active_until => Activity::Active,
             // A partition that is behind does not become idle, however long its broker takes.
             Availability::CaughtUp
@@ -83,12 +83,12 @@ impl Inputs {
     pub(super) fn open(plan: &Plan, context: &Context, store: &Arc<LocalStore>) -> Result<Self> {
         let has_state = !plan.states().is_empty();
         let mut inputs = Vec::new();
-        for (planned, id) in plan.sources.iter().zip(connectors::source_ids(plan)) {
+        for (planned, checkpoints) in plan
+            .sources
+            .iter()
+            .zip(connectors::source_checkpoints(plan, store))
+        {
             let table = &planned.table;
-            let checkpoints = Checkpoints::new(
-                Arc::clone(store),
-                &format!("source {id} {}", connectors::location(table)),
-            );
             let is_end_final = has_state && (planned.has_watermark || plan.settings.batch);
             let end_key = is_end_final.then(|| checkpoints.key(ENDED));
             let source = if checkpoints.get(ENDED)? == Some(true) {
@@ -215,6 +215,31 @@ impl Inputs {
         state.watermark = engine.partition_watermark(index, &name);
         state.last_read = clock::now();
         Ok((state.last_read - started).saturating_sub(downstream))
+    }
+
+    /// Makes each source wait at its offsets. Those for which there are none go on.
+    pub(super) fn hold_at(&mut self, offsets: Vec<PartitionOffsets>) {
+        let mut offsets = offsets.into_iter();
+        for input in &mut self.0 {
+            if let (Some(source), own) = (&mut input.source, offsets.next()) {
+                source.hold_at(own);
+            }
+        }
+    }
+
+    /// Whether all open sources have reached those offsets, and the engine knows their partitions.
+    pub(super) fn are_held(&self) -> bool {
+        let mut sources = self.0.iter().flat_map(|input| &input.source).peekable();
+        sources.peek().is_some()
+            && sources.all(|source| source.is_held())
+            && self.0.iter().any(|input| !input.partitions.is_empty())
+    }
+
+    /// Ends all sources where they are.
+    pub(super) fn close(&mut self) {
+        for input in &mut self.0 {
+            (input.source, input.partitions) = (None, Vec::new());
+        }
     }
 
     pub(super) fn buffered_bytes(&self) -> usize {

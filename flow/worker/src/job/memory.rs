@@ -14,6 +14,9 @@ const TIGHT_MAX: usize = 256 << 20;
 pub struct MemoryBudget(usize);
 
 impl MemoryBudget {
+    /// For a temporary store beside that of a job.
+    pub(crate) const SCRATCH: Self = Self(64 << 20);
+
     /// Whether freed memory has to be returned at once, at some cost in CPU time.
     pub(crate) fn is_tight(self) -> bool {
         self.0 <= TIGHT_MAX

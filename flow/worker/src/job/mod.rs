@@ -15,6 +15,7 @@ mod result_topics;
 mod runner;
 mod script;
 mod status;
+mod takeover;
 
 pub use memory::MemoryBudget;
 pub(crate) use operator_log::{LogLine, OperatorLog};

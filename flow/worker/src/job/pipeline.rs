@@ -11,8 +11,10 @@ use super::inputs::{Inputs, Next};
 use super::load::Load;
 use super::runner::Control;
 use super::{Job, JobStatus, MemoryBudget, Phase, allocators};
-use crate::connectors::{self, Context, Sink};
+use crate::connectors::{self, Context, Sink, faker};
 use crate::epoch::Epoch;
+use crate::handover::replay::Replay;
+use crate::handover::stored;
 use crate::state::{Checkpoints, LocalStore};
 use crate::{Result, clock};
 
@@ -26,12 +28,18 @@ struct Outputs {
     /// Each with the name of its table.
     sinks: Vec<(String, Box<dyn Sink>)>,
     rows: u64,
+    replay: Option<Replay>,
 }
 
 impl Outputs {
     fn drain(&mut self, engine: &mut Engine, load: &mut Load) -> Result<()> {
         for (index, (table, sink)) in self.sinks.iter_mut().enumerate() {
-            let rows = engine.take_output(index);
+            let mut rows = engine.take_output(index);
+            if let Some(replay) = &mut self.replay {
+                replay
+                    .mute(index, &mut rows)
+                    .map_err(|error| error.in_table(table))?;
+            }
             if !rows.is_empty() {
                 self.rows += rows.len() as u64;
                 let started = clock::now();
@@ -57,6 +65,8 @@ pub(super) struct Pipeline {
     cache_bytes_at_start: usize,
     rows_in: u64,
     reported: Instant,
+    /// The value of [`stored::RELEASING`].
+    was_releasing: bool,
 }
 
 impl Pipeline {
@@ -94,6 +104,10 @@ impl Pipeline {
         )?;
         job.operators.start(&mut engine, &job.plan, store.clone())?;
         for (node, lookup) in job.plan.lookups() {
+            if faker::is_faker(&lookup.table) {
+                engine.attach_lookup(node, Box::new(faker::FakerLookup::open(lookup)?));
+                continue;
+            }
             let table = connectors::jdbc::JdbcLookup::open(lookup, &context.runtime);
             let table = table.map_err(|error| error.in_table(&lookup.table.name))?;
             engine.attach_lookup(node, Box::new(table));
@@ -106,9 +120,14 @@ impl Pipeline {
         Ok(Self {
             engine,
             inputs,
-            outputs: Outputs { sinks, rows: 0 },
+            outputs: Outputs {
+                sinks,
+                rows: 0,
+                replay: None,
+            },
             load: Load::new(&job.plan),
             dropped: DroppedRows::new(&job.name),
+            was_releasing: stored::checkpoints(&store).get(stored::RELEASING)? == Some(true),
             committer,
             store,
             memory,
@@ -120,7 +139,16 @@ impl Pipeline {
         })
     }
 
-    pub(super) fn run(mut self, control: &Control) -> Result<Phase> {
+    /// Mutes the results that Flink has written.
+    pub(super) fn with_replay(mut self, replay: Option<Replay>) -> Result<Self> {
+        if let Some(replay) = replay.as_ref().filter(|replay| replay.is_running()) {
+            self.inputs.hold_at(replay.ends()?);
+        }
+        self.outputs.replay = replay;
+        Ok(self)
+    }
+
+    pub(super) fn run(mut self, context: &Context, control: &Control) -> Result<Phase> {
         self.engine.measure_with(clock::now);
         self.engine.release_in_slices(self.memory.output());
         self.engine.filter_keys_in(self.memory.key_filter());
@@ -128,6 +156,10 @@ impl Pipeline {
         self.report(control);
         let (mut epoch_length, mut has_input) = (TICK, false);
         let phase = loop {
+            if self.is_replaying() && self.inputs.are_held() && !self.engine.is_releasing() {
+                self.end_replay(context)?;
+            }
+
             let next = self.inputs.next(&mut self.engine)?;
             match next {
                 Next::Finished => {
@@ -205,6 +237,34 @@ impl Pipeline {
         self.outputs.drain(&mut self.engine, &mut self.load)
     }
 
+    fn is_replaying(&self) -> bool {
+        self.outputs.replay.as_ref().is_some_and(Replay::is_running)
+    }
+
+    /// Lets the sources go on, unless the input before the cut still has results to release.
+    fn end_replay(&mut self, context: &Context) -> Result<()> {
+        self.engine.end_watermark_periods();
+        self.end_epoch(false)?;
+        let Some(replay) = self
+            .outputs
+            .replay
+            .as_mut()
+            .filter(|_| !self.engine.is_releasing())
+        else {
+            return Ok(());
+        };
+
+        if replay.comparison.is_some() {
+            // This closes all windows, since Flink's watermark may have been ahead.
+            self.inputs.close();
+        } else {
+            replay.finish(context)?;
+            self.inputs.hold_at(Vec::new());
+            self.end_epoch(false)?;
+        }
+        Ok(())
+    }
+
     fn is_full(&self) -> bool {
         let output: usize = self
             .outputs
@@ -221,7 +281,11 @@ impl Pipeline {
         let changes = self.engine.finish_epoch(clock::now_ms())?;
         self.outputs.drain(&mut self.engine, &mut self.load)?;
         for (index, (_, sink)) in self.outputs.sinks.iter_mut().enumerate() {
-            sink.advance(self.engine.sink_watermark(index));
+            let watermark = self.engine.sink_watermark(index);
+            sink.advance(watermark);
+            if let Some(replay) = &mut self.outputs.replay {
+                replay.advance(index, watermark);
+            }
         }
         let mut epoch = Epoch {
             changes: Some(changes),
@@ -229,6 +293,7 @@ impl Pipeline {
             ..Epoch::default()
         };
         self.inputs.checkpoint(&mut epoch)?;
+        self.checkpoint_handover(&mut epoch);
         self.submit(epoch)?;
         if self.engine.cache_bytes() > self.memory.state_cache() {
             // The engine may forget only what the store has.
@@ -240,6 +305,20 @@ impl Pipeline {
         self.cache_bytes_at_start = self.engine.cache_bytes();
         self.epoch_started = clock::now();
         Ok(())
+    }
+
+    fn checkpoint_handover(&mut self, epoch: &mut Epoch) {
+        if let Some(replay) = &mut self.outputs.replay {
+            replay.checkpoint(epoch);
+        }
+
+        let is_releasing = self.engine.is_releasing();
+        if std::mem::replace(&mut self.was_releasing, is_releasing) != is_releasing {
+            epoch.checkpoint(
+                stored::checkpoints(&self.store).key(stored::RELEASING),
+                &is_releasing,
+            );
+        }
     }
 
     fn submit(&mut self, mut epoch: Epoch) -> Result<()> {
@@ -267,6 +346,7 @@ impl Pipeline {
                 error: None,
                 restarts: status.restarts,
                 restore_remaining: 0,
+                is_replaying: self.is_replaying(),
                 rows_in: self.rows_in,
                 rows_out: self.outputs.rows,
                 rows_per_second: 0.0,

@@ -14,11 +14,13 @@ use super::committer::Committer;
 use super::pipeline::Pipeline;
 use super::recent::Recent;
 use super::result_topics;
+use super::takeover::Takeover;
 use super::{Job, JobStatus, MemoryBudget, Phase, allocators};
 use crate::cluster::{Cluster, ClusterConfig};
 use crate::connect::{self, Claim, ConnectorOptions};
 use crate::connectors::{Context, kafka};
 use crate::epoch::Epoch;
+use crate::handover::replay::Replay;
 use crate::log::log;
 use crate::state::LocalStore;
 use crate::state::changelog::{self, Changelog};
@@ -66,7 +68,7 @@ impl Control {
         self.stop.load(Relaxed)
     }
 
-    fn check_stop(&self) -> Result<()> {
+    pub(crate) fn check_stop(&self) -> Result<()> {
         if self.should_stop() {
             Err(Error::Stopped)
         } else {
@@ -260,10 +262,21 @@ impl Runner {
             input_bytes: memory.input() / self.job.plan.sources.len().max(1),
             zone: self.job.plan.settings.zone,
         };
+        if let Some(changelog) = &mut changelog {
+            let takeover = Takeover {
+                job: &job,
+                context: &context,
+                control: &self.control,
+                memory,
+            };
+            takeover.prepare(&store, changelog)?;
+        }
+
         let result = thread::scope(|scope| {
             let committer = Committer::start(scope, runtime, &store, changelog)?;
             Pipeline::open(&job, &context, Arc::clone(&store), committer, memory)?
-                .run(&self.control)
+                .with_replay(Replay::restore(&job.plan, &store)?)?
+                .run(&context, &self.control)
         });
         result.map_err(|error| match error {
             Error::Failed(cause) if store.is_damaged() => Error::Interrupted(cause),
@@ -340,7 +353,6 @@ async fn drop_state(changelog: &mut Changelog, store: &LocalStore, prefix: &[u8]
             checkpoints: keys.into_iter().map(|key| (key, None)).collect(),
             ..Epoch::default()
         };
-        let position = changelog.commit(Vec::new(), &epoch, true).await?;
-        store.write(epoch.state(), position.as_ref())?;
+        changelog.commit_state(&epoch, store).await?;
     }
 }

@@ -15,7 +15,9 @@ use super::{Bundle, MemoryBudget};
 use crate::catalog::PinnedCatalog;
 use crate::cluster::ClusterConfig;
 use crate::connect::ConnectorJob;
-use crate::connectors::{BuiltIn, jdbc, kafka};
+use crate::connectors::{BuiltIn, faker, jdbc, kafka};
+use crate::handover::Request;
+use crate::handover::assessment::Assessment;
 use crate::log::log;
 use crate::{Error, Result};
 
@@ -51,6 +53,9 @@ pub struct Job {
     pub(crate) memory: Option<MemoryBudget>,
     pub(crate) epoch_max: Duration,
     pub(crate) operators: Operators,
+    pub(crate) takeover: Request,
+    /// How many jobs Flink makes of the script.
+    pub(crate) flink_jobs: usize,
     /// Runs in place of the plan, which is then empty.
     pub(crate) connector: Option<Arc<ConnectorJob>>,
     /// Receives the rows in place of the sinks.
@@ -163,6 +168,10 @@ impl Script {
             return Err(format!("{file}: the script has no INSERT or SELECT statement").into());
         }
         let mut job = self.job(plan, name)?;
+        if job.takeover.take_over {
+            Assessment::of(&job)
+                .map_err(|cause| format!("{file}: cannot take over from Flink: {cause}"))?;
+        }
         job.operators.functions = functions.finish();
         Ok(job)
     }
@@ -181,9 +190,11 @@ impl Script {
                         parse_duration_ms(value).map_err(invalid)? as u64,
                     ))
                 }
+                key if Request::SETTINGS.contains(&key) => {}
                 _ if key.starts_with("thalweg.") => {
                     return Err(invalid(format!(
-                        "unknown setting; the only one is '{MEMORY_SETTING}'"
+                        "unknown setting; there are '{MEMORY_SETTING}', '{}'",
+                        Request::SETTINGS.join("', '")
                     ))
                     .into());
                 }
@@ -193,6 +204,8 @@ impl Script {
         let name = self.job_name(name, plan.settings.name.as_deref());
         Ok(Job {
             name: check_name(&name)?,
+            takeover: Request::of(&plan.settings).map_err(|cause| format!("{file}: {cause}"))?,
+            flink_jobs: flow_sql::outline(&self.text).flink_jobs,
             plan: Arc::new(plan),
             memory,
             epoch_max,
@@ -203,7 +216,7 @@ impl Script {
     }
 
     /// Standard input has no name, so there a script is called after the table that it creates.
-    pub(super) fn job_name(&self, given: Option<&str>, setting: Option<&str>) -> String {
+    pub(crate) fn job_name(&self, given: Option<&str>, setting: Option<&str>) -> String {
         let created = (self.file == STDIN).then(|| flow_sql::outline(&self.text).result_table);
         let created = created.flatten();
         let stem = Path::new(&self.file)
@@ -214,12 +227,24 @@ impl Script {
         given.map_or_else(|| legal_name(default), str::to_owned)
     }
 
-    /// Logs the settings that have no effect.
+    /// Logs what the job does not do as Flink would.
     pub(crate) fn with_warnings(&self, job: Job) -> Job {
+        for catalog in &job.plan.hive_catalogs {
+            log(format_args!(
+                "warning: {}: catalog `{catalog}` has only the tables that the script declares; its metastore is neither read nor changed",
+                self.file
+            ));
+        }
+        for list in faker::missing_word_lists(&job.plan) {
+            log(format_args!(
+                "warning: {}: 'faker' has no words for {list}, and gives numbered ones",
+                self.file
+            ));
+        }
         for key in &job.plan.settings.ignored {
             let consequence = match key.as_str() {
                 "execution.savepoint.path" | "execution.state-recovery.path" => {
-                    "; Flink's savepoints cannot be read, so the job starts without their state and offsets"
+                    "; to continue from a savepoint of Flink, use --take-over --savepoint"
                 }
                 _ => "",
             };

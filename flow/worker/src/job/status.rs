@@ -39,6 +39,8 @@ pub struct JobStatus {
     pub restarts: u64,
     /// Changelog records left to restore.
     pub restore_remaining: u64,
+    /// Whether it is replaying the input of a Flink job, with its sinks muted.
+    pub is_replaying: bool,
     /// Rows read from all sources.
     pub rows_in: u64,
     /// Rows written to all sinks.

@@ -164,6 +164,8 @@ pub(crate) struct Changelog {
     claims: Claims,
     /// Written with the first epoch that has results, so that a job that failed before may still change freely.
     pending_manifest: Option<Manifest>,
+    /// Whether a previous runner has left a manifest.
+    pub(crate) has_earlier_results: bool,
 }
 
 impl Changelog {
@@ -224,6 +226,7 @@ impl Changelog {
         while entries.next_offset() < control_end {
             entries.advance().await?;
         }
+        let manifest: Option<Manifest> = entries.get(MANIFEST_KEY)?;
         let changelog = Self {
             client: Arc::clone(client),
             producer,
@@ -240,8 +243,9 @@ impl Changelog {
             state_end: claim_end,
             claims,
             pending_manifest: None,
+            has_earlier_results: manifest.is_some(),
         };
-        Ok((changelog, entries.get(MANIFEST_KEY)?))
+        Ok((changelog, manifest))
     }
 
     /// Identifies the stored state, and orders its successive owners.
@@ -370,6 +374,12 @@ impl Changelog {
         }
         self.report_offsets(epoch);
         Ok(ends.get(&self.state).map(|end| self.position(*end)))
+    }
+
+    /// Commits an epoch without output, and applies it to the local store.
+    pub(crate) async fn commit_state(&mut self, epoch: &Epoch, store: &LocalStore) -> Result<()> {
+        let position = self.commit(Vec::new(), epoch, true).await?;
+        store.write(epoch.state(), position.as_ref())
     }
 
     /// Passes the offsets of a committed epoch on to their consumer groups.

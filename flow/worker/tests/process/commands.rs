@@ -59,6 +59,43 @@ fn check_reads_windows_files_and_names_wrong_options() {
 }
 
 #[test]
+fn check_warns_of_what_it_cannot_verify_without_a_broker() {
+    let script = "CREATE VIEW v AS SELECT * FROM clicks; SELECT * FROM v;";
+    let check = format!("-b 127.0.0.1:{} check job.sql", free_port());
+    let printed = Workspace::new(script).flow(&check).succeeds();
+    assert!(
+        printed.starts_with("warning: job.sql:1:32: table `clicks`"),
+        "{printed}"
+    );
+
+    Workspace::new(&format!("{script} SELECT nothing"))
+        .flow(&check)
+        .fails_with("`nothing`");
+}
+
+#[test]
+fn a_hive_catalog_has_only_the_tables_of_the_script() {
+    let check = |statements: &str| {
+        let workspace = Workspace::new(&format!(
+            "CREATE CATALOG h WITH ('type' = 'hive'); USE CATALOG h; {statements}"
+        ));
+        let mut check = workspace.flow(&format!("-b 127.0.0.1:{} check job.sql", free_port()));
+        check.exit_code();
+        check
+    };
+
+    let declared = check(&script());
+    assert!(
+        declared
+            .stderr()
+            .contains("its metastore is neither read nor changed")
+    );
+    declared.succeeds();
+    check("SELECT * FROM stored").fails_with("`h.default.stored` does not exist");
+    check("CREATE TABLE t AS SELECT 1").fails_with("needs a 'connector'");
+}
+
+#[test]
 fn explain_states_the_guarantee_and_shows_no_password() {
     let explained = Workspace::new(&script()).flow("explain job.sql").succeeds();
     assert!(

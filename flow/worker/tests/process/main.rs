@@ -8,6 +8,7 @@
     reason = "tests fail by panicking, and have time limits"
 )]
 
+mod binlog_json;
 mod broker;
 mod client;
 mod commands;
@@ -20,8 +21,10 @@ mod dev;
 mod dialect;
 mod event_time;
 mod example;
+mod faker;
 mod files;
 mod flink;
+mod handover;
 mod harness;
 mod kafka;
 mod mock;
@@ -29,6 +32,7 @@ mod operators;
 mod other_clusters;
 mod recovery;
 mod registry;
+mod sales;
 mod secured;
 #[cfg(feature = "query")]
 mod serving;

@@ -1,6 +1,7 @@
 //! The `kafka` and `upsert-kafka` connectors.
 
 mod decoder;
+pub(crate) mod history;
 mod layout;
 mod old_rows;
 mod reader;
@@ -186,6 +187,13 @@ fn any_cluster_config(options: &Options) -> Result<ClusterConfig, String> {
             .unwrap_or_default(),
         properties: options.iter().filter_map(property).collect(),
     })
+}
+
+pub(crate) fn is_kafka(table: &Table) -> bool {
+    matches!(
+        Connector::of(&table.options),
+        Ok(Connector::Kafka | Connector::UpsertKafka)
+    )
 }
 
 /// Whether a table is on a topic of the job's own cluster.

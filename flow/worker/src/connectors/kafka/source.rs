@@ -19,7 +19,7 @@ use super::old_rows::OldRowCheck;
 use super::reader::{self, Event, Reader, Split};
 use super::scan::Bound;
 use super::writer::flush;
-use crate::connectors::{Availability, Context, Emit, Source};
+use crate::connectors::{Availability, Context, Emit, PartitionOffsets, Source};
 use crate::epoch::{Epoch, Route};
 use crate::log::log;
 use crate::state::{Checkpoints, changelog};
@@ -38,6 +38,8 @@ struct Partition {
     responses: VecDeque<(Fetched, LeaderEpochs)>,
     /// Of the first response.
     batches_read: usize,
+    /// Where the next batch goes on, if the partition was held in the middle of it.
+    resumes_at: Option<i64>,
     end_offset: Option<i64>,
     /// The offset and the leader epoch of the last checkpoint.
     checkpointed: Option<(i64, Option<i32>)>,
@@ -49,6 +51,7 @@ impl Partition {
             split,
             responses: VecDeque::new(),
             batches_read: 0,
+            resumes_at: None,
             end_offset: None,
             checkpointed: None,
         }
@@ -80,6 +83,7 @@ pub(crate) struct KafkaSource {
     incomplete: u64,
     old_rows: Option<OldRowCheck>,
     is_bounded: bool,
+    holds_at: Option<PartitionOffsets>,
 }
 
 impl KafkaSource {
@@ -150,7 +154,14 @@ impl KafkaSource {
             incomplete: 0,
             old_rows: OldRowCheck::new(&table.layout, source),
             is_bounded: scan.end.is_some(),
+            holds_at: None,
         })
+    }
+
+    /// The offset at which a partition has to wait. One that is newer than the hold waits at once.
+    fn hold(&self, split: &Split) -> i64 {
+        let of_split = |offsets: &PartitionOffsets| offsets.get(&split.name).copied().unwrap_or(0);
+        self.holds_at.as_ref().map_or(i64::MAX, of_split)
     }
 
     /// Takes whole batches of about one chunk, and moves the position behind them, but not beyond
@@ -203,14 +214,23 @@ impl KafkaSource {
         recalls_until: Option<i64>,
         emit: &mut Emit<'_>,
     ) -> Result<()> {
-        let (batches, mut first_offset) =
-            self.take_batches(index, recalls_until.unwrap_or(i64::MAX));
-        let split = &mut self.partitions[index].split;
+        let hold = self.hold(&self.partitions[index].split);
+        let (batches, mut first_offset) = self.take_batches(index, recalls_until.unwrap_or(hold));
+        let Partition {
+            split, resumes_at, ..
+        } = &mut self.partitions[index];
+        first_offset = resumes_at.take().unwrap_or(first_offset);
+        if batches
+            .last()
+            .is_some_and(|last| last.header().next_offset().value() > hold)
+        {
+            (split.position.offset, *resumes_at) = (hold.min(split.stop_offset), Some(hold));
+        }
         match recalls_until {
             Some(until) => split.position.offset = split.position.offset.min(until),
             None => first_offset = first_offset.max(split.position.recalls_until.unwrap_or(0)),
         }
-        let wanted = first_offset..recalls_until.unwrap_or(split.stop_offset);
+        let wanted = first_offset..recalls_until.unwrap_or(split.stop_offset.min(hold));
         let partition = split.partition.clone();
         let corrupt = |batch: &StoredBatch, cause| {
             FetchError::Corrupt(
@@ -342,6 +362,11 @@ impl KafkaSource {
         let Some(writer) = &mut self.dead_letter_writer else {
             return Err(format!("{partition} offset {offset}: {cause}. To continue past such records, set 'scan.dead-letter-topic' or the format's 'ignore-parse-errors'").into());
         };
+        if self.holds_at.is_some() {
+            self.skipped += 1;
+            return Ok(());
+        }
+
         let index = partition.partition.to_string();
         let added = [
             ("flow.error", cause),
@@ -406,6 +431,10 @@ impl Source for KafkaSource {
         } = &self.partitions[partition];
         match split.position.offset {
             offset if offset >= split.stop_offset => Availability::Finished,
+            offset if offset >= self.hold(split) => match end_offset {
+                Some(end) if offset >= *end => Availability::CaughtUp,
+                _ => Availability::Held,
+            },
             _ if !responses.is_empty() => Availability::Ready,
             offset if end_offset.is_none_or(|end| offset < end) => Availability::Loading,
             _ => Availability::CaughtUp,
@@ -425,6 +454,15 @@ impl Source for KafkaSource {
             Some(until) => self.emit_rows(index, Some(until), emit).map(|()| true),
             None => Ok(false),
         }
+    }
+
+    fn hold_at(&mut self, offsets: Option<PartitionOffsets>) {
+        self.holds_at = offsets;
+    }
+
+    fn is_held(&self) -> bool {
+        let mut splits = self.partitions.iter().map(|partition| &partition.split);
+        splits.all(|split| split.position.offset >= self.hold(split).min(split.stop_offset))
     }
 
     fn checkpoint(&mut self, epoch: &mut Epoch) -> Result<()> {
@@ -449,6 +487,7 @@ impl Source for KafkaSource {
             }
         }
         if let Some(commit) = &mut self.group
+            && self.holds_at.is_none()
             && !commit.offsets.is_empty()
             && (epoch.is_last || commit.last.elapsed() >= GROUP_COMMIT_INTERVAL)
         {

@@ -1,0 +1,20 @@
+//! What a job's changelog says about its handovers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::state::{Checkpoints, LocalStore};
+
+/// Holds the [`Cut`](super::cut::Cut) of a job that was taken over.
+pub(crate) const CUT: &str = "cut";
+/// Is true while the stored watermark has passed results that are not written yet.
+pub(crate) const RELEASING: &str = "releasing";
+/// Holds the [`FlinkJobs`] of a job that was submitted.
+pub(crate) const SUBMITTED: &str = "submitted";
+
+/// By sink, the id of the Flink job that continues it; none if Flink has not confirmed its start.
+pub(crate) type FlinkJobs = BTreeMap<String, Option<String>>;
+
+pub(crate) fn checkpoints(store: &Arc<LocalStore>) -> Checkpoints {
+    Checkpoints::new(Arc::clone(store), "handover")
+}

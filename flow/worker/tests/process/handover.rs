@@ -1,0 +1,365 @@
+//! Handovers in which another job of the worker plays Flink. The target `handover` has the real one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use thalweg_client::{Producer, TopicPartition};
+use tiny_http::{Response, Server};
+
+use crate::broker::Broker;
+use crate::harness::{Process, TIME_LIMIT, Workspace, wait_until};
+use crate::sales::{self, COPIES, CUMULATING, HOPPING, Output, RUNNING, TOTALS, TUMBLING};
+
+const TAKE_OVER: &str = "run job.sql --take-over";
+
+struct Rig {
+    broker: Broker,
+    workspace: Workspace,
+    script: String,
+}
+
+impl Rig {
+    fn new(outputs: &[Output], sales: i32) -> Self {
+        let broker = Broker::start();
+        sales::produce(&broker, 0..sales);
+        let script = sales::script(&broker, "moved", outputs);
+        let workspace = Workspace::new(&script);
+        workspace.write("whole.sql", sales::script(&broker, "whole", outputs));
+        Self {
+            broker,
+            workspace,
+            script,
+        }
+    }
+
+    /// Runs the script under a name, with further options of its source.
+    fn start(&self, name: &str, options: &str) -> Process {
+        let script = self.script.replace(
+            "'properties.group.id'",
+            &format!("{options}, 'properties.group.id'"),
+        );
+        self.workspace.write(&format!("{name}.sql"), script);
+        self.workspace.flow(&format!("run {name}.sql"))
+    }
+
+    /// Runs it until it has written all results of so many sales.
+    fn run(&self, name: &str, sales: i64) {
+        let job = self.start(name, "'scan.watermark.emit.strategy' = 'on-event'");
+        wait_until("the sales are read", || {
+            self.broker.committed("moved") == sales
+        });
+        job.stops();
+    }
+
+    fn commit(&self, offset: i64) {
+        let offsets = (0..sales::PARTITIONS).map(|it| (TopicPartition::new("sales", it), offset));
+        let Broker {
+            runtime, client, ..
+        } = &self.broker;
+        runtime
+            .block_on(client.commit_offsets("moved", &offsets.collect()))
+            .unwrap();
+    }
+
+    fn assert_as_uninterrupted(&self, sales: i32, outputs: &[Output]) {
+        let whole = self.workspace.flow("run whole.sql");
+        sales::assert_same_results(&self.broker, sales, outputs);
+        whole.stops();
+    }
+
+    /// Runs `submit` against a gateway, and also returns the script of each job that it starts.
+    fn submit(&self, flags: &str) -> (Process, Vec<String>) {
+        let gateway = Server::http("127.0.0.1:0").unwrap();
+        let mut submit = self.workspace.flow(&format!(
+            "submit job.sql --flink {} {flags}",
+            gateway.server_addr()
+        ));
+        let (mut scripts, mut session, mut job) = (Vec::new(), String::new(), None);
+        while submit.is_running() {
+            let Some(mut request) = gateway.recv_timeout(Duration::from_millis(20)).unwrap() else {
+                continue;
+            };
+            let body: Value = serde_json::from_reader(request.as_reader()).unwrap_or_default();
+            if let Some(statement) = body["statement"].as_str() {
+                session += &format!("{statement};\n");
+                job = statement.starts_with("INSERT").then_some("42");
+                scripts.extend(job.map(|_| session.clone()));
+            } else if body["properties"].is_object() {
+                session.clear();
+            }
+            let response = json!({ "sessionHandle": "s", "operationHandle": "o", "jobID": job });
+            request
+                .respond(Response::from_string(response.to_string()))
+                .unwrap();
+        }
+        (submit, scripts)
+    }
+}
+
+fn wait_for_line(job: &Process, line: &str) {
+    wait_until(line, || {
+        assert!(!job.stderr().contains("error:"));
+        job.stderr().contains(line)
+    });
+}
+
+#[test]
+fn a_takeover_in_the_middle_of_batches_survives_kills() {
+    let outputs = [COPIES, TOTALS];
+    let rig = Rig::new(&outputs, 44_994);
+    let end = "'scan.bounded.mode' = 'specific-offsets', 'scan.bounded.specific-offsets' =
+        'partition:0,offset:14001;partition:1,offset:13502;partition:2,offset:7'";
+    rig.start("flink", end).succeeds();
+    rig.workspace
+        .flow(TAKE_OVER)
+        .fails_with("may have read more of `sales` than its group shows");
+
+    // Each run is killed when it has committed something: the cut, a part of the replay, or output.
+    let commits = || {
+        let keys = rig.broker.read("_flow-job-changelog", |it| {
+            it.key.unwrap().starts_with(b"\xffc")
+        });
+        keys.into_iter()
+            .filter(|is_checkpoint| *is_checkpoint)
+            .count()
+    };
+    for id in 44_994..45_000 {
+        sales::produce(&rig.broker, id..id + 1);
+        let before = commits();
+        let job = rig.workspace.flow(&format!("{TAKE_OVER} --allow-inexact"));
+        wait_until("the job commits", || commits() > before);
+        drop(job);
+        rig.workspace.wipe_state();
+        // Reading the changelog would wait for the open transaction.
+        let successor = Producer::transactional(
+            Arc::clone(&rig.broker.client),
+            "thalweg-flow-job",
+            TIME_LIMIT,
+        );
+        rig.broker.runtime.block_on(successor).unwrap();
+    }
+
+    let job = rig.workspace.run();
+    rig.assert_as_uninterrupted(45_000, &outputs);
+    job.stops();
+    assert_eq!(rig.broker.values("moved_totals").len(), 45_000);
+}
+
+#[test]
+fn a_savepoint_has_the_offsets_of_a_table_without_a_group() {
+    let broker = Broker::start();
+    let records = Vec::from_iter((0..52).map(|k| format!(r#"{{"k":{k}}}"#)));
+    broker.produce("a", &Vec::from_iter(records.iter().map(String::as_str)));
+    let options =
+        ", 'scan.startup.mode' = 'earliest-offset', 'scan.bounded.mode' = 'latest-offset'";
+    let tables = broker.table("a", "k INT", options) + &broker.table("b", "k INT", "");
+    let workspace = Workspace::new(&format!("{tables} INSERT INTO b SELECT * FROM a"));
+    workspace.write(
+        "saved/_metadata",
+        include_bytes!("../../../flink/data/savepoint_metadata"),
+    );
+
+    workspace
+        .flow(&format!("{TAKE_OVER} --savepoint job.sql"))
+        .fails_with("job.sql is no uncompressed savepoint");
+    workspace
+        .flow(&format!("{TAKE_OVER} --savepoint saved"))
+        .succeeds();
+    assert_eq!(broker.values("b"), records[50..]);
+}
+
+#[test]
+fn windows_continue_whether_flinks_watermark_was_behind_or_ahead() {
+    for (offset, outputs) in [
+        (400, &[TUMBLING, HOPPING, CUMULATING][..]),
+        (250, &[TUMBLING, RUNNING]),
+    ] {
+        let rig = Rig::new(outputs, 1000);
+        rig.run("flink", 1000);
+        sales::produce(&rig.broker, 1000..2000);
+        rig.commit(offset);
+
+        let job = rig.workspace.flow(TAKE_OVER);
+        wait_for_line(&job, "continues with output");
+        rig.assert_as_uninterrupted(2000, outputs);
+        job.stops();
+    }
+}
+
+#[test]
+fn verification_finds_a_difference_before_anything_is_written() {
+    let outputs = [COPIES, TOTALS, TUMBLING, RUNNING];
+    let rig = Rig::new(&outputs, 900);
+    rig.run("flink", 900);
+    sales::produce(&rig.broker, 900..1500);
+    let verify = || rig.workspace.flow(&format!("{TAKE_OVER} --verify"));
+
+    rig.workspace.write(
+        "job.sql",
+        rig.script
+            .replace("COUNT(*), SUM(id)", "COUNT(*), SUM(id) + k / 4"),
+    );
+    verify().fails_with(
+        "`moved_totals` has 4 equal rows, and 1 that only Flink gives, such as +I[4, 180, 81270]",
+    );
+    rig.workspace.write("job.sql", &rig.script);
+    rig.commit(301);
+    verify().fails_with("`moved_copies` has 900 equal rows, and 3 that only the replay gives");
+    assert_eq!(rig.broker.values("moved_copies").len(), 900);
+
+    rig.commit(300);
+    let job = verify();
+    wait_for_line(
+        &job,
+        "verified `moved_copies`: the replay gives the 900 rows",
+    );
+    rig.assert_as_uninterrupted(1500, &outputs);
+    job.stops();
+}
+
+#[test]
+fn a_takeover_needs_offsets_and_the_records_of_its_state() {
+    let rig = Rig::new(&[TOTALS, TUMBLING], 900);
+    rig.workspace
+        .flow(TAKE_OVER)
+        .fails_with("Flink has committed no offsets");
+    rig.run("flink", 900);
+    rig.workspace
+        .flow("run flink.sql --take-over")
+        .fails_with("it has run here before");
+    rig.broker
+        .admin("topic delete-records sales --partition 0 --before-offset 100 --yes");
+    rig.workspace
+        .flow(TAKE_OVER)
+        .fails_with("sales-0 no longer has its records before offset 100");
+
+    // The open windows are still complete.
+    rig.workspace.write(
+        "windows.sql",
+        sales::script(&rig.broker, "moved", &[TUMBLING]),
+    );
+    wait_for_line(
+        &rig.workspace.flow("run windows.sql --take-over"),
+        "continues with output",
+    );
+
+    let deploy = format!("-b {} deploy job.sql", rig.broker.address);
+    rig.workspace
+        .flow(&format!("{deploy} --take-over --allow-inexact"))
+        .succeeds();
+    rig.workspace
+        .flow(&deploy)
+        .fails_with("has not taken over from Flink yet");
+    let worker = rig
+        .workspace
+        .flow(&format!("-b {} worker", rig.broker.address));
+    wait_for_line(&worker, "continues with output");
+    assert!(worker.stderr().contains("warning: sales-0 no longer has"));
+}
+
+#[test]
+fn explain_says_whether_a_handover_is_exact() {
+    let Rig {
+        broker, workspace, ..
+    } = Rig::new(&[], 3);
+    let ttl = "SET 'table.exec.state.ttl' = '1 h'; EXECUTE";
+    for (output, from, to, expected) in [
+        (
+            COPIES,
+            "SELECT id",
+            "SELECT RAND_INTEGER(9)",
+            "Takeover from Flink: exact\n",
+        ),
+        (
+            COPIES,
+            "EXECUTE",
+            "SET 'execution.runtime-mode' = 'batch'; EXECUTE",
+            "not possible\n  only a streaming job",
+        ),
+        (TOTALS, "", "", "exact, if the input is still retained\n"),
+        (
+            TOTALS,
+            "SUM(id)",
+            "SUM(RAND_INTEGER(9))",
+            "depends on the current time or random",
+        ),
+        (TOTALS, "EXECUTE", ttl, "depends on a time to live"),
+        (
+            TOTALS,
+            "earliest-offset",
+            "latest-offset",
+            "does not say where the job began",
+        ),
+        (
+            TUMBLING,
+            "earliest-offset",
+            "latest-offset",
+            "no row is late\n  moved_tumbling: muted up to its latest `t`",
+        ),
+        (
+            CUMULATING,
+            "k, window_end, total",
+            "k, window_start, total",
+            "has no timestamp column",
+        ),
+        (RUNNING, "", "", "Handover to Flink: needs --allow-inexact"),
+    ] {
+        workspace.write(
+            "job.sql",
+            sales::script(&broker, "moved", &[output]).replace(from, to),
+        );
+        let explained = workspace.flow("explain job.sql").succeeds();
+        assert!(explained.contains(expected), "{expected}: {explained}");
+    }
+
+    let set = sales::script(&broker, "moved", &[COPIES, TOTALS]);
+    workspace.write("job.sql", set.replace("EXECUTE STATEMENT SET BEGIN", ""));
+    assert!(
+        workspace
+            .flow("explain job.sql")
+            .succeeds()
+            .contains("reads `sales` several times")
+    );
+}
+
+#[test]
+fn the_scripts_that_submit_sends_continue_the_job() {
+    let outputs = [COPIES, TOTALS, TUMBLING, HOPPING, CUMULATING];
+    let rig = Rig::new(&outputs, 1234);
+    rig.run("job", 1234);
+    sales::produce(&rig.broker, 1234..2000);
+
+    let (submit, scripts) = rig.submit("");
+    submit.succeeds();
+    assert!(scripts[0].contains("partition:0,offset:412;partition:1,offset:411"));
+    assert!(!scripts[2].contains("offset:0"), "{}", scripts[2]);
+    let mut jobs = Vec::new();
+    for (index, script) in scripts.iter().enumerate() {
+        assert!(script.contains("'exactly-once'") && script.contains("'read_committed'"));
+        rig.workspace.write(&format!("{index}.sql"), script);
+        jobs.push(rig.workspace.flow(&format!("run {index}.sql")));
+    }
+    rig.assert_as_uninterrupted(2000, &outputs);
+
+    rig.submit("").0.fails_with("Flink job 42 was started");
+    rig.workspace.run().fails_with("it was submitted to Flink");
+    wait_for_line(
+        &rig.workspace.flow("run job.sql --allow-inexact"),
+        "goes on from where",
+    );
+}
+
+#[test]
+fn submit_asks_before_it_repeats_rows() {
+    let rig = Rig::new(&[RUNNING], 90);
+    rig.run("job", 90);
+
+    let (submit, scripts) = rig.submit("");
+    submit.fails_with("it repeats every row of `moved_running`");
+    assert!(scripts.is_empty());
+
+    let (submit, scripts) = rig.submit("--allow-inexact");
+    submit.succeeds();
+    assert!(scripts[0].contains("'earliest-offset'"));
+}
