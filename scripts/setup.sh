@@ -8,6 +8,7 @@
 #   arm64, armv7   a cross compiler
 #   test           what test.sh needs; the default
 #   connectors     all servers that the tests of connectors start; needs micromamba
+#   mysql          MySQL and MariaDB; needs micromamba
 #   zookeeper      Apache Kafka 3.9 with ZooKeeper, or the release in ZOOKEEPER_KAFKA
 #   handover       Java and Maven, which fetches Apache Flink
 #   ci             test, connectors and compat
@@ -87,7 +88,7 @@ add_groups() {
                 need curl:curl kcat:kcat strace:strace mkfs.ext4:e2fsprogs ps:procps sqlite3:sqlite3 nats-server:nats-server
                 ;;
             connectors)
-                add_groups postgres mqtt
+                add_groups postgres mysql mqtt
                 need python3:python3 "java:$java-jre-headless" mvn:maven kcat:kcat curl:curl
                 need sqlite3:sqlite3 carbon-cache:graphite-carbon nats-server:nats-server
                 ;;
@@ -100,6 +101,7 @@ add_groups() {
                 need_venv
                 ;;
             postgres) need psql:postgresql-client initdb:postgresql ;;
+            mysql) need mariadbd:mariadb-server-core mariadb:mariadb-client-core ;;
             mqtt) need mosquitto:mosquitto mosquitto_pub:mosquitto-clients ;;
             browser) need chromium:chromium ;;
             cost) need wrk:wrk ;;
@@ -190,6 +192,9 @@ fi
 if wants connectors; then
     from_conda minio minio-server
     from_conda duckdb libduckdb duckdb-cli
+fi
+if wants mysql; then
+    from_conda mysqld mysql-server
 fi
 if wants zookeeper; then
     release=${ZOOKEEPER_KAFKA:-3.9.1}

@@ -9,6 +9,7 @@ mod error;
 mod file;
 mod http;
 pub mod kafka;
+pub mod mysql;
 mod payload;
 pub mod postgres;
 mod program;

@@ -14,6 +14,7 @@ mod http;
 mod jdbc;
 mod kafka;
 mod messaging;
+mod mysql;
 mod postgres;
 mod rig;
 mod s3;
