@@ -9,6 +9,7 @@
 #   test           what test.sh needs; the default
 #   connectors     all servers that the tests of connectors start; needs micromamba
 #   mysql          MySQL and MariaDB; needs micromamba
+#   opensearch     OpenSearch; needs micromamba
 #   zookeeper      Apache Kafka 3.9 with ZooKeeper, or the release in ZOOKEEPER_KAFKA
 #   handover       Java and Maven, which fetches Apache Flink
 #   ci             test, connectors and compat
@@ -77,7 +78,7 @@ add_groups() {
                 need_package libclang-dev
                 need_rocksdb
                 ;;
-            wasm | console) ;;
+            wasm | console | opensearch) ;;
             kcat) need kcat:kcat ;;
             dist) need musl-gcc:musl-tools ;;
             image) need musl-gcc:musl-tools busybox:busybox-static bash-static:bash-static curl:curl update-ca-certificates:ca-certificates ;;
@@ -195,6 +196,9 @@ if wants connectors; then
 fi
 if wants mysql; then
     from_conda mysqld mysql-server
+fi
+if wants connectors || wants opensearch; then
+    from_conda opensearch opensearch=3
 fi
 if wants zookeeper; then
     release=${ZOOKEEPER_KAFKA:-3.9.1}

@@ -15,11 +15,13 @@ pub mod postgres;
 mod program;
 mod record;
 mod s3;
+pub mod search;
 mod secrets;
 pub mod sink;
 mod sinks;
 pub mod source;
 mod sources;
+mod tls;
 mod values;
 
 pub use endpoint::{Backoff, Context, Endpoint};

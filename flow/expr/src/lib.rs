@@ -12,6 +12,7 @@ mod text_form;
 
 pub use cast::{cast, legacy_cast};
 pub use coercion::{assign, common_type};
+pub use date_pattern::DatePattern;
 pub use expr::{Context, Expr, ExprKind, Function};
 pub use functions::{call, call_external, function_names, guarded, standard};
 

@@ -15,7 +15,7 @@ mod zone;
 pub use data_type::{DataType, Field};
 pub use need::Need;
 pub use options::{Options, parse_duration_ms};
-pub use print::print_row;
+pub use print::{print_row, print_value};
 pub use row::{Changelog, Kind, Row};
 pub use time::Timestamp;
 pub use value::{Value, sort_as_hash_map};

@@ -15,6 +15,11 @@ pub fn print_row<'a>(
     list(out, b"[]", row.values.iter().zip(types), print);
 }
 
+/// Writes one value as it is in a row.
+pub fn print_value(out: &mut Vec<u8>, value: &Value, data_type: &DataType) {
+    print(out, (value, data_type));
+}
+
 fn list<T>(
     out: &mut Vec<u8>,
     brackets: &[u8; 2],

@@ -115,9 +115,7 @@ impl Plan {
         match &node.operator {
             Operator::Sink(sink) if self.sinks[*sink].changelog == Changelog::Upsert => {
                 let table = &self.sinks[*sink].table;
-                // A tombstone goes to the topic of its row.
-                let routing = (0..table.columns.len())
-                    .filter(|column| table.columns[*column].metadata.as_deref() == Some("topic"));
+                let routing = table.routing_columns();
                 Demand {
                     takes_upserts: true,
                     ..by_key(routing.chain(table.primary_key.clone()).collect(), false)

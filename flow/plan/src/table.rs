@@ -43,6 +43,18 @@ pub struct Column {
     pub metadata: Option<String>,
 }
 
+impl Table {
+    /// The columns that choose a row's topic or search index, which a deletion needs beside its key.
+    pub(crate) fn routing_columns(&self) -> impl Iterator<Item = usize> {
+        let index = self.options.get("index").unwrap_or_default();
+        let placeholder = index.split(['{', '|', '}']).nth(1);
+        (0..self.columns.len()).filter(move |at| {
+            let column = &self.columns[*at];
+            column.metadata.as_deref() == Some("topic") || Some(&*column.name) == placeholder
+        })
+    }
+}
+
 impl Column {
     /// A column that is declared like this field.
     pub fn new(field: Field, metadata: Option<String>) -> Self {

@@ -148,7 +148,7 @@ macro_rules! connector_type {
     };
 }
 
-const TYPES: [(&str, Reader); 16] = [
+const TYPES: [(&str, Reader); 18] = [
     connector_type!("http-source", http, Source, sources::Http),
     connector_type!(WEBHOOK, webhook, Source, sources::Webhook),
     connector_type!("mqtt-source", mqtt, Source, sources::Mqtt),
@@ -162,6 +162,8 @@ const TYPES: [(&str, Reader); 16] = [
     connector_type!("sql-sink", sql, Sink, sinks::Sql),
     connector_type!("duckdb-sink", duckdb, Sink, sinks::DuckDb),
     connector_type!("s3-sink", s3, Sink, sinks::S3),
+    connector_type!("elasticsearch-sink", elasticsearch, Sink, sinks::Search),
+    connector_type!("opensearch-sink", opensearch, Sink, sinks::Search),
     connector_type!("graphite-sink", graphite, Sink, sinks::Graphite),
     connector_type!("qdrant-sink", qdrant, Sink, sinks::Qdrant),
     connector_type!("program-sink", program, Sink, crate::program::Program),

@@ -6,6 +6,7 @@ mod kafka;
 mod parquet;
 mod qdrant;
 mod s3;
+mod search;
 mod sql;
 
 pub(crate) use graphite::Graphite;
@@ -13,4 +14,5 @@ pub(crate) use http::Http;
 pub(crate) use kafka::Kafka;
 pub(crate) use qdrant::Qdrant;
 pub(crate) use s3::S3;
+pub(crate) use search::Search;
 pub(crate) use sql::{DuckDb, Sql};

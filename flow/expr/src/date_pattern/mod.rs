@@ -46,7 +46,8 @@ const ZONES: &str = "XxZzV";
 /// The deepest nesting of optional sections.
 const DEPTH_MAX: usize = 16;
 
-pub(crate) struct DatePattern {
+/// One of Java's patterns for dates and times.
+pub struct DatePattern {
     items: Vec<Item>,
     /// Follows `SimpleDateFormat`: `S` counts milliseconds, `u` is the weekday, and parsing is lenient.
     legacy: bool,
@@ -54,7 +55,7 @@ pub(crate) struct DatePattern {
 
 impl DatePattern {
     /// A pattern of `DateTimeFormatter`.
-    pub(crate) fn new(pattern: &str) -> Result<Self> {
+    pub fn new(pattern: &str) -> Result<Self> {
         Self::compile(pattern, false)
     }
 
@@ -98,7 +99,8 @@ impl DatePattern {
         Ok(Self { items, legacy })
     }
 
-    pub(crate) fn format(&self, instant: Timestamp, zone: Zone) -> Value {
+    /// The text of an instant in a time zone.
+    pub fn format(&self, instant: Timestamp, zone: Zone) -> Value {
         let mut out = Vec::with_capacity(32);
         self.write(&mut out, &self.items, instant, zone);
         utf8(&out)

@@ -8,6 +8,7 @@ pub mod kafka;
 mod options;
 mod print;
 mod schedule;
+mod search;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -142,6 +143,7 @@ enum Connector {
     UpsertKafka,
     Filesystem,
     Jdbc,
+    Search,
     /// Also `faker`, which differs only in its values.
     Datagen,
     Print,
@@ -149,11 +151,15 @@ enum Connector {
 }
 
 impl Connector {
-    const NAMES: [(&str, Self); 8] = [
+    const NAMES: [(&str, Self); 12] = [
         ("kafka", Self::Kafka),
         ("upsert-kafka", Self::UpsertKafka),
         ("filesystem", Self::Filesystem),
         ("jdbc", Self::Jdbc),
+        ("elasticsearch-7", Self::Search),
+        ("elasticsearch-8", Self::Search),
+        ("opensearch", Self::Search),
+        ("opensearch-2", Self::Search),
         ("datagen", Self::Datagen),
         ("faker", Self::Datagen),
         ("print", Self::Print),
@@ -190,6 +196,7 @@ impl flow_sql::Connectors for BuiltIn {
             }
             Connector::Filesystem => filesystem::FileTable::parse(table)?.changelog(),
             Connector::Jdbc => jdbc::JdbcTable::parse(table).map(|_| Changelog::Append)?,
+            Connector::Search => return Err(search::WRITE_ONLY.to_owned()),
             Connector::Datagen => {
                 datagen::Datagen::parse(table, Zone::UTC).map(|_| Changelog::Append)?
             }
@@ -205,6 +212,7 @@ impl flow_sql::Connectors for BuiltIn {
             }
             Connector::Filesystem => filesystem::FileTable::parse(table)?.changelog(),
             Connector::Jdbc => jdbc::JdbcTable::parse(table)?.changelog(),
+            Connector::Search => search::SearchTable::parse(table)?.changelog(),
             Connector::Print => print::Print::parse(table).map(|_| Changelog::Retract)?,
             Connector::Blackhole => Changelog::Retract,
             Connector::Datagen => return Err(READ_ONLY.to_owned()),
@@ -216,9 +224,11 @@ impl flow_sql::Connectors for BuiltIn {
         match Connector::of(options)? {
             Connector::Kafka | Connector::UpsertKafka => kafka::metadata_type(options, key, write),
             Connector::Filesystem => filesystem::Metadata::parse(key)?.data_type(write),
-            Connector::Jdbc | Connector::Datagen | Connector::Print | Connector::Blackhole => {
-                Err("this connector has no metadata columns".to_owned())
-            }
+            Connector::Jdbc
+            | Connector::Search
+            | Connector::Datagen
+            | Connector::Print
+            | Connector::Blackhole => Err("this connector has no metadata columns".to_owned()),
         }
     }
 
@@ -294,6 +304,7 @@ pub fn open_source(
             Box::new(filesystem::FileSource::open(source, context, checkpoints)?)
         }
         Connector::Jdbc => return Err(jdbc::SCAN.to_owned().into()),
+        Connector::Search => return Err(search::WRITE_ONLY.to_owned().into()),
         Connector::Datagen => Box::new(datagen::DatagenSource::open(
             &source.table,
             context,
@@ -319,6 +330,7 @@ pub fn open_sink(
             checkpoints,
         )?),
         Connector::Jdbc => Box::new(jdbc::JdbcSink::open(&sink.table, context, checkpoints)?),
+        Connector::Search => Box::new(search::SearchSink::open(&sink.table, context)?),
         Connector::Print => Box::new(print::Print::parse(&sink.table)?),
         Connector::Blackhole => Box::new(print::Blackhole),
         Connector::Datagen => return Err(READ_ONLY.to_owned().into()),
@@ -331,6 +343,7 @@ pub(crate) fn guarantee(table: &Table, home: Option<&ClusterConfig>) -> Result<&
         (Connector::Blackhole | Connector::Datagen, _) => "discarded",
         (_, None) => "written again by each run",
         (Connector::Jdbc, _) => jdbc::JdbcTable::parse(table)?.guarantee(),
+        (Connector::Search, _) => search::SearchTable::parse(table)?.guarantee(),
         (Connector::Print, _) => "at least once",
         (Connector::Filesystem, _) => "exactly once",
         (Connector::Kafka | Connector::UpsertKafka, Some(home)) => {
@@ -341,7 +354,15 @@ pub(crate) fn guarantee(table: &Table, home: Option<&ClusterConfig>) -> Result<&
 
 /// Where a table's data is, without credentials. Part of stored keys.
 pub fn location(table: &Table) -> String {
-    let mut keys = ["topic", "topic-pattern", "path", "table-name", "connector"].into_iter();
+    let mut keys = [
+        "topic",
+        "topic-pattern",
+        "path",
+        "table-name",
+        "index",
+        "connector",
+    ]
+    .into_iter();
     keys.find_map(|key| Some(format!("{key} '{}'", table.options.get(key)?)))
         .unwrap_or_default()
 }

@@ -1,0 +1,264 @@
+//! Sends bulk requests one at a time, and repeats what the cluster could not take.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use reqwest::header::CONTENT_TYPE;
+use serde::Deserialize;
+use url::Url;
+
+use super::actions::{Action, Actions};
+use crate::values::{host_of, parse_url};
+use crate::{Backoff, Error, Result, http, tls};
+
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
+/// Leaves out nine tenths of a response.
+const QUERY: &str = "filter_path=error,items.*.status,items.*.error";
+
+/// A cluster, and how to write to it.
+pub struct Settings {
+    /// The bulk endpoint of each host.
+    urls: Vec<Url>,
+    /// The account for basic authentication.
+    pub username: Option<String>,
+    /// Its password.
+    pub password: Option<String>,
+    /// Whether certificates are checked.
+    pub verifies: bool,
+    /// The time limit of connecting.
+    pub connect_timeout: Duration,
+    /// The time limit of a request.
+    pub timeout: Duration,
+    /// The most actions in a request.
+    pub actions_max: usize,
+    /// A request takes no further action once it has this size.
+    pub bytes_max: usize,
+    /// How often a request is repeated without progress.
+    pub retries: usize,
+    /// The pauses between those.
+    pub backoff: Backoff,
+}
+
+impl Settings {
+    /// The defaults for these hosts, whose API is under the path `prefix`.
+    pub fn new(hosts: &[&str], prefix: &str) -> Result<Self, String> {
+        let endpoint = |host: &&str| {
+            let mut url = parse_url("hosts", host, &["https", "http"])?;
+            let parts = [url.path(), prefix, "_bulk"].map(|part| part.trim_matches('/'));
+            let path = Vec::from_iter(parts.into_iter().filter(|it| !it.is_empty())).join("/");
+            url.set_path(&path);
+            url.set_query(Some(QUERY));
+            Ok(url)
+        };
+        if hosts.is_empty() {
+            return Err("`hosts` must name a host".to_owned());
+        }
+
+        Ok(Self {
+            urls: hosts.iter().map(endpoint).collect::<Result<_, String>>()?,
+            username: None,
+            password: None,
+            verifies: true,
+            connect_timeout: Duration::from_secs(5),
+            timeout: Duration::from_secs(90),
+            actions_max: 1000,
+            bytes_max: 2 << 20,
+            retries: 8,
+            backoff: Backoff {
+                min: Duration::from_millis(50),
+                max: Duration::from_secs(5),
+            },
+        })
+    }
+}
+
+#[derive(Default, Deserialize)]
+struct Response {
+    #[serde(default)]
+    items: Vec<Item>,
+    error: Option<Cause>,
+}
+
+#[derive(Deserialize)]
+struct Item {
+    #[serde(rename = "index", alias = "create", alias = "update", alias = "delete")]
+    outcome: Outcome,
+}
+
+#[derive(Deserialize)]
+struct Outcome {
+    status: u16,
+    error: Option<Cause>,
+}
+
+#[derive(Default, Deserialize)]
+struct Cause {
+    r#type: String,
+    reason: Option<String>,
+}
+
+impl Outcome {
+    fn check(self, action: &Action<'_>) -> Result<()> {
+        let status = self.status;
+        if (200..300).contains(&status) || (status == 404 && action.is_deletion()) {
+            return Ok(());
+        }
+
+        let Cause { r#type, reason } = self.error.unwrap_or_default();
+        let (target, reason) = (
+            String::from_utf8_lossy(action.target),
+            reason.unwrap_or_default(),
+        );
+        let message = format!("document {target}: status {status}, {type}: {reason}");
+        Err(match (status, &*r#type) {
+            (408 | 409 | 429 | 500.., _)
+            | (_, "cluster_block_exception" | "index_closed_exception") => {
+                Error::Unavailable(message)
+            }
+            (400, _) => Error::Rejected(message),
+            // Missing rights or a missing index would meet every document.
+            _ => Error::Failed(message),
+        })
+    }
+}
+
+/// Writes to a cluster.
+pub struct Client {
+    settings: Settings,
+    http: reqwest::Client,
+    /// The host in use. A failed request moves on to the next.
+    host: usize,
+}
+
+impl Client {
+    /// It connects with its first request.
+    pub fn new(settings: Settings) -> Result<Self> {
+        let secure = settings.urls.iter().find(|url| url.scheme() == "https");
+        let builder = match settings.verifies {
+            true => http::client_builder(secure.unwrap_or(&settings.urls[0]))?,
+            false => thalweg_client::http::client_builder(Some(&tls::unverified()?)),
+        };
+        let builder = builder
+            .connect_timeout(settings.connect_timeout)
+            .timeout(settings.timeout);
+        Ok(Self {
+            http: builder.build().map_err(|cause| cause.to_string())?,
+            settings,
+            host: 0,
+        })
+    }
+
+    /// Applies the actions in their order. `rejected` gets the cause for each that the cluster
+    /// will never take, and decides whether to go on.
+    pub async fn write(
+        &mut self,
+        actions: &Actions,
+        rejected: &mut dyn FnMut(String) -> Result<()>,
+    ) -> Result<()> {
+        let (mut request, mut bytes) = (Vec::new(), 0);
+        for action in actions.iter() {
+            request.push(action);
+            bytes += action.lines.len();
+            if request.len() >= self.settings.actions_max || bytes >= self.settings.bytes_max {
+                self.apply(&mut request, rejected).await?;
+                bytes = 0;
+            }
+        }
+        self.apply(&mut request, rejected).await
+    }
+
+    /// Sends the actions until none is pending.
+    async fn apply(
+        &mut self,
+        pending: &mut Vec<Action<'_>>,
+        rejected: &mut dyn FnMut(String) -> Result<()>,
+    ) -> Result<()> {
+        let (mut failures, backoff) = (0, self.settings.backoff);
+        while !pending.is_empty() {
+            let before = pending.len();
+            let error = match self.send(pending).await {
+                Ok(items) => settle(pending, items, rejected).err(),
+                Err(error) => {
+                    self.host = (self.host + 1) % self.settings.urls.len();
+                    Some(error)
+                }
+            };
+
+            failures = if pending.len() < before {
+                0
+            } else {
+                failures + 1
+            };
+            let may_retry = failures <= self.settings.retries.max(self.settings.urls.len() - 1);
+            let pause = backoff.min.saturating_mul(1 << (failures.clamp(1, 16) - 1));
+            let pause = match error {
+                None => break,
+                Some(Error::Unavailable(_)) if may_retry => pause.min(backoff.max),
+                Some(Error::Throttled(_, asked)) if may_retry && asked <= backoff.max => asked,
+                Some(error) => return Err(error),
+            };
+            tokio::time::sleep(pause).await;
+        }
+        Ok(())
+    }
+
+    /// Returns an item for each action.
+    async fn send(&self, actions: &[Action<'_>]) -> Result<Vec<Item>> {
+        let url = &self.settings.urls[self.host];
+        let lines = Vec::from_iter(actions.iter().map(|action| action.lines));
+        let mut request = self
+            .http
+            .post(url.clone())
+            .header(CONTENT_TYPE, "application/x-ndjson")
+            .body(lines.concat());
+        if let Some(username) = &self.settings.username {
+            request = request.basic_auth(username, self.settings.password.as_ref());
+        }
+
+        let (host, mut body) = (host_of(url), Vec::new());
+        let mut response = request.send().await.map_err(Error::unavailable(&host))?;
+        while let Some(bytes) = response.chunk().await.map_err(Error::unavailable(&host))? {
+            body.extend_from_slice(&bytes);
+            if body.len() > RESPONSE_BYTES_MAX {
+                return Err(format!("the response of {host} exceeds 64 MiB").into());
+            }
+        }
+
+        let Response { items, error } = serde_json::from_slice(&body).unwrap_or_default();
+        let message = format!("{host} responded with {}", response.status());
+        match (response.status().as_u16(), error.and_then(|it| it.reason)) {
+            (200..300, _) if items.len() == actions.len() => Ok(items),
+            (200..300, _) => {
+                Err(format!("{message}, but without the result of each document").into())
+            }
+            (408 | 429 | 500.., _) => Err(http::retry_later(message, response.headers())),
+            (413, _) => Err(Error::Rejected(message)),
+            (400, Some(reason)) => Err(format!("{message}: {reason}").into()),
+            _ => Err(message.into()),
+        }
+    }
+}
+
+/// Keeps the actions that have to be sent again, and fails if there are any. A repeated action
+/// would undo the later ones of its document, so those are repeated too.
+fn settle(
+    pending: &mut Vec<Action<'_>>,
+    items: Vec<Item>,
+    rejected: &mut dyn FnMut(String) -> Result<()>,
+) -> Result<()> {
+    let (mut delayed, mut result) = (HashSet::new(), Ok(()));
+    for (action, item) in std::mem::take(pending).into_iter().zip(items) {
+        match item.outcome.check(&action) {
+            _ if delayed.contains(action.target) => pending.push(action),
+            Ok(()) => {}
+            Err(Error::Rejected(cause)) => rejected(cause)?,
+            Err(error @ Error::Failed(_)) => return Err(error),
+            Err(error @ (Error::Unavailable(_) | Error::Throttled(..))) => {
+                delayed.extend(action.has_id.then_some(action.target));
+                pending.push(action);
+                result = Err(error);
+            }
+        }
+    }
+    result
+}

@@ -1,0 +1,7 @@
+//! The bulk API of Elasticsearch and OpenSearch, for connector files and the tables of SQL jobs.
+
+mod actions;
+mod client;
+
+pub use actions::{Actions, Operation};
+pub use client::{Client, Settings};

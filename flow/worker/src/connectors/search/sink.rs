@@ -1,0 +1,90 @@
+//! Writes the rows of each epoch before the epoch commits.
+
+use flow_connect::search::{Actions, Client};
+use flow_model::{Row, Zone};
+use flow_plan::Table;
+use tokio::runtime::Handle;
+
+use super::{DocumentId, Documents, IndexName, SearchTable};
+use crate::Result;
+use crate::connectors::{Context, Sink};
+use crate::epoch::Epoch;
+use crate::log::log;
+
+pub(crate) struct SearchSink {
+    name: String,
+    runtime: Handle,
+    client: Client,
+    index: IndexName,
+    id: Option<DocumentId>,
+    documents: Documents,
+    zone: Zone,
+    actions: Actions,
+    /// The number of refused documents; none if one stops the job.
+    ignored: Option<u64>,
+}
+
+impl SearchSink {
+    pub(crate) fn open(table: &Table, context: &Context) -> Result<Self> {
+        let search = SearchTable::parse(table)?;
+        Ok(Self {
+            name: table.name.clone(),
+            runtime: context.runtime.clone(),
+            client: Client::new(search.settings)?,
+            index: search.index,
+            id: search.id,
+            documents: search.documents,
+            zone: context.zone,
+            actions: Actions::default(),
+            ignored: search.ignores_failures.then_some(0),
+        })
+    }
+}
+
+impl Sink for SearchSink {
+    fn write(&mut self, rows: Vec<Row>) -> Result<()> {
+        let mut names = Vec::new();
+        for row in rows {
+            names.clear();
+            self.index.write(&mut names, &row.values, self.zone);
+            let index_bytes = names.len();
+            if let Some(id) = &self.id {
+                id.write(&mut names, &row.values);
+            }
+
+            let names = str::from_utf8(&names).expect("values are written as text");
+            let (index, id) = names.split_at(index_bytes);
+            let operation = self.documents.operation(row)?;
+            self.actions
+                .push(index, self.id.as_ref().map(|_| id), operation)?;
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self, _: &mut Epoch) -> Result<()> {
+        let mut last_cause = None;
+        let mut rejected = |cause| {
+            let Some(count) = &mut self.ignored else {
+                return Err(flow_connect::Error::Rejected(cause));
+            };
+            *count += 1;
+            last_cause = Some(cause);
+            Ok(())
+        };
+        self.runtime
+            .block_on(self.client.write(&self.actions, &mut rejected))?;
+        self.actions.clear();
+
+        if let Some((count, cause)) = self.ignored.zip(last_cause) {
+            log(format_args!(
+                "warning: table `{}`: ignored documents so far: {count}; the last was {cause}",
+                self.name
+            ));
+        }
+        Ok(())
+    }
+
+    fn buffered_bytes(&self) -> usize {
+        self.actions.bytes()
+    }
+}
