@@ -5,7 +5,9 @@ use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
-use crate::Error;
+use async_trait::async_trait;
+
+use crate::{Error, Result};
 
 /// Why an update that finds no row is refused.
 pub(crate) const MISSING_ROW: &str = "the row is missing, and the update lacks large values that it did not change; copy the row, or set REPLICA IDENTITY FULL on the source table";
@@ -68,6 +70,29 @@ pub struct Change<'a> {
 
 /// Changes of one shape, no two of which have the same key.
 pub type Statement<'a, 'b> = Vec<&'b Change<'a>>;
+
+/// A connection that applies changes.
+#[async_trait(?Send)]
+pub trait ChangeWriter {
+    /// Runs a command such as `BEGIN`.
+    async fn run(&mut self, command: &str) -> Result<()>;
+
+    /// Applies the changes. A transaction must be open.
+    async fn apply(&mut self, changes: &[Change<'_>]) -> Result<()>;
+
+    /// Commits the open transaction if `result` is a success, and otherwise rolls it back.
+    async fn finish(&mut self, result: Result<()>) -> Result<()> {
+        match result {
+            Ok(()) => self.run("COMMIT").await,
+            Err(Error::Rejected(_)) => {
+                self.run("ROLLBACK").await?;
+                result
+            }
+            // The connection is not used again.
+            Err(_) => result,
+        }
+    }
+}
 
 impl Shape {
     fn key_names(&self) -> impl Iterator<Item = &String> {

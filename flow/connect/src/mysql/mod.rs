@@ -1,8 +1,11 @@
 //! MySQL and MariaDB, for the SQL sink, the CDC source and the tables of SQL jobs.
 
+pub mod columns;
 mod server;
+mod writer;
 
 pub use server::Server;
+pub use writer::TableWriter;
 
 use mysql_async::{DriverError, ServerError};
 

@@ -3,13 +3,16 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use tokio::time::Instant;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, Statement};
 
 use super::Table;
 use super::catalog::OnInsert;
-use crate::change::{Action, Change, Children, MISSING_ROW, Shape, join, quote, statements};
+use crate::change::{
+    Action, Change, ChangeWriter, Children, MISSING_ROW, Shape, join, quote, statements,
+};
 use crate::{Error, Result};
 
 /// Records choose their columns, so there can be any number of shapes.
@@ -113,15 +116,7 @@ impl TableWriter {
 
     /// Commits the open transaction if `result` is a success, and otherwise rolls it back.
     pub async fn finish(&mut self, result: Result<()>) -> Result<()> {
-        match result {
-            Ok(()) => Ok(self.client.batch_execute("COMMIT").await?),
-            Err(Error::Rejected(_)) => {
-                self.client.batch_execute("ROLLBACK").await?;
-                result
-            }
-            // The connection is not used again.
-            Err(_) => result,
-        }
+        ChangeWriter::finish(self, result).await
     }
 
     /// The statement of a shape. It fails if the table or a column is missing.
@@ -153,6 +148,17 @@ impl TableWriter {
         }
         self.prepared.insert(shape.clone(), prepared.clone());
         Ok(prepared)
+    }
+}
+
+#[async_trait(?Send)]
+impl ChangeWriter for TableWriter {
+    async fn run(&mut self, command: &str) -> Result<()> {
+        Ok(self.client.batch_execute(command).await?)
+    }
+
+    async fn apply(&mut self, changes: &[Change<'_>]) -> Result<()> {
+        TableWriter::apply(self, changes).await
     }
 }
 

@@ -4,6 +4,7 @@ mod datagen;
 pub(crate) mod faker;
 pub(crate) mod filesystem;
 pub(crate) mod jdbc;
+pub(crate) mod job_options;
 pub mod kafka;
 mod options;
 mod print;
@@ -249,6 +250,9 @@ impl flow_sql::Connectors for BuiltIn {
             [Ok(Connector::Filesystem), Ok(Connector::Filesystem)] => {
                 matches!([source, sink].map(filesystem::FileTable::parse), [Ok(source), Ok(sink)] if source.misses_writes(&sink))
             }
+            [Ok(Connector::Jdbc), Ok(Connector::Jdbc)] => ["url", "table-name"]
+                .iter()
+                .all(|key| source.options.get(key) == sink.options.get(key)),
             _ => {
                 matches!([source, sink].map(kafka::KafkaTable::parse), [Ok(source), Ok(sink)] if source.misses_writes(&sink))
             }
@@ -303,7 +307,7 @@ pub fn open_source(
         Connector::Filesystem => {
             Box::new(filesystem::FileSource::open(source, context, checkpoints)?)
         }
-        Connector::Jdbc => return Err(jdbc::SCAN.to_owned().into()),
+        Connector::Jdbc => Box::new(jdbc::JdbcScan::open(source, context, &checkpoints)?),
         Connector::Search => return Err(search::WRITE_ONLY.to_owned().into()),
         Connector::Datagen => Box::new(datagen::DatagenSource::open(
             &source.table,

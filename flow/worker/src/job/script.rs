@@ -15,7 +15,7 @@ use super::{Bundle, MemoryBudget};
 use crate::catalog::PinnedCatalog;
 use crate::cluster::ClusterConfig;
 use crate::connect::ConnectorJob;
-use crate::connectors::{BuiltIn, faker, jdbc, kafka};
+use crate::connectors::{BuiltIn, faker, job_options, kafka};
 use crate::handover::Request;
 use crate::handover::assessment::Assessment;
 use crate::log::log;
@@ -177,9 +177,9 @@ impl Script {
     }
 
     /// Applies the settings of a plan that was made from this script.
-    pub(crate) fn job(&self, plan: Plan, name: Option<&str>) -> Result<Job> {
+    pub(crate) fn job(&self, mut plan: Plan, name: Option<&str>) -> Result<Job> {
         let file = &self.file;
-        jdbc::check_no_scan(&plan, file)?;
+        job_options::add_to_tables(&mut plan, &self.zone);
         let (mut memory, mut epoch_max) = (None, EPOCH_MAX);
         for (key, value) in &plan.settings.all {
             let invalid = |cause: String| format!("{file}: SET '{key}': {cause}");

@@ -123,7 +123,7 @@ fn parse(value: &[u8]) -> Result<Option<Message<'_>>, String> {
 /// A truth value as the database reads it from text.
 pub(super) fn boolean(dialect: Dialect, value: bool) -> Cell<'static> {
     let texts = match dialect {
-        Dialect::Sqlite => ["0", "1"],
+        Dialect::MySql | Dialect::Sqlite => ["0", "1"],
         Dialect::Postgres | Dialect::DuckDb => ["false", "true"],
     };
     Some(texts[usize::from(value)].into())

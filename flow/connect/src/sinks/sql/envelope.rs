@@ -68,6 +68,7 @@ impl Envelope<'_> {
         let Origin { schema, table, .. } = &self.origin;
         match schema.as_ref().filter(|_| dialect == Dialect::Postgres) {
             Some(schema) => format!("{}.{}", quote(&schema.0), quote(&table.0)),
+            None if dialect == Dialect::MySql => crate::mysql::quote(&table.0),
             None => quote(&table.0),
         }
     }

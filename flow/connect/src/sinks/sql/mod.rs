@@ -5,6 +5,7 @@ mod destination;
 mod duckdb;
 mod embedded;
 mod envelope;
+mod mysql;
 mod postgres;
 mod sqlite;
 
@@ -70,6 +71,7 @@ pub(crate) struct DuckDb {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Dialect {
     Postgres,
+    MySql,
     Sqlite,
     DuckDb,
 }
@@ -178,7 +180,10 @@ impl Endpoint for Sql {
         self.url.check(|url| match sqlite::path(url) {
             Some(_) => Ok(()),
             None if url.starts_with("postgres") => Server::parse(url).map(drop),
-            None => Err("`url` must start with postgresql:// or sqlite:".to_owned()),
+            None if mysql::is_url(url) => crate::mysql::Server::parse(url).map(drop),
+            None => Err(
+                "`url` must start with postgresql://, mysql://, mariadb:// or sqlite:".to_owned(),
+            ),
         })
     }
 
@@ -203,6 +208,11 @@ impl Sink for Sql {
             Some(path) => {
                 let database = Embedded::<sqlite::Sqlite>::open(path)?;
                 writer(context, decoder(Dialect::Sqlite), database)
+            }
+            None if mysql::is_url(&url) => {
+                let server = crate::mysql::Server::parse(&url)?;
+                let database = mysql::open(&server, &context.state).await?;
+                writer(context, decoder(Dialect::MySql), database)
             }
             None => {
                 let database = postgres::open(&Server::parse(&url)?).await?;

@@ -1,23 +1,19 @@
-//! Looks up the keys of a batch of rows with one query.
+//! Looks up the keys of a batch of rows together, and caches their rows.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use flow_connect::change::quote;
-use flow_connect::{Error, postgres};
+use flow_connect::Error;
 use flow_engine::{LookupTable, Matches};
-use flow_model::{DataType, Value};
-use flow_plan::{Lookup, Table};
+use flow_model::Value;
+use flow_plan::Lookup;
 use tokio::runtime::Handle;
-use tokio_postgres::types::ToSql;
-use tokio_postgres::{Client, Row, Statement};
 
-use super::{JdbcTable, text};
+use super::JdbcTable;
+use super::database::{Finder, Key};
 use crate::clock;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-
-type Key = Vec<Option<String>>;
 
 struct Cached {
     rows: Matches,
@@ -29,7 +25,7 @@ pub(crate) struct JdbcLookup {
     runtime: Handle,
     jdbc: JdbcTable,
     lookup: Lookup,
-    connection: Option<(Client, Statement)>,
+    connection: Option<Box<dyn Finder>>,
     cached: HashMap<Key, Cached>,
     cached_rows: usize,
 }
@@ -44,84 +40,31 @@ impl JdbcLookup {
             cached: HashMap::new(),
             cached_rows: 0,
         };
-        this.connection = Some(runtime.block_on(this.connect())?);
+        this.connection = Some(runtime.block_on(this.jdbc.database.finder(lookup))?);
         Ok(this)
     }
 
-    /// The statement takes an array for each key column. It returns a key's position, from 1, and the columns as text.
-    async fn connect(&self) -> Result<(Client, Statement), Error> {
-        let client = self.jdbc.server.connect().await?;
-        let (stored, declared) = (
-            postgres::Table::find(&client, &self.jdbc.name).await?,
-            &self.lookup.table.columns,
-        );
-        let mut selected = String::new();
-        for column in declared {
-            let brackets = if matches!(column.data_type, DataType::Array(_)) {
-                "[]"
-            } else {
-                ""
-            };
-            selected += &format!(
-                ", t.{}::text{brackets}",
-                quote(&stored.column(&column.name)?.name)
-            );
-        }
-        let (mut arrays, mut aliases, mut conditions) = (Vec::new(), String::new(), Vec::new());
-        for ((key, index), number) in self.lookup.keys.iter().zip(1..) {
-            let column = stored.column(&declared[*index].name)?;
-            // A number beyond the column's range matches nothing; a cast to the column's type would fail.
-            let sql_type = if key.data_type.is_integer() {
-                "bigint"
-            } else {
-                &column.sql_type
-            };
-            arrays.push(format!("${number}::text[]"));
-            aliases += &format!("k{number}, ");
-            conditions.push(format!(
-                "t.{} = k.k{number}::{sql_type}",
-                quote(&column.name)
-            ));
-        }
-        let query = format!(
-            "SELECT k.n{selected} FROM unnest({}) WITH ORDINALITY AS k ({aliases}n) JOIN {} AS t ON {}",
-            arrays.join(", "),
-            stored.sql_name,
-            conditions.join(" AND ")
-        );
-        let statement = client.prepare(&query).await?;
-        Ok((client, statement))
-    }
-
-    async fn query(&mut self, keys: &[&Key]) -> Result<Vec<Row>, Error> {
-        let (client, statement) = match self.connection.take() {
-            Some(connection) => connection,
-            None => self.connect().await?,
+    async fn query(&mut self, keys: &[&Key]) -> Result<Vec<Matches>, Error> {
+        let mut finder = match self.connection.take() {
+            Some(finder) => finder,
+            None => self.jdbc.database.finder(&self.lookup).await?,
         };
-        let array = |at: usize| keys.iter().map(|key| key[at].as_deref()).collect();
-        let arrays: Vec<Vec<_>> = (0..self.lookup.keys.len()).map(array).collect();
-        let parameters: Vec<_> = arrays.iter().map(|a| a as &(dyn ToSql + Sync)).collect();
-        let rows = client.query(&statement, &parameters).await?;
-        self.connection = Some((client, statement));
-        Ok(rows)
+        let found = finder.find(keys).await?;
+        self.connection = Some(finder);
+        Ok(found.into_iter().map(Into::into).collect())
     }
 
     fn load(&mut self, keys: &[&Key]) -> Result<Vec<Matches>, String> {
         let (runtime, mut attempts) = (self.runtime.clone(), 0);
-        let rows = loop {
+        loop {
             match runtime.block_on(self.query(keys)) {
                 Err(Error::Unavailable(_)) if attempts < self.jdbc.retries => {
                     std::thread::sleep(RETRY_PAUSE * attempts);
                     attempts += 1;
                 }
-                result => break result.map_err(|error| error.to_string())?,
+                result => return result.map_err(|error| error.to_string()),
             }
-        };
-        let mut found = vec![Vec::new(); keys.len()];
-        for row in rows {
-            found[row.get::<_, i64>(0) as usize - 1].push(values(&row, &self.lookup.table)?);
         }
-        Ok(found.into_iter().map(Into::into).collect())
     }
 
     fn cached(&mut self, key: &Key, now: Instant) -> Option<Matches> {
@@ -157,43 +100,13 @@ impl JdbcLookup {
     }
 }
 
-fn values(row: &Row, table: &Table) -> Result<Vec<Value>, String> {
-    let columns = table
-        .columns
-        .iter()
-        .zip(1..)
-        .map(|(column, at): (_, usize)| {
-            let read = |text: Option<&str>, data_type| {
-                text.map_or(Some(Value::Null), |text| text::read(text, data_type))
-            };
-            let value = match &column.data_type {
-                DataType::Array(element) => match row.try_get::<_, Option<Vec<Option<&str>>>>(at) {
-                    Ok(Some(texts)) => {
-                        let elements = texts.into_iter().map(|text| read(text, element));
-                        elements.collect::<Option<_>>().map(Value::List)
-                    }
-                    Ok(None) => Some(Value::Null),
-                    Err(_) => None,
-                },
-                data_type => read(row.get(at), data_type),
-            };
-            value.ok_or_else(|| {
-                format!(
-                    "column `{}` has a value that is not a {}",
-                    column.name, column.data_type
-                )
-            })
-        });
-    columns.collect()
-}
-
 impl LookupTable for JdbcLookup {
     fn find(&mut self, keys: &[Vec<Value>]) -> Result<Vec<Matches>, String> {
         let types = self.lookup.keys.iter().map(|(key, _)| &key.data_type);
         let as_text = |key: &Vec<Value>| {
             key.iter()
                 .zip(types.clone())
-                .map(|(v, t)| text::write(v, t))
+                .map(|(v, t)| self.jdbc.database.text(v, t))
                 .collect()
         };
         let (keys, now): (Vec<Key>, _) = (keys.iter().map(as_text).collect(), clock::now());

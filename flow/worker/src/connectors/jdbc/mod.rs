@@ -1,25 +1,31 @@
-//! The `jdbc` connector for PostgreSQL: a sink, and the table of a lookup join.
+//! The `jdbc` connector for PostgreSQL, MySQL and MariaDB: a sink, a bounded source, and the table
+//! of a lookup join.
 
+mod database;
 mod lookup;
+mod mysql;
+mod postgres;
+mod scan;
 mod sink;
 mod text;
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
-use flow_connect::postgres::Server;
-use flow_model::Changelog;
-use flow_plan::{Plan, Table};
+use flow_model::{Changelog, Options};
+use flow_plan::Table;
 
 pub(crate) use lookup::JdbcLookup;
+pub(super) use scan::JdbcScan;
 pub(super) use sink::JdbcSink;
 
 use super::options::TypedOptions;
-
-pub(super) const SCAN: &str = "a 'jdbc' table can be read only in a lookup join, with FOR SYSTEM_TIME AS OF a processing time; a postgres-source connector copies a whole table to a topic";
+use database::{Bounds, Database};
 
 /// The validated options of a table.
 pub(super) struct JdbcTable {
-    server: Server,
+    database: Box<dyn Database>,
+    bounds: Option<Bounds>,
     name: String,
     has_key: bool,
     retries: u32,
@@ -37,26 +43,19 @@ struct Cache {
 impl JdbcTable {
     pub(super) fn parse(table: &Table) -> Result<Self, String> {
         let options = &table.options;
-        let url = options.required("url")?.strip_prefix("jdbc:");
-        let url = url.filter(|url| url.starts_with("postgresql://"));
-        let url = url.ok_or(
-            "option 'url' must start with jdbc:postgresql://; other databases are not supported",
-        )?;
-        let (url, schema) = driver_url(url);
-        let mut server = Server::parse(&url)?;
-        if let Some(schema) = schema {
-            server.config.options(format!("-c search_path={schema}"));
-        }
-        if let Some(user) = options.get("username") {
-            server.config.user(user);
-        }
-        if let Some(password) = options.get("password") {
-            server.config.password(password);
-        }
+        let url = options
+            .required("url")?
+            .strip_prefix("jdbc:")
+            .unwrap_or_default();
+        let database: Box<dyn Database> = match url.split_once("://") {
+            Some(("postgresql", _)) => Box::new(postgres::Postgres::parse(url, options)?),
+            Some(("mysql" | "mariadb", _)) => Box::new(mysql::MySql::parse(url, options)?),
+            _ => return Err("option 'url' must start with jdbc:postgresql://, jdbc:mysql:// or jdbc:mariadb://; other databases are not supported".to_owned()),
+        };
         if let Some(column) = table
             .columns
             .iter()
-            .find(|c| !text::is_supported(&c.data_type))
+            .find(|c| !database.supports(&c.data_type))
         {
             let (name, data_type) = (&column.name, &column.data_type);
             return Err(format!(
@@ -71,9 +70,11 @@ impl JdbcTable {
             "sink.max-retries",
             "scan.fetch-size",
             "scan.auto-commit",
+            "filter.handling.policy",
         ]);
         Ok(Self {
-            server,
+            database,
+            bounds: bounds(options)?,
             name: options.required("table-name")?.to_owned(),
             has_key: !table.primary_key.is_empty(),
             retries: options.number("lookup.max-retries")?.unwrap_or(3),
@@ -95,26 +96,6 @@ impl JdbcTable {
             false => "at least once",
         }
     }
-}
-
-/// Removes the parameters that only the JDBC driver has. Returns its `currentSchema` too.
-fn driver_url(url: &str) -> (String, Option<&str>) {
-    const TUNING: [&str; 4] = [
-        "reWriteBatchedInserts",
-        "stringtype",
-        "tcpKeepAlive",
-        "ApplicationName",
-    ];
-    let (base, query) = url.split_once('?').unwrap_or((url, ""));
-    let (mut kept, mut schema) = (Vec::new(), None);
-    for pair in query.split('&') {
-        match pair.split_once('=') {
-            Some(("currentSchema", name)) => schema = Some(name),
-            Some((key, _)) if TUNING.contains(&key) => {}
-            _ => kept.push(pair),
-        }
-    }
-    (format!("{base}?{}", kept.join("&")), schema)
 }
 
 impl Cache {
@@ -149,13 +130,23 @@ impl Cache {
     }
 }
 
-/// Refuses a plan that reads a whole `jdbc` table.
-pub(crate) fn check_no_scan(plan: &Plan, file: &str) -> Result<(), String> {
-    let mut tables = plan.sources.iter().map(|source| &source.table);
-    match tables.find(|table| table.options.get("connector") == Some("jdbc")) {
-        Some(Table { position: at, .. }) => {
-            Err(format!("{file}:{}:{}: {SCAN}", at.line, at.column))
-        }
-        None => Ok(()),
+fn bounds(options: &Options) -> Result<Option<Bounds>, String> {
+    if !options
+        .iter()
+        .any(|(key, _)| key.starts_with("scan.partition."))
+    {
+        return Ok(None);
     }
+    options.required_number::<NonZeroU32>("scan.partition.num")?;
+    let bounds = Bounds {
+        column: options.required("scan.partition.column")?.to_owned(),
+        lower: options.required_number("scan.partition.lower-bound")?,
+        upper: options.required_number("scan.partition.upper-bound")?,
+    };
+    if bounds.lower > bounds.upper {
+        return Err(
+            "option 'scan.partition.lower-bound' must not exceed the upper bound".to_owned(),
+        );
+    }
+    Ok(Some(bounds))
 }

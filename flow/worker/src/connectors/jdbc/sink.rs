@@ -3,13 +3,12 @@
 use std::rc::Rc;
 
 use flow_connect::Error;
-use flow_connect::change::{Action, Change, Children, Shape, overwritten_deletions};
-use flow_connect::postgres::TableWriter;
+use flow_connect::change::{Action, Change, ChangeWriter, Children, Shape, overwritten_deletions};
 use flow_model::{DataType, Kind, Row};
 use flow_plan::Table;
 use tokio::runtime::Handle;
 
-use super::{JdbcTable, text};
+use super::{Database, JdbcTable};
 use crate::Result;
 use crate::connectors::{Context, Sink};
 use crate::epoch::Epoch;
@@ -20,7 +19,8 @@ const CELL_BYTES: usize = 48;
 
 pub(crate) struct JdbcSink {
     runtime: Handle,
-    writer: TableWriter,
+    database: Box<dyn Database>,
+    writer: Box<dyn ChangeWriter>,
     types: Vec<DataType>,
     key: Vec<usize>,
     write: Rc<Shape>,
@@ -39,7 +39,7 @@ impl JdbcSink {
     ) -> Result<Self> {
         let (mut jdbc, key) = (JdbcTable::parse(table)?, &table.primary_key);
         let name = |index: usize| table.columns[index].name.clone();
-        let write = Shape {
+        let mut write = Shape {
             action: if jdbc.has_key {
                 Action::Upsert
             } else {
@@ -51,31 +51,26 @@ impl JdbcSink {
             key: key.clone(),
             binary: Vec::new(),
         };
-        let delete = Shape {
-            action: Action::Delete,
-            columns: key.iter().copied().map(name).collect(),
-            key: (0..key.len()).collect(),
-            ..write.clone()
-        };
         let session = context.generation.as_ref().map(|(state, _)| {
             format!(
                 "thalweg-flow {state} {:08x}",
                 thalweg_client::murmur2(&checkpoints.key(""))
             )
         });
-        if let Some(session) = &session {
-            jdbc.server.config.application_name(session);
-        }
-        let writer = context.runtime.block_on(async {
-            let mut writer = TableWriter::new(jdbc.server.connect().await?);
-            // A predecessor that was only paused must not overwrite newer rows when it wakes up.
-            let fence = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-                WHERE application_name = $1 AND usename = session_user AND pid <> pg_backend_pid()";
-            writer.client.execute(fence, &[&session]).await?;
-            writer.prepare(&write).await?;
-            Ok::<_, Error>(writer)
-        })?;
+        let opening = jdbc.database.writer(table, &mut write, session.as_deref());
+        let writer = context.runtime.block_on(opening)?;
+
+        let delete = Shape {
+            action: Action::Delete,
+            columns: key.iter().copied().map(name).collect(),
+            key: (0..key.len()).collect(),
+            binary: (0..key.len())
+                .filter(|at| write.binary.contains(&key[*at]))
+                .collect(),
+            ..write.clone()
+        };
         Ok(Self {
+            database: jdbc.database,
             runtime: context.runtime.clone(),
             writer,
             types: table.columns.iter().map(|c| c.data_type.clone()).collect(),
@@ -92,7 +87,11 @@ impl JdbcSink {
 impl Sink for JdbcSink {
     fn write(&mut self, rows: Vec<Row>) -> Result<()> {
         for row in rows {
-            let cell = |at: usize| text::write(&row.values[at], &self.types[at]).map(Into::into);
+            let cell = |at: usize| {
+                self.database
+                    .text(&row.values[at], &self.types[at])
+                    .map(Into::into)
+            };
             let change = match row.kind.adds() {
                 true => Change {
                     shape: Rc::clone(&self.write),
@@ -128,12 +127,13 @@ impl Sink for JdbcSink {
             kept.map(|at| changes[at].borrowed()).collect()
         };
 
-        let writer = &mut self.writer;
+        let writer = &mut *self.writer;
         Ok(self.runtime.block_on(async {
-            writer.client.batch_execute("BEGIN").await?;
+            writer.run("BEGIN").await?;
             let mut applied = writer.apply(&without(&|at| overwritten[at])).await;
             if let Err(Error::Rejected(_)) = applied {
-                writer.client.batch_execute("ROLLBACK; BEGIN").await?;
+                writer.run("ROLLBACK").await?;
+                writer.run("BEGIN").await?;
                 let steps = without(&|at| overwritten[at] && kinds[at] == Kind::UpdateBefore);
                 applied = apply_in_parts(writer, &steps).await;
             }
@@ -148,23 +148,26 @@ impl Sink for JdbcSink {
 
 /// Halves what is rejected until it can name the row. This also succeeds where only the combined
 /// changes violate a constraint, as when two rows swap the values of a unique column.
-async fn apply_in_parts(writer: &mut TableWriter, changes: &[Change<'_>]) -> Result<(), Error> {
+async fn apply_in_parts(
+    writer: &mut dyn ChangeWriter,
+    changes: &[Change<'_>],
+) -> Result<(), Error> {
     let mut parts = vec![changes];
     while let Some(part) = parts.pop() {
-        writer.client.batch_execute("SAVEPOINT part").await?;
-        let command = match (writer.apply(part).await, part) {
-            (Ok(()), _) => "RELEASE part",
+        writer.run("SAVEPOINT part").await?;
+        match (writer.apply(part).await, part) {
+            (Ok(()), _) => {}
             (Err(Error::Rejected(cause)), [change]) => {
                 return Err(Error::Rejected(format!("{}: {cause}", change.describe())));
             }
             (Err(Error::Rejected(_)), _) => {
                 let (first, second) = part.split_at(part.len() / 2);
                 parts.extend([second, first]);
-                "ROLLBACK TO part; RELEASE part"
+                writer.run("ROLLBACK TO part").await?;
             }
             (Err(error), _) => return Err(error),
-        };
-        writer.client.batch_execute(command).await?;
+        }
+        writer.run("RELEASE SAVEPOINT part").await?;
     }
     Ok(())
 }

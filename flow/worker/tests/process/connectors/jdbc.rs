@@ -211,12 +211,12 @@ fn unsupported_uses_are_explained() {
     );
     for (script, message) in [
         (
-            jdbc("jdbc:mysql://h/d") + "INSERT INTO t VALUES (1)",
+            jdbc("jdbc:sqlserver://h/d") + "INSERT INTO t VALUES (1)",
             "other databases are not supported",
         ),
         (
-            postgres.clone() + "SELECT * FROM t",
-            "job.sql:1:14: a 'jdbc' table can be read only in a lookup join",
+            postgres.clone() + "INSERT INTO t VALUES (1); SELECT * FROM t",
+            "`t` is bounded, and an earlier statement writes to it",
         ),
         (
             format!("{postgres}{left} t FOR SYSTEM_TIME AS OF p ON k < n"),

@@ -1,0 +1,53 @@
+//! What Flink's connectors take from the cluster's configuration and from the JVM. Tables get it
+//! as further options once their script is planned.
+
+use flow_model::{Options, Zone};
+use flow_plan::{Operator, Plan};
+
+const MACHINE_ZONE: &str = "thalweg.machine-time-zone";
+pub(super) const CHECKPOINT_INTERVAL: &str = "execution.checkpointing.interval";
+/// Flink's S3 file systems take their settings with any of these prefixes.
+const S3_PREFIXES: [&str; 4] = ["s3.", "s3a.", "fs.s3a.", "presto.s3."];
+
+/// The JVM's default time zone, which `table.local-time-zone` does not change.
+pub(super) fn machine_zone(options: &Options) -> Zone {
+    options
+        .get(MACHINE_ZONE)
+        .and_then(Zone::parse)
+        .unwrap_or(Zone::UTC)
+}
+
+/// The name of an S3 setting without its prefix, and with `-` between its words.
+pub(super) fn s3_setting(key: &str) -> Option<String> {
+    let name = S3_PREFIXES
+        .iter()
+        .find_map(|prefix| key.strip_prefix(prefix));
+    name.map(|name| name.replace('.', "-"))
+}
+
+/// `zone` is that of the machine on which the script was read.
+pub(crate) fn add_to_tables(plan: &mut Plan, zone: &str) {
+    let sources = plan.sources.iter_mut().map(|source| &mut source.table);
+    let sinks = plan.sinks.iter_mut().map(|sink| &mut sink.table);
+    let lookups = plan
+        .nodes
+        .iter_mut()
+        .filter_map(|node| match &mut node.operator {
+            Operator::Lookup(lookup) => Some(&mut lookup.table),
+            _ => None,
+        });
+
+    for table in sources.chain(sinks).chain(lookups) {
+        let options = &mut table.options;
+        if !matches!(options.get("connector"), Some("filesystem" | "jdbc")) {
+            continue;
+        }
+        options.set(MACHINE_ZONE, zone);
+        let own = Vec::from_iter(options.iter().filter_map(|(key, _)| s3_setting(key)));
+        for (key, value) in &plan.settings.all {
+            if key == CHECKPOINT_INTERVAL || s3_setting(key).is_some_and(|it| !own.contains(&it)) {
+                options.set(key, value);
+            }
+        }
+    }
+}
