@@ -14,7 +14,7 @@ mod payload;
 pub mod postgres;
 mod program;
 mod record;
-mod s3;
+pub mod s3;
 pub mod search;
 mod secrets;
 pub mod sink;

@@ -8,6 +8,7 @@ mod confluent;
 mod csv;
 mod debezium;
 pub mod json;
+mod parquet;
 mod protobuf;
 mod raw;
 mod remark;
@@ -22,7 +23,8 @@ use binlog_json::Tool;
 pub use columns::{SchemaColumns, schema_columns};
 pub use confluent::{AvroFile, Binding, REGISTRY_FORMATS, Registered, Registry, registry_option};
 pub use csv::{Csv, CsvFile, CsvHeader};
-use flow_model::{Changelog, DataType, Field, Kind, Need, Options, Row, Value};
+use flow_model::{Changelog, DataType, Field, Kind, Need, Options, Row, Value, Zone};
+pub use parquet::{Parquet, ParquetFile};
 pub use raw::Charset;
 use remark::Remark;
 use source_notes::SourceNotes;
@@ -110,6 +112,7 @@ enum Syntax {
     Csv(csv::Csv),
     Raw(raw::Raw),
     Avro(Box<avro::Avro>),
+    Parquet(Parquet),
     Protobuf(protobuf::Protobuf),
     ConfluentAvro(Arc<confluent::ConfluentAvro>),
     ConfluentProtobuf(Arc<confluent::ConfluentProtobuf>),
@@ -140,7 +143,7 @@ impl Format {
             "protobuf" => Syntax::Protobuf(protobuf::Protobuf::new(&prefix, options, &fields)?),
             _ => {
                 return Err(format!(
-                    "format '{name}' is not supported; the formats are {}, and for Kafka also {}",
+                    "format '{name}' is not supported; the formats are {}, for files also parquet, and for Kafka also {}",
                     FORMATS.join(", "),
                     REGISTRY_FORMATS.join(", ")
                 ));
@@ -178,6 +181,20 @@ impl Format {
         Ok(Self {
             fields,
             syntax,
+            primary_key: Vec::new(),
+        })
+    }
+
+    /// The format `parquet`. Unless its options say otherwise, it converts timestamps in `zone`.
+    pub fn of_parquet_files(
+        options: &Options,
+        fields: Vec<Field>,
+        zone: Zone,
+    ) -> Result<Self, String> {
+        let parquet = Parquet::new(options, &fields, zone).map_err(|cause| cause.to_string())?;
+        Ok(Self {
+            fields,
+            syntax: Syntax::Parquet(parquet),
             primary_key: Vec::new(),
         })
     }
@@ -276,6 +293,15 @@ impl Format {
         }
     }
 
+    /// What reads and writes whole files, if this is Parquet.
+    pub fn parquet(&self) -> Option<&Parquet> {
+        if let Syntax::Parquet(parquet) = &self.syntax {
+            Some(parquet)
+        } else {
+            None
+        }
+    }
+
     /// The schema of container files, if this is Avro.
     pub fn avro_schema(&self) -> Option<&apache_avro::Schema> {
         if let Syntax::Avro(avro) = &self.syntax {
@@ -316,6 +342,7 @@ impl Format {
             Syntax::Csv(csv) => (Box::new((csv.clone(), remark.clone())), csv.ignore_errors),
             Syntax::Raw(raw) => (Box::new(raw.clone()), false),
             Syntax::Avro(avro) => (avro.clone(), false),
+            Syntax::Parquet(it) => (Box::new(it.clone()), false),
             Syntax::Protobuf(it) => (Box::new(it.clone()), it.conversion.ignores_errors),
             Syntax::ConfluentAvro(it) => (Box::new(Arc::clone(it)), false),
             Syntax::ConfluentProtobuf(it) => {
@@ -368,6 +395,7 @@ impl Format {
             Syntax::Csv(csv) => Box::new(csv.clone()),
             Syntax::Raw(raw) => Box::new(raw.clone()),
             Syntax::Avro(avro) => avro.clone(),
+            Syntax::Parquet(it) => Box::new(it.clone()),
             Syntax::Protobuf(it) => Box::new(it.clone()),
             Syntax::ConfluentAvro(it) => Box::new(Arc::clone(it)),
             Syntax::ConfluentProtobuf(it) => Box::new(Arc::clone(it)),

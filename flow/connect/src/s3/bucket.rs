@@ -28,16 +28,19 @@ pub(crate) struct Bucket {
     pub(super) credential: Option<AwsCredential>,
 }
 
+/// An object in a listing.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Object {
-    pub(crate) key: String,
-    pub(crate) size: u64,
+pub struct Object {
+    /// Its whole key.
+    pub key: String,
+    /// In bytes.
+    pub size: u64,
     #[serde(rename = "ETag")]
     pub(crate) etag: Option<String>,
     /// In ISO 8601, which sorts by time.
     #[serde(default)]
-    pub(crate) last_modified: String,
+    pub last_modified: String,
 }
 
 #[derive(Deserialize)]

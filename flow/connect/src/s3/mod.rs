@@ -1,6 +1,7 @@
-//! How the S3 source and sink reach a bucket. Credentials come from the file only, never from instance metadata.
+//! How connectors reach a bucket. Credentials never come from instance metadata.
 
 mod bucket;
+mod files;
 
 use std::time::Duration;
 
@@ -9,7 +10,9 @@ use object_store::client::{HttpClient, HttpConnector};
 use object_store::path::Path;
 use object_store::{ClientOptions, RetryConfig};
 
-pub(crate) use self::bucket::{Bucket, Object};
+pub(crate) use self::bucket::Bucket;
+pub use self::bucket::Object;
+pub use self::files::Files;
 use crate::values::{Text, parse_url};
 use crate::{Context, Error, Result, http};
 
@@ -94,15 +97,44 @@ impl Location<'_> {
 
     pub(crate) fn open(&self, context: &Context) -> Result<Bucket> {
         let resolve = |text: Option<&Text>| text.map(|text| context.resolve(text)).transpose();
-        let region = resolve(self.region)?.unwrap_or("us-east-1".to_owned());
-        let endpoint = resolve(self.endpoint)?;
+        let access = Access {
+            bucket: context.resolve(self.bucket)?,
+            region: resolve(self.region)?,
+            endpoint: resolve(self.endpoint)?,
+            access_key: resolve(self.keys[0])?,
+            secret_key: resolve(self.keys[1])?,
+            session_token: resolve(self.session_token)?,
+        };
+        access.open()
+    }
+}
+
+/// A bucket and how to log in to it. Without keys, requests are anonymous.
+pub struct Access {
+    /// Its name.
+    pub bucket: String,
+    /// By default `us-east-1`.
+    pub region: Option<String>,
+    /// By default that of AWS in the region.
+    pub endpoint: Option<String>,
+    /// The id of the key.
+    pub access_key: Option<String>,
+    /// Its secret.
+    pub secret_key: Option<String>,
+    /// For temporary credentials.
+    pub session_token: Option<String>,
+}
+
+impl Access {
+    fn open(&self) -> Result<Bucket> {
+        let region = self.region.clone().unwrap_or("us-east-1".to_owned());
+        let endpoint = self.endpoint.clone();
         let endpoint = endpoint.unwrap_or(format!("https://s3.{region}.amazonaws.com"));
         let client = http::client_builder(&parse_endpoint(&endpoint)?)?;
         let client = client.connect_timeout(TIMEOUT).read_timeout(TIMEOUT * 5);
 
-        let token = resolve(self.session_token)?;
-        let keys = resolve(self.keys[0])?.zip(resolve(self.keys[1])?);
-        let name = context.resolve(self.bucket)?;
+        let (name, token) = (&self.bucket, self.session_token.clone());
+        let keys = self.access_key.clone().zip(self.secret_key.clone());
         Ok(Bucket {
             client: client.build().map_err(|cause| cause.to_string())?,
             url: format!("{}/{name}", endpoint.trim().trim_end_matches('/')),

@@ -221,7 +221,8 @@ impl Pipeline {
             }
         };
         self.end_epoch(true)?;
-        // Sinks record that their last files are published, so that users may move them away.
+        // Sinks publish their last files and record that, so that users may move them away.
+        self.committer.wait()?;
         self.submit(Epoch {
             is_last: true,
             ..Epoch::default()

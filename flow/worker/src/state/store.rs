@@ -262,10 +262,14 @@ impl Checkpoints {
 
     /// The committed value of an entry.
     pub fn get<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
-        self.store
-            .checked(self.store.db.get(self.key(name)))?
+        self.bytes(name)?
             .map(|bytes| from_json("a connector's checkpoint", &bytes))
             .transpose()
+    }
+
+    /// The same for an entry that is not JSON.
+    pub(crate) fn bytes(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        self.store.checked(self.store.db.get(self.key(name)))
     }
 
     /// The committed values of all entries, by name.

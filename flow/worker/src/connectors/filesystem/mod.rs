@@ -1,10 +1,14 @@
-//! The `filesystem` connector, for local files.
+//! The `filesystem` connector, for local files and S3.
 
 mod commit;
+mod hidden;
+mod listing;
 mod partition;
 mod records;
+mod s3;
 mod sink;
 mod source;
+mod staged;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,16 +17,18 @@ use fancy_regex::Regex;
 use flow_format::{CsvHeader, Format};
 use flow_model::{Changelog, DataType};
 use flow_plan::Table;
+use tokio::runtime::Handle;
 
+pub(crate) use hidden::publish;
 pub(super) use sink::FileSink;
-pub(crate) use sink::publish;
 pub(super) use source::FileSource;
 
-use super::{TypedOptions, metadata_columns, physical_columns};
+use super::{TypedOptions, job_options, metadata_columns, physical_columns};
 use crate::size::parse_bytes;
 use commit::CommitPolicy;
 use partition::Partitioning;
 use records::Framing;
+use s3::{S3Directory, S3Path};
 
 #[derive(Clone, Copy)]
 pub(super) enum Metadata {
@@ -60,6 +66,7 @@ impl Metadata {
 /// The options of a table, for reading and for writing.
 pub(super) struct FileTable {
     path: PathBuf,
+    s3: Option<S3Path>,
     format: Format,
     framing: Framing,
     header: CsvHeader,
@@ -97,15 +104,16 @@ impl FileTable {
                     .to_owned(),
             );
         }
-        let format = Format::new(
-            name,
-            "",
-            options,
-            columns
-                .iter()
-                .map(|column| table.columns[*column].field())
-                .collect(),
-        )?
+        let fields = columns
+            .iter()
+            .map(|column| table.columns[*column].field())
+            .collect();
+        let format = match name {
+            "parquet" => {
+                Format::of_parquet_files(options, fields, job_options::machine_zone(options))
+            }
+            _ => Format::new(name, "", options, fields),
+        }?
         .with_primary_key(
             table
                 .primary_key
@@ -124,8 +132,22 @@ impl FileTable {
         };
         let rolling =
             |key| Ok::<_, String>(options.duration(key)?.unwrap_or(Duration::from_mins(30)));
+        let mut rollover_interval = rolling("sink.rolling-policy.rollover-interval")?;
+        // Flink closes a Parquet file at each checkpoint.
+        if name == "parquet"
+            && let Some(interval) = options.duration(job_options::CHECKPOINT_INTERVAL)?
+            && !interval.is_zero()
+        {
+            rollover_interval = rollover_interval.min(interval);
+        }
+
+        let s3 = S3Path::parse(options)?;
         Ok(Self {
-            path: local_path(options.required("path")?)?,
+            path: match &s3 {
+                Some(s3) => s3.path(),
+                None => local_path(options.required("path")?)?,
+            },
+            s3,
             framing: Framing::new(name, &format, options),
             header,
             continues_after_gap: options.choice("source.on-gap", &["stop", "continue"])?
@@ -143,9 +165,14 @@ impl FileTable {
             file_bytes_max: options
                 .parsed("sink.rolling-policy.file-size", parse_bytes)?
                 .unwrap_or(128 << 20) as u64,
-            rollover_interval: rolling("sink.rolling-policy.rollover-interval")?,
+            rollover_interval,
             inactivity_interval: rolling("sink.rolling-policy.inactivity-interval")?,
         })
+    }
+
+    /// None for local files.
+    fn open_s3(&self, runtime: &Handle) -> crate::Result<Option<S3Directory>> {
+        self.s3.as_ref().map(|s3| s3.open(runtime)).transpose()
     }
 
     pub(super) fn misses_writes(&self, sink: &Self) -> bool {
@@ -163,7 +190,7 @@ fn local_path(text: &str) -> Result<PathBuf, String> {
         Some(("file", path)) => path,
         Some((scheme, _)) => {
             return Err(format!(
-                "option 'path': only local files are supported, not {scheme}://"
+                "option 'path': only local files and s3:// are supported, not {scheme}://"
             ));
         }
         None => text.strip_prefix("file:").unwrap_or(text),

@@ -1,13 +1,14 @@
 //! Splits files into the records that formats decode.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
 
 use encoding_rs_io::DecodeReaderBytesBuilder;
+use flate2::Crc;
 use flow_connect::content::{Compression, HEAD_BYTES, binary_kind};
-use flow_format::{AvroFile, Csv, Format};
-use flow_model::Options;
+use flow_format::{AvroFile, Csv, Format, Parquet, ParquetFile};
+use flow_model::{Need, Options};
 
 const RECORD_BYTES_MAX: usize = 64 << 20;
 const BUFFER_BYTES: usize = 128 << 10;
@@ -23,10 +24,15 @@ pub(super) enum Framing {
     Csv(Csv),
     /// An object container file, read in this format.
     Avro(Box<Format>),
+    /// The rows of a Parquet file.
+    Parquet(Parquet),
 }
 
 impl Framing {
     pub(super) fn new(name: &str, format: &Format, options: &Options) -> Self {
+        if let Some(parquet) = format.parquet() {
+            return Self::Parquet(parquet.clone());
+        }
         if format.avro_schema().is_some() {
             // A file names its own codec, so readers do not depend on this option.
             options.get("avro.codec");
@@ -41,11 +47,11 @@ impl Framing {
 
     /// What the numbers of [`Records::next`] count.
     pub(super) fn unit(&self) -> &'static str {
-        if matches!(self, Self::Avro(_)) {
-            "record"
-        } else {
-            "line"
-        }
+        if self.has_lines() { "line" } else { "record" }
+    }
+
+    pub(super) fn has_lines(&self) -> bool {
+        !matches!(self, Self::Avro(_) | Self::Parquet(_))
     }
 }
 
@@ -57,12 +63,37 @@ pub(super) enum Records {
         file: Box<AvroFile<Input>>,
         count: u64,
     },
+    Parquet {
+        file: Box<ParquetFile>,
+        count: u64,
+        /// The CRC of the end of the file, which has the statistics of its columns.
+        checksum: u32,
+    },
 }
 
 impl Records {
     /// Decompresses by file extension or magic number. Text may have a byte order mark, also that of UTF-16.
-    pub(super) fn open(path: &Path, framing: &Framing) -> io::Result<Self> {
-        let mut file = BufReader::new(File::open(path)?);
+    pub(super) fn open(
+        mut file: File,
+        path: &Path,
+        framing: &Framing,
+        need: &Need,
+    ) -> io::Result<Self> {
+        if let Framing::Parquet(format) = framing {
+            let (mut end, mut checksum) = (Vec::new(), Crc::new());
+            file.seek(SeekFrom::Start(
+                file.metadata()?.len().saturating_sub(BUFFER_BYTES as u64),
+            ))?;
+            file.read_to_end(&mut end)?;
+            checksum.update(&end);
+            return Ok(Self::Parquet {
+                file: Box::new(ParquetFile::open(format, file, need).map_err(io::Error::other)?),
+                count: 0,
+                checksum: checksum.sum(),
+            });
+        }
+
+        let mut file = BufReader::new(file);
         let named = Compression::of_name(&path.to_string_lossy());
         let sniffed =
             Compression::of_head(file.fill_buf()?).filter(|_| !matches!(framing, Framing::Raw));
@@ -87,7 +118,17 @@ impl Records {
     pub(super) fn binary_kind(&self) -> Option<&'static str> {
         match self {
             Self::Lines(lines, _) => lines.binary_kind,
+            Self::Avro { .. } | Self::Parquet { .. } => None,
+        }
+    }
+
+    /// What tells this file from one that replaces it, given the CRC of the records so far. Avro
+    /// has nothing, as its records depend on the table's columns.
+    pub(super) fn checksum(&self, of_records: &Crc) -> Option<u32> {
+        match self {
+            Self::Lines(..) => Some(of_records.sum()),
             Self::Avro { .. } => None,
+            Self::Parquet { checksum, .. } => Some(*checksum),
         }
     }
 
@@ -130,6 +171,14 @@ impl Records {
     pub(super) fn next(&mut self, record: &mut Vec<u8>) -> io::Result<Option<u64>> {
         match self {
             Self::Lines(lines, framing) => lines.next(framing, record),
+            Self::Parquet { file, count, .. } => {
+                record.clear();
+                *count += 1;
+                Ok(file
+                    .read(record)
+                    .map_err(io::Error::other)?
+                    .then_some(*count))
+            }
             Self::Avro { file, count } => {
                 record.clear();
                 *count += 1;

@@ -1,16 +1,18 @@
 //! Reads a file, or the files under a directory in the order of their names.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::Instant;
 
 use flate2::Crc;
 use flow_format::{CsvFile, Decoder, Outcome};
-use flow_model::Value;
+use flow_model::{Need, Value};
 use serde::{Deserialize, Serialize};
-use walkdir::WalkDir;
 
-use super::records::{Framing, Records};
+use super::listing::{Listed, local_files};
+use super::records::Records;
+use super::s3::S3Directory;
 use super::{FileTable, Metadata};
 use crate::connectors::{Availability, Context, Emit, Source, spread};
 use crate::epoch::Epoch;
@@ -28,7 +30,7 @@ const WARNINGS_MAX: u64 = 100;
 struct Position {
     file_bytes: u64,
     records: u64,
-    /// The CRC of those records. Avro has none, as its records depend on the table's columns.
+    /// See [`Records::checksum`].
     #[serde(default)]
     checksum: Option<u32>,
     is_complete: bool,
@@ -49,12 +51,14 @@ struct OpenFile {
 
 pub(crate) struct FileSource {
     table: FileTable,
+    s3: Option<S3Directory>,
     decoder: Decoder,
+    need: Need,
     chunk_rows: usize,
     checkpoints: Checkpoints,
     /// The files that were listed, each with its size once it has been read.
     known: BTreeMap<PathBuf, Option<u64>>,
-    queue: VecDeque<PathBuf>,
+    queue: VecDeque<Listed>,
     listed: Instant,
     current: Option<OpenFile>,
     /// Files that were read since the last checkpoint.
@@ -70,14 +74,16 @@ impl FileSource {
         checkpoints: Checkpoints,
     ) -> Result<Self> {
         let table = FileTable::parse(&planned.table)?;
-        let decoder = table.format.decoder(
+        let needs = Vec::from_iter(
             table
                 .columns
                 .iter()
-                .map(|column| planned.needs[*column].clone())
-                .collect(),
+                .map(|column| planned.needs[*column].clone()),
         );
+        let decoder = table.format.decoder(needs.clone());
         let mut source = Self {
+            s3: table.open_s3(&context.runtime)?,
+            need: Need::Fields(needs),
             table,
             decoder,
             chunk_rows: context.chunk_rows(),
@@ -131,33 +137,33 @@ impl FileSource {
         )
     }
 
-    /// Queues new files. Names that start with `.` or `_` are hidden, as in Flink.
+    /// Queues new files.
     fn list(&mut self) -> Result<()> {
-        let walk = WalkDir::new(&self.table.path)
-            .follow_links(true)
-            .sort_by_file_name()
-            .into_iter();
-        for entry in walk.filter_entry(|entry| {
-            entry.depth() == 0 || !entry.file_name().to_string_lossy().starts_with(['.', '_'])
-        }) {
-            let entry = entry.map_err(|cause| format!("cannot list the input files: {cause}"))?;
-            let matches = self.table.path_pattern.iter().all(|pattern| {
-                pattern
-                    .is_match(&entry.path().to_string_lossy())
-                    .unwrap_or(false)
-            });
-            if entry.file_type().is_dir() || !matches {
+        let files = match self.s3.as_ref().map(S3Directory::list).transpose()? {
+            None => local_files(&self.table.path)?,
+            Some(None) if self.is_bounded() => {
+                return Err(Error::file("read", &self.table.path)(
+                    "there is no such object or directory",
+                ));
+            }
+            // A directory of S3 comes and goes with its objects.
+            Some(objects) => objects.unwrap_or_default(),
+        };
+        for file in files {
+            let mut patterns = self.table.path_pattern.iter();
+            if !patterns.all(|pattern| pattern.is_match(&file.plain_path()).unwrap_or(false)) {
                 continue;
             }
 
-            let Some(read_bytes) = self.known.get_mut(entry.path()) else {
-                self.known.insert(entry.path().to_owned(), None);
-                self.queue.push_back(entry.into_path());
+            let Some(read_bytes) = self.known.get_mut(&file.path) else {
+                self.known.insert(file.path.clone(), None);
+                self.queue.push_back(file);
                 continue;
             };
-            let has_changed = |bytes: &mut u64| entry.metadata().is_ok_and(|it| it.len() != *bytes);
+            let has_changed =
+                |bytes: &mut u64| file.attributes().is_ok_and(|it| it.bytes != *bytes);
             if read_bytes.take_if(has_changed).is_some() {
-                warn_of_change(entry.path());
+                warn_of_change(&file.path);
             }
         }
         self.listed = clock::now();
@@ -165,27 +171,31 @@ impl FileSource {
     }
 
     /// Opens a file at its checkpoint, unless it is complete.
-    fn open_file(&mut self, path: &Path) -> Result<Option<OpenFile>> {
-        let attributes = path.metadata().map_err(Error::file("read", path))?;
+    fn open_file(&mut self, listed: &Listed) -> Result<Option<OpenFile>> {
+        let (path, attributes) = (&listed.path, listed.attributes()?);
         let name = self.name_of(path);
         let mut position = self.checkpoints.get(&name)?.unwrap_or(Position {
-            file_bytes: attributes.len(),
+            file_bytes: attributes.bytes,
             records: 0,
             checksum: None,
             is_complete: false,
         });
         if position.is_complete {
-            if position.file_bytes == attributes.len() {
-                self.known.insert(path.to_owned(), Some(attributes.len()));
+            if position.file_bytes == attributes.bytes {
+                self.known.insert(path.to_owned(), Some(attributes.bytes));
             } else {
                 warn_of_change(path);
             }
             return Ok(None);
         }
-        let has_shrunk = attributes.len() < position.file_bytes;
-        position.file_bytes = attributes.len();
-        let mut records =
-            Records::open(path, &self.table.framing).map_err(Error::file("read", path))?;
+        let has_shrunk = attributes.bytes < position.file_bytes;
+        position.file_bytes = attributes.bytes;
+        let file = match &self.s3 {
+            Some(s3) => s3.download(path)?,
+            None => File::open(path).map_err(Error::file("read", path))?,
+        };
+        let mut records = Records::open(file, path, &self.table.framing, &self.need)
+            .map_err(Error::file("read", path))?;
         let complete = Position {
             is_complete: true,
             ..position
@@ -229,7 +239,7 @@ impl FileSource {
             }
         }
 
-        if position.checksum.is_some_and(|it| it != checksum.sum()) {
+        if position.checksum.is_some() && position.checksum != records.checksum(&checksum) {
             self.gap(path, "it has been replaced since the job read a part of it")?;
             self.advanced.push((name, complete));
             return Ok(None);
@@ -240,20 +250,14 @@ impl FileSource {
             .partitioning
             .values(path)
             .map_err(Error::file("read", path))?;
-        let modified = attributes
-            .modified()
-            .ok()
-            .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         for &(column, metadata) in &self.table.metadata {
             let value = match metadata {
-                Metadata::Path => Value::string(path.to_string_lossy()),
+                Metadata::Path => Value::string(listed.plain_path()),
                 Metadata::Name => {
                     Value::string(path.file_name().unwrap_or_default().to_string_lossy())
                 }
-                Metadata::Size => Value::Int(attributes.len() as i64),
-                Metadata::ModificationTime => modified
-                    .map(|since| Value::millis(since.as_millis() as i64))
-                    .into(),
+                Metadata::Size => Value::Int(attributes.bytes as i64),
+                Metadata::ModificationTime => attributes.modified_ms.map(Value::millis).into(),
             };
             constants.push((column, value));
         }
@@ -314,9 +318,9 @@ impl Source for FileSource {
 
     fn read(&mut self, _: usize, emit: &mut Emit<'_>) -> Result<()> {
         if self.current.is_none()
-            && let Some(path) = self.queue.pop_front()
+            && let Some(listed) = self.queue.pop_front()
         {
-            self.current = self.open_file(&path)?;
+            self.current = self.open_file(&listed)?;
         }
         let Some(file) = &mut self.current else {
             return Ok(());
@@ -374,8 +378,7 @@ impl Source for FileSource {
         }
         emit(rows).map_err(|error| error.locate(|row| origin(numbers[row])))?;
 
-        let is_avro = matches!(self.table.framing, Framing::Avro(_));
-        file.position.checksum = (!is_avro).then(|| file.checksum.sum());
+        file.position.checksum = file.records.checksum(&file.checksum);
         self.advanced.pop_if(|(name, _)| *name == file.name);
         self.advanced.push((file.name.clone(), file.position));
         if let Some(file) = self.current.take_if(|file| file.position.is_complete) {
