@@ -50,9 +50,14 @@ const GROUPS: &[(&str, &[&str])] = &[
 ];
 
 /// The worker's tests that need Apache Kafka, MinIO, DuckDB or Graphite.
-const FLOW_PEER_TESTS: [&str; 5] = [
+const FLOW_PEER_TESTS: [&str; 10] = [
     "connectors::kafka::",
     "connectors::s3::",
+    "connectors::s3_tables::",
+    "connectors::parquet::",
+    "connectors::search::opensearch_",
+    "connectors::jdbc_mysql::",
+    "connectors::jdbc_scans::mysql_",
     "connectors::databases::duckdb_",
     "connectors::cdc_values::duckdb_",
     "connectors::series::carbon_",

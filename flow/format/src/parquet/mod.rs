@@ -7,6 +7,8 @@
 mod leaf;
 mod read;
 mod schema;
+#[cfg(test)]
+mod tests;
 mod write;
 
 use flow_model::{DataType, Field, Kind, Options, Row, Value, Zone, codec};

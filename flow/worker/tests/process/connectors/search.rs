@@ -1,0 +1,348 @@
+//! The search sinks against OpenSearch, and against a mock for an overloaded cluster.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use super::rig::{self, Counterpart, DEAD_LETTERS, PASSWORD, Rig, Server, logs, output};
+use crate::broker::{EARLIEST, batches, record};
+use crate::harness::{TIME_LIMIT, Workspace, free_port, wait_until};
+
+const ROUND: usize = 100;
+
+fn table(
+    port: u16,
+    connector: &str,
+    [name, index]: [&str; 2],
+    columns: &str,
+    options: &str,
+) -> String {
+    format!(
+        "CREATE TABLE {name} ({columns}) WITH ('connector' = '{connector}', 'hosts' = 'http://127.0.0.1:{port}', 'index' = '{index}'{options});\n"
+    )
+}
+
+struct OpenSearch {
+    server: Server,
+    outages: usize,
+}
+
+impl OpenSearch {
+    fn start() -> Self {
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/opensearch.sh");
+        let script = format!("exec {script} search $PORT -XX:TieredStopAtLevel=1");
+        let search = Self {
+            server: Server::start(&script, "KILL"),
+            outages: 0,
+        };
+        search.wait();
+        search
+    }
+
+    fn wait(&self) {
+        wait_until("OpenSearch is ready", || {
+            self.request("GET", "_cluster/health?wait_for_status=yellow")["timed_out"] == false
+        });
+    }
+
+    fn request(&self, method: &str, path: &str) -> Value {
+        let url = format!("http://127.0.0.1:{}/{path}", self.server.port);
+        serde_json::from_str(&output(Command::new("curl").args([
+            "-sS",
+            "--noproxy",
+            "*",
+            "-X",
+            method,
+            &url,
+        ])))
+        .unwrap()
+    }
+
+    /// The documents of the indexes with this prefix, by `index/id`.
+    fn documents(&self, prefix: &str) -> Value {
+        self.request("POST", &format!("{prefix}*/_refresh"));
+        let found = self.request("GET", &format!("{prefix}*/_search?size=100"));
+        let hits = found["hits"]["hits"].as_array().unwrap().iter();
+        hits.map(|hit| {
+            (
+                ["_index", "_id"]
+                    .map(|key| hit[key].as_str().unwrap())
+                    .join("/"),
+                hit["_source"].clone(),
+            )
+        })
+        .collect()
+    }
+
+    fn count(&self, prefix: &str) -> usize {
+        self.request("POST", &format!("{prefix}*/_refresh"));
+        self.request("GET", &format!("{prefix}*/_count"))["count"]
+            .as_u64()
+            .unwrap_or(0) as usize
+    }
+
+    fn section(&self, keys: &str) -> String {
+        format!(
+            "{{hosts: ['http://127.0.0.1:{}'], backoff-min: 50ms, backoff-max: 1s, {keys}}}",
+            self.server.port
+        )
+    }
+}
+
+impl Counterpart for OpenSearch {
+    fn feed(&mut self, rig: &Rig, round: usize) {
+        rig::produce(&rig.broker, round, ROUND);
+    }
+
+    fn progress(&mut self, _: &Rig) -> usize {
+        self.count("numbers")
+    }
+
+    /// Starting takes long, so most outages only close the indexes.
+    fn crash(&mut self) {
+        self.outages += 1;
+        if self.outages.is_multiple_of(4) {
+            self.server.restart();
+        } else {
+            self.request("POST", "numbers*,counts*/_close");
+            self.request("POST", "numbers*,counts*/_open");
+        }
+        self.wait();
+    }
+}
+
+/// The parts share one server.
+#[test]
+fn opensearch_gets_the_right_documents() {
+    let mut search = OpenSearch::start();
+    ids_and_indexes_are_those_of_flink(&search);
+    a_refused_document_is_named(&search);
+    keys_and_tombstones_change_documents(&search);
+    kills_lose_and_repeat_nothing(&mut search);
+}
+
+fn ids_and_indexes_are_those_of_flink(search: &OpenSearch) {
+    let port = search.server.port;
+    let all = "s STRING, b BOOLEAN, n DECIMAL(20, 10), f FLOAT, x DOUBLE, d DATE, t TIME, ts TIMESTAMP(3), i TIMESTAMP_LTZ(3),
+        PRIMARY KEY (s, b, n, f, x, d, t, ts, i) NOT ENFORCED";
+    let keyed = |columns| format!("k INT PRIMARY KEY NOT ENFORCED, {columns}");
+    let script = table(
+        port,
+        "elasticsearch-7",
+        ["ids", "ids-{i|yyyy.MM.dd}"],
+        all,
+        "",
+    ) + &table(port, "opensearch", ["a", "doc-merged"], &keyed("a INT"), "")
+        + &table(
+            port,
+            "opensearch",
+            ["b", "doc-merged"],
+            &keyed("b ARRAY<INT>"),
+            "",
+        )
+        + &table(
+            port,
+            "elasticsearch-8",
+            ["eight", "doc-8"],
+            &keyed("t TIMESTAMP(3), i TIMESTAMP_LTZ(3)"),
+            "",
+        )
+        + &table(
+            port,
+            "opensearch",
+            ["routed", "doc-{v}"],
+            &keyed("v STRING"),
+            "",
+        )
+        + r#"SET 'table.local-time-zone' = 'America/New_York';
+        CREATE TABLE changes (k INT PRIMARY KEY NOT ENFORCED, v STRING) WITH ('connector' = 'filesystem', 'path' = 'changes', 'format' = 'debezium-json');
+        INSERT INTO ids VALUES ('a/"é', TRUE, 0.00000001, 0.1, 1E10, DATE '1970-01-02', TIME '01:00:00', TIMESTAMP '1970-01-01 00:01:00', TO_TIMESTAMP_LTZ(1500, 3));
+        INSERT INTO a VALUES (1, 2); INSERT INTO b VALUES (1, ARRAY[3]);
+        INSERT INTO eight VALUES (1, TIMESTAMP '2026-01-02 03:04:05.678', TO_TIMESTAMP_LTZ(1500, 3));
+        INSERT INTO routed SELECT * FROM changes"#;
+    let workspace = Workspace::new(&script);
+    // The deletion does not say which index its row is in.
+    workspace.write(
+        "changes",
+        r#"{"op":"c","after":{"k":1,"v":"x"}}
+        {"op":"c","after":{"k":2,"v":"x"}}
+        {"op":"d","before":{"k":1}}"#,
+    );
+    workspace.run().succeeds();
+
+    // This id is the result of Flink's KeyExtractor.
+    let id = "ids-1969.12.31/a/\"é_true_0.0000000100_0.1_1.0E10_1970-01-02_01:00_1970-01-01T00:01_1970-01-01T00:00:01.500";
+    assert_eq!(search.documents("ids")[id]["ts"], "1970-01-01 00:01:00");
+    let expected = json!({
+        "doc-merged/1": {"k": 1, "a": 2, "b": [3]},
+        "doc-8/1": {"k": 1, "t": "2026-01-02 03:04:05", "i": 1.5},
+        "doc-x/2": {"k": 2, "v": "x"},
+    });
+    assert_eq!(search.documents("doc"), expected);
+}
+
+fn a_refused_document_is_named(search: &OpenSearch) {
+    let workspace = |options| {
+        let table = table(
+            search.server.port,
+            "opensearch",
+            ["t", "doc-merged"],
+            "a STRING",
+            options,
+        );
+        Workspace::new(&(table + "INSERT INTO t VALUES ('word'), ('5')"))
+    };
+    let lenient = workspace(", 'failure-handler' = 'ignore'");
+    let mut job = lenient.run();
+    logs(&mut job, "ignored documents so far: 1;");
+    job.succeeds();
+    assert_eq!(search.count("doc-merged"), 2);
+
+    workspace("")
+        .run()
+        .fails_with("mapper_parsing_exception: failed to parse field [a]");
+}
+
+fn keys_and_tombstones_change_documents(search: &OpenSearch) {
+    let rig = Rig::new();
+    let changes = [
+        ("a", Some(r#"{"n":1,"old":true}"#)),
+        ("b", Some(r#"{"n":2}"#)),
+        ("c", Some(r#"{"n":"word"}"#)),
+        ("d", Some("[1]")),
+        ("a", Some("{\n\"n\": 3\n}")),
+        ("b", None),
+        ("missing", None),
+    ];
+    let records = changes.map(|(key, value)| {
+        let mut record = record("");
+        (record.key, record.value) = (Some(key.as_bytes()), value.map(str::as_bytes));
+        record
+    });
+    rig.broker.create("in", 1);
+    rig.broker.send(batches("in", 0, records));
+
+    let section = format!("elasticsearch: {}", search.section("index: keyed, id: key"));
+    rig.file("sink", ["elasticsearch-sink", "in"], DEAD_LETTERS, &section);
+    rig.drain("sink", 7);
+    assert_eq!(search.documents("keyed"), json!({"keyed/a": {"n": 3}}));
+    assert_eq!(rig.broker.values("dead"), [r#"{"n":"word"}"#, "[1]"]);
+}
+
+fn kills_lose_and_repeat_nothing(search: &mut OpenSearch) {
+    let (mut rig, columns) = (Rig::new(), "k INT PRIMARY KEY NOT ENFORCED, c BIGINT");
+    let script = rig
+        .broker
+        .table("numbers", "n INT", EARLIEST)
+        .replace("= 'numbers'", "= 'in'")
+        + &table(
+            search.server.port,
+            "opensearch",
+            ["counts", "counts"],
+            columns,
+            "",
+        )
+        + "INSERT INTO counts SELECT * FROM (SELECT n % 10 AS k, COUNT(*) AS c FROM numbers GROUP BY n % 10) WHERE c < 15 OR k = 0";
+    rig.workspace.write("job.sql", script);
+    rig.file(
+        "sink",
+        ["opensearch-sink", "in"],
+        "",
+        &format!("opensearch: {}", search.section("index: numbers")),
+    );
+    rig.broker.create("in", 1);
+
+    let (_running, rounds) = rig.disturb(&["job.sql", "sink"], search);
+    for group in ["thalweg-flow-job", "thalweg-flow-sink"] {
+        wait_until("all is written", || {
+            rig.broker.committed(group) == (rounds * ROUND) as i64
+        });
+    }
+    assert_eq!(search.count("numbers"), rounds * ROUND);
+    assert_eq!(
+        search.documents("counts"),
+        json!({"counts/0": {"k": 0, "c": rounds * ROUND / 10}})
+    );
+}
+
+/// Applies the actions of a bulk request, but is too busy for one in eight.
+fn apply_most(
+    body: &str,
+    documents: &mut BTreeMap<String, Value>,
+    random: &mut fastrand::Rng,
+) -> Value {
+    let mut lines = body.lines().map(|line| line.parse::<Value>().unwrap());
+    let mut items = Vec::new();
+    while let Some(action) = lines.next() {
+        let (id, change) = (
+            action["update"]["_id"].as_str().unwrap(),
+            lines.next().unwrap(),
+        );
+        let status = if random.u8(..8) == 0 { 429 } else { 200 };
+        if status == 200 {
+            documents.insert(id.to_owned(), change["doc"]["n"].clone());
+        }
+        items.push(json!({"update": {"status": status}}));
+    }
+    json!({ "items": items })
+}
+
+#[test]
+fn retries_keep_the_order_of_each_document() {
+    let (port, closed_port) = (free_port(), free_port());
+    let server = tiny_http::Server::http(("127.0.0.1", port)).unwrap();
+    let options = ", 'username' = 'a', 'password' = 'b', 'connection.path-prefix' = '/v1', 'sink.bulk-flush.backoff.delay' = '1ms'";
+    let script = table(port, "opensearch", ["t", "t"], "k INT PRIMARY KEY NOT ENFORCED, n INT", options)
+        .replace("'http", &format!("'http://127.0.0.1:{closed_port};http"))
+        + "CREATE TABLE s (n INT) WITH ('connector' = 'datagen', 'fields.n.kind' = 'sequence', 'fields.n.start' = '0', 'fields.n.end' = '299');
+        INSERT INTO t SELECT n / 10, n FROM s";
+
+    let (mut documents, mut random) = (BTreeMap::new(), fastrand::Rng::with_seed(1));
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while let Some(mut request) = server.recv_timeout(TIME_LIMIT).unwrap() {
+                assert!(request.url().starts_with("/v1/_bulk?"));
+                assert!(request.headers().iter().any(|it| it.value == "Basic YTpi"));
+                let body = std::io::read_to_string(request.as_reader()).unwrap();
+                let response = apply_most(&body, &mut documents, &mut random).to_string();
+                request
+                    .respond(tiny_http::Response::from_string(response))
+                    .unwrap();
+            }
+        });
+        Workspace::new(&script).run().succeeds();
+        server.unblock();
+    });
+    assert_eq!(
+        documents,
+        (0..30)
+            .map(|k| (k.to_string(), json!(k * 10 + 9)))
+            .collect()
+    );
+}
+
+#[test]
+fn mistakes_are_named_without_the_password() {
+    let (port, insert) = (free_port(), "INSERT INTO t VALUES ('a')");
+    for (index, statement, message) in [
+        ("a-{x}", insert, "the table has no column `x`"),
+        ("a-}k{", insert, "at most one {column}"),
+        ("a-{k|yyyy}", insert, "a pattern needs a date or a time"),
+        ("a", "SELECT * FROM t", "can only be written"),
+        ("a", "INSERT INTO t VALUES ('')", "must have 1 to 512 bytes"),
+        ("a", insert, "Connection refused"),
+    ] {
+        let options = ", 'sink.bulk-flush.backoff.strategy' = 'DISABLED'";
+        let table = table(
+            port,
+            "opensearch",
+            ["t", index],
+            "k STRING PRIMARY KEY NOT ENFORCED",
+            options,
+        );
+        let workspace =
+            Workspace::new(&(table.replace("//", &format!("//a:{PASSWORD}@")) + statement));
+        logs(&mut workspace.run(), message);
+    }
+}
