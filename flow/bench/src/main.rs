@@ -17,6 +17,7 @@ mod operation;
 mod operators;
 mod process;
 mod simplified_events;
+mod sinks;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -43,6 +44,12 @@ enum Measurement {
     Keys,
     /// From the crash of a worker to the first result of its successor.
     Takeover,
+    /// CPU time of the `jdbc` sink on MySQL and MariaDB.
+    MysqlSink,
+    /// CPU time of the OpenSearch sink.
+    SearchSink,
+    /// CPU time of writing Parquet files and S3 objects.
+    FileSink,
     /// CPU time of a dataflow in each language, and the time from an edit to its first result.
     Operators,
     /// CPU time of the PostgreSQL sink and of CDC.
@@ -95,6 +102,9 @@ fn run(arguments: &Arguments) -> Result {
             Measurement::Operators => operators::measure(&broker, arguments.events)?,
             Measurement::Connectors => connectors::measure(&broker, arguments.events)?,
             Measurement::Takeover => operation::takeover(&broker)?,
+            Measurement::MysqlSink => sinks::mysql(&broker, arguments.events / 4)?,
+            Measurement::SearchSink => sinks::search(&broker, arguments.events / 10)?,
+            Measurement::FileSink => sinks::files(&broker, arguments.events)?,
         }
     }
     Ok(())

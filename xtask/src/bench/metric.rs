@@ -66,6 +66,7 @@ metrics! {
     EventsPerCpuSecond: Main, "events per CPU-s";
     EventsPerCpuSecondWithBroker: Main, "events per CPU-s, broker included";
     RecordsPerCpuSecond: Main, "records per CPU-s";
+    RecordsPerCpuSecondOfAll: Main, "records per CPU-s, servers included";
     CpuSeconds: Main, "CPU-s";
     BrokerCpuSeconds: Condition, "broker CPU-s";
     PeakMebibytes: Main, "peak RSS, MiB";

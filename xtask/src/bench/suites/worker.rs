@@ -30,7 +30,7 @@ const WORKER: &str = "thalweg-flow";
 const OLDER_WORKER: &str = "older thalweg-flow";
 const FLINK: &str = "Flink";
 
-const SCENARIOS: [Entry; 8] = [
+const SCENARIOS: [Entry; 11] = [
     Entry::new(
         "nexmark",
         "The 23 queries of the standard Nexmark that Flink runs",
@@ -58,6 +58,21 @@ const SCENARIOS: [Entry; 8] = [
         "takeover",
         "From `kill -9` of a worker with a million keys until a worker without local state \
          commits a result. The session timeout is 6 s",
+    ),
+    Entry::new(
+        "mysql-sink",
+        "A SQL job upserts a quarter of the records, as rows of five columns, from JSON into MySQL \
+         and into MariaDB. The servers are the broker and the database",
+    ),
+    Entry::new(
+        "search-sink",
+        "A SQL job upserts a tenth of the records, as rows of five columns, from JSON into an \
+         OpenSearch that has just started. The servers are the broker and OpenSearch",
+    ),
+    Entry::new(
+        "file-sink",
+        "A SQL job writes rows of five columns from JSON to local Parquet files, and to Parquet \
+         and JSON objects. The servers are the broker and MinIO",
     ),
     Entry::new(
         "operators",
@@ -123,6 +138,9 @@ fn measure(
         session.uses("Java", Program::java()?);
         systems.insert(0, FLINK);
     }
+    if name.ends_with("-sink") {
+        output(Command::new(paths::workspace_root().join("scripts/setup.sh")).arg("connectors"))?;
+    }
     if let ("keys", Some(older)) = (name, older_worker(session)?) {
         session.uses("older `thalweg-flow`", Program::read(&older)?);
         systems.insert(0, OLDER_WORKER);
@@ -177,7 +195,7 @@ fn described(session: &Session<'_>, name: &str) -> Outcome {
     if matches!(name, "nexmark" | "simplified") && options.flink_cache.is_some() {
         conditions.push("Flink's figures may come from `--flink-cache`".to_owned());
     }
-    if name == "connectors" {
+    if name == "connectors" || name.ends_with("-sink") {
         outcome.details.push(Metric::RecordsPerSecond);
     }
     outcome
@@ -200,8 +218,8 @@ fn command(session: &Session<'_>, driver: &Path, worker: &Path, name: &str) -> R
     if let Some(directory) = &options.flink_cache {
         command.arg("--flink-cache").arg(directory);
     }
-    // PostgreSQL may run as another user, who cannot enter the cache folder.
-    if name != "connectors" {
+    // PostgreSQL and OpenSearch may run as another user, who cannot enter the cache folder.
+    if !matches!(name, "connectors" | "search-sink") {
         command.env("TMPDIR", session.home);
     }
     command.env(
