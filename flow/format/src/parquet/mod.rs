@@ -12,9 +12,9 @@ mod tests;
 mod write;
 
 use flow_model::{DataType, Field, Kind, Options, Row, Value, Zone, codec};
-use parquet::basic::{Compression, TimeUnit};
+use parquet::basic::{Compression, TimeUnit, Type as Physical};
 use parquet::file::properties::{WriterProperties, WriterPropertiesPtr};
-use parquet::schema::types::TypePtr;
+use parquet::schema::types::{SchemaDescriptor, TypePtr};
 
 pub use read::ParquetFile;
 
@@ -58,7 +58,7 @@ impl Parquet {
             "lz4_raw" => Compression::LZ4_RAW,
             _ => Compression::UNCOMPRESSED,
         };
-        let properties = WriterProperties::builder()
+        let mut properties = WriterProperties::builder()
             .set_compression(compression)
             .set_dictionary_enabled(options.flag("parquet.enable.dictionary", true)?)
             .set_data_page_size_limit(size("parquet.page.size", 1 << 20)?)
@@ -83,10 +83,21 @@ impl Parquet {
         let unit = options
             .flag("parquet.write.int64.timestamp", false)?
             .then_some(unit);
+        let schema = schema::of_table(fields, unit)?;
+        // Flink cannot read a short decimal from a dictionary, and timestamps seldom repeat.
+        for column in SchemaDescriptor::new(schema.clone()).columns() {
+            if matches!(
+                column.physical_type(),
+                Physical::FIXED_LEN_BYTE_ARRAY | Physical::INT96
+            ) {
+                properties = properties.set_column_dictionary_enabled(column.path().clone(), false);
+            }
+        }
+
         let is_utc = options.flag("parquet.utc-timezone", false)?;
         Ok(Self {
             fields: fields.to_vec(),
-            schema: schema::of_table(fields, unit)?,
+            schema,
             properties: properties.build().into(),
             zone: if is_utc { Zone::UTC } else { machine_zone },
             unit,

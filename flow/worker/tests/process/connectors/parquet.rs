@@ -51,8 +51,21 @@ fn all_types_come_from_duckdb_and_go_back() {
         );
         workspace.run().succeeds();
 
-        let [read, written] =
-            ["a", "b/*"].map(|path| sql(&workspace, &format!("FROM read_parquet('{path}')")));
+        let query =
+            "SELECT DISTINCT encodings FROM parquet_metadata('b/*') WHERE path_in_schema = 'small'";
+        assert_eq!(
+            sql(&workspace, query),
+            "PLAIN, RLE",
+            "Flink must be able to read it"
+        );
+
+        // Flink marks a TIME as one in UTC.
+        let [read, written] = ["a", "b/*"].map(|path| {
+            sql(
+                &workspace,
+                &format!("SELECT * REPLACE (t::TIME AS t) FROM read_parquet('{path}')"),
+            )
+        });
         assert_eq!(written.lines().count(), 1500);
         for (read, written) in read.lines().zip(written.lines()) {
             assert_eq!(read, written);
@@ -139,7 +152,7 @@ fn a_failed_job_continues_inside_its_input_and_output_files() {
             );
         rig.workspace.write("job.sql", script);
         rig.workspace.wipe_state();
-        rig.spawn("job.sql")
+        rig.flow(&format!("run job.sql -b {}", rig.broker.address))
     };
     input(0);
     run("padding", "NULLIF(n, 9000)").fails_with("record 9001");
