@@ -134,11 +134,18 @@ impl Plan {
             Operator::Start | Operator::Union => String::new(),
             Operator::Filter(expr) | Operator::Unnest(expr, _) => expr.to_string(),
             Operator::Project(exprs) => list(exprs.iter().map(ToString::to_string)),
-            Operator::Lookup(lookup) => format!(
-                "{} on [{}]",
-                lookup.table.name,
-                list(lookup.condition.iter().map(ToString::to_string))
-            ),
+            Operator::Lookup(lookup) => {
+                let keys = lookup
+                    .keys
+                    .iter()
+                    .map(|(_, at)| lookup.table.columns[*at].name.clone());
+                format!(
+                    "{} by [{}] on [{}]",
+                    lookup.table.name,
+                    list(keys),
+                    list(lookup.condition.iter().map(ToString::to_string))
+                )
+            }
             Operator::Windows(_, windows) => describe_windows(windows),
             Operator::Keyed { keys, logic, .. } => {
                 let details = match logic {

@@ -134,6 +134,13 @@ pub struct Lookup {
     pub is_grouped: bool,
 }
 
+impl Lookup {
+    /// Its keys and its condition.
+    pub(crate) fn expressions(&self) -> impl Iterator<Item = &Expr> {
+        self.keys.iter().map(|(key, _)| key).chain(&self.condition)
+    }
+}
+
 /// Tumbling, hopping or cumulating windows, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Windows {

@@ -288,9 +288,7 @@ impl Rewrite<'_> {
                 return self.lookup(index, &demand);
             }
             Operator::Lookup(lookup) => {
-                demand
-                    .exact
-                    .extend(lookup.condition.iter().flat_map(columns));
+                demand.exact.extend(lookup.expressions().flat_map(columns));
             }
             Operator::Filter(expr) | Operator::Unnest(expr, _) => {
                 demand.exact.retain(|column| *column < width);

@@ -135,9 +135,9 @@ impl Plan {
                 require(expr, &Need::All, &mut used)
             }
             Operator::Lookup(lookup) => {
-                // The condition includes the keys.
-                let condition = lookup.condition.iter();
-                condition.for_each(|expr| require(expr, &Need::All, &mut output));
+                lookup
+                    .expressions()
+                    .for_each(|expr| require(expr, &Need::All, &mut output));
                 used = output;
                 used.truncate(width);
             }

@@ -65,6 +65,11 @@ pub trait Connectors {
         false
     }
 
+    /// Whether its lookups match text by a collation, in which different strings can be equal.
+    fn collates_keys(&self, _table: &Table) -> bool {
+        false
+    }
+
     /// Whether Flink advances the table's watermark on a timer, and not with each row.
     fn has_periodic_watermark(&self, _table: &Table) -> bool {
         false

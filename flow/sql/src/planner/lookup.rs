@@ -50,18 +50,23 @@ impl Planner<'_> {
         &mut self,
         [left, right]: [usize; 2],
         kind: JoinKind,
-        conditions: Vec<Expr>,
+        mut conditions: Vec<Expr>,
     ) -> Result<usize, String> {
         let (table, width) = (self.lookup_table(right)?, self.width(left));
         let keys: Vec<_> = conditions.iter().filter_map(|c| key_of(c, width)).collect();
         if keys.is_empty() {
             return Err("a lookup join needs a condition that compares a column of the table with = to a value of the same type".to_owned());
         }
+        if self.connectors.collates_keys(&table) {
+            conditions.retain(|c| {
+                key_of(c, width).is_none_or(|(key, _)| key.data_type != DataType::String)
+            });
+        }
         let compared: Vec<_> = keys.iter().map(|(_, column)| *column).collect();
         let lookup = Lookup {
             table,
             keys,
-            // With the keys, as the database may compare them in another way.
+            // With the other keys, as the database may compare them in another way.
             condition: all_of(conditions),
             is_outer: kind == JoinKind::Left,
             is_grouped: false,

@@ -237,6 +237,10 @@ impl flow_sql::Connectors for BuiltIn {
         Connector::of(&table.options) == Ok(Connector::Jdbc) || faker::is_faker(table)
     }
 
+    fn collates_keys(&self, table: &Table) -> bool {
+        jdbc::JdbcTable::parse(table).is_ok_and(|jdbc| jdbc.collates_keys())
+    }
+
     fn has_periodic_watermark(&self, table: &Table) -> bool {
         // For other connectors, Flink assigns watermarks in an operator that looks at each row.
         matches!(

@@ -14,6 +14,11 @@ pub(super) type Pending<'a, T> = LocalBoxFuture<'a, Result<T>>;
 pub(super) trait Database: Send {
     fn supports(&self, data_type: &DataType) -> bool;
 
+    /// Whether a lookup can find a row by other text than the row has, such as `a` for `A`.
+    fn collates_keys(&self) -> bool {
+        false
+    }
+
     /// A value as part of a change or of a key. None for NULL.
     fn text(&self, value: &Value, data_type: &DataType) -> Option<String>;
 

@@ -90,6 +90,10 @@ impl JdbcTable {
         }
     }
 
+    pub(super) fn collates_keys(&self) -> bool {
+        self.database.collates_keys()
+    }
+
     pub(super) fn guarantee(&self) -> &'static str {
         match self.has_key {
             true => "at least once; a repeated row overwrites itself",

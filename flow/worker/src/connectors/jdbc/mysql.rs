@@ -100,6 +100,10 @@ impl Database for MySql {
             && !matches!(data_type, DataType::Array(_) | DataType::TimestampLtz(_))
     }
 
+    fn collates_keys(&self) -> bool {
+        true
+    }
+
     fn text(&self, value: &Value, data_type: &DataType) -> Option<String> {
         let Conversion {
             machine_zone,
