@@ -206,7 +206,8 @@ impl Leaf {
             Some(&mut self.repetitions),
             &mut stored,
         )?;
-        if read != rows || (self.stored == Stored::Null && !stored.is_empty()) {
+        let has_stray_values = self.stored == Stored::Null && !stored.is_empty();
+        if read != rows || self.repetition() != 0 || has_stray_values {
             return Err(INCONSISTENT.into());
         }
         // A required column has no levels.
