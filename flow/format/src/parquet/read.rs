@@ -212,7 +212,7 @@ impl Node {
             ),
             Shape::Map { items, key, value } => {
                 let entry = |leaves: &mut [Leaf]| key.read(leaves).zip(value.read(leaves));
-                Value::map(self.items(*items, leaves, entry)?)
+                Value::Map(Value::unique_entries(self.items(*items, leaves, entry)?).into())
             }
         })
     }
