@@ -21,6 +21,7 @@ pub(crate) enum Statement {
         if_missing: bool,
         /// `CREATE OR REPLACE`.
         replaces: bool,
+        is_temporary: bool,
         object: Object,
     },
     CreateFunction(Name, crate::FunctionDefinition),
@@ -254,6 +255,7 @@ impl Statement {
             },
             if_missing: false,
             replaces: false,
+            is_temporary: false,
             object: Object::Table {
                 definition: Box::new(TableDefinition {
                     position,

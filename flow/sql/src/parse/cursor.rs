@@ -126,6 +126,14 @@ pub(crate) fn statements(script: &str) -> Result<Vec<Parser>> {
             | Raw::UnicodeStringLiteral(text)
             | Raw::EscapedStringLiteral(text) => push(Class::String, text),
             Raw::DollarQuotedString(text) => push(Class::String, text.value),
+            Raw::Placeholder(text)
+                if text
+                    .chars()
+                    .nth(1)
+                    .is_some_and(|c| Flink.is_identifier_start(c)) =>
+            {
+                push(Class::Word, text)
+            }
             Raw::HexStringLiteral(text) => push(Class::Hex, text),
             Raw::Number(text, _) => push(Class::Number, text),
             Raw::ShiftRight => (0..2).for_each(|_| push(Class::Symbol, ">".to_owned())),

@@ -234,7 +234,7 @@ impl Parser {
     }
 
     fn create(&mut self, replaces: bool) -> Result<Statement> {
-        self.eat_any(&["TEMPORARY SYSTEM", "TEMPORARY"]);
+        let is_temporary = self.eat_any(&["TEMPORARY SYSTEM", "TEMPORARY"]).is_some();
         if self.eat("FUNCTION") {
             return self.function_definition();
         }
@@ -251,6 +251,7 @@ impl Parser {
                 name,
                 if_missing,
                 replaces,
+                is_temporary,
                 object: Object::View(columns, Box::new(self.query()?)),
             });
         }
@@ -276,6 +277,7 @@ impl Parser {
             name,
             if_missing,
             replaces,
+            is_temporary,
             object,
         })
     }

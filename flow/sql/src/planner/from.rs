@@ -171,7 +171,16 @@ impl Planner<'_> {
         let as_of = item
             .as_of
             .as_ref()
-            .map(|term| self.bind(scope, term))
+            .map(|term| {
+                self.bind(scope, term).or_else(|error| {
+                    // Flink also takes the processing time of the table that is looked up.
+                    let mut own = Scope {
+                        bindings: own.bindings.clone(),
+                        ..Scope::default()
+                    };
+                    self.bind(&mut own, term).or(Err(error))
+                })
+            })
             .transpose()?;
         let using = if item.is_natural {
             common_names(scope, &own, item)

@@ -230,15 +230,20 @@ impl Planner<'_> {
         conditions: Vec<Expr>,
         as_of: &Expr,
     ) -> Result<usize, String> {
-        let left = self.time(
-            inputs[0],
-            as_column(as_of)
-                .ok_or("FOR SYSTEM_TIME AS OF takes a time attribute of the left table")?,
-        )?;
+        let misplaced = "FOR SYSTEM_TIME AS OF takes a time attribute of the left table";
+        let column = as_column(as_of).ok_or(misplaced)?;
+        let left = match column.checked_sub(self.width(inputs[0])) {
+            None => self.time(inputs[0], column)?,
+            Some(own) => self
+                .time(inputs[1], own)
+                .ok()
+                .filter(|time| time.clock == Clock::Processing)
+                .ok_or(misplaced)?,
+        };
         if kind.keeps(1) {
             return Err("a temporal join must be an INNER or LEFT join".to_owned());
         } else if left.clock == Clock::Processing {
-            return self.lookup_join(inputs, kind, conditions);
+            return self.computed_lookup_join(inputs, kind, conditions);
         }
         let column = self
             .node(inputs[1])

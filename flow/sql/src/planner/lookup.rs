@@ -5,7 +5,7 @@ use flow_model::DataType;
 use flow_plan::{Attribute, JoinKind, Lookup, Operator, Role, Table};
 
 use super::Planner;
-use super::rewrite::{all_of, as_column, columns_of, parts};
+use super::rewrite::{all_of, as_column, columns_of, null, parts, renumber};
 
 /// An expression over the left input, and the column of the table that a condition says it equals.
 fn key_of(condition: &Expr, left_width: usize) -> Option<(Expr, usize)> {
@@ -34,19 +34,56 @@ impl Planner<'_> {
             return Err(unsupported.to_owned());
         };
         let table = &self.plan.sources[source].table;
-        if !self.connectors.has_lookups(table) {
-            return Err(unsupported.to_owned());
-        } else if !exprs
+        let is_as_stored = exprs
             .iter()
             .map(as_column)
-            .eq((0..table.columns.len()).map(Some))
-        {
-            return Err("the table of a lookup join cannot have computed columns".to_owned());
+            .eq((0..table.columns.len()).map(Some));
+        if !self.connectors.has_lookups(table) || !is_as_stored {
+            return Err(unsupported.to_owned());
         }
         Ok(table.clone())
     }
 
-    pub(super) fn lookup_join(
+    /// Looks up the stored columns of a table, and computes its other columns after the join.
+    pub(super) fn computed_lookup_join(
+        &mut self,
+        [left, right]: [usize; 2],
+        kind: JoinKind,
+        conditions: Vec<Expr>,
+    ) -> Result<usize, String> {
+        let (node, width) = (self.node(right).clone(), self.width(left));
+        let (Operator::Project(exprs), &[source], Err(_)) =
+            (&node.operator, &node.inputs[..], self.lookup_table(right))
+        else {
+            return self.lookup_join([left, right], kind, conditions);
+        };
+
+        let exprs = Vec::from_iter(exprs.iter().map(|it| renumber(it, |column| width + column)));
+        let definition = |part: &Expr| Some(exprs[as_column(part)?.checked_sub(width)?].clone());
+        let conditions = Vec::from_iter(conditions.iter().map(|it| it.replace(&definition)));
+        let key = conditions.iter().find_map(|it| key_of(it, width));
+        let stored = self.projection(source, self.identity(source));
+        let stored = self.add(stored);
+        let joined = self.lookup_join([left, stored], kind, conditions)?;
+
+        // Only a row without a match has NULL in a key.
+        let (_, key) = key.expect("the join has a key");
+        let is_unmatched = flow_expr::call("IS NULL", vec![self.column(joined, width + key)])?;
+        let mut items = self.identity(left);
+        for (column, expr) in node.columns.iter().zip(exprs) {
+            let value = match as_column(&expr) {
+                Some(_) => expr,
+                None => flow_expr::call(
+                    "CASE",
+                    vec![is_unmatched.clone(), null(&expr.data_type), expr],
+                )?,
+            };
+            items.push((column.name.clone(), value));
+        }
+        Ok(self.project(joined, items))
+    }
+
+    fn lookup_join(
         &mut self,
         [left, right]: [usize; 2],
         kind: JoinKind,

@@ -54,6 +54,8 @@ pub(crate) struct Planner<'a> {
     plan: Plan,
     namespaces: namespace::Namespaces,
     catalog: BTreeMap<namespace::Path, catalog::Entry>,
+    /// The temporary tables and views, each with the permanent one of its name that it hides.
+    temporaries: BTreeMap<namespace::Path, Option<catalog::Entry>>,
     /// How often a name may have got another meaning.
     redefinitions: usize,
     /// Whether a name was freed, so that declaring one may be such a redefinition.
@@ -85,6 +87,7 @@ impl<'a> Planner<'a> {
             default_zone,
             plan,
             catalog: BTreeMap::new(),
+            temporaries: BTreeMap::new(),
             redefinitions: 0,
             has_dropped: false,
             source_types: Vec::new(),
@@ -104,10 +107,14 @@ impl<'a> Planner<'a> {
                 name,
                 if_missing,
                 replaces,
+                is_temporary,
                 object,
             } => {
                 if replaces {
                     self.drop_entry(&name);
+                }
+                if is_temporary {
+                    self.hide_entry(&name);
                 }
                 self.create(&name, if_missing, object)
             }
@@ -153,9 +160,23 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// Frees a name for a temporary table or view, unless another one has it.
+    fn hide_entry(&mut self, name: &Name) {
+        let path = self.namespaces.path(name);
+        let entry = self.temporaries.entry(path.clone());
+        self.has_dropped |= entry
+            .or_insert_with(|| self.catalog.remove(&path))
+            .is_some();
+    }
+
     /// Returns whether the table or view existed.
     fn drop_entry(&mut self, name: &Name) -> bool {
-        let existed = self.catalog.remove(&self.namespaces.path(name)).is_some();
+        let path = self.namespaces.path(name);
+        let existed = self.catalog.remove(&path).is_some();
+        if let Some(hidden) = self.temporaries.remove(&path).flatten() {
+            self.catalog.insert(path, hidden);
+            self.redefinitions += 1;
+        }
         self.has_dropped |= existed;
         existed
     }

@@ -16,6 +16,9 @@ use super::subquery::{Subquery, correlation_columns};
 use crate::ast::{Body, Order, Query, Select, TableRef, Term, TermKind};
 use crate::{At, Result};
 
+pub(super) const UNBOUNDED_SORT: &str =
+    "in a stream, ORDER BY needs a LIMIT or must start with an ascending time attribute";
+
 /// Gives each column the common type of all rows.
 fn unify_columns(mut rows: Vec<Vec<Expr>>) -> Result<Vec<Vec<Expr>>, String> {
     if rows.iter().any(|row| row.len() != rows[0].len()) {
@@ -117,7 +120,9 @@ impl Planner<'_> {
                     .time(node, first.column)
                     .ok()
                     .filter(|_| !first.descending && !self.node(node).updates);
-                let time = time.ok_or("in a stream, ORDER BY needs a LIMIT or must start with an ascending time attribute").at(query.order[0].term.position)?;
+                let time = time
+                    .ok_or(UNBOUNDED_SORT)
+                    .at(query.order[0].term.position)?;
                 if time.clock != Clock::Processing {
                     node = self.sort(node, Vec::new(), Some(time), order);
                 }

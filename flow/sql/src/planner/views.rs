@@ -4,6 +4,7 @@ use super::Planner;
 use super::catalog::Entry;
 use super::cluster::Rules;
 use super::namespace::Namespaces;
+use super::select::UNBOUNDED_SORT;
 use crate::ast::{Name, Query};
 use crate::{Result, fail};
 
@@ -24,10 +25,17 @@ pub(super) struct View {
 }
 
 impl Planner<'_> {
-    pub(super) fn view(&mut self, columns: Vec<Name>, query: Query) -> Result<Entry> {
-        let node = self
-            .query(&query)
-            .and_then(|node| self.rename(node, &columns))?;
+    pub(super) fn view(&mut self, columns: Vec<Name>, mut query: Query) -> Result<Entry> {
+        let node = match self.query(&query) {
+            // The rows of a view have no order. Flink accepts such a view until it is read.
+            Err(error) if error.message == UNBOUNDED_SORT && query.limit.is_none() => {
+                query.order.clear();
+                self.query(&query)?
+            }
+            planned => planned?,
+        };
+        let node = self.rename(node, &columns)?;
+
         Ok(Entry::View(Box::new(View {
             columns,
             query: query.into(),

@@ -278,7 +278,8 @@ impl Cut {
                 {
                     return Err(format!(
                         "the group is at offset {now} of {name}, beyond the {before} of the \
-                         takeover; stop the Flink job, and take it over again with --reset"
+                         takeover; stop the Flink job, and take it over again with --reset. \
+                         If another job uses the group, change 'properties.group.id'"
                     )
                     .into());
                 }

@@ -46,6 +46,20 @@ fn a_lookup_finds_a_row_for_each_key() {
 }
 
 #[test]
+fn the_computed_columns_of_a_lookup_table_are_null_without_a_match() {
+    let workspace = Workspace::new(
+        "CREATE TABLE u (p AS PROCTIME(), twice AS COALESCE(n * 2, 0), n INT)
+            WITH ('connector' = 'faker', 'fields.n.expression' = '7');
+        SELECT k, twice, n FROM (VALUES (1), (2)) t (k)
+            LEFT JOIN u FOR SYSTEM_TIME AS OF p ON k = n AND twice > 2",
+    );
+    assert_eq!(
+        workspace.run().succeeds(),
+        "+I[1, null, null]\n+I[2, 4, 2]\n"
+    );
+}
+
+#[test]
 fn check_names_the_expression_that_is_wrong() {
     for (from, to, message) in [
         (

@@ -88,6 +88,8 @@ impl FileTable {
     pub(super) fn parse(table: &Table) -> Result<Self, String> {
         let options = &table.options;
         options.accept(&[
+            // An option of the connector that Flink 2 has removed. It has no effect there either.
+            "csv.ignore-first-line",
             "source.report-statistics",
             "sink.shuffle-by-partition.enable",
             "sink.rolling-policy.check-interval",
