@@ -21,7 +21,7 @@ use crate::handover::Doubts;
 use crate::handover::continuation::Continuation;
 use crate::handover::cut::Cut;
 use crate::handover::stored::{self, FlinkJobs};
-use crate::job::{Job, MemoryBudget, Script, check_name};
+use crate::job::{Job, MemoryBudget, Purpose, Script, check_name};
 use crate::log::log;
 use crate::state::LocalStore;
 use crate::state::changelog::{self, Changelog};
@@ -49,7 +49,7 @@ pub(super) struct SubmitOptions {
 }
 
 pub(super) async fn submit(options: &SubmitOptions, connection: &Connection) -> Result<()> {
-    let mut script = Script::read(&options.script.file)?;
+    let script = Script::read(&options.script.file)?;
     if script.is_dataflow() {
         return Err(format!("{}: Flink runs SQL scripts, not dataflows", script.file).into());
     } else if script.plan_connector(None)?.is_some() {
@@ -61,7 +61,12 @@ pub(super) async fn submit(options: &SubmitOptions, connection: &Connection) -> 
     if options.as_written || check_name(&name).is_err() {
         return send_as_written(options, &script);
     }
-    let Some(home) = find_home(&script, &name, connection).await? else {
+
+    // Planning also finds the types of the script's functions. It fails if only Flink can run it.
+    let planned = options.script.plan(connection, Purpose::RUN).ok();
+    let (resolved, job) = planned.unzip();
+    let mut script = resolved.unwrap_or(script);
+    let Some(home) = find_home(job, &name, connection).await? else {
         log(format_args!(
             "found no state of job '{name}', so Flink starts it as the script says"
         ));
@@ -72,6 +77,7 @@ pub(super) async fn submit(options: &SubmitOptions, connection: &Connection) -> 
     let deployed: Option<Deployment> = registry.read(JOBS_TOPIC).await?.get(&name)?;
     if let Some(deployed) = &deployed {
         script.zone.clone_from(&deployed.script.zone);
+        script.bundle.clone_from(&deployed.script.bundle);
     }
     let job = script.plan(Some(&name));
     let job = job.map_err(|error| format!("{error}\n{AS_WRITTEN}"))?;
@@ -93,11 +99,10 @@ pub(super) async fn submit(options: &SubmitOptions, connection: &Connection) -> 
 
 /// The cluster that has the job's state: where `run` keeps it, or where `deploy` does.
 async fn find_home(
-    script: &Script,
+    job: Option<Job>,
     name: &str,
     connection: &Connection,
 ) -> Result<Option<Cluster>> {
-    let job = script.plan(Some(name)).ok();
     let mut candidates = Vec::new();
     if let Some(job) = &job {
         candidates.extend(job.home(&connection.config_for(job)?));

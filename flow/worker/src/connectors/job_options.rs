@@ -51,3 +51,12 @@ pub(crate) fn add_to_tables(plan: &mut Plan, zone: &str) {
         }
     }
 }
+
+/// The options of a table without those that [`add_to_tables`] has added, which Flink would reject.
+pub(crate) fn declared(options: &Options, plan: &Plan) -> Options {
+    let is_added = |key: &str| {
+        let is_setting = key == CHECKPOINT_INTERVAL || s3_setting(key).is_some();
+        key == MACHINE_ZONE || (is_setting && plan.settings.all.contains_key(key))
+    };
+    options.iter().filter(|(key, _)| !is_added(key)).collect()
+}

@@ -20,7 +20,7 @@ use crate::Result;
 use crate::cluster::ClusterConfig;
 use crate::connectors::kafka::history::{History, flink_group, has_fixed_start};
 use crate::connectors::kafka::is_kafka;
-use crate::connectors::{sink_ids, source_checkpoints};
+use crate::connectors::{job_options, sink_ids, source_checkpoints};
 use crate::job::{Job, Script};
 use crate::state::{LocalStore, changelog};
 
@@ -165,6 +165,9 @@ impl Continuation<'_> {
         let feeds = plan.reachable(|node| plan.nodes[node].operator == Operator::Sink(sink));
         let lookups = plan.lookups().filter(|(node, _)| feeds[*node]);
         tables.extend(lookups.map(|(_, lookup)| lookup.table.clone()));
+        for table in &mut tables {
+            table.options = job_options::declared(&table.options, plan);
+        }
 
         Ok(FlinkJob {
             summary: method.describe(&tables[0]),

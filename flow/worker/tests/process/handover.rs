@@ -351,6 +351,28 @@ fn the_scripts_that_submit_sends_continue_the_job() {
 }
 
 #[test]
+fn a_job_that_writes_files_is_verified_and_submitted_with_its_own_options() {
+    let mut rig = Rig::new(&[], 900);
+    let files = format!(
+        "CREATE TABLE files ({}) WITH ('connector' = 'filesystem', 'path' = 'out', 'format' = 'avro');
+        INSERT INTO files {}", TUMBLING.columns, TUMBLING.query);
+    rig.script = rig
+        .script
+        .replace("EXECUTE STATEMENT SET BEGIN\nEND", &files);
+    rig.workspace.write("job.sql", &rig.script);
+    rig.run("flink", 900);
+
+    let job = rig.workspace.flow(&format!("{TAKE_OVER} --verify"));
+    wait_for_line(&job, "continues with output");
+    assert!(job.stderr().contains("verified `files`") && !job.stderr().contains("the 0 rows"));
+    job.stops();
+
+    let (submit, scripts) = rig.submit("");
+    submit.succeeds();
+    assert!(scripts[0].contains("('connector' = 'filesystem', 'format' = 'avro', 'path' = 'out')"));
+}
+
+#[test]
 fn submit_asks_before_it_repeats_rows() {
     let rig = Rig::new(&[RUNNING], 90);
     rig.run("job", 90);
