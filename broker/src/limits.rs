@@ -19,7 +19,7 @@ pub(crate) const KEY_SET_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long a question waits for a coordinator that reads its log. That takes milliseconds unless the log is long;
 /// then clients try again.
-pub(crate) const COORDINATOR_LOAD_PATIENCE: Duration = Duration::from_millis(500);
+pub(crate) const COORDINATOR_LOAD_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// When markers are written again that a partition did not take.
 pub(crate) const MARKER_RETRY: Duration = Duration::from_millis(100);
@@ -65,7 +65,7 @@ pub(crate) const NETWORK_THREADS_DEFAULT_MAX: usize = 8;
 pub(crate) const READ_AHEAD_BYTES: usize = 256 << 10;
 
 /// A session waits while a network thread has more than so many bytes of its responses, those in files included.
-pub(crate) const UNSENT_BYTES_HIGH: usize = ANSWER_BYTES_HIGH;
+pub(crate) const UNSENT_BYTES_HIGH: usize = RESPONSE_BYTES_HIGH;
 
 /// What a network thread moves for one connection before others have their turn.
 pub(crate) const NETWORK_TURN_BYTES: usize = 256 << 10;
@@ -161,7 +161,7 @@ pub(crate) const TRANSFER_BYTES_PER_SECOND_MIN: u64 = 1 << 10;
 
 /// Above this many bytes of answers in memory no further request of a connection is worked on: a
 /// client that does not read its answers holds no more than this and one answer.
-pub(crate) const ANSWER_BYTES_HIGH: usize = 32 << 10;
+pub(crate) const RESPONSE_BYTES_HIGH: usize = 32 << 10;
 
 /// Above this many bytes of answers in memory, over all connections, records are sent from files
 /// only: twice the tail cache, which most of them share.
@@ -254,7 +254,7 @@ pub(crate) const PEER_HELLO_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// How long a peer's machine may be silent before its connection ends: it is dialled anew then, and answers as soon as it can
 /// be reached, while the kernel would try the old connection at ever longer intervals.
-pub(crate) const PEER_UNHEARD_TIME_MAX: Duration = Duration::from_secs(3);
+pub(crate) const PEER_SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Pause before a peer is dialled again, doubled each time up to [`PEER_REDIAL_MAX`]. It ends when the peer dials this node.
 pub(crate) const PEER_REDIAL_MIN: Duration = Duration::from_millis(20);
@@ -266,10 +266,10 @@ pub(crate) const PEER_REDIAL_MAX: Duration = Duration::from_secs(1);
 pub(crate) const PEER_SASL_BYTES_MAX: usize = 8 << 10;
 
 /// Connections to the peer port that have not said who they are: a cluster of as many nodes may start at once.
-pub(crate) const PEER_STRANGERS_MAX: usize = 256;
+pub(crate) const PEER_UNIDENTIFIED_MAX: usize = 256;
 
 /// Questions of one connection that are being answered.
-pub(crate) const PEER_QUESTIONS_MAX: usize = 1_024;
+pub(crate) const PEER_REQUESTS_MAX: usize = 1_024;
 
 /// What a message of a peer may have beside the largest request that it may pass on or carry the records of: the
 /// beginning of a log of 1 MiB, and as much.

@@ -25,7 +25,7 @@ use crate::limits::{
     CONTROLLER_AWAITED, CONTROLLER_LOOKED_FOR, ELECTION_AWAITED, LEADERS_AWAITED,
     PREDECESSOR_AWAITED,
 };
-use crate::peers::{AskError as PeerError, Subject};
+use crate::peers::{RequestError as PeerError, Subject};
 use crate::random::random_uuid;
 
 /// The controller is asked for something: a [`Question`], and an [`Answer`].
@@ -33,7 +33,7 @@ pub(super) const CONTROLLER: Subject = Subject(2);
 
 /// Why the controller did not do what it was asked for.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum AskError {
+pub(crate) enum RequestError {
     /// Nobody leads the metadata log.
     #[error(
         "the cluster has had no controller for {} s: a majority of the metadata quorum is unreachable",
@@ -48,7 +48,7 @@ pub(crate) enum AskError {
     Refused { code: ErrorCode, why: String },
 }
 
-impl AskError {
+impl RequestError {
     /// What a client is told.
     pub(crate) fn code(&self) -> ErrorCode {
         match self {
@@ -61,7 +61,7 @@ impl AskError {
 impl Cluster {
     /// Asks the controller, and looks for it as long as there is none. What the answer rests on is in this node's image when
     /// it is given.
-    pub(crate) async fn ask_controller(self: &Rc<Self>, ask: Ask) -> Result<Told, AskError> {
+    pub(crate) async fn ask_controller(self: &Rc<Self>, ask: Ask) -> Result<Told, RequestError> {
         let began = Instant::now();
         let deadline = began + CONTROLLER_AWAITED;
         let registers = matches!(ask, Ask::Register(_) | Ask::RegisterAs(_));
@@ -78,11 +78,11 @@ impl Cluster {
             };
             match told {
                 Told::Elsewhere(_) => {}
-                Told::Unknown(why) => return Err(AskError::Unknown(why)),
+                Told::Unknown(why) => return Err(RequestError::Unknown(why)),
                 Told::Refused(Refused { code, why }) => {
                     let code = i16::try_from(code).ok().and_then(ErrorCode::from_code);
                     let code = code.unwrap_or(ErrorCode::UnknownServerError);
-                    return Err(AskError::Refused { code, why });
+                    return Err(RequestError::Refused { code, why });
                 }
                 told
                 @ (Told::Done(_) | Told::Joined(_) | Told::ProducerIds(_) | Told::Frame(_)) => {
@@ -96,12 +96,12 @@ impl Cluster {
                 }
             };
             let waited = timeout_at(deadline, news).await;
-            waited.map_err(|_elapsed| AskError::NoController(CONTROLLER_AWAITED))?;
+            waited.map_err(|_elapsed| RequestError::NoController(CONTROLLER_AWAITED))?;
         }
     }
 
     /// Asks the connected nodes in turn. A node with a new address hears from no controller until it has registered that address.
-    async fn ask_each(self: &Rc<Self>, ask: &Ask) -> Result<Told, AskError> {
+    async fn ask_each(self: &Rc<Self>, ask: &Ask) -> Result<Told, RequestError> {
         let others = self.others.borrow().clone();
         for node in others.into_iter().filter(|&node| self.peers.is_up(node)) {
             let told = self.ask_one(node, ask).await?;
@@ -113,14 +113,18 @@ impl Cluster {
     }
 
     /// Asks another node that is thought to be the controller.
-    async fn ask_one(self: &Rc<Self>, controller: BrokerId, ask: &Ask) -> Result<Told, AskError> {
+    async fn ask_one(
+        self: &Rc<Self>,
+        controller: BrokerId,
+        ask: &Ask,
+    ) -> Result<Told, RequestError> {
         let question = Question {
             ask: Some(ask.clone()),
         };
         let question = Bytes::from(question.encode_to_vec());
         let asked = self
             .peers
-            .ask(controller, CONTROLLER, question, CONTROLLER_AWAITED);
+            .request(controller, CONTROLLER, question, CONTROLLER_AWAITED);
         let answer = tokio::select! {
             answer = asked => answer,
             // One that stands still would be waited for although there is another.
@@ -130,7 +134,7 @@ impl Cluster {
             Ok(answer) => Answer::decode(answer).unwrap_or_default(),
             // A client's request may not be given twice; all else may.
             Err(PeerError::Lost) if matches!(ask, Ask::Forward(_)) => {
-                return Err(AskError::Unknown(PeerError::Lost.to_string()));
+                return Err(RequestError::Unknown(PeerError::Lost.to_string()));
             }
             Err(_) => return Ok(Told::Elsewhere(-1)),
         };
@@ -141,7 +145,7 @@ impl Cluster {
             // Other answers are right, whether this node has heard of it yet or not.
             if heard.is_err() && *ask == news() {
                 let why = "timed out waiting for metadata from the controller".to_owned();
-                return Err(AskError::Unknown(why));
+                return Err(RequestError::Unknown(why));
             }
         }
         Ok(answer.told.unwrap_or(Told::Elsewhere(-1)))
@@ -166,9 +170,9 @@ impl Cluster {
             // Whoever wants to join knows one node, which need not be the controller.
             Some(ask @ Ask::Join(_)) => match self.ask_controller(ask).await {
                 Ok(told) => Some(told),
-                Err(AskError::Refused { code, why }) => Some(refused(code, why)),
-                Err(AskError::Unknown(why)) => Some(Told::Unknown(why)),
-                Err(AskError::NoController(_)) => None,
+                Err(RequestError::Refused { code, why }) => Some(refused(code, why)),
+                Err(RequestError::Unknown(why)) => Some(Told::Unknown(why)),
+                Err(RequestError::NoController(_)) => None,
             },
             Some(ask) if is_member => Some(self.answer(ask).await),
             // What counts is how far the controller is.
@@ -377,7 +381,7 @@ impl Cluster {
     ///
     /// # Errors
     /// There is no controller, or it does not answer.
-    pub(crate) async fn catch_up(self: &Rc<Self>) -> Result<(), AskError> {
+    pub(crate) async fn catch_up(self: &Rc<Self>) -> Result<(), RequestError> {
         self.ask_controller(news()).await.map(drop)
     }
 

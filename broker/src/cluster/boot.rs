@@ -13,7 +13,7 @@ use thalweg_metadata::record::{BrokerRegistered, Endpoint, Role};
 use thalweg_model::{TopicPartition, Uuid};
 
 use super::Cluster;
-use super::ask::AskError;
+use super::ask::RequestError;
 use super::clocks::keep_comparing;
 use super::commands::CommandError;
 use super::damage::replace_damaged;
@@ -55,7 +55,7 @@ pub(crate) enum BootError {
     Command(#[from] CommandError),
     /// The node cannot register.
     #[error("the node cannot register with the cluster")]
-    Register(#[from] AskError),
+    Register(#[from] RequestError),
     /// The operating system has no random bytes.
     #[error(transparent)]
     Random(#[from] RandomError),
@@ -226,11 +226,11 @@ async fn register(
         match cluster.ask_controller(ask).await {
             Ok(_) => return Ok(()),
             // The others may take their time to come.
-            Err(AskError::NoController(_)) => {
+            Err(RequestError::NoController(_)) => {
                 tracing::warn!("{}", cluster.whom_the_controller_lacks());
             }
             // It may have happened; a second time it changes nothing.
-            Err(error @ AskError::Unknown(_)) => {
+            Err(error @ RequestError::Unknown(_)) => {
                 tracing::info!("retrying the broker registration: {error}");
                 tokio::time::sleep(UPKEEP_EVERY).await;
             }

@@ -21,7 +21,7 @@ pub(super) async fn keep_comparing(cluster: Rc<Cluster>) {
         let Timestamp(shows) = cluster.clock.now().wall;
         let said: Bytes = Clock { shows }.encode_to_vec().into();
         for &other in cluster.others.borrow().iter() {
-            cluster.peers.tell(other, CLOCK, said.clone());
+            cluster.peers.notify(other, CLOCK, said.clone());
         }
         sleep(COMPARED_EVERY).await;
     }

@@ -18,7 +18,7 @@ use crate::limits::{
     REPAIR_BYTES_PER_SECOND, REPAIR_PAUSE_FACTOR, REPAIR_PAUSE_MIN, REPAIR_TIMEOUT, UPKEEP_EVERY,
 };
 use crate::partition::scrub::Pass;
-use crate::peers::{AskError, Subject};
+use crate::peers::{RequestError, Subject};
 use crate::task::spawn_local;
 
 /// Asks a node to read the whole of one of [`Partitions`]. The request is repeated until the
@@ -40,7 +40,7 @@ pub(super) fn listen(cluster: &Rc<Cluster>) {
     range_repair::listen(cluster);
 
     let (weak, verifications) = (Rc::downgrade(cluster), Rc::<Verifications>::default());
-    cluster.peers.on_ask(VERIFY, move |caller, request| {
+    cluster.peers.on_request(VERIFY, move |caller, request| {
         let cluster = weak.upgrade().filter(|_| caller.is_member);
         let ids = message::read::<Partitions>(request).and_then(|asked| asked.ids());
         let is_intact = cluster
@@ -156,12 +156,12 @@ async fn await_verification(cluster: &Cluster, leader: BrokerId, of: TopicPartit
     let request = Partitions::of(&[of]).encode_to_vec().into();
     match cluster
         .peers
-        .ask(leader, VERIFY, request, REPAIR_TIMEOUT)
+        .request(leader, VERIFY, request, REPAIR_TIMEOUT)
         .await
     {
         Ok(response) => (response == INTACT).then_some(()),
         // An earlier release cannot tell.
-        Err(AskError::NotAnswered) => Some(()),
-        Err(AskError::NotSent | AskError::Refused(_) | AskError::Lost) => None,
+        Err(RequestError::NotHandled) => Some(()),
+        Err(RequestError::NotSent | RequestError::Refused(_) | RequestError::Lost) => None,
     }
 }

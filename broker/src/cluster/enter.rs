@@ -24,7 +24,7 @@ use super::Cluster;
 use super::ask::CONTROLLER;
 use super::boot::BootError;
 use crate::limits::CONTROLLER_AWAITED;
-use crate::peers::{AskError, ClusterName, Identity, Subject};
+use crate::peers::{ClusterName, Identity, RequestError, Subject};
 use crate::storage::data_dir::DataDir;
 
 /// A node without data asks what another one looks for: [`Seeking`] is the question and the answer.
@@ -91,7 +91,7 @@ pub(super) async fn enter(
 /// Tells other nodes without data what this one looks for; nothing if it belongs to a cluster, which its hello says.
 pub(super) fn answer_others(cluster: &Cluster, wish: &Wish) {
     let answer = Bytes::from(Seeking::from(wish).encode_to_vec());
-    cluster.peers.on_ask(SEEKING, move |_, _| {
+    cluster.peers.on_request(SEEKING, move |_, _| {
         let answer = answer.clone();
         async { answer }
     });
@@ -101,7 +101,7 @@ pub(super) fn answer_others(cluster: &Cluster, wish: &Wish) {
 pub(super) async fn who_is_at(cluster: &Cluster, address: &str) -> Option<(Identity, Seeking)> {
     let asked = cluster
         .peers
-        .ask_address(address, SEEKING, Bytes::new(), PATIENCE);
+        .request_at(address, SEEKING, Bytes::new(), PATIENCE);
     let (identity, answer) = asked.await.ok()?;
     Some((identity, message::read(answer)?))
 }
@@ -121,7 +121,7 @@ pub(super) async fn meet_seeds(cluster: Rc<Cluster>) {
             match who_is_at(&cluster, &address).await {
                 Some((there, _)) if there.node == own => {}
                 Some((there, _)) if there.cluster.is_some() => {
-                    cluster.peers.meet(there.node, &[address]);
+                    cluster.peers.discover(there.node, &[address]);
                 }
                 Some(_) | None => left.push(address),
             }
@@ -145,7 +145,7 @@ async fn ask_all(
         let (peers, question) = (Rc::clone(&cluster.peers), question.clone());
         asked.spawn_local(async move {
             let answer = peers
-                .ask_address(&address, SEEKING, question, PATIENCE)
+                .request_at(&address, SEEKING, question, PATIENCE)
                 .await;
             (address, answer)
         });
@@ -159,13 +159,13 @@ async fn ask_all(
         match heard {
             Ok(Some(heard)) => search.hear(&address, heard),
             Ok(None) => search.lose(&address),
-            Err(AskError::Refused(why)) => {
+            Err(RequestError::Refused(why)) => {
                 if refusals.insert(why.clone()) {
                     tracing::warn!("{why}");
                 }
                 search.lose(&address);
             }
-            Err(AskError::NotSent | AskError::NotAnswered | AskError::Lost) => {
+            Err(RequestError::NotSent | RequestError::NotHandled | RequestError::Lost) => {
                 search.lose(&address);
             }
         }
@@ -213,7 +213,7 @@ async fn join(
     let patience = CONTROLLER_AWAITED + PATIENCE;
     let asked = cluster
         .peers
-        .ask_address(&address, CONTROLLER, question, patience);
+        .request_at(&address, CONTROLLER, question, patience);
     let answer = asked.await;
     let answer = match answer {
         Ok((_, answer)) => Answer::decode(answer).ok().and_then(|answer| answer.told),

@@ -62,7 +62,7 @@ pub(super) fn start(cluster: &Rc<Cluster>, directory: Uuid) {
     cluster.guarding.guard.replace(Some(guard));
 
     let weak = Rc::downgrade(cluster);
-    cluster.peers.on_tell(STATUS, move |caller, said| {
+    cluster.peers.on_notification(STATUS, move |caller, said| {
         if let Some((cluster, status)) = weak.upgrade().zip(message::read::<Status>(said)) {
             cluster.hear_status(caller.identity.node, status);
         }
@@ -253,7 +253,7 @@ impl Cluster {
         for (node, mut status) in statuses {
             status.is_starting = self.lifecycle.phase() == Phase::Starting;
             self.peers
-                .tell(node, STATUS, Bytes::from(status.encode_to_vec()));
+                .notify(node, STATUS, Bytes::from(status.encode_to_vec()));
         }
     }
 

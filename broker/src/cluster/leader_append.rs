@@ -40,7 +40,7 @@ struct Appended {
 /// Answers the other nodes.
 pub(crate) fn listen(cluster: &Rc<Cluster>) {
     let weak = Rc::downgrade(cluster);
-    cluster.peers.on_ask(APPEND, move |caller, question| {
+    cluster.peers.on_request(APPEND, move |caller, question| {
         let cluster = weak.upgrade().filter(|_| caller.is_member);
         async move {
             let (Some(cluster), Ok(append)) = (cluster, Append::decode(question)) else {
@@ -91,7 +91,7 @@ impl Cluster {
                 .clone(),
         };
         let question = Bytes::from(append.encode_to_vec());
-        let answer = self.peers.ask(leader, APPEND, question, PATIENCE).await;
+        let answer = self.peers.request(leader, APPEND, question, PATIENCE).await;
         let answer = answer.map_err(|error| error.to_string())?;
         let answer = Appended::decode(answer).map_err(|error| error.to_string())?;
         match Offset::from_wire(answer.base) {

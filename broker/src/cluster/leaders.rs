@@ -150,7 +150,7 @@ impl Cluster {
         };
         tokio::select! {
             // Also one that does not know the question is there.
-            _answer = self.peers.ask(other, THERE, Bytes::new(), CONFIRMED_WITHIN) => {}
+            _answer = self.peers.request(other, THERE, Bytes::new(), CONFIRMED_WITHIN) => {}
             () = falls_silent => {}
         }
     }
@@ -243,7 +243,7 @@ impl Cluster {
 
     /// The partitions of a coordinators' topic that this node may have to answer for: whoever wants to know of all asks the
     /// other brokers, too.
-    pub(crate) fn not_led_elsewhere(&self, route: &TopicRoute) -> Vec<i32> {
+    pub(crate) fn without_remote_leader(&self, route: &TopicRoute) -> Vec<i32> {
         let all = (0..).zip(&route.places).map(|(partition, _)| partition);
         let elsewhere = |partition: &i32| {
             let leading = self.leading(TopicPartition {
@@ -311,7 +311,7 @@ impl Cluster {
         };
         let led = leads(vec![Led::new(partition, &leading)]);
         for &node in self.others.borrow().iter() {
-            self.peers.tell(node, LEADS, led.clone());
+            self.peers.notify(node, LEADS, led.clone());
         }
         // What others said before is over, also when this node leads no more.
         self.leaders.borrow_mut().take(partition, leading);
@@ -329,7 +329,7 @@ impl Cluster {
             Some(Led::new(partition, &leading))
         });
         for some in led.collect::<Vec<_>>().chunks(LEADS_PER_MESSAGE) {
-            self.peers.tell(to, LEADS, leads(some.to_vec()));
+            self.peers.notify(to, LEADS, leads(some.to_vec()));
         }
     }
 

@@ -52,7 +52,9 @@ impl Cluster {
         // Every answer says how far the controller is: nothing more is asked.
         let question = Bytes::from(Question::default().encode_to_vec());
         let patience = Duration::from_millis(moves::ALLOWED_MS);
-        let asked = self.peers.ask(controller, CONTROLLER, question, patience);
+        let asked = self
+            .peers
+            .request(controller, CONTROLLER, question, patience);
         let answer = asked
             .await
             .ok()

@@ -25,41 +25,49 @@ pub(crate) fn listen(cluster: &Rc<Cluster>) {
         );
     }
     let here = Rc::downgrade(cluster);
-    cluster.peers.on_tell(LEADS, move |caller, said| {
+    cluster.peers.on_notification(LEADS, move |caller, said| {
         if let Some(cluster) = here.upgrade() {
             cluster.hear_leads(caller.identity.node, said);
         }
     });
     let here = Rc::downgrade(cluster);
-    cluster.peers.on_tell(LEADS_WANTED, move |caller, _| {
-        if let Some(cluster) = here.upgrade() {
-            cluster.tell_leads(caller.identity.node);
-        }
-    });
+    cluster
+        .peers
+        .on_notification(LEADS_WANTED, move |caller, _| {
+            if let Some(cluster) = here.upgrade() {
+                cluster.tell_leads(caller.identity.node);
+            }
+        });
     let here = Rc::downgrade(cluster);
-    cluster.peers.on_tell(HAND_OVER, move |caller, said| {
-        if let Some(cluster) = here.upgrade() {
-            cluster.hear_hand_over(caller.identity.node, said);
-        }
-    });
+    cluster
+        .peers
+        .on_notification(HAND_OVER, move |caller, said| {
+            if let Some(cluster) = here.upgrade() {
+                cluster.hear_hand_over(caller.identity.node, said);
+            }
+        });
     let here = Rc::downgrade(cluster);
-    cluster.peers.on_tell(CLOCK, move |caller, said| {
+    cluster.peers.on_notification(CLOCK, move |caller, said| {
         if let Some(cluster) = here.upgrade() {
             cluster.hear_clock(caller.identity.node, said);
         }
     });
     super::resignations::listen(cluster);
-    cluster.peers.on_ask(THERE, |_, _| async { Bytes::new() });
+    cluster
+        .peers
+        .on_request(THERE, |_, _| async { Bytes::new() });
     let here = Rc::downgrade(cluster);
-    cluster.peers.on_ask(CONTROLLER, move |caller, question| {
-        let cluster = here.upgrade();
-        async move {
-            match cluster {
-                Some(cluster) => cluster.answer_node(caller.is_member, question).await,
-                None => Bytes::new(),
+    cluster
+        .peers
+        .on_request(CONTROLLER, move |caller, question| {
+            let cluster = here.upgrade();
+            async move {
+                match cluster {
+                    Some(cluster) => cluster.answer_node(caller.is_member, question).await,
+                    None => Bytes::new(),
+                }
             }
-        }
-    });
+        });
     let here = Rc::downgrade(cluster);
     cluster.peers.on_link(move |other, event| {
         if let Some(cluster) = here.upgrade() {
@@ -68,7 +76,7 @@ pub(crate) fn listen(cluster: &Rc<Cluster>) {
                     cluster.note_connected(other);
                     // What the other one leads it may have said while it was not heard.
                     cluster.tell_leads(other);
-                    cluster.peers.tell(other, LEADS_WANTED, Bytes::new());
+                    cluster.peers.notify(other, LEADS_WANTED, Bytes::new());
                 }
                 LinkEvent::Down => cluster.leaders.borrow_mut().lose(other),
             }
@@ -110,7 +118,7 @@ impl Cluster {
         }
         let mut others = self.others.borrow_mut();
         for gone in others.iter().filter(|node| !known.contains_key(node)) {
-            self.peers.part(*gone);
+            self.peers.remove(*gone);
         }
         *others = known.into_keys().collect();
     }
@@ -141,7 +149,7 @@ impl Cluster {
 
     /// A node that is missed, and why.
     pub(super) fn name_gone(&self, node: BrokerId) -> String {
-        let why = match self.peers.trouble(node) {
+        let why = match self.peers.last_error(node) {
             Some(why) => why,
             None if self.peers.is_up(node) => "connected, but not responding".to_owned(),
             None => "not tried yet".to_owned(),

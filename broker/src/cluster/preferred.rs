@@ -77,7 +77,7 @@ impl Cluster {
             if leader == self.broker {
                 self.hear_hand_over(leader, said);
             } else {
-                let _lost = self.peers.tell(leader, HAND_OVER, said);
+                let _lost = self.peers.notify(leader, HAND_OVER, said);
             }
         }
         let is_led = |of: &TopicPartition| {

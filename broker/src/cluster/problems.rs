@@ -76,7 +76,7 @@ struct Problems {
 
 pub(super) fn listen(cluster: &Rc<Cluster>) {
     let weak = Rc::downgrade(cluster);
-    cluster.peers.on_ask(PROBLEMS, move |caller, _| {
+    cluster.peers.on_request(PROBLEMS, move |caller, _| {
         let cluster = weak.upgrade().filter(|_| caller.is_member);
         let all = cluster
             .map(|cluster| cluster.problems())
@@ -179,7 +179,7 @@ impl Cluster {
             let peers = Rc::clone(&self.peers);
             asked.spawn_local(async move {
                 let response = peers
-                    .ask(other, PROBLEMS, Bytes::new(), PROBLEMS_TIMEOUT)
+                    .request(other, PROBLEMS, Bytes::new(), PROBLEMS_TIMEOUT)
                     .await;
                 message::read::<Problems>(response.ok()?)
             });

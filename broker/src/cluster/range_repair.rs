@@ -51,7 +51,7 @@ struct CopiedEntry {
 
 pub(super) fn listen(cluster: &Rc<Cluster>) {
     let weak = Rc::downgrade(cluster);
-    cluster.peers.on_ask(COPIES, move |caller, request| {
+    cluster.peers.on_request(COPIES, move |caller, request| {
         let cluster = weak.upgrade().filter(|_| caller.is_member);
         async move {
             let copies = match cluster.zip(message::read::<Wanted>(request)) {
@@ -132,7 +132,9 @@ async fn fetch(
             bytes_max: missing.last()?.end() - u64::from(first.position),
         };
         let request = wanted.encode_to_vec().into();
-        let response = cluster.peers.ask(source, COPIES, request, REPAIR_TIMEOUT);
+        let response = cluster
+            .peers
+            .request(source, COPIES, request, REPAIR_TIMEOUT);
         let response: Copies = message::read(response.await.ok()?)?;
         next = Some(response.next).filter(|&next| next > wanted.from)?;
 

@@ -18,15 +18,18 @@ const RESIGNED: Subject = Subject(14);
 
 pub(super) fn listen(cluster: &Rc<Cluster>) {
     let weak = Rc::downgrade(cluster);
-    cluster.peers.on_tell(RESIGNED, move |caller, said| {
-        if let Some((cluster, said)) = weak.upgrade().zip(message::read::<Leads>(said)) {
-            let ended = said.partitions.iter();
-            for (partition, ended) in ended.filter_map(|led| led.leading(caller.identity.node)) {
-                cluster.leaders.borrow_mut().resign(partition, &ended);
+    cluster
+        .peers
+        .on_notification(RESIGNED, move |caller, said| {
+            if let Some((cluster, said)) = weak.upgrade().zip(message::read::<Leads>(said)) {
+                let ended = said.partitions.iter();
+                for (partition, ended) in ended.filter_map(|led| led.leading(caller.identity.node))
+                {
+                    cluster.leaders.borrow_mut().resign(partition, &ended);
+                }
+                cluster.leaders_changed.notify_waiters();
             }
-            cluster.leaders_changed.notify_waiters();
-        }
-    });
+        });
 }
 
 /// Runs as long as the node does. It waits for an election first, so that clients see no gap in a hand-over.
@@ -50,7 +53,8 @@ impl Cluster {
         for some in ended.chunks(LEADS_PER_MESSAGE) {
             let said = leads(some.to_vec());
             for &node in self.others.borrow().iter() {
-                is_told &= self.peers.tell(node, RESIGNED, said.clone()) || !self.peers.is_up(node);
+                is_told &=
+                    self.peers.notify(node, RESIGNED, said.clone()) || !self.peers.is_up(node);
             }
         }
         is_told

@@ -25,18 +25,20 @@ const RECORDS_MAX: usize = 250_000;
 /// From the start: a node's registration may wait until all nodes have confirmed their release.
 pub(super) fn listen(cluster: &Rc<Cluster>) {
     let weak = Rc::downgrade(cluster);
-    cluster.peers.on_ask(CONFIRM, move |caller, mut request| {
-        let cluster = weak.upgrade().filter(|_| caller.is_member);
-        async move {
-            let offset = request.try_get_i64().ok().and_then(Offset::from_wire);
-            match cluster.zip(offset) {
-                Some((cluster, offset)) if confirm(&cluster, offset).await => {
-                    Bytes::copy_from_slice(&snapshot::FORMAT.to_be_bytes())
+    cluster
+        .peers
+        .on_request(CONFIRM, move |caller, mut request| {
+            let cluster = weak.upgrade().filter(|_| caller.is_member);
+            async move {
+                let offset = request.try_get_i64().ok().and_then(Offset::from_wire);
+                match cluster.zip(offset) {
+                    Some((cluster, offset)) if confirm(&cluster, offset).await => {
+                        Bytes::copy_from_slice(&snapshot::FORMAT.to_be_bytes())
+                    }
+                    _ => Bytes::new(),
                 }
-                _ => Bytes::new(),
             }
-        }
-    });
+        });
 }
 
 pub(super) async fn keep_trimming(cluster: Rc<Cluster>) {
@@ -76,7 +78,7 @@ async fn confirm_all(cluster: &Cluster, offset: Offset) -> Option<()> {
     {
         let response = cluster
             .peers
-            .ask(other, CONFIRM, request.clone(), CONTROLLER_AWAITED)
+            .request(other, CONFIRM, request.clone(), CONTROLLER_AWAITED)
             .await;
         if response.ok()?.try_get_i16().ok()? < snapshot::FORMAT {
             return None;

@@ -12,7 +12,7 @@ use thalweg_model::{BrokerId, ErrorCode, Tick, TopicPartition};
 use tokio::time::sleep;
 
 use super::Cluster;
-use super::ask::AskError;
+use super::ask::RequestError;
 use crate::limits::{LOG_ENDS_TIMEOUT, UPKEEP_EVERY};
 use crate::peers::Subject;
 
@@ -21,7 +21,7 @@ const LOG_ENDS: Subject = Subject(13);
 
 pub(super) fn listen(cluster: &Rc<Cluster>) {
     let weak = Rc::downgrade(cluster);
-    cluster.peers.on_ask(LOG_ENDS, move |caller, request| {
+    cluster.peers.on_request(LOG_ENDS, move |caller, request| {
         let cluster = weak.upgrade().filter(|_| caller.is_member);
         let ids = message::read::<Partitions>(request).and_then(|asked| asked.ids());
         let ends = cluster
@@ -55,7 +55,7 @@ impl Cluster {
     pub(crate) async fn elect_unclean(
         self: &Rc<Self>,
         partitions: &[TopicPartition],
-    ) -> Result<(), AskError> {
+    ) -> Result<(), RequestError> {
         for some in partitions.chunks(PARTITIONS_MAX) {
             self.ask_controller(Ask::ElectUnclean(Partitions::of(some)))
                 .await?;
@@ -100,11 +100,11 @@ impl Cluster {
     pub(super) async fn elect_unclean_here(
         self: &Rc<Self>,
         partitions: &[TopicPartition],
-    ) -> Result<(), AskError> {
+    ) -> Result<(), RequestError> {
         for some in partitions.chunks(PARTITIONS_MAX) {
             let image = self.image();
             if !self.supports_new_records() {
-                return Err(AskError::Refused {
+                return Err(RequestError::Refused {
                     code: ErrorCode::EligibleLeadersNotAvailable,
                     why: "unclean election needs all nodes upgraded".to_owned(),
                 });
@@ -115,7 +115,7 @@ impl Cluster {
             for broker in brokers.into_iter().filter(|&broker| self.is_live(broker)) {
                 // A live broker may have the best replica, so nothing is decided without it.
                 let ends = self.ends_of(broker, some).await.ok_or_else(|| {
-                    AskError::Unknown(format!("node {broker} did not report its replicas"))
+                    RequestError::Unknown(format!("node {broker} did not report its replicas"))
                 })?;
                 responses.push((broker, ends));
             }
@@ -131,7 +131,7 @@ impl Cluster {
             });
             let choices: Vec<_> = chosen.collect();
             let elected = self.command(|of| of.elect_unclean(&choices)).await;
-            match elected.map_err(|error| AskError::Unknown(error.to_string()))? {
+            match elected.map_err(|error| RequestError::Unknown(error.to_string()))? {
                 0 => {}
                 count => {
                     self.metrics.quorum.unclean_elections.add_len(count);
@@ -161,7 +161,7 @@ impl Cluster {
         let request = Partitions::of(partitions).encode_to_vec().into();
         message::read(
             self.peers
-                .ask(node, LOG_ENDS, request, LOG_ENDS_TIMEOUT)
+                .request(node, LOG_ENDS, request, LOG_ENDS_TIMEOUT)
                 .await
                 .ok()?,
         )

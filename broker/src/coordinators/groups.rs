@@ -1,4 +1,4 @@
-//! The coordinators of groups: one for each partition of `__consumer_offsets`.
+//! The group coordinators, one for each partition of `__consumer_offsets`.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -18,7 +18,7 @@ use thalweg_model::{
 use thalweg_wire::codec::EncodeError;
 
 use super::Coordinators;
-use super::seats::{Asked, Kind, SeatId, Seats};
+use super::instances::{InstanceId, Instances, Kind, PendingReply};
 
 /// Name of the topic that group coordinators keep their state in.
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -30,7 +30,7 @@ impl Kind for GroupShard {
     type Job = Infallible;
     type Loader = ShardLoader;
 
-    fn seats(coordinators: &Coordinators) -> &Seats<Self> {
+    fn instances(coordinators: &Coordinators) -> &Instances<Self> {
         &coordinators.groups
     }
 
@@ -45,7 +45,7 @@ impl Kind for GroupShard {
     ) -> (Self, Effects) {
         let mut stale = coordinators.stale_topics(&loader);
         if !stale.is_empty() {
-            // A topic that is not known here may be a new one, whose positions would be lost.
+            // An unknown topic may be a new one, whose committed offsets must not be deleted.
             stale = match coordinators.cluster.catch_up().await {
                 Ok(()) => coordinators.stale_topics(&loader),
                 // The next coordinator finds them again.
@@ -92,31 +92,31 @@ impl Kind for GroupShard {
         self.unload(now)
     }
 
-    fn perform(_: &Rc<Coordinators>, _: SeatId, job: Infallible) {
+    fn perform(_: &Rc<Coordinators>, _: InstanceId, job: Infallible) {
         match job {}
     }
 }
 
 impl Coordinators {
-    /// Asks the shard that coordinates a group, and waits for the answer.
-    pub(crate) async fn ask_group(
+    /// Sends a request to a group's coordinator, and waits for the reply.
+    pub(crate) async fn request_group(
         self: &Rc<Self>,
         group: &GroupName,
-        ask: impl FnOnce(&mut GroupShard, Now, ReplyToken) -> Effects,
+        request: impl FnOnce(&mut GroupShard, Now, ReplyToken) -> Effects,
     ) -> Result<Reply, ErrorCode> {
-        self.put_to_group(group, ask).await?.answer().await
+        self.submit_to_group(group, request).await?.reply().await
     }
 
-    /// Asks the shard that coordinates a group. Who asks several before it waits for the first has them stored together.
-    pub(crate) async fn put_to_group(
+    /// Submits a request without waiting for its reply, so that several can share one commit.
+    pub(crate) async fn submit_to_group(
         self: &Rc<Self>,
         group: &GroupName,
-        ask: impl FnOnce(&mut GroupShard, Now, ReplyToken) -> Effects,
-    ) -> Result<Asked<Reply>, ErrorCode> {
-        self.ask(self.partition_of_group(group)?, ask).await
+        request: impl FnOnce(&mut GroupShard, Now, ReplyToken) -> Effects,
+    ) -> Result<PendingReply<Reply>, ErrorCode> {
+        self.submit(self.partition_of_group(group)?, request).await
     }
 
-    /// Calls the shard that coordinates a group; the partition that it stands for and its answer.
+    /// Calls a group's coordinator, and returns its partition with the result of the call.
     pub(crate) async fn with_group<T>(
         self: &Rc<Self>,
         group: &GroupName,
@@ -126,7 +126,7 @@ impl Coordinators {
         Ok((partition, self.call(partition, call).await?))
     }
 
-    /// The partition that keeps a group's positions, as transactions name it.
+    /// The partition that stores a group's committed offsets.
     pub(crate) fn named_partition_of_group(
         &self,
         group: &GroupName,
@@ -143,7 +143,7 @@ impl Coordinators {
         Ok(group_partition(group, route.places.len()).0)
     }
 
-    /// The broker that coordinates a group, if one is known to.
+    /// The broker that coordinates a group, if it is known.
     pub(crate) fn group_coordinator(&self, group: &str) -> Option<BrokerId> {
         let partition = self.partition_of_group(&GroupName::from(group)).ok()?;
         self.cluster.leader_of(OFFSETS_TOPIC, partition)
@@ -157,14 +157,14 @@ impl Coordinators {
         let Some(route) = self.cluster.route(OFFSETS_TOPIC) else {
             return Ok(());
         };
-        for partition in self.cluster.not_led_elsewhere(&route) {
+        for partition in self.cluster.without_remote_leader(&route) {
             self.call(partition, |shard: &mut GroupShard, _| call(shard))
                 .await?;
         }
         Ok(())
     }
 
-    /// Topics that groups have positions in although they were deleted while nobody noticed.
+    /// Topics that have committed offsets, but were deleted while this coordinator was not loaded.
     fn stale_topics(&self, loader: &ShardLoader) -> Vec<DeletedTopic> {
         let topics = loader.offset_topics().into_iter();
         let stale = topics.filter(|(name, id)| {
@@ -174,20 +174,20 @@ impl Coordinators {
         stale.map(|(name, id)| DeletedTopic { name, id }).collect()
     }
 
-    /// Forgets positions in a topic that was deleted. Shards that are not loaded see to it then.
+    /// Deletes the committed offsets of a deleted topic. Other coordinators do so when they load.
     pub(super) fn forget_topic_offsets(self: &Rc<Self>, name: &str, id: Uuid) {
         let name = name.into();
         let topic = [DeletedTopic { name, id }];
         for partition in self.groups.ready() {
-            self.tell(partition, |shard: &mut GroupShard, now| {
+            self.apply_if_loaded(partition, |shard: &mut GroupShard, now| {
                 shard.topics_deleted(now, &topic)
             });
         }
     }
 }
 
-impl Seats<GroupShard> {
-    /// How many groups are in which state, of those that are loaded.
+impl Instances<GroupShard> {
+    /// Counts the groups of the loaded coordinators by state.
     pub(crate) fn by_state(&self) -> Vec<(&'static str, usize)> {
         let mut counts = BTreeMap::new();
         self.each(|shard| {

@@ -1,8 +1,8 @@
-//! Markers: how the partitions of a transaction learn of its end.
+//! Writes the markers that end a transaction in each of its partitions.
 //!
-//! They are written when the decision is committed, and again by the next coordinator if this one ends before
-//! it could note that all are there. Partitions of groups get theirs through the group's coordinator, which
-//! moves the positions that waited for it.
+//! Markers are written once the decision is committed. If the coordinator changes before it has
+//! recorded their completion, its successor writes them again. A marker for `__consumer_offsets`
+//! goes through the group coordinator, which then applies the pending offsets.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -20,20 +20,21 @@ use tokio::time::sleep;
 
 use super::Coordinators;
 use super::groups::OFFSETS_TOPIC;
-use super::seats::SeatId;
+use super::instances::InstanceId;
 use crate::errors;
 use crate::limits::MARKER_RETRY;
 use crate::task::spawn_local;
 
-/// Writes markers until every partition has its own, and tells the coordinator, as long as it is the one.
-pub(super) async fn write(coordinators: Rc<Coordinators>, seat: SeatId, markers: Markers) {
+/// Retries until every partition has its marker, and reports that to the coordinator. It stops
+/// early if the coordinator is unloaded.
+pub(super) async fn write(coordinators: Rc<Coordinators>, instance: InstanceId, markers: Markers) {
     let Markers {
         id,
         end,
         partitions,
     } = markers;
     let mut missing: Vec<_> = partitions.into_iter().collect();
-    while coordinators.is_seated::<TransactionShard>(seat) {
+    while coordinators.is_current::<TransactionShard>(instance) {
         let written = coordinators.write_markers(end, missing).await;
         missing = Vec::new();
         let mut unknown = Vec::new();
@@ -48,17 +49,20 @@ pub(super) async fn write(coordinators: Rc<Coordinators>, seat: SeatId, markers:
                 missing.push(partition);
             }
         }
-        // Whoever says so may not have heard of it yet, or gave it up just now. Without their marker readers would wait for ever.
+
+        // The error may come from stale metadata or from a reassignment. Skipping the marker would
+        // then block `read_committed` consumers for good.
         if !unknown.is_empty() {
-            let knows_all = coordinators.cluster.catch_up().await.is_ok();
+            let has_current_metadata = coordinators.cluster.catch_up().await.is_ok();
             unknown.retain(|partition| {
-                !knows_all
+                !has_current_metadata
                     || (coordinators.has_partition(partition) && !coordinators.is_mirror(partition))
             });
             missing.append(&mut unknown);
         }
+
         if missing.is_empty() {
-            return coordinators.report(seat, |shard: &mut TransactionShard, now| {
+            return coordinators.report(instance, |shard: &mut TransactionShard, now| {
                 shard.marked(now, &id, end.identity)
             });
         }
@@ -66,7 +70,7 @@ pub(super) async fn write(coordinators: Rc<Coordinators>, seat: SeatId, markers:
     }
 }
 
-/// The control batch that says how a transaction ended.
+/// The control batch that commits or aborts a transaction.
 pub(super) fn batch(end: &TransactionEnd, at: Timestamp) -> CheckedBatch {
     let marker = Marker {
         outcome: match end.ending {
@@ -78,7 +82,7 @@ pub(super) fn batch(end: &TransactionEnd, at: Timestamp) -> CheckedBatch {
     marker.to_batch(end.identity.producer, end.identity.epoch, at)
 }
 
-/// By which rules a partition takes it.
+/// Selects the epoch check that the partition applies to the marker.
 pub(super) fn origin(end: &TransactionEnd) -> Origin {
     Origin::Marker {
         raises_epoch: end.version == ClientVersion::Second,
@@ -86,20 +90,20 @@ pub(super) fn origin(end: &TransactionEnd) -> Origin {
 }
 
 impl Coordinators {
-    /// Whether a partition exists, as far as is known here.
+    /// Whether this node's metadata has the partition.
     pub(crate) fn has_partition(&self, named: &NamedPartition) -> bool {
         let route = self.cluster.route(named.topic.as_str());
         route.is_some_and(|route| route.place(named.partition.0).is_some())
     }
 
-    /// Whether a partition belongs to a link or an edge, so that it takes no marker and has no records of this cluster's transactions.
+    /// Whether a partition belongs to a link or an edge, so that it takes no marker and has no
+    /// records of this cluster's transactions.
     fn is_mirror(&self, named: &NamedPartition) -> bool {
         let route = self.cluster.route(named.topic.as_str());
         route.is_some_and(|route| route.mirror.is_some() || route.edge.is_some())
     }
 
-    /// Where the marker is that ended a producer's last transaction in a partition that is led here, as far as this process
-    /// saw one.
+    /// The offset of a producer's last marker in a local partition, if this process has seen one.
     pub(crate) fn last_marker(
         &self,
         partition: &NamedPartition,
@@ -110,43 +114,46 @@ impl Coordinators {
         self.partitions.last_marker(group, producer).ok()?
     }
 
-    /// Has the leaders of some partitions write markers, wherever they are; what became of each.
+    /// Writes markers to local and remote partitions, and returns each partition's error code.
     pub(crate) async fn write_markers(
         self: &Rc<Self>,
         end: TransactionEnd,
         partitions: Vec<NamedPartition>,
     ) -> Vec<(NamedPartition, ErrorCode)> {
-        let mut elsewhere: BTreeMap<BrokerId, Vec<_>> = BTreeMap::new();
-        let mut here = Vec::new();
+        let mut remote: BTreeMap<BrokerId, Vec<_>> = BTreeMap::new();
+        let mut local = Vec::new();
         for partition in partitions {
             let leader = self
                 .cluster
                 .leader_of(partition.topic.as_str(), partition.partition.0);
             match leader.filter(|leader| *leader != self.cluster.node_id()) {
-                Some(leader) => elsewhere.entry(leader).or_default().push(partition),
-                None => here.push(partition),
+                Some(leader) => remote.entry(leader).or_default().push(partition),
+                None => local.push(partition),
             }
         }
-        // All are under way before the first is awaited.
-        let asked: Vec<_> = elsewhere
+
+        // Send all requests before waiting for any of them.
+        let tasks: Vec<_> = remote
             .into_iter()
             .map(|(leader, partitions)| {
                 let coordinators = Rc::clone(self);
-                spawn_local(
-                    async move { coordinators.mark_elsewhere(leader, &end, partitions).await },
-                )
+                spawn_local(async move {
+                    coordinators
+                        .write_remote_markers(leader, &end, partitions)
+                        .await
+                })
             })
             .collect();
-        let mut written = self.write_markers_here(end, here).await;
-        for asked in asked {
-            // A task that ended without an answer belongs to a node that stops.
-            written.extend(asked.await.unwrap_or_default());
+        let mut written = self.write_local_markers(end, local).await;
+        for task in tasks {
+            // A task is cancelled only when the node shuts down.
+            written.extend(task.await.unwrap_or_default());
         }
         written
     }
 
-    /// Writes the markers of partitions that are led here; what became of each.
-    pub(crate) async fn write_markers_here(
+    /// Writes markers to partitions that this node leads, and returns their error codes.
+    pub(crate) async fn write_local_markers(
         self: &Rc<Self>,
         end: TransactionEnd,
         partitions: Vec<NamedPartition>,
@@ -154,8 +161,9 @@ impl Coordinators {
         let (of_groups, others): (Vec<_>, Vec<_>) = partitions
             .into_iter()
             .partition(|partition| partition.topic.as_str() == OFFSETS_TOPIC);
+
         let mut written = Vec::new();
-        let (mut places, mut batches) = (Vec::new(), Vec::new());
+        let (mut appended_to, mut batches) = (Vec::new(), Vec::new());
         for partition in others {
             let route = self.cluster.route(partition.topic.as_str());
             // No transaction has records there, and a view's marker would land in its source.
@@ -169,7 +177,7 @@ impl Coordinators {
             let place = route.and_then(|route| route.place(partition.partition.0));
             match place.map(|place| place.here()) {
                 Some(Some(group)) => {
-                    places.push(partition);
+                    appended_to.push(partition);
                     batches.push((group, batch(&end, self.clock.now().wall)));
                 }
                 Some(None) => written.push((partition, ErrorCode::NotLeaderOrFollower)),
@@ -178,18 +186,21 @@ impl Coordinators {
         }
         let appended =
             (!batches.is_empty()).then(|| self.partitions.append(batches, origin(&end), Acks::All));
+
         for partition in of_groups {
-            let ask = |shard: &mut GroupShard, now, token| shard.end_transaction(now, token, end);
-            let answer = match self.ask(partition.partition.0, ask).await {
-                Ok(asked) => asked.answer().await,
+            let request =
+                |shard: &mut GroupShard, now, token| shard.end_transaction(now, token, end);
+            let reply = match self.submit(partition.partition.0, request).await {
+                Ok(pending) => pending.reply().await,
                 Err(error) => Err(error),
             };
-            let error = match answer {
+            let error = match reply {
                 Ok(Reply::TransactionEnded(error)) | Err(error) => error,
                 Ok(_) => ErrorCode::UnknownServerError,
             };
             written.push((partition, error));
         }
+
         if let Some(appended) = appended {
             let outcomes = appended.outcomes(&self.partitions).await;
             let codes = outcomes.into_iter().map(|outcome| match outcome {
@@ -197,7 +208,7 @@ impl Coordinators {
                 Some(Err(error)) => errors::append(&error),
                 None => ErrorCode::RequestTimedOut,
             });
-            written.extend(places.into_iter().zip(codes));
+            written.extend(appended_to.into_iter().zip(codes));
         }
         written
     }

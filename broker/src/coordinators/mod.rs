@@ -1,11 +1,11 @@
-//! Shells of the coordinators: they load a machine from its partition, append its records, send its
-//! answers and do what it cannot do itself.
+//! Runs the group, transaction and share coordinators. This module loads each state machine from
+//! its partition, appends its records, sends its replies and performs its other I/O.
 
-pub(crate) mod elsewhere;
 pub(crate) mod groups;
+pub(crate) mod instances;
 mod markers;
 mod producer_ids;
-pub(crate) mod seats;
+pub(crate) mod remote;
 pub(crate) mod shares;
 pub(crate) mod transactions;
 
@@ -18,7 +18,7 @@ use thalweg_coordinator::transaction::TransactionShard;
 use thalweg_metadata::image::TopicImage;
 use tokio::sync::Mutex;
 
-use self::seats::Seats;
+use self::instances::Instances;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::config::BrokerConfig;
@@ -35,9 +35,9 @@ pub(crate) struct Coordinators {
     peers: Rc<Peers>,
     partitions: Rc<Partitions>,
     cluster: Rc<Cluster>,
-    groups: Seats<GroupShard>,
-    transactions: Seats<TransactionShard>,
-    share_states: Seats<ShareStateShard>,
+    groups: Instances<GroupShard>,
+    transactions: Instances<TransactionShard>,
+    share_states: Instances<ShareStateShard>,
     /// Producer ids that this node may assign.
     producer_ids: Mutex<Range<i64>>,
 }
@@ -55,23 +55,23 @@ impl Coordinators {
             peers: Rc::clone(peers),
             partitions: Rc::clone(partitions),
             cluster: Rc::clone(cluster),
-            groups: Seats::default(),
-            transactions: Seats::default(),
-            share_states: Seats::default(),
+            groups: Instances::default(),
+            transactions: Instances::default(),
+            share_states: Instances::default(),
             producer_ids: Mutex::new(0..0),
         })
     }
 
-    /// Starts the tasks that keep deadlines and follow leader changes.
+    /// Starts the tasks that fire timers and follow leader changes.
     pub(crate) fn start(self: &Rc<Self>) {
-        spawn_local(seats::keep_deadlines::<GroupShard>(Rc::clone(self)));
-        spawn_local(seats::keep_deadlines::<TransactionShard>(Rc::clone(self)));
-        spawn_local(seats::keep_deadlines::<ShareStateShard>(Rc::clone(self)));
+        spawn_local(instances::run_timers::<GroupShard>(Rc::clone(self)));
+        spawn_local(instances::run_timers::<TransactionShard>(Rc::clone(self)));
+        spawn_local(instances::run_timers::<ShareStateShard>(Rc::clone(self)));
         spawn_local(follow_leaders(Rc::clone(self)));
     }
 
     /// The group coordinators, for metrics.
-    pub(crate) fn groups(&self) -> &Seats<GroupShard> {
+    pub(crate) fn groups(&self) -> &Instances<GroupShard> {
         &self.groups
     }
 
@@ -82,18 +82,20 @@ impl Coordinators {
     }
 }
 
-/// A coordinator of groups begins with the first question. One of transactions begins as soon as its partition is led here:
-/// it has decisions to carry out and transactions to abort that nobody asks about.
+/// Loads and unloads coordinators as leaders change.
+///
+/// A group coordinator loads at its first request. A transaction coordinator loads at once, because
+/// it has to complete and abort transactions even if no client sends a request.
 async fn follow_leaders(coordinators: Rc<Coordinators>) {
     loop {
         let changed = coordinators.cluster.leaders_changed();
-        for partition in coordinators.groups.taken() {
-            coordinators.leave_stale_seat::<GroupShard>(partition);
+        for partition in coordinators.groups.partitions() {
+            coordinators.unload_if_stale::<GroupShard>(partition);
         }
-        for partition in coordinators.share_states.taken() {
-            coordinators.leave_stale_seat::<ShareStateShard>(partition);
+        for partition in coordinators.share_states.partitions() {
+            coordinators.unload_if_stale::<ShareStateShard>(partition);
         }
-        coordinators.seat_transactions();
+        coordinators.load_transaction_coordinators();
         changed.await;
     }
 }

@@ -8,12 +8,12 @@ use thalweg_model::{ErrorCode, ProducerId};
 use super::Coordinators;
 
 impl Coordinators {
-    /// A producer id that was never given before.
+    /// Allocates a producer id that is unique in the cluster.
     pub(crate) async fn new_producer_id(self: &Rc<Self>) -> Result<ProducerId, ErrorCode> {
         let mut ids = self.producer_ids.lock().await;
         if ids.is_empty() {
-            let ask = Ask::ProducerIds(self.cluster.node_id().0);
-            match self.cluster.ask_controller(ask).await {
+            let request = Ask::ProducerIds(self.cluster.node_id().0);
+            match self.cluster.ask_controller(request).await {
                 Ok(Told::ProducerIds(block)) => *ids = block.first..block.first + block.length,
                 Ok(_) => return Err(ErrorCode::UnknownServerError),
                 Err(error) => {

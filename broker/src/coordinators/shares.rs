@@ -1,4 +1,4 @@
-//! The coordinators of what share groups have read: one for each partition of `__share_group_state`.
+//! The share coordinators, one for each partition of `__share_group_state`.
 
 use std::rc::Rc;
 
@@ -13,9 +13,9 @@ use thalweg_model::{BrokerId, ErrorCode, LeaderEpoch, Now, Offset, Tick, Timesta
 use thalweg_wire::codec::EncodeError;
 
 use super::Coordinators;
-use super::seats::{Kind, SeatId, Seats};
+use super::instances::{InstanceId, Instances, Kind};
 
-/// Name of the topic that keeps what share groups have read.
+/// The topic that stores the delivery state of share groups.
 pub(crate) const SHARES_TOPIC: &str = "__share_group_state";
 
 impl Kind for ShareStateShard {
@@ -25,7 +25,7 @@ impl Kind for ShareStateShard {
     type Job = Prune;
     type Loader = ShareStateLoader;
 
-    fn seats(coordinators: &Coordinators) -> &Seats<Self> {
+    fn instances(coordinators: &Coordinators) -> &Instances<Self> {
         &coordinators.share_states
     }
 
@@ -42,7 +42,7 @@ impl Kind for ShareStateShard {
         let mut shard = loader.finish(append_timeout_ms);
         let is_gone = |topic| coordinators.cluster.route_by_id(topic).is_none();
         let mut topics = shard.durable().keys().map(|key| key.topic);
-        // A topic that is not known here may be a new one.
+        // An unknown topic may be a new one, so check again with current metadata.
         if topics.any(is_gone) && coordinators.cluster.catch_up().await.is_ok() {
             let forgotten = shard.forget_topics(coordinators.clock.now(), is_gone);
             return (shard, forgotten);
@@ -74,28 +74,28 @@ impl Kind for ShareStateShard {
         self.unload()
     }
 
-    fn perform(coordinators: &Rc<Coordinators>, seat: SeatId, Prune(up_to): Prune) {
+    fn perform(coordinators: &Rc<Coordinators>, instance: InstanceId, Prune(up_to): Prune) {
         let route = coordinators.cluster.route(SHARES_TOPIC);
-        let Some(log) = route.and_then(|route| route.group(seat.partition)) else {
+        let Some(log) = route.and_then(|route| route.group(instance.partition)) else {
             return;
         };
         if let Err(error) = coordinators.partitions.delete_records(log, Some(up_to)) {
-            tracing::warn!(partition = seat.partition, %error, "failed to prune old share group state");
+            tracing::warn!(partition = instance.partition, %error, "failed to prune old share group state");
         }
     }
 }
 
 impl Coordinators {
-    /// Forgets what share groups have read of a topic that was deleted. Shards that are not loaded see to it then.
+    /// Deletes the share state of a deleted topic. Other coordinators do so when they load.
     pub(super) fn forget_topic_shares(self: &Rc<Self>, id: Uuid) {
         for partition in self.share_states.ready() {
-            self.tell(partition, |shard: &mut ShareStateShard, now| {
+            self.apply_if_loaded(partition, |shard: &mut ShareStateShard, now| {
                 shard.forget_topics(now, |topic| topic == id)
             });
         }
     }
 
-    /// The broker that keeps what a share group has read of a partition, named as Kafka does: `group:topic-id:partition`.
+    /// The share coordinator for a key of FindCoordinator, which is `group:topic-id:partition`.
     pub(crate) fn share_coordinator(&self, name: &str) -> Result<Option<BrokerId>, ErrorCode> {
         let mut parts = name.rsplitn(3, ':');
         let partition = parts.next().and_then(|partition| partition.parse().ok());
@@ -112,7 +112,7 @@ impl Coordinators {
         Ok(partition.and_then(|partition| self.cluster.leader_of(SHARES_TOPIC, partition)))
     }
 
-    /// The partition that keeps what a share group has read of a partition.
+    /// The partition of `__share_group_state` that stores the state of a share-partition.
     pub(crate) fn partition_of_share(&self, key: &ShareKey) -> Result<i32, ErrorCode> {
         let route = self.cluster.route(SHARES_TOPIC);
         let route = route.ok_or(ErrorCode::CoordinatorNotAvailable)?;

@@ -1,4 +1,4 @@
-//! The coordinators of transactions: one for each partition of `__transaction_state`.
+//! The transaction coordinators, one for each partition of `__transaction_state`.
 
 use std::rc::Rc;
 
@@ -12,7 +12,7 @@ use thalweg_model::batch::{CheckedBatch, StoredBatch};
 use thalweg_model::{BrokerId, ErrorCode, LeaderEpoch, Now, Offset, Tick, Timestamp};
 use thalweg_wire::codec::EncodeError;
 
-use super::seats::{Kind, SeatId, Seats};
+use super::instances::{InstanceId, Instances, Kind};
 use super::{Coordinators, markers};
 use crate::task::spawn_local;
 
@@ -26,7 +26,7 @@ impl Kind for TransactionShard {
     type Job = Job;
     type Loader = TransactionLoader;
 
-    fn seats(coordinators: &Coordinators) -> &Seats<Self> {
+    fn instances(coordinators: &Coordinators) -> &Instances<Self> {
         &coordinators.transactions
     }
 
@@ -77,16 +77,16 @@ impl Kind for TransactionShard {
         self.unload(now)
     }
 
-    fn perform(coordinators: &Rc<Coordinators>, seat: SeatId, job: Job) {
+    fn perform(coordinators: &Rc<Coordinators>, instance: InstanceId, job: Job) {
         let coordinators = Rc::clone(coordinators);
         match job {
             Job::WriteMarkers(markers) => {
-                spawn_local(markers::write(coordinators, seat, markers));
+                spawn_local(markers::write(coordinators, instance, markers));
             }
             Job::NewProducerId => {
                 spawn_local(async move {
                     let id = coordinators.new_producer_id().await;
-                    coordinators.report(seat, |shard: &mut TransactionShard, now| {
+                    coordinators.report(instance, |shard: &mut TransactionShard, now| {
                         shard.take_producer_id(now, id)
                     });
                 });
@@ -96,14 +96,14 @@ impl Kind for TransactionShard {
 }
 
 impl Coordinators {
-    /// Asks the coordinator of a transactional id, and waits for the answer.
-    pub(crate) async fn ask_transactions(
+    /// Sends a request to the coordinator of a transactional id, and waits for the reply.
+    pub(crate) async fn request_transaction(
         self: &Rc<Self>,
         id: &TransactionalId,
-        ask: impl FnOnce(&mut TransactionShard, Now, ReplyToken) -> TransactionEffects,
+        request: impl FnOnce(&mut TransactionShard, Now, ReplyToken) -> TransactionEffects,
     ) -> Result<Identity, ErrorCode> {
         let partition = self.partition_of_transactions(id)?;
-        self.ask(partition, ask).await?.answer().await?
+        self.submit(partition, request).await?.reply().await?
     }
 
     /// Calls the coordinator of a transactional id.
@@ -115,7 +115,7 @@ impl Coordinators {
         self.call(self.partition_of_transactions(id)?, call).await
     }
 
-    /// Shows every coordinator of transactions of this node, in the order of the partitions.
+    /// Visits this node's transaction coordinators, in the order of their partitions.
     pub(crate) async fn each_transaction_shard(
         self: &Rc<Self>,
         mut visit: impl FnMut(&TransactionShard),
@@ -123,14 +123,15 @@ impl Coordinators {
         let Some(route) = self.cluster.route(TRANSACTIONS_TOPIC) else {
             return Ok(());
         };
-        for partition in self.cluster.not_led_elsewhere(&route) {
+        for partition in self.cluster.without_remote_leader(&route) {
             self.call(partition, |shard: &mut TransactionShard, _| visit(shard))
                 .await?;
         }
         Ok(())
     }
 
-    /// Lets partitions join a transaction, or asks only whether they did, wherever its coordinator is; what is said of each.
+    /// Adds partitions to a transaction, or only verifies that they are in it. The coordinator may
+    /// be on another node. Returns each partition's error code.
     pub(crate) async fn join_transaction(
         self: &Rc<Self>,
         add: AddPartitions,
@@ -138,7 +139,9 @@ impl Coordinators {
     ) -> Result<Vec<(NamedPartition, ErrorCode)>, ErrorCode> {
         let coordinator = self.transaction_coordinator(add.id.as_str());
         if let Some(coordinator) = coordinator.filter(|of| *of != self.cluster.node_id()) {
-            return self.join_elsewhere(coordinator, &add, verify_only).await;
+            return self
+                .add_partitions_remotely(coordinator, &add, verify_only)
+                .await;
         }
         let id = add.id.clone();
         let partitions: Vec<_> = add.partitions.iter().cloned().collect();
@@ -152,15 +155,17 @@ impl Coordinators {
             };
             return self.with_transactions(&id, verify).await;
         }
-        let ask = |shard: &mut TransactionShard, now, token| shard.add_partitions(now, token, add);
-        self.ask_transactions(&id, ask).await?;
+        let request =
+            |shard: &mut TransactionShard, now, token| shard.add_partitions(now, token, add);
+        self.request_transaction(&id, request).await?;
         let joined = partitions.into_iter();
         Ok(joined
             .map(|partition| (partition, ErrorCode::None))
             .collect())
     }
 
-    /// Whether a producer may append to a partition that it announced, if that can be said at once.
+    /// Verifies that a partition is in a transaction. None unless the coordinator is loaded on this
+    /// node.
     pub(crate) fn verify_now(
         &self,
         add: &AddPartitions,
@@ -180,21 +185,21 @@ impl Coordinators {
         Ok(transaction_partition(id, route.places.len()).0)
     }
 
-    /// The broker that coordinates a producer's transactions, if one is known to.
+    /// The broker that coordinates a transactional id, if it is known.
     pub(crate) fn transaction_coordinator(&self, id: &str) -> Option<BrokerId> {
         let route = self.cluster.route(TRANSACTIONS_TOPIC)?;
         let partition = transaction_partition(&TransactionalId::from(id), route.places.len());
         self.cluster.leader_of(TRANSACTIONS_TOPIC, partition.0)
     }
 
-    /// Takes the seats of all partitions that are led here, and leaves those of others.
-    pub(super) fn seat_transactions(self: &Rc<Self>) {
+    /// Loads the coordinators of the partitions that this node leads, and unloads the others.
+    pub(super) fn load_transaction_coordinators(self: &Rc<Self>) {
         let Some(route) = self.cluster.route(TRANSACTIONS_TOPIC) else {
             return;
         };
         for (partition, _) in (0..).zip(&route.places) {
-            // One that is led elsewhere is none of ours.
-            let _elsewhere = self.take_seat::<TransactionShard>(partition);
+            // The error means that another node leads the partition.
+            let _not_leader = self.ensure_instance::<TransactionShard>(partition);
         }
     }
 }

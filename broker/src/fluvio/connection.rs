@@ -1,7 +1,7 @@
-//! One connection of a Fluvio client: frames in, answers out as they come.
+//! Reads the requests of one Fluvio connection, and sends their responses in any order.
 //!
-//! Each request is a task of its own, and ends with the connection. A connection is never closed for being silent: a client that
-//! watches would not come back, and never hear of a new topic.
+//! Each request has its own task, which ends with the connection. Idle connections are never
+//! closed, because a watching client would not reconnect and would miss new topics.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,10 +17,10 @@ use tokio::time::{Instant, sleep_until};
 
 use super::directory::Directory;
 use super::session::Session;
-use super::{Door, FluvioApi, admin, data};
+use super::{FluvioApi, ListenerKind, admin, data};
 use crate::kafka::listener::enter;
 use crate::kafka::local::LocalClient;
-use crate::limits::{ANSWER_BYTES_HIGH, APPENDS_WAITING_BYTES_HIGH, TRANSFER_STALL_MAX};
+use crate::limits::{APPENDS_WAITING_BYTES_HIGH, RESPONSE_BYTES_HIGH, TRANSFER_STALL_MAX};
 use crate::metrics::Ended;
 use crate::net::budget::RequestShare;
 use crate::net::charge::Charge;
@@ -31,13 +31,13 @@ use crate::net::piece::Piece;
 use crate::net::stream::Stream;
 use crate::security::Login;
 
-/// Largest request; Fluvio's own limit.
+/// The largest request, as in Fluvio.
 const FRAME_BYTES_MAX: usize = 32 << 20;
 
-/// Requests and streams of one connection that are under way: a stream for each partition read, and some more.
-const UNDER_WAY_MAX: usize = 1_280;
+/// Requests and streams in flight on one connection. Each partition that is read takes a stream.
+const IN_FLIGHT_MAX: usize = 1_280;
 
-/// What Kafka's handlers take this door for.
+/// The listener name that the Kafka handlers see.
 const LISTENER: &str = "FLUVIO";
 
 /// Why a connection ends.
@@ -79,15 +79,15 @@ impl End {
 
 struct Connection {
     session: Rc<Session>,
-    door: Door,
+    kind: ListenerKind,
     stream: Stream,
     input: Input,
     output: Output,
-    under_way: JoinSet<Result<(), End>>,
+    in_flight: JoinSet<Result<(), End>>,
     /// This connection's share of the memory for large requests.
     requests: RequestShare,
-    /// This connection's share of the memory for answers.
-    answers: Charge,
+    /// This connection's share of the memory for responses.
+    responses: Charge,
     receiving: Option<Pace>,
     sending: Option<Pace>,
 }
@@ -96,7 +96,7 @@ struct Connection {
 pub(super) async fn serve(
     fluvio: Rc<FluvioApi>,
     directory: Rc<Directory>,
-    door: Door,
+    kind: ListenerKind,
     (stream, address): (TcpStream, SocketAddr),
 ) {
     let Ok(reached) = stream.local_addr() else {
@@ -109,13 +109,13 @@ pub(super) async fn serve(
     };
     let kafka = LocalClient::new(&fluvio.kafka, address, LISTENER, "fluvio", login);
     let mut connection = Connection {
-        door,
+        kind,
         stream,
         input: fluvio.network.input(),
         output: Output::default(),
-        under_way: JoinSet::new(),
+        in_flight: JoinSet::new(),
         requests: fluvio.network.request_share(),
-        answers: fluvio.network.response_charge(),
+        responses: fluvio.network.response_charge(),
         receiving: None,
         sending: None,
         session: Rc::new(Session::new(Rc::clone(&fluvio), directory, kafka, reached)),
@@ -137,7 +137,8 @@ pub(super) async fn serve(
 
 impl Connection {
     async fn turn(&mut self) -> Result<(), End> {
-        // Read once: a throttle that ended in mid-turn would leave requests without anything to wake them.
+        // Read once: a throttle that ended in mid-turn would leave requests without anything to
+        // wake them.
         let throttled = self.session.kafka.is_muted_until();
         if throttled.is_none() {
             self.take_frames()?;
@@ -146,7 +147,7 @@ impl Connection {
         if !self.input.is_inside_frame() {
             self.input.shrink();
         }
-        if self.under_way.is_empty() || !self.input.is_inside_frame() {
+        if self.in_flight.is_empty() || !self.input.is_inside_frame() {
             self.requests.hold(self.input.held());
         }
         let may_read = throttled.is_none() && self.may_read();
@@ -160,7 +161,7 @@ impl Connection {
                 readable?;
                 self.receive()?;
             }
-            Some(ended) = self.under_way.join_next() => ended.map_err(End::Failed)??,
+            Some(ended) = self.in_flight.join_next() => ended.map_err(End::Failed)??,
             () = self.session.fluvio.partitions.room(), if !may_read => {}
             () = sleep_until(alarm.unwrap_or_else(Instant::now)), if alarm.is_some() => {
                 return self.check_deadline();
@@ -169,9 +170,9 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether another request may be worked on: not while too many are under way, or too much of their answers is waiting to leave.
+    /// Whether the limits on requests in flight and on unsent responses allow another request.
     fn may_begin(&self) -> bool {
-        self.under_way.len() < UNDER_WAY_MAX && self.answers.held() < ANSWER_BYTES_HIGH
+        self.in_flight.len() < IN_FLIGHT_MAX && self.responses.held() < RESPONSE_BYTES_HIGH
     }
 
     /// TLS may still hold bytes that it took from the output.
@@ -185,7 +186,7 @@ impl Connection {
             && self.requests.may_grow(self.input.is_inside_frame())
     }
 
-    /// When a transfer that has begun is too slow.
+    /// When a partial request or response times out.
     fn deadline(&mut self, may_read: bool) -> Option<Instant> {
         let begin = || Pace::begin(TRANSFER_STALL_MAX);
         let is_receiving = may_read && self.input.is_inside_frame();
@@ -227,7 +228,7 @@ impl Connection {
         }
     }
 
-    /// Begins to work on whole requests.
+    /// Starts a task for each complete request.
     fn take_frames(&mut self) -> Result<(), End> {
         while self.may_begin() {
             let Some(frame) = self.input.next_frame(FRAME_BYTES_MAX)? else {
@@ -242,16 +243,16 @@ impl Connection {
 
     fn begin(&mut self, header: RequestHeader, body: Bytes) {
         let session = Rc::clone(&self.session);
-        match self.door {
-            Door::Admin => {
-                let answer = admin::answer(session, header, body);
-                self.under_way.spawn_local(answer);
+        match self.kind {
+            ListenerKind::Admin => {
+                let response = admin::handle(session, header, body);
+                self.in_flight.spawn_local(response);
             }
-            Door::Data => {
-                // Records keep the order in which they came.
+            ListenerKind::Data => {
+                // Produce requests are appended in the order of their arrival.
                 let turn = session.turn_of(&header);
-                let answer = data::answer(session, header, body, turn);
-                self.under_way.spawn_local(answer);
+                let response = data::handle(session, header, body, turn);
+                self.in_flight.spawn_local(response);
             }
         }
     }
@@ -273,7 +274,7 @@ impl Connection {
                 Err(error) => return Err(error.into()),
             }
         }
-        self.answers.set(self.output.memory());
+        self.responses.set(self.output.memory());
         Ok(())
     }
 }

@@ -1,4 +1,5 @@
-//! What clients watch: lists of objects that are encoded once for all of them, and what changed in them.
+//! The lists of objects that clients watch. Each list and its latest changes are encoded once for
+//! all watchers.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -18,27 +19,28 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::FluvioApi;
-use super::neighbours::Neighbours;
 use super::objects::{self, View};
+use super::peer_addresses::PeerAddresses;
 use crate::kafka::rights::Rights;
 
-/// Changes within this time are told together: a start or a lost node changes all partitions.
-const CHANGES_TOGETHER: Duration = Duration::from_millis(20);
+/// Changes within this time are sent together, because a start or a node failure changes all
+/// partitions.
+const PUBLISH_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long a client takes to note what it is told, on a busy machine.
-const NOTED_WITHIN: Duration = Duration::from_millis(20);
+/// How long a client on a busy machine takes to apply an update.
+const CLIENT_APPLY_DELAY: Duration = Duration::from_millis(20);
 
-/// A kind of object, in the words of one version, for clients that came to one address.
+/// The kind of object, the protocol version, and for SPUs the advertised address.
 type Key = (Kind, i16, Option<(String, u16)>);
 
-/// What there is, for clients that watch.
+/// The cluster's metadata as Fluvio objects.
 #[derive(Debug)]
 pub(super) struct Directory {
     fluvio: Rc<FluvioApi>,
     data_port: u16,
     advertised: Option<Address>,
-    neighbours: Rc<Neighbours>,
-    /// A node came or went.
+    peer_addresses: Rc<PeerAddresses>,
+    /// Notified when a peer connects or disconnects.
     links: Notify,
     /// Raised whenever something may have changed.
     epoch: Cell<u64>,
@@ -46,10 +48,10 @@ pub(super) struct Directory {
     lists: RefCell<BTreeMap<Key, List>>,
 }
 
-/// The objects of a kind as they were last looked at.
+/// A snapshot of the objects of one kind.
 #[derive(Debug, Default)]
 struct List {
-    /// When that was.
+    /// The directory's epoch when the snapshot was taken.
     epoch: u64,
     /// Raised whenever something did change.
     revision: i64,
@@ -76,12 +78,11 @@ impl Restricted {
     }
 }
 
-/// What a client that watches is to be told.
+/// The next response to a watch.
 #[derive(Debug)]
-pub(super) struct News {
-    /// What it knows then.
+pub(super) struct WatchUpdate {
+    /// The revision that the client has after this response.
     pub(super) revision: i64,
-    /// The answer's body.
     pub(super) body: Bytes,
 }
 
@@ -91,7 +92,7 @@ impl Directory {
             fluvio: Rc::clone(fluvio),
             data_port,
             advertised,
-            neighbours: Rc::default(),
+            peer_addresses: Rc::default(),
             links: Notify::new(),
             epoch: Cell::new(1),
             changed: Notify::new(),
@@ -99,48 +100,54 @@ impl Directory {
         }
     }
 
-    /// Notices what changes in the cluster, for as long as it runs.
+    /// Follows the cluster's metadata, and wakes the watchers.
     pub(super) async fn follow(self: Rc<Self>) {
-        let mut told = Instant::now();
-        let mut asking = JoinSet::new();
+        let mut last_published = Instant::now();
+        let mut lookups = JoinSet::new();
         loop {
             let image = self.fluvio.cluster.image_changed();
             let leaders = self.fluvio.cluster.leaders_changed();
-            self.neighbours.ask(&self.fluvio, &mut asking);
-            // Whoever asks from now on sees it; those who watch are told a little later if they were just told something.
+            self.peer_addresses.refresh(&self.fluvio, &mut lookups);
+            // New requests see the change at once, but watchers are woken at most once per
+            // interval.
             self.epoch.set(self.epoch.get() + 1);
-            let due = told + CHANGES_TOGETHER;
+            let due = last_published + PUBLISH_INTERVAL;
             let is_due = Instant::now() >= due;
             if is_due {
                 self.changed.notify_waiters();
-                told = Instant::now();
+                last_published = Instant::now();
             }
             tokio::select! {
                 () = image => {}
                 () = leaders => {}
                 () = self.links.notified() => {}
-                Some(_) = asking.join_next() => {}
+                Some(_) = lookups.join_next() => {}
                 () = sleep_until(due), if !is_due => {}
             }
         }
     }
 
-    /// A node came or went.
+    /// Reports that a peer has connected or disconnected.
     pub(super) fn links_changed(&self) {
         self.links.notify_one();
     }
 
-    /// All nodes, for a client that came to `reached`.
+    /// All nodes, for a client that has connected to `reached`.
     pub(super) fn spus(&self, reached: SocketAddr) -> Vec<Object<SpuSpec, SpuStatus>> {
-        objects::spus(&self.fluvio, &self.data_address(reached), &self.neighbours)
+        objects::spus(
+            &self.fluvio,
+            &self.data_address(reached),
+            &self.peer_addresses,
+        )
     }
 
-    /// Tells those who watch of a change that was just made, and gives them time to note it. A client looks for a new topic among what it
-    /// was told as soon as it hears that the topic was made, and one thread of it notes the one, another hears the other.
-    pub(super) async fn tell(&self) {
+    /// Wakes the watchers, and gives clients time to apply the update. A client looks a new topic
+    /// up in its cache as soon as the creation succeeds, but another of its threads updates that
+    /// cache.
+    pub(super) async fn publish_change(&self) {
         self.epoch.set(self.epoch.get() + 1);
         self.changed.notify_waiters();
-        sleep(NOTED_WITHIN).await;
+        sleep(CLIENT_APPLY_DELAY).await;
     }
 
     /// Completes when something may have changed after this call.
@@ -148,7 +155,7 @@ impl Directory {
         self.changed.notified()
     }
 
-    /// Where a client finds the door for records that came to `reached` to ask.
+    /// The address of the data listener, for a client that has connected to `reached`.
     pub(super) fn data_address(&self, reached: SocketAddr) -> Address {
         self.advertised.clone().unwrap_or_else(|| Address {
             host: reached.ip().to_canonical().to_string(),
@@ -156,14 +163,14 @@ impl Directory {
         })
     }
 
-    /// What a client has to be told that knows a revision, or nothing yet; none if that is all.
-    pub(super) fn news(
+    /// The update for a client that has the revision `known`. Returns `None` if it is up to date.
+    pub(super) fn update(
         &self,
         (kind, version): (Kind, i16),
         reached: SocketAddr,
         known: Option<i64>,
         restricted: Option<&mut Restricted>,
-    ) -> Option<News> {
+    ) -> Option<WatchUpdate> {
         let address = (kind == Kind::Spu).then(|| {
             let Address { host, port } = self.data_address(reached);
             (host, port)
@@ -182,7 +189,7 @@ impl Directory {
             Some(known) if known + 1 == list.revision => &list.changes,
             Some(_) | None => &list.all,
         };
-        Some(News {
+        Some(WatchUpdate {
             revision: list.revision,
             body: body.clone(),
         })
@@ -197,9 +204,12 @@ impl Directory {
         rights: Option<&Rights>,
     ) -> BTreeMap<Str, Bytes> {
         match kind {
-            Kind::Topic => encoded(objects::topics(&self.fluvio, rights, View::Way), version),
+            Kind::Topic => encoded(
+                objects::topics(&self.fluvio, rights, View::Routing),
+                version,
+            ),
             Kind::Partition => encoded(
-                objects::partitions(&self.fluvio, rights, View::Way),
+                objects::partitions(&self.fluvio, rights, View::Routing),
                 version,
             ),
             Kind::Spu => encoded(self.spus(reached), version),

@@ -1,17 +1,17 @@
-//! What a Fluvio client is told where a client of Kafka is told a code.
+//! Translates Kafka's error codes to Fluvio's.
 
 use thalweg_model::ErrorCode as Kafka;
 use thalweg_wire::Str;
 use thalweg_wire::fluvio::ErrorCode;
 
-use crate::kafka::local::AskError;
+use crate::kafka::local::RequestError;
 
-/// The error for a code of Kafka's, with what else was said. What Fluvio has no word for is told in Kafka's.
-pub(super) fn told(code: i16, text: Option<&Str>) -> ErrorCode {
+/// Fluvio's error for a Kafka code. A code without an equivalent is passed on as text.
+pub(super) fn from_kafka(code: i16, text: Option<&Str>) -> ErrorCode {
     let Some(known) = Kafka::from_code(code) else {
         return ErrorCode::other(format_args!("error {code}"));
     };
-    let words = [
+    let equivalents = [
         (&[Kafka::None][..], ErrorCode::None),
         (&[Kafka::OffsetOutOfRange], ErrorCode::OffsetOutOfRange),
         (
@@ -36,9 +36,9 @@ pub(super) fn told(code: i16, text: Option<&Str>) -> ErrorCode {
             ErrorCode::PermissionDenied,
         ),
     ];
-    let mut words = words.into_iter();
-    let word = words.find(|(codes, _)| codes.contains(&known));
-    word.map_or_else(
+    let mut equivalents = equivalents.into_iter();
+    let equivalent = equivalents.find(|(codes, _)| codes.contains(&known));
+    equivalent.map_or_else(
         || {
             let name = known.name();
             match text {
@@ -46,26 +46,26 @@ pub(super) fn told(code: i16, text: Option<&Str>) -> ErrorCode {
                 None => ErrorCode::other(name),
             }
         },
-        |(_, word)| word,
+        |(_, equivalent)| equivalent,
     )
 }
 
-/// Whether a code of Kafka's is none, or what a client is told of it.
+/// Fails with the translated error unless the code is zero.
 pub(super) fn check(code: i16) -> Result<(), ErrorCode> {
     if code == 0 {
         Ok(())
     } else {
-        Err(told(code, None))
+        Err(from_kafka(code, None))
     }
 }
 
-/// The error where there is no answer at all.
-pub(super) fn unanswered(error: &AskError) -> ErrorCode {
+/// The error for a request that got no response.
+pub(super) fn from_request_error(error: &RequestError) -> ErrorCode {
     match error {
-        AskError::Storage(_) => {
+        RequestError::Storage(_) => {
             tracing::error!(%error, "a Fluvio request failed");
             ErrorCode::StorageError
         }
-        AskError::Closed(_) | AskError::Lost(_) => ErrorCode::other(error),
+        RequestError::Closed(_) | RequestError::Lost(_) => ErrorCode::other(error),
     }
 }

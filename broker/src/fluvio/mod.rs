@@ -1,17 +1,18 @@
-//! Fluvio's clients: two doors, one for what there is and one for records.
+//! Serves Fluvio clients on two listeners, one for metadata and one for records.
 //!
-//! What a client asks becomes a request of Kafka's, which goes the way of all others ([`crate::kafka::local`]): one set of rules holds for both
-//! protocols, and whoever leads a partition is found for the client. Here are only the other protocol's forms and habits: answers in
-//! any order, streams that live as long as their connection, and offsets that clients count by themselves.
+//! Each request is translated to Kafka requests ([`crate::kafka::local`]), so both protocols share
+//! validation, authorization and the routing to leaders. This module has only what differs in
+//! Fluvio: responses in any order, streams that last as long as their connection, and offsets that
+//! clients count themselves.
 
 mod admin;
 mod connection;
 mod data;
 mod directory;
 mod errors;
-mod neighbours;
 mod objects;
 mod outbox;
+mod peer_addresses;
 mod session;
 
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -23,7 +24,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 use self::directory::Directory;
-use self::neighbours::Neighbours;
+use self::peer_addresses::PeerAddresses;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::config::BrokerConfig;
@@ -52,30 +53,30 @@ pub(crate) struct FluvioApi {
     pub(crate) kafka: Rc<KafkaApi>,
 }
 
-/// Which of the two doors a client came to.
+/// The listener that accepted a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Door {
-    /// What there is: Fluvio's controller (SC).
+enum ListenerKind {
+    /// Serves metadata, as Fluvio's controller (SC) does.
     Admin,
-    /// Records: Fluvio's data server (SPU).
+    /// Serves records, as Fluvio's SPU does.
     Data,
 }
 
-/// The doors while they are open.
+/// The running listeners.
 #[derive(Debug)]
-pub(crate) struct Doors {
-    /// Where clients begin.
+pub(crate) struct Listeners {
+    /// The address from which clients bootstrap.
     pub(crate) admin: SocketAddr,
-    /// What is to be ended when the node stops.
+    /// The tasks to cancel at shutdown.
     pub(crate) tasks: Vec<JoinHandle<()>>,
 }
 
-/// Opens both doors.
-pub(crate) fn open(fluvio: &Rc<FluvioApi>, wanted: &FluvioListeners) -> anyhow::Result<Doors> {
+/// Binds both listeners, and starts accepting connections.
+pub(crate) fn open(fluvio: &Rc<FluvioApi>, wanted: &FluvioListeners) -> anyhow::Result<Listeners> {
     let (admin, data) = (listener(&wanted.admin)?, listener(&wanted.data)?);
     let (begin, data_port) = (admin.local_addr()?, data.local_addr()?.port());
     let advertised = wanted.advertised.clone();
-    Neighbours::listen(fluvio, data_port, advertised.as_ref());
+    PeerAddresses::listen(fluvio, data_port, advertised.as_ref());
     let directory = Rc::new(Directory::new(fluvio, data_port, advertised));
     let watching = Rc::downgrade(&directory);
     fluvio.peers.on_link(move |_, _| {
@@ -85,11 +86,11 @@ pub(crate) fn open(fluvio: &Rc<FluvioApi>, wanted: &FluvioListeners) -> anyhow::
     });
     let follow = Rc::clone(&directory).follow();
     let mut tasks = vec![spawn_local(follow)];
-    for (door, socket) in [(Door::Admin, admin), (Door::Data, data)] {
-        let accepting = accept(Rc::clone(fluvio), Rc::clone(&directory), door, socket);
+    for (kind, socket) in [(ListenerKind::Admin, admin), (ListenerKind::Data, data)] {
+        let accepting = accept(Rc::clone(fluvio), Rc::clone(&directory), kind, socket);
         tasks.push(spawn_local(accepting));
     }
-    Ok(Doors {
+    Ok(Listeners {
         admin: begin,
         tasks,
     })
@@ -109,7 +110,7 @@ fn listener(Address { host, port }: &Address) -> anyhow::Result<TcpListener> {
 async fn accept(
     fluvio: Rc<FluvioApi>,
     directory: Rc<Directory>,
-    door: Door,
+    kind: ListenerKind,
     listener: TcpListener,
 ) {
     let listener = fluvio.network.watch_listener(listener);
@@ -118,7 +119,7 @@ async fn accept(
         let (fluvio, directory) = (Rc::clone(&fluvio), Rc::clone(&directory));
         // A future that is made outside the block would take its size twice in the task.
         spawn_local(async move {
-            connection::serve(fluvio, directory, door, (stream, address)).await;
+            connection::serve(fluvio, directory, kind, (stream, address)).await;
             drop(permit);
         });
     }

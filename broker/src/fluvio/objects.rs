@@ -1,7 +1,8 @@
-//! Topics, partitions and nodes as Fluvio's clients know them.
+//! Describes topics, partitions and nodes as Fluvio objects.
 //!
-//! A client that looks for its way is told that this node leads everything: what it asks goes on to whoever does. Fluvio's producers give
-//! up a batch for which they are told of another leader. Whoever asks for a list sees who does lead.
+//! A watch reports this node as the leader of all partitions, and the node forwards requests to the
+//! real leaders. Fluvio's producers would drop a batch that a former leader refuses. A List request
+//! shows the real leaders.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,32 +23,32 @@ use thalweg_wire::fluvio::objects::{
 };
 
 use super::FluvioApi;
-use super::neighbours::Neighbours;
+use super::peer_addresses::PeerAddresses;
 use crate::kafka::rights::Rights;
 
-/// Where clients look for who keeps their consumers' offsets. There is no such topic, but without one that they see, clients wait for
-/// a minute before they do anything.
+/// Clients send their consumer offsets to the leader of this topic. It does not exist here, but a
+/// client that does not see it waits for a minute.
 pub(super) const CONSUMERS_TOPIC: &str = "consumer-offset";
 
-/// Nobody counts a partition's bytes.
+/// Fluvio's value for a partition whose size is not reported.
 const BYTES_NOT_COUNTED: i64 = -2;
 
-/// An offset that is not told.
+/// An offset that is not reported.
 const UNKNOWN: i64 = -1;
 
-/// What a client wants to know about partitions for.
+/// What a client uses the list of partitions for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum View {
-    /// It watches, to find out where to read and write.
-    Way,
-    /// It shows them to somebody.
+    /// It watches them, to route its reads and writes.
+    Routing,
+    /// It shows them to a user.
     List,
 }
 
-/// What topics and their partitions have in common.
+/// The fields that the objects of a topic and of its partitions share.
 #[derive(Default)]
-struct Shape {
-    /// The topic, unless it is only said to be there.
+struct TopicSummary {
+    /// None for [`CONSUMERS_TOPIC`] if no such topic exists.
     topic: Option<Arc<TopicImage>>,
     name: Str,
     partitions: u32,
@@ -58,9 +59,9 @@ struct Shape {
     codec: TopicCodec,
 }
 
-fn shape(topic: &Arc<TopicImage>, config: &TopicConfig) -> Shape {
+fn summary(topic: &Arc<TopicImage>, config: &TopicConfig) -> TopicSummary {
     let replicas = topic.partitions.first().map_or(1, |of| of.replicas.len());
-    Shape {
+    TopicSummary {
         topic: Some(Arc::clone(topic)),
         name: Str::from(&*topic.name),
         partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
@@ -86,7 +87,7 @@ fn shape(topic: &Arc<TopicImage>, config: &TopicConfig) -> Shape {
 }
 
 /// The topics that the client may describe.
-fn shapes(fluvio: &FluvioApi, rights: Option<&Rights>) -> Vec<Shape> {
+fn summaries(fluvio: &FluvioApi, rights: Option<&Rights>) -> Vec<TopicSummary> {
     let image = fluvio.cluster.image();
     let layers = ConfigLayers::new(
         &image,
@@ -94,78 +95,80 @@ fn shapes(fluvio: &FluvioApi, rights: Option<&Rights>) -> Vec<Shape> {
         fluvio.cluster.static_configs(),
     );
     let allows = |operation, name: &str| rights.is_none_or(|rights| rights.topic(operation, name));
-    let shape = |topic: &Arc<TopicImage>| {
-        let mut shape = shape(topic, &layers.topic_config(&topic.name));
+    let summary = |topic: &Arc<TopicImage>| {
+        let mut summary = summary(topic, &layers.topic_config(&topic.name));
         // The codec stays: producers need it.
         if !allows(Operation::DescribeConfigs, &topic.name) {
-            (shape.cleanup, shape.storage) = (None, None);
+            (summary.cleanup, summary.storage) = (None, None);
         }
-        shape
+        summary
     };
     let visible = image
         .topics()
         .filter(|topic| allows(Operation::Describe, &topic.name));
-    let mut shapes: Vec<_> = visible.map(shape).collect();
-    if shapes.iter().all(|shape| &*shape.name != CONSUMERS_TOPIC) {
-        shapes.push(Shape {
+    let mut summaries: Vec<_> = visible.map(summary).collect();
+    if summaries
+        .iter()
+        .all(|summary| &*summary.name != CONSUMERS_TOPIC)
+    {
+        summaries.push(TopicSummary {
             name: Str::from_static(CONSUMERS_TOPIC),
             partitions: 1,
             replicas: 1,
             system: true,
-            ..Shape::default()
+            ..TopicSummary::default()
         });
     }
-    shapes
+    summaries
 }
 
-impl Shape {
-    /// The nodes that have a partition, as a client is told.
-    fn homes(&self, fluvio: &FluvioApi, partition: u32, view: View) -> Vec<i32> {
+impl TopicSummary {
+    /// The brokers that are reported as a partition's replicas.
+    fn brokers_of(&self, fluvio: &FluvioApi, partition: u32, view: View) -> Vec<i32> {
         let partition = usize::try_from(partition).unwrap_or(usize::MAX);
         let partitions = self.topic.iter().filter(|_| view == View::List);
         let partition = partitions.flat_map(|topic| topic.partitions.get(partition));
-        let homes: Vec<_> = partition.flat_map(|of| of.brokers()).collect();
-        if homes.is_empty() {
+        let brokers: Vec<_> = partition.flat_map(|of| of.brokers()).collect();
+        if brokers.is_empty() {
             vec![fluvio.cluster.node_id().0]
         } else {
-            homes.into_iter().map(|home| home.0).collect()
+            brokers.into_iter().map(|broker| broker.0).collect()
         }
     }
 
-    /// Who leads a partition, as a client is told; none if nobody does.
+    /// The broker that is reported as a partition's leader, if it has one.
     fn leader(&self, fluvio: &FluvioApi, partition: u32, view: View) -> Option<i32> {
         let own = fluvio.cluster.node_id();
         let leader = match (&self.topic, view) {
             (Some(topic), View::List) => fluvio
                 .cluster
                 .leader_of(&topic.name, i32::try_from(partition).unwrap_or(i32::MAX)),
-            (None, View::List) | (_, View::Way) => Some(own),
+            (None, View::List) | (_, View::Routing) => Some(own),
         };
         leader.map(|leader| leader.0)
     }
 }
 
-/// All topics.
 pub(super) fn topics(
     fluvio: &FluvioApi,
     rights: Option<&Rights>,
     view: View,
 ) -> Vec<Object<TopicSpec, TopicStatus>> {
-    let topics = shapes(fluvio, rights).into_iter().map(|shape| {
-        let homes = |partition| (partition, shape.homes(fluvio, partition, view));
-        let replicas: Vec<_> = (0..shape.partitions).map(homes).collect();
+    let topics = summaries(fluvio, rights).into_iter().map(|summary| {
+        let brokers_of = |partition| (partition, summary.brokers_of(fluvio, partition, view));
+        let replicas: Vec<_> = (0..summary.partitions).map(brokers_of).collect();
         Object {
-            name: shape.name,
+            name: summary.name,
             spec: TopicSpec {
                 replicas: Replicas::Computed(PartitionCount {
-                    partitions: shape.partitions,
-                    replication_factor: shape.replicas,
+                    partitions: summary.partitions,
+                    replication_factor: summary.replicas,
                     ignore_rack: false,
                 }),
-                cleanup: shape.cleanup,
-                storage: shape.storage,
-                codec: shape.codec,
-                system: shape.system,
+                cleanup: summary.cleanup,
+                storage: summary.storage,
+                codec: summary.codec,
+                system: summary.system,
                 ..TopicSpec::default()
             },
             status: TopicStatus {
@@ -178,34 +181,33 @@ pub(super) fn topics(
     topics.collect()
 }
 
-/// All partitions.
 pub(super) fn partitions(
     fluvio: &FluvioApi,
     rights: Option<&Rights>,
     view: View,
 ) -> Vec<Object<PartitionSpec, PartitionStatus>> {
-    let partitions = shapes(fluvio, rights).into_iter().flat_map(|shape| {
-        (0..shape.partitions).map(move |partition| {
-            let leader = shape.leader(fluvio, partition, view);
-            let homes = shape.homes(fluvio, partition, view);
-            let live = homes
+    let partitions = summaries(fluvio, rights).into_iter().flat_map(|summary| {
+        (0..summary.partitions).map(move |partition| {
+            let leader = summary.leader(fluvio, partition, view);
+            let brokers = summary.brokers_of(fluvio, partition, view);
+            let live = brokers
                 .iter()
-                .filter(|&&home| fluvio.cluster.is_live(BrokerId(home)));
+                .filter(|&&broker| fluvio.cluster.is_live(BrokerId(broker)));
             let live = u32::try_from(live.count()).unwrap_or(u32::MAX);
             let state = match leader {
                 Some(_) => state::PARTITION_ONLINE,
                 None => state::PARTITION_LEADER_OFFLINE,
             };
-            let leader = leader.unwrap_or(homes[0]);
+            let leader = leader.unwrap_or(brokers[0]);
             Object {
-                name: Str::from(format!("{}-{partition}", shape.name)),
+                name: Str::from(format!("{}-{partition}", summary.name)),
                 spec: PartitionSpec {
                     leader,
-                    replicas: homes,
-                    cleanup: shape.cleanup.clone(),
-                    storage: shape.storage.clone(),
-                    codec: shape.codec,
-                    system: shape.system,
+                    replicas: brokers,
+                    cleanup: summary.cleanup.clone(),
+                    storage: summary.storage.clone(),
+                    codec: summary.codec,
+                    system: summary.system,
                     ..PartitionSpec::default()
                 },
                 status: PartitionStatus {
@@ -229,33 +231,33 @@ pub(super) fn partitions(
 pub(super) fn spus(
     fluvio: &FluvioApi,
     own: &Address,
-    neighbours: &Neighbours,
+    peer_addresses: &PeerAddresses,
 ) -> Vec<Object<SpuSpec, SpuStatus>> {
     let image = fluvio.cluster.image();
     let spus = image.brokers().map(|broker| {
         let id = broker.id.0;
-        let door = if broker.id == fluvio.cluster.node_id() {
+        let address = if broker.id == fluvio.cluster.node_id() {
             Some(own.clone())
         } else {
-            neighbours.door(broker.id)
+            peer_addresses.address(broker.id)
         };
-        let door = door.unwrap_or_else(|| Address {
+        let address = address.unwrap_or_else(|| Address {
             host: String::new(),
             port: own.port,
         });
-        let host = if door.host.is_empty() {
-            // Where its clients of Kafka reach it, theirs do, too.
+        let host = if address.host.is_empty() {
+            // The node advertises no host for Fluvio, so use that of its Kafka listener.
             broker
                 .endpoints
                 .first()
                 .map_or("", |endpoint| &endpoint.host)
         } else {
-            &door.host
+            &address.host
         };
         let spec = SpuSpec {
             id,
             public: PublicEndpoint {
-                port: door.port,
+                port: address.port,
                 ingress: vec![Ingress {
                     host: Some(Str::from(host)),
                     ip: None,
@@ -263,7 +265,7 @@ pub(super) fn spus(
                 encryption: 0,
             },
             private: Endpoint {
-                port: door.port,
+                port: address.port,
                 host: Str::from(host),
                 encryption: 0,
             },
@@ -316,10 +318,10 @@ pub(super) fn smart_module(
     }
 }
 
-/// Names of the system's topics.
+/// The names of the internal topics.
 pub(super) fn system_topics(fluvio: &FluvioApi, rights: Option<&Rights>) -> BTreeSet<Str> {
-    let system = shapes(fluvio, rights)
+    let system = summaries(fluvio, rights)
         .into_iter()
-        .filter(|shape| shape.system);
-    system.map(|shape| shape.name).collect()
+        .filter(|summary| summary.system);
+    system.map(|summary| summary.name).collect()
 }

@@ -1,4 +1,4 @@
-//! What a connection has to send: requests and streams of it put their answers here, in any order.
+//! The queue of a connection's responses, which its requests and streams fill in any order.
 
 use std::cell::RefCell;
 
@@ -15,10 +15,10 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    /// Adds an answer in the request's version. One that does not fit the protocol is left out and logged: names and texts
-    /// of this node are far shorter.
-    pub(super) fn put<F: Field>(&self, answer: &F, (version, correlation_id): (i16, i32)) {
-        match response_frame(answer, version, correlation_id) {
+    /// Queues a response in the request's version. Encoding fails only for text that is far longer
+    /// than any that the broker sends, so that is just logged.
+    pub(super) fn put<F: Field>(&self, response: &F, (version, correlation_id): (i16, i32)) {
+        match response_frame(response, version, correlation_id) {
             Ok(frame) => self.put_frame(frame),
             Err(error) => tracing::error!(%error, "cannot encode a Fluvio response"),
         }
@@ -29,12 +29,12 @@ impl Outbox {
         self.arrived.notify_one();
     }
 
-    /// Takes all that is there.
+    /// Removes all queued frames.
     pub(super) fn take(&self) -> Vec<Bytes> {
         std::mem::take(&mut self.frames.borrow_mut())
     }
 
-    /// Waits until something was put in.
+    /// Waits until a frame is queued.
     pub(super) async fn arrived(&self) {
         self.arrived.notified().await;
     }

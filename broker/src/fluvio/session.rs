@@ -1,4 +1,4 @@
-//! What the requests of one connection share.
+//! The state that the requests of one connection share.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use super::directory::Directory;
 use super::outbox::Outbox;
 use crate::kafka::local::LocalClient;
 
-/// Streams of one connection. A client opens one for each partition that it reads.
+/// The limit of streams on one connection. A client opens one for each partition that it reads.
 pub(super) const STREAMS_MAX: usize = 1_024;
 
 /// A client's connection, as its requests see it.
@@ -25,39 +25,38 @@ pub(super) struct Session {
     pub(super) directory: Rc<Directory>,
     pub(super) kafka: LocalClient,
     pub(super) outbox: Outbox,
-    /// The address that the client came to.
+    /// The local address of the connection.
     pub(super) reached: SocketAddr,
     streams: RefCell<BTreeMap<u32, Rc<Stream>>>,
     last_stream: Cell<u32>,
-    /// When the records of the last Produce have their place.
+    /// Completes when the batches of the latest Produce request are ordered.
     last_produce: RefCell<Option<oneshot::Receiver<()>>>,
 }
 
 /// A partition that a client reads.
 #[derive(Debug)]
 pub(super) struct Stream {
-    /// By which the client names it.
     pub(super) id: u32,
     pub(super) partition: PartitionKey,
-    /// Who stores up to where he has read.
+    /// The consumer name under which offsets are committed.
     pub(super) consumer: Option<Str>,
-    /// The client took what was sent last.
+    /// Notified when the client acknowledges the last response.
     pub(super) taken: Notify,
 }
 
-/// A Produce request's place among those of its connection.
+/// Orders a Produce request behind the earlier ones of its connection.
 #[derive(Debug)]
 pub(super) struct Turn {
     before: Option<oneshot::Receiver<()>>,
-    /// Dropped when the records have their place.
+    /// Dropped when this request's batches are ordered.
     _over: oneshot::Sender<()>,
 }
 
 impl Turn {
-    /// Waits until the records of earlier requests have their place.
-    pub(super) async fn come(&mut self) {
+    /// Waits until the batches of earlier requests are ordered.
+    pub(super) async fn wait(&mut self) {
         if let Some(before) = self.before.take() {
-            // Nothing is ever sent: it ends with the other's turn.
+            // Nothing is sent on this channel. It closes when the previous turn is dropped.
             let _over = before.await;
         }
     }
@@ -82,7 +81,7 @@ impl Session {
         }
     }
 
-    /// The place of a Produce request behind those that came before; others have none.
+    /// Queues a Produce request behind the previous one. Other requests need no order.
     pub(super) fn turn_of(&self, header: &RequestHeader) -> Option<Turn> {
         (header.key == data_key::PRODUCE).then(|| {
             let (over, ended) = oneshot::channel();
@@ -93,7 +92,7 @@ impl Session {
         })
     }
 
-    /// Begins a stream; none if there are too many.
+    /// Opens a stream, unless the connection has too many.
     pub(super) fn open_stream(
         &self,
         partition: PartitionKey,

@@ -34,7 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum AskError {
+pub(crate) enum RequestError {
     /// A handler that answers by closing its connection says why.
     #[error("{0}")]
     Closed(String),
@@ -124,32 +124,33 @@ impl LocalClient {
     }
 
     /// Has a request answered here.
-    pub(crate) async fn ask<R: Request>(
+    pub(crate) async fn request<R: Request>(
         &self,
         request: &R,
         version: i16,
-    ) -> Result<R::Response, AskError> {
-        self.put(request, version).answer().await
+    ) -> Result<R::Response, RequestError> {
+        self.put(request, version).reply().await
     }
 
     /// Has a request answered by whoever is named, which may be this node; `wait` is how long it may wait by itself.
-    pub(crate) async fn ask_at<R: Request>(
+    pub(crate) async fn request_at<R: Request>(
         &self,
         broker: Option<BrokerId>,
         request: &R,
         version: i16,
         wait: Duration,
-    ) -> Result<R::Response, AskError> {
+    ) -> Result<R::Response, RequestError> {
         let Some(broker) = broker.filter(|&broker| broker != self.kafka.cluster.node_id()) else {
-            return self.ask(request, version).await;
+            return self.request(request, version).await;
         };
-        let closed = |error: thalweg_wire::codec::EncodeError| AskError::Closed(error.to_string());
+        let closed =
+            |error: thalweg_wire::codec::EncodeError| RequestError::Closed(error.to_string());
         let mut head = Encoder::new();
         self.header::<R>(version).encode(&mut head);
         let mut frame = head.finish().map_err(closed)?;
         frame.unsplit(request.to_bytes(version).map_err(closed)?);
         let response = self.forward(broker, frame.freeze(), (R::KEY, version), wait);
-        read::<R>(&response.await.ok_or(AskError::Lost(broker))?, version)
+        read::<R>(&response.await.ok_or(RequestError::Lost(broker))?, version)
     }
 
     /// Has a request frame answered by a broker, or by this one. None if its connection would be closed.
@@ -188,7 +189,7 @@ impl LocalClient {
         let asked = self
             .kafka
             .peers
-            .ask(broker, ANSWER, payload, wait + PATIENCE);
+            .request(broker, ANSWER, payload, wait + PATIENCE);
         let response = asked.await.ok().filter(|response| !response.is_empty())?;
         if self.kafka.cluster.has_quotas() {
             self.peer.mute(throttle_field::read(&response, api));
@@ -212,24 +213,24 @@ impl<R: Request> Taken<R> {
         }
     }
 
-    pub(crate) async fn answer(self) -> Result<R::Response, AskError> {
+    pub(crate) async fn answer(self) -> Result<R::Response, RequestError> {
         let answer = match self.reply {
             Reply::Now(answer) => answer,
             Reply::Later(answer) | Reply::Ordering(_, answer) => answer.await,
         };
         match answer {
             Answer::Frame(pieces) => read::<R>(&joined(pieces).await?, self.version),
-            Answer::Silent => Err(AskError::Closed("no response".to_owned())),
-            Answer::Close(why) => Err(AskError::Closed(why)),
-            Answer::SendAway(why) => Err(AskError::Closed(why.to_owned())),
+            Answer::Silent => Err(RequestError::Closed("no response".to_owned())),
+            Answer::Close(why) => Err(RequestError::Closed(why)),
+            Answer::SendAway(why) => Err(RequestError::Closed(why.to_owned())),
         }
     }
 }
 
-fn read<R: Request>(frame: &Bytes, version: i16) -> Result<R::Response, AskError> {
+fn read<R: Request>(frame: &Bytes, version: i16) -> Result<R::Response, RequestError> {
     let frame = frame.slice(LENGTH_BYTES.min(frame.len())..);
     let decoded = decode_response::<R::Response>(&frame, version);
-    let (_, response) = decoded.map_err(|error| AskError::Closed(error.to_string()))?;
+    let (_, response) = decoded.map_err(|error| RequestError::Closed(error.to_string()))?;
     Ok(response)
 }
 
@@ -269,7 +270,7 @@ fn copy(pieces: &[Piece]) -> io::Result<Bytes> {
 /// Answers what Fluvio's clients ask other nodes.
 pub(crate) fn listen(kafka: &Rc<KafkaApi>) {
     let here = Rc::downgrade(kafka);
-    kafka.peers.on_ask(ANSWER, move |caller, question| {
+    kafka.peers.on_request(ANSWER, move |caller, question| {
         let kafka = here.upgrade().filter(|_| caller.is_member);
         async move {
             let forward = Forward::decode(question);

@@ -22,7 +22,7 @@ const REPORT: Subject = Subject(60);
 
 pub(super) fn listen(links: &Rc<Links>) {
     let weak = Rc::downgrade(links);
-    links.peers.on_ask(REPORT, move |caller, name| {
+    links.peers.on_request(REPORT, move |caller, name| {
         let links = weak.upgrade().filter(|_| caller.is_member);
         let report = links.map(|links| links.report(&String::from_utf8_lossy(&name)));
         std::future::ready(Bytes::from(report.unwrap_or_default().encode_to_vec()))
@@ -106,7 +106,7 @@ impl Links {
             let name = Bytes::copy_from_slice(link.as_bytes());
             let response = self
                 .peers
-                .ask(node, REPORT, name, LINK_REPORT_TIMEOUT)
+                .request(node, REPORT, name, LINK_REPORT_TIMEOUT)
                 .await;
             NodeReport::decode(response.ok()?)
                 .ok()

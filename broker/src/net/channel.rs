@@ -15,7 +15,7 @@ use super::piece::Piece;
 use super::pump::{self, Socket};
 use super::remote::Remote;
 use super::stream::Stream;
-use crate::limits::ANSWER_BYTES_HIGH;
+use crate::limits::RESPONSE_BYTES_HIGH;
 
 /// Frames in and responses out. `T` is what a network thread finds out about a frame.
 pub(crate) struct Channel<T> {
@@ -120,7 +120,7 @@ impl<T: Send + 'static> Channel<T> {
             Place::Inline(connection) => connection.unsent_memory(),
             Place::Remote(remote) => remote.unsent_memory(),
         };
-        self.queued.held() + unsent < ANSWER_BYTES_HIGH
+        self.queued.held() + unsent < RESPONSE_BYTES_HIGH
     }
 
     /// Counts a finished response that cannot be sent yet.

@@ -46,7 +46,7 @@ fn take_messages_of_peers(partitions: &Rc<Partitions>) {
             }
         });
     let here = Rc::downgrade(partitions);
-    partitions.peers.on_tell(BEAT, move |caller, life| {
+    partitions.peers.on_notification(BEAT, move |caller, life| {
         if let Some(partitions) = here.upgrade()
             && let Ok(life) = life.as_ref().try_into()
         {
@@ -194,7 +194,7 @@ impl Partitions {
             Effect::Beat { to, life } => {
                 // The other node notices that none came.
                 let life = Bytes::copy_from_slice(&life.to_be_bytes());
-                let _lost = self.peers.tell(to, BEAT, life);
+                let _lost = self.peers.notify(to, BEAT, life);
             }
             Effect::Remove(paths) => self.io.remove(paths),
             Effect::RemoveLog(removal) => self.io.remove_log(removal),

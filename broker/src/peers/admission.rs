@@ -1,4 +1,5 @@
-//! Which process may act as a node: an authorized one, of this cluster and not of a copy, and one at a time.
+//! Decides which processes may connect as a node. A process must be authorized, belong to this
+//! cluster rather than to a copy of it, and be the only one with its node id.
 
 use std::cell::Cell;
 use std::future::pending;
@@ -10,10 +11,10 @@ use tokio::sync::Notify;
 
 use super::{Peers, Remote};
 
-/// What suggests that a principal is a certain node.
+/// The evidence that a principal is a certain node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Claim {
-    /// It connected to this node and says so.
+    /// It has connected to this node, and its hello has that id.
     Calls,
     /// It listens at that node's address.
     Listens,
@@ -26,52 +27,52 @@ pub(super) type Authorizer = Rc<dyn Fn(BrokerId, &Remote, Claim) -> Result<(), S
 
 /// The process that connected as a node.
 #[derive(Debug)]
-pub(super) struct Present {
+pub(super) struct ConnectedProcess {
     incarnation: Uuid,
     announced: Addresses,
-    visits: Rc<Visits>,
+    connections: Rc<Connections>,
 }
 
 /// The connections of one process.
 #[derive(Debug, Default)]
-pub(super) struct Visits {
+pub(super) struct Connections {
     count: Cell<usize>,
-    /// It made another connection for small things, and for the rest, or another process took its place: a node has one of each, whatever
-    /// the network still thinks.
-    urgent_again: Notify,
-    bulk_again: Notify,
+    /// Notified when a newer connection replaces the urgent or the bulk one. A node has one of
+    /// each, even if TCP has not yet noticed that the old one is dead.
+    urgent_replaced: Notify,
+    bulk_replaced: Notify,
 }
 
-impl Visits {
-    fn again(&self, lane: Lane) -> &Notify {
+impl Connections {
+    fn replaced(&self, lane: Lane) -> &Notify {
         match lane {
-            Lane::Urgent => &self.urgent_again,
-            Lane::Bulk => &self.bulk_again,
+            Lane::Urgent => &self.urgent_replaced,
+            Lane::Bulk => &self.bulk_replaced,
         }
     }
 
-    /// Ends when a connection has to make room for another one.
+    /// Completes when a newer connection replaces this one.
     pub(super) async fn ended(&self, purpose: Purpose) {
         match purpose {
-            Purpose::Lane(lane) => self.again(lane).notified().await,
+            Purpose::Lane(lane) => self.replaced(lane).notified().await,
             Purpose::Question => pending().await,
         }
     }
 }
 
-/// One of them, as long as it is there.
-pub(super) struct Visit(pub(super) Rc<Visits>);
+/// Counts an inbound connection until it is dropped.
+pub(super) struct ConnectionGuard(pub(super) Rc<Connections>);
 
-impl Drop for Visit {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         self.0.count.set(self.0.count.get() - 1);
     }
 }
 
-impl Visit {
-    fn new(visits: Rc<Visits>) -> Self {
-        visits.count.set(visits.count.get() + 1);
-        Self(visits)
+impl ConnectionGuard {
+    fn new(connections: Rc<Connections>) -> Self {
+        connections.count.set(connections.count.get() + 1);
+        Self(connections)
     }
 }
 
@@ -102,7 +103,8 @@ impl Peers {
             .map_or(Ok(()), |(decide, remote)| decide(node, remote, claim))
     }
 
-    /// The addresses for this node's hello. Its own alone would prove nothing: that may change with every start.
+    /// The addresses for this node's hello. Its own alone would prove nothing: that may change with
+    /// every start.
     pub(super) fn announced(&self) -> Addresses {
         match &self.addresses.borrow()[..] {
             [_own] => Addresses::default(),
@@ -113,17 +115,19 @@ impl Peers {
     /// The addresses in the hello of a node that is connected to this one.
     pub(super) fn announced_by(&self, node: BrokerId) -> Option<Addresses> {
         let present = self.present.borrow();
-        let connected = present.get(&node).filter(|of| of.visits.count.get() > 0);
+        let connected = present
+            .get(&node)
+            .filter(|of| of.connections.count.get() > 0);
         connected.map(|of| of.announced.clone())
     }
 
-    /// Accepts an incoming connection, or says why not.
+    /// Accepts an inbound connection, or returns the reason for refusing it.
     pub(super) fn admit(
         &self,
         hello: &Hello,
         announced: Addresses,
         remote: Option<&Remote>,
-    ) -> Result<Visit, String> {
+    ) -> Result<ConnectionGuard, String> {
         let (own, caller) = (self.identity(), &hello.identity);
         // A node that looks for its cluster also dials its own address.
         if own.cluster.is_some() || own != *caller {
@@ -131,15 +135,16 @@ impl Peers {
         }
         let Purpose::Lane(lane) = hello.purpose else {
             own.may_talk_to(caller).map_err(|why| why.to_string())?;
-            return Ok(Visit::new(Rc::default()));
+            return Ok(ConnectionGuard::new(Rc::default()));
         };
         own.is_peer_of(caller).map_err(|why| why.to_string())?;
         self.refuse_copy(caller, &announced)?;
-        Ok(self.arrive(caller, announced, lane))
+        Ok(self.register(caller, announced, lane))
     }
 
-    /// The process at a node's address is that node. While this node has no connection there, it accepts a process that shares
-    /// an address with it, unless another one is connected under that id.
+    /// The process at a node's address is that node. While this node has no connection there, it
+    /// accepts a process that shares an address with it, unless another one is connected under that
+    /// id.
     fn refuse_copy(&self, caller: &Identity, announced: &Addresses) -> Result<(), String> {
         let node = caller.node;
         let at_address = self.link(node).and_then(|link| link.process());
@@ -161,8 +166,9 @@ impl Peers {
                  if it is a member, give both the same controller.quorum.voters or controller.quorum.bootstrap.servers"
             ));
         }
-        let is_other =
-            |of: &Present| of.incarnation != caller.incarnation && of.visits.count.get() > 0;
+        let is_other = |of: &ConnectedProcess| {
+            of.incarnation != caller.incarnation && of.connections.count.get() > 0
+        };
         if at_address.is_some() || self.present.borrow().get(&node).is_some_and(is_other) {
             return Err(Mismatch::SameNode(node).to_string());
         }
@@ -178,33 +184,33 @@ impl Peers {
                 .any(|link| link.location().all().any(is_announced))
     }
 
-    /// Makes a process the one that is connected as its node.
-    fn arrive(&self, caller: &Identity, announced: Addresses, lane: Lane) -> Visit {
+    /// Records a process as the one that is connected for its node, and closes what it replaces.
+    fn register(&self, caller: &Identity, announced: Addresses, lane: Lane) -> ConnectionGuard {
         let incarnation = caller.incarnation;
         let mut present = self.present.borrow_mut();
-        let mut visits = Rc::<Visits>::default();
+        let mut connections = Rc::<Connections>::default();
         match present.remove(&caller.node) {
-            Some(same) if same.incarnation == incarnation => visits = same.visits,
+            Some(same) if same.incarnation == incarnation => connections = same.connections,
             Some(other) => {
                 for lane in Lane::ALL {
-                    other.visits.again(lane).notify_waiters();
+                    other.connections.replaced(lane).notify_waiters();
                 }
             }
             None => {}
         }
-        visits.again(lane).notify_waiters();
-        let visit = Visit::new(Rc::clone(&visits));
+        connections.replaced(lane).notify_waiters();
+        let guard = ConnectionGuard::new(Rc::clone(&connections));
         present.insert(
             caller.node,
-            Present {
+            ConnectedProcess {
                 incarnation,
                 announced,
-                visits,
+                connections,
             },
         );
         if let Some(link) = self.link(caller.node) {
-            link.heard_of();
+            link.redial();
         }
-        visit
+        guard
     }
 }

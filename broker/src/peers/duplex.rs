@@ -1,6 +1,7 @@
 //! Runs an open peer connection in both directions, on the shard thread or on a network thread.
 //!
-//! Only the bulk lane moves. Votes and heartbeats stay on the shard thread, where no client's decompression delays them.
+//! Only bulk connections use network threads. Votes and heartbeats stay on the shard thread, where
+//! no client's decompression delays them.
 
 use std::convert::Infallible;
 use std::io;
@@ -25,7 +26,7 @@ pub(super) struct Duplex {
     pub(super) frame_bytes_max: usize,
 }
 
-/// Lets other tasks run after some work, so that what has come goes on its way to the disk.
+/// Yields to other tasks after a number of bytes, so that received entries reach the disk.
 #[derive(Default)]
 struct Turn(usize);
 
@@ -44,7 +45,8 @@ fn weight(frame: &Frame) -> usize {
 }
 
 impl Duplex {
-    /// Sends the outbox and gives each frame to `take`, until either fails. The connection closes when this is dropped.
+    /// Sends the outbox and gives each frame to `take`, until either fails. The connection closes
+    /// when this is dropped.
     pub(super) async fn run(
         self,
         (threads, purpose): (&Threads, Purpose),

@@ -1,4 +1,4 @@
-//! Messages of another node out of a stream, whole, however it is cut.
+//! Splits the byte stream of a peer connection into frames.
 
 use std::io;
 
@@ -8,7 +8,6 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::limits::{PEER_READ_BYTES, PEER_TRUSTED_FRAME_BYTES_MAX};
 
-/// Frames out of a stream.
 #[derive(Debug)]
 pub(super) struct Frames<S> {
     stream: S,
@@ -25,7 +24,7 @@ impl<S: AsyncRead + Unpin> Frames<S> {
         }
     }
 
-    /// The next frame; nothing is lost if this is dropped before it is there.
+    /// Reads the next frame. It is safe to cancel.
     pub(super) async fn next(&mut self) -> io::Result<Frame> {
         loop {
             let wanted = match Frame::take(&mut self.buffer, self.bytes_max).map_err(damaged)? {
@@ -33,7 +32,8 @@ impl<S: AsyncRead + Unpin> Frames<S> {
                 Err(wanted) => wanted,
             };
             if self.buffer.capacity() - self.buffer.len() < wanted.min(PEER_READ_BYTES) {
-                // Not all that is announced where that is much: memory follows what comes.
+                // The buffer for a large frame grows with the received bytes, not with the
+                // announced length.
                 let most = PEER_TRUSTED_FRAME_BYTES_MAX.max(self.buffer.len());
                 self.buffer.reserve(wanted.clamp(PEER_READ_BYTES, most));
             }
@@ -44,7 +44,7 @@ impl<S: AsyncRead + Unpin> Frames<S> {
     }
 }
 
-/// The connection ends with an error that says how a message was damaged.
+/// The error that closes a connection after a corrupt message.
 pub(super) fn damaged(how: impl std::fmt::Display) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,

@@ -1,4 +1,4 @@
-//! The first words of a connection between nodes, on their way.
+//! The handshake of a peer connection, in which each side sends a hello with its identity.
 
 use std::time::Duration;
 
@@ -8,22 +8,21 @@ use tokio::time::timeout;
 
 use crate::limits::PEER_HELLO_TIME_MAX;
 
-/// Why two nodes did not come to talk.
+/// Why a handshake failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum HelloError {
     /// The connection failed.
     #[error(transparent)]
     Io(#[from] std::io::Error),
-    /// The other side says nothing.
+    /// The other side sent no hello in time.
     #[error("peer handshake timed out after {} s", .0.as_secs())]
-    Silent(Duration),
-    /// It does not want to talk, or cannot.
+    TimedOut(Duration),
+    /// The hello is invalid, or one side has refused the other.
     #[error(transparent)]
     Unfit(#[from] peer::HelloError),
 }
 
 impl HelloError {
-    /// One of the nodes does not want to talk.
     #[expect(
         clippy::needless_pass_by_value,
         reason = "errors are mapped with it, and those are values"
@@ -33,8 +32,8 @@ impl HelloError {
     }
 }
 
-/// Says who this node is, and, in an answer, why it does not want to talk, if so.
-pub(super) async fn say(
+/// Sends this node's hello. `refusal` is empty unless it rejects the connection.
+pub(super) async fn send(
     stream: &mut (impl AsyncWrite + Unpin),
     identity: &Identity,
     purpose: Purpose,
@@ -47,12 +46,12 @@ pub(super) async fn say(
     Ok(stream.flush().await?)
 }
 
-/// Hears who the other one is.
-pub(super) async fn hear(
+/// Receives the other side's hello.
+pub(super) async fn receive(
     stream: &mut (impl AsyncRead + Unpin),
 ) -> Result<(Hello, Addresses), HelloError> {
-    let heard = timeout(PEER_HELLO_TIME_MAX, read(stream)).await;
-    let bytes = heard.map_err(|_late| HelloError::Silent(PEER_HELLO_TIME_MAX))??;
+    let received = timeout(PEER_HELLO_TIME_MAX, read(stream)).await;
+    let bytes = received.map_err(|_late| HelloError::TimedOut(PEER_HELLO_TIME_MAX))??;
     Ok(Hello::decode_with(&bytes)?)
 }
 

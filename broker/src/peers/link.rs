@@ -1,4 +1,4 @@
-//! What this node says to one other: two connections that are dialled again whenever they end.
+//! The two outbound connections to a peer, which are dialled again whenever they close.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -13,42 +13,41 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
-use super::ask::{AskError, read_answer};
 use super::duplex::Duplex;
 use super::hello::{self, HelloError};
 use super::location::Location;
 use super::outbox::{Outbox, bytes_max, lane_of};
+use super::request::{RequestError, read_response};
 use super::stream::ByteStream;
 use super::{Claim, LinkEvent, Peers};
 use crate::limits::{PEER_REDIAL_MAX, PEER_REDIAL_MIN};
 use crate::net::threads::Threads;
 use crate::task::spawn_local;
 
-/// Who waits for an answer: none comes where the node does not answer such questions.
+/// Receives a response, which has no payload if the peer did not handle the request.
 type Waiting = oneshot::Sender<Option<Bytes>>;
 
-/// The way to one peer.
+/// The outbound connections to one peer, and the requests in flight on them.
 #[derive(Debug)]
 pub(super) struct Link {
     node: BrokerId,
     location: RefCell<Location>,
-    urgent: Way,
-    bulk: Way,
+    urgent: Connection,
+    bulk: Connection,
     bulk_bytes_max: usize,
     is_up: Cell<bool>,
     waiting: RefCell<BTreeMap<u64, Waiting>>,
-    next_question: Cell<u64>,
-    trouble: RefCell<Option<String>>,
+    next_request_id: Cell<u64>,
+    last_error: RefCell<Option<String>>,
     /// Ends both connections.
     cut: Notify,
-    /// The peer was heard of: it is worth dialling at once.
-    heard_of: Notify,
+    /// Ends the backoff, because the peer is probably reachable now.
+    redial: Notify,
     tasks: RefCell<Vec<AbortHandle>>,
 }
 
-/// One connection.
 #[derive(Debug, Default)]
-struct Way {
+struct Connection {
     /// A new one for each connection: the writer of the last one may not have stopped yet.
     outbox: RefCell<Arc<Outbox>>,
     /// The incarnation at the other end, while the connection is open.
@@ -60,26 +59,27 @@ impl Link {
         let link = Rc::new(Self {
             node,
             location: RefCell::default(),
-            urgent: Way::default(),
-            bulk: Way::default(),
+            urgent: Connection::default(),
+            bulk: Connection::default(),
             bulk_bytes_max: peers.bulk_bytes_max,
             is_up: Cell::new(false),
             waiting: RefCell::default(),
-            next_question: Cell::new(0),
-            trouble: RefCell::default(),
+            next_request_id: Cell::new(0),
+            last_error: RefCell::default(),
             cut: Notify::new(),
-            heard_of: Notify::new(),
+            redial: Notify::new(),
             tasks: RefCell::default(),
         });
         for lane in Lane::ALL {
-            let kept = Rc::clone(&link).keep(Rc::downgrade(peers), Rc::clone(&peers.threads), lane);
-            let task = spawn_local(kept).abort_handle();
+            let maintained =
+                Rc::clone(&link).maintain(Rc::downgrade(peers), Rc::clone(&peers.threads), lane);
+            let task = spawn_local(maintained).abort_handle();
             link.tasks.borrow_mut().push(task);
         }
         link
     }
 
-    fn way(&self, lane: Lane) -> &Way {
+    fn connection(&self, lane: Lane) -> &Connection {
         match lane {
             Lane::Urgent => &self.urgent,
             Lane::Bulk => &self.bulk,
@@ -92,7 +92,7 @@ impl Link {
 
     pub(super) fn set_location(&self, location: Location) {
         if self.location.replace(location) != *self.location.borrow() {
-            self.heard_of.notify_waiters();
+            self.redial.notify_waiters();
         }
     }
 
@@ -104,15 +104,15 @@ impl Link {
             .or_else(|| self.bulk.process.get())
     }
 
-    /// This node is somebody else now.
-    pub(super) fn dial_anew(&self) {
+    /// Reconnects after this node's identity has changed.
+    pub(super) fn reconnect(&self) {
         self.cut.notify_waiters();
-        self.heard_of.notify_waiters();
+        self.redial.notify_waiters();
     }
 
-    pub(super) fn heard_of(&self) {
+    pub(super) fn redial(&self) {
         if !self.is_up() {
-            self.heard_of.notify_waiters();
+            self.redial.notify_waiters();
         }
     }
 
@@ -128,14 +128,14 @@ impl Link {
         self.is_up.get()
     }
 
-    pub(super) fn trouble(&self) -> Option<String> {
-        self.trouble.borrow().clone()
+    pub(super) fn last_error(&self) -> Option<String> {
+        self.last_error.borrow().clone()
     }
 
     pub(super) fn can_take(&self, lane: Lane) -> bool {
         self.is_up()
             && self
-                .way(lane)
+                .connection(lane)
                 .outbox
                 .borrow()
                 .has_room(bytes_max(lane, self.bulk_bytes_max))
@@ -144,34 +144,34 @@ impl Link {
     pub(super) fn push(&self, lane: Lane, message: Outgoing) -> bool {
         let can = self.can_take(lane);
         if can {
-            self.way(lane).outbox.borrow().push(message);
+            self.connection(lane).outbox.borrow().push(message);
         }
         can
     }
 
-    pub(super) async fn ask(
+    pub(super) async fn request(
         &self,
         subject: Subject,
         payload: Bytes,
-        patience: Duration,
-    ) -> Result<Bytes, AskError> {
-        let id = self.next_question.get();
-        self.next_question.set(id + 1);
-        let (answer, answered) = oneshot::channel();
+        time_limit: Duration,
+    ) -> Result<Bytes, RequestError> {
+        let id = self.next_request_id.get();
+        self.next_request_id.set(id + 1);
+        let (response, receiver) = oneshot::channel();
         if !self.push(lane_of(&payload), Outgoing::asking(subject, id, payload)) {
-            return Err(AskError::NotSent);
+            return Err(RequestError::NotSent);
         }
-        self.waiting.borrow_mut().insert(id, answer);
-        let _asked = Asked { link: self, id };
-        match timeout(patience, answered).await {
-            Ok(Ok(Some(answer))) => Ok(answer),
-            Ok(Ok(None)) => Err(AskError::NotAnswered),
-            Ok(Err(_)) | Err(_) => Err(AskError::Lost),
+        self.waiting.borrow_mut().insert(id, response);
+        let _in_flight = InFlight { link: self, id };
+        match timeout(time_limit, receiver).await {
+            Ok(Ok(Some(response))) => Ok(response),
+            Ok(Ok(None)) => Err(RequestError::NotHandled),
+            Ok(Err(_)) | Err(_) => Err(RequestError::Lost),
         }
     }
 
-    /// Dials, talks until that ends, and dials again.
-    async fn keep(self: Rc<Self>, peers: Weak<Peers>, threads: Rc<Threads>, lane: Lane) {
+    /// Keeps one connection open, and reconnects with an exponential backoff.
+    async fn maintain(self: Rc<Self>, peers: Weak<Peers>, threads: Rc<Threads>, lane: Lane) {
         let mut pause = PEER_REDIAL_MIN;
         loop {
             let dialled = self.dial(&peers, lane).await;
@@ -179,20 +179,20 @@ impl Link {
                 Ok((stream, process)) => {
                     pause = PEER_REDIAL_MIN;
                     self.opened(&peers, lane, process);
-                    self.talk(stream, &threads, lane).await
+                    self.exchange_frames(stream, &threads, lane).await
                 }
                 Err(error) => error,
             };
             self.closed(&peers, lane, &end);
             tokio::select! {
                 () = sleep(pause) => {}
-                () = self.heard_of.notified() => {}
+                () = self.redial.notified() => {}
             }
             pause = (2 * pause).min(PEER_REDIAL_MAX);
         }
     }
 
-    /// Tries each address; the last error if none is the node's.
+    /// Tries each address in turn. If all fail, it returns the last error.
     async fn dial(
         &self,
         peers: &Weak<Peers>,
@@ -218,44 +218,52 @@ impl Link {
         lane: Lane,
         address: &str,
     ) -> Result<(Box<dyn ByteStream>, Uuid), HelloError> {
-        let here = || {
+        let running = || {
             let peers = peers.upgrade();
             peers.ok_or_else(|| HelloError::refused("this node is stopping"))
         };
-        let transport = here()?.transport.clone();
+        let transport = running()?.transport.clone();
         let (mut stream, remote) = transport.dial(address).await?;
         let authorize = |claim| {
-            here()?
+            running()?
                 .authorize(self.node, remote.as_ref(), claim)
                 .map_err(HelloError::refused)
         };
         authorize(Claim::Listens)?;
-        let announced = here()?.announced();
-        let own = here()?.identity();
-        hello::say(&mut stream, &own, Purpose::Lane(lane), "", &announced).await?;
-        let there = hello::hear(&mut stream).await?.0.identity;
-        if let Err(mismatch) = own.is_peer_of(&there) {
+        let announced = running()?.announced();
+        let own = running()?.identity();
+        hello::send(&mut stream, &own, Purpose::Lane(lane), "", &announced).await?;
+        let remote_identity = hello::receive(&mut stream).await?.0.identity;
+        if let Err(mismatch) = own.is_peer_of(&remote_identity) {
             return Err(HelloError::refused(mismatch));
         }
-        if there.node != self.node {
-            return Err(HelloError::refused(format!("this is node {}", there.node)));
+        if remote_identity.node != self.node {
+            return Err(HelloError::refused(format!(
+                "this is node {}",
+                remote_identity.node
+            )));
         }
         authorize(Claim::Confirmed)?;
-        Ok((stream, there.incarnation))
+        Ok((stream, remote_identity.incarnation))
     }
 
-    async fn talk(&self, stream: Box<dyn ByteStream>, threads: &Threads, lane: Lane) -> HelloError {
+    async fn exchange_frames(
+        &self,
+        stream: Box<dyn ByteStream>,
+        threads: &Threads,
+        lane: Lane,
+    ) -> HelloError {
         let duplex = Duplex {
             stream,
-            outbox: Arc::clone(&self.way(lane).outbox.borrow()),
+            outbox: Arc::clone(&self.connection(lane).outbox.borrow()),
             // Responses are as large as their requests make them.
             frame_bytes_max: usize::MAX,
         };
         let take = |frame| {
-            let (id, answer) = read_answer(frame)?;
+            let (id, response) = read_response(frame)?;
             if let Some(waiting) = self.waiting.borrow_mut().remove(&id) {
                 // The receiver is gone after a timeout.
-                let _late = waiting.send(answer);
+                let _late = waiting.send(response);
             }
             Ok(())
         };
@@ -267,12 +275,12 @@ impl Link {
     }
 
     fn opened(&self, peers: &Weak<Peers>, lane: Lane, process: Uuid) {
-        let way = self.way(lane);
-        way.outbox.take();
-        way.process.set(Some(process));
+        let connection = self.connection(lane);
+        connection.outbox.take();
+        connection.process.set(Some(process));
         let are_open = self.urgent.process.get().is_some() && self.bulk.process.get().is_some();
         if are_open && !self.is_up.replace(true) {
-            self.trouble.borrow_mut().take();
+            self.last_error.borrow_mut().take();
             tracing::info!("node {} is connected", self.node);
             if let Some(peers) = peers.upgrade() {
                 peers.link_changed(self.node, LinkEvent::Up);
@@ -281,30 +289,30 @@ impl Link {
     }
 
     fn closed(&self, peers: &Weak<Peers>, lane: Lane, end: &HelloError) {
-        self.way(lane).process.set(None);
-        let trouble = end.to_string();
+        self.connection(lane).process.set(None);
+        let last_error = end.to_string();
         if self.is_up.replace(false) {
-            tracing::warn!("node {} disconnected: {trouble}", self.node);
-            // Whoever asked something learns that no answer comes.
+            tracing::warn!("node {} disconnected: {last_error}", self.node);
+            // This fails all requests in flight.
             self.waiting.borrow_mut().clear();
             self.cut.notify_waiters();
             if let Some(peers) = peers.upgrade() {
                 peers.link_changed(self.node, LinkEvent::Down);
             }
-        } else if self.trouble.borrow().as_ref() != Some(&trouble) {
-            tracing::info!("node {} cannot be reached: {trouble}", self.node);
+        } else if self.last_error.borrow().as_ref() != Some(&last_error) {
+            tracing::info!("node {} cannot be reached: {last_error}", self.node);
         }
-        *self.trouble.borrow_mut() = Some(trouble);
+        *self.last_error.borrow_mut() = Some(last_error);
     }
 }
 
-/// A question under way; it is forgotten when nobody waits for its answer.
-struct Asked<'a> {
+/// Removes a request from the link when its caller stops waiting.
+struct InFlight<'a> {
     link: &'a Link,
     id: u64,
 }
 
-impl Drop for Asked<'_> {
+impl Drop for InFlight<'_> {
     fn drop(&mut self) {
         self.link.waiting.borrow_mut().remove(&self.id);
     }

@@ -21,8 +21,9 @@ impl Location {
             .chain(&self.stored)
     }
 
-    /// The addresses to try, in order. A configured address replaces the stored ones, unless the peer is connected to this
-    /// node and `announced` one of those: then the settings here are out of date.
+    /// The addresses to try, in order. A configured address replaces the stored ones, unless the
+    /// peer is connected to this node and `announced` one of those: then the settings here are out
+    /// of date.
     pub(super) fn candidates(&self, announced: Option<&Addresses>) -> Vec<String> {
         let is_candidate = |address: &&String| {
             self.configured.is_empty()

@@ -1,45 +1,37 @@
-//! Links between the nodes of a cluster.
+//! Connections between the nodes of a cluster.
 //!
-//! ```text
-//!   shard, cluster shell                                    shard, cluster shell
-//!        | send, tell, ask                                       ^ handlers
-//!   Link to node 2 --- urgent: votes, heartbeats, questions ---> Visit of node 1
-//!                  --- bulk: records, parts of files ----------> Visit of node 1
-//! ```
+//! Each node dials each peer twice. The urgent connection carries votes, heartbeats and small
+//! requests, so that they never wait behind the records and segment files on the bulk connection. A
+//! node sends on the connections that it has opened, and receives only responses on them. The
+//! handshake rejects nodes of other clusters and duplicate node ids, and both sides learn why.
 //!
-//! Each node dials each other one twice, so that a vote never waits for a gigabyte, and keeps dialling as long as the
-//! other is a peer. What it says goes over the connections that it made; only answers come back on them. A connection
-//! begins with a hello, in which both sides say who they are: nodes of different clusters, and two of one id,
-//! part there and both can say why.
+//! Messages on one connection arrive in order, whole and at most once. Those in flight when it
+//! closes may be lost, and are not resent. The queue for a slow peer is bounded. When it is full, a
+//! message is dropped and the call that sent it fails.
 //!
-//! What is promised: messages of one lane arrive in the order in which they were sent, whole, once, or not at all. What
-//! is on its way when a connection ends may be lost; nothing is sent again by itself. What waits for a slow peer is
-//! bounded, and above that bound messages are dropped, which the caller is told.
+//! [`Peers`] is the interface of this module. Replicas use [`Peers::send`]. Any other message has a
+//! [`Subject`] and an opaque payload, and is sent with [`Peers::notify`] or [`Peers::request`].
+//! Handlers run on the shard thread and must not block.
 //!
-//! [`Peers`] is the only door. Replicas use [`Peers::send`]. All else has a [`Subject`], and bytes of its own:
-//! [`Peers::tell`] says something, [`Peers::ask`] waits for an answer, [`Peers::on_tell`] and [`Peers::on_ask`] take such
-//! messages. [`Peers::ask_address`] asks somebody of whom only an address is known, as a node does that looks for its
-//! cluster. Handlers run on the node's own thread and must not wait.
-//!
-//! A node that is alone has no peers: it opens no port for them, runs no task for them and sends nothing.
+//! A single node has no peers, so it opens no port and runs no task for them.
 
 mod admission;
-mod ask;
 mod duplex;
 mod frame;
 mod hello;
+mod inbound;
 mod link;
 mod location;
 mod outbox;
-mod protected;
+mod request;
 mod sasl;
 mod sniff;
 mod socket;
 mod stream;
-mod talk;
 #[cfg(test)]
 mod tests;
-mod visit;
+mod tls;
+mod traffic;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,40 +50,38 @@ use thalweg_replica::PeerMessage;
 use tokio::net::{TcpListener, TcpStream};
 
 pub(crate) use self::admission::Claim;
-use self::admission::{Authorizer, Present};
-pub(crate) use self::ask::AskError;
+use self::admission::{Authorizer, ConnectedProcess};
 use self::link::Link;
 use self::location::Location;
 use self::outbox::lane_of;
-pub(crate) use self::protected::protected;
+pub(crate) use self::request::RequestError;
 pub(crate) use self::sniff::is_peer;
 pub(crate) use self::stream::{Remote, Transport};
-use self::talk::Talk;
+pub(crate) use self::tls::protected;
+use self::traffic::Traffic;
 use crate::net::threads::Threads;
 
-/// Who says something.
+/// The sender of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Caller {
-    /// Who it is.
     pub(crate) identity: Identity,
-    /// It belongs to this node's cluster; one that does not can only ask.
+    /// Whether it belongs to this node's cluster. Other nodes may only send requests.
     pub(crate) is_member: bool,
 }
 
-/// What became of the connections to a peer.
+/// A change in the connections to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LinkEvent {
-    /// It can be reached.
+    /// The peer is reachable.
     Up,
-    /// It cannot, or not any more: its process may be gone.
+    /// The peer is unreachable, and its process may have exited.
     Down,
 }
 
-/// What becomes an answer.
-type Answering = Pin<Box<dyn Future<Output = Bytes>>>;
+type ResponseFuture = Pin<Box<dyn Future<Output = Bytes>>>;
 
-type OnTell = Rc<dyn Fn(&Caller, Bytes)>;
-type OnAsk = Rc<dyn Fn(Caller, Bytes) -> Answering>;
+type OnNotification = Rc<dyn Fn(&Caller, Bytes)>;
+type OnRequest = Rc<dyn Fn(Caller, Bytes) -> ResponseFuture>;
 type OnReplica = Rc<dyn Fn(BrokerId, TopicPartition, PeerMessage)>;
 type OnLink = Rc<dyn Fn(BrokerId, LinkEvent)>;
 type OnClient = Rc<dyn Fn(TcpStream, SocketAddr)>;
@@ -101,26 +91,26 @@ pub(crate) struct Peers {
     identity: RefCell<Identity>,
     transport: Transport,
     threads: Rc<Threads>,
-    /// Largest message that is taken.
+    /// The largest frame that this node accepts.
     frame_bytes_max: usize,
-    /// What may wait for one peer of records and parts of files.
+    /// The limit of the bulk queue of each peer.
     bulk_bytes_max: usize,
     links: RefCell<BTreeMap<BrokerId, Rc<Link>>>,
-    present: RefCell<BTreeMap<BrokerId, Present>>,
+    present: RefCell<BTreeMap<BrokerId, ConnectedProcess>>,
     /// This node's controller address, then those in its quorum settings.
     addresses: RefCell<Vec<String>>,
     authorizer: RefCell<Option<Authorizer>>,
-    /// Connections that have not said who they are.
-    strangers: Cell<usize>,
-    /// Why connections were refused, as far as it was said: whoever is refused comes again and again.
+    /// The number of inbound connections that have not identified themselves as members.
+    unidentified: Cell<usize>,
+    /// The refusals that have been logged. A refused node retries, and would flood the log.
     refusals: RefCell<BTreeSet<String>>,
-    on_tell: RefCell<BTreeMap<Subject, OnTell>>,
-    on_ask: RefCell<BTreeMap<Subject, OnAsk>>,
+    on_notification: RefCell<BTreeMap<Subject, OnNotification>>,
+    on_request: RefCell<BTreeMap<Subject, OnRequest>>,
     on_replica: RefCell<Option<OnReplica>>,
     on_link: RefCell<Vec<OnLink>>,
     on_client: RefCell<Option<OnClient>>,
-    /// What was said about the metadata log.
-    pub(crate) metadata_log: Talk,
+    /// The replication traffic of the metadata log.
+    pub(crate) metadata_log: Traffic,
 }
 
 impl fmt::Debug for Peers {
@@ -133,7 +123,7 @@ impl fmt::Debug for Peers {
 }
 
 impl Peers {
-    /// A node without peers; `frame_bytes_max` bounds what it takes from one at once.
+    /// Starts without any peers.
     pub(crate) fn new(identity: Identity, frame_bytes_max: usize, transport: Transport) -> Self {
         Self {
             identity: RefCell::new(identity),
@@ -145,14 +135,14 @@ impl Peers {
             present: RefCell::default(),
             addresses: RefCell::default(),
             authorizer: RefCell::default(),
-            strangers: Cell::new(0),
+            unidentified: Cell::new(0),
             refusals: RefCell::default(),
-            on_tell: RefCell::default(),
-            on_ask: RefCell::default(),
+            on_notification: RefCell::default(),
+            on_request: RefCell::default(),
             on_replica: RefCell::default(),
             on_link: RefCell::default(),
             on_client: RefCell::default(),
-            metadata_log: Talk::default(),
+            metadata_log: Traffic::default(),
         }
     }
 
@@ -161,7 +151,7 @@ impl Peers {
         Self { threads, ..self }
     }
 
-    /// Lowers what may wait for one peer.
+    /// Lowers the limit of each peer's bulk queue.
     pub(crate) fn with_bulk_bytes_max(self, bulk_bytes_max: usize) -> Self {
         Self {
             bulk_bytes_max,
@@ -169,22 +159,23 @@ impl Peers {
         }
     }
 
-    /// Who this node says that it is.
+    /// The identity in this node's hello.
     pub(crate) fn identity(&self) -> Identity {
         self.identity.borrow().clone()
     }
 
-    /// This node founded or joined a cluster: from now on it talks to that cluster's nodes only.
+    /// Records the cluster that this node has founded or joined. Only its nodes are accepted
+    /// afterwards.
     pub(crate) fn belong_to(&self, cluster: ClusterName) {
         self.identity.borrow_mut().cluster = Some(cluster);
         for link in self.links.borrow().values() {
-            link.dial_anew();
+            link.reconnect();
         }
     }
 
-    /// Notes the bootstrap servers, as `host:port`, at which a node responded. Its links are kept from now on; addresses that
-    /// change are used when it has to be dialled again.
-    pub(crate) fn meet(self: &Rc<Self>, node: BrokerId, addresses: &[String]) {
+    /// Records the bootstrap servers, as `host:port`, at which a node has responded, and connects
+    /// to it. A changed address takes effect at the next reconnection.
+    pub(crate) fn discover(self: &Rc<Self>, node: BrokerId, addresses: &[String]) {
         if let Some(link) = self.link_or_new(node) {
             link.set_location(Location {
                 discovered: addresses.to_vec(),
@@ -193,7 +184,8 @@ impl Peers {
         }
     }
 
-    /// As [`Self::meet`], with the node's addresses in `controller.quorum.voters` and in the metadata log.
+    /// As [`Self::discover`], with the node's addresses in `controller.quorum.voters` and in the
+    /// metadata log.
     pub(crate) fn locate(
         self: &Rc<Self>,
         node: BrokerId,
@@ -218,14 +210,14 @@ impl Peers {
     }
 
     /// Ends the links to a node that left the cluster.
-    pub(crate) fn part(&self, node: BrokerId) {
+    pub(crate) fn remove(&self, node: BrokerId) {
         let link = self.links.borrow_mut().remove(&node);
         if let Some(link) = link {
             link.end();
         }
     }
 
-    /// Ends all links and hears no more of replicas: this node stops.
+    /// Closes all links and stops delivering replica messages, when this node shuts down.
     pub(crate) fn leave(&self) {
         self.on_replica.borrow_mut().take();
         for link in std::mem::take(&mut *self.links.borrow_mut()).into_values() {
@@ -243,12 +235,12 @@ impl Peers {
         self.link(node)?.process()
     }
 
-    /// Why a node could not be reached when that was last tried; none if it can be, or was not tried.
-    pub(crate) fn trouble(&self, node: BrokerId) -> Option<String> {
-        self.link(node)?.trouble()
+    /// Why the last connection to a node failed. None if it is connected or was never dialled.
+    pub(crate) fn last_error(&self, node: BrokerId) -> Option<String> {
+        self.link(node)?.last_error()
     }
 
-    /// Carries a message to a replica on another node; false if it cannot go, and nothing of it does.
+    /// Queues a message for a replica on another node. Returns false if the message was dropped.
     pub(crate) fn send(
         &self,
         to: BrokerId,
@@ -267,64 +259,73 @@ impl Peers {
             return false;
         }
         let outgoing = Outgoing::for_replica(partition, message);
-        self.metadata_log.say(partition, outgoing.bytes);
+        self.metadata_log.count_sent(partition, outgoing.bytes);
         link.push(lane, outgoing)
     }
 
-    /// Says something to a node; false if it cannot go. It may still be lost.
-    pub(crate) fn tell(&self, to: BrokerId, subject: Subject, payload: Bytes) -> bool {
+    /// Queues a message that has no response. Returns false if it was dropped, but a queued one can
+    /// be lost too.
+    pub(crate) fn notify(&self, to: BrokerId, subject: Subject, payload: Bytes) -> bool {
         let Some(link) = self.link(to) else {
             return false;
         };
         link.push(lane_of(&payload), Outgoing::telling(subject, payload))
     }
 
-    /// Asks a node, and waits for its answer.
+    /// Sends a request to a node, and waits for the response.
     ///
     /// # Errors
-    /// There is none; the error tells whether the node may have done what was asked.
-    pub(crate) async fn ask(
+    /// The error says whether the request may have been applied.
+    pub(crate) async fn request(
         &self,
         to: BrokerId,
         subject: Subject,
         payload: Bytes,
-        patience: Duration,
-    ) -> Result<Bytes, AskError> {
-        let link = self.link(to).ok_or(AskError::NotSent)?;
-        link.ask(subject, payload, patience).await
+        time_limit: Duration,
+    ) -> Result<Bytes, RequestError> {
+        let link = self.link(to).ok_or(RequestError::NotSent)?;
+        link.request(subject, payload, time_limit).await
     }
 
-    /// Asks whoever listens at an address, `host:port`; who that is, and the answer. Nodes that belong to no cluster
-    /// yet may do so.
+    /// Sends a request to `host:port`, and returns the responder's identity with its response. A
+    /// node uses this to find its cluster.
     ///
     /// # Errors
-    /// As [`Self::ask`].
-    pub(crate) async fn ask_address(
+    /// As [`Self::request`].
+    pub(crate) async fn request_at(
         &self,
         address: &str,
         subject: Subject,
         payload: Bytes,
-        patience: Duration,
-    ) -> Result<(Identity, Bytes), AskError> {
-        ask::ask_address(self, address, (subject, payload), patience).await
+        time_limit: Duration,
+    ) -> Result<(Identity, Bytes), RequestError> {
+        request::request_at(self, address, (subject, payload), time_limit).await
     }
 
-    /// Takes what nodes of the cluster tell about a subject.
-    pub(crate) fn on_tell(&self, subject: Subject, take: impl Fn(&Caller, Bytes) + 'static) {
-        self.on_tell.borrow_mut().insert(subject, Rc::new(take));
-    }
-
-    /// Answers what nodes ask about a subject, also those that belong to no cluster yet: [`Caller::is_member`].
-    pub(crate) fn on_ask<F: Future<Output = Bytes> + 'static>(
+    /// Registers the handler for the notifications of a subject.
+    pub(crate) fn on_notification(
         &self,
         subject: Subject,
-        answer: impl Fn(Caller, Bytes) -> F + 'static,
+        take: impl Fn(&Caller, Bytes) + 'static,
     ) {
-        let answer: OnAsk = Rc::new(move |caller, payload| Box::pin(answer(caller, payload)));
-        self.on_ask.borrow_mut().insert(subject, answer);
+        self.on_notification
+            .borrow_mut()
+            .insert(subject, Rc::new(take));
     }
 
-    /// Takes messages for replicas on this node.
+    /// Registers the handler for the requests of a subject. It also gets those of nodes that have
+    /// not joined, so it must check [`Caller::is_member`].
+    pub(crate) fn on_request<F: Future<Output = Bytes> + 'static>(
+        &self,
+        subject: Subject,
+        response: impl Fn(Caller, Bytes) -> F + 'static,
+    ) {
+        let response: OnRequest =
+            Rc::new(move |caller, payload| Box::pin(response(caller, payload)));
+        self.on_request.borrow_mut().insert(subject, response);
+    }
+
+    /// Registers the handler for messages to this node's replicas.
     pub(crate) fn on_replica(
         &self,
         take: impl Fn(BrokerId, TopicPartition, PeerMessage) + 'static,
@@ -332,24 +333,24 @@ impl Peers {
         *self.on_replica.borrow_mut() = Some(Rc::new(take));
     }
 
-    /// Learns when peers come and go.
-    pub(crate) fn on_link(&self, learn: impl Fn(BrokerId, LinkEvent) + 'static) {
-        self.on_link.borrow_mut().push(Rc::new(learn));
+    /// Adds a handler that is called when a peer connects or disconnects.
+    pub(crate) fn on_link(&self, handler: impl Fn(BrokerId, LinkEvent) + 'static) {
+        self.on_link.borrow_mut().push(Rc::new(handler));
     }
 
-    /// Takes the connections of other nodes until its task is ended.
+    /// Accepts the connections of other nodes until its task is cancelled.
     pub(crate) async fn accept(self: Rc<Self>, listener: TcpListener) {
-        visit::accept(self, listener).await;
+        inbound::accept(self, listener).await;
     }
 
-    /// Takes the Kafka clients that connect to the controller listener.
+    /// Registers the handler for Kafka clients that connect to the controller listener.
     pub(crate) fn on_client(&self, take: impl Fn(TcpStream, SocketAddr) + 'static) {
         self.on_client.replace(Some(Rc::new(take)));
     }
 
     /// Serves a node that has connected to a client listener. Only members are accepted there.
     pub(crate) fn accept_member(self: &Rc<Self>, stream: TcpStream, address: SocketAddr) {
-        visit::accept_one(self, stream, address, visit::Port::OfClients);
+        inbound::accept_one(self, stream, address, inbound::Port::OfClients);
     }
 
     fn link(&self, node: BrokerId) -> Option<Rc<Link>> {
@@ -357,9 +358,9 @@ impl Peers {
     }
 
     fn link_changed(&self, node: BrokerId, event: LinkEvent) {
-        let learners = self.on_link.borrow().clone();
-        for learn in learners {
-            learn(node, event);
+        let handlers = self.on_link.borrow().clone();
+        for handler in handlers {
+            handler(node, event);
         }
     }
 }

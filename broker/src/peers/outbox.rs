@@ -1,4 +1,4 @@
-//! What waits to leave on a connection, within a bound.
+//! The bounded send queue of a peer connection.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 use crate::limits::{PEER_URGENT_BYTES_MAX, PEER_URGENT_PAYLOAD_BYTES_MAX, WRITE_SLICES_MAX};
 
-/// The connection for bytes that are no replica's.
+/// Chooses the connection for a request or a notification by its size.
 pub(super) fn lane_of(payload: &Bytes) -> Lane {
     if payload.len() <= PEER_URGENT_PAYLOAD_BYTES_MAX {
         Lane::Urgent
@@ -21,7 +21,7 @@ pub(super) fn lane_of(payload: &Bytes) -> Lane {
     }
 }
 
-/// What may wait for a connection.
+/// The limit of a connection's queue.
 pub(super) fn bytes_max(lane: Lane, bulk_bytes_max: usize) -> usize {
     match lane {
         Lane::Urgent => PEER_URGENT_BYTES_MAX,
@@ -29,11 +29,12 @@ pub(super) fn bytes_max(lane: Lane, bulk_bytes_max: usize) -> usize {
     }
 }
 
-/// Pieces of messages, in order. It belongs to one connection, whose writer may be on another thread.
+/// Pieces of messages, in order. It belongs to one connection, whose writer may be on another
+/// thread.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     queue: Mutex<Queue>,
-    came: Notify,
+    pushed: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -47,7 +48,7 @@ impl Outbox {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether something may be put in. One message may always wait, however large it is.
+    /// Whether another message may be queued. An empty queue takes a message of any size.
     pub(super) fn has_room(&self, bytes_max: usize) -> bool {
         self.lock().bytes < bytes_max
     }
@@ -57,10 +58,10 @@ impl Outbox {
         queue.bytes += message.bytes;
         queue.pieces.extend(message.pieces);
         drop(queue);
-        self.came.notify_one();
+        self.pushed.notify_one();
     }
 
-    /// Writes what comes until the stream fails.
+    /// Writes queued messages until the stream fails.
     pub(super) async fn write_to(
         &self,
         stream: &mut (impl AsyncWrite + Unpin),
@@ -69,7 +70,7 @@ impl Outbox {
             let next = self.next();
             if next.is_empty() {
                 stream.flush().await?;
-                self.came.notified().await;
+                self.pushed.notified().await;
                 continue;
             }
             let slices: Vec<_> = next.iter().map(|piece| IoSlice::new(piece)).collect();
@@ -77,7 +78,7 @@ impl Outbox {
             if written == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
             }
-            self.left(written);
+            self.consume(written);
         }
     }
 
@@ -91,7 +92,7 @@ impl Outbox {
             .collect()
     }
 
-    fn left(&self, mut written: usize) {
+    fn consume(&self, mut written: usize) {
         let Queue { pieces, bytes } = &mut *self.lock();
         *bytes = bytes.saturating_sub(written);
         while let Some(front) = pieces.front_mut() {

@@ -9,10 +9,12 @@
 //!                                   <-- its own user name
 //! ```
 //!
-//! A message is a kind, two bytes of length, and the content. An error can take the place of any response.
+//! A message is a kind, two bytes of length, and the content. An error can take the place of any
+//! response.
 //!
-//! The accepting node does not send its password, which any user of the listener could then collect. Its user name is believed
-//! because it listens at the dialled address. That grants nothing: a connection from that node must still authenticate.
+//! The accepting node does not send its password, which any user of the listener could then
+//! collect. Its user name is trusted because it listens at the dialled address. That grants
+//! nothing: a connection from that node must still authenticate.
 
 use std::io;
 
@@ -26,7 +28,7 @@ use crate::limits::{PEER_DIAL_TIME_MAX, PEER_HELLO_TIME_MAX, PEER_SASL_BYTES_MAX
 use crate::random::random_uuid;
 use crate::security::NodeSasl;
 
-/// As long as the hello's, so that a node without SASL can tell what it got.
+/// It has the length of the hello's magic bytes, so that a node without SASL can recognize it.
 pub(super) const MAGIC: &[u8; 8] = b"THALSASL";
 
 const DATA: u8 = 0;
@@ -34,7 +36,8 @@ const ERROR: u8 = 1;
 
 type Stream = Box<dyn ByteStream>;
 
-/// Runs the exchange, and returns the other side's principal. A refusal has the kind `PermissionDenied`.
+/// Runs the exchange, and returns the other side's principal. A refusal has the kind
+/// `PermissionDenied`.
 pub(super) async fn authenticate(
     sasl: &NodeSasl,
     side: Side,

@@ -14,7 +14,8 @@ pub(super) const PROTOCOL: &[u8] = b"thalweg-peer";
 /// The first byte of a TLS handshake record, and the length of its header.
 const HANDSHAKE: (u8, usize) = (22, 5);
 
-/// Whether a node has connected, by the first bytes, which stay unread. A node speaks at once; a client need not.
+/// Peeks at the first bytes to decide whether a node has connected. A node sends at once, but a
+/// client need not.
 pub(crate) async fn is_peer(stream: &TcpStream) -> bool {
     let sniffed = timeout(PEER_HELLO_TIME_MAX, async {
         // A node's ClientHello is shorter.

@@ -10,7 +10,8 @@ use tokio::net::TcpStream;
 
 use crate::net::stream::adopt;
 
-/// Registers itself with the runtime of the thread that uses it. TLS hides it by the time its lane is known.
+/// Registers itself with the runtime of the thread that uses it. TLS hides it by the time its lane
+/// is known.
 #[derive(Debug)]
 pub(super) struct Socket {
     stream: Option<TcpStream>,

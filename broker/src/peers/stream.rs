@@ -1,7 +1,6 @@
-//! What two nodes talk over: any stream of bytes.
+//! Turns a TCP connection into the byte stream of a peer connection, with optional TLS and SASL.
 //!
-//! A [`Transport`] makes it of a connection that stands: as it is, or with something around it, such as TLS. The address that was
-//! dialled is what a certificate has to name.
+//! With TLS, the peer's certificate must name the address that was dialled.
 
 use std::fmt;
 use std::future::{Future, ready};
@@ -18,7 +17,7 @@ use tokio::time::timeout;
 
 use super::sasl;
 use super::socket::Socket;
-use crate::limits::{PEER_DIAL_TIME_MAX, PEER_UNHEARD_TIME_MAX};
+use crate::limits::{PEER_DIAL_TIME_MAX, PEER_SILENCE_MAX};
 use crate::security::NodeSasl;
 
 /// A stream in both directions.
@@ -35,8 +34,8 @@ pub(crate) enum Side {
     Accepts,
 }
 
-/// A stream that is being made ready, and the principal that the other side authenticated as.
-pub(crate) type Making =
+/// Yields the stream and the principal that the other side has authenticated as.
+pub(crate) type Handshake =
     Pin<Box<dyn Future<Output = io::Result<(Box<dyn ByteStream>, Option<String>)>>>>;
 
 /// The authenticated other side of a connection.
@@ -50,13 +49,13 @@ pub(crate) struct Remote {
 /// A stream that is ready. Without TLS or SASL the other side is unknown.
 type Connection = (Box<dyn ByteStream>, Option<Remote>);
 
-/// What is put around connections.
-type Make = Rc<dyn Fn(Side, &str, Box<dyn ByteStream>) -> Making>;
+/// Wraps a new connection, for example in TLS.
+type Wrap = Rc<dyn Fn(Side, &str, Box<dyn ByteStream>) -> Handshake>;
 
-/// Makes streams of connections.
+/// The security protocol of peer connections.
 #[derive(Clone)]
 pub(crate) struct Transport {
-    make: Make,
+    wrap: Wrap,
     sasl: Option<Rc<NodeSasl>>,
 }
 
@@ -67,15 +66,17 @@ impl fmt::Debug for Transport {
 }
 
 impl Transport {
-    /// Connections as they are.
+    /// A transport without encryption.
     pub(crate) fn plain() -> Self {
         Self::new(|_, _, stream| Box::pin(ready(Ok((stream, None)))))
     }
 
-    /// Connections with something around them.
-    pub(crate) fn new(make: impl Fn(Side, &str, Box<dyn ByteStream>) -> Making + 'static) -> Self {
+    /// A transport that passes each connection through `wrap`.
+    pub(crate) fn new(
+        wrap: impl Fn(Side, &str, Box<dyn ByteStream>) -> Handshake + 'static,
+    ) -> Self {
         Self {
-            make: Rc::new(make),
+            wrap: Rc::new(wrap),
             sasl: None,
         }
     }
@@ -91,16 +92,21 @@ impl Transport {
         name: &str,
         connecting: impl Future<Output = io::Result<TcpStream>>,
     ) -> io::Result<Connection> {
-        let made = timeout(PEER_DIAL_TIME_MAX, async {
+        let wrapped = timeout(PEER_DIAL_TIME_MAX, async {
             let stream = connecting.await?;
             let address = stream.peer_addr()?.ip().to_canonical();
-            let made = (self.make)(side, name, Box::new(Socket::new(prepare(stream)?))).await?;
-            Ok::<_, io::Error>((address, made))
+            let wrapped = (self.wrap)(
+                side,
+                name,
+                Box::new(Socket::new(set_socket_options(stream)?)),
+            )
+            .await?;
+            Ok::<_, io::Error>((address, wrapped))
         });
-        let made = made
+        let wrapped = wrapped
             .await
             .map_err(|_late| io::Error::from(io::ErrorKind::TimedOut))?;
-        let (address, (mut stream, mut principal)) = made?;
+        let (address, (mut stream, mut principal)) = wrapped?;
         if let Some(settings) = &self.sasl {
             principal = Some(sasl::authenticate(settings, side, &mut stream).await?);
         }
@@ -116,23 +122,23 @@ impl Transport {
             .await
     }
 
-    /// Takes a connection that came from an address.
+    /// Runs the accepting side of the handshakes on an inbound connection.
     pub(super) async fn accept(&self, stream: TcpStream, address: &str) -> io::Result<Connection> {
         self.open(Side::Accepts, address, ready(Ok(stream))).await
     }
 }
 
-/// Makes a connection ready for peers: small messages leave at once, and a peer that vanished without a word, as with
-/// a cable, is given up after some seconds and not after the quarter of an hour that the kernel would wait.
-fn prepare(stream: TcpStream) -> io::Result<TcpStream> {
+/// Sends small messages without delay, and detects a vanished peer within seconds. By default, the
+/// kernel would wait for a quarter of an hour.
+fn set_socket_options(stream: TcpStream) -> io::Result<TcpStream> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(&stream);
     let keepalive = TcpKeepalive::new()
-        .with_time(PEER_UNHEARD_TIME_MAX)
+        .with_time(PEER_SILENCE_MAX)
         .with_interval(Duration::from_secs(1))
         .with_retries(3);
     socket.set_tcp_keepalive(&keepalive)?;
     #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(PEER_UNHEARD_TIME_MAX))?;
+    socket.set_tcp_user_timeout(Some(PEER_SILENCE_MAX))?;
     Ok(stream)
 }

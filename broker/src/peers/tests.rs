@@ -1,4 +1,4 @@
-//! Nodes that talk over loopback.
+//! Tests of peer connections over loopback.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -18,9 +18,9 @@ use super::*;
 use crate::task::spawn_local;
 
 const ECHO: Subject = Subject(7);
-const NEWS: Subject = Subject(8);
+const NOTICE: Subject = Subject(8);
 const UNKNOWN: Subject = Subject(9);
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn cluster(founding: u8) -> ClusterName {
     ClusterName {
@@ -29,11 +29,11 @@ fn cluster(founding: u8) -> ClusterName {
     }
 }
 
-/// A node that listens, and what it heard.
+/// A listening node, with the messages and events that it has received.
 struct Node {
     peers: Rc<Peers>,
     address: String,
-    news: Rc<RefCell<Vec<(i32, Bytes)>>>,
+    notifications: Rc<RefCell<Vec<(i32, Bytes)>>>,
     events: Rc<RefCell<Vec<(i32, LinkEvent)>>>,
 }
 
@@ -56,17 +56,19 @@ async fn node_over(
     let peers = Rc::new(Peers::new(identity, 8 << 20, transport));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let (news, events) = (
+    let (notifications, events) = (
         Rc::<RefCell<Vec<_>>>::default(),
         Rc::<RefCell<Vec<_>>>::default(),
     );
-    let heard = Rc::clone(&news);
-    peers.on_tell(NEWS, move |caller, payload| {
-        heard.borrow_mut().push((caller.identity.node.0, payload));
+    let received = Rc::clone(&notifications);
+    peers.on_notification(NOTICE, move |caller, payload| {
+        received
+            .borrow_mut()
+            .push((caller.identity.node.0, payload));
     });
     let seen = Rc::clone(&events);
     peers.on_link(move |node, event| seen.borrow_mut().push((node.0, event)));
-    peers.on_ask(ECHO, |caller, payload| async move {
+    peers.on_request(ECHO, |caller, payload| async move {
         let who = format!("{} {}: ", caller.identity.node, caller.is_member);
         [who.as_bytes(), &payload].concat().into()
     });
@@ -74,26 +76,32 @@ async fn node_over(
     Node {
         peers,
         address,
-        news,
+        notifications,
         events,
     }
 }
 
 impl Node {
-    fn meet(&self, other: &Self) {
+    fn discover(&self, other: &Self) {
         let id = other.peers.identity().node;
-        self.peers.meet(id, std::slice::from_ref(&other.address));
+        self.peers
+            .discover(id, std::slice::from_ref(&other.address));
     }
 
-    async fn ask(&self, to: i32, subject: Subject, payload: Bytes) -> Result<Bytes, AskError> {
+    async fn request(
+        &self,
+        to: i32,
+        subject: Subject,
+        payload: Bytes,
+    ) -> Result<Bytes, RequestError> {
         self.peers
-            .ask(BrokerId(to), subject, payload, PATIENCE)
+            .request(BrokerId(to), subject, payload, TIMEOUT)
             .await
     }
 }
 
 async fn until(what: &str, is: impl Fn() -> bool) {
-    let waited = timeout(PATIENCE, async {
+    let waited = timeout(TIMEOUT, async {
         while !is() {
             sleep(Duration::from_millis(1)).await;
         }
@@ -110,43 +118,49 @@ fn run(test: impl Future<Output = ()>) {
 }
 
 #[test]
-fn peers_tell_and_ask_each_other() {
+fn peers_exchange_notifications_and_requests() {
     run(async {
         let one = node(1, 1, Some(cluster(1))).await;
         let two = node(2, 2, Some(cluster(1))).await;
-        assert_eq!(one.ask(2, ECHO, Bytes::new()).await, Err(AskError::NotSent));
-        one.meet(&two);
+        assert_eq!(
+            one.request(2, ECHO, Bytes::new()).await,
+            Err(RequestError::NotSent)
+        );
+        one.discover(&two);
         until("the link is up", || one.peers.is_up(BrokerId(2))).await;
-        let asked = one.ask(2, ECHO, Bytes::from_static(b"hello")).await;
-        assert_eq!(asked.unwrap(), "1 true: hello");
+        let result = one.request(2, ECHO, Bytes::from_static(b"hello")).await;
+        assert_eq!(result.unwrap(), "1 true: hello");
         // A large one takes the other connection.
         let large = Bytes::from(vec![b'x'; 3 << 20]);
         assert_eq!(
-            one.ask(2, ECHO, large.clone()).await.unwrap().len(),
+            one.request(2, ECHO, large.clone()).await.unwrap().len(),
             8 + large.len()
         );
-        let unknown = one.ask(2, UNKNOWN, Bytes::new()).await;
-        assert_eq!(unknown, Err(AskError::NotAnswered));
+        let unknown = one.request(2, UNKNOWN, Bytes::new()).await;
+        assert_eq!(unknown, Err(RequestError::NotHandled));
         for number in 0..100_u8 {
-            assert!(one.peers.tell(BrokerId(2), NEWS, vec![number].into()));
+            assert!(one.peers.notify(BrokerId(2), NOTICE, vec![number].into()));
         }
-        until("all news came", || two.news.borrow().len() == 100).await;
+        until("all notifications arrive", || {
+            two.notifications.borrow().len() == 100
+        })
+        .await;
         let in_order = (0..100_u8).map(|number| (1, Bytes::from(vec![number])));
-        assert!(two.news.borrow().iter().cloned().eq(in_order));
+        assert!(two.notifications.borrow().iter().cloned().eq(in_order));
     });
 }
 
 #[test]
-fn messages_for_replicas_go_by_and_a_full_lane_refuses_them() {
+fn replica_messages_are_delivered_and_a_full_queue_refuses_them() {
     run(async {
         let one = node(1, 1, Some(cluster(1))).await;
         let two = node(2, 2, Some(cluster(1))).await;
         let came = Rc::<RefCell<Vec<_>>>::default();
-        let heard = Rc::clone(&came);
+        let received = Rc::clone(&came);
         two.peers.on_replica(move |from, partition, message| {
-            heard.borrow_mut().push((from, partition, message));
+            received.borrow_mut().push((from, partition, message));
         });
-        one.meet(&two);
+        one.discover(&two);
         until("the link is up", || one.peers.is_up(BrokerId(2))).await;
         let partition = TopicPartition {
             topic: Uuid::from_bytes([3; 16]),
@@ -199,22 +213,22 @@ fn part(bytes: Bytes) -> PeerMessage {
 }
 
 #[test]
-fn who_has_joined_nothing_may_ask_and_nothing_else() {
+fn a_node_that_has_not_joined_may_only_send_requests() {
     run(async {
         let member = node(1, 1, Some(cluster(1))).await;
         let guest = node(2, 2, None).await;
-        let question = Bytes::from_static(b"who are you?");
-        let asked = guest
+        let request = Bytes::from_static(b"who are you?");
+        let result = guest
             .peers
-            .ask_address(&member.address, ECHO, question, PATIENCE)
+            .request_at(&member.address, ECHO, request, TIMEOUT)
             .await;
-        let (identity, answer) = asked.unwrap();
+        let (identity, response) = result.unwrap();
         assert_eq!(identity, member.peers.identity());
-        assert_eq!(answer, "2 false: who are you?");
-        guest.meet(&member);
-        let reason = || guest.peers.trouble(BrokerId(1)).unwrap_or_default();
+        assert_eq!(response, "2 false: who are you?");
+        guest.discover(&member);
+        let reason = || guest.peers.last_error(BrokerId(1)).unwrap_or_default();
         until("it is refused", || reason().contains("has not joined")).await;
-        // As soon as it has joined, its links stand.
+        // Its links connect as soon as it has joined.
         guest.peers.belong_to(cluster(1));
         until("the link is up", || guest.peers.is_up(BrokerId(1))).await;
     });
@@ -225,40 +239,40 @@ fn other_clusters_and_nodes_of_one_id_are_refused_with_the_reason() {
     run(async {
         let one = node(1, 1, Some(cluster(1))).await;
         let stranger = node(2, 2, Some(cluster(9))).await;
-        stranger.meet(&one);
-        let reason = || stranger.peers.trouble(BrokerId(1)).unwrap_or_default();
+        stranger.discover(&one);
+        let reason = || stranger.peers.last_error(BrokerId(1)).unwrap_or_default();
         until("it is refused", || reason().contains("belongs to cluster")).await;
         let twin = node(1, 3, Some(cluster(1))).await;
-        let asked = twin
+        let result = twin
             .peers
-            .ask_address(&one.address, ECHO, Bytes::new(), PATIENCE)
+            .request_at(&one.address, ECHO, Bytes::new(), TIMEOUT)
             .await;
-        let Err(AskError::Refused(why)) = asked else {
-            panic!("{asked:?}");
+        let Err(RequestError::Refused(why)) = result else {
+            panic!("{result:?}");
         };
         assert!(why.contains("two running nodes have node.id 1"), "{why}");
-        // Two processes that both speak as node 2: the one that was there before stays.
+        // Of two processes that claim to be node 2, the first one stays.
         let (first, second) = (
             node(2, 4, Some(cluster(1))).await,
             node(2, 5, Some(cluster(1))).await,
         );
-        first.meet(&one);
+        first.discover(&one);
         until("the link is up", || first.peers.is_up(BrokerId(1))).await;
-        second.meet(&one);
-        let reason = || second.peers.trouble(BrokerId(1)).unwrap_or_default();
+        second.discover(&one);
+        let reason = || second.peers.last_error(BrokerId(1)).unwrap_or_default();
         until("it is refused", || reason().contains("have node.id 2")).await;
         assert_eq!(*first.events.borrow(), [(1, LinkEvent::Up)]);
         // The process at the node's address has priority.
-        one.meet(&second);
+        one.discover(&second);
         until("it is accepted", || second.peers.is_up(BrokerId(1))).await;
         until("the other is cut off", || !first.peers.is_up(BrokerId(1))).await;
     });
 }
 
-/// What is put around a connection, as TLS would be: other bytes on their way.
-struct Disguised(Box<dyn ByteStream>);
+/// Changes the bytes on the wire, as TLS would.
+struct Scrambled(Box<dyn ByteStream>);
 
-impl AsyncRead for Disguised {
+impl AsyncRead for Scrambled {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -273,14 +287,14 @@ impl AsyncRead for Disguised {
     }
 }
 
-impl AsyncWrite for Disguised {
+impl AsyncWrite for Scrambled {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let disguised: Vec<_> = bytes.iter().map(|byte| byte ^ 0x5a).collect();
-        Pin::new(&mut self.0).poll_write(cx, &disguised)
+        let scrambled: Vec<_> = bytes.iter().map(|byte| byte ^ 0x5a).collect();
+        Pin::new(&mut self.0).poll_write(cx, &scrambled)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -293,39 +307,39 @@ impl AsyncWrite for Disguised {
 }
 
 #[test]
-fn peers_talk_over_whatever_is_put_around_their_connections() {
+fn peers_communicate_through_a_wrapping_transport() {
     run(async {
         let sides = Rc::<RefCell<Vec<_>>>::default();
         let seen = Rc::clone(&sides);
         let transport = Transport::new(move |side, address, stream| {
             seen.borrow_mut().push((side, address.to_owned()));
-            Box::pin(async { Ok((Box::new(Disguised(stream)) as Box<dyn ByteStream>, None)) })
+            Box::pin(async { Ok((Box::new(Scrambled(stream)) as Box<dyn ByteStream>, None)) })
         });
         let one = node_over(1, 1, Some(cluster(1)), transport.clone()).await;
         let two = node_over(2, 2, Some(cluster(1)), transport).await;
-        one.meet(&two);
+        one.discover(&two);
         until("the link is up", || one.peers.is_up(BrokerId(2))).await;
         let large = Bytes::from(vec![b'x'; 3 << 20]);
-        let answer = one.ask(2, ECHO, large.clone()).await.unwrap();
-        assert_eq!(answer[..8], b"1 true: "[..]);
-        assert_eq!(answer[8..], large);
+        let response = one.request(2, ECHO, large.clone()).await.unwrap();
+        assert_eq!(response[..8], b"1 true: "[..]);
+        assert_eq!(response[8..], large);
         let dialled = (Side::Dials, two.address.clone());
         assert!(
             sides.borrow().contains(&dialled),
             "a certificate has to name it"
         );
-        // Whoever comes as it is does not get through.
+        // A node without the same transport cannot connect.
         let plain = node(3, 3, Some(cluster(1))).await;
-        let asked = plain
+        let result = plain
             .peers
-            .ask_address(&two.address, ECHO, Bytes::new(), PATIENCE);
-        assert!(asked.await.is_err());
+            .request_at(&two.address, ECHO, Bytes::new(), TIMEOUT);
+        assert!(result.await.is_err());
     });
 }
 
 /// A process has one connection of each kind, however many it makes.
 #[test]
-fn a_connection_takes_the_place_of_the_one_before() {
+fn a_new_connection_replaces_the_previous_one() {
     run(async {
         let one = node(1, 1, Some(cluster(1))).await;
         let greeting = Hello {
@@ -341,11 +355,11 @@ fn a_connection_takes_the_place_of_the_one_before() {
         for _ in 0..3 {
             let mut stream = TcpStream::connect(&one.address).await.unwrap();
             stream.write_all(&greeting).await.unwrap();
-            let mut answer = [0; 10];
-            stream.read_exact(&mut answer).await.unwrap();
-            assert_eq!(&answer[..8], MAGIC);
+            let mut response = [0; 10];
+            stream.read_exact(&mut response).await.unwrap();
+            assert_eq!(&response[..8], MAGIC);
             if let Some(mut before) = before.replace(stream) {
-                let ended = timeout(PATIENCE, before.read_to_end(&mut Vec::new())).await;
+                let ended = timeout(TIMEOUT, before.read_to_end(&mut Vec::new())).await;
                 assert!(ended.is_ok(), "the one before is still there");
             }
         }
@@ -357,44 +371,44 @@ fn a_peer_that_comes_back_is_dialled_at_once() {
     run(async {
         let one = node(1, 1, Some(cluster(1))).await;
         let two = node(2, 2, Some(cluster(1))).await;
-        one.peers.meet(BrokerId(2), &["127.0.0.1:1".to_owned()]);
-        let reason = || one.peers.trouble(BrokerId(2));
-        until("nobody is there", || reason().is_some()).await;
+        one.peers.discover(BrokerId(2), &["127.0.0.1:1".to_owned()]);
+        let reason = || one.peers.last_error(BrokerId(2));
+        until("the connection fails", || reason().is_some()).await;
         // Addresses may change.
-        one.meet(&two);
+        one.discover(&two);
         until("the link is up", || one.peers.is_up(BrokerId(2))).await;
-        one.peers.part(BrokerId(2));
+        one.peers.remove(BrokerId(2));
         assert!(!one.peers.is_up(BrokerId(2)));
     });
 }
 
 #[test]
-fn a_process_that_ends_is_noticed_at_once_and_its_questions_are_lost() {
+fn the_exit_of_a_peer_fails_the_requests_in_flight() {
     let (listens, address) = std::sync::mpsc::channel();
     let (end, ended) = tokio::sync::oneshot::channel::<()>();
     let other = std::thread::spawn(move || {
         run(async move {
             let two = node(2, 2, Some(cluster(1))).await;
-            two.peers.on_ask(NEWS, |_, _| std::future::pending());
+            two.peers.on_request(NOTICE, |_, _| std::future::pending());
             listens.send(two.address.clone()).unwrap();
             ended.await.unwrap();
         });
     });
     run(async move {
         let one = node(1, 1, Some(cluster(1))).await;
-        one.peers.meet(BrokerId(2), &[address.recv().unwrap()]);
+        one.peers.discover(BrokerId(2), &[address.recv().unwrap()]);
         until("the link is up", || one.peers.is_up(BrokerId(2))).await;
-        let asked = one.ask(2, NEWS, Bytes::new());
-        let (asked, ()) = tokio::join!(asked, async {
+        let result = one.request(2, NOTICE, Bytes::new());
+        let (result, ()) = tokio::join!(result, async {
             sleep(Duration::from_millis(50)).await;
             end.send(()).unwrap();
         });
-        assert_eq!(asked, Err(AskError::Lost));
+        assert_eq!(result, Err(RequestError::Lost));
         assert_eq!(
             *one.events.borrow(),
             [(2, LinkEvent::Up), (2, LinkEvent::Down)]
         );
-        assert!(!one.peers.tell(BrokerId(2), NEWS, Bytes::new()));
+        assert!(!one.peers.notify(BrokerId(2), NOTICE, Bytes::new()));
     });
     other.join().unwrap();
 }

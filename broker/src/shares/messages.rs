@@ -1,4 +1,4 @@
-//! What nodes say to each other about share groups.
+//! The messages that nodes exchange about the state of share groups.
 
 use bytes::Bytes;
 use prost::{Message, Oneof};
@@ -8,53 +8,53 @@ use thalweg_coordinator::share::{
 };
 use thalweg_model::{ErrorCode, Timestamp, Uuid};
 
-/// A question about one partition and one group.
+/// A request about one share-partition, which is a partition as one group reads it.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Question {
+pub(super) struct StateRequest {
     #[prost(string, tag = "1")]
     group: String,
     #[prost(bytes = "bytes", tag = "2")]
     topic: Bytes,
     #[prost(int32, tag = "3")]
     partition: i32,
-    #[prost(oneof = "Ask", tags = "4, 5, 6, 7, 8, 9, 10, 11")]
-    pub(super) ask: Option<Ask>,
+    #[prost(oneof = "Operation", tags = "4, 5, 6, 7, 8, 9, 10, 11")]
+    pub(super) operation: Option<Operation>,
 }
 
-/// What is asked.
 #[derive(Clone, PartialEq, Oneof)]
-pub(super) enum Ask {
-    /// Somebody begins to lead the partition, in this epoch.
+pub(super) enum Operation {
+    /// A new leader reads the state, and gives its leader epoch.
     #[prost(int32, tag = "4")]
     Read(i32),
-    /// The partition's leader has news.
+    /// The leader stores changes.
     #[prost(message, tag = "5")]
-    Write(News),
-    /// The group goes on at this offset.
+    Write(StateUpdate),
+    /// Moves the group to this offset.
     #[prost(int64, tag = "6")]
     Reset(i64),
-    /// The group is gone.
+    /// Deletes the state.
     #[prost(message, tag = "7")]
-    Delete(Nothing),
-    /// Somebody is curious.
+    Delete(Empty),
+    /// Reads the state without fencing a leader.
     #[prost(message, tag = "8")]
-    Look(Nothing),
-    /// Somebody wants to know where the partition ends: its leader says so.
+    Describe(Empty),
+    /// Gets the partition's high watermark from its leader.
     #[prost(message, tag = "9")]
-    End(Nothing),
-    /// Somebody leads the partition, which the group never read.
+    End(Empty),
+    /// Initializes the state of a partition that the group has never read.
     #[prost(message, tag = "10")]
     Begin(Start),
-    /// A leader wants to know whether the group read the topic before it had this partition: the group's coordinator says so.
+    /// Checks with the group coordinator whether the partition was added after the group had begun
+    /// to read its topic.
     #[prost(message, tag = "11")]
-    CameLater(Nothing),
+    CameLater(Empty),
 }
 
-/// No more than the fact.
+/// The payload of an operation without arguments.
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(super) struct Nothing {}
+pub(super) struct Empty {}
 
-/// Where a group begins.
+/// The first offset of a share-partition.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct Start {
     #[prost(int32, tag = "1")]
@@ -63,9 +63,9 @@ pub(super) struct Start {
     pub(super) offset: i64,
 }
 
-/// What a leader has to have stored.
+/// The state of a share-partition or changes to it, with the epochs of their writer.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct News {
+pub(super) struct StateUpdate {
     #[prost(int32, tag = "1")]
     epoch: i32,
     #[prost(int32, tag = "2")]
@@ -96,19 +96,18 @@ struct Run {
     count: i32,
 }
 
-/// What the coordinator says.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Answer {
-    /// Kafka's code.
+pub(super) struct StateResponse {
+    /// A Kafka error code.
     #[prost(int32, tag = "1")]
     pub(super) error: i32,
-    /// The state as it is then.
+    /// The state after the operation.
     #[prost(message, optional, tag = "2")]
-    pub(super) state: Option<News>,
-    /// Where the partition ends.
+    pub(super) state: Option<StateUpdate>,
+    /// The result of [`Operation::End`].
     #[prost(int64, optional, tag = "3")]
     pub(super) end: Option<i64>,
-    /// Whether the partition came later than the group.
+    /// The result of [`Operation::CameLater`].
     #[prost(bool, tag = "4")]
     pub(super) came_later: bool,
     /// [`ShareState::is_initial`].
@@ -116,13 +115,13 @@ pub(super) struct Answer {
     pub(super) is_initial: bool,
 }
 
-impl Question {
-    pub(super) fn new(key: &ShareKey, ask: Ask) -> Self {
+impl StateRequest {
+    pub(super) fn new(key: &ShareKey, operation: Operation) -> Self {
         Self {
             group: key.group.as_str().to_owned(),
             topic: Bytes::copy_from_slice(key.topic.as_bytes()),
             partition: key.partition,
-            ask: Some(ask),
+            operation: Some(operation),
         }
     }
 
@@ -135,7 +134,7 @@ impl Question {
     }
 }
 
-impl News {
+impl StateUpdate {
     pub(super) fn new(writer: Writer, changes: &ShareChanges) -> Self {
         Self {
             epoch: writer.epoch,
@@ -165,11 +164,11 @@ impl News {
     }
 }
 
-impl Answer {
+impl StateResponse {
     pub(super) fn new(reply: &ShareStateReply) -> Self {
         match reply {
             Ok(state) => Self {
-                state: state.as_ref().map(|state| News {
+                state: state.as_ref().map(|state| StateUpdate {
                     epoch: state.epoch,
                     leader_epoch: state.leader_epoch,
                     share: Some(Share {
@@ -194,13 +193,13 @@ impl Answer {
             let error = code.and_then(ErrorCode::from_code);
             return Err(error.unwrap_or(ErrorCode::UnknownServerError));
         }
-        let state = self.state.as_ref().map(|news| {
-            let changes = news.changes();
-            // What only the coordinator goes by stays there.
+        let state = self.state.as_ref().map(|update| {
+            let changes = update.changes();
+            // Fields that only the coordinator uses are not sent.
             let unknown = Timestamp::NONE;
             ShareState {
-                epoch: news.epoch,
-                leader_epoch: news.leader_epoch,
+                epoch: update.epoch,
+                leader_epoch: update.leader_epoch,
                 snapshot: 0,
                 updates: u32::from(!self.is_initial),
                 created_at: unknown,

@@ -1,11 +1,12 @@
-//! Partitions as share groups read them, where they are led (KIP-932).
+//! The leader's side of share groups (KIP-932): it delivers records, holds their locks and stores
+//! acknowledgements.
 //!
-//! [`Place`] holds what this node knows of one partition and one group; it is made when a member first asks, and made anew when
-//! another leader was there in between. `sessions.rs` has what members asked for.
+//! A [`CachedPartition`] has the delivery state of one partition for one group. It is loaded at a
+//! member's first request, and again in each new leader epoch.
 
+mod cached;
 mod messages;
 mod offsets;
-mod place;
 mod sessions;
 pub(crate) mod stored;
 
@@ -19,10 +20,10 @@ use thalweg_model::Uuid;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-use self::place::Place;
-pub(crate) use self::place::{Got, Taker};
+use self::cached::CachedPartition;
+pub(crate) use self::cached::{Acquirer, Acquisition};
 use self::sessions::Sessions;
-pub(crate) use self::sessions::{SessionKey, Wish};
+pub(crate) use self::sessions::{SessionKey, SessionRequest};
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::config::BrokerConfig;
@@ -34,7 +35,7 @@ use crate::peers::Peers;
 use crate::records::read::Reader;
 use crate::task::spawn_local;
 
-/// What this node knows of share groups as a leader of partitions.
+/// The share sessions of this node, and the delivery state of the partitions that it leads.
 #[derive(Debug)]
 pub(crate) struct Shares {
     clock: Clock,
@@ -45,11 +46,11 @@ pub(crate) struct Shares {
     coordinators: Rc<Coordinators>,
     reader: Rc<Reader>,
 
-    places: RefCell<BTreeMap<ShareKey, Rc<Place>>>,
+    cache: RefCell<BTreeMap<ShareKey, Rc<CachedPartition>>>,
     sessions: RefCell<Sessions>,
-    /// How many places were filled.
-    lives: Cell<u64>,
-    /// Records came back, or there is room for others.
+    /// The number of loads so far, which gives each its generation.
+    generations: Cell<u64>,
+    /// Notified when records become available again, or when more may be in flight.
     changed: Notify,
 }
 
@@ -70,9 +71,9 @@ impl Shares {
             cluster: Rc::clone(cluster),
             coordinators: Rc::clone(coordinators),
             reader: Rc::clone(reader),
-            places: RefCell::default(),
+            cache: RefCell::default(),
             sessions: RefCell::default(),
-            lives: Cell::default(),
+            generations: Cell::default(),
             changed: Notify::new(),
         })
     }
@@ -87,43 +88,41 @@ impl Shares {
         self.changed.notified()
     }
 
-    fn place(&self, key: &ShareKey) -> Rc<Place> {
-        let mut places = self.places.borrow_mut();
-        Rc::clone(places.entry(key.clone()).or_default())
+    fn entry(&self, key: &ShareKey) -> Rc<CachedPartition> {
+        let mut cache = self.cache.borrow_mut();
+        Rc::clone(cache.entry(key.clone()).or_default())
     }
 
-    /// A place that was made before.
-    fn known_place(&self, key: &ShareKey) -> Option<Rc<Place>> {
-        self.places.borrow().get(key).map(Rc::clone)
+    fn existing_entry(&self, key: &ShareKey) -> Option<Rc<CachedPartition>> {
+        self.cache.borrow().get(key).map(Rc::clone)
     }
 
-    /// The places of a group.
-    fn places_of(&self, group: &GroupId) -> Vec<ShareKey> {
+    fn cached_keys_of(&self, group: &GroupId) -> Vec<ShareKey> {
         let first = ShareKey {
             group: group.clone(),
             topic: Uuid::NIL,
             partition: i32::MIN,
         };
-        let places = self.places.borrow();
-        let places = places.range(first..).map(|(key, _)| key);
-        places
+        let cache = self.cache.borrow();
+        let cache = cache.range(first..).map(|(key, _)| key);
+        cache
             .take_while(|key| key.group == *group)
             .cloned()
             .collect()
     }
 
-    /// Lets go of a place that nobody reads any more: what it had is stored.
-    fn give_up(&self, key: &ShareKey) {
+    /// Drops an entry that no session reads. Its state is already stored.
+    fn evict_if_unused(&self, key: &ShareKey) {
         if !self.sessions.borrow().read(key) {
-            let mut places = self.places.borrow_mut();
-            let is_unused = |of: &Rc<Place>| Rc::strong_count(of) == 1 && !of.is_held();
-            if places.get(key).is_some_and(is_unused) {
-                places.remove(key);
+            let mut cache = self.cache.borrow_mut();
+            let is_unused = |of: &Rc<CachedPartition>| Rc::strong_count(of) == 1 && !of.is_held();
+            if cache.get(key).is_some_and(is_unused) {
+                cache.remove(key);
             }
         }
     }
 
-    /// A connection has ended: what its members had is for others at once.
+    /// Ends the sessions of a closed connection, and releases their records at once.
     pub(crate) fn connection_closed(self: &Rc<Self>, connection: ConnectionId) {
         let ended = self.sessions.borrow_mut().end_of(connection);
         for key in ended {

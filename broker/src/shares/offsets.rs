@@ -1,4 +1,4 @@
-//! Where share groups stand, for those who look after them.
+//! Reads and deletes the offsets of share groups, mostly for admin requests.
 
 use std::rc::Rc;
 
@@ -11,21 +11,21 @@ use thalweg_coordinator::{Effects, GroupId, GroupShard};
 use thalweg_model::{ErrorCode, Now, PartitionIndex, TopicPartition};
 
 use super::Shares;
-use super::messages::{Answer, Ask, Nothing, Question};
-use super::stored::{PATIENCE, SHARES};
+use super::messages::{Empty, Operation, StateRequest, StateResponse};
+use super::stored::{REQUEST_TIMEOUT, SHARES};
 use crate::coordinators::groups::OFFSETS_TOPIC;
 
-/// A refusal, with what is wrong if there is more to say than the code.
+/// An error code with an optional message.
 pub(crate) type Refusal = (ErrorCode, Option<String>);
 
 impl Shares {
     /// Changes a share group, and waits until that is stored.
-    pub(crate) async fn ask_share_group(
+    pub(crate) async fn alter_share_group(
         self: &Rc<Self>,
         group: &GroupId,
-        ask: impl FnOnce(&mut GroupShard, Now, ReplyToken) -> Effects,
+        operation: impl FnOnce(&mut GroupShard, Now, ReplyToken) -> Effects,
     ) -> Result<(), Refusal> {
-        match self.coordinators.ask_group(group, ask).await {
+        match self.coordinators.request_group(group, operation).await {
             Ok(Reply::Share(reply)) => match reply.error {
                 Some(error) => Err((error, reply.why)),
                 None => Ok(()),
@@ -35,7 +35,7 @@ impl Shares {
         }
     }
 
-    /// Forgets what a group has read of some topics.
+    /// Deletes a group's share state for these topics.
     pub(crate) async fn forget_shares(
         self: &Rc<Self>,
         group: &GroupId,
@@ -54,7 +54,7 @@ impl Shares {
         Ok(())
     }
 
-    /// Where a partition ends that a group reads, if its leader can say so.
+    /// The high watermark of a partition, if its leader responds.
     pub(crate) async fn end_of_shared(self: &Rc<Self>, key: &ShareKey) -> Option<i64> {
         let partition = TopicPartition {
             topic: key.topic,
@@ -62,46 +62,54 @@ impl Shares {
         };
         let leader = self.cluster.leading(partition)?.broker;
         if leader == self.cluster.node_id() {
-            return self.end_here(key);
+            return self.local_end_offset(key);
         }
-        let question = Question::new(key, Ask::End(Nothing {}));
-        let question = Bytes::from(question.encode_to_vec());
-        let answer = self.peers.ask(leader, SHARES, question, PATIENCE).await;
-        Answer::decode(answer.ok()?).ok()?.end
+        let request = StateRequest::new(key, Operation::End(Empty {}));
+        let request = Bytes::from(request.encode_to_vec());
+        let response = self
+            .peers
+            .request(leader, SHARES, request, REQUEST_TIMEOUT)
+            .await;
+        StateResponse::decode(response.ok()?).ok()?.end
     }
 
-    /// Whether a partition came when its group was reading the topic already: the group's coordinator knows.
+    /// Whether a partition was added after the group had begun to read its topic.
     pub(super) async fn came_later(self: &Rc<Self>, key: &ShareKey) -> Result<bool, ErrorCode> {
         if self.cluster.route(OFFSETS_TOPIC).is_none() {
             return Ok(false);
         }
         let coordinator = self.coordinators.group_coordinator(key.group.as_str());
         let Some(other) = coordinator.filter(|other| *other != self.cluster.node_id()) else {
-            return self.came_later_here(key).await;
+            return self.came_later_locally(key).await;
         };
-        let question = Question::new(key, Ask::CameLater(Nothing {}));
-        let question = Bytes::from(question.encode_to_vec());
-        let answer = self.peers.ask(other, SHARES, question, PATIENCE).await;
-        let answer = answer.ok().and_then(|answer| Answer::decode(answer).ok());
-        let answer = answer.ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        answer.reply()?;
-        Ok(answer.came_later)
+        let request = StateRequest::new(key, Operation::CameLater(Empty {}));
+        let request = Bytes::from(request.encode_to_vec());
+        let response = self
+            .peers
+            .request(other, SHARES, request, REQUEST_TIMEOUT)
+            .await;
+        let response = response
+            .ok()
+            .and_then(|response| StateResponse::decode(response).ok());
+        let response = response.ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        response.reply()?;
+        Ok(response.came_later)
     }
 
-    /// The same, of a group that is coordinated here.
-    pub(super) async fn came_later_here(
+    /// As [`Self::came_later`], for a group whose coordinator is on this node.
+    pub(super) async fn came_later_locally(
         self: &Rc<Self>,
         key: &ShareKey,
     ) -> Result<bool, ErrorCode> {
-        let asked = self.coordinators.with_group(&key.group, |shard, _| {
+        let pending = self.coordinators.with_group(&key.group, |shard, _| {
             shard.came_later(&key.group, key.topic, key.partition)
         });
-        let (_, came_later) = asked.await?;
+        let (_, came_later) = pending.await?;
         Ok(came_later)
     }
 
-    /// Where a partition ends that is led here.
-    pub(super) fn end_here(&self, key: &ShareKey) -> Option<i64> {
+    /// The high watermark of a partition that this node leads.
+    pub(super) fn local_end_offset(&self, key: &ShareKey) -> Option<i64> {
         let route = self.cluster.route_by_id(key.topic)?;
         let log = route.asked(key.partition).ok()?;
         let marks = self.partitions.marks(log, None).ok()?;

@@ -1,4 +1,4 @@
-//! Share sessions: what a member reads is named once, and its requests follow each other by number.
+//! Share sessions, which remember a member's partitions and order its requests by epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,26 +13,26 @@ use crate::net::ConnectionId;
 pub(crate) type SessionKey = (GroupId, MemberId);
 
 /// A partition by its topic's id.
-type Named = (Uuid, i32);
+type PartitionId = (Uuid, i32);
 
-/// What a request says of its session.
+/// The fields of a request that concern its session.
 #[derive(Debug, Default)]
-pub(crate) struct Wish {
+pub(crate) struct SessionRequest {
     /// 0 begins a session, -1 ends it.
     pub(crate) epoch: i32,
-    pub(crate) named: Vec<Named>,
-    pub(crate) forgotten: Vec<Named>,
+    pub(crate) named: Vec<PartitionId>,
+    pub(crate) forgotten: Vec<PartitionId>,
 }
 
 #[derive(Debug, Default)]
 struct Session {
     next_epoch: i32,
-    partitions: BTreeSet<Named>,
+    partitions: BTreeSet<PartitionId>,
     /// The partitions whose loaded state this session has compared with the coordinator's.
-    checked: BTreeSet<Named>,
-    /// The one that came first the last time.
-    first: Option<Named>,
-    /// Where it was last heard of.
+    checked: BTreeSet<PartitionId>,
+    /// The partition that was served first in the previous request.
+    first: Option<PartitionId>,
+    /// The connection of the latest request.
     connection: Option<ConnectionId>,
 }
 
@@ -41,15 +41,15 @@ struct Session {
 pub(super) struct Sessions(BTreeMap<SessionKey, Session>);
 
 impl Sessions {
-    /// Finds out what a member wants to read. A session that ends has nothing more.
+    /// Updates a session and returns its partitions. A closing session has none.
     pub(super) fn open(
         &mut self,
         key: &SessionKey,
-        wish: Wish,
+        request: SessionRequest,
         connection: ConnectionId,
         sessions_max: usize,
-    ) -> Result<Vec<Named>, ErrorCode> {
-        if wish.epoch == 0 {
+    ) -> Result<Vec<PartitionId>, ErrorCode> {
+        if request.epoch == 0 {
             self.0.remove(key);
             if self.0.len() >= sessions_max {
                 return Err(ErrorCode::ShareSessionLimitReached);
@@ -58,18 +58,18 @@ impl Sessions {
         }
         let session = self.0.get_mut(key);
         let session = session.ok_or(ErrorCode::ShareSessionNotFound)?;
-        if wish.epoch < 0 {
+        if request.epoch < 0 {
             return Ok(Vec::new());
         }
-        if wish.epoch != session.next_epoch {
+        if request.epoch != session.next_epoch {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
-        session.next_epoch = wish.epoch.checked_add(1).unwrap_or(1);
+        session.next_epoch = request.epoch.checked_add(1).unwrap_or(1);
         session.connection = Some(connection);
         let partitions = &mut session.partitions;
-        // One that is both is named for what is said of its records.
-        partitions.extend(wish.named);
-        for partition in &wish.forgotten {
+        // A partition that is both named and forgotten is named only for its acknowledgements.
+        partitions.extend(request.named);
+        for partition in &request.forgotten {
             partitions.remove(partition);
             session.checked.remove(partition);
         }
@@ -77,12 +77,12 @@ impl Sessions {
             self.0.remove(key);
             return Err(ErrorCode::InvalidRequest);
         }
-        // Another one comes first each time.
-        let (before, behind): (Vec<Named>, Vec<Named>) = match session.first {
+        // Rotate the partitions, so that none of them starves.
+        let (before, behind): (Vec<PartitionId>, Vec<PartitionId>) = match session.first {
             Some(first) => partitions.iter().partition(|of| **of <= first),
             None => (Vec::new(), partitions.iter().copied().collect()),
         };
-        let in_turn: Vec<Named> = behind.into_iter().chain(before).collect();
+        let in_turn: Vec<PartitionId> = behind.into_iter().chain(before).collect();
         session.first = in_turn.first().copied();
         Ok(in_turn)
     }
@@ -108,12 +108,11 @@ impl Sessions {
         }
     }
 
-    /// Ends a session.
     pub(super) fn end(&mut self, key: &SessionKey) {
         self.0.remove(key);
     }
 
-    /// Ends the sessions of a connection that is gone: whose they were.
+    /// Ends the sessions of a closed connection, and returns their members.
     pub(super) fn end_of(&mut self, connection: ConnectionId) -> Vec<SessionKey> {
         let is_theirs = |of: &Session| of.connection == Some(connection);
         let ended = self.0.extract_if(.., |_, session| is_theirs(session));

@@ -1,4 +1,4 @@
-//! What is stored of share groups, wherever its coordinator is.
+//! Reads and writes share state through the share coordinator, on this node or another.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -13,21 +13,20 @@ use thalweg_model::{ErrorCode, LeaderEpoch};
 use tokio::time::{Instant, sleep};
 
 use super::Shares;
-use super::messages::{Answer, Ask, News, Nothing, Question, Start};
+use super::messages::{Empty, Operation, Start, StateRequest, StateResponse, StateUpdate};
 use crate::coordinators::shares::SHARES_TOPIC;
 use crate::peers::Subject;
 
-/// The coordinator of what a share group has read is asked: a [`Question`], and an [`Answer`].
+/// Carries a [`StateRequest`] and its [`StateResponse`].
 pub(super) const SHARES: Subject = Subject(24);
 
-/// How long one answer is awaited: longer than a coordinator waits for its log.
-pub(super) const PATIENCE: Duration = Duration::from_secs(6);
-/// How long a coordinator is looked for that moves to another node. What is asked can be asked again.
-const SEARCH: Duration = Duration::from_secs(10);
-/// When it is looked for again.
-const PAUSE: Duration = Duration::from_millis(50);
+/// This is longer than the coordinator's own write timeout.
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
+/// How long a request is retried while its coordinator moves. All operations may be repeated.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// What a leader goes by.
+/// The epochs with which the coordinator fences stale writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Epochs {
     pub(super) state: i32,
@@ -35,16 +34,18 @@ pub(super) struct Epochs {
 }
 
 impl Shares {
-    /// Begins to lead a partition: what the group has read of it, if anything.
+    /// Reads the state for a new leader. There is none if the group has never read the partition.
     pub(super) async fn read_share_state(
         self: &Rc<Self>,
         key: &ShareKey,
         leader: LeaderEpoch,
     ) -> ShareStateReply {
-        self.ask_share_state(key, Ask::Read(leader.value())).await
+        self.request_share_state(key, Operation::Read(leader.value()))
+            .await
     }
 
-    /// Lets a group begin in a partition that it never read. What comes behind this offset belongs to the group, whoever leads then.
+    /// Stores the start offset in a partition that the group has never read, so that later leaders
+    /// use the same one.
     pub(super) async fn begin_share(
         self: &Rc<Self>,
         key: &ShareKey,
@@ -56,12 +57,14 @@ impl Shares {
             leader_epoch,
             offset,
         };
-        let begun = self.ask_share_state(key, Ask::Begin(start)).await?;
-        // It was deleted in the same moment.
+        let begun = self
+            .request_share_state(key, Operation::Begin(start))
+            .await?;
+        // The state was deleted concurrently.
         begun.ok_or(ErrorCode::FencedStateEpoch)
     }
 
-    /// Stores what a leader says.
+    /// Stores a leader's changes.
     pub(super) async fn write_share_state(
         self: &Rc<Self>,
         key: &ShareKey,
@@ -72,123 +75,148 @@ impl Shares {
             epoch: epochs.state,
             leader_epoch: epochs.leader.value(),
         };
-        let news = News::new(writer, changes);
-        self.ask_share_state(key, Ask::Write(news)).await?;
+        let update = StateUpdate::new(writer, changes);
+        self.request_share_state(key, Operation::Write(update))
+            .await?;
         Ok(())
     }
 
-    /// What is stored of a partition, for whoever is curious.
-    pub(crate) async fn look_at_share(self: &Rc<Self>, key: &ShareKey) -> ShareStateReply {
-        self.ask_share_state(key, Ask::Look(Nothing {})).await
+    /// Reads the state without fencing the leader.
+    pub(crate) async fn describe_share_state(self: &Rc<Self>, key: &ShareKey) -> ShareStateReply {
+        self.request_share_state(key, Operation::Describe(Empty {}))
+            .await
     }
 
-    /// Lets a group go on at another offset.
+    /// Moves a group to another offset.
     pub(crate) async fn reset_share(
         self: &Rc<Self>,
         key: &ShareKey,
         start: i64,
     ) -> ShareStateReply {
-        self.ask_share_state(key, Ask::Reset(start)).await
+        self.request_share_state(key, Operation::Reset(start)).await
     }
 
-    /// Forgets what a group has read of a partition.
+    /// Deletes the state of a share-partition.
     pub(crate) async fn forget_share(self: &Rc<Self>, key: &ShareKey) -> ShareStateReply {
-        self.ask_share_state(key, Ask::Delete(Nothing {})).await
+        self.request_share_state(key, Operation::Delete(Empty {}))
+            .await
     }
 
-    /// Asks the coordinator, and looks for it while it moves.
-    async fn ask_share_state(self: &Rc<Self>, key: &ShareKey, ask: Ask) -> ShareStateReply {
+    /// Sends a request to the coordinator, and retries during a failover.
+    async fn request_share_state(
+        self: &Rc<Self>,
+        key: &ShareKey,
+        operation: Operation,
+    ) -> ShareStateReply {
         if self.cluster.route(SHARES_TOPIC).is_none() {
             self.cluster
                 .create_missing(std::iter::once(SHARES_TOPIC))
                 .await;
         }
-        let until = Instant::now() + SEARCH;
+        let until = Instant::now() + FAILOVER_TIMEOUT;
         loop {
-            let reply = self.ask_share_coordinator(key, &ask).await;
-            let is_moving = matches!(
+            let reply = self.request_once(key, &operation).await;
+            let is_failing_over = matches!(
                 reply,
                 Err(ErrorCode::NotCoordinator
                     | ErrorCode::CoordinatorNotAvailable
                     | ErrorCode::CoordinatorLoadInProgress)
             );
-            if !is_moving || Instant::now() >= until {
+            if !is_failing_over || Instant::now() >= until {
                 return reply;
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_BACKOFF).await;
         }
     }
 
-    async fn ask_share_coordinator(self: &Rc<Self>, key: &ShareKey, ask: &Ask) -> ShareStateReply {
+    async fn request_once(
+        self: &Rc<Self>,
+        key: &ShareKey,
+        operation: &Operation,
+    ) -> ShareStateReply {
         let partition = self.coordinators.partition_of_share(key)?;
         let leader = self.cluster.leader_of(SHARES_TOPIC, partition);
         let Some(leader) = leader.filter(|leader| *leader != self.cluster.node_id()) else {
-            return self.answer_share(key, ask).await;
+            return self.handle_locally(key, operation).await;
         };
-        let question = Question::new(key, ask.clone());
-        let question = Bytes::from(question.encode_to_vec());
-        let answer = self.peers.ask(leader, SHARES, question, PATIENCE).await;
-        let answer = answer.ok().and_then(|answer| Answer::decode(answer).ok());
-        answer.map_or(Err(ErrorCode::CoordinatorNotAvailable), |answer| {
-            answer.reply()
+        let request = StateRequest::new(key, operation.clone());
+        let request = Bytes::from(request.encode_to_vec());
+        let response = self
+            .peers
+            .request(leader, SHARES, request, REQUEST_TIMEOUT)
+            .await;
+        let response = response
+            .ok()
+            .and_then(|response| StateResponse::decode(response).ok());
+        response.map_or(Err(ErrorCode::CoordinatorNotAvailable), |response| {
+            response.reply()
         })
     }
 
-    /// Answers as the coordinator.
-    async fn answer_share(self: &Rc<Self>, key: &ShareKey, ask: &Ask) -> ShareStateReply {
+    /// Passes an operation to the coordinator on this node.
+    async fn handle_locally(
+        self: &Rc<Self>,
+        key: &ShareKey,
+        operation: &Operation,
+    ) -> ShareStateReply {
         let partition = self.coordinators.partition_of_share(key)?;
-        let asked =
-            self.coordinators.ask(
-                partition,
-                |shard: &mut ShareStateShard, now, token| match ask {
-                    Ask::Read(epoch) => shard.read(now, token, (key, *epoch)),
-                    Ask::Begin(start) => {
-                        shard.begin(now, token, (key, start.leader_epoch), start.offset)
-                    }
-                    Ask::Write(news) => {
-                        shard.write(now, token, key, (news.writer(), &news.changes()))
-                    }
-                    Ask::Reset(start) => shard.reset(now, token, (key, *start)),
-                    Ask::Delete(_) => shard.delete(now, token, key),
-                    // Others are asked for the rest.
-                    Ask::Look(_) | Ask::End(_) | Ask::CameLater(_) => shard.look(token, key),
-                },
-            );
-        asked.await?.answer().await?
+        let pending =
+            self.coordinators
+                .submit(
+                    partition,
+                    |shard: &mut ShareStateShard, now, token| match operation {
+                        Operation::Read(epoch) => shard.read(now, token, (key, *epoch)),
+                        Operation::Begin(start) => {
+                            shard.begin(now, token, (key, start.leader_epoch), start.offset)
+                        }
+                        Operation::Write(update) => {
+                            shard.write(now, token, key, (update.writer(), &update.changes()))
+                        }
+                        Operation::Reset(start) => shard.reset(now, token, (key, *start)),
+                        Operation::Delete(_) => shard.delete(now, token, key),
+                        // `listen` handles the last two itself.
+                        Operation::Describe(_) | Operation::End(_) | Operation::CameLater(_) => {
+                            shard.look(token, key)
+                        }
+                    },
+                );
+        pending.await?.reply().await?
     }
 }
 
-/// Answers what the other nodes ask.
+/// Registers the handler for the requests of other nodes.
 pub(crate) fn listen(shares: &Rc<Shares>) {
     let weak = Rc::downgrade(shares);
-    shares.peers.on_ask(SHARES, move |caller, bytes| {
+    shares.peers.on_request(SHARES, move |caller, bytes| {
         let shares = weak.upgrade().filter(|_| caller.is_member);
         async move {
-            let question = Question::decode(bytes).ok();
-            let asked = question.and_then(|of| Some((of.key()?, of.ask?)));
-            let (Some(shares), Some((key, ask))) = (shares, asked) else {
+            let request = StateRequest::decode(bytes).ok();
+            let decoded = request.and_then(|of| Some((of.key()?, of.operation?)));
+            let (Some(shares), Some((key, operation))) = (shares, decoded) else {
                 return Bytes::new();
             };
-            let answer = match ask {
-                Ask::End(_) => Answer {
-                    end: shares.end_here(&key),
-                    ..Answer::default()
+            let response = match operation {
+                Operation::End(_) => StateResponse {
+                    end: shares.local_end_offset(&key),
+                    ..StateResponse::default()
                 },
-                Ask::CameLater(_) => match shares.came_later_here(&key).await {
-                    Ok(came_later) => Answer {
+                Operation::CameLater(_) => match shares.came_later_locally(&key).await {
+                    Ok(came_later) => StateResponse {
                         came_later,
-                        ..Answer::default()
+                        ..StateResponse::default()
                     },
-                    Err(error) => Answer::new(&Err(error)),
+                    Err(error) => StateResponse::new(&Err(error)),
                 },
-                Ask::Read(_)
-                | Ask::Begin(_)
-                | Ask::Write(_)
-                | Ask::Reset(_)
-                | Ask::Delete(_)
-                | Ask::Look(_) => Answer::new(&shares.answer_share(&key, &ask).await),
+                Operation::Read(_)
+                | Operation::Begin(_)
+                | Operation::Write(_)
+                | Operation::Reset(_)
+                | Operation::Delete(_)
+                | Operation::Describe(_) => {
+                    StateResponse::new(&shares.handle_locally(&key, &operation).await)
+                }
             };
-            Bytes::from(answer.encode_to_vec())
+            Bytes::from(response.encode_to_vec())
         }
     });
 }

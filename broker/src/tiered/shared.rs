@@ -26,12 +26,12 @@ const YES: &str = "+";
 
 pub(super) fn listen(tiered: &Rc<Tiered>) {
     let location = Bytes::from(format!("{YES}{}", tiered.config.bucket_location()));
-    tiered.peers.on_ask(LOCATION, move |caller, _| {
+    tiered.peers.on_request(LOCATION, move |caller, _| {
         let response = caller.is_member.then(|| location.clone());
         std::future::ready(response.unwrap_or_default())
     });
     let weak = Rc::downgrade(tiered);
-    tiered.peers.on_ask(RELEASED, move |caller, request| {
+    tiered.peers.on_request(RELEASED, move |caller, request| {
         let id = request[..].try_into().ok().map(Uuid::from_bytes);
         let asked = weak.upgrade().filter(|_| caller.is_member).zip(id);
         let is_released = asked.is_some_and(|(tiered, id)| tiered.is_released(id));
@@ -118,7 +118,7 @@ impl Tiered {
                 continue;
             }
             self.cluster.is_live(node).then_some(())?;
-            let asked = (self.peers).ask(node, subject, request.clone(), CONTROLLER_AWAITED);
+            let asked = (self.peers).request(node, subject, request.clone(), CONTROLLER_AWAITED);
             let response = asked.await.ok()?;
             let text = str::from_utf8(&response).ok()?.strip_prefix(YES)?;
             responses.insert(node, text.to_owned());

@@ -250,7 +250,7 @@ impl Transforms {
         let question = [&offset.to_be_bytes()[..], &hash.0].concat();
         let answer = self
             .peers
-            .ask(leader, MODULE, Bytes::from(question), PATIENCE);
+            .request(leader, MODULE, Bytes::from(question), PATIENCE);
         let bytes = answer.await.unwrap_or_default();
         if ModuleHash::of(&bytes) == hash {
             Ok(bytes.to_vec())
@@ -323,20 +323,22 @@ impl Transforms {
 /// Answers the nodes that have no replica of the topic with the modules.
 pub(crate) fn listen(transforms: &Rc<Transforms>) {
     let weak = Rc::downgrade(transforms);
-    transforms.peers.on_ask(MODULE, move |caller, question| {
-        let transforms = weak.upgrade().filter(|_| caller.is_member);
-        async move {
-            let asked = question
-                .split_first_chunk::<8>()
-                .and_then(|(offset, hash)| {
-                    let hash = ModuleHash(hash.try_into().ok()?);
-                    Some((i64::from_be_bytes(*offset), hash))
-                });
-            let (Some(transforms), Some((offset, hash))) = (transforms, asked) else {
-                return Bytes::new();
-            };
-            let found = transforms.module_bytes_here(offset, hash).await;
-            found.map(Bytes::from).unwrap_or_default()
-        }
-    });
+    transforms
+        .peers
+        .on_request(MODULE, move |caller, question| {
+            let transforms = weak.upgrade().filter(|_| caller.is_member);
+            async move {
+                let asked = question
+                    .split_first_chunk::<8>()
+                    .and_then(|(offset, hash)| {
+                        let hash = ModuleHash(hash.try_into().ok()?);
+                        Some((i64::from_be_bytes(*offset), hash))
+                    });
+                let (Some(transforms), Some((offset, hash))) = (transforms, asked) else {
+                    return Bytes::new();
+                };
+                let found = transforms.module_bytes_here(offset, hash).await;
+                found.map(Bytes::from).unwrap_or_default()
+            }
+        });
 }

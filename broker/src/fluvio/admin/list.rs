@@ -1,4 +1,4 @@
-//! Lists of objects, at the moment when somebody asks.
+//! Handles List requests for each kind of object.
 
 use std::rc::Rc;
 

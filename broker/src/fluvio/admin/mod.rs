@@ -1,4 +1,5 @@
-//! The door where Fluvio's clients ask what there is, and change it: what its controller (SC) answers.
+//! The admin listener, which takes the place of Fluvio's controller (SC). It lists, watches,
+//! creates and deletes objects.
 
 mod list;
 mod smart_modules;
@@ -18,8 +19,8 @@ use thalweg_wire::fluvio::{ErrorCode, decode};
 use super::connection::End;
 use super::session::Session;
 
-/// Answers one request; a watch never ends by itself.
-pub(super) async fn answer(
+/// Handles one request. A watch runs until its connection closes.
+pub(super) async fn handle(
     session: Rc<Session>,
     header: RequestHeader,
     body: Bytes,
@@ -49,7 +50,7 @@ pub(super) async fn answer(
         }
         (admin_key::CREATE, Some(Kind::Topic)) => {
             let status = topics::create(&session, &body, version).await?;
-            session.directory.tell().await;
+            session.directory.publish_change().await;
             session.outbox.put(&status, to);
         }
         (admin_key::CREATE, Some(Kind::SmartModule)) => {
@@ -66,7 +67,7 @@ pub(super) async fn answer(
         }
         (admin_key::DELETE, Some(Kind::Topic)) => {
             let status = topics::delete(&session, decode(&body, version)?).await;
-            session.directory.tell().await;
+            session.directory.publish_change().await;
             session.outbox.put(&status, to);
         }
         (admin_key::DELETE, Some(Kind::SmartModule)) => {
@@ -75,20 +76,24 @@ pub(super) async fn answer(
         }
         (admin_key::UPDATE, Some(Kind::Topic)) => {
             let status = topics::update(&session, decode(&body, version)?).await;
-            session.directory.tell().await;
+            session.directory.publish_change().await;
             session.outbox.put(&status, to);
         }
         (admin_key::CREATE, _) => {
             let head: CreateHead = decode(&body, version)?;
-            session.outbox.put(&not_here(head.name, &typed.label), to);
+            session
+                .outbox
+                .put(&unsupported(head.name, &typed.label), to);
         }
         (admin_key::DELETE, _) => {
             let delete: Delete = decode(&body, version)?;
-            session.outbox.put(&not_here(delete.name, &typed.label), to);
+            session
+                .outbox
+                .put(&unsupported(delete.name, &typed.label), to);
         }
         _ => session
             .outbox
-            .put(&not_here(Str::default(), &typed.label), to),
+            .put(&unsupported(Str::default(), &typed.label), to),
     }
     Ok(())
 }
@@ -101,8 +106,8 @@ fn status(name: Str, error: ErrorCode, message: Option<Str>) -> Status {
     }
 }
 
-/// Data servers, their groups and mirrors are Fluvio's own way to run a cluster.
-fn not_here(name: Str, label: &str) -> Status {
+/// Refuses SPUs, SPU groups and mirrors, which exist only in a Fluvio cluster.
+fn unsupported(name: Str, label: &str) -> Status {
     let text = format!("Fluvio objects of kind {label} are not supported");
     status(name, ErrorCode::other(text), None)
 }

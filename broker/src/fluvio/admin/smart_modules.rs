@@ -1,4 +1,4 @@
-//! SmartModules stored, listed and deleted by Fluvio's clients. They are those of `thalweg smartmodule`.
+//! Stores, lists and deletes SmartModules, in the same library that `thalweg smartmodule` uses.
 
 use std::rc::Rc;
 
@@ -17,8 +17,8 @@ use super::{Session, status};
 
 const VERSION: i16 = 0;
 
-/// Compiling takes a part of a second, and the controller may be elsewhere.
-const PATIENCE: std::time::Duration = std::time::Duration::from_secs(30);
+/// Leaves time to compile the module on a controller that may be another node.
+const REQUEST_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
 
 fn is_denied(session: &Session, api: &'static str, operation: Operation) -> bool {
     session
@@ -40,24 +40,24 @@ pub(super) async fn create(
     let request = StoreSmartModuleRequest {
         name: name.clone(),
         module: spec.wasm,
-        // As Fluvio does: the name means the new module from now on.
+        // In Fluvio, creating a module replaces one of the same name.
         replace: true,
         validate_only: head.dry_run,
     };
     let controller = session.fluvio.cluster.controller();
-    let asked = session
+    let pending = session
         .kafka
-        .ask_at(controller, &request, VERSION, PATIENCE);
-    Ok(match asked.await {
-        Ok(answer) if answer.error_code == 0 => status(name, ErrorCode::None, None),
-        Ok(answer) => {
+        .request_at(controller, &request, VERSION, REQUEST_TIMEOUT);
+    Ok(match pending.await {
+        Ok(response) if response.error_code == 0 => status(name, ErrorCode::None, None),
+        Ok(response) => {
             let error = ErrorCode::SmartModuleInvalid {
-                error: answer.error_message.clone().unwrap_or_default(),
+                error: response.error_message.clone().unwrap_or_default(),
                 name: Some(name.clone()),
             };
-            status(name, error, answer.error_message)
+            status(name, error, response.error_message)
         }
-        Err(error) => status(name, errors::unanswered(&error), None),
+        Err(error) => status(name, errors::from_request_error(&error), None),
     })
 }
 
@@ -74,20 +74,20 @@ pub(super) async fn delete(session: &Rc<Session>, delete: Delete) -> Status {
         names: vec![name.clone()],
     };
     let controller = session.fluvio.cluster.controller();
-    let asked = session
+    let pending = session
         .kafka
-        .ask_at(controller, &request, VERSION, PATIENCE);
-    match asked.await {
-        Ok(answer) => {
-            let result = answer.results.into_iter().next().unwrap_or_default();
-            let error = errors::told(result.error_code, result.error_message.as_ref());
+        .request_at(controller, &request, VERSION, REQUEST_TIMEOUT);
+    match pending.await {
+        Ok(response) => {
+            let result = response.results.into_iter().next().unwrap_or_default();
+            let error = errors::from_kafka(result.error_code, result.error_message.as_ref());
             status(name, error, result.error_message)
         }
-        Err(error) => status(name, errors::unanswered(&error), None),
+        Err(error) => status(name, errors::from_request_error(&error), None),
     }
 }
 
-/// All modules, with their code unless a summary will do.
+/// Lists all modules. A summary leaves out their code.
 pub(super) async fn all(
     session: &Rc<Session>,
     summary: bool,
@@ -102,8 +102,8 @@ pub(super) async fn all(
         names: None,
         include_modules: true,
     };
-    let described = match session.kafka.ask(&request, VERSION).await {
-        Ok(answer) => answer.smart_modules,
+    let described = match session.kafka.request(&request, VERSION).await {
+        Ok(response) => response.smart_modules,
         Err(error) => {
             tracing::warn!(%error, "SmartModules cannot be listed for a Fluvio client");
             Vec::new()

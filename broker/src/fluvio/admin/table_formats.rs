@@ -1,5 +1,5 @@
-//! Table formats: how Fluvio's command line shows records as a table. Nothing here but that command line uses them; they are kept in a
-//! compacted topic by their names.
+//! Stores table formats, with which Fluvio's command line shows records as a table. They are kept
+//! by name in a compacted topic, and the broker does not use them.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -90,7 +90,7 @@ async fn read(session: &Session) -> Result<Formats, ErrorCode> {
     let mut next = 0;
     loop {
         let fetched = fetch(session, &partition, (next, READ_BYTES), false).await;
-        let data = fetched.map_err(|error| errors::unanswered(&error))?;
+        let data = fetched.map_err(|error| errors::from_request_error(&error))?;
         errors::check(data.error_code)?;
         let mut stored = data.records.unwrap_or_default();
         if stored.is_empty() {
@@ -112,9 +112,9 @@ async fn read(session: &Session) -> Result<Formats, ErrorCode> {
     }
 }
 
-/// Stores a format, or that there is none of this name any more.
+/// Writes a format, or a tombstone for its name.
 async fn write(session: &Session, name: &Str, spec: Option<&[u8]>) -> Result<(), ErrorCode> {
-    make_topic(session).await?;
+    ensure_topic(session).await?;
     let mut builder = BatchBuilder::new(BatchOptions::default());
     builder.push(&NewRecord {
         timestamp: session.fluvio.clock.now().wall,
@@ -138,11 +138,13 @@ async fn write(session: &Session, name: &Str, spec: Option<&[u8]>) -> Result<(),
         ..ProduceRequest::default()
     };
     let leader = session.fluvio.cluster.leader_of(TOPIC, 0);
-    let asked = session
+    let pending = session
         .kafka
-        .ask_at(leader, &request, PRODUCE_VERSION, TIMEOUT);
-    let answer = asked.await.map_err(|error| errors::unanswered(&error))?;
-    let topics = answer.responses.iter();
+        .request_at(leader, &request, PRODUCE_VERSION, TIMEOUT);
+    let response = pending
+        .await
+        .map_err(|error| errors::from_request_error(&error))?;
+    let topics = response.responses.iter();
     let mut partitions = topics.flat_map(|topic| &topic.partition_responses);
     errors::check(
         partitions
@@ -151,7 +153,7 @@ async fn write(session: &Session, name: &Str, spec: Option<&[u8]>) -> Result<(),
     )
 }
 
-async fn make_topic(session: &Session) -> Result<(), ErrorCode> {
+async fn ensure_topic(session: &Session) -> Result<(), ErrorCode> {
     if session.fluvio.cluster.image().topic(TOPIC).is_some() {
         return Ok(());
     }
@@ -168,9 +170,9 @@ async fn make_topic(session: &Session) -> Result<(), ErrorCode> {
         }],
         ..CreateTopicsRequest::default()
     };
-    let asked = session.kafka.ask(&request, CREATE_VERSION).await;
-    let answer = asked.map_err(|error| errors::unanswered(&error))?;
-    let code = answer.topics.first().map_or(0, |topic| topic.error_code);
+    let pending = session.kafka.request(&request, CREATE_VERSION).await;
+    let response = pending.map_err(|error| errors::from_request_error(&error))?;
+    let code = response.topics.first().map_or(0, |topic| topic.error_code);
     if code == Kafka::TopicAlreadyExists.code() {
         return Ok(());
     }

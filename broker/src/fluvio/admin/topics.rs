@@ -1,4 +1,4 @@
-//! Topics made, grown and deleted by Fluvio's clients, with Fluvio's settings in Kafka's words.
+//! Creates, expands and deletes topics, and translates Fluvio's settings to topic configs.
 
 use std::rc::Rc;
 
@@ -38,13 +38,13 @@ pub(super) async fn create(
         validate_only: head.dry_run,
         ..CreateTopicsRequest::default()
     };
-    let answer = session.kafka.ask(&request, CREATE_VERSION).await;
-    Ok(match answer {
-        Ok(answer) => {
-            let result = answer.topics.into_iter().next().unwrap_or_default();
-            judged(name, result.error_code, result.error_message)
+    let response = session.kafka.request(&request, CREATE_VERSION).await;
+    Ok(match response {
+        Ok(response) => {
+            let result = response.topics.into_iter().next().unwrap_or_default();
+            status_of(name, result.error_code, result.error_message)
         }
-        Err(error) => status(name, errors::unanswered(&error), None),
+        Err(error) => status(name, errors::from_request_error(&error), None),
     })
 }
 
@@ -61,12 +61,12 @@ pub(super) async fn delete(session: &Rc<Session>, delete: Delete) -> Status {
         }],
         ..DeleteTopicsRequest::default()
     };
-    match session.kafka.ask(&request, DELETE_VERSION).await {
-        Ok(answer) => {
-            let result = answer.responses.into_iter().next().unwrap_or_default();
-            judged(name, result.error_code, result.error_message)
+    match session.kafka.request(&request, DELETE_VERSION).await {
+        Ok(response) => {
+            let result = response.responses.into_iter().next().unwrap_or_default();
+            status_of(name, result.error_code, result.error_message)
         }
-        Err(error) => status(name, errors::unanswered(&error), None),
+        Err(error) => status(name, errors::from_request_error(&error), None),
     }
 }
 
@@ -90,16 +90,16 @@ pub(super) async fn update(session: &Rc<Session>, update: UpdateTopic) -> Status
         }],
         ..CreatePartitionsRequest::default()
     };
-    match session.kafka.ask(&request, GROW_VERSION).await {
-        Ok(answer) => {
-            let result = answer.results.into_iter().next().unwrap_or_default();
-            judged(name, result.error_code, result.error_message)
+    match session.kafka.request(&request, GROW_VERSION).await {
+        Ok(response) => {
+            let result = response.results.into_iter().next().unwrap_or_default();
+            status_of(name, result.error_code, result.error_message)
         }
-        Err(error) => status(name, errors::unanswered(&error), None),
+        Err(error) => status(name, errors::from_request_error(&error), None),
     }
 }
 
-fn judged(name: Str, code: i16, text: Option<Str>) -> Status {
+fn status_of(name: Str, code: i16, text: Option<Str>) -> Status {
     let error = match Kafka::from_code(code) {
         Some(Kafka::InvalidTopicException) => ErrorCode::TopicInvalidName,
         Some(
@@ -108,7 +108,7 @@ fn judged(name: Str, code: i16, text: Option<Str>) -> Status {
             | Kafka::InvalidReplicaAssignment
             | Kafka::InvalidConfig,
         ) => ErrorCode::TopicInvalidConfiguration,
-        _ => errors::told(code, text.as_ref()),
+        _ => errors::from_kafka(code, text.as_ref()),
     };
     status(name, error, text)
 }
@@ -144,7 +144,8 @@ fn assigned(partition: &AssignedPartition) -> CreatableReplicaAssignment {
     }
 }
 
-/// Fluvio's settings as Kafka has them. The largest size of a partition is where old records go in Kafka, while Fluvio takes no more.
+/// The topic configs for Fluvio's settings. At a partition's maximum size, Fluvio refuses new
+/// records, whereas `retention.bytes` deletes old ones.
 fn settings(spec: &TopicSpec) -> Vec<(&'static str, String)> {
     let mut settings = Vec::new();
     if let Some(cleanup) = &spec.cleanup {
@@ -174,7 +175,8 @@ fn settings(spec: &TopicSpec) -> Vec<(&'static str, String)> {
     settings
 }
 
-/// Fluvio has a SmartModule for it; the broker has a step of its own, whatever the module is called.
+/// Fluvio deduplicates with a SmartModule. The built-in step is used instead, whichever module is
+/// named.
 fn dedup(wanted: &Deduplication) -> String {
     match &wanted.age {
         Some(age) => format!("dedup(count: {}, age: {}ms)", wanted.count, age.as_millis()),

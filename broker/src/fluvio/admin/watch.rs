@@ -1,4 +1,5 @@
-//! Watches: all objects of a kind, then what changes, for as long as the client is there.
+//! Serves a watch: it sends all objects of a kind, and then their changes until the client
+//! disconnects.
 
 use std::rc::Rc;
 
@@ -13,17 +14,17 @@ pub(super) async fn serve(session: &Rc<Session>, kind: Kind, (version, id): (i16
     let mut restricted = session.kafka.rights().map(Restricted::new);
     loop {
         let changed = session.directory.changed();
-        let news =
+        let update =
             session
                 .directory
-                .news((kind, version), session.reached, known, restricted.as_mut());
-        if let Some(news) = news {
-            known = Some(news.revision);
-            match frame_head(id, news.body.len()) {
+                .update((kind, version), session.reached, known, restricted.as_mut());
+        if let Some(update) = update {
+            known = Some(update.revision);
+            match frame_head(id, update.body.len()) {
                 Ok(head) => {
-                    // The body is the same for all who watch.
+                    // The body is sent separately, because watchers share it.
                     session.outbox.put_frame(head);
-                    session.outbox.put_frame(news.body);
+                    session.outbox.put_frame(update.body);
                 }
                 Err(error) => tracing::error!(%error, "cannot encode a Fluvio watch response"),
             }

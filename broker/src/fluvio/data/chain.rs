@@ -1,4 +1,4 @@
-//! SmartModules that a client names or brings: they work on what it reads, or on what it writes.
+//! Builds and runs the chain of SmartModules that a client applies to its own reads or writes.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -19,10 +19,10 @@ use super::super::session::Session;
 use crate::transform::library::LibraryError;
 use crate::transform::threads::ShareId;
 
-/// What a client calls a module that it brought without a name.
+/// The name of an unnamed module that is sent with the request.
 const AD_HOC: &str = "ad hoc";
 
-/// The chain that a client asks for, before its first record; none if it asks for none.
+/// Instantiates the requested chain. Returns `None` if the request has no modules.
 pub(super) async fn begin(
     session: &Rc<Session>,
     invocations: &[Invocation],
@@ -53,9 +53,9 @@ pub(super) async fn begin(
             value: Some(Cow::Borrowed(first_value(invocations))),
             headers: None,
         };
-        // An aggregate goes on from the last value that it is shown.
-        let shown = running.look_back(&[first]);
-        shown.map_err(|fault| ErrorCode::SmartModuleChainInit(Str::from(fault.to_string())))?;
+        // An aggregate continues from the last value of its look-back.
+        let seeded = running.look_back(&[first]);
+        seeded.map_err(|fault| ErrorCode::SmartModuleChainInit(Str::from(fault.to_string())))?;
     }
     Ok(Some(Chained {
         running: Some(running),
@@ -63,7 +63,7 @@ pub(super) async fn begin(
     }))
 }
 
-/// A chain at work for one client. It is on another thread while it works.
+/// One client's instance of a chain. It moves to a transform thread for each run.
 #[derive(Debug)]
 pub(super) struct Chained {
     running: Option<Running>,
@@ -71,12 +71,12 @@ pub(super) struct Chained {
 }
 
 impl Chained {
-    /// How far back it wants to see before the next records.
+    /// The look-back that the chain needs before it processes new records.
     pub(super) fn wants(&self) -> Option<LookBack> {
         self.running.as_ref().and_then(Running::wants)
     }
 
-    /// Has a thread work with the chain.
+    /// Runs `work` with the chain on a transform thread.
     pub(super) async fn run<T: Send + 'static>(
         &mut self,
         session: &Session,
@@ -86,19 +86,19 @@ impl Chained {
         let mut running = self.running.take().ok_or_else(lost)?;
         let marks = running.bad_marks();
         let threads = session.fluvio.transforms.threads();
-        let worked = threads.run(self.share, marks, move || {
-            let made = work(&mut running);
-            (made, running)
+        let pending = threads.run(self.share, marks, move || {
+            let result = work(&mut running);
+            (result, running)
         });
-        let (made, running) = worked.await.ok_or_else(lost)?;
+        let (result, running) = pending.await.ok_or_else(lost)?;
         self.running = Some(running);
-        Ok(made)
+        Ok(result)
     }
 }
 
-/// What an aggregate begins with: nothing, unless the client says.
+/// The initial accumulator of an aggregate, which is empty unless the client sends one.
 fn first_value(invocations: &[Invocation]) -> &[u8] {
-    let mut said = invocations.iter().filter_map(|one| match &one.kind {
+    let mut initial_values = invocations.iter().filter_map(|one| match &one.kind {
         ModuleKind::Aggregate(first) => Some(&first[..]),
         ModuleKind::Filter
         | ModuleKind::Map
@@ -106,7 +106,7 @@ fn first_value(invocations: &[Invocation]) -> &[u8] {
         | ModuleKind::FilterMap
         | ModuleKind::Any => None,
     });
-    said.next().unwrap_or_default()
+    initial_values.next().unwrap_or_default()
 }
 
 async fn step(session: &Rc<Session>, invocation: &Invocation) -> Result<Step, ErrorCode> {
@@ -161,7 +161,7 @@ async fn step(session: &Rc<Session>, invocation: &Invocation) -> Result<Step, Er
     })
 }
 
-/// A step of the broker's own.
+/// Resolves a name to a built-in step.
 fn native(name: &Str, parameters: &Parameters) -> Result<Step, ErrorCode> {
     match Native::new(name, parameters) {
         Ok(Some(native)) => Ok(Step::Native(native)),
@@ -182,7 +182,7 @@ fn store_id(name: &str) -> String {
     parts.unwrap_or_else(|| name.to_owned())
 }
 
-/// Whether a module is what the client takes it for.
+/// Checks that a module is of the kind that the client expects.
 fn check_kind(module: &Module, wanted: &ModuleKind) -> Result<(), String> {
     let wanted = match wanted {
         ModuleKind::Any => return Ok(()),

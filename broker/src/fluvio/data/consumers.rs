@@ -1,7 +1,8 @@
-//! Up to where consumers have read: positions of Kafka groups of the same names, so that every tool for groups shows them.
+//! Stores Fluvio's consumer offsets as the committed offsets of a Kafka group with the same name,
+//! so that all tools for groups show them.
 //!
-//! Fluvio keeps the last offset that was read, Kafka the next one. Fluvio's consumers may stay away for months, so their positions do
-//! not end as those of other groups do.
+//! Fluvio stores the last offset that was read, and Kafka the next one. Fluvio's consumers may be
+//! absent for months, so these offsets do not expire.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -28,14 +29,14 @@ use super::super::errors;
 use super::super::session::Session;
 use crate::coordinators::groups::OFFSETS_TOPIC;
 
-/// The last version in which a commit says how long it is kept.
+/// The last version of OffsetCommit that has a retention time.
 const COMMIT_VERSION: i16 = 4;
-/// Names groups and topics, and may ask for all topics.
+/// This version identifies topics by name, and can fetch all of them.
 const FETCH_VERSION: i16 = 7;
 const DELETE_VERSION: i16 = 0;
 const LIST_VERSION: i16 = 4;
 
-/// Who coordinates a group. The topic that keeps positions is made when it is first needed.
+/// Finds a group's coordinator, and creates `__consumer_offsets` if it is missing.
 async fn coordinator(session: &Session, group: &str) -> Option<BrokerId> {
     let fluvio = &session.fluvio;
     if fluvio.cluster.route(OFFSETS_TOPIC).is_none() {
@@ -78,7 +79,7 @@ async fn store(session: &Session, request: &UpdateConsumerOffset) -> Result<(), 
             partitions: vec![OffsetCommitRequestPartition {
                 partition_index: i32::try_from(*partition).unwrap_or(i32::MAX),
                 committed_offset: request.offset.saturating_add(1),
-                // When that was, for Fluvio's lists of consumers.
+                // Fluvio's list of consumers shows the time of the commit.
                 committed_metadata: Some(Str::from(now.to_string())),
                 ..OffsetCommitRequestPartition::default()
             }],
@@ -87,11 +88,16 @@ async fn store(session: &Session, request: &UpdateConsumerOffset) -> Result<(), 
         ..OffsetCommitRequest::default()
     };
     let at = coordinator(session, &consumer).await;
-    let asked = session
+    let pending = session
         .kafka
-        .ask_at(at, &commit, COMMIT_VERSION, Duration::ZERO);
-    let answer = asked.await.map_err(|error| errors::unanswered(&error))?;
-    let mut partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
+        .request_at(at, &commit, COMMIT_VERSION, Duration::ZERO);
+    let response = pending
+        .await
+        .map_err(|error| errors::from_request_error(&error))?;
+    let mut partitions = response
+        .topics
+        .into_iter()
+        .flat_map(|topic| topic.partitions);
     let code = partitions
         .next()
         .map_or(0, |partition| partition.error_code);
@@ -113,20 +119,23 @@ pub(super) async fn delete(
         }],
     };
     let at = coordinator(session, &request.consumer).await;
-    let asked = session
+    let pending = session
         .kafka
-        .ask_at(at, &delete, DELETE_VERSION, Duration::ZERO);
-    let error = match asked.await {
-        Ok(answer) => {
-            let mut partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
+        .request_at(at, &delete, DELETE_VERSION, Duration::ZERO);
+    let error = match pending.await {
+        Ok(response) => {
+            let mut partitions = response
+                .topics
+                .into_iter()
+                .flat_map(|topic| topic.partitions);
             let of_partition = partitions
                 .next()
                 .map_or(0, |partition| partition.error_code);
-            let codes = [answer.error_code, of_partition];
+            let codes = [response.error_code, of_partition];
             let code = codes.into_iter().find(|&code| code != 0);
-            errors::told(code.unwrap_or(0), None)
+            errors::from_kafka(code.unwrap_or(0), None)
         }
-        Err(error) => errors::unanswered(&error),
+        Err(error) => errors::from_request_error(&error),
     };
     ConsumerOffsetDeleted { error }
 }
@@ -151,12 +160,12 @@ async fn find(session: &Session, filter: ConsumerFilter) -> Result<Vec<ConsumerO
     };
     let mut found = Vec::new();
     for group in groups {
-        found.extend(positions(session, &group, filter.partition.as_ref()).await?);
+        found.extend(committed_offsets(session, &group, filter.partition.as_ref()).await?);
     }
     Ok(found)
 }
 
-/// The names of all groups, from all who coordinate some.
+/// Lists the groups of all live brokers.
 async fn groups(session: &Session) -> Result<Vec<Str>, ErrorCode> {
     let image = session.fluvio.cluster.image();
     let brokers = image.brokers().map(|broker| broker.id);
@@ -164,19 +173,21 @@ async fn groups(session: &Session) -> Result<Vec<Str>, ErrorCode> {
     let mut names = Vec::new();
     for broker in live {
         let list = ListGroupsRequest::default();
-        let asked = session
+        let pending = session
             .kafka
-            .ask_at(Some(broker), &list, LIST_VERSION, Duration::ZERO);
-        let answer = asked.await.map_err(|error| errors::unanswered(&error))?;
-        names.extend(answer.groups.into_iter().map(|group| group.group_id));
+            .request_at(Some(broker), &list, LIST_VERSION, Duration::ZERO);
+        let response = pending
+            .await
+            .map_err(|error| errors::from_request_error(&error))?;
+        names.extend(response.groups.into_iter().map(|group| group.group_id));
     }
     names.sort_unstable();
     names.dedup();
     Ok(names)
 }
 
-/// A group's positions, in one partition or in all.
-async fn positions(
+/// A group's committed offsets, in one partition or in all.
+async fn committed_offsets(
     session: &Session,
     group: &Str,
     of: Option<&PartitionKey>,
@@ -193,19 +204,21 @@ async fn positions(
         ..OffsetFetchRequest::default()
     };
     let at = coordinator(session, group).await;
-    let asked = session
+    let pending = session
         .kafka
-        .ask_at(at, &fetch, FETCH_VERSION, Duration::ZERO);
-    let answer = asked.await.map_err(|error| errors::unanswered(&error))?;
-    errors::check(answer.error_code)?;
+        .request_at(at, &fetch, FETCH_VERSION, Duration::ZERO);
+    let response = pending
+        .await
+        .map_err(|error| errors::from_request_error(&error))?;
+    errors::check(response.error_code)?;
     let mut found = Vec::new();
-    for topic in answer.topics {
+    for topic in response.topics {
         for partition in topic.partitions {
-            // -1: it has none.
+            // The group has no offset in this partition.
             if partition.committed_offset < 0 {
                 continue;
             }
-            let said = partition.metadata.as_deref();
+            let metadata = partition.metadata.as_deref();
             found.push(ConsumerOffset {
                 consumer: group.clone(),
                 partition: PartitionKey {
@@ -213,7 +226,9 @@ async fn positions(
                     partition: u32::try_from(partition.partition_index).unwrap_or(0),
                 },
                 offset: partition.committed_offset - 1,
-                modified_seconds: said.and_then(|said| said.parse().ok()).unwrap_or(0),
+                modified_seconds: metadata
+                    .and_then(|metadata| metadata.parse().ok())
+                    .unwrap_or(0),
             });
         }
     }

@@ -1,4 +1,4 @@
-//! Shows the newest records of a partition to SmartModules that want to see them before they begin.
+//! Replays the newest records of a partition to SmartModules that declare a look-back.
 
 use bytes::Bytes;
 use thalweg_model::batch::{RecordError, StoredBatch};
@@ -14,11 +14,11 @@ use super::chain::Chained;
 use super::offsets;
 use super::stream::fetch;
 
-/// Bytes that are shown at a time.
+/// The size of each fetch.
 const STEP_BYTES: i32 = 1 << 20;
 
-/// Shows a chain what it wants to see.
-pub(super) async fn show(
+/// Passes the records of the look-back window to a chain.
+pub(super) async fn replay(
     session: &Session,
     of: &PartitionKey,
     chain: &mut Chained,
@@ -26,7 +26,7 @@ pub(super) async fn show(
 ) -> Result<(), ErrorCode> {
     let (start, end) = offsets::bounds(session, &of.topic, of.partition).await?;
     let mut next = match i64::try_from(wanted.last) {
-        // With an age alone, as many as are young enough.
+        // If only an age is given, the number of records is unlimited.
         Ok(0) if wanted.age.is_some() => start,
         Ok(last) => start.max(end.saturating_sub(last)),
         Err(_) => start,
@@ -34,14 +34,14 @@ pub(super) async fn show(
     if let Some(age) = wanted.age {
         let age = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
         let oldest = session.fluvio.clock.now().wall.0.saturating_sub(age).max(0);
-        let young = offsets::at(session, &of.topic, of.partition, oldest).await?;
-        next = next.max(young.unwrap_or(end));
+        let first_recent = offsets::at(session, &of.topic, of.partition, oldest).await?;
+        next = next.max(first_recent.unwrap_or(end));
     }
-    // Also where there is nothing: it begins to remember with that.
-    show_some(session, chain, (Bytes::new(), Vec::new(), next)).await?;
+    // The first call initializes the look-back, so it is made even without records.
+    replay_batches(session, chain, (Bytes::new(), Vec::new(), next)).await?;
     while next < end {
         let fetched = fetch(session, of, (next, STEP_BYTES), false).await;
-        let data = fetched.map_err(|error| errors::unanswered(&error))?;
+        let data = fetched.map_err(|error| errors::from_request_error(&error))?;
         errors::check(data.error_code)?;
         let stored = data.records.unwrap_or_default();
         let mut rest = stored.clone();
@@ -54,18 +54,18 @@ pub(super) async fn show(
         }
         let aborted = data.aborted_transactions.into_iter().flatten();
         let aborted = aborted.map(|one| (one.producer_id, one.first_offset));
-        show_some(session, chain, (stored, aborted.collect(), next)).await?;
+        replay_batches(session, chain, (stored, aborted.collect(), next)).await?;
         next = reached;
     }
     Ok(())
 }
 
-async fn show_some(
+async fn replay_batches(
     session: &Session,
     chain: &mut Chained,
     (mut stored, aborted, from): (Bytes, Vec<(i64, i64)>, i64),
 ) -> Result<(), ErrorCode> {
-    let shown = chain.run(session, move |chain| {
+    let replayed = chain.run(session, move |chain| {
         let mut aborted = Aborted::new(aborted);
         let mut unpacked = Vec::new();
         while let Ok(batch) = StoredBatch::split_first(&mut stored) {
@@ -82,6 +82,6 @@ async fn show_some(
         }
         Ok::<_, RecordError>(chain.look_back(&items))
     });
-    let shown = shown.await?.map_err(ErrorCode::other)?;
-    shown.map_err(|fault| ErrorCode::SmartModuleChainInit(Str::from(fault.to_string())))
+    let replayed = replayed.await?.map_err(ErrorCode::other)?;
+    replayed.map_err(|fault| ErrorCode::SmartModuleChainInit(Str::from(fault.to_string())))
 }

@@ -1,4 +1,4 @@
-//! The door where Fluvio's clients read and write: what its data server (SPU) answers.
+//! The data listener, which takes the place of Fluvio's SPU. It serves writes, reads and offsets.
 
 mod chain;
 mod consumers;
@@ -18,8 +18,9 @@ use thalweg_wire::fluvio::decode;
 use super::connection::End;
 use super::session::{Session, Turn};
 
-/// Answers one request; a stream never ends by itself. `turn` is the place of a Produce among others.
-pub(super) async fn answer(
+/// Handles one request. A stream runs until it fails or its connection closes. `turn` orders a
+/// Produce request behind earlier ones.
+pub(super) async fn handle(
     session: Rc<Session>,
     header: RequestHeader,
     body: Bytes,
@@ -41,11 +42,11 @@ pub(super) async fn answer(
     }
     match header.key {
         data_key::PRODUCE => {
-            let produced = produce::answer(&session, decode(&body, version)?, turn).await;
+            let produced = produce::handle(&session, decode(&body, version)?, turn).await;
             session.outbox.put(&produced, to);
         }
         data_key::FETCH_OFFSETS => {
-            let offsets = offsets::answer(&session, decode(&body, version)?).await;
+            let offsets = offsets::handle(&session, decode(&body, version)?).await;
             session.outbox.put(&offsets, to);
         }
         data_key::STREAM_FETCH => {

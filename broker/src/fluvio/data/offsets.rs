@@ -1,5 +1,5 @@
-//! Where partitions begin and end. The end is that of committed records: a client reads no others, and one that wants to read to the
-//! end stops there.
+//! Looks up the start and the end of partitions. The end is the last stable offset, because Fluvio
+//! clients are served committed records only.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use super::super::errors;
 use super::super::session::Session;
 
 const VERSION: i16 = 7;
-/// Kafka's words for both ends.
+/// The special timestamps of ListOffsets.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
-pub(super) async fn answer(session: &Rc<Session>, request: FetchOffsets) -> FetchedOffsets {
+pub(super) async fn handle(session: &Rc<Session>, request: FetchOffsets) -> FetchedOffsets {
     let mut fetched = FetchedOffsets::default();
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -46,7 +46,7 @@ pub(super) async fn answer(session: &Rc<Session>, request: FetchOffsets) -> Fetc
     fetched
 }
 
-/// The first offset that is kept, and the one behind the last committed record.
+/// The log start offset and the last stable offset.
 pub(super) async fn bounds(
     session: &Session,
     topic: &Str,
@@ -57,12 +57,12 @@ pub(super) async fn bounds(
     Ok((start, end.max(start)))
 }
 
-/// The first offset that is kept.
+/// The log start offset.
 pub(super) async fn start(session: &Session, topic: &Str, index: u32) -> Result<i64, ErrorCode> {
     one(session, topic, index, EARLIEST).await
 }
 
-/// The first record that is not older than a time; none if all are.
+/// The offset of the first record at or after a timestamp, if there is one.
 pub(super) async fn at(
     session: &Session,
     topic: &Str,
@@ -89,11 +89,16 @@ async fn one(session: &Session, topic: &Str, index: u32, which: i64) -> Result<i
         ..ListOffsetsRequest::default()
     };
     let leader = session.fluvio.cluster.leader_of(topic, partition);
-    let asked = session
+    let pending = session
         .kafka
-        .ask_at(leader, &request, VERSION, Duration::ZERO);
-    let answer = asked.await.map_err(|error| errors::unanswered(&error))?;
-    let mut partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
+        .request_at(leader, &request, VERSION, Duration::ZERO);
+    let response = pending
+        .await
+        .map_err(|error| errors::from_request_error(&error))?;
+    let mut partitions = response
+        .topics
+        .into_iter()
+        .flat_map(|topic| topic.partitions);
     let partition = partitions.next().unwrap_or_default();
     errors::check(partition.error_code)?;
     Ok(partition.offset)

@@ -1,7 +1,7 @@
-//! Records of Fluvio's producers.
+//! Handles Fluvio's Produce requests.
 //!
-//! Such a producer tries again after a lost connection, but gives a batch up for which it is told of an error. So while a partition has
-//! no leader, its records wait for one, as long as the request may.
+//! A Fluvio producer retries after a lost connection, but drops a batch that gets an error. So
+//! while a partition has no leader, the broker retries until the request's timeout.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -22,40 +22,41 @@ use super::super::errors;
 use super::super::session::{Session, Turn};
 use super::chain::{self, Chained};
 use super::transcode;
-use crate::kafka::local::{AskError, Taken};
+use crate::kafka::local::{RequestError, Taken};
 
-/// Names topics, and tells of single records.
+/// This version identifies topics by name, and reports errors of single records.
 const VERSION: i16 = 9;
 
-/// How soon a partition without a leader is looked at again, where nobody says that it has one.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+/// The delay before a retry, unless a leader change comes first.
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// The base offset of records that were not stored one for one. A client adds each record's place in the batch, so -1 would yield the
-/// offsets of other records; with this one every sum is negative.
+/// The base offset of records that were not stored one for one. A client adds each record's place
+/// in the batch, so -1 would yield the offsets of other records; with this one every sum is
+/// negative.
 const NO_OFFSET: i64 = -(1 << 31);
 
-/// What all records of a request are appended with.
+/// The options that apply to all partitions of a request.
 #[derive(Clone, Copy, Debug)]
-struct Terms {
+struct AppendOptions {
     acks: i16,
     timeout: Duration,
     deadline: Instant,
 }
 
-/// Where records go, and its place in the request.
-struct Place {
+/// A partition, with its indexes in the request.
+struct Destination {
     topic: Str,
     partition: i32,
     at: (usize, usize),
 }
 
-pub(super) async fn answer(
+pub(super) async fn handle(
     session: &Rc<Session>,
     request: Produce,
     mut turn: Option<Turn>,
 ) -> Produced {
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let terms = Terms {
+    let options = AppendOptions {
         acks: request.acks,
         timeout,
         deadline: Instant::now() + timeout,
@@ -66,6 +67,7 @@ pub(super) async fn answer(
         Ok(chain) => (chain, ErrorCode::None),
         Err(error) => (None, error),
     };
+
     for (topic_at, topic) in request.topics.into_iter().enumerate() {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for (at, partition) in topic.partitions.into_iter().enumerate() {
@@ -75,7 +77,7 @@ pub(super) async fn answer(
                 log_append_time_ms: -1,
                 ..ProducedPartition::default()
             });
-            let place = Place {
+            let destination = Destination {
                 topic: topic.name.clone(),
                 partition: i32::try_from(partition.index).unwrap_or(i32::MAX),
                 at: (topic_at, at),
@@ -85,7 +87,7 @@ pub(super) async fn answer(
                 continue;
             }
             match to_kafka(session, partition.records, &mut chain).await {
-                Ok(Some(batch)) => batches.push((place, batch)),
+                Ok(Some(batch)) => batches.push((destination, batch)),
                 Ok(None) => {}
                 Err(error) => partitions[at].error = error,
             }
@@ -95,25 +97,27 @@ pub(super) async fn answer(
             partitions,
         });
     }
+
     if let Some(turn) = &mut turn {
-        turn.come().await;
+        turn.wait().await;
     }
-    // The next request's turn comes when all of these have their places.
+    // The next request may start once all of these batches are ordered in their logs.
     let turn = Rc::new(turn);
     let mut appends = JoinSet::new();
-    for (place, (batch, is_whole)) in batches {
+    for (destination, (batch, is_whole)) in batches {
         let (session, turn) = (Rc::clone(session), Rc::clone(&turn));
         appends.spawn_local(async move {
-            let first = put(&session, &place, batch.clone(), terms).await;
+            let first = put(&session, &destination, batch.clone(), options).await;
             drop(turn);
-            let mut answer = append(&session, &place, (first, batch), terms).await;
-            if !is_whole || answer.base_offset < 0 {
-                answer.base_offset = NO_OFFSET;
+            let mut response = append(&session, &destination, (first, batch), options).await;
+            if !is_whole || response.base_offset < 0 {
+                response.base_offset = NO_OFFSET;
             }
-            (place.at, answer)
+            (destination.at, response)
         });
     }
     drop(turn);
+
     while let Some(appended) = appends.join_next().await {
         match appended {
             Ok(((topic, at), partition)) => {
@@ -126,7 +130,8 @@ pub(super) async fn answer(
     produced
 }
 
-/// What is to be stored of the records for a partition, and whether each has the place that it was sent in.
+/// Converts the records for one partition, and applies the chain. The flag says whether each record
+/// has kept its index in the batch.
 async fn to_kafka(
     session: &Session,
     sent: Bytes,
@@ -142,13 +147,13 @@ async fn to_kafka(
 }
 
 async fn transcoded(sent: Bytes) -> Result<Option<Bytes>, ErrorCode> {
-    let made = if transcode::is_compressed(&sent) {
-        let made = spawn_blocking(|| transcode::to_kafka(sent)).await;
-        made.map_err(ErrorCode::other)?
+    let converted = if transcode::is_compressed(&sent) {
+        let converted = spawn_blocking(|| transcode::to_kafka(sent)).await;
+        converted.map_err(ErrorCode::other)?
     } else {
         transcode::to_kafka(sent)
     };
-    made.map_err(|error| match error {
+    converted.map_err(|error| match error {
         transcode::SentRecordsError::Compression(_) | transcode::SentRecordsError::Snappy(_) => {
             ErrorCode::CompressionError
         }
@@ -158,24 +163,29 @@ async fn transcoded(sent: Bytes) -> Result<Option<Bytes>, ErrorCode> {
     })
 }
 
-type Answered = Result<ProduceResponse, AskError>;
+type ProduceResult = Result<ProduceResponse, RequestError>;
 
-/// An append whose records have their place, or that was tried.
+/// A local append that is ordered but not yet acknowledged, or the result of a remote one.
 enum Put {
     Taken(Taken<ProduceRequest>),
-    Answered(Answered),
+    Completed(ProduceResult),
 }
 
-/// Hands records to whoever leads the partition. Here they have their place when this returns.
-async fn put(session: &Session, place: &Place, batch: Bytes, terms: Terms) -> Put {
+/// Sends a batch to the partition's leader. Its order is fixed when this returns.
+async fn put(
+    session: &Session,
+    destination: &Destination,
+    batch: Bytes,
+    options: AppendOptions,
+) -> Put {
     let request = ProduceRequest {
         transactional_id: None,
-        acks: terms.acks,
-        timeout_ms: i32::try_from(terms.timeout.as_millis()).unwrap_or(i32::MAX),
+        acks: options.acks,
+        timeout_ms: i32::try_from(options.timeout.as_millis()).unwrap_or(i32::MAX),
         topic_data: vec![TopicProduceData {
-            name: place.topic.clone(),
+            name: destination.topic.clone(),
             partition_data: vec![PartitionProduceData {
-                index: place.partition,
+                index: destination.partition,
                 records: Some(batch),
             }],
             ..TopicProduceData::default()
@@ -184,80 +194,80 @@ async fn put(session: &Session, place: &Place, batch: Bytes, terms: Terms) -> Pu
     let leader = session
         .fluvio
         .cluster
-        .leader_of(&place.topic, place.partition);
+        .leader_of(&destination.topic, destination.partition);
     if leader.is_none_or(|leader| leader == session.fluvio.cluster.node_id()) {
         let taken = session.kafka.put(&request, VERSION);
         taken.ordered(&session.fluvio.kafka).await;
         return Put::Taken(taken);
     }
-    let asked = session
+    let pending = session
         .kafka
-        .ask_at(leader, &request, VERSION, terms.timeout);
-    Put::Answered(asked.await)
+        .request_at(leader, &request, VERSION, options.timeout);
+    Put::Completed(pending.await)
 }
 
-/// Waits for the records to be stored, and tries again while the partition changes hands.
+/// Waits for the acknowledgement, and retries during a leader change.
 async fn append(
     session: &Session,
-    place: &Place,
+    destination: &Destination,
     (mut put_last, batch): (Put, Bytes),
-    terms: Terms,
+    options: AppendOptions,
 ) -> ProducedPartition {
     loop {
         let changed = session.fluvio.cluster.leaders_changed();
-        let answer = match put_last {
-            Put::Taken(taken) => taken.answer().await,
-            Put::Answered(answer) => answer,
+        let response = match put_last {
+            Put::Taken(taken) => taken.reply().await,
+            Put::Completed(response) => response,
         };
-        let (partition, passes) = judge(answer);
-        if !passes {
+        let (partition, is_retriable) = convert_response(response);
+        if !is_retriable {
             return partition;
         }
-        let news = async {
+        let retry = async {
             tokio::select! {
                 () = changed => {}
-                () = sleep(LOOK_AGAIN) => {}
+                () = sleep(RETRY_BACKOFF) => {}
             }
         };
-        if timeout_at(terms.deadline, news).await.is_err() {
+        if timeout_at(options.deadline, retry).await.is_err() {
             return ProducedPartition {
                 error: ErrorCode::RequestTimedOut {
-                    timeout_ms: u64::try_from(terms.timeout.as_millis()).unwrap_or(u64::MAX),
+                    timeout_ms: u64::try_from(options.timeout.as_millis()).unwrap_or(u64::MAX),
                 },
                 ..partition
             };
         }
-        put_last = put(session, place, batch.clone(), terms).await;
+        put_last = put(session, destination, batch.clone(), options).await;
     }
 }
 
-/// What is told of an append, and whether it may succeed a moment later.
-fn judge(answer: Answered) -> (ProducedPartition, bool) {
+/// Converts the result of an append, and says whether a retry may succeed.
+fn convert_response(response: ProduceResult) -> (ProducedPartition, bool) {
     let failed = |error| ProducedPartition {
         error,
         base_offset: -1,
         log_append_time_ms: -1,
         ..ProducedPartition::default()
     };
-    let answer = match answer {
-        Ok(answer) => answer,
+    let response = match response {
+        Ok(response) => response,
         Err(error) => {
-            let passes = matches!(error, AskError::Lost(_));
-            return (failed(errors::unanswered(&error)), passes);
+            let is_retriable = matches!(error, RequestError::Lost(_));
+            return (failed(errors::from_request_error(&error)), is_retriable);
         }
     };
-    let mut partitions = answer
+    let mut partitions = response
         .responses
         .into_iter()
         .flat_map(|topic| topic.partition_responses);
     let partition = partitions.next().unwrap_or_default();
-    let passes = [
+    let is_retriable = [
         Kafka::NotLeaderOrFollower,
         Kafka::LeaderNotAvailable,
         Kafka::FencedLeaderEpoch,
         Kafka::NotEnoughReplicas,
     ];
-    let passes = passes
+    let is_retriable = is_retriable
         .iter()
         .any(|code| code.code() == partition.error_code);
     let PartitionProduceResponse {
@@ -271,12 +281,12 @@ fn judge(answer: Answered) -> (ProducedPartition, bool) {
         let mut records = partition.record_errors.into_iter();
         records.next()?.batch_index_error_message
     });
-    let told = ProducedPartition {
+    let converted = ProducedPartition {
         index: 0,
-        error: errors::told(error_code, text.as_ref()),
+        error: errors::from_kafka(error_code, text.as_ref()),
         base_offset,
         log_append_time_ms,
         log_start: log_start_offset,
     };
-    (told, passes)
+    (converted, is_retriable)
 }

@@ -1,6 +1,6 @@
-//! Streams: the records of a partition from an offset on, and all that come, until the client is gone.
+//! Serves a stream, which sends a partition's records from an offset until the client disconnects.
 //!
-//! One answer is under way at a time: the next follows when the client says that it took the last.
+//! One response is in flight at a time. The next follows when the client has acknowledged it.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -22,27 +22,27 @@ use tokio::time::sleep;
 use super::super::errors;
 use super::super::session::{STREAMS_MAX, Session, Stream};
 use super::chain::{self, Chained};
-use super::transcode::{Shown, StoredRecordsError, to_fluvio};
+use super::transcode::{Converted, StoredRecordsError, to_fluvio};
 use super::{look_back, offsets};
-use crate::kafka::local::AskError;
+use crate::kafka::local::RequestError;
 
-/// Names topics, and needs no session.
+/// This version identifies topics by name, and needs no fetch session.
 const VERSION: i16 = 12;
 
-/// Most bytes of one answer.
-const ANSWER_BYTES_MAX: i32 = 1 << 20;
+const RESPONSE_BYTES_MAX: i32 = 1 << 20;
 
-/// Records of so many bytes are brought into Fluvio's form on another thread: it takes about a millisecond here.
+/// From this size on, records are converted on another thread, because that takes about a
+/// millisecond.
 const LONG_BYTES: usize = 256 << 10;
 
-/// How long this node waits for records before it looks who leads the partition.
+/// The maximum wait of a fetch from a local partition.
 const WAIT: Duration = Duration::from_secs(600);
 
-/// The same for another node: it goes on waiting when this client is gone.
-const WAIT_ELSEWHERE: Duration = Duration::from_secs(5);
+/// A remote fetch waits less, because it is not cancelled when the client disconnects.
+const REMOTE_WAIT: Duration = Duration::from_secs(5);
 
-/// Pause before a partition is read again that changes hands.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+/// The delay before a fetch is retried during a leader change.
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 pub(super) async fn serve(session: &Rc<Session>, request: StreamFetch, to: (i16, i32)) {
     let partition = PartitionKey {
@@ -50,7 +50,7 @@ pub(super) async fn serve(session: &Rc<Session>, request: StreamFetch, to: (i16,
         partition: request.partition,
     };
     let consumer = request.consumer.as_ref().map(thalweg_wire::Str::detached);
-    let mut answer = Streamed {
+    let mut response = Streamed {
         topic: partition.topic.clone(),
         partition: partition.partition,
         next_offset: -1,
@@ -58,44 +58,47 @@ pub(super) async fn serve(session: &Rc<Session>, request: StreamFetch, to: (i16,
     };
     let Some(stream) = session.open_stream(partition, consumer) else {
         let text = format!("a connection has {STREAMS_MAX} streams at most");
-        answer.error = ErrorCode::other(text);
-        session.outbox.put(&answer, to);
+        response.error = ErrorCode::other(text);
+        session.outbox.put(&response, to);
         return;
     };
-    answer.stream = stream.id;
+    response.stream = stream.id;
+
     let mut chain = match begin(session, &stream, &request).await {
         Ok(chain) => chain,
         Err(error) => {
-            answer.error = error;
-            session.outbox.put(&answer, to);
+            response.error = error;
+            session.outbox.put(&response, to);
             session.close_stream(stream.id);
             return;
         }
     };
-    let bytes_max = request.bytes_max.clamp(1, ANSWER_BYTES_MAX);
+
+    let bytes_max = request.bytes_max.clamp(1, RESPONSE_BYTES_MAX);
     let mut offset = request.offset;
-    // A client that reads to the end must not wait for a view's next match to learn that it is there.
+    // A client that reads to the end must not wait for a view's next match to learn that it is
+    // there.
     let mut first_end = None;
     loop {
         let waits = first_end.is_some_and(|end| offset >= end);
         match next(session, &stream, (offset, bytes_max), waits, &mut chain).await {
-            Ok((data, shown)) => {
-                offset = shown.next;
+            Ok((data, converted)) => {
+                offset = converted.next;
                 first_end.get_or_insert(data.last_stable_offset);
-                answer.error = shown.error;
-                answer.high_watermark = data.last_stable_offset;
-                answer.log_start = data.log_start_offset;
-                answer.records = shown.records;
-                session.outbox.put(&answer, to);
-                if answer.error.is_error() {
+                response.error = converted.error;
+                response.high_watermark = data.last_stable_offset;
+                response.log_start = data.log_start_offset;
+                response.records = converted.records;
+                session.outbox.put(&response, to);
+                if response.error.is_error() {
                     break;
                 }
                 stream.taken.notified().await;
             }
             Err(error) => {
-                answer.error = error;
-                answer.records = Bytes::new();
-                session.outbox.put(&answer, to);
+                response.error = error;
+                response.records = Bytes::new();
+                session.outbox.put(&response, to);
                 break;
             }
         }
@@ -103,7 +106,7 @@ pub(super) async fn serve(session: &Rc<Session>, request: StreamFetch, to: (i16,
     session.close_stream(stream.id);
 }
 
-/// The chain that a client asks for, which has seen what it wants to see.
+/// Instantiates the requested chain, and replays its look-back.
 async fn begin(
     session: &Rc<Session>,
     stream: &Stream,
@@ -113,59 +116,60 @@ async fn begin(
     if let Some(chain) = &mut chain
         && let Some(wanted) = chain.wants()
     {
-        look_back::show(session, &stream.partition, chain, wanted).await?;
+        look_back::replay(session, &stream.partition, chain, wanted).await?;
     }
     Ok(chain)
 }
 
-/// Waits for committed records from an offset on; the first fetch returns at once unless `waits` is set.
+/// Waits for committed records from an offset on; the first fetch returns at once unless `waits` is
+/// set.
 async fn next(
     session: &Session,
     stream: &Stream,
     (offset, bytes_max): (i64, i32),
     mut waits: bool,
     chain: &mut Option<Chained>,
-) -> Result<(PartitionData, Shown), ErrorCode> {
+) -> Result<(PartitionData, Converted), ErrorCode> {
     loop {
         let data = match fetch(session, &stream.partition, (offset, bytes_max), waits).await {
             Ok(data) => data,
-            Err(AskError::Lost(_)) => {
-                sleep(LOOK_AGAIN).await;
+            Err(RequestError::Lost(_)) => {
+                sleep(RETRY_BACKOFF).await;
                 continue;
             }
-            Err(error) => return Err(errors::unanswered(&error)),
+            Err(error) => return Err(errors::from_request_error(&error)),
         };
-        let changes_hands = [
+        let leader_changes = [
             Kafka::NotLeaderOrFollower,
             Kafka::LeaderNotAvailable,
             Kafka::FencedLeaderEpoch,
             Kafka::UnknownLeaderEpoch,
         ];
         let code = data.error_code;
-        if changes_hands.iter().any(|one| one.code() == code) {
-            sleep(LOOK_AGAIN).await;
+        if leader_changes.iter().any(|one| one.code() == code) {
+            sleep(RETRY_BACKOFF).await;
             continue;
         }
         if code == Kafka::OffsetOutOfRange.code() {
             return Err(out_of_range(session, &stream.partition, offset).await);
         }
         if code != 0 {
-            return Err(errors::told(code, None));
+            return Err(errors::from_kafka(code, None));
         }
-        let shown = show(session, &data, offset, chain).await?;
-        let shown = shown.map_err(|error| {
+        let converted = convert(session, &data, offset, chain).await?;
+        let converted = converted.map_err(|error| {
             let PartitionKey { topic, partition } = &stream.partition;
             tracing::error!(%topic, partition, offset, %error, "cannot convert stored records for a Fluvio client");
             ErrorCode::StorageError
         })?;
-        if shown.next > offset || shown.error.is_error() {
-            return Ok((data, shown));
+        if converted.next > offset || converted.error.is_error() {
+            return Ok((data, converted));
         }
         waits = true;
     }
 }
 
-/// A client whose records were deleted goes on with the first that are kept, if it is told where those are.
+/// If the records were deleted, the error has the log start offset, at which the client continues.
 async fn out_of_range(session: &Session, of: &PartitionKey, offset: i64) -> ErrorCode {
     match offsets::start(session, &of.topic, of.partition).await {
         Ok(start) if offset < start => ErrorCode::OffsetEvicted {
@@ -177,21 +181,23 @@ async fn out_of_range(session: &Session, of: &PartitionKey, offset: i64) -> Erro
     }
 }
 
-/// Committed records of a partition from an offset on. Where there are none yet it waits for them, unless `waits` is false.
+/// Fetches committed records from the partition's leader. With `waits`, it waits until there are
+/// some.
 pub(in crate::fluvio) async fn fetch(
     session: &Session,
     PartitionKey { topic, partition }: &PartitionKey,
     (offset, bytes_max): (i64, i32),
     waits: bool,
-) -> Result<PartitionData, AskError> {
+) -> Result<PartitionData, RequestError> {
     let partition = i32::try_from(*partition).unwrap_or(i32::MAX);
     let leader = session.fluvio.cluster.leader_of(topic, partition);
-    let is_here = leader.is_none_or(|leader| leader == session.fluvio.cluster.node_id());
-    let wait = match (waits, is_here) {
+    let is_local = leader.is_none_or(|leader| leader == session.fluvio.cluster.node_id());
+    let wait = match (waits, is_local) {
         (false, _) => Duration::ZERO,
         (true, true) => WAIT,
-        (true, false) => WAIT_ELSEWHERE,
+        (true, false) => REMOTE_WAIT,
     };
+
     let request = FetchRequest {
         max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
         min_bytes: 1,
@@ -209,42 +215,42 @@ pub(in crate::fluvio) async fn fetch(
         }],
         ..FetchRequest::default()
     };
-    let answer = session
+    let response = session
         .kafka
-        .ask_at(leader, &request, VERSION, wait)
+        .request_at(leader, &request, VERSION, wait)
         .await?;
-    let mut partitions = answer
+    let mut partitions = response
         .responses
         .into_iter()
         .flat_map(|topic| topic.partitions);
     Ok(partitions.next().unwrap_or_else(|| PartitionData {
-        error_code: answer.error_code,
+        error_code: response.error_code,
         ..PartitionData::default()
     }))
 }
 
-async fn show(
+async fn convert(
     session: &Session,
     data: &PartitionData,
     from: i64,
     chain: &mut Option<Chained>,
-) -> Result<Result<Shown, StoredRecordsError>, ErrorCode> {
+) -> Result<Result<Converted, StoredRecordsError>, ErrorCode> {
     let stored = data.records.clone().unwrap_or_default();
     let aborted = data.aborted_transactions.iter().flatten();
     let aborted = aborted.map(|one| (one.producer_id, one.first_offset));
     let aborted = Aborted::new(aborted.collect());
     if let Some(chain) = chain {
-        let look = move |chain: &mut Running| to_fluvio(stored, aborted, from, Some(chain));
-        return chain.run(session, look).await;
+        let work = move |chain: &mut Running| to_fluvio(stored, aborted, from, Some(chain));
+        return chain.run(session, work).await;
     }
     if stored.len() < LONG_BYTES {
         return Ok(to_fluvio(stored, aborted, from, None));
     }
-    let shown = spawn_blocking(move || to_fluvio(stored, aborted, from, None)).await;
-    shown.map_err(ErrorCode::other)
+    let converted = spawn_blocking(move || to_fluvio(stored, aborted, from, None)).await;
+    converted.map_err(ErrorCode::other)
 }
 
-/// Notes how far a client has taken its streams.
+/// Takes a client's acknowledgements, which let its streams send again.
 pub(super) fn taken(session: &Session, request: &UpdateOffsets) -> OffsetsUpdated {
     let results = request.updates.iter().map(|update| OffsetUpdated {
         stream: update.stream,

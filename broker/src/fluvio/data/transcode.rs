@@ -1,4 +1,4 @@
-//! Batches from one protocol's form to the other's.
+//! Converts record batches between Fluvio's format and Kafka's.
 
 use std::io::{self, Read};
 
@@ -15,11 +15,11 @@ use thalweg_wire::fetch::Aborted;
 use thalweg_wire::fluvio::ErrorCode;
 use thalweg_wire::fluvio::batch::{BatchWriter, ReadRecord, SentBatch, SentError, SentRecords};
 
-/// Most bytes that a compressed batch of a client may have in plain form: Fluvio's producers send some 16 KB, and 1 MB at most
-/// before compression.
-const PLAIN_BYTES_MAX: usize = 64 << 20;
+/// The limit of a batch after decompression. Fluvio's producers usually send 16 KB, and at most 1
+/// MB.
+const UNCOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
-/// Why a client's records cannot be taken.
+/// Why produced records are invalid.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SentRecordsError {
     #[error(transparent)]
@@ -34,27 +34,28 @@ pub(super) enum SentRecordsError {
     Build(#[from] BuildError),
 }
 
-/// Whether a client's batches are compressed: then it takes a while to read them.
+/// Whether the batches are compressed, which makes converting them slow.
 pub(super) fn is_compressed(sent: &Bytes) -> bool {
     let first = SentBatch::split_first(&mut sent.clone());
     first.is_ok_and(|batch| batch.codec != 0)
 }
 
-/// All records that a client sent for a partition as one batch of Kafka's, in the codec of the first; none if there is no record.
+/// Converts the produced batches of a partition to one Kafka batch, with the codec of the first.
+/// Returns `None` if they have no records.
 pub(super) fn to_kafka(mut sent: Bytes) -> Result<Option<Bytes>, SentRecordsError> {
     let mut builder: Option<BatchBuilder> = None;
     while !sent.is_empty() {
         let batch = SentBatch::split_first(&mut sent)?;
         let codec = Compression::from_id(batch.codec);
         let codec = codec.ok_or(SentRecordsError::Codec(batch.codec))?;
-        let plain = plain(codec, &batch.records)?;
+        let uncompressed = uncompressed(codec, &batch.records)?;
         let builder = builder.get_or_insert_with(|| {
             BatchBuilder::new(BatchOptions {
                 compression: codec,
                 ..BatchOptions::default()
             })
         });
-        for record in SentRecords::new(&plain, batch.base_timestamp)? {
+        for record in SentRecords::new(&uncompressed, batch.base_timestamp)? {
             let record = record?;
             builder.push(&NewRecord {
                 timestamp: record.timestamp,
@@ -67,28 +68,28 @@ pub(super) fn to_kafka(mut sent: Bytes) -> Result<Option<Bytes>, SentRecordsErro
     Ok(builder.map(finished).transpose()?.flatten())
 }
 
-/// Snappy's own frames are not those that Kafka puts around its blocks; the other codecs agree.
-fn plain(codec: Compression, records: &Bytes) -> Result<Bytes, SentRecordsError> {
+/// Decompresses records. Fluvio frames Snappy differently from Kafka, and the other codecs agree.
+fn uncompressed(codec: Compression, records: &Bytes) -> Result<Bytes, SentRecordsError> {
     match codec {
         Compression::None => Ok(records.clone()),
         Compression::Snappy => {
-            let most = u64::try_from(PLAIN_BYTES_MAX).unwrap_or(u64::MAX);
-            let mut plain = Vec::new();
+            let most = u64::try_from(UNCOMPRESSED_BYTES_MAX).unwrap_or(u64::MAX);
+            let mut uncompressed = Vec::new();
             let mut reader = FrameDecoder::new(&records[..]).take(most + 1);
-            reader.read_to_end(&mut plain)?;
-            if plain.len() > PLAIN_BYTES_MAX {
-                let limit = PLAIN_BYTES_MAX;
+            reader.read_to_end(&mut uncompressed)?;
+            if uncompressed.len() > UNCOMPRESSED_BYTES_MAX {
+                let limit = UNCOMPRESSED_BYTES_MAX;
                 return Err(CompressionError::TooLarge { codec, limit }.into());
             }
-            Ok(plain.into())
+            Ok(uncompressed.into())
         }
         Compression::Gzip | Compression::Lz4 | Compression::Zstd => {
-            Ok(codec.decompress(records, PLAIN_BYTES_MAX)?.into())
+            Ok(codec.decompress(records, UNCOMPRESSED_BYTES_MAX)?.into())
         }
     }
 }
 
-/// Why stored records cannot be shown.
+/// Why stored records cannot be converted.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StoredRecordsError {
     #[error(transparent)]
@@ -99,23 +100,24 @@ pub(super) enum StoredRecordsError {
 
 /// Stored records as a Fluvio client reads them.
 #[derive(Debug)]
-pub(super) struct Shown {
-    /// Its batches.
+pub(super) struct Converted {
+    /// Batches in Fluvio's format.
     pub(super) records: Bytes,
-    /// Where it goes on.
+    /// The offset at which the stream continues.
     pub(super) next: i64,
-    /// Why it cannot go on.
+    /// The error that ends the stream, if any.
     pub(super) error: ErrorCode,
 }
 
-/// Committed records from an offset on, as a chain leaves them. Markers and records of aborted transactions are left out, as is what
-/// compaction took or the chain did not let pass; the batches cover their offsets all the same.
+/// Converts the committed records from an offset on, and applies a chain. The batches also cover
+/// the offsets of markers and of aborted, compacted and filtered records, because clients count
+/// offsets.
 pub(super) fn to_fluvio(
     mut stored: Bytes,
     mut aborted: Aborted,
     from: i64,
     mut chain: Option<&mut Session>,
-) -> Result<Shown, StoredRecordsError> {
+) -> Result<Converted, StoredRecordsError> {
     let mut writer = BatchWriter::new(from);
     let mut error = ErrorCode::None;
     while !stored.is_empty() && !error.is_error() {
@@ -136,7 +138,7 @@ pub(super) fn to_fluvio(
                 }
             }
             if let Some(chain) = &mut chain {
-                error = pass(chain, &mut items);
+                error = apply_chain(chain, &mut items);
             }
             for item in &items {
                 writer.push(&ReadRecord {
@@ -151,15 +153,15 @@ pub(super) fn to_fluvio(
             writer.cover(header.next_offset().value());
         }
     }
-    Ok(Shown {
+    Ok(Converted {
         next: writer.next_offset(),
         records: writer.finish(),
         error,
     })
 }
 
-/// Leaves of the records what a chain makes of them, up to the first at which it fails.
-fn pass(chain: &mut Session, items: &mut Vec<Item<'_>>) -> ErrorCode {
+/// Replaces the records with the chain's output, up to the first record at which it fails.
+fn apply_chain(chain: &mut Session, items: &mut Vec<Item<'_>>) -> ErrorCode {
     if items.is_empty() {
         return ErrorCode::None;
     }
@@ -185,7 +187,8 @@ fn pass(chain: &mut Session, items: &mut Vec<Item<'_>>) -> ErrorCode {
     }
 }
 
-/// What a chain makes of a batch that a client sent, and whether each record kept its place; none if nothing passes.
+/// Applies a chain to a produced batch. The flag says whether each record has kept its index.
+/// Returns `None` if all records are filtered out.
 pub(super) fn through(
     batch: &Bytes,
     chain: &mut Session,
@@ -198,7 +201,7 @@ pub(super) fn through(
         .zip(&records)
         .map(|(index, record)| Item::new(index, record))
         .collect();
-    let error = pass(chain, &mut items);
+    let error = apply_chain(chain, &mut items);
     if error.is_error() {
         return Err(error);
     }
@@ -220,7 +223,7 @@ pub(super) fn through(
     Ok(batch.map(|batch| (batch, is_whole)))
 }
 
-/// A batch as Kafka's producers send it; none without a record.
+/// Encodes a batch as a Kafka producer would, unless it is empty.
 fn finished(builder: BatchBuilder) -> Result<Option<Bytes>, BuildError> {
     if builder.count() == 0 {
         return Ok(None);

@@ -12,7 +12,7 @@ use super::names;
 use crate::coordinators::groups::OFFSETS_TOPIC;
 use crate::http::exporter::Exporter;
 use crate::http::exporter::exposition::Exposition;
-use crate::limits::{COORDINATOR_LOAD_PATIENCE, METRICS_POSITIONS_MAX};
+use crate::limits::{COORDINATOR_LOAD_TIMEOUT, METRICS_POSITIONS_MAX};
 
 /// What a group has committed for a partition.
 #[derive(Debug)]
@@ -107,8 +107,8 @@ async fn ready(exporter: &Rc<Exporter>) -> Vec<i32> {
     let Some(route) = exporter.cluster.route(OFFSETS_TOPIC) else {
         return Vec::new();
     };
-    let deadline = Instant::now() + COORDINATOR_LOAD_PATIENCE;
-    for partition in exporter.cluster.not_led_elsewhere(&route) {
+    let deadline = Instant::now() + COORDINATOR_LOAD_TIMEOUT;
+    for partition in exporter.cluster.without_remote_leader(&route) {
         let asked = exporter
             .coordinators
             .call(partition, |_: &mut GroupShard, _| ());

@@ -38,9 +38,9 @@ pub(super) fn write(exporter: &Exporter, page: &mut Exposition) {
     page.one(names::QUORUM_FETCHED, fetched);
     let commit_ms = metrics.commit_time().as_secs_f64() * 1_000.0;
     page.one(names::QUORUM_COMMIT_TIME, commit_ms);
-    let talk = &exporter.peers.metadata_log;
-    page.one(names::QUORUM_SENT, talk.sent.get());
-    page.one(names::QUORUM_HEARD, talk.heard.get());
-    page.one(names::QUORUM_SENT_BYTES, talk.sent_bytes.get());
-    page.one(names::QUORUM_HEARD_BYTES, talk.heard_bytes.get());
+    let traffic = &exporter.peers.metadata_log;
+    page.one(names::QUORUM_SENT, traffic.sent.get());
+    page.one(names::QUORUM_HEARD, traffic.received.get());
+    page.one(names::QUORUM_SENT_BYTES, traffic.sent_bytes.get());
+    page.one(names::QUORUM_HEARD_BYTES, traffic.received_bytes.get());
 }

@@ -46,7 +46,7 @@ async fn answer(
         Some((route.id, topic))
     };
     let read: ReadTopics = request.topics.iter().filter_map(known).collect();
-    let noted = kafka.shares.ask_share_group(&group, |shard, now, token| {
+    let noted = kafka.shares.alter_share_group(&group, |shard, now, token| {
         shard.move_share_group(now, token, &group, read)
     });
     if let Err((error, why)) = noted.await {

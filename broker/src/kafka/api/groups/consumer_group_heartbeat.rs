@@ -107,7 +107,7 @@ async fn answer(
     let asked = caller
         .kafka
         .coordinators
-        .ask_group(&heartbeat.group, |shard, now, token| {
+        .request_group(&heartbeat.group, |shard, now, token| {
             shard.consumer_heartbeat(now, token, &heartbeat, &topics)
         });
     match asked.await {

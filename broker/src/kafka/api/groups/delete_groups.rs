@@ -44,7 +44,7 @@ async fn answer(request: DeleteGroupsRequest, caller: Caller) -> DeleteGroupsRes
         let ask = caller
             .kafka
             .coordinators
-            .put_to_group(group, |shard, now, token| {
+            .submit_to_group(group, |shard, now, token| {
                 shard.delete_groups(now, token, std::slice::from_ref(group))
             });
         asked.push(ask.await);
@@ -52,7 +52,7 @@ async fn answer(request: DeleteGroupsRequest, caller: Caller) -> DeleteGroupsRes
     let mut results = Vec::with_capacity(asked.len());
     for (group, asked) in groups.iter().zip(asked) {
         let answer = match asked {
-            Ok(asked) => asked.answer().await,
+            Ok(asked) => asked.reply().await,
             Err(error) => Err(error),
         };
         let error = match answer {

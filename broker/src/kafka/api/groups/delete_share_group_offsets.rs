@@ -72,7 +72,7 @@ async fn delete(
         .map_err(|error| (error, None))?;
     kafka
         .shares
-        .ask_share_group(group, |shard, now, token| {
+        .alter_share_group(group, |shard, now, token| {
             shard.set_read(now, token, group, left)
         })
         .await?;

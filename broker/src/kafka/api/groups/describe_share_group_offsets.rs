@@ -119,7 +119,7 @@ async fn one(
         topic,
         partition,
     };
-    let state = match kafka.shares.look_at_share(&key).await {
+    let state = match kafka.shares.describe_share_state(&key).await {
         Ok(Some(state)) if !state.is_initial() => state,
         Ok(Some(_) | None) => return refused(partition, ErrorCode::None),
         Err(error) => return refused(partition, error),

@@ -43,7 +43,7 @@ async fn answer(request: JoinGroupRequest, caller: Caller) -> JoinGroupResponse 
             let ask = caller
                 .kafka
                 .coordinators
-                .ask_group(&group, |shard, now, token| {
+                .request_group(&group, |shard, now, token| {
                     shard.join(now, token, &joining, &Known(&image))
                 });
             ask.await

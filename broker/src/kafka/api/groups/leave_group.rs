@@ -36,7 +36,7 @@ async fn answer(request: LeaveGroupRequest, caller: Caller) -> LeaveGroupRespons
     let ask = caller
         .kafka
         .coordinators
-        .ask_group(&group, |shard, now, token| {
+        .request_group(&group, |shard, now, token| {
             shard.leave(now, token, &request, &Known(&image))
         });
     match ask.await {

@@ -72,7 +72,7 @@ pub(in crate::kafka::api) async fn commit(
     let ask = caller
         .kafka
         .coordinators
-        .ask_group(&group, |shard, now, token| match producer {
+        .request_group(&group, |shard, now, token| match producer {
             Some(producer) => shard.commit_offsets_in_transaction(now, token, &commit, producer),
             None => shard.commit_offsets(now, token, &commit),
         });

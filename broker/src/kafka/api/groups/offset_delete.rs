@@ -38,7 +38,7 @@ async fn answer(request: OffsetDeleteRequest, caller: Caller) -> OffsetDeleteRes
     let ask = caller
         .kafka
         .coordinators
-        .ask_group(&group, |shard, now, token| {
+        .request_group(&group, |shard, now, token| {
             shard.delete_offsets(now, token, &delete)
         });
     let reply = match ask.await {

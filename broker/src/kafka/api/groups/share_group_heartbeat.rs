@@ -45,7 +45,7 @@ async fn answer(
     let asked = caller
         .kafka
         .coordinators
-        .ask_group(&heartbeat.group, |shard, now, token| {
+        .request_group(&heartbeat.group, |shard, now, token| {
             shard.share_heartbeat(now, token, &heartbeat, &Known(&image))
         });
     match asked.await {

@@ -95,7 +95,7 @@ async fn ask(heartbeat: &StreamsHeartbeat, caller: &Caller) -> Result<StreamsRep
     let asked = caller
         .kafka
         .coordinators
-        .ask_group(&heartbeat.group, |shard, now, token| {
+        .request_group(&heartbeat.group, |shard, now, token| {
             shard.streams_heartbeat(now, token, heartbeat, &Known(&image))
         });
     match asked.await {

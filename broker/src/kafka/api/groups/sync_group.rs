@@ -39,7 +39,7 @@ async fn answer(request: SyncGroupRequest, caller: Caller) -> SyncGroupResponse 
     let ask = caller
         .kafka
         .coordinators
-        .ask_group(&group, |shard, now, token| {
+        .request_group(&group, |shard, now, token| {
             shard.sync(now, token, &request, &Known(&image))
         });
     match ask.await {

@@ -20,7 +20,7 @@ use super::new_leader::NewLeaders;
 use super::share_words::{Named, Said, take_all};
 use crate::kafka::answer::{Call, Caller, Reply};
 use crate::kafka::api::Api;
-use crate::shares::Wish;
+use crate::shares::SessionRequest;
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::ShareAcknowledge, 1, 2, handle);
 
@@ -47,9 +47,9 @@ async fn answer(request: ShareAcknowledgeRequest, caller: Caller) -> ShareAcknow
         return refuse(ErrorCode::InvalidShareSessionEpoch);
     }
     let key = (GroupId::from(group), MemberId::from(member));
-    let wish = Wish {
+    let wish = SessionRequest {
         epoch,
-        ..Wish::default()
+        ..SessionRequest::default()
     };
     if let Err(error) = kafka.shares.open_share_session(&key, wish, caller.peer.id) {
         return refuse(error);

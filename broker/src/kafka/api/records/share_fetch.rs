@@ -32,7 +32,7 @@ use crate::kafka::api::permission::Rights;
 use crate::limits::FETCH_WAIT_MAX;
 use crate::partition::wait::Awaited;
 use crate::security::Flow;
-use crate::shares::{Got, SessionKey, Taker, Wish};
+use crate::shares::{Acquirer, Acquisition, SessionKey, SessionRequest};
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::ShareFetch, 1, 2, handle);
 
@@ -113,7 +113,7 @@ async fn answer(mut request: ShareFetchRequest, caller: Caller) -> ShareFetchRes
 }
 
 /// Splits a request into what it is about and what it says of records.
-fn wish(request: &mut ShareFetchRequest) -> (Wish, Vec<(Named, Said)>) {
+fn wish(request: &mut ShareFetchRequest) -> (SessionRequest, Vec<(Named, Said)>) {
     let (mut named, mut said) = (Vec::new(), Vec::new());
     for topic in std::mem::take(&mut request.topics) {
         for of in topic.partitions {
@@ -139,7 +139,7 @@ fn wish(request: &mut ShareFetchRequest) -> (Wish, Vec<(Named, Said)>) {
         let partitions = topic.partitions.iter();
         partitions.map(|&partition| (topic.topic_id, partition))
     });
-    let wish = Wish {
+    let wish = SessionRequest {
         epoch: request.share_session_epoch,
         named,
         forgotten: forgotten.collect(),
@@ -166,7 +166,11 @@ impl ShareFetch {
     }
 
     /// Takes records, and waits for some until the deadline.
-    async fn take(&self, wanted: &[Named], deadline: Tick) -> Vec<(Named, Result<Got, ErrorCode>)> {
+    async fn take(
+        &self,
+        wanted: &[Named],
+        deadline: Tick,
+    ) -> Vec<(Named, Result<Acquisition, ErrorCode>)> {
         loop {
             let mut changed = pin!(self.kafka.shares.changed());
             changed.as_mut().enable();
@@ -178,7 +182,7 @@ impl ShareFetch {
             if is_enough || self.kafka.clock.tick() >= deadline {
                 return found;
             }
-            let got: Vec<&Got> = found
+            let got: Vec<&Acquisition> = found
                 .iter()
                 .filter_map(|(_, got)| got.as_ref().ok())
                 .collect();
@@ -209,7 +213,7 @@ impl ShareFetch {
     }
 
     /// Takes what there is now.
-    async fn look(&self, wanted: &[Named]) -> Vec<(Named, Result<Got, ErrorCode>)> {
+    async fn look(&self, wanted: &[Named]) -> Vec<(Named, Result<Acquisition, ErrorCode>)> {
         let mut found = Vec::with_capacity(wanted.len());
         let (mut records_left, mut bytes_left) = (self.records_max, self.bytes_max);
         for &(topic, partition) in wanted {
@@ -226,7 +230,7 @@ impl ShareFetch {
                 topic,
                 partition,
             };
-            let taker = Taker {
+            let taker = Acquirer {
                 settings: &self.settings,
                 want: Acquire {
                     member: &self.key.1,
@@ -237,13 +241,13 @@ impl ShareFetch {
                 bytes_max: bytes_left,
                 session: &self.key,
             };
-            let got = match self.kafka.shares.take_shared(&key, &taker).await {
+            let got = match self.kafka.shares.acquire_shared(&key, &taker).await {
                 // Clients know no such answer, and ask again.
                 Err(
                     ErrorCode::NotCoordinator
                     | ErrorCode::CoordinatorNotAvailable
                     | ErrorCode::CoordinatorLoadInProgress,
-                ) => Ok(Got::default()),
+                ) => Ok(Acquisition::default()),
                 got => got,
             };
             if let Ok(got) = &got {
@@ -266,7 +270,11 @@ fn nothing((_, partition_index): Named) -> PartitionData {
 }
 
 /// Adds what was taken to what is said of a partition already.
-fn put(found: &mut Vec<(Named, PartitionData)>, partition: Named, got: Result<Got, ErrorCode>) {
+fn put(
+    found: &mut Vec<(Named, PartitionData)>,
+    partition: Named,
+    got: Result<Acquisition, ErrorCode>,
+) {
     if matches!(&got, Ok(got) if got.acquired.is_empty()) {
         return;
     }

@@ -62,7 +62,7 @@ async fn add(request: &AddOffsetsToTxnRequest, caller: &Caller) -> Result<(), Er
     caller
         .kafka
         .coordinators
-        .ask_transactions(&id, ask)
+        .request_transaction(&id, ask)
         .await
         .map(drop)
 }

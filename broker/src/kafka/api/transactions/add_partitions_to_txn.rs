@@ -116,7 +116,7 @@ async fn add(
     let add = asked(transaction, version);
     let id = add.id.clone();
     let ask = |shard: &mut TransactionShard, now, token| shard.add_partitions(now, token, add);
-    let error = match kafka.coordinators.ask_transactions(&id, ask).await {
+    let error = match kafka.coordinators.request_transaction(&id, ask).await {
         Ok(_) => ErrorCode::None,
         Err(error) if request_version < FENCED_FROM => errors::before_fencing(error),
         Err(error) => error,

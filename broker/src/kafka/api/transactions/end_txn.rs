@@ -52,7 +52,12 @@ async fn answer(request: EndTxnRequest, caller: Caller) -> EndTxnResponse {
         version,
     };
     let ask = |shard: &mut TransactionShard, now, token| shard.end(now, token, end);
-    match caller.kafka.coordinators.ask_transactions(&id, ask).await {
+    match caller
+        .kafka
+        .coordinators
+        .request_transaction(&id, ask)
+        .await
+    {
         Ok(next) if version == ClientVersion::Second => EndTxnResponse {
             producer_id: next.producer.0,
             producer_epoch: next.epoch.0,

@@ -69,5 +69,9 @@ async fn identity(request: &InitProducerIdRequest, caller: &Caller) -> Result<Id
         }),
     };
     let ask = |shard: &mut TransactionShard, now, token| shard.init(now, token, init);
-    caller.kafka.coordinators.ask_transactions(&id, ask).await
+    caller
+        .kafka
+        .coordinators
+        .request_transaction(&id, ask)
+        .await
 }

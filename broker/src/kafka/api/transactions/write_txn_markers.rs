@@ -55,7 +55,10 @@ pub(super) async fn perform_here(
     let mut markers = Vec::with_capacity(request.markers.len());
     for marker in &request.markers {
         let (end, partitions) = read(marker);
-        let written = kafka.coordinators.write_markers_here(end, partitions).await;
+        let written = kafka
+            .coordinators
+            .write_local_markers(end, partitions)
+            .await;
         markers.push(result(marker.producer_id, written));
     }
     WriteTxnMarkersResponse { markers }

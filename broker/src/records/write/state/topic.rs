@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::format::Key;
-use crate::peers::{AskError, Subject};
+use crate::peers::{RequestError, Subject};
 use crate::records::read::cursor::Cursor;
 use crate::records::write::Writer;
 use crate::task::spawn_local;
@@ -75,7 +75,7 @@ pub(super) struct StatePartition {
 /// Answers the other nodes.
 pub(crate) fn listen(writer: &Rc<Writer>) {
     let weak = Rc::downgrade(writer);
-    writer.peers.on_ask(READ, move |caller, request| {
+    writer.peers.on_request(READ, move |caller, request| {
         let writer = weak.upgrade().filter(|_| caller.is_member);
         async move {
             let (Some(writer), Ok(request)) = (writer, ReadRequest::decode(request)) else {
@@ -112,12 +112,12 @@ async fn is_supported(writer: &Writer) -> Result<bool, String> {
     {
         match writer
             .peers
-            .ask(broker.id, READ, Bytes::new(), TIMEOUT)
+            .request(broker.id, READ, Bytes::new(), TIMEOUT)
             .await
         {
             Ok(_) => {}
-            Err(AskError::Lost) => return Err(format!("node {} did not respond", broker.id)),
-            Err(AskError::NotAnswered | AskError::NotSent | AskError::Refused(_)) => {
+            Err(RequestError::Lost) => return Err(format!("node {} did not respond", broker.id)),
+            Err(RequestError::NotHandled | RequestError::NotSent | RequestError::Refused(_)) => {
                 return Ok(false);
             }
         }
@@ -242,7 +242,7 @@ impl StatePartition {
             Some(leader) if leader != writer.cluster.node_id() => {
                 let response = writer
                     .peers
-                    .ask(leader, READ, request.encode_to_vec().into(), TIMEOUT)
+                    .request(leader, READ, request.encode_to_vec().into(), TIMEOUT)
                     .await;
                 ReadResponse::decode(response.map_err(|error| error.to_string())?).ok()
             }

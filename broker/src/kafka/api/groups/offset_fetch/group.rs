@@ -15,7 +15,7 @@ use thalweg_wire::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
 
-use crate::coordinators::seats::Asked;
+use crate::coordinators::instances::PendingReply;
 use crate::kafka::answer::Caller;
 
 /// First version that names topics by their ids.
@@ -55,13 +55,13 @@ impl GroupRead {
     }
 
     /// Asks the group's shard; the answer may come later.
-    pub(super) async fn ask(&self, caller: &Caller) -> Result<Asked<GroupReply>, ErrorCode> {
+    pub(super) async fn ask(&self, caller: &Caller) -> Result<PendingReply<GroupReply>, ErrorCode> {
         let fetch = self.fetch.clone();
         let ask = |shard: &mut GroupShard, now, token| shard.fetch_offsets(now, token, fetch);
         caller
             .kafka
             .coordinators
-            .put_to_group(&self.fetch.group, ask)
+            .submit_to_group(&self.fetch.group, ask)
             .await
     }
 

@@ -23,7 +23,7 @@ use thalweg_wire::messages::offset_fetch_response::{
 use thalweg_wire::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
 use self::group::GroupRead;
-use crate::coordinators::seats::Asked;
+use crate::coordinators::instances::PendingReply;
 use crate::kafka::answer::{Call, Caller, Reply};
 use crate::kafka::api::Api;
 
@@ -67,8 +67,10 @@ async fn answer(request: OffsetFetchRequest, caller: Caller) -> OffsetFetchRespo
     }
 }
 
-async fn answered(asked: Result<Asked<GroupReply>, ErrorCode>) -> Result<GroupReply, ErrorCode> {
-    asked?.answer().await
+async fn answered(
+    asked: Result<PendingReply<GroupReply>, ErrorCode>,
+) -> Result<GroupReply, ErrorCode> {
+    asked?.reply().await
 }
 
 /// The group of an old request, as newer ones name it.

@@ -1,4 +1,5 @@
-//! One partition and one group: read, given out, taken back, stored.
+//! The cached state of one share-partition: acquiring, acknowledging and releasing records, and
+//! storing the result.
 
 use std::rc::Rc;
 
@@ -14,7 +15,7 @@ use thalweg_replica::{Isolation, Marks, OffsetTarget};
 use tokio::sync::Mutex;
 
 use super::Shares;
-use super::sessions::{SessionKey, Wish};
+use super::sessions::{SessionKey, SessionRequest};
 use super::stored::Epochs;
 use crate::cluster::TopicRoute;
 use crate::config::shares::{ShareBegin, ShareSettings};
@@ -24,20 +25,20 @@ use crate::net::ConnectionId;
 use crate::records::read::cursor::Cursor;
 use crate::task::spawn_local;
 
-/// How often the log is looked at for one member, where all that was found is nothing for it.
-const LOOKS_MAX: usize = 16;
+/// How many reads of the log one request may make while they find no record to deliver.
+const READS_MAX: usize = 16;
 
-/// What this node knows of a partition and a group.
+/// The leader's copy of the state of one share-partition.
 #[derive(Debug, Default)]
-pub(super) struct Place {
-    /// None before the first question, and after the state could not be stored.
+pub(super) struct CachedPartition {
+    /// None before the first request, and after a failed write.
     loaded: Mutex<Option<Loaded>>,
-    /// One writes at a time, for all whose changes are there by then.
+    /// Allows one write at a time, which carries all changes that are pending when it starts.
     writing: Mutex<()>,
 }
 
-impl Place {
-    /// Whether members have records, or somebody is here who would know.
+impl CachedPartition {
+    /// Whether members hold records. It is also true while another task has the state locked.
     pub(super) fn is_held(&self) -> bool {
         let loaded = self.loaded.try_lock();
         loaded.map_or(true, |loaded| {
@@ -49,72 +50,72 @@ impl Place {
 
 #[derive(Debug)]
 struct Loaded {
-    /// Tells it from others at the same place.
-    life: u64,
+    /// Distinguishes this load from earlier ones of the same share-partition.
+    generation: u64,
     log: LogId,
     epochs: Epochs,
     partition: SharePartition,
 }
 
-/// A member that asks for records.
+/// A member that fetches records.
 #[derive(Debug)]
-pub(crate) struct Taker<'a> {
+pub(crate) struct Acquirer<'a> {
     pub(crate) settings: &'a ShareSettings,
     pub(crate) want: Acquire<'a>,
     pub(crate) bytes_max: usize,
     pub(crate) session: &'a SessionKey,
 }
 
-/// What there was for a member.
+/// The records that a member has acquired.
 #[derive(Debug, Default)]
-pub(crate) struct Got {
+pub(crate) struct Acquisition {
     pub(crate) records: Bytes,
     pub(crate) acquired: Vec<Acquired>,
-    /// Where nothing was: what is to be waited for, and the offset from which there may be more.
+    /// If there were none, the log and the offset at which to wait for more.
     pub(crate) awaited: Option<(LogId, i64)>,
-    /// When records come back that others have.
+    /// When the next lock of another member expires.
     pub(crate) unlock: Option<Tick>,
 }
 
 impl Shares {
-    /// Finds out what a member wants to read; a session that ends has nothing more.
+    /// Updates a share session and returns its partitions. A closing session has none.
     pub(crate) fn open_share_session(
         &self,
         key: &SessionKey,
-        wish: Wish,
+        request: SessionRequest,
         connection: ConnectionId,
     ) -> Result<Vec<(Uuid, i32)>, ErrorCode> {
         let sessions_max = self.config.share_sessions_max();
         let mut sessions = self.sessions.borrow_mut();
-        sessions.open(key, wish, connection, sessions_max)
+        sessions.open(key, request, connection, sessions_max)
     }
 
-    /// Ends a member's session; what it still has is for others.
+    /// Ends a member's session, and releases its records.
     pub(crate) async fn end_share_session(self: &Rc<Self>, key: SessionKey) {
         self.sessions.borrow_mut().end(&key);
         Rc::clone(self).release_shared(key).await;
     }
 
-    /// Takes back what a member has.
+    /// Releases all records that a member holds.
     pub(super) async fn release_shared(self: Rc<Self>, (group, member): SessionKey) {
         let settings = self.share_settings(group.as_str());
-        for key in self.places_of(&group) {
-            let Some(place) = self.known_place(&key) else {
+        for key in self.cached_keys_of(&group) {
+            let Some(entry) = self.existing_entry(&key) else {
                 continue;
             };
-            let mut slot = place.loaded.lock().await;
+            let mut slot = entry.loaded.lock().await;
             let released = slot.as_mut().and_then(|loaded| {
                 let had_some = loaded.partition.release(&member, &settings.rules);
-                had_some.then_some(loaded.life)
+                had_some.then_some(loaded.generation)
             });
             drop(slot);
-            if let Some(life) = released {
+            if let Some(generation) = released {
                 self.changed.notify_waiters();
-                // Where it is not stored, the next leader counts some deliveries less.
-                let _uncounted = self.store_shared(&key, life).await;
+                // If this write fails, the next leader only has lower delivery counts.
+                let _uncounted = self.store_shared(&key, generation).await;
             }
-            drop(place);
-            self.give_up(&key);
+            drop(entry);
+            self.evict_if_unused(&key);
         }
     }
 
@@ -122,95 +123,102 @@ impl Shares {
         self.config.share_group(&self.cluster.image(), group)
     }
 
-    /// Gives records of a partition to a member.
-    pub(crate) async fn take_shared(
+    /// Acquires records of a partition for a member.
+    pub(crate) async fn acquire_shared(
         self: &Rc<Self>,
         key: &ShareKey,
-        taker: &Taker<'_>,
-    ) -> Result<Got, ErrorCode> {
-        let rules = &taker.settings.rules;
+        acquirer: &Acquirer<'_>,
+    ) -> Result<Acquisition, ErrorCode> {
+        let rules = &acquirer.settings.rules;
         // Partitions that do not exist must not accumulate entries.
         self.shared_log(key)?;
-        let place = self.place(key);
-        let mut slot = place.loaded.lock().await;
+        let entry = self.entry(key);
+        let mut slot = entry.loaded.lock().await;
+
         // The group's offsets may have been reset while an older session kept this state loaded.
-        let is_checked = self.sessions.borrow().is_checked(taker.session, key);
+        let is_checked = self.sessions.borrow().is_checked(acquirer.session, key);
         if !is_checked && let Some(loaded) = &*slot {
-            let state = self.look_at_share(key).await?;
+            let state = self.describe_share_state(key).await?;
             if state.is_none_or(|state| state.epoch != loaded.epochs.state) {
                 *slot = None;
             }
         }
-        self.sessions.borrow_mut().mark_checked(taker.session, key);
-        let (loaded, route) = self.load_shared(key, &mut slot, taker.settings).await?;
+        self.sessions
+            .borrow_mut()
+            .mark_checked(acquirer.session, key);
+
+        let (loaded, route) = self.load_shared(key, &mut slot, acquirer.settings).await?;
         let marks = self.share_marks(loaded.log)?;
         let partition = &mut loaded.partition;
         partition.log_starts_at(marks.log_start.value());
         if partition.expire(self.clock.tick(), rules) {
-            let (shares, key, life) = (Rc::clone(self), key.clone(), loaded.life);
+            let (shares, key, generation) = (Rc::clone(self), key.clone(), loaded.generation);
             spawn_local(async move {
-                let _uncounted = shares.store_shared(&key, life).await;
+                let _uncounted = shares.store_shared(&key, generation).await;
             });
         }
-        let mut got = Got::default();
-        for _ in 0..LOOKS_MAX {
+
+        let mut acquisition = Acquisition::default();
+        for _ in 0..READS_MAX {
             let Some(from) = partition.next_read(rules) else {
                 break;
             };
-            got.awaited = Some((loaded.log, from));
-            if from >= readable(&marks, taker.settings.isolation) {
+            acquisition.awaited = Some((loaded.log, from));
+            if from >= readable(&marks, acquirer.settings.isolation) {
                 break;
             }
-            let (seen, batches) = look(self, &route, key, from, taker).await?;
+            let (seen, batches) = read_batches(self, &route, key, from, acquirer).await?;
             if seen.next <= from {
                 break;
             }
             let now = self.clock.tick();
-            got.acquired = partition.acquire(now, rules, &taker.want, &seen);
-            if let (Some(first), Some(last)) = (got.acquired.first(), got.acquired.last()) {
-                got.records = records(&batches, first.first, last.last);
-                return Ok(got);
+            acquisition.acquired = partition.acquire(now, rules, &acquirer.want, &seen);
+            if let (Some(first), Some(last)) =
+                (acquisition.acquired.first(), acquisition.acquired.last())
+            {
+                acquisition.records = records(&batches, first.first, last.last);
+                return Ok(acquisition);
             }
         }
-        got.unlock = partition.next_unlock();
-        Ok(got)
+        acquisition.unlock = partition.next_unlock();
+        Ok(acquisition)
     }
 
-    /// Takes a member's word for records that it has; answered when that is stored.
+    /// Applies a member's acknowledgements, and returns once they are stored.
     pub(crate) async fn acknowledge_shared(
         self: &Rc<Self>,
         key: &ShareKey,
         member: &MemberId,
-        (settings, words): (&ShareSettings, &[Acknowledgement]),
+        (settings, acknowledgements): (&ShareSettings, &[Acknowledgement]),
     ) -> Result<(), ErrorCode> {
-        let Some(place) = self.known_place(key) else {
-            // Nobody has records of it; where somebody else leads it, its members want to hear that.
+        let Some(entry) = self.existing_entry(key) else {
+            // No member holds records here. If another node is the leader, report that instead.
             self.shared_log(key)?;
             return Err(ErrorCode::InvalidRecordState);
         };
-        let mut slot = place.loaded.lock().await;
+        let mut slot = entry.loaded.lock().await;
         let (loaded, _) = self.load_shared(key, &mut slot, settings).await?;
         let partition = &mut loaded.partition;
         let before = partition.next_read(&settings.rules);
         let now = self.clock.tick();
-        partition.acknowledge(now, &settings.rules, member, words)?;
+        partition.acknowledge(now, &settings.rules, member, acknowledgements)?;
         let is_new = partition.next_read(&settings.rules) != before;
-        let life = loaded.life;
+        let generation = loaded.generation;
         drop(slot);
         if is_new {
             self.changed.notify_waiters();
         }
-        self.store_shared(key, life).await
+        self.store_shared(key, generation).await
     }
 
-    /// Whether there is something to read behind an offset where nothing was.
+    /// Whether a waiting fetch should read again.
     pub(crate) fn has_more_to_share(
         &self,
         (log, from): (LogId, i64),
         isolation: Isolation,
     ) -> bool {
         let marks = self.partitions.marks(log, None);
-        // A change of leader is news, too.
+        // A leader change also ends the wait.
         marks.map_or(true, |marks| readable(&marks, isolation) > from)
     }
 
@@ -219,7 +227,7 @@ impl Shares {
         marks.map_err(|error| errors::access(&error))
     }
 
-    /// The log behind a place, led here, and in which epoch.
+    /// The route, log and leader epoch of a share-partition that this node leads.
     fn shared_log(
         &self,
         key: &ShareKey,
@@ -232,7 +240,7 @@ impl Shares {
         Ok((route, log, leader))
     }
 
-    /// Brings a place up to who leads the partition.
+    /// Loads the state, unless it was already loaded in the current leader epoch.
     async fn load_shared<'p>(
         self: &Rc<Self>,
         key: &ShareKey,
@@ -266,22 +274,23 @@ impl Shares {
                 self.begin_share(key, leader, first).await?
             }
         };
+
         let epochs = Epochs {
             state: state.epoch,
             leader,
         };
         let partition = SharePartition::load(state.share.start, &state.share.delivered);
-        let life = self.lives.get() + 1;
-        self.lives.set(life);
+        let generation = self.generations.get() + 1;
+        self.generations.set(generation);
         Ok(Loaded {
-            life,
+            generation,
             log,
             epochs,
             partition,
         })
     }
 
-    /// Where a group begins that never read this partition.
+    /// The start offset for a group that has never read this partition.
     async fn first_share(
         self: &Rc<Self>,
         log: LogId,
@@ -302,39 +311,51 @@ impl Shares {
         Ok(found.map_or(end, |found| found.offset.value()))
     }
 
-    /// Stores what changed in a place, or waits for who does. It goes on if whoever waits is gone: there may be others.
-    async fn store_shared(self: &Rc<Self>, key: &ShareKey, life: u64) -> Result<(), ErrorCode> {
+    /// Stores the pending changes. The write has its own task, because it may carry the changes of
+    /// other requests and must outlive this one.
+    async fn store_shared(
+        self: &Rc<Self>,
+        key: &ShareKey,
+        generation: u64,
+    ) -> Result<(), ErrorCode> {
         let (shares, key) = (Rc::clone(self), key.clone());
-        let stored = spawn_local(async move { shares.write_shared(&key, life).await });
-        // It ends without an answer only with the node.
+        let stored = spawn_local(async move { shares.write_shared(&key, generation).await });
+        // The task is cancelled only when the node shuts down.
         stored.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
     }
 
-    async fn write_shared(self: &Rc<Self>, key: &ShareKey, life: u64) -> Result<(), ErrorCode> {
-        let place = self.place(key);
-        let turn = place.writing.lock().await;
-        let mut slot = place.loaded.lock().await;
-        let loaded = slot.as_mut().filter(|loaded| loaded.life == life);
-        // What could not be stored is not kept.
+    async fn write_shared(
+        self: &Rc<Self>,
+        key: &ShareKey,
+        generation: u64,
+    ) -> Result<(), ErrorCode> {
+        let entry = self.entry(key);
+        let write_guard = entry.writing.lock().await;
+        let mut slot = entry.loaded.lock().await;
+        let loaded = slot
+            .as_mut()
+            .filter(|loaded| loaded.generation == generation);
+        // An earlier write has failed, and has discarded these changes.
         let loaded = loaded.ok_or(ErrorCode::NotLeaderOrFollower)?;
         let Some(changes) = loaded.partition.take_changes() else {
             return Ok(());
         };
         let epochs = loaded.epochs;
         drop(slot);
+
         let stored = self.write_share_state(key, epochs, &changes).await;
         if let Err(error) = stored {
             tracing::warn!(group = %key.group, topic = %key.topic, partition = key.partition, %error,
                 "failed to write share group state");
-            let mut slot = place.loaded.lock().await;
-            slot.take_if(|loaded| loaded.life == life);
+            let mut slot = entry.loaded.lock().await;
+            slot.take_if(|loaded| loaded.generation == generation);
         }
-        drop(turn);
+        drop(write_guard);
         stored
     }
 }
 
-/// The end of what a group may see.
+/// The offset up to which a group may read.
 fn readable(marks: &Marks, isolation: Isolation) -> i64 {
     match isolation {
         Isolation::Committed => marks.last_stable.value(),
@@ -342,16 +363,16 @@ fn readable(marks: &Marks, isolation: Isolation) -> i64 {
     }
 }
 
-async fn look(
+async fn read_batches(
     shares: &Rc<Shares>,
     route: &Rc<TopicRoute>,
     key: &ShareKey,
     from: i64,
-    taker: &Taker<'_>,
+    acquirer: &Acquirer<'_>,
 ) -> Result<(Seen, Vec<StoredBatch>), ErrorCode> {
-    let isolation = taker.settings.isolation;
+    let isolation = acquirer.settings.isolation;
     let mut cursor = Cursor::new(route, key.partition, Offset::new(from), isolation)?;
-    let bytes_max = taker.bytes_max.min(SHARED_BYTES_MAX);
+    let bytes_max = acquirer.bytes_max.min(SHARED_BYTES_MAX);
     let batches = cursor.read(&shares.reader, bytes_max).await;
     let batches = batches.map_err(|error| error.code())?;
     let ends = batches.iter().map(|batch| {

@@ -1,8 +1,7 @@
-//! Transactions over several nodes: a partition's leader asks the coordinator on another node, and that one has
-//! markers written by the leaders of others.
+//! Requests that transactions send to other nodes.
 //!
-//! What they say to each other are Kafka's own requests for it, AddPartitionsToTxn and WriteTxnMarkers. Here they ask;
-//! `api/transactions/between_nodes.rs` answers.
+//! A partition's leader sends AddPartitionsToTxn to the coordinator, and the coordinator sends
+//! WriteTxnMarkers to the leaders. `api/transactions/between_nodes.rs` handles both.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,19 +28,19 @@ use thalweg_wire::{Message, Request, Str};
 use super::Coordinators;
 use crate::peers::Subject;
 
-/// Partitions join a transaction, or somebody asks whether they did.
+/// Carries AddPartitionsToTxn, which adds partitions to a transaction or verifies them.
 pub(crate) const JOIN: Subject = Subject(20);
-/// Partitions are told how a transaction ended.
+/// Carries WriteTxnMarkers.
 pub(crate) const MARK: Subject = Subject(21);
 
-/// Versions in which nodes of this release ask each other.
-pub(crate) const JOIN_VERSION: i16 = 5;
-pub(crate) const MARK_VERSION: i16 = 2;
+/// The versions of these requests that this release sends.
+pub(crate) const ADD_PARTITIONS_VERSION: i16 = 5;
+pub(crate) const WRITE_MARKERS_VERSION: i16 = 2;
 
-/// How long an answer is awaited: longer than the coordinator keeps a question, and markers come again by themselves.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// This is longer than a loading coordinator holds a request. Markers that time out are retried.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A message as nodes send it to each other.
+/// Encodes a message without a header, as nodes send it to each other.
 pub(crate) fn encode<M: Message>(message: &M, version: i16) -> Option<Bytes> {
     let mut encoder = Encoder::new();
     message.encode(&mut encoder, version);
@@ -49,7 +48,7 @@ pub(crate) fn encode<M: Message>(message: &M, version: i16) -> Option<Bytes> {
 }
 
 impl Coordinators {
-    async fn ask_node<R: Request>(
+    async fn send_request<R: Request>(
         &self,
         to: BrokerId,
         subject: Subject,
@@ -57,33 +56,42 @@ impl Coordinators {
         version: i16,
     ) -> Option<R::Response> {
         let payload = encode(request, version)?;
-        let answer = self.peers.ask(to, subject, payload, PATIENCE).await.ok()?;
-        R::Response::from_bytes(&answer, version).ok()
+        let response = self
+            .peers
+            .request(to, subject, payload, REQUEST_TIMEOUT)
+            .await
+            .ok()?;
+        R::Response::from_bytes(&response, version).ok()
     }
 
-    /// Asks the coordinator on another node; what it says of each partition.
-    pub(super) async fn join_elsewhere(
+    /// Sends the request to a coordinator on another node, and returns each partition's error code.
+    pub(super) async fn add_partitions_remotely(
         &self,
         to: BrokerId,
         add: &AddPartitions,
         verify_only: bool,
     ) -> Result<Vec<(NamedPartition, ErrorCode)>, ErrorCode> {
-        let request = join_request(add, verify_only);
-        let answer = self.ask_node(to, JOIN, &request, JOIN_VERSION).await;
-        let answer = answer.ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        Ok(join_results(&answer))
+        let request = add_partitions_request(add, verify_only);
+        let response = self
+            .send_request(to, JOIN, &request, ADD_PARTITIONS_VERSION)
+            .await;
+        let response = response.ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        Ok(add_partitions_results(&response))
     }
 
-    /// Has another node write markers; what became of each.
-    pub(super) async fn mark_elsewhere(
+    /// Sends markers to a leader on another node, and returns each partition's error code.
+    pub(super) async fn write_remote_markers(
         &self,
         to: BrokerId,
         end: &TransactionEnd,
         partitions: Vec<NamedPartition>,
     ) -> Vec<(NamedPartition, ErrorCode)> {
-        let request = mark_request(end, &partitions);
-        match self.ask_node(to, MARK, &request, MARK_VERSION).await {
-            Some(answer) => mark_results(&answer),
+        let request = markers_request(end, &partitions);
+        match self
+            .send_request(to, MARK, &request, WRITE_MARKERS_VERSION)
+            .await
+        {
+            Some(response) => markers_results(&response),
             None => partitions
                 .into_iter()
                 .map(|partition| (partition, ErrorCode::RequestTimedOut))
@@ -92,8 +100,7 @@ impl Coordinators {
     }
 }
 
-/// What another node asks the coordinator on behalf of a producer.
-fn join_request(add: &AddPartitions, verify_only: bool) -> AddPartitionsToTxnRequest {
+fn add_partitions_request(add: &AddPartitions, verify_only: bool) -> AddPartitionsToTxnRequest {
     let mut topics: BTreeMap<&TopicName, Vec<i32>> = BTreeMap::new();
     for named in &add.partitions {
         let partitions = topics.entry(&named.topic).or_default();
@@ -117,9 +124,10 @@ fn join_request(add: &AddPartitions, verify_only: bool) -> AddPartitionsToTxnReq
     }
 }
 
-/// What the coordinator says of each partition.
-fn join_results(answer: &AddPartitionsToTxnResponse) -> Vec<(NamedPartition, ErrorCode)> {
-    let transactions = answer.results_by_transaction.iter();
+fn add_partitions_results(
+    response: &AddPartitionsToTxnResponse,
+) -> Vec<(NamedPartition, ErrorCode)> {
+    let transactions = response.results_by_transaction.iter();
     let topics = transactions.flat_map(|transaction| &transaction.topic_results);
     let results = topics.flat_map(|topic| {
         let name = TopicName::from(&*topic.name);
@@ -135,8 +143,7 @@ fn join_results(answer: &AddPartitionsToTxnResponse) -> Vec<(NamedPartition, Err
     results.collect()
 }
 
-/// What the leader of partitions is asked.
-fn mark_request(end: &TransactionEnd, partitions: &[NamedPartition]) -> WriteTxnMarkersRequest {
+fn markers_request(end: &TransactionEnd, partitions: &[NamedPartition]) -> WriteTxnMarkersRequest {
     let mut topics: BTreeMap<&TopicName, Vec<i32>> = BTreeMap::new();
     for named in partitions {
         let indexes = topics.entry(&named.topic).or_default();
@@ -163,9 +170,8 @@ fn mark_request(end: &TransactionEnd, partitions: &[NamedPartition]) -> WriteTxn
     }
 }
 
-/// What it says of each partition.
-fn mark_results(answer: &WriteTxnMarkersResponse) -> Vec<(NamedPartition, ErrorCode)> {
-    let topics = answer.markers.iter().flat_map(|marker| &marker.topics);
+fn markers_results(response: &WriteTxnMarkersResponse) -> Vec<(NamedPartition, ErrorCode)> {
+    let topics = response.markers.iter().flat_map(|marker| &marker.topics);
     let results = topics.flat_map(|topic| {
         let name = TopicName::from(&*topic.name);
         topic.partitions.iter().map(move |result| {

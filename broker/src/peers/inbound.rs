@@ -1,4 +1,4 @@
-//! What other nodes say to this one.
+//! Accepts the connections of other nodes, and dispatches their messages.
 
 use std::cell::Cell;
 use std::io;
@@ -11,20 +11,20 @@ use thalweg_model::Uuid;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-use super::admission::{Visit, Visits};
+use super::admission::{ConnectionGuard, Connections};
 use super::duplex::Duplex;
 use super::frame::damaged;
 use super::hello::{self, HelloError};
 use super::outbox::Outbox;
 use super::stream::ByteStream;
 use super::{Caller, Peers, is_peer};
-use crate::limits::{ACCEPT_PAUSE, PEER_QUESTIONS_MAX, PEER_STRANGERS_MAX};
+use crate::limits::{ACCEPT_PAUSE, PEER_REQUESTS_MAX, PEER_UNIDENTIFIED_MAX};
 use crate::task::spawn_local;
 
-/// Reasons for refusals that are said once each, until there are so many.
+/// How many distinct refusals are remembered, so that each is logged once.
 const REFUSALS_MAX: usize = 100;
 
-/// Accepts until its task is ended.
+/// Accepts connections until its task is cancelled.
 pub(super) async fn accept(peers: Rc<Peers>, listener: TcpListener) {
     loop {
         match listener.accept().await {
@@ -41,29 +41,29 @@ pub(super) async fn accept(peers: Rc<Peers>, listener: TcpListener) {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Port {
     OfNodes,
-    /// It may be open to networks from which the controller listener is kept.
+    /// A client listener, which may be reachable from networks that the controller listener is not.
     OfClients,
 }
 
 pub(super) fn accept_one(peers: &Rc<Peers>, stream: TcpStream, address: SocketAddr, port: Port) {
-    if peers.strangers.get() < PEER_STRANGERS_MAX {
-        spawn_local(serve(Stranger::comes(peers), stream, address, port));
+    if peers.unidentified.get() < PEER_UNIDENTIFIED_MAX {
+        spawn_local(serve(Unidentified::new(peers), stream, address, port));
     } else {
         tracing::warn!(%address, "too many peer connections without a completed handshake");
     }
 }
 
-async fn serve(stranger: Stranger, stream: TcpStream, address: SocketAddr, port: Port) {
-    let peers = Rc::clone(&stranger.0);
+async fn serve(unidentified: Unidentified, stream: TcpStream, address: SocketAddr, port: Port) {
+    let peers = Rc::clone(&unidentified.0);
     let on_client = peers.on_client.borrow().clone();
     if let Some(take) = on_client.filter(|_| port == Port::OfNodes)
         && !is_peer(&stream).await
     {
         return take(stream, address);
     }
-    let greeted = greet(&peers, stream, &address.to_string(), port).await;
-    let (stream, hello, visit) = match greeted {
-        Ok(greeted) => greeted,
+    let accepted = handshake(&peers, stream, &address.to_string(), port).await;
+    let (stream, hello, guard) = match accepted {
+        Ok(accepted) => accepted,
         Err(error) => {
             let mut refusals = peers.refusals.borrow_mut();
             if refusals.len() >= REFUSALS_MAX {
@@ -75,15 +75,15 @@ async fn serve(stranger: Stranger, stream: TcpStream, address: SocketAddr, port:
             return;
         }
     };
-    // Whoever only asks stays one: nobody knows how many of them there are.
-    let _stranger = (hello.purpose == Purpose::Question).then_some(stranger);
+    // A connection for single requests keeps counting, because nothing else limits their number.
+    let _unidentified = (hello.purpose == Purpose::Question).then_some(unidentified);
     let node = hello.identity.node;
     let purpose = hello.purpose;
     let caller = Caller {
         is_member: hello.purpose != Purpose::Question,
         identity: hello.identity,
     };
-    let error = talk(&peers, stream, (&caller, purpose), &visit.0).await;
+    let error = exchange_frames(&peers, stream, (&caller, purpose), &guard.0).await;
     if error.kind() == io::ErrorKind::InvalidData {
         tracing::warn!(%address, "the connection from node {node} closed: {error}");
     } else {
@@ -91,30 +91,30 @@ async fn serve(stranger: Stranger, stream: TcpStream, address: SocketAddr, port:
     }
 }
 
-/// A connection that nobody knows, as long as that is so.
-struct Stranger(Rc<Peers>);
+/// Counts a connection against the limit of unidentified ones until it is dropped.
+struct Unidentified(Rc<Peers>);
 
-impl Stranger {
-    fn comes(peers: &Rc<Peers>) -> Self {
-        peers.strangers.set(peers.strangers.get() + 1);
+impl Unidentified {
+    fn new(peers: &Rc<Peers>) -> Self {
+        peers.unidentified.set(peers.unidentified.get() + 1);
         Self(Rc::clone(peers))
     }
 }
 
-impl Drop for Stranger {
+impl Drop for Unidentified {
     fn drop(&mut self) {
-        self.0.strangers.set(self.0.strangers.get() - 1);
+        self.0.unidentified.set(self.0.unidentified.get() - 1);
     }
 }
 
-async fn greet(
+async fn handshake(
     peers: &Peers,
     stream: TcpStream,
     address: &str,
     port: Port,
-) -> Result<(Box<dyn ByteStream>, Hello, Visit), HelloError> {
+) -> Result<(Box<dyn ByteStream>, Hello, ConnectionGuard), HelloError> {
     let (mut stream, remote) = peers.transport.accept(stream, address).await?;
-    let (hello, announced) = hello::hear(&mut stream).await?;
+    let (hello, announced) = hello::receive(&mut stream).await?;
     let mut own = peers.identity();
     // The usual refusals name the cluster's ids.
     let admitted = if port == Port::OfClients && own.is_peer_of(&hello.identity).is_err() {
@@ -130,7 +130,7 @@ async fn greet(
         (own.cluster, own.incarnation) = (None, Uuid::NIL);
     }
     let refusal = admitted.as_ref().err().map_or("", String::as_str);
-    hello::say(
+    hello::send(
         &mut stream,
         &own,
         hello.purpose,
@@ -141,42 +141,47 @@ async fn greet(
     Ok((stream, hello, admitted.map_err(HelloError::refused)?))
 }
 
-async fn talk(
+async fn exchange_frames(
     peers: &Rc<Peers>,
     stream: Box<dyn ByteStream>,
     (caller, purpose): (&Caller, Purpose),
-    visits: &Visits,
+    connections: &Connections,
 ) -> io::Error {
-    let answers = Rc::new(Answers::default());
+    let responses = Rc::new(Responses::default());
     let duplex = Duplex {
         stream,
-        outbox: Arc::clone(&answers.outbox),
+        outbox: Arc::clone(&responses.outbox),
         frame_bytes_max: peers.frame_bytes_max,
     };
-    let take = |frame| take(peers, frame, caller, &answers);
+    let take = |frame| take(peers, frame, caller, &responses);
     tokio::select! {
         error = duplex.run((&peers.threads, purpose), take) => error,
-        () = visits.ended(purpose) => io::ErrorKind::ConnectionAborted.into(),
+        () = connections.ended(purpose) => io::ErrorKind::ConnectionAborted.into(),
     }
 }
 
-/// Answers that are to leave on a connection.
+/// The responses of one inbound connection.
 #[derive(Debug, Default)]
-struct Answers {
+struct Responses {
     outbox: Arc<Outbox>,
-    /// Questions that are not answered yet.
+    /// The number of requests in progress.
     open: Cell<usize>,
 }
 
-fn take(peers: &Rc<Peers>, frame: Frame, caller: &Caller, answers: &Rc<Answers>) -> io::Result<()> {
+fn take(
+    peers: &Rc<Peers>,
+    frame: Frame,
+    caller: &Caller,
+    responses: &Rc<Responses>,
+) -> io::Result<()> {
     let bytes = frame.head.len() + frame.body.len();
-    let said = frame.read().map_err(damaged)?;
-    match said {
+    let message = frame.read().map_err(damaged)?;
+    match message {
         Said::Replica(..) | Said::Tell(..) if !caller.is_member => {
             Err(damaged("a node that has not joined may only send requests"))
         }
         Said::Replica(partition, message) => {
-            peers.metadata_log.hear(partition, bytes);
+            peers.metadata_log.count_received(partition, bytes);
             let take = peers.on_replica.borrow().clone();
             if let Some(take) = take {
                 take(caller.identity.node, partition, *message);
@@ -184,7 +189,7 @@ fn take(peers: &Rc<Peers>, frame: Frame, caller: &Caller, answers: &Rc<Answers>)
             Ok(())
         }
         Said::Tell(subject, payload) => {
-            let take = peers.on_tell.borrow().get(&subject).cloned();
+            let take = peers.on_notification.borrow().get(&subject).cloned();
             match take {
                 Some(take) => take(caller, payload),
                 None => tracing::debug!(?subject, "ignoring a peer message of an unknown type"),
@@ -192,20 +197,22 @@ fn take(peers: &Rc<Peers>, frame: Frame, caller: &Caller, answers: &Rc<Answers>)
             Ok(())
         }
         Said::Ask(subject, id, payload) => {
-            let take = peers.on_ask.borrow().get(&subject).cloned();
-            // Whoever does not take its answers gets no others.
-            let can = answers.open.get() < PEER_QUESTIONS_MAX
-                && answers.outbox.has_room(peers.bulk_bytes_max);
-            let Some(answer) = take.filter(|_| can) else {
-                answers.outbox.push(Outgoing::answering(id, None));
+            let take = peers.on_request.borrow().get(&subject).cloned();
+            // A peer that does not read its responses gets no further requests handled.
+            let has_room = responses.open.get() < PEER_REQUESTS_MAX
+                && responses.outbox.has_room(peers.bulk_bytes_max);
+            let Some(response) = take.filter(|_| has_room) else {
+                responses.outbox.push(Outgoing::answering(id, None));
                 return Ok(());
             };
-            answers.open.set(answers.open.get() + 1);
-            let (answer, answers) = (answer(caller.clone(), payload), Rc::clone(answers));
+            responses.open.set(responses.open.get() + 1);
+            let (response, responses) = (response(caller.clone(), payload), Rc::clone(responses));
             spawn_local(async move {
-                let answer = answer.await;
-                answers.open.set(answers.open.get() - 1);
-                answers.outbox.push(Outgoing::answering(id, Some(answer)));
+                let response = response.await;
+                responses.open.set(responses.open.get() - 1);
+                responses
+                    .outbox
+                    .push(Outgoing::answering(id, Some(response)));
             });
             Ok(())
         }

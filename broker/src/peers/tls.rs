@@ -1,4 +1,4 @@
-//! TLS between nodes. Each shows its certificate, whichever of them dialled.
+//! Mutual TLS between nodes.
 
 use std::io;
 use std::rc::Rc;
@@ -13,7 +13,7 @@ use super::sniff::PROTOCOL;
 use super::stream::{ByteStream, Side, Transport};
 use crate::security::Certificates;
 
-/// Connections inside of TLS, with the certificates that count when they are made.
+/// A transport that wraps each connection in TLS, with the certificates that are current then.
 pub(crate) fn protected(certificates: &Rc<Certificates>) -> Transport {
     let certificates = Rc::clone(certificates);
     Transport::new(move |side, address, stream| {

@@ -1,0 +1,96 @@
+//! The errors of requests between nodes, and single requests to an address.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use thalweg_cluster::peer::{Frame, Identity, Outgoing, Purpose, Said};
+use tokio::io::AsyncWriteExt;
+use tokio::time::timeout;
+
+use super::frame::{Frames, damaged};
+use super::hello::{self, HelloError};
+use super::{Peers, Subject};
+
+/// Why a request got no response.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum RequestError {
+    /// The request was not sent, so it had no effect.
+    #[error("the node cannot be reached")]
+    NotSent,
+    /// The node refused the connection for this reason, so the request had no effect.
+    #[error("{0}")]
+    Refused(String),
+    /// The node does not know the request or is overloaded, so the request had no effect.
+    #[error("the node does not support the request: its release may be older")]
+    NotHandled,
+    /// The request was sent, and may have been applied.
+    #[error("no response; the request may have been applied")]
+    Lost,
+}
+
+/// Decodes a response frame into its request id and payload. An unhandled request has no payload.
+pub(super) fn read_response(frame: Frame) -> io::Result<(u64, Option<Bytes>)> {
+    match frame.read().map_err(damaged)? {
+        Said::Answer(id, response) => Ok((id, response)),
+        Said::Replica(..) | Said::Tell(..) | Said::Ask(..) => {
+            Err(damaged("expected a response frame"))
+        }
+    }
+}
+
+/// Sends one request on a new connection to an address.
+pub(super) async fn request_at(
+    peers: &Peers,
+    address: &str,
+    request: (Subject, Bytes),
+    time_limit: Duration,
+) -> Result<(Identity, Bytes), RequestError> {
+    let mut is_sent = false;
+    let result = timeout(time_limit, exchange(peers, address, request, &mut is_sent)).await;
+    let lost = if is_sent {
+        RequestError::Lost
+    } else {
+        RequestError::NotSent
+    };
+    match result {
+        Ok(Ok((identity, Some(response)))) => Ok((identity, response)),
+        Ok(Ok((_, None))) => Err(RequestError::NotHandled),
+        // TLS or SASL failed. A retry would fail in the same way, so report the cause.
+        Ok(Err(HelloError::Io(error)))
+            if !is_sent
+                && matches!(
+                    error.kind(),
+                    io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied
+                ) =>
+        {
+            Err(RequestError::Refused(format!("{address}: {error}")))
+        }
+        Ok(Err(HelloError::Io(_) | HelloError::TimedOut(_))) | Err(_) => Err(lost),
+        Ok(Err(HelloError::Unfit(refused))) => {
+            Err(RequestError::Refused(format!("{address}: {refused}")))
+        }
+    }
+}
+
+async fn exchange(
+    peers: &Peers,
+    address: &str,
+    (subject, payload): (Subject, Bytes),
+    is_sent: &mut bool,
+) -> Result<(Identity, Option<Bytes>), HelloError> {
+    let own = peers.identity();
+    let (mut stream, _) = peers.transport.dial(address).await?;
+    hello::send(&mut stream, &own, Purpose::Question, "", &peers.announced()).await?;
+    let (received, _) = hello::receive(&mut stream).await?;
+    let may_talk = own.may_talk_to(&received.identity);
+    may_talk.map_err(HelloError::refused)?;
+    *is_sent = true;
+    for mut piece in Outgoing::asking(subject, 0, payload).pieces {
+        stream.write_all_buf(&mut piece).await?;
+    }
+    stream.flush().await?;
+    let frame = Frames::new(stream, peers.frame_bytes_max).next().await?;
+    let (_, response) = read_response(frame)?;
+    Ok((received.identity, response))
+}
