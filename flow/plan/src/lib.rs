@@ -14,6 +14,7 @@ mod lineage;
 mod merge_windows;
 mod node;
 mod old_rows;
+mod pattern;
 mod prune;
 mod rank_limit;
 mod replay;
@@ -31,6 +32,7 @@ pub use node::{
     Rank, Role, Service, SortKey, SortedOver, Time, UnknownRows, WindowShape, Windows,
 };
 pub use replay::{Derivation, ReleaseTime, WindowedInput};
+pub use pattern::{Pattern, Quantifier, Reference, Skip, Summary, Variable};
 pub use table::{Column, Position, Sink, Source, Table};
 
 /// A job.

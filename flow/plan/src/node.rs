@@ -3,7 +3,7 @@
 use flow_expr::Expr;
 use flow_model::DataType;
 
-use crate::{Aggregate, Table};
+use crate::{Aggregate, Pattern, Table};
 
 /// An operator and what is known of its output.
 #[derive(Debug, Clone, PartialEq)]
@@ -185,6 +185,8 @@ pub enum Keyed {
     OldRows(OldRows),
     /// Emits net rows in order: as the watermark passes their time, or at the end of input.
     Sort(Option<Time>, Vec<SortKey>),
+    /// `MATCH_RECOGNIZE`.
+    Pattern(Pattern),
 }
 
 /// Stores rows, so that their retractions are exact.

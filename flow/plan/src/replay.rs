@@ -107,7 +107,7 @@ impl Plan {
             match &node.operator {
                 Operator::Project(exprs) => expr = inline(&expr, exprs),
                 Operator::Source(source, Some(watermark)) => {
-                    let is_plain = |expr| is_repeatable(expr) && !is_volatile(expr);
+                    let is_plain = |expr: &Expr| is_repeatable(expr) && !is_volatile(expr) && !expr.is_batched();
                     let is_usable = is_plain(&expr) && is_plain(watermark) && !node.updates;
                     return (is_usable && time.clock != Clock::Processing).then(|| WindowedInput {
                         source: *source,
@@ -225,6 +225,14 @@ impl Derivation {
                 (JoinKind::Inner, Some(_)) if time.clock != Clock::Processing => {}
                 _ => self.wait_for(*time),
             },
+            Keyed::Pattern(pattern) => {
+                self.wait_for(pattern.time);
+                let conditions = pattern.variables.iter().flat_map(|it| &it.condition);
+                let arguments = pattern.references.iter().flat_map(|it| &it.arguments);
+                if conditions.chain(arguments).any(is_volatile) {
+                    self.influences.insert(VOLATILE);
+                }
+            }
             Keyed::EarlyAggregate(_, time, _) => self.wait_for(*time),
             Keyed::Aggregate(_, None)
             | Keyed::Sort(None, _)

@@ -2,7 +2,7 @@
 
 use flow_expr::Expr;
 use flow_model::{DataType, Field, Options};
-use flow_plan::{Frame, JoinKind, Position};
+use flow_plan::{Frame, JoinKind, Position, Quantifier};
 
 /// With an operator appended, the name of a call around the left side of `x > ANY (query)`.
 pub(crate) const ANY: &str = "ANY ";
@@ -185,6 +185,7 @@ pub(crate) enum TableRef {
     Joins(Vec<Joined>),
     /// With the flag, `WITH ORDINALITY`.
     Unnest(Term, bool),
+    Recognize(Box<Recognize>),
     Windows {
         function: &'static str,
         input: Box<TableRef>,
@@ -193,6 +194,23 @@ pub(crate) enum TableRef {
         intervals: Vec<Term>,
     },
 }
+
+/// `MATCH_RECOGNIZE`.
+#[derive(Clone)]
+pub(crate) struct Recognize {
+    pub(crate) input: TableRef,
+    pub(crate) partition: Vec<Term>,
+    pub(crate) order: Vec<Order>,
+    pub(crate) measures: Vec<(Name, Term)>,
+    pub(crate) after: AfterMatch,
+    pub(crate) variables: Vec<(Name, Quantifier)>,
+    pub(crate) within: Option<Term>,
+    pub(crate) definitions: Vec<(Name, Term)>,
+    pub(crate) position: Position,
+}
+
+#[derive(Clone)]
+pub(crate) enum AfterMatch { PastLastRow, ToNextRow, ToFirst(Name), ToLast(Name) }
 
 #[derive(Clone)]
 pub(crate) struct Order {

@@ -11,6 +11,7 @@ pub(crate) mod lookup;
 mod merged_windows;
 mod old_rows;
 mod over;
+mod pattern;
 mod percentile;
 mod rank;
 mod row_index;
@@ -78,6 +79,7 @@ pub(crate) fn create(plan: &Plan, index: usize, ties: Ties) -> Box<dyn Logic> {
             })
         }
         Keyed::MergedWindows(plan) => merged_windows::create(plan),
+Keyed::Pattern(plan) => Box::new(pattern::Matcher::new(plan, accepts_ties)),
         Keyed::Sessions(time, gap) => Box::new(windows::Sessions { time, gap }),
         Keyed::Rank(rank) => Box::new(rank::TopN {
             rank,

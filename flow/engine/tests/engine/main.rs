@@ -9,6 +9,7 @@ mod hot_keys;
 mod invariance;
 mod job;
 mod lookups;
+mod patterns;
 mod random;
 mod release;
 mod time;

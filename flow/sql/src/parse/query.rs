@@ -215,12 +215,12 @@ impl Parser {
         let (mut items, mut kind, mut is_natural) = (Vec::new(), JoinKind::Inner, false);
         loop {
             let (position, table) = (self.position(), self.table_ref()?);
+let table = self.recognized(table)?;
             let (as_of, alias, columns) = (
                 self.clause("FOR SYSTEM_TIME AS OF", Self::term)?,
                 self.alias()?,
                 self.names()?,
             );
-            self.refuse(&["MATCH_RECOGNIZE"])?;
             let (on, using) = if items.is_empty() {
                 (None, None)
             } else {

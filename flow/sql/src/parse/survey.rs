@@ -100,7 +100,8 @@ impl Parser {
 
     pub(crate) fn needs_event_time(&mut self) -> bool {
         let found = self.survey(|parser| {
-            (parser.is("FOR SYSTEM_TIME") || parser.is_call_of(WINDOWS)).then_some(())
+            let is_clause = parser.is("FOR SYSTEM_TIME") || parser.is("MATCH_RECOGNIZE (");
+(is_clause || parser.is_call_of(WINDOWS)).then_some(())
         });
         !found.is_empty()
     }
@@ -139,7 +140,7 @@ impl Parser {
         is_alias || is_local
     }
 
-    /// All unsupported clauses and functions of a statement's queries.
+    /// All unsupported functions of a statement's queries.
     pub(crate) fn unsupported(&mut self, is_declared: &dyn Fn(&str) -> bool) -> Vec<SqlError> {
         let mut from = usize::MAX;
         self.survey(|parser| {
@@ -149,13 +150,12 @@ impl Parser {
             if parser.at < from {
                 return None;
             }
-            let clause = parser.refuse(&["MATCH_RECOGNIZE"]).err();
             // It has functions of its own.
             if parser.eat("MATCH_RECOGNIZE") {
                 parser.skip_parentheses();
                 from = parser.at;
             }
-            clause.or_else(|| parser.unknown_function(is_declared))
+            parser.unknown_function(is_declared)
         })
     }
 

@@ -239,6 +239,10 @@ impl Planner<'_> {
         match table {
             TableRef::Named(name, hints) => self.scan(name, hints, versioned),
             TableRef::Query(query) | TableRef::Lateral(query) => self.query(query),
+TableRef::Recognize(clause) => {
+let input = self.table(&clause.input, false)?;
+self.recognize(input, clause)
+}
             TableRef::Unnest(..) | TableRef::Joins(_) => {
                 unreachable!("a window function takes a table or a query")
             }

@@ -15,6 +15,7 @@ mod join;
 mod lookup;
 mod namespace;
 mod over;
+mod pattern;
 mod result_table;
 mod rewrite;
 mod scan;

@@ -22,7 +22,7 @@ pub(super) fn digest_of_table(table: &Table) -> String {
 }
 
 /// `m` is an ordinary column here, since Flink's file connector has no metadata of records.
-fn json(cells: Option<Cells>, time_ms: i64) -> String {
+pub(super) fn json(cells: Option<Cells>, time_ms: i64) -> String {
     let Some(cells) = cells else {
         return "null".to_owned();
     };

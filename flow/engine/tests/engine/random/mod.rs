@@ -4,6 +4,7 @@
 mod case;
 mod flink;
 mod history;
+mod patterns;
 mod query;
 
 use std::path::{Path, PathBuf};

@@ -1,0 +1,5 @@
+SET 'table.local-time-zone' = 'Asia/Tokyo';
+CREATE TABLE instants (lt AS CAST(ts AS TIMESTAMP_LTZ(3)), WATERMARK FOR lt AS lt - INTERVAL '10' SECOND)
+  LIKE rates (EXCLUDING WATERMARKS);
+SELECT CAST(matched AS STRING), bare FROM instants MATCH_RECOGNIZE (
+  ORDER BY lt MEASURES MATCH_ROWTIME(lt) AS matched, MATCH_ROWTIME() AS bare PATTERN (A{2}) DEFINE A AS rate > 0);
