@@ -13,6 +13,7 @@
 #   zookeeper      Apache Kafka 3.9 with ZooKeeper, or the release in ZOOKEEPER_KAFKA
 #   handover       Java and Maven, which fetches Apache Flink
 #   ci             test, connectors and compat
+#   functions      a JDK, and PyFlink with Flink's jars; part of connectors
 #   flow-test      the clients that the tests of thalweg-flow use
 #   postgres, mqtt, console, browser, cost    PostgreSQL, Mosquitto, Node.js, Chromium, wrk
 #   s3, upgrade, link, compat, migration, registry, telemetry    what test-GROUP.sh needs
@@ -96,6 +97,10 @@ add_groups() {
             zookeeper) need "java:$java-jre-headless" mvn:maven ;;
             handover) need "javac:$java-jdk-headless" mvn:maven ;;
             ci) add_groups test connectors compat ;;
+            functions)
+                need "javac:$java-jdk-headless"
+                need_venv
+                ;;
             flow-test)
                 add_groups wasm
                 need psql:postgresql-client openssl:openssl
@@ -125,6 +130,7 @@ add_groups() {
     done
 }
 add_groups "${@:-test}"
+! wants connectors || add_groups functions
 
 if wants build && ! command -v cargo >/dev/null; then
     echo "Rust is missing: install it from https://rustup.rs, then run this again." >&2
@@ -220,4 +226,13 @@ if wants connectors || wants telemetry; then
         cp "$pom" "$kafka"
     fi
     ln -sfn "$kafka/jars" "$cache/kafka-jars"
+fi
+if wants functions; then
+    requirements="$(dirname "$0")/../flow/flink/functions/requirements.txt"
+    if ! cmp -s "$requirements" "$cache/pyflink/requirements.txt"; then
+        python3 -m venv --clear "$cache/pyflink"
+        "$cache/pyflink/bin/pip" install --quiet --no-deps --no-compile --requirement "$requirements"
+        ln -s "$cache"/pyflink/lib/python*/site-packages/pyflink "$cache/pyflink/flink"
+        cp "$requirements" "$cache/pyflink"
+    fi
 fi

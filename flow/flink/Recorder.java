@@ -14,7 +14,7 @@ import org.apache.flink.table.api.TableEnvironment;
 import org.apache.flink.util.FileUtils;
 
 /**
- * Runs cases/NAME.sql on Flink and writes its result to cases/NAME.out, as README.md describes.
+ * Runs each case NAME.sql on Flink and writes its result to NAME.out, as README.md describes.
  * Arguments: this folder, and a regular expression for names. The working directory holds data/.
  */
 public class Recorder {
@@ -25,9 +25,10 @@ public class Recorder {
     public static void main(String[] args) throws Exception {
         var prelude = Files.readString(Path.of(args[0], "prelude.sql"));
         int status = 0;
-        for (var file : files(Path.of(args[0], "cases"))) {
+        for (var file : files(Path.of(args[0]))) {
             var name = file.getFileName().toString();
-            if (!name.endsWith(".sql") || !Pattern.compile(args[1]).matcher(name).find()) {
+            var isCase = name.endsWith(".sql") && !name.equals("prelude.sql");
+            if (!isCase || !Pattern.compile(args[1]).matcher(name).find()) {
                 continue;
             }
             List<String> result = List.of("FAILED");

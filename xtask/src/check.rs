@@ -50,7 +50,8 @@ const GROUPS: &[(&str, &[&str])] = &[
 ];
 
 /// The worker's tests that need Apache Kafka, MinIO, DuckDB or Graphite.
-const FLOW_PEER_TESTS: [&str; 10] = [
+const FLOW_PEER_TESTS: [&str; 11] = [
+    "flink_functions::",
     "connectors::kafka::",
     "connectors::s3::",
     "connectors::s3_tables::",
@@ -79,6 +80,9 @@ const FULL_STEPS: &[Step] = &[
     }),
     ("zookeeper", |totals| flow_suite("zookeeper", totals)),
     ("handover", |totals| flow_suite("handover", totals)),
+    ("patterns", |_| {
+        script("flow/flink/campaign.sh", &["--patterns", "1000"], &[])
+    }),
     ("compat", |_| script("scripts/test-compat.sh", &[], &[])),
     ("migration", |_| {
         script("scripts/test-migration.sh", &[], &[])

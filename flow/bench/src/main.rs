@@ -10,6 +10,7 @@ mod digest;
 mod events;
 mod figures;
 mod flink;
+mod functions;
 mod job;
 mod latency;
 mod nexmark;
@@ -52,6 +53,8 @@ enum Measurement {
     FileSink,
     /// CPU time of a dataflow in each language, and the time from an edit to its first result.
     Operators,
+    /// CPU time of a Java function.
+    Functions,
     /// CPU time of the PostgreSQL sink and of CDC.
     Connectors,
 }
@@ -99,6 +102,7 @@ fn run(arguments: &Arguments) -> Result {
             Measurement::Start => operation::first_result(&broker)?,
             Measurement::Latency => latency::measure(broker, arguments)?,
             Measurement::Keys => operation::many_keys(&broker, arguments.keys)?,
+            Measurement::Functions => functions::measure(&broker, arguments.events)?,
             Measurement::Operators => operators::measure(&broker, arguments.events)?,
             Measurement::Connectors => connectors::measure(&broker, arguments.events)?,
             Measurement::Takeover => operation::takeover(&broker)?,

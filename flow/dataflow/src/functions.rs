@@ -5,10 +5,11 @@ use std::sync::{Arc, Mutex};
 
 use flow_format::{Decoder, Encoder, Format};
 use flow_model::{Field, Need, Options, Value};
-use flow_sql::{FunctionBody, FunctionDefinition};
+use flow_sql::{BoundFunction, FlinkCall, FunctionBody, FunctionDefinition};
 use flow_udf::{Call, Guest, Host, Kind, Language, Operation, Policy, Program, Record, lock};
 
 use crate::cargo::Crate;
+use crate::flink_functions::{Binder, FlinkFunctions, Inspection, PinnedFunctions};
 use crate::source::{Source, result_of};
 use crate::{Runtime, Toolchain, check_syntax, describe};
 
@@ -98,6 +99,7 @@ pub struct Declarations<'a> {
     file: &'a str,
     text: &'a str,
     functions: RefCell<Functions>,
+    binder: RefCell<Binder>,
 }
 
 impl<'a> Declarations<'a> {
@@ -107,16 +109,37 @@ impl<'a> Declarations<'a> {
             file,
             text,
             functions: RefCell::default(),
+            binder: RefCell::default(),
         }
     }
 
-    /// All that were declared.
+    /// Lets the script call the Java and PyFlink functions that are pinned or can be inspected.
+    #[must_use]
+    pub fn with_flink_functions(
+        self,
+        pinned: PinnedFunctions,
+        inspection: Option<Inspection>,
+    ) -> Self {
+        self.binder.replace(Binder::new(pinned, inspection));
+        self
+    }
+
+    /// Those that it has called.
+    pub fn flink_functions(&self) -> FlinkFunctions {
+        self.binder.borrow().functions.clone()
+    }
+
+    /// All that were declared with their code.
     pub fn finish(self) -> Functions {
         self.functions.into_inner()
     }
 }
 
 impl flow_sql::Functions for Declarations<'_> {
+    fn bind(&self, call: &FlinkCall<'_>) -> Result<Option<BoundFunction>, String> {
+        self.binder.borrow_mut().bind(call)
+    }
+
     fn define(&self, definition: &FunctionDefinition) -> Result<FunctionBody, String> {
         let language = serde_json::from_value(definition.language.to_lowercase().into())
             .map_err(|_| "the LANGUAGE must be RUST, JAVASCRIPT or PYTHON")?;

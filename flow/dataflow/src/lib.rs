@@ -3,6 +3,7 @@
 mod cargo;
 mod check;
 mod codegen;
+mod flink_functions;
 mod functions;
 mod grammar;
 mod imports;
@@ -18,7 +19,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub use cargo::Toolchain;
+pub use flink_functions::{FlinkFunctions, FunctionProcesses, Inspection, PinnedFunctions};
 pub use flow_udf::Policy;
+pub use flow_udf::flink::LIB_SETTING;
 use flow_udf::{Fault, Guest, JavaScript, Language, Module, Program, Python, SharedHost, Wasm};
 pub use functions::{Declarations, Functions};
 pub use model::Dataflow;

@@ -676,7 +676,9 @@ fn merge_inputs(
         stage.rows_in += count_rows(&input.output);
         let mut part = if input.last_consumer == (index, side) {
             std::mem::take(&mut input.output)
-        } else if let Operator::Filter(condition) = &node.operator {
+        } else if let Operator::Filter(condition) = &node.operator
+            && !condition.is_batched()
+        {
             is_filtered = true;
             stateless::select(condition, &input.output, &mut stage.context)?
         } else {

@@ -166,6 +166,7 @@ impl Call {
             parameters: self.parameters,
             body: Arc::new(body),
             form: Form::Other,
+            batched: None,
         };
         Ok(Expr {
             kind: ExprKind::Call(function, self.args),

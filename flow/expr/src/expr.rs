@@ -41,6 +41,8 @@ pub struct Function {
     pub(crate) parameters: String,
     pub(crate) body: Arc<Body>,
     pub(crate) form: Form,
+    /// Computes the same as `body`, for many rows.
+    pub(crate) batched: Option<Arc<dyn crate::BatchFunction>>,
 }
 
 impl Function {

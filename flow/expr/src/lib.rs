@@ -1,5 +1,6 @@
 //! Flink SQL's scalar expressions, with Flink's type rules and results, evaluated row by row.
 
+mod batch;
 mod call;
 mod cast;
 mod coercion;
@@ -10,6 +11,7 @@ mod json_path;
 mod shortcut;
 mod text_form;
 
+pub use batch::{BatchFunction, BatchResult, BatchRow, VOLATILE_UDF, call_batched};
 pub use cast::{cast, legacy_cast};
 pub use coercion::{assign, common_type};
 pub use date_pattern::DatePattern;

@@ -72,7 +72,7 @@ impl Operator {
                 Keyed::Materialize => "Materialize",
                 Keyed::OldRows(_) => "OldRows",
                 Keyed::Sort(..) => "Sort",
-Keyed::Pattern(_) => "Match",
+                Keyed::Pattern(_) => "Match",
             },
         }
     }
@@ -184,7 +184,11 @@ impl Plan {
                             list(join.condition.iter().map(ToString::to_string))
                         )
                     }
-Keyed::Pattern(pattern) => format!("{pattern}, by {} and [{}]", self.names(node, &[pattern.time.column]), list(pattern.order.iter().map(order))),
+                    Keyed::Pattern(pattern) => format!(
+                        "{pattern}, by {} and [{}]",
+                        self.names(node, &[pattern.time.column]),
+                        list(pattern.order.iter().map(order))
+                    ),
                     Keyed::Sort(_, keys) => list(keys.iter().map(order)),
                     Keyed::Normalize | Keyed::Materialize => "rows".to_owned(),
                     Keyed::OldRows(old_rows) if old_rows.is_unique => "one row".to_owned(),

@@ -69,7 +69,7 @@ fn needs_all_ties(logic: &Keyed, side: usize) -> bool {
         Keyed::TemporalJoin(..) => side == 1,
         Keyed::Over(_, frame, _) => matches!(frame, Frame::Range(_)),
         Keyed::Sort(time, order) => time.is_some() && order.len() > 1,
-Keyed::Pattern(pattern) => !pattern.order.is_empty(),
+        Keyed::Pattern(pattern) => !pattern.order.is_empty(),
         Keyed::Join(_)
         | Keyed::SortedOver(_)
         | Keyed::Normalize
@@ -84,7 +84,7 @@ fn time_of_input(operator: &Operator, side: usize) -> Option<Time> {
         Operator::Keyed { logic, .. } => match logic {
             Keyed::MergedWindows(merged) => Some(merged.time),
             Keyed::Sessions(time, _) | Keyed::Over(time, ..) => Some(*time),
-Keyed::Pattern(pattern) => Some(pattern.time),
+            Keyed::Pattern(pattern) => Some(pattern.time),
             Keyed::Sort(time, _) => *time,
             Keyed::IntervalJoin(_, times, _) | Keyed::TemporalJoin(_, times) => Some(times[side]),
             _ => None,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use flow_expr::{Expr, ExprKind};
+use flow_expr::{Expr, ExprKind, VOLATILE_UDF};
 use flow_model::Value;
 
 /// Their results depend on when they are called.
@@ -19,6 +19,7 @@ const VOLATILE: &[&str] = &[
     "RAND",
     "RAND_INTEGER",
     "UUID",
+    VOLATILE_UDF,
 ];
 
 /// They evaluate their first argument, and the others only if those are needed.
@@ -59,7 +60,7 @@ pub(crate) fn is_volatile(expr: &Expr) -> bool {
 /// Whether each evaluation draws a new value.
 pub(crate) fn is_random(expr: &Expr) -> bool {
     contains(expr, &|part| {
-        matches!(name(part), "RAND" | "RAND_INTEGER" | "UUID")
+        matches!(name(part), "RAND" | "RAND_INTEGER" | "UUID" | VOLATILE_UDF)
     })
 }
 

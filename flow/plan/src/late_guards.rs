@@ -144,6 +144,7 @@ impl Plan {
         found.retain(|Guard { condition, .. }| {
             is_repeatable(condition)
                 && !is_volatile(condition)
+                && !condition.is_batched()
                 && size(condition) <= INLINED_SIZE_MAX
         });
         found

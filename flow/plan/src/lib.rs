@@ -31,8 +31,8 @@ pub use node::{
     Attribute, Clock, Frame, Join, JoinKind, Keyed, Lookup, MergedWindows, Node, OldRows, Operator,
     Rank, Role, Service, SortKey, SortedOver, Time, UnknownRows, WindowShape, Windows,
 };
-pub use replay::{Derivation, ReleaseTime, WindowedInput};
 pub use pattern::{Pattern, Quantifier, Reference, Skip, Summary, Variable};
+pub use replay::{Derivation, ReleaseTime, WindowedInput};
 pub use table::{Column, Position, Sink, Source, Table};
 
 /// A job.

@@ -98,16 +98,25 @@ impl fmt::Display for Reference {
             Summary::Last(offset) => write!(f, "Last({arguments}, {offset})"),
             Summary::Aggregate(call) => write!(f, "{:?}({arguments})", call.reducer),
         }?;
-        self.variable.map_or(Ok(()), |variable| write!(f, " of V{variable}"))
+        self.variable
+            .map_or(Ok(()), |variable| write!(f, " of V{variable}"))
     }
 }
 
 impl fmt::Display for Pattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, variable) in self.variables.iter().enumerate() {
-            let Quantifier { min, max, is_greedy } = variable.quantifier;
+            let Quantifier {
+                min,
+                max,
+                is_greedy,
+            } = variable.quantifier;
             let max = max.map(|max| max.to_string()).unwrap_or_default();
-            write!(f, "V{index}{{{min},{max}}}{} ", if is_greedy { " greedy" } else { "" })?;
+            write!(
+                f,
+                "V{index}{{{min},{max}}}{} ",
+                if is_greedy { " greedy" } else { "" }
+            )?;
             if let Some(condition) = &variable.condition {
                 write!(f, "as {condition} ")?;
             }
@@ -115,6 +124,7 @@ impl fmt::Display for Pattern {
 
         let references = Vec::from_iter(self.references.iter().map(Reference::to_string));
         write!(f, "over [{}], skip {:?}", references.join(", "), self.skip)?;
-        self.within_ms.map_or(Ok(()), |within| write!(f, ", within {within} ms"))
+        self.within_ms
+            .map_or(Ok(()), |within| write!(f, ", within {within} ms"))
     }
 }

@@ -172,12 +172,14 @@ impl Plan {
                         used.fill(Need::Nothing);
                         whole.extend(inputs_of(&merged.calls).chain([merged.time.column]));
                     }
-Keyed::Pattern(pattern) => {
-used.fill(Need::Nothing);
-for expr in pattern.references.iter().flat_map(|it| &it.arguments) { require(expr, &Need::All, &mut used); }
-whole.push(pattern.time.column);
-whole.extend(pattern.order.iter().map(|key| key.column));
-}
+                    Keyed::Pattern(pattern) => {
+                        used.fill(Need::Nothing);
+                        for expr in pattern.references.iter().flat_map(|it| &it.arguments) {
+                            require(expr, &Need::All, &mut used);
+                        }
+                        whole.push(pattern.time.column);
+                        whole.extend(pattern.order.iter().map(|key| key.column));
+                    }
                     Keyed::Sessions(time, _) => whole.push(time.column),
                     Keyed::Rank(rank) => {
                         rank.numbered = output[width].any();

@@ -107,7 +107,9 @@ impl Plan {
             match &node.operator {
                 Operator::Project(exprs) => expr = inline(&expr, exprs),
                 Operator::Source(source, Some(watermark)) => {
-                    let is_plain = |expr: &Expr| is_repeatable(expr) && !is_volatile(expr) && !expr.is_batched();
+                    let is_plain = |expr: &Expr| {
+                        is_repeatable(expr) && !is_volatile(expr) && !expr.is_batched()
+                    };
                     let is_usable = is_plain(&expr) && is_plain(watermark) && !node.updates;
                     return (is_usable && time.clock != Clock::Processing).then(|| WindowedInput {
                         source: *source,

@@ -25,6 +25,8 @@ pub(crate) enum Statement {
         object: Object,
     },
     CreateFunction(Name, crate::FunctionDefinition),
+    Function(FunctionStatement),
+    AddJar(String),
     Drop {
         name: Name,
         if_exists: bool,
@@ -47,6 +49,31 @@ pub(crate) enum Statement {
     Set(String, Option<String>),
     /// The brackets of a statement set, and statements that only show something in a terminal.
     NoEffect,
+}
+
+/// A statement about a function in a Java class or a PyFlink module.
+pub(crate) struct FunctionStatement {
+    pub(crate) name: Name,
+    pub(crate) kind: FunctionKind,
+    pub(crate) action: FunctionAction,
+    /// `IF EXISTS` or `IF NOT EXISTS`.
+    pub(crate) is_lenient: bool,
+    pub(crate) jars: Vec<String>,
+}
+
+/// Functions of different kinds may have the same name. The first kind wins.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum FunctionKind {
+    System,
+    Temporary,
+    Catalog,
+}
+
+pub(crate) enum FunctionAction {
+    Create(crate::FlinkFunction),
+    Replace(crate::FlinkFunction),
+    Alter(crate::FlinkFunction),
+    Drop,
 }
 
 pub(crate) enum Change {
@@ -185,6 +212,8 @@ pub(crate) enum TableRef {
     Joins(Vec<Joined>),
     /// With the flag, `WITH ORDINALITY`.
     Unnest(Term, bool),
+    /// A call of a table function.
+    Function(Term),
     Recognize(Box<Recognize>),
     Windows {
         function: &'static str,
@@ -210,7 +239,12 @@ pub(crate) struct Recognize {
 }
 
 #[derive(Clone)]
-pub(crate) enum AfterMatch { PastLastRow, ToNextRow, ToFirst(Name), ToLast(Name) }
+pub(crate) enum AfterMatch {
+    PastLastRow,
+    ToNextRow,
+    ToFirst(Name),
+    ToLast(Name),
+}
 
 #[derive(Clone)]
 pub(crate) struct Order {
@@ -256,6 +290,8 @@ pub(crate) enum TermKind {
 #[derive(Clone, Default)]
 pub(crate) struct Call {
     pub(crate) name: String,
+    /// The name as the script has it. An operator has none.
+    pub(crate) written: Option<Name>,
     pub(crate) distinct: bool,
     pub(crate) filter: Option<Term>,
     pub(crate) over: Option<Window>,

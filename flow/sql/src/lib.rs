@@ -2,6 +2,7 @@
 
 mod ast;
 mod catalog;
+mod flink_functions;
 mod lines;
 mod parse;
 mod planner;
@@ -13,6 +14,8 @@ pub use catalog::{
     Access, Catalog, DERIVED_KEY, KEY_COLUMN, OWNS_TOPIC, ROW_PER_RECORD, column_of_field,
     declaration, field_of_column,
 };
+pub use flink_functions::{Argument, BoundFunction, FlinkCall, FlinkFunction, FunctionType};
+pub use flow_expr::{BatchFunction, BatchResult};
 use flow_model::{Changelog, DataType, Field, Options, Value, Zone};
 use flow_plan::{Plan, Position, Table};
 use lines::Lines;
@@ -104,10 +107,15 @@ pub type FunctionBody = Arc<dyn Fn(&[Value]) -> Result<Value, String> + Send + S
 pub trait Functions {
     /// Checks a definition without running any of it.
     fn define(&self, definition: &FunctionDefinition) -> Result<FunctionBody, String>;
+
+    /// Finds the types of a call. `None` leaves them unknown, which gives a plan that cannot run.
+    fn bind(&self, _call: &FlinkCall<'_>) -> Result<Option<BoundFunction>, String> {
+        Err("Java classes and Python modules cannot be loaded here".to_owned())
+    }
 }
 
 /// Plans all statements as one job, with `zone` as the default session zone. For each statement that fails, returns its first error
-/// and all its unsupported clauses and functions.
+/// and all its unsupported functions.
 pub fn plan(script: &str, zone: Zone, connectors: &dyn Connectors) -> Result<Plan, Vec<SqlError>> {
     plan_with_functions(script, zone, connectors, None)
 }

@@ -148,7 +148,7 @@ impl<'a> Session<'a> {
                     ),
                 )
             }
-            other if explains || matches!(other, Statement::NoEffect) => {
+            other if explains || matches!(other, Statement::NoEffect | Statement::AddJar(_)) => {
                 fail(position, "the shell does not support this statement")
             }
             other => self.apply(planner, other, statement.trim(), position),

@@ -24,21 +24,32 @@ impl flow_sql::Connectors for Any {
     }
 }
 
+/// No function can be loaded.
+impl flow_sql::Functions for Any {
+    fn define(&self, _: &flow_sql::FunctionDefinition) -> Result<flow_sql::FunctionBody, String> {
+        Err("no code".to_owned())
+    }
+
+    fn bind(&self, _: &flow_sql::FlinkCall<'_>) -> Result<Option<flow_sql::BoundFunction>, String> {
+        Ok(None)
+    }
+}
+
 /// The script starts on line 2.
 fn plan(script: &str) -> Result<Plan, Vec<String>> {
     let table = "\u{feff}CREATE TABLE t (k INT PRIMARY KEY NOT ENFORCED, v INT, ts TIMESTAMP(3), WATERMARK FOR ts AS ts);\r\n";
-    flow_sql::plan(&format!("{table}{script}"), Zone::UTC, &Any)
+    flow_sql::plan_with_functions(&format!("{table}{script}"), Zone::UTC, &Any, Some(&Any))
         .map_err(|errors| errors.iter().map(ToString::to_string).collect())
 }
 
 #[test]
 fn each_bad_statement_is_reported_with_line_and_column() {
-    let script = "CREATE FUNCTION f AS 'a.B';\nSELECT * FROM t MATCH_RECOGNIZE (x);\nSELECT K FROM t;\nSET 'table.exec.emit.allow-lateness' = '1 h';\nCREATE TABLE s WITH ('password' 'secret')";
+    let script = "CREATE FUNCTION f AS 'a.B' LANGUAGE C;\nSELECT * FROM t MATCH_RECOGNIZE (x);\nSELECT K FROM t;\nSET 'table.exec.emit.allow-lateness' = '1 h';\nCREATE TABLE s WITH ('password' 'secret')";
     assert_eq!(
         plan(script).unwrap_err(),
         [
-            "2:17: functions in Java classes and Python modules are not supported; use CREATE FUNCTION name(a TYPE) RETURNS TYPE LANGUAGE RUST, JAVASCRIPT or PYTHON AS $$ code $$",
-            "3:17: MATCH_RECOGNIZE is not supported",
+            "2:37: expected JAVA or SCALA or PYTHON, found C",
+            "3:34: expected PATTERN, found x",
             "4:8: column `K` does not exist; names are case-sensitive, and there is `k`",
             "5:1: the setting 'table.exec.emit.allow-lateness' is not supported",
             "6:33: expected =, found a string",
@@ -49,7 +60,7 @@ fn each_bad_statement_is_reported_with_line_and_column() {
 #[test]
 fn all_unsupported_clauses_and_functions_of_a_statement_are_reported() {
     let script = "SELECT mask(k), UPPER(geo(v)), NTILE(4) OVER (ORDER BY ts)
-FROM t MATCH_RECOGNIZE (DEFINE a AS v > LAST(v))
+FROM t MATCH_RECOGNIZE (ALL ROWS PER MATCH DEFINE a AS v > LAST(v))
 GROUP BY ROLLUP (k) EXCEPT SELECT CAST(score(v) AS MAP<INT, DECIMAL(3)>) FROM t";
     assert_eq!(
         plan(script).unwrap_err(),
@@ -57,10 +68,63 @@ GROUP BY ROLLUP (k) EXCEPT SELECT CAST(score(v) AS MAP<INT, DECIMAL(3)>) FROM t"
             "2:8: function MASK is not supported",
             "2:23: function GEO is not supported",
             "2:32: function NTILE is not supported",
-            "3:8: MATCH_RECOGNIZE is not supported",
+            "3:25: ALL ROWS PER MATCH is not supported",
             "4:40: function SCORE is not supported",
         ]
     );
+}
+
+#[test]
+fn a_result_of_unknown_type_suits_every_place_and_hides_no_other_error() {
+    let with_function = |script| plan(&format!("CREATE FUNCTION f AS 'a.B'; {script}"));
+    for script in [
+        "INSERT INTO t SELECT f(k).a[1].b * 2, -f(v), f(ts) + INTERVAL '1' DAY FROM t WHERE f(k)",
+        "SELECT UPPER(f(k)), ROUND(AVG(f(v)), 2) FROM t GROUP BY f(k) HAVING SUM(f(v)) > 1",
+        "SELECT a, w.b FROM t, LATERAL TABLE(f(k)) w JOIN t u ON u.k = w.c",
+        "INSERT INTO t SELECT k, w.* FROM t LEFT JOIN LATERAL TABLE(f(k)) w ON TRUE",
+        "SELECT a || b FROM t, UNNEST(f(k)) AS w(a, b) UNION SELECT 'x'",
+        "CREATE TABLE s (v INT, e AS f(v), WATERMARK FOR e AS e - INTERVAL '1' SECOND);
+         SELECT COUNT(*) FROM s GROUP BY TUMBLE(e, INTERVAL '1' DAY)",
+    ] {
+        with_function(script).expect(script);
+    }
+    for (script, error) in [
+        ("SELECT f(w) FROM t", "column `w` does not exist"),
+        ("SELECT g(f(v)) FROM t", "function G is not supported"),
+        ("SELECT b FROM t, LATERAL TABLE(f(k)) w(a)", "column `b`"),
+        ("INSERT INTO t SELECT f(k), ts, ts FROM t", "cannot assign"),
+        ("SELECT f(v) FROM t GROUP BY k", "if f is an aggregate"),
+        (
+            "DROP FUNCTION f; SELECT f(1)",
+            "function F is not supported",
+        ),
+        ("CREATE FUNCTION F AS 'a.C'", "exists already"),
+    ] {
+        let errors = with_function(script).unwrap_err();
+        assert!(errors[0].contains(error), "{script}: {errors:?}");
+    }
+}
+
+#[test]
+fn patterns_that_flink_lacks_are_refused() {
+    for (clauses, error) in [
+        ("PATTERN (A | B)", "alternatives"),
+        ("PATTERN ((A B)+ C)", "not to a group"),
+        ("PATTERN (A B+)", "greedy"),
+        ("PATTERN (A*? B?)", "not optional"),
+        ("PATTERN (A B A)", "twice"),
+        ("PATTERN (A{3,2} B)", "upper bound"),
+        ("PATTERN (A) WITHIN INTERVAL '1' MONTH", "WITHIN takes"),
+        (
+            "MEASURES SUM(A.v + B.v) AS s PATTERN (A B)",
+            "one pattern variable",
+        ),
+        ("MEASURES NEXT(A.v) AS n PATTERN (A)", "outside the match"),
+    ] {
+        let clause = format!("MATCH_RECOGNIZE (ORDER BY ts {clauses} DEFINE A AS TRUE)");
+        let errors = plan(&format!("SELECT * FROM t {clause}")).unwrap_err();
+        assert!(errors[0].contains(error), "{clauses}: {errors:?}");
+    }
 }
 
 #[test]
@@ -208,6 +272,7 @@ fn mutated_scripts_give_a_plan_or_an_error() {
     let prelude = std::fs::read_to_string("../flink/prelude.sql").unwrap();
     let cases = std::fs::read_dir("../flink/cases")
         .unwrap()
+        .chain(std::fs::read_dir("../flink/functions").unwrap())
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension().unwrap() == "sql");
     for case in cases {
@@ -284,12 +349,12 @@ const FEATURES: &[(&str, &str)] = &[
     ("Other catalogs", "CREATE CATALOG c WITH ('type' = 'paimon'); SELECT 1"),
     ("Lookup joins with `jdbc` tables", "SELECT * FROM (SELECT v, PROCTIME() AS p FROM t) a JOIN t FOR SYSTEM_TIME AS OF a.p ON a.v = t.k"),
     (
-        "`MATCH_RECOGNIZE`",
+        "[`MATCH_RECOGNIZE`](patterns.md)",
         "SELECT * FROM t MATCH_RECOGNIZE (ORDER BY ts PATTERN (a) DEFINE a AS TRUE)",
     ),
     (
-        "User-defined functions in Java or PyFlink ([rewrite them](operators.md#functions-in-sql))",
-        "CREATE FUNCTION f AS 'a.B'; SELECT 1",
+        "[Scalar and table functions in Java or PyFlink](functions.md)",
+        "CREATE FUNCTION f AS 'a.B'; SELECT f(1)",
     ),
     ("`INSERT OVERWRITE`","INSERT OVERWRITE t SELECT * FROM t",
     ),

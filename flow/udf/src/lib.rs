@@ -1,4 +1,4 @@
-//! Runs users' functions in WebAssembly, JavaScript and Python, within limits.
+//! Runs users' functions in WebAssembly, JavaScript, Python and Java, within limits.
 //!
 //! A guest takes a batch through the steps of one [`Program`], record by record. State, output and HTTP are [`Call`]s to
 //! its [`Host`], which are the same in each language.
@@ -8,6 +8,7 @@
     reason = "time limits need a clock, and end a job without changing a result"
 )]
 
+pub mod flink;
 mod integers;
 mod javascript;
 mod program;
@@ -35,6 +36,8 @@ pub struct Policy {
     pub variables: Vec<(String, String)>,
     /// The interpreter; none if Python is not allowed.
     pub python: Option<PathBuf>,
+    /// The JVM; none if Java is not allowed.
+    pub java: Option<PathBuf>,
     /// `HOST`, `HOST:PORT` or `*.DOMAIN`.
     pub http_hosts: Vec<String>,
     /// The instances of a service that makes HTTP calls.
@@ -43,7 +46,7 @@ pub struct Policy {
     pub cache: Option<PathBuf>,
 }
 
-/// Allows neither Python nor HTTP.
+/// Allows neither Python, Java nor HTTP.
 impl Default for Policy {
     fn default() -> Self {
         Self {
@@ -51,6 +54,7 @@ impl Default for Policy {
             memory_bytes: 512 << 20,
             variables: Vec::new(),
             python: None,
+            java: None,
             http_hosts: Vec::new(),
             http_concurrency: 1,
             cache: None,

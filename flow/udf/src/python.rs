@@ -6,9 +6,11 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Child, Command};
 use std::time::Duration;
 
+use crate::flink::Platform;
 use crate::{
     Call, Fault, Guest, Operation, Policy, Program, Record, SharedHost, lock, to_json, too_large,
     too_slow,
@@ -35,6 +37,21 @@ const ALIVE: u32 = 102;
 const TOO_SLOW: i64 = 1;
 const TOO_LARGE: i64 = 2;
 
+/// A command that sees none of the worker's secrets.
+pub(crate) fn isolated(program: &Path, policy: &Policy) -> Command {
+    let inherited = INHERITED.map(|name| Some((name, std::env::var_os(name)?)));
+    let mut command = Command::new(program);
+    command
+        .env_clear()
+        .envs(inherited.into_iter().flatten())
+        // Each of NumPy's threads would reserve memory.
+        .env("OPENBLAS_NUM_THREADS", "1")
+        .envs(policy.variables.iter().cloned())
+        // Ctrl-C must not reach it before the job has committed.
+        .process_group(0);
+    command
+}
+
 /// An interpreter with the functions of one program. It is killed when dropped.
 pub struct Python {
     child: Child,
@@ -56,28 +73,17 @@ impl Python {
         policy: &Policy,
         host: Option<SharedHost>,
     ) -> Result<Self, Fault> {
-        let interpreter = policy.python.as_ref().ok_or_else(|| {
-            "Python runs without a sandbox, so a worker must be started with --allow-python"
-                .to_owned()
-        })?;
+        let interpreter = Platform::Python.program(policy)?;
         let spawn = || {
             let (ours, theirs) = UnixStream::pair()?;
             ours.set_read_timeout(Some(policy.timeout + KILL_DELAY))?;
             ours.set_write_timeout(Some(policy.timeout + KILL_DELAY))?;
             let position = tempfile::tempfile()?;
             position.set_len(16)?;
-            let inherited = INHERITED.map(|name| Some((name, std::env::var_os(name)?)));
-            let child = Command::new(interpreter)
+            let child = isolated(interpreter, policy)
                 .args(["-c", DRIVER])
-                .env_clear()
-                .envs(inherited.into_iter().flatten())
-                // Each of NumPy's threads would reserve memory.
-                .env("OPENBLAS_NUM_THREADS", "1")
-                .envs(policy.variables.iter().cloned())
                 .stdin(OwnedFd::from(theirs))
                 .stdout(position.try_clone()?)
-                // Ctrl-C must not reach it before the job has committed.
-                .process_group(0)
                 .spawn()?;
             io::Result::Ok((child, ours, position))
         };

@@ -2,6 +2,7 @@
 
 mod accumulators;
 mod aggregate;
+mod batched;
 mod early_aggregate;
 mod held;
 mod identity;
@@ -79,7 +80,7 @@ pub(crate) fn create(plan: &Plan, index: usize, ties: Ties) -> Box<dyn Logic> {
             })
         }
         Keyed::MergedWindows(plan) => merged_windows::create(plan),
-Keyed::Pattern(plan) => Box::new(pattern::Matcher::new(plan, accepts_ties)),
+        Keyed::Pattern(plan) => Box::new(pattern::Matcher::new(plan, accepts_ties)),
         Keyed::Sessions(time, gap) => Box::new(windows::Sessions { time, gap }),
         Keyed::Rank(rank) => Box::new(rank::TopN {
             rank,

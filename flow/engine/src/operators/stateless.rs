@@ -6,7 +6,7 @@ use flow_expr::{Context, Expr, ExprKind};
 use flow_model::{DataType, Row, Value, Zone};
 use flow_plan::{Node, Operator};
 
-use super::{Result, windows};
+use super::{Result, batched, windows};
 use crate::event::{Body, Event, Failure};
 
 /// Filters and projections work in place.
@@ -17,6 +17,9 @@ pub(crate) fn process(
     zone: Zone,
 ) -> std::result::Result<Vec<Event>, Failure> {
     match &node.operator {
+        other if batched::is_batched(other) => {
+            return batched::process(node, events, context, zone);
+        }
         Operator::Union => {}
         Operator::Filter(condition) => retain(&mut events, context, |values, context| {
             condition.holds(values, context)

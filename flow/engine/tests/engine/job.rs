@@ -8,7 +8,7 @@ use flow_engine::{Activity, Changes, Engine, Store, StoreError};
 use flow_model::{Changelog, DataType, Options, Row, Value, Zone, print_row};
 use flow_plan::{Plan, Table};
 
-const TABLES: &str = "
+pub(crate) const TABLES: &str = "
     CREATE TABLE a (k INT, v INT, ts TIMESTAMP(3), pt AS PROCTIME(), WATERMARK FOR ts AS ts - INTERVAL '1' SECOND);
     CREATE TABLE b LIKE a;
     CREATE TABLE periodic LIKE a;
@@ -20,7 +20,7 @@ const TABLES: &str = "
     CREATE TABLE dimension (k INT, v INT);
     CREATE TABLE upserts (k BIGINT PRIMARY KEY NOT ENFORCED, v BIGINT);";
 
-struct ByKey;
+pub(crate) struct ByKey;
 
 impl flow_sql::Connectors for ByKey {
     fn source(&self, table: &Table) -> Result<Changelog, String> {
@@ -127,7 +127,11 @@ impl Job {
     }
 
     pub(crate) fn of_script(script: &str) -> Self {
-        let plan = Arc::new(flow_sql::plan(script, Zone::UTC, &ByKey).expect(script));
+        Self::of_plan(flow_sql::plan(script, Zone::UTC, &ByKey).expect(script))
+    }
+
+    pub(crate) fn of_plan(plan: Plan) -> Self {
+        let plan = Arc::new(plan);
         let store = Arc::default();
         Self {
             engine: start(&plan, &store, 1),

@@ -1,6 +1,7 @@
 //! The engine over a store in memory, with time as an input.
 #![cfg(test)]
 
+mod batches;
 mod changes;
 mod evictions;
 mod folding;

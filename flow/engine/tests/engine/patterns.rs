@@ -3,7 +3,9 @@
 use crate::job::{Job, row};
 
 fn recognize(clauses: &str) -> Job {
-    Job::new(&format!("SELECT * FROM tight MATCH_RECOGNIZE (PARTITION BY k ORDER BY ts {clauses})"))
+    Job::new(&format!(
+        "SELECT * FROM tight MATCH_RECOGNIZE (PARTITION BY k ORDER BY ts {clauses})"
+    ))
 }
 
 #[test]
@@ -27,7 +29,15 @@ fn a_match_waits_for_an_earlier_one_until_that_expires() {
         "MEASURES A.v AS v, MATCH_ROWTIME() AS t PATTERN (A B*? C) WITHIN INTERVAL '5' SECOND
          DEFINE C AS C.v = A.v",
     );
-    job.push("tight", &[row(1, 7, 1_000), row(1, 8, 2_000), row(1, 8, 3_000), row(2, 0, 5_999)]);
+    job.push(
+        "tight",
+        &[
+            row(1, 7, 1_000),
+            row(1, 8, 2_000),
+            row(1, 8, 3_000),
+            row(2, 0, 5_999),
+        ],
+    );
     assert_eq!(job.take(), [""; 0]);
 
     job.restart(2);
@@ -63,7 +73,10 @@ fn what_has_no_result_or_no_bound_stops_the_job() {
         ("AFTER MATCH SKIP TO A PATTERN (A B)", "the first row"),
         ("AFTER MATCH SKIP TO Z PATTERN (A Z? B)", "has no row"),
         ("MEASURES SUM(1 / v) AS s PATTERN (A)", "zero"),
-        ("PATTERN (A B*? C*? D*? E*? F*? G*? Z)", "more than 10000 unfinished"),
+        (
+            "PATTERN (A B*? C*? D*? E*? F*? G*? Z)",
+            "more than 10000 unfinished",
+        ),
     ] {
         let mut job = recognize(&format!("{clauses} DEFINE Z AS v < 0"));
         let rows = (0..30).map(|time| row(1, 0, time)).collect();

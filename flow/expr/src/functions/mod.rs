@@ -68,15 +68,23 @@ pub fn call_external(
 
 /// As `expr`, but NULL in place of an error for a row that one of the `conditions` rejects.
 pub fn guarded(expr: Expr, conditions: Vec<Expr>) -> Expr {
-    let data_type = expr.data_type.clone();
+    let (data_type, is_batched) = (expr.data_type.clone(), expr.is_batched());
     let call = Call::new("GUARDED", [vec![expr], conditions].concat());
-    let bound = call.lazy(data_type, |args, row, context| {
-        args[0].eval(row, context).or_else(|error| {
+    let bound = call.lazy(data_type, move |args, row, context| {
+        let is_rejected = |context: &mut crate::Context| {
             let mut results = args[1..]
                 .iter()
                 .map(|condition| condition.eval(row, context));
-            let is_rejected = results.any(|result| result.is_ok_and(|holds| !holds.is_true()));
-            is_rejected.then_some(flow_model::Value::Null).ok_or(error)
+            results.any(|result| result.is_ok_and(|holds| !holds.is_true()))
+        };
+        // An error in a batch cannot be taken back.
+        if is_batched && is_rejected(context) {
+            return Ok(flow_model::Value::Null);
+        }
+        args[0].eval(row, context).or_else(|error| {
+            is_rejected(context)
+                .then_some(flow_model::Value::Null)
+                .ok_or(error)
         })
     });
     bound.expect("binding checks nothing")

@@ -9,8 +9,17 @@ use crate::ast::{Call, Term, TermKind, Window};
 use crate::{At, Result, fail};
 
 impl Parser {
+    /// Whether a name, with or without its database and catalog, and a parenthesis come next.
+    pub(super) fn is_call(&self) -> bool {
+        ["_ (", "_ . _ (", "_ . _ . _ ("]
+            .iter()
+            .any(|start| self.is(start))
+    }
+
     pub(super) fn function(&mut self) -> Result<Term> {
-        let (position, name) = (self.position(), self.name()?.text.to_uppercase());
+        let (position, written) = (self.position(), self.table_name()?);
+        let parts = written.qualifiers.iter().chain([&written.text]);
+        let name = Vec::from_iter(parts.map(|part| part.to_uppercase())).join(".");
         if matches!(name.as_str(), "CAST" | "TRY_CAST") {
             let (value, (), declared) = self.parenthesized(|parser| {
                 Ok((parser.term()?, parser.expect("AS")?, parser.data_type()?))
@@ -44,6 +53,7 @@ impl Parser {
         Ok(Term {
             kind: TermKind::Call(Box::new(Call {
                 name,
+                written: Some(written),
                 distinct,
                 filter,
                 over,
@@ -93,6 +103,12 @@ impl Parser {
             || (has_keywords && self.eat_any(&["FROM", "FOR", "IN", "PLACING"]).is_some())
         {
             args.push(self.term()?);
+        }
+        if self.is("=>") {
+            return fail(
+                self.position(),
+                "named arguments are not supported; pass them by position",
+            );
         }
         args.extend(self.clause("TO", Self::unit)?);
         if name == "TRIM" && args.len() == 2 {

@@ -238,7 +238,7 @@ impl Parser {
                 None if self.is_subquery() => leaf(TermKind::Query(self.subquery()?)),
                 None if self.is("(") => <[Term; 1]>::try_from(self.group(Self::term)?)
                     .map_or_else(|items| call("ROW", items), |[only]| only),
-                None if self.is("_ (") => self.function()?,
+                None if self.is_call() => self.function()?,
                 None if !self.is_name() => return self.expected("an expression"),
                 None => match self.eat_any(NILADIC) {
                     Some(name) => call(name, Vec::new()),

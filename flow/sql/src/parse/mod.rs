@@ -5,6 +5,7 @@ mod cursor;
 mod data_type;
 pub(crate) mod excerpt;
 mod expression;
+mod function;
 mod literal;
 mod pattern;
 mod query;

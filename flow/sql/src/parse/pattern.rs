@@ -6,7 +6,11 @@ use super::Parser;
 use crate::ast::{AfterMatch, Name, Recognize, TableRef, Term};
 use crate::{Result, fail};
 
-const ONCE: Quantifier = Quantifier { min: 1, max: Some(1), is_greedy: false };
+const ONCE: Quantifier = Quantifier {
+    min: 1,
+    max: Some(1),
+    is_greedy: false,
+};
 
 impl Parser {
     /// Wraps `input` if the clause comes next.
@@ -17,7 +21,10 @@ impl Parser {
             return Ok(input);
         }
         if !matches!(input, TableRef::Named(..) | TableRef::Query(_)) {
-            return fail(self.position(), "MATCH_RECOGNIZE takes a table or a subquery");
+            return fail(
+                self.position(),
+                "MATCH_RECOGNIZE takes a table or a subquery",
+            );
         }
         let clause = self.parenthesized(|parser| parser.recognize(input))?;
         Ok(TableRef::Recognize(Box::new(clause)))
@@ -39,7 +46,10 @@ impl Parser {
 
         self.expect("DEFINE")?;
         let definitions = self.list(|parser| {
-            Ok((parser.name()?, parser.expect("AS").and_then(|()| parser.term())?))
+            Ok((
+                parser.name()?,
+                parser.expect("AS").and_then(|()| parser.term())?,
+            ))
         })?;
         Ok(Recognize {
             input,
@@ -79,8 +89,14 @@ impl Parser {
         let mut variables = Vec::new();
         while variables.is_empty() || !self.is(")") {
             let position = self.position();
-            if ["|", "PERMUTE (", "{ -", "^", "$"].iter().any(|start| self.is(start)) {
-                return fail(position, "a pattern cannot have alternatives, PERMUTE, exclusions or anchors");
+            if ["|", "PERMUTE (", "{ -", "^", "$"]
+                .iter()
+                .any(|start| self.is(start))
+            {
+                return fail(
+                    position,
+                    "a pattern cannot have alternatives, PERMUTE, exclusions or anchors",
+                );
             }
 
             let mut group = match self.is("(") {
@@ -90,7 +106,12 @@ impl Parser {
             match (self.quantifier()?, &mut group[..]) {
                 (ONCE, _) => {}
                 (quantifier, [(_, own)]) if *own == ONCE => *own = quantifier,
-                _ => return fail(position, "a quantifier applies to one variable, not to a group"),
+                _ => {
+                    return fail(
+                        position,
+                        "a quantifier applies to one variable, not to a group",
+                    );
+                }
             }
             variables.extend(group);
         }
@@ -119,10 +140,17 @@ impl Parser {
 
         let is_reluctant = self.eat("?");
         if max.is_some_and(|max| max < min.max(1)) {
-            return fail(position, "the upper bound must be positive and not below the lower one");
+            return fail(
+                position,
+                "the upper bound must be positive and not below the lower one",
+            );
         } else if is_reluctant && (min, max) == (0, Some(1)) {
             return fail(position, "the reluctant quantifier ?? is not supported");
         }
-        Ok(Quantifier { min, max, is_greedy: !is_reluctant && max != Some(min.max(1)) })
+        Ok(Quantifier {
+            min,
+            max,
+            is_greedy: !is_reluctant && max != Some(min.max(1)),
+        })
     }
 }

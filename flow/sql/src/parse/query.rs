@@ -215,7 +215,7 @@ impl Parser {
         let (mut items, mut kind, mut is_natural) = (Vec::new(), JoinKind::Inner, false);
         loop {
             let (position, table) = (self.position(), self.table_ref()?);
-let table = self.recognized(table)?;
+            let table = self.recognized(table)?;
             let (as_of, alias, columns) = (
                 self.clause("FOR SYSTEM_TIME AS OF", Self::term)?,
                 self.alias()?,
@@ -279,9 +279,11 @@ let table = self.recognized(table)?;
             self.nested(|parser| parser.parenthesized(Self::joins))
                 .map(TableRef::Joins)
         } else if self.eat_any(&["TABLE", "LATERAL TABLE"]).is_some() {
-            self.parenthesized(Self::window_function)
-        } else if self.is_name() && self.is("_ (") {
-            self.window_function()
+            self.parenthesized(Self::table_function)
+        } else if (self.is("LATERAL _ (") && self.eat("LATERAL"))
+            || (self.is_name() && self.is("_ ("))
+        {
+            self.table_function()
         } else {
             self.table_or_query()
         }
@@ -310,12 +312,9 @@ let table = self.recognized(table)?;
         })
     }
 
-    fn window_function(&mut self) -> Result<TableRef> {
+    fn table_function(&mut self) -> Result<TableRef> {
         let Some(function) = self.eat_any(&["TUMBLE", "HOP", "CUMULATE", "SESSION"]) else {
-            return fail(
-                self.position(),
-                "table functions other than TUMBLE, HOP, CUMULATE and SESSION are not supported",
-            );
+            return self.function().map(TableRef::Function);
         };
         self.expect("(")?;
         self.eat("DATA =>");

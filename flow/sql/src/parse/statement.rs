@@ -28,6 +28,9 @@ impl Parser {
                 .and_then(|()| self.finish())
                 .map(|()| Statement::NoEffect);
         }
+        if let Some(statement) = self.function_statement()? {
+            return self.finish().map(|()| statement);
+        }
         if let Some(statement) = self.namespace_statement()? {
             return self.finish().map(|()| statement);
         }
@@ -63,8 +66,7 @@ impl Parser {
                 name: self.table_name()?,
                 change: self.change()?,
             },
-            // Connectors are built in, and a function of the jar is refused where it is declared.
-            Some("ADD JAR") => self.string().map(|_| Statement::NoEffect)?,
+            Some("ADD JAR") => Statement::AddJar(self.string()?),
             Some("INSERT INTO") => {
                 let (table, hints) = (self.table_name()?, self.hints("OPTIONS")?);
                 let constant = |parser: &mut Self| {
@@ -209,12 +211,6 @@ impl Parser {
 
     fn function_definition(&mut self) -> Result<Statement> {
         let name = self.name()?;
-        if !self.is("(") {
-            return fail(
-                name.position,
-                "functions in Java classes and Python modules are not supported; use CREATE FUNCTION name(a TYPE) RETURNS TYPE LANGUAGE RUST, JAVASCRIPT or PYTHON AS $$ code $$",
-            );
-        }
         let parameters = match self.eat("( )") {
             true => Vec::new(),
             false => self.group(|it| Ok(it.name().and_then(|_| it.data_type())?.data_type))?,

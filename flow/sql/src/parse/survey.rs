@@ -101,7 +101,7 @@ impl Parser {
     pub(crate) fn needs_event_time(&mut self) -> bool {
         let found = self.survey(|parser| {
             let is_clause = parser.is("FOR SYSTEM_TIME") || parser.is("MATCH_RECOGNIZE (");
-(is_clause || parser.is_call_of(WINDOWS)).then_some(())
+            (is_clause || parser.is_call_of(WINDOWS)).then_some(())
         });
         !found.is_empty()
     }

@@ -6,9 +6,10 @@ use flow_expr::{Expr, ExprKind};
 use flow_model::DataType;
 use flow_plan::Position;
 
-use super::Planner;
+use super::flink_functions::Usage;
 use super::graph::Named;
 use super::rewrite::{as_column, columns_of, conjuncts, renumber};
+use super::{Planner, unknown};
 use crate::ast::{Name, Term, TermKind, Window};
 use crate::{At, Result, fail};
 
@@ -167,6 +168,10 @@ impl Scope {
         if let (None, Some(outer), true) = (table, &self.outer, found.is_empty()) {
             found = outer.candidates(None, name);
         }
+        if found.is_empty() {
+            let any = self.visible(table).find(|it| it.name == unknown::COLUMNS);
+            found.extend(any.map(|it| it.expr.clone()));
+        }
         match (found.pop(), found.is_empty()) {
             (Some(expr), true) => Ok(expr),
             (Some(_), false) => Err(format!("column `{name}` is ambiguous")),
@@ -216,8 +221,10 @@ impl Scope {
 
 impl Planner<'_> {
     pub(super) fn bind(&mut self, scope: &mut Scope, term: &Term) -> Result<Expr> {
-        self.resolve(scope, term)
-            .and_then(|expr| scope.grouped(&expr, term.position))
+        let expr = self.resolve(scope, term)?;
+        scope
+            .grouped(&expr, term.position)
+            .map_err(|error| self.suspect_aggregate(term, error))
     }
 
     pub(super) fn bind_all<'t>(
@@ -233,7 +240,11 @@ impl Planner<'_> {
 
     /// The conjuncts of a condition.
     pub(super) fn bind_condition(&mut self, scope: &mut Scope, term: &Term) -> Result<Vec<Expr>> {
-        match self.bind(scope, term)? {
+        let condition = self.bind(scope, term)?;
+        match self
+            .assume(condition, &DataType::Boolean)
+            .at(term.position)?
+        {
             expr if expr.data_type == DataType::Boolean => Ok(conjuncts(&expr)),
             expr => fail(
                 term.position,
@@ -249,7 +260,10 @@ impl Planner<'_> {
             .first()
             .and_then(|qualifier| scope.table(qualifier));
         let items = match star.args.first() {
-            Some(row) if table.is_none() => fields(&self.resolve(scope, row)?),
+            Some(row) if table.is_none() => match self.resolve(scope, row)? {
+                row if self.is_unknown(&row) => vec![(unknown::COLUMNS.to_owned(), row)],
+                row => fields(&row),
+            },
             _ => scope
                 .visible(table)
                 .map(|binding| (binding.name.clone(), binding.expr.clone()))
@@ -277,6 +291,9 @@ impl Planner<'_> {
                 Some(found) => found,
                 None => {
                     let row = self.resolve(scope, &args[0])?;
+                    if self.is_unknown(&row) {
+                        return unknown::call(name, vec![row]).at(*position);
+                    }
                     fields(&row)
                         .into_iter()
                         .find(|field| field.0 == *name)
@@ -315,7 +332,12 @@ impl Planner<'_> {
                 _ => {
                     let args = args.iter().map(|arg| self.resolve(scope, arg));
                     let args = args.collect::<Result<_>>()?;
-                    self.call(&call.name, args)
+                    match self.flink_function(term, Usage::Scalar) {
+                        Some(function) => {
+                            self.call_flink_function(&function, Usage::Scalar, scope.node, args)
+                        }
+                        None => self.call(&call.name, args),
+                    }
                 }
             },
         }

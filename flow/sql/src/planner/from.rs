@@ -57,14 +57,19 @@ impl Planner<'_> {
     fn input(&mut self, scope: &mut Scope, left: Option<usize>, item: &Joined) -> Result<Input> {
         let offset = left.map_or(0, |left| self.width(left));
         let (node, mut columns) = match (&item.table, left) {
-            (TableRef::Unnest(term, ordinality), _) => {
-                let (collection, left) = (
-                    self.bind(scope, term)?,
-                    left.unwrap_or_else(|| self.single_row(Vec::new())),
-                );
-                let node = self
-                    .unnest(left, collection, item.kind == JoinKind::Left, *ordinality)
-                    .at(term.position)?;
+            (TableRef::Unnest(term, _) | TableRef::Function(term), _) => {
+                let left = left.unwrap_or_else(|| self.single_row(Vec::new()));
+                let node = if let TableRef::Unnest(_, ordinality) = item.table {
+                    let collection = self.bind(scope, term)?;
+                    let width = item.columns.len().saturating_sub(ordinality.into());
+                    self.assume_rows(collection, width)
+                        .and_then(|it| {
+                            self.unnest(left, it, item.kind == JoinKind::Left, ordinality)
+                        })
+                        .at(term.position)?
+                } else {
+                    self.table_function(scope, left, term, item)?
+                };
                 let columns = bindings(None, self.identity(node).split_off(offset));
                 return Ok(Input {
                     node,
@@ -211,7 +216,7 @@ impl Planner<'_> {
         match (left.filter(|_| !is_joined), as_of) {
             (None, _) if item.kind.keeps(1) || (item.kind.keeps(0) && !conditions.is_empty()) => {
                 Err(
-                    "an outer join with UNNEST or a LATERAL aggregate must be LEFT JOIN … ON TRUE"
+                    "an outer join with UNNEST, a table function or a LATERAL aggregate must be LEFT JOIN … ON TRUE"
                         .to_owned(),
                 )
             }
@@ -239,11 +244,11 @@ impl Planner<'_> {
         match table {
             TableRef::Named(name, hints) => self.scan(name, hints, versioned),
             TableRef::Query(query) | TableRef::Lateral(query) => self.query(query),
-TableRef::Recognize(clause) => {
-let input = self.table(&clause.input, false)?;
-self.recognize(input, clause)
-}
-            TableRef::Unnest(..) | TableRef::Joins(_) => {
+            TableRef::Recognize(clause) => {
+                let input = self.table(&clause.input, false)?;
+                self.recognize(input, clause)
+            }
+            TableRef::Function(_) | TableRef::Unnest(..) | TableRef::Joins(_) => {
                 unreachable!("a window function takes a table or a query")
             }
             TableRef::Windows {

@@ -16,7 +16,7 @@ pub(super) struct Declared {
 
 impl Planner<'_> {
     pub(crate) fn has_function(&self, name: &str) -> bool {
-        self.functions.contains_key(name)
+        self.functions.contains_key(name) || self.flink_functions.has(name)
     }
 
     pub(super) fn create_function(
@@ -48,6 +48,9 @@ impl Planner<'_> {
                     self.namespaces.database().into(),
                     DataType::String,
                 ));
+            }
+            if args.iter().any(|arg| self.is_unknown(arg)) {
+                return self.call_with_unknown(name, args);
             }
             return self.built_in(name, args);
         };

@@ -249,6 +249,7 @@ impl Planner<'_> {
     }
 
     pub(super) fn rename(&mut self, input: usize, names: &[Name]) -> Result<usize> {
+        let input = self.assume_width(input, names.len());
         match names {
             [] => Ok(input),
             [first, ..] if names.len() != self.width(input) => fail(

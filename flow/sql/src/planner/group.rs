@@ -330,6 +330,7 @@ impl Planner<'_> {
                 *arg = flow_expr::cast(arg.clone(), &to, None, false).at(term.position)?;
             }
         }
+        let is_unknown = args.iter().any(|arg| self.is_unknown(arg));
         let types: Vec<_> = args.iter().map(|arg| arg.data_type.clone()).collect();
         let mismatch = || {
             format!(
@@ -359,6 +360,7 @@ impl Planner<'_> {
             scale: types.first().map_or(0, DataType::scale),
             data_type: widened
                 .or_else(|| reducer.result_type(&types))
+                .or(is_unknown.then_some(DataType::Null))
                 .ok_or_else(mismatch)
                 .at(term.position)?,
         })

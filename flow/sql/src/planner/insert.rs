@@ -89,6 +89,7 @@ impl Planner<'_> {
         } else {
             listed.len()
         };
+        let input = self.assume_width(input, expected);
         if self.width(input) != expected {
             return fail(
                 name.position,

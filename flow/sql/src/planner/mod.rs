@@ -5,6 +5,7 @@ mod bind;
 mod catalog;
 mod cluster;
 mod constraints;
+mod flink_functions;
 mod from;
 mod functions;
 mod graph;
@@ -26,6 +27,7 @@ mod standard;
 mod subquery;
 mod ttl;
 mod type_of;
+mod unknown;
 mod views;
 mod windows;
 
@@ -46,6 +48,7 @@ pub(crate) struct Planner<'a> {
     pub(crate) runner: Option<&'a dyn crate::Functions>,
     /// By their names in upper case.
     functions: BTreeMap<String, functions::Declared>,
+    flink_functions: flink_functions::FlinkFunctions,
     pub(crate) cluster: cluster::Cluster,
     /// For the next query, which is the outermost of its statement.
     star: Star,
@@ -82,6 +85,7 @@ impl<'a> Planner<'a> {
             connectors,
             runner: None,
             functions: BTreeMap::new(),
+            flink_functions: Default::default(),
             cluster: Default::default(),
             star: Star::default(),
             names_columns: false,
@@ -120,6 +124,11 @@ impl<'a> Planner<'a> {
                 self.create(&name, if_missing, object)
             }
             Statement::CreateFunction(name, definition) => self.create_function(&name, definition),
+            Statement::Function(statement) => self.manage_function(statement),
+            Statement::AddJar(jar) => {
+                self.flink_functions.jars.push(jar);
+                Ok(())
+            }
             Statement::Drop { name, if_exists } => {
                 if self.drop_entry(&name) || if_exists {
                     Ok(())

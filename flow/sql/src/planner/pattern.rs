@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use flow_expr::Expr;
 use flow_model::DataType;
-use flow_plan::{Attribute, Clock, Keyed, Pattern, Position, Reference, Role, Skip, Summary, Time, Variable};
+use flow_plan::{
+    Attribute, Clock, Keyed, Pattern, Position, Reference, Role, Skip, Summary, Time, Variable,
+};
 
 use super::Planner;
 use super::bind::Scope;
@@ -36,7 +38,11 @@ enum Clause {
 }
 
 fn bound(expr: Expr, position: Position) -> Term {
-    Term { kind: TermKind::Literal(Box::new(expr)), args: Vec::new(), position }
+    Term {
+        kind: TermKind::Literal(Box::new(expr)),
+        args: Vec::new(),
+        position,
+    }
 }
 
 impl Resolver<'_> {
@@ -61,7 +67,9 @@ impl Resolver<'_> {
                 term.kind = TermKind::Name(column.clone());
             }
         }
-        term.args.iter_mut().for_each(|arg| self.remove_qualifiers(arg, found));
+        term.args
+            .iter_mut()
+            .for_each(|arg| self.remove_qualifiers(arg, found));
     }
 
     /// A term over one input row, and the variable whose rows it is meant for.
@@ -69,7 +77,10 @@ impl Resolver<'_> {
         let (mut term, mut found) = (term.clone(), BTreeSet::new());
         self.remove_qualifiers(&mut term, &mut found);
         if found.len() > 1 {
-            return fail(term.position, "an aggregate, FIRST or LAST must read one pattern variable");
+            return fail(
+                term.position,
+                "an aggregate, FIRST or LAST must read one pattern variable",
+            );
         }
         Ok((term, found.pop_first().flatten()))
     }
@@ -77,7 +88,8 @@ impl Resolver<'_> {
     fn column(&mut self, reference: Reference, data_type: DataType) -> Expr {
         let known = self.references.iter().position(|other| *other == reference);
         let index = known.unwrap_or_else(|| {
-            self.columns.push(plain(reference.to_string(), data_type.clone()));
+            self.columns
+                .push(plain(reference.to_string(), data_type.clone()));
             self.references.push(reference);
             self.references.len() - 1
         });
@@ -114,7 +126,11 @@ impl Resolver<'_> {
         let mut parts = vec![&mut expr];
         while let Some(part) = parts.pop() {
             if as_column(part).is_some() {
-                let reference = Reference { variable, arguments: vec![part.clone()], summary: row.clone() };
+                let reference = Reference {
+                    variable,
+                    arguments: vec![part.clone()],
+                    summary: row.clone(),
+                };
                 *part = self.column(reference, part.data_type.clone());
             } else {
                 parts.extend(part.children_mut());
@@ -131,7 +147,10 @@ impl Resolver<'_> {
             _ => None,
         };
         let Some(offset) = offset.and_then(|offset| usize::try_from(offset).ok()) else {
-            return fail(term.position, format!("{name} takes a value and an optional number of rows"));
+            return fail(
+                term.position,
+                format!("{name} takes a value and an optional number of rows"),
+            );
         };
 
         let value = &term.args[0];
@@ -141,9 +160,14 @@ impl Resolver<'_> {
             ("FIRST", _) => Summary::First(offset),
             _ if name == "LAST" || offset == 0 => Summary::Last(offset),
             // Flink reads it as LAST, unless it names the variable that is being defined.
-            ("PREV", Clause::Define(own)) if is_column && variable != Some(own) => Summary::Last(offset),
+            ("PREV", Clause::Define(own)) if is_column && variable != Some(own) => {
+                Summary::Last(offset)
+            }
             _ => {
-                return fail(term.position, format!("{name} cannot read rows outside the match; use LAST(value, {offset})"));
+                return fail(
+                    term.position,
+                    format!("{name} cannot read rows outside the match; use LAST(value, {offset})"),
+                );
             }
         };
         self.of_row(planner, value, &row)
@@ -155,7 +179,10 @@ impl Resolver<'_> {
             TermKind::Call(call) if !call.distinct && call.filter.is_none() && call.over.is_none()
         );
         if !is_plain || reducer(term).is_some_and(|reducer| reducer.needs_over()) {
-            return fail(term.position, "MATCH_RECOGNIZE takes aggregates without DISTINCT, FILTER and OVER");
+            return fail(
+                term.position,
+                "MATCH_RECOGNIZE takes aggregates without DISTINCT, FILTER and OVER",
+            );
         }
 
         let (term, variable) = self.unqualified(term)?;
@@ -174,8 +201,13 @@ impl Resolver<'_> {
         if term.function() == "MATCH_PROCTIME" && term.args.is_empty() {
             return flow_expr::call("PROCTIME", Vec::new()).at(term.position);
         }
-        let (Clause::Measures(keys), Clock::Event | Clock::EventInstant) = (self.clause, self.time.clock) else {
-            return fail(term.position, "MATCH_ROWTIME is a measure of a pattern in event time");
+        let (Clause::Measures(keys), Clock::Event | Clock::EventInstant) =
+            (self.clause, self.time.clock)
+        else {
+            return fail(
+                term.position,
+                "MATCH_ROWTIME is a measure of a pattern in event time",
+            );
         };
 
         let time = planner.column(self.input, self.time.column);
@@ -184,7 +216,10 @@ impl Resolver<'_> {
             // As in Flink, an instant then shows as its time in UTC.
             [] => Ok(Expr::column(keys, DataType::Timestamp(3))),
             [only] if *only == time => Ok(Expr::column(keys, time.data_type)),
-            _ => fail(term.position, "MATCH_ROWTIME takes the time attribute or nothing"),
+            _ => fail(
+                term.position,
+                "MATCH_ROWTIME takes the time attribute or nothing",
+            ),
         }
     }
 }
@@ -196,15 +231,24 @@ fn check_variables(clause: &Recognize) -> Result {
     for (names, place) in [(used, "PATTERN"), (defined, "DEFINE")] {
         let mut seen = BTreeSet::new();
         if let Some(name) = names.iter().find(|name| !seen.insert(&name.text)) {
-            return fail(name.position, format!("`{}` appears twice in {place}", name.text));
+            return fail(
+                name.position,
+                format!("`{}` appears twice in {place}", name.text),
+            );
         }
     }
 
     let (last, quantifier) = clause.variables.last().expect("a pattern has a variable");
     if clause.variables.iter().all(|(_, it)| it.min == 0) {
-        fail(last.position, "a pattern needs a variable that is not optional")
+        fail(
+            last.position,
+            "a pattern needs a variable that is not optional",
+        )
     } else if quantifier.is_greedy {
-        fail(last.position, "a pattern cannot end with a greedy quantifier; add ? to it, or a variable for the row that ends the match")
+        fail(
+            last.position,
+            "a pattern cannot end with a greedy quantifier; add ? to it, or a variable for the row that ends the match",
+        )
     } else {
         Ok(())
     }
@@ -212,8 +256,13 @@ fn check_variables(clause: &Recognize) -> Result {
 
 fn skip(clause: &Recognize) -> Result<Skip> {
     let index = |name: &Name| {
-        let found = clause.variables.iter().position(|(other, _)| other.text == name.text);
-        found.ok_or_else(|| format!("the pattern has no variable `{}`", name.text)).at(name.position)
+        let found = clause
+            .variables
+            .iter()
+            .position(|(other, _)| other.text == name.text);
+        found
+            .ok_or_else(|| format!("the pattern has no variable `{}`", name.text))
+            .at(name.position)
     };
     Ok(match &clause.after {
         AfterMatch::PastLastRow => Skip::PastLastRow,
@@ -224,8 +273,12 @@ fn skip(clause: &Recognize) -> Result<Skip> {
 }
 
 fn within_ms(interval: &Term) -> Result<i64> {
-    let millis = interval.constant(&DataType::IntervalMillis).filter(|millis| *millis > 0);
-    millis.ok_or("WITHIN takes a positive interval of days to seconds").at(interval.position)
+    let millis = interval
+        .constant(&DataType::IntervalMillis)
+        .filter(|millis| *millis > 0);
+    millis
+        .ok_or("WITHIN takes a positive interval of days to seconds")
+        .at(interval.position)
 }
 
 impl Planner<'_> {
@@ -234,7 +287,11 @@ impl Planner<'_> {
         Scope::of_expressions(self.identity(node))
     }
 
-    fn input_columns<'t>(&mut self, input: usize, terms: impl Iterator<Item = &'t Term>) -> Result<Vec<usize>> {
+    fn input_columns<'t>(
+        &mut self,
+        input: usize,
+        terms: impl Iterator<Item = &'t Term>,
+    ) -> Result<Vec<usize>> {
         let mut scope = self.row_scope(input);
         let column = |term: &Term| {
             as_column(&self.bind(&mut scope, term)?)
@@ -244,7 +301,11 @@ impl Planner<'_> {
         terms.map(column).collect()
     }
 
-    fn variables(&mut self, clause: &Recognize, resolver: &mut Resolver<'_>) -> Result<Vec<Variable>> {
+    fn variables(
+        &mut self,
+        clause: &Recognize,
+        resolver: &mut Resolver<'_>,
+    ) -> Result<Vec<Variable>> {
         let mut variables = Vec::new();
         for (name, quantifier) in &clause.variables {
             resolver.clause = Clause::Define(variables.len());
@@ -253,7 +314,10 @@ impl Planner<'_> {
                 let term = resolver.resolve(self, term)?;
                 condition = all_of(self.bind_condition(&mut Scope::default(), &term)?);
             }
-            variables.push(Variable { quantifier: *quantifier, condition });
+            variables.push(Variable {
+                quantifier: *quantifier,
+                condition,
+            });
         }
         Ok(variables)
     }
@@ -267,12 +331,18 @@ impl Planner<'_> {
         let keys = self.input_columns(input, clause.partition.iter())?;
         let ordered = self.input_columns(input, clause.order.iter().map(|it| &it.term))?;
         let Some(first) = clause.order.first().filter(|first| !first.descending) else {
-            return fail(clause.position, "MATCH_RECOGNIZE needs an ORDER BY that starts with an ascending time attribute");
+            return fail(
+                clause.position,
+                "MATCH_RECOGNIZE needs an ORDER BY that starts with an ascending time attribute",
+            );
         };
         let time = self.time(input, ordered[0]).at(first.term.position)?;
 
         let used = clause.variables.iter().map(|(name, _)| name.text.as_str());
-        let defined = clause.definitions.iter().map(|(name, _)| name.text.as_str());
+        let defined = clause
+            .definitions
+            .iter()
+            .map(|(name, _)| name.text.as_str());
         let mut resolver = Resolver {
             input,
             time,
@@ -307,12 +377,20 @@ impl Planner<'_> {
         self.project_measures(matches, keys.len(), measures)
     }
 
-    fn project_measures(&mut self, matches: usize, key_count: usize, measures: Vec<(&Name, Expr)>) -> Result<usize> {
+    fn project_measures(
+        &mut self,
+        matches: usize,
+        key_count: usize,
+        measures: Vec<(&Name, Expr)>,
+    ) -> Result<usize> {
         let mut items = self.identity(matches);
         items.truncate(key_count);
         for (name, expr) in measures {
             if items.iter().any(|(other, _)| *other == name.text) {
-                return fail(name.position, format!("the result has two columns `{}`", name.text));
+                return fail(
+                    name.position,
+                    format!("the result has two columns `{}`", name.text),
+                );
             }
             items.push((name.text.clone(), expr));
         }

@@ -1,7 +1,7 @@
 //! Reading a table: source, watermark and computed columns.
 
 use flow_expr::Expr;
-use flow_model::{Changelog, Options};
+use flow_model::{Changelog, DataType, Options};
 use flow_plan::{Attribute, Keyed, Node, Operator, Role, Source};
 
 use super::Planner;
@@ -63,10 +63,19 @@ impl Planner<'_> {
         }
         let (mut watermark, mut watermark_lags) = (None, false);
         if let Some((column, term)) = &definition.watermark {
+            let assumed = |planner: &Self, expr| {
+                planner
+                    .assume(expr, &DataType::Timestamp(3))
+                    .at(column.position)
+            };
+            for (_, time) in items.iter_mut().filter(|(name, _)| *name == column.text) {
+                *time = assumed(self, time.clone())?;
+            }
             let mut scope = Scope::of_expressions(items.clone());
+            let bound = self.bind(&mut scope, term)?;
             if !scope.named(column)?.data_type.is_timestamp()
                 || !watermark
-                    .insert(self.bind(&mut scope, term)?)
+                    .insert(assumed(self, bound)?)
                     .data_type
                     .is_timestamp()
             {

@@ -67,6 +67,11 @@ const WITHOUT_EFFECT: &[&str] = &[
     "table.generated-code.",
 ];
 
+const JOB_PARAMETERS: &str = "pipeline.global-job-parameters";
+
+/// Prefixes of settings that are read when a function is loaded.
+const OF_FUNCTIONS: &[&str] = &[JOB_PARAMETERS, "python.files", "python.pythonpath"];
+
 /// Prefixes of unknown settings on which results may depend. Flink's others concern its runtime.
 const MAY_CHANGE_RESULTS: &[&str] = &[
     "table.exec.",
@@ -154,7 +159,7 @@ pub(super) fn interpret(
     for key in options
         .unread()
         .into_iter()
-        .filter(|key| !has_prefix(key, WITHOUT_EFFECT))
+        .filter(|key| !has_prefix(key, WITHOUT_EFFECT) && !has_prefix(key, OF_FUNCTIONS))
     {
         if has_prefix(key, MAY_CHANGE_RESULTS) {
             return Err(format!("the setting '{key}' is not supported"));
@@ -172,7 +177,12 @@ impl Planner<'_> {
         let settings = interpret(all, self.default_zone)?;
         let job_wide =
             |settings: &Settings| (settings.zone, settings.batch, settings.idle_timeout_ms);
-        if !self.plan.sinks.is_empty() && job_wide(&settings) != job_wide(&self.plan.settings) {
+        let changes_parameters = self.flink_functions.are_called
+            && key.starts_with(JOB_PARAMETERS)
+            && settings.all != self.plan.settings.all;
+        if !self.plan.sinks.is_empty()
+            && (changes_parameters || job_wide(&settings) != job_wide(&self.plan.settings))
+        {
             return Err(format!(
                 "'{key}' applies to the whole script: set it before the first INSERT or SELECT"
             ));

@@ -12,7 +12,7 @@ fn expires(logic: &Keyed, keys: &[usize]) -> bool {
         Keyed::Rank(rank) => rank.window.is_none() && !(keys.is_empty() && rank.order.is_empty()),
         Keyed::Over(_, frame, _) => !matches!(frame, Frame::Range(Some(_))),
         Keyed::Join(_)
-| Keyed::Pattern(_)
+        | Keyed::Pattern(_)
         | Keyed::SortedOver(_)
         | Keyed::Normalize
         | Keyed::Materialize

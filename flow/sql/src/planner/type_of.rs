@@ -12,7 +12,7 @@ use crate::Result;
 use crate::ast::{Term, TermKind};
 
 /// Their result is NULL only if an operand is.
-const OPERATORS: &[&str] = &[
+pub(super) const OPERATORS: &[&str] = &[
     "+", "-", "*", "NEGATE", "=", "<>", "<", "<=", ">", ">=", "AND", "OR", "NOT",
 ];
 
@@ -82,7 +82,7 @@ impl Planner<'_> {
         })
     }
 
-    fn summary_of_column(&self, node: usize, column: usize) -> Option<Summary> {
+    pub(super) fn summary_of_column(&self, node: usize, column: usize) -> Option<Summary> {
         let node = self.node(node);
         if node.columns.get(column)?.role != Role::Plain {
             return None;
@@ -108,7 +108,7 @@ impl Planner<'_> {
     }
 }
 
-fn of_literal(literal: &Expr) -> Option<Summary> {
+pub(super) fn of_literal(literal: &Expr) -> Option<Summary> {
     let value = literal.as_literal()?;
     let text = match &literal.data_type {
         DataType::String => format!("CHAR({})", value.as_str().chars().count()),

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use flow_dataflow::Policy;
+use flow_dataflow::{Inspection, Policy};
 use flow_model::parse_duration_ms;
 use java_properties::PropertiesIter;
 use thalweg_client::parse_bootstrap;
@@ -18,7 +18,10 @@ use crate::cluster::ClusterConfig;
 use crate::connect::ConnectorOptions;
 use crate::fleet::registry::Registry;
 use crate::handover::TakeoverFlags;
-use crate::job::{Environment, Job, MemoryBudget, Purpose, Script, cache_directory, check_name};
+use crate::job::{
+    Environment, Job, MemoryBudget, Purpose, Script, cache_directory, check_name, java_program,
+    local_policy,
+};
 #[cfg(feature = "query")]
 use crate::query::{listeners::Listeners, shell::ShellOptions};
 use crate::{Error, Result};
@@ -80,9 +83,12 @@ pub(super) enum Command {
         /// How long this worker may be silent before others take over its jobs.
         #[arg(long, value_name = "DURATION", default_value = "6s", value_parser = duration)]
         session_timeout: Duration,
-        /// Run Python operators. They can do whatever this process can.
+        /// Run Python operators and functions. They can do whatever this process can.
         #[arg(long, env = "THALWEG_FLOW_ALLOW_PYTHON")]
         allow_python: bool,
+        /// Run functions from jars. They can do whatever this process can.
+        #[arg(long, env = "THALWEG_FLOW_ALLOW_JAVA")]
+        allow_java: bool,
         #[command(flatten)]
         resources: Resources,
     },
@@ -177,11 +183,30 @@ pub(super) struct ScriptFile {
     pub(super) name: Option<String>,
     #[arg(skip)]
     pub(super) takeover: TakeoverFlags,
+    /// How its Java and PyFlink functions are loaded to find their types.
+    #[arg(skip = local_policy())]
+    pub(super) policy: Policy,
 }
 
 impl ScriptFile {
-    /// It uses the connection only for tables that the script does not declare.
+    /// It uses the connection only for tables that the script does not declare. The job cannot run.
     pub(super) fn plan(&self, connection: &Connection, purpose: Purpose) -> Result<(Script, Job)> {
+        self.resolve(connection, purpose, true)
+    }
+
+    fn resolve(
+        &self,
+        connection: &Connection,
+        purpose: Purpose,
+        allows_missing: bool,
+    ) -> Result<(Script, Job)> {
+        let output =
+            |line: &str| crate::log::log(format_args!("{}", line.replace(char::is_control, " ")));
+        let inspection = Inspection {
+            policy: self.policy.clone(),
+            output: std::sync::Arc::new(output),
+            allows_missing,
+        };
         let mut script = Script::read(&self.file)?;
         let settings = self.takeover.statements(&script.text)?;
         if !settings.is_empty() && (script.is_dataflow() || script.plan_connector(None)?.is_some())
@@ -195,17 +220,17 @@ impl ScriptFile {
         script.text += &settings;
 
         let catalog = || Ok(LiveCatalog::new(connection.config_or_default()?, None));
-        let job = script.resolve(self.name.as_deref(), purpose, catalog)?;
+        let job = script.resolve(self.name.as_deref(), purpose, Some(&inspection), catalog)?;
         Ok((script, job))
     }
 
-    /// Also compiles its Rust.
+    /// Also compiles its Rust, and needs all its functions.
     pub(super) fn compile(
         &self,
         connection: &Connection,
         purpose: Purpose,
     ) -> Result<(Script, Job)> {
-        let (mut script, mut job) = self.plan(connection, purpose)?;
+        let (mut script, mut job) = self.resolve(connection, purpose, false)?;
         script.compile(&mut job)?;
         Ok((script, job))
     }
@@ -237,11 +262,13 @@ pub(super) struct OperatorOptions {
 }
 
 impl OperatorOptions {
-    pub(super) fn policy(&self, allows_python: bool) -> Policy {
+    /// Allows all languages.
+    pub(super) fn policy(&self) -> Policy {
         Policy {
             timeout: self.operator_timeout,
             variables: self.env.clone(),
-            python: allows_python.then(|| self.python.clone()),
+            python: Some(self.python.clone()),
+            java: Some(java_program()),
             http_hosts: self.allow_http.clone(),
             http_concurrency: self.http_concurrency.into(),
             cache: cache_directory(),
@@ -284,14 +311,21 @@ pub(super) struct Resources {
 }
 
 impl Resources {
-    pub(super) fn environment(&self, cluster: ClusterConfig, allows_python: bool) -> Environment {
+    pub(super) fn policy(&self) -> Policy {
+        Policy {
+            memory_bytes: self.memory.operator(),
+            ..self.operators.policy()
+        }
+    }
+
+    pub(super) fn environment(&self, cluster: ClusterConfig, policy: Policy) -> Environment {
         Environment {
             runtime: tokio::runtime::Handle::current(),
             cluster,
             state_directory: self.state_dir.clone(),
             memory: self.memory,
             threads: self.threads.map(usize::from),
-            policy: self.operators.policy(allows_python),
+            policy,
             connectors: self.connectors.clone(),
         }
     }

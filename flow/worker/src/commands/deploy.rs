@@ -44,6 +44,8 @@ pub(super) async fn deploy(
     reset: bool,
     variables: Vec<(String, String)>,
 ) -> Result<()> {
+    let mut file = file.clone();
+    file.policy.variables.clone_from(&variables);
     let (mut script, job) = file.compile(connection, Purpose::DEPLOY.resetting(reset))?;
     job.operators.check_syntax()?;
     script.bundle.variables = variables;
@@ -77,7 +79,9 @@ pub(super) fn deploy_table(
             }
         };
     }
-    let job = script.resolve(Some(name), Purpose::DEPLOY, || Ok(Arc::clone(catalog)))?;
+    let job = script.resolve(Some(name), Purpose::DEPLOY, None, || {
+        Ok(Arc::clone(catalog))
+    })?;
     job.check_deployable(&script.file)?;
     let cluster = &catalog.cluster;
     wait(store(&mut registry, cluster, script, &job, false, false))?;

@@ -58,7 +58,11 @@ fn execute(
                 watch,
                 takeover,
             } => {
-                let script = ScriptFile { takeover, ..script };
+                let script = ScriptFile {
+                    takeover,
+                    policy: resources.policy(),
+                    ..script
+                };
                 let purpose = Purpose::RUN.resetting(reset);
                 let watch = watch.then(|| watch::Watch::new(&script, &connection, purpose));
                 let (_, job) = script.compile(&connection, purpose)?;
@@ -80,13 +84,17 @@ fn execute(
                 id,
                 session_timeout,
                 allow_python,
+                allow_java,
             } => {
+                let mut policy = resources.policy();
+                policy.python.take_if(|_| !allow_python);
+                policy.java.take_if(|_| !allow_java);
                 run::worker(
                     connection.config_or_default()?,
                     &resources,
                     id,
                     session_timeout,
-                    allow_python,
+                    policy,
                 )
                 .await
             }

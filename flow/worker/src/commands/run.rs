@@ -45,7 +45,7 @@ pub(super) async fn run(
                 result.clear(&client, &cluster).await?;
             }
         }
-        let mut environment = resources.environment(cluster.clone(), true);
+        let mut environment = resources.environment(cluster.clone(), resources.policy());
         environment.connectors.allow_programs = true;
         let Some(watch) = &mut watch else {
             return run_until(job, environment, &metrics, shutdown).await;
@@ -131,7 +131,7 @@ pub(super) async fn worker(
     resources: &Resources,
     id: Option<String>,
     session_timeout: Duration,
-    allows_python: bool,
+    policy: flow_dataflow::Policy,
 ) -> Result<()> {
     #[cfg(feature = "query")]
     let _queries = resources.listeners.start(Some(&cluster), true)?;
@@ -139,7 +139,7 @@ pub(super) async fn worker(
     let config = WorkerConfig {
         id,
         session_timeout,
-        environment: resources.environment(cluster, allows_python),
+        environment: resources.environment(cluster, policy),
         metrics: metrics::serve(resources.metrics)?,
     };
     worker::run(config, shutdown_signal(LAST_COMMIT)?).await

@@ -218,7 +218,7 @@ pub(super) fn test(options: &TestOptions) -> Result<()> {
             )
         })
     };
-    let policy = options.operators.policy(true);
+    let policy = options.operators.policy();
     job.operators.load(&job.name, policy, options.memory)?;
     let mut engine = Engine::new(Arc::clone(&job.plan), Arc::new(EmptyStore), 1, 0)?;
     job.operators

@@ -20,7 +20,7 @@ mod takeover;
 pub use memory::MemoryBudget;
 pub(crate) use operator_log::{LogLine, OperatorLog};
 pub use operators::Bundle;
-pub(crate) use operators::cache_directory;
+pub(crate) use operators::{cache_directory, java_program, local_policy};
 pub(crate) use resolve::Purpose;
 pub(crate) use result_topics::EarlierResult;
 pub(crate) use runner::Control;

@@ -7,7 +7,10 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use flow_dataflow::{Dataflow, Files, Functions, Policy, Runtime, Toolchain};
+use flow_dataflow::{
+    Dataflow, Files, FlinkFunctions, FunctionProcesses, Functions, PinnedFunctions, Policy,
+    Runtime, Toolchain,
+};
 use flow_engine::{Engine, Store};
 use flow_plan::Plan;
 use serde::{Deserialize, Serialize};
@@ -36,6 +39,9 @@ pub struct Bundle {
     /// The definitions of the tables that the script does not declare.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) tables: Definitions,
+    /// The types and files of its Java and PyFlink functions.
+    #[serde(skip_serializing_if = "PinnedFunctions::is_empty")]
+    pub(super) functions: PinnedFunctions,
 }
 
 /// The files of a bundle. With a directory, missing ones are added from it.
@@ -62,6 +68,22 @@ pub(crate) fn cache_directory() -> Option<PathBuf> {
     };
     let caches = variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")));
     variable("THALWEG_FLOW_CACHE").or_else(|| Some(caches?.join("thalweg/flow")))
+}
+
+/// The JVM that Flink's own scripts would take.
+pub(crate) fn java_program() -> PathBuf {
+    let home = std::env::var_os("JAVA_HOME").filter(|home| !home.is_empty());
+    home.map_or("java".into(), |home| Path::new(&home).join("bin/java"))
+}
+
+/// For the commands that have no options for operators.
+pub(crate) fn local_policy() -> Policy {
+    let python = std::env::var_os("THALWEG_FLOW_PYTHON");
+    Policy {
+        python: Some(python.map_or("python3".into(), Into::into)),
+        java: Some(java_program()),
+        ..Policy::default()
+    }
 }
 
 impl Script {
@@ -113,7 +135,8 @@ impl Script {
         Ok(job)
     }
 
-    /// Compiles the Rust of a job that was planned from this script, and adds the module to both.
+    /// Compiles the Rust of a job that was planned from this script, and adds the module and the
+    /// types of its Java and PyFlink functions to both.
     pub(crate) fn compile(&mut self, job: &mut Job) -> Result<()> {
         let cache = cache_directory().unwrap_or_else(|| "thalweg-flow-cache".into());
         let toolchain = &mut Toolchain {
@@ -130,6 +153,7 @@ impl Script {
             let packed = packed.map_err(|cause| format!("cannot compress the module: {cause}"))?;
             self.bundle.module = Some(BASE64_STANDARD.encode(packed));
         }
+        self.bundle.functions = job.operators.flink_functions.pinned.clone();
         job.operators.bundle = self.bundle.clone();
         Ok(())
     }
@@ -172,6 +196,7 @@ impl Job {
 pub(crate) struct Operators {
     pub(crate) dataflow: Option<Arc<Dataflow>>,
     pub(super) functions: Functions,
+    pub(crate) flink_functions: FlinkFunctions,
     pub(super) bundle: Bundle,
     pub(crate) log: Arc<OperatorLog>,
     /// None until it is loaded.
@@ -188,16 +213,14 @@ impl Operators {
 
     /// Whether the job has operators or functions that the user wrote.
     pub(crate) fn has_code(&self) -> bool {
-        self.dataflow.is_some() || !self.functions.is_empty()
+        self.dataflow.is_some()
+            || !self.functions.is_empty()
+            || !self.flink_functions.pinned.is_empty()
     }
 
     /// Checks the syntax of JavaScript and Python, without running them.
     pub(crate) fn check_syntax(&self) -> Result<()> {
-        let python = std::env::var_os("THALWEG_FLOW_PYTHON");
-        let policy = &Policy {
-            python: Some(python.map_or("python3".into(), Into::into)),
-            ..Policy::default()
-        };
+        let policy = &local_policy();
         self.dataflow
             .iter()
             .try_for_each(|dataflow| dataflow.check_syntax(policy))?;
@@ -214,6 +237,7 @@ impl Operators {
         if self.runtime.is_some() || !self.has_code() {
             return Ok(());
         }
+        self.flink_functions.check_allowed(&policy)?;
         let unpack = |text: &String| {
             let (packed, mut module) = (BASE64_STANDARD.decode(text).ok()?, Vec::new());
             let decoder = zstd::Decoder::new(&packed[..]).ok()?;
@@ -251,19 +275,20 @@ impl Operators {
         Ok(())
     }
 
-    /// Starts what was [loaded](Self::load) in a new engine.
+    /// Starts what was [loaded](Self::load) in a new engine, which needs the result as long as it runs.
     pub(crate) fn start(
         &self,
         engine: &mut Engine,
         plan: &Plan,
         store: Arc<dyn Store>,
-    ) -> Result<()> {
+    ) -> Result<FunctionProcesses> {
         let Some(runtime) = &self.runtime else {
-            return Ok(());
+            return Ok(FunctionProcesses::default());
         };
         if let Some(dataflow) = &self.dataflow {
             engine.attach(dataflow.start(plan, &store, runtime)?);
         }
-        Ok(self.functions.start(runtime)?)
+        self.functions.start(runtime)?;
+        Ok(self.flink_functions.start(runtime, &plan.settings)?)
     }
 }

@@ -53,6 +53,7 @@ impl Outputs {
 
 pub(super) struct Pipeline {
     engine: Engine,
+    _functions: flow_dataflow::FunctionProcesses,
     inputs: Inputs,
     outputs: Outputs,
     load: Load,
@@ -102,7 +103,7 @@ impl Pipeline {
             context.threads,
             fastrand::u64(..),
         )?;
-        job.operators.start(&mut engine, &job.plan, store.clone())?;
+        let functions = job.operators.start(&mut engine, &job.plan, store.clone())?;
         for (node, lookup) in job.plan.lookups() {
             if faker::is_faker(&lookup.table) {
                 engine.attach_lookup(node, Box::new(faker::FakerLookup::open(lookup)?));
@@ -119,6 +120,7 @@ impl Pipeline {
         }
         Ok(Self {
             engine,
+            _functions: functions,
             inputs,
             outputs: Outputs {
                 sinks,

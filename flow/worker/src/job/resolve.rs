@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use flow_dataflow::Inspection;
 use thalweg_client::Client;
 
 use super::{Job, Script, result_topics};
@@ -41,10 +42,12 @@ impl Script {
     /// As [`Self::plan`]. It connects to the cluster only if the script has a table that it does not declare.
     ///
     /// A job keeps the definitions that it had, unless the script has changed so that it needs the current ones.
+    /// Without `inspection`, none of the script's code runs.
     pub(crate) fn resolve(
         &mut self,
         name: Option<&str>,
         purpose: Purpose,
+        inspection: Option<&Inspection>,
         cluster: impl FnOnce() -> Result<Arc<LiveCatalog>>,
     ) -> Result<Job> {
         let outline = flow_sql::outline(&self.text);
@@ -52,7 +55,7 @@ impl Script {
         let result_table =
             (purpose.is_deployed && outline.is_one_query).then_some(job_name.as_str());
         let offline = PinnedCatalog::new(Definitions::new(), None);
-        let planned = self.plan_quietly(name, &offline, result_table);
+        let planned = self.plan_quietly(name, &offline, result_table, inspection);
         if !offline.lacks_cluster() {
             return planned.map(|job| self.with_warnings(job));
         }
@@ -67,7 +70,7 @@ impl Script {
         };
         let plan_with = |stored| {
             let catalog = PinnedCatalog::new(stored, Some(Arc::clone(live)));
-            let planned = self.plan_quietly(name, &catalog, result_table);
+            let planned = self.plan_quietly(name, &catalog, result_table, inspection);
             planned.map(|job| (job, catalog.used()))
         };
         let is_known = !stored.is_empty();

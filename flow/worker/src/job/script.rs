@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flow_dataflow::{Inspection, LIB_SETTING};
 use flow_model::{Row, Zone, parse_duration_ms};
 use flow_plan::Plan;
 use serde::{Deserialize, Serialize};
@@ -128,7 +129,7 @@ impl Script {
     pub fn plan(&self, name: Option<&str>) -> Result<Job> {
         let catalog = PinnedCatalog::new(self.bundle.tables.clone(), None);
         let result_table = self.bundle.tables.get(RESULT_TABLE).map(String::as_str);
-        let job = self.plan_quietly(name, &catalog, result_table)?;
+        let job = self.plan_quietly(name, &catalog, result_table, None)?;
         Ok(self.with_warnings(job))
     }
 
@@ -137,6 +138,7 @@ impl Script {
         name: Option<&str>,
         catalog: &Arc<PinnedCatalog>,
         result_table: Option<&str>,
+        inspection: Option<&Inspection>,
     ) -> Result<Job> {
         let file = &self.file;
         if self.is_dataflow() {
@@ -149,7 +151,8 @@ impl Script {
         }
         let (zone, functions) = (
             self.default_zone()?,
-            flow_dataflow::Declarations::new(file, &self.text),
+            flow_dataflow::Declarations::new(file, &self.text)
+                .with_flink_functions(self.bundle.functions.clone(), inspection.cloned()),
         );
         let cluster = flow_sql::InCluster {
             catalog: Arc::clone(catalog) as Arc<dyn flow_sql::Catalog>,
@@ -172,6 +175,7 @@ impl Script {
             Assessment::of(&job)
                 .map_err(|cause| format!("{file}: cannot take over from Flink: {cause}"))?;
         }
+        job.operators.flink_functions = functions.flink_functions();
         job.operators.functions = functions.finish();
         Ok(job)
     }
@@ -190,10 +194,11 @@ impl Script {
                         parse_duration_ms(value).map_err(invalid)? as u64,
                     ))
                 }
+                LIB_SETTING => {}
                 key if Request::SETTINGS.contains(&key) => {}
                 _ if key.starts_with("thalweg.") => {
                     return Err(invalid(format!(
-                        "unknown setting; there are '{MEMORY_SETTING}', '{}'",
+                        "unknown setting; there are '{MEMORY_SETTING}', '{LIB_SETTING}', '{}'",
                         Request::SETTINGS.join("', '")
                     ))
                     .into());
@@ -241,10 +246,19 @@ impl Script {
                 self.file
             ));
         }
+        for (name, cause) in &job.operators.flink_functions.unverified {
+            log(format_args!(
+                "warning: {}: the types of function {name} are not checked: {cause}",
+                self.file
+            ));
+        }
         for key in &job.plan.settings.ignored {
             let consequence = match key.as_str() {
                 "execution.savepoint.path" | "execution.state-recovery.path" => {
                     "; to continue from a savepoint of Flink, use --take-over --savepoint"
+                }
+                "python.executable" | "python.client.executable" => {
+                    "; --python names the interpreter"
                 }
                 _ => "",
             };

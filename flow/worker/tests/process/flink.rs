@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use walkdir::WalkDir;
 
-use crate::harness::Workspace;
+use crate::harness::{Process, Workspace};
 
 fn files(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     WalkDir::new(folder)
@@ -47,7 +47,7 @@ fn numbered(text: &str) -> Vec<String> {
 }
 
 /// The result in the form of a recording, and the standard error.
-fn run(root: &Path, case: &Path) -> (Vec<String>, String) {
+fn run(root: &Path, case: &Path, start: fn(&Workspace) -> Process) -> (Vec<String>, String) {
     let script = [&root.join("prelude.sql"), case].map(|path| fs::read_to_string(path).unwrap());
     let workspace = Workspace::new(&script.concat());
     for file in files(&root.join("data")) {
@@ -56,7 +56,7 @@ fn run(root: &Path, case: &Path) -> (Vec<String>, String) {
             fs::read(&file).unwrap(),
         );
     }
-    let mut process = workspace.run();
+    let mut process = start(&workspace);
     let mut rows = match process.exit_code() {
         Some(0)
             if case
@@ -90,18 +90,23 @@ fn run(root: &Path, case: &Path) -> (Vec<String>, String) {
 
 #[test]
 fn results_equal_those_recorded_from_flink() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../flink");
     let filter = std::env::var("FLOW_CASE").unwrap_or_default();
+    compare("cases", &filter, Workspace::run);
+}
+
+/// Runs the cases of a folder whose names contain `filter`.
+pub(crate) fn compare(folder: &str, filter: &str, start: fn(&Workspace) -> Process) {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../flink");
     let (mut count, mut different) = (0, Vec::new());
-    for case in files(&root.join("cases")) {
+    for case in files(&root.join(folder)) {
         let name = case.file_name().unwrap().to_str().unwrap();
-        if !name.ends_with(".sql") || !name.contains(&filter) {
+        if !name.ends_with(".sql") || !name.contains(filter) {
             continue;
         }
         count += 1;
         let recorded = fs::read_to_string(case.with_extension("out"))
             .unwrap_or_else(|cause| format!("no recording: {cause}"));
-        let (mut extra, stderr) = run(&root, &case);
+        let (mut extra, stderr) = run(&root, &case, start);
         let missing: Vec<_> = recorded
             .lines()
             .filter(|row| !remove(&mut extra, row))

@@ -24,6 +24,7 @@ mod example;
 mod faker;
 mod files;
 mod flink;
+mod flink_functions;
 mod handover;
 mod harness;
 mod kafka;

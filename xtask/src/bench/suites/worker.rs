@@ -30,7 +30,7 @@ const WORKER: &str = "thalweg-flow";
 const OLDER_WORKER: &str = "older thalweg-flow";
 const FLINK: &str = "Flink";
 
-const SCENARIOS: [Entry; 11] = [
+const SCENARIOS: [Entry; 12] = [
     Entry::new(
         "nexmark",
         "The 23 queries of the standard Nexmark that Flink runs",
@@ -73,6 +73,11 @@ const SCENARIOS: [Entry; 11] = [
         "file-sink",
         "A SQL job writes rows of five columns from JSON to local Parquet files, and to Parquet \
          and JSON objects. The servers are the broker and MinIO",
+    ),
+    Entry::new(
+        "functions",
+        "A Java function masks a card's number in each JSON record between two topics. CPU time \
+         includes the JVM that finds the function's types and the one that runs it, from their start",
     ),
     Entry::new(
         "operators",

@@ -40,7 +40,12 @@ struct Offer<'a> {
 
 impl Offer<'_> {
     fn satisfies(&mut self, scope: &mut Scope, variable: usize) -> Result<bool> {
-        let Matcher { pattern, slots, reads, .. } = self.matcher;
+        let Matcher {
+            pattern,
+            slots,
+            reads,
+            ..
+        } = self.matcher;
         let Some(condition) = &pattern.variables[variable].condition else {
             return Ok(true);
         };
@@ -61,7 +66,11 @@ impl Offer<'_> {
     /// next one, even if the greedy one is full.
     fn is_barred(&mut self, scope: &mut Scope, place: Place) -> Result<bool> {
         match place.variable.checked_sub(1).filter(|_| place.taken == 0) {
-            Some(previous) if self.matcher.pattern.variables[previous].quantifier.is_greedy => {
+            Some(previous)
+                if self.matcher.pattern.variables[previous]
+                    .quantifier
+                    .is_greedy =>
+            {
                 self.satisfies(scope, previous)
             }
             _ => Ok(false),
@@ -134,10 +143,16 @@ impl Matcher {
     /// Whether `run` can complete only together with the first one, whose match then discards it.
     /// Without this, a streak of n rows would have n runs.
     fn is_futile(&self, run: &Run, runs: &Runs) -> bool {
-        let Some(first) = runs.partial.first().filter(|first| first.place == run.place) else {
+        let Some(first) = runs
+            .partial
+            .first()
+            .filter(|first| first.place == run.place)
+        else {
             return false;
         };
-        let mut read = self.reads[run.place.variable.saturating_sub(1)..].iter().flatten();
+        let mut read = self.reads[run.place.variable.saturating_sub(1)..]
+            .iter()
+            .flatten();
         self.pattern.skip == Skip::PastLastRow
             && self.deadline(first) == self.deadline(run)
             && read.all(|index| first.slots[*index] == run.slots[*index])
@@ -149,7 +164,8 @@ impl Matcher {
 
     /// Drops the runs that `WITHIN` has ended, and emits the matches that have waited for them.
     fn expire(&self, scope: &mut Scope, runs: &mut Runs, time: i64) -> Result {
-        runs.partial.retain(|run| self.deadline(run).is_none_or(|deadline| time < deadline));
+        runs.partial
+            .retain(|run| self.deadline(run).is_none_or(|deadline| time < deadline));
         self.emit(scope, runs, time)
     }
 
@@ -166,7 +182,13 @@ impl Matcher {
         };
         for run in std::mem::take(&mut runs.partial).into_iter().chain([new]) {
             let verdicts = vec![None; self.reads.len()];
-            Offer { matcher: self, run: &run, row, verdicts }.branch(scope, runs)?;
+            Offer {
+                matcher: self,
+                run: &run,
+                row,
+                verdicts,
+            }
+            .branch(scope, runs)?;
         }
         runs.next_number += 1;
 

@@ -25,7 +25,10 @@ pub(super) struct Place {
 
 impl Place {
     pub(super) fn next_variable(self) -> Self {
-        Self { variable: self.variable + 1, taken: 0 }
+        Self {
+            variable: self.variable + 1,
+            taken: 0,
+        }
     }
 
     pub(super) fn after_row(self, quantifier: Quantifier) -> Self {
@@ -33,7 +36,10 @@ impl Place {
         match quantifier.max {
             Some(max) if taken == max => self.next_variable(),
             Some(_) => Self { taken, ..self },
-            None => Self { taken: taken.min(quantifier.min.max(1)), ..self },
+            None => Self {
+                taken: taken.min(quantifier.min.max(1)),
+                ..self
+            },
         }
     }
 }
@@ -52,8 +58,16 @@ pub(super) struct Run {
 
 impl Run {
     fn to_value(&self) -> Value {
-        let numbers = [self.start, self.start_ms, self.place.variable as i64, self.place.taken as i64];
-        let head = numbers.into_iter().map(Value::Int).chain([self.resume_at.into()]);
+        let numbers = [
+            self.start,
+            self.start_ms,
+            self.place.variable as i64,
+            self.place.taken as i64,
+        ];
+        let head = numbers
+            .into_iter()
+            .map(Value::Int)
+            .chain([self.resume_at.into()]);
         head.chain(self.slots.iter().cloned()).collect()
     }
 
@@ -64,7 +78,10 @@ impl Run {
         Self {
             start: start.as_int(),
             start_ms: start_ms.as_int(),
-            place: Place { variable: variable.as_int() as usize, taken: taken.as_int() as usize },
+            place: Place {
+                variable: variable.as_int() as usize,
+                taken: taken.as_int() as usize,
+            },
             resume_at: (!resume_at.is_null()).then(|| resume_at.as_int()),
             slots: slots.to_vec(),
         }
@@ -73,7 +90,10 @@ impl Run {
 
 fn bytes(value: &Value) -> usize {
     let elements = value.as_list().iter().map(bytes);
-    let entries = value.as_map().iter().map(|(key, value)| bytes(key) + bytes(value));
+    let entries = value
+        .as_map()
+        .iter()
+        .map(|(key, value)| bytes(key) + bytes(value));
     size_of::<Value>() + value.as_bytes().len() + elements.chain(entries).sum::<usize>()
 }
 
@@ -96,9 +116,17 @@ impl Runs {
         let mut list = |name| -> Result<Vec<Run>> {
             let name = ints(&[name]);
             let chunks = scope.take(&name, &name)?;
-            Ok(chunks.iter().flat_map(|(_, runs)| runs).map(Run::from_value).collect())
+            Ok(chunks
+                .iter()
+                .flat_map(|(_, runs)| runs)
+                .map(Run::from_value)
+                .collect())
         };
-        let runs = Self { next_number: cell[0].as_int(), partial: list(PARTIAL)?, complete: list(COMPLETE)? };
+        let runs = Self {
+            next_number: cell[0].as_int(),
+            partial: list(PARTIAL)?,
+            complete: list(COMPLETE)?,
+        };
         scope.cells.set(&scope.key, None).map(|()| runs)
     }
 
@@ -117,7 +145,11 @@ impl Runs {
     }
 
     pub(super) fn check_size(&self) -> Result {
-        let slots = self.partial.iter().chain(&self.complete).flat_map(|run| &run.slots);
+        let slots = self
+            .partial
+            .iter()
+            .chain(&self.complete)
+            .flat_map(|run| &run.slots);
         let limit = if self.partial.len() + self.complete.len() > RUNS_MAX {
             RUNS_MAX.to_string()
         } else if slots.map(bytes).sum::<usize>() > BYTES_MAX {
@@ -142,7 +174,9 @@ impl Runs {
 
     fn sift_down(&mut self, mut at: usize) {
         let heap = &mut self.complete;
-        while let Some(child) = (2 * at + 1..heap.len()).take(2).min_by_key(|it| heap[*it].start)
+        while let Some(child) = (2 * at + 1..heap.len())
+            .take(2)
+            .min_by_key(|it| heap[*it].start)
             && heap[child].start < heap[at].start
         {
             heap.swap(at, child);
@@ -159,13 +193,17 @@ impl Runs {
         let found = self.complete.swap_remove(0);
         self.sift_down(0);
 
-        let resume_at = found.resume_at.ok_or("AFTER MATCH SKIP TO names a variable that has no row in a match")?;
+        let resume_at = found
+            .resume_at
+            .ok_or("AFTER MATCH SKIP TO names a variable that has no row in a match")?;
         if resume_at == found.start {
             return Err("AFTER MATCH SKIP TO names the first row of a match".to_owned());
         }
         self.partial.retain(|run| run.start >= resume_at);
         self.complete.retain(|run| run.start >= resume_at);
-        (0..self.complete.len() / 2).rev().for_each(|at| self.sift_down(at));
+        (0..self.complete.len() / 2)
+            .rev()
+            .for_each(|at| self.sift_down(at));
         Ok(Some(found))
     }
 }

@@ -28,37 +28,55 @@ impl Slot {
             Summary::Aggregate(call) => vec![call.clone()],
             Summary::First(_) | Summary::Last(_) => Vec::new(),
         };
-        Self { reference: reference.clone(), accumulators: Accumulators::new(calls, false) }
+        Self {
+            reference: reference.clone(),
+            accumulators: Accumulators::new(calls, false),
+        }
     }
 
     /// The state after `variable` has taken `row`.
-    pub(super) fn add(&self, scope: &mut Scope, state: &Value, variable: usize, row: &[Value]) -> Result<Value> {
+    pub(super) fn add(
+        &self,
+        scope: &mut Scope,
+        state: &Value,
+        variable: usize,
+        row: &[Value],
+    ) -> Result<Value> {
         if self.reference.variable.is_some_and(|own| own != variable) {
             return Ok(state.clone());
         }
 
         let mut value = || self.reference.arguments[0].eval(row, &mut scope.context);
         Ok(match (&self.reference.summary, state) {
-            (Summary::First(_), Value::List(_)) | (Summary::Aggregate(_), Value::String(_)) => state.clone(),
-            (Summary::First(offset), _) if state.as_int() == *offset as i64 => appended(&[], value()?),
+            (Summary::First(_), Value::List(_)) | (Summary::Aggregate(_), Value::String(_)) => {
+                state.clone()
+            }
+            (Summary::First(offset), _) if state.as_int() == *offset as i64 => {
+                appended(&[], value()?)
+            }
             (Summary::First(_), _) => Value::Int(state.as_int() + 1),
             (Summary::Last(0), _) => value()?,
             (Summary::Last(offset), _) => {
                 let latest = state.as_list();
                 appended(&latest[latest.len().saturating_sub(*offset)..], value()?)
             }
-            (Summary::Aggregate(_), _) => self.accumulate(scope, state, row).unwrap_or_else(Value::string),
+            (Summary::Aggregate(_), _) => self
+                .accumulate(scope, state, row)
+                .unwrap_or_else(Value::string),
         })
     }
 
     fn accumulate(&self, scope: &mut Scope, state: &Value, row: &[Value]) -> Result<Value> {
         let arguments = self.reference.arguments.iter();
-        let arguments: Value = arguments.map(|it| it.eval(row, &mut scope.context)).collect::<Result<_>>()?;
+        let arguments: Value = arguments
+            .map(|it| it.eval(row, &mut scope.context))
+            .collect::<Result<_>>()?;
         if self.accumulators.has_entries() {
             return Ok(appended(state.as_list(), arguments));
         }
         let mut values = self.accumulated(state);
-        self.accumulators.apply(scope, &mut values, arguments.as_list(), 1)?;
+        self.accumulators
+            .apply(scope, &mut values, arguments.as_list(), 1)?;
         Ok(Value::from_iter(values))
     }
 
@@ -79,7 +97,8 @@ impl Slot {
             (Summary::Aggregate(_), _) if self.accumulators.has_entries() => {
                 let mut values = self.accumulators.empty();
                 for arguments in list {
-                    self.accumulators.apply(scope, &mut values, arguments.as_list(), 1)?;
+                    self.accumulators
+                        .apply(scope, &mut values, arguments.as_list(), 1)?;
                 }
                 let result = self.result(scope, &values)?;
                 Accumulators::discard(scope).map(|()| result)?
@@ -89,6 +108,10 @@ impl Slot {
     }
 
     fn result(&self, scope: &mut Scope, values: &[Value]) -> Result<Value> {
-        Ok(self.accumulators.results(scope, values, Vec::new())?.pop().into())
+        Ok(self
+            .accumulators
+            .results(scope, values, Vec::new())?
+            .pop()
+            .into())
     }
 }

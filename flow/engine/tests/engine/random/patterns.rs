@@ -14,7 +14,9 @@ use crate::job::Job;
 const TABLE: &str = "CREATE TABLE s1 (a BIGINT, b BIGINT, c BIGINT, ts TIMESTAMP(3),
     WATERMARK FOR ts AS ts - INTERVAL '2' SECOND);";
 const VARIABLES: [&str; 5] = ["P", "Q", "R", "S", "T"];
-const REQUIRED: [&str; 10] = ["", "", "", "{2}", "+?", "{1,3}?", "{2,}?", "+", "{1,2}", "{2,}"];
+const REQUIRED: [&str; 10] = [
+    "", "", "", "{2}", "+?", "{1,3}?", "{2,}?", "+", "{1,2}", "{2,}",
+];
 const OPTIONAL: [&str; 5] = ["?", "*?", "{0,2}?", "*", "{0,3}"];
 
 /// `#` is the variable that is defined or measured, and `@` any variable.
@@ -37,7 +39,13 @@ const CONDITIONS: [&str; 16] = [
     "MAX(@.b) > 2 OR #.b < 2",
 ];
 const MEASURES: [&str; 7] = [
-    "#.c", "FIRST(#.c)", "FIRST(#.c, 1)", "LAST(#.c - #.b, 1)", "SUM(#.b * 2)", "MIN(#.b)", "AVG(#.c)",
+    "#.c",
+    "FIRST(#.c)",
+    "FIRST(#.c, 1)",
+    "LAST(#.c - #.b, 1)",
+    "SUM(#.b * 2)",
+    "MIN(#.b)",
+    "AVG(#.c)",
 ];
 
 fn pick<'a>(random: &mut Rng, choices: &[&'a str]) -> &'a str {
@@ -68,12 +76,24 @@ fn query(random: &mut Rng) -> String {
             definitions.push(format!("{name} AS {}", condition.replace('#', name)));
         }
         let measure = pick(random, &MEASURES).replace('#', name);
-        write!(measures, ", COUNT({name}.c) AS n{index}, {measure} AS m{index}").unwrap();
+        write!(
+            measures,
+            ", COUNT({name}.c) AS n{index}, {measure} AS m{index}"
+        )
+        .unwrap();
     }
 
     let order = pick(random, &["", "", ", b DESC", ", b, c DESC"]);
     let skip = random.choice(skips).unwrap();
-    let within = pick(random, &["", "", "WITHIN INTERVAL '4' SECOND", "WITHIN INTERVAL '9' SECOND"]);
+    let within = pick(
+        random,
+        &[
+            "",
+            "",
+            "WITHIN INTERVAL '4' SECOND",
+            "WITHIN INTERVAL '9' SECOND",
+        ],
+    );
     format!(
         "SELECT * FROM s1 MATCH_RECOGNIZE (PARTITION BY a ORDER BY ts{order} MEASURES {measures} \
          AFTER MATCH SKIP {skip} PATTERN ({pattern}) {within} DEFINE {})",
@@ -96,14 +116,22 @@ impl Case {
         let rows = Vec::from_iter((0..150).map(|number| {
             let key = Some(random.i64(0..6)).filter(|key| *key > 0);
             let value = Some(random.i64(0..5)).filter(|_| random.u8(..15) > 0);
-            ([key, value, Some(number)], (number / 6 + random.i64(1..3)) * 1_000)
+            (
+                [key, value, Some(number)],
+                (number / 6 + random.i64(1..3)) * 1_000,
+            )
         }));
 
         let mut job = Job::of_script(&format!("{TABLE}{query}"));
         job.slice_bytes = if random.bool() { 1 } else { usize::MAX };
         for chunk in rows.chunks(random.usize(1..20)) {
             let row = |([a, b, c], time): &(Cells, i64)| {
-                Row::insert(vec![(*a).into(), (*b).into(), (*c).into(), Value::millis(*time)])
+                Row::insert(vec![
+                    (*a).into(),
+                    (*b).into(),
+                    (*c).into(),
+                    Value::millis(*time),
+                ])
             };
             job.push("s1", &Vec::from_iter(chunk.iter().map(row)));
             if random.u8(..4) == 0 {
@@ -116,7 +144,11 @@ impl Case {
         if query.contains("WITHIN") {
             assert_eq!(job.flush(), 0, "state is left by {query}");
         }
-        Self { query, rows, result }
+        Self {
+            query,
+            rows,
+            result,
+        }
     }
 
     /// As [`flink::describe`].
@@ -156,7 +188,10 @@ fn matches_are_those_that_flink_has_recorded() {
     for (seed, recording) in recordings {
         let case = Case::run(seed);
         let is_current = flink::digest(&case.describe()) == recording.case;
-        assert!(is_current, "the generator has changed; record its cases again");
+        assert!(
+            is_current,
+            "the generator has changed; record its cases again"
+        );
         if flink::digest_of_table(&case.result) != recording.stream {
             different.push(format!("{seed}: {}", case.query));
         }

@@ -63,7 +63,9 @@ async fn check(
     if let Some(deployed) = &deployed {
         script.zone.clone_from(&deployed.script.zone);
     }
-    let job: Job = script.resolve(Some(name), Purpose::DEPLOY, || Ok(Arc::clone(catalog)))?;
+    let job: Job = script.resolve(Some(name), Purpose::DEPLOY, None, || {
+        Ok(Arc::clone(catalog))
+    })?;
     job.check_deployable(&script.file)?;
     if job.operators.has_code() {
         let message = "a script with functions or operators is compiled where it is written; use `thalweg-flow deploy`";

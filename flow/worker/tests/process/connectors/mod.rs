@@ -24,3 +24,5 @@ mod s3;
 mod s3_tables;
 mod search;
 mod series;
+
+pub(crate) use rig::installed;

@@ -13,7 +13,7 @@ pub(super) const PASSWORD: &str = "hunter2-very-secret";
 pub(super) const DEAD_LETTERS: &str = ", dead-letter-topic: dead";
 
 /// What `scripts/setup.sh` has installed.
-pub(super) fn installed(path: &str) -> PathBuf {
+pub(crate) fn installed(path: &str) -> PathBuf {
     let home = || PathBuf::from(std::env::var_os("HOME").unwrap()).join(".cache");
     let caches = std::env::var_os("XDG_CACHE_HOME").map_or_else(home, PathBuf::from);
     caches.join("thalweg").join(path)

@@ -1,0 +1,227 @@
+//! Functions in Java classes and PyFlink modules, with what `scripts/setup.sh functions` installs.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
+
+use crate::broker::{Broker, EARLIEST};
+use crate::connectors::installed;
+use crate::harness::{Process, Workspace, wait_until};
+
+const JAVA: &str = "CREATE FUNCTION obey AS 'Samples$Obey' USING JAR 'samples.jar';";
+const PYTHON: &str =
+    "SET 'python.files' = 'samples.py'; CREATE FUNCTION obey AS 'samples.obey' LANGUAGE PYTHON;";
+
+fn source(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
+}
+
+/// `FLINK_HOME` chooses another release.
+fn flink_home() -> PathBuf {
+    std::env::var_os("FLINK_HOME").map_or_else(|| installed("pyflink/flink"), PathBuf::from)
+}
+
+fn add_samples(workspace: &Workspace) {
+    static FILES: LazyLock<[(&str, Vec<u8>); 2]> = LazyLock::new(|| {
+        let scratch = Workspace::new("");
+        let mut build = Command::new(source("flink/functions/build.sh"));
+        Process::spawn(
+            build
+                .arg(flink_home().join("lib/*"))
+                .current_dir(scratch.path("")),
+        )
+        .succeeds();
+        ["samples.jar", "samples.py"].map(|name| (name, fs::read(scratch.path(name)).unwrap()))
+    });
+    FILES
+        .iter()
+        .for_each(|(name, content)| workspace.write(name, content));
+}
+
+fn flow(workspace: &Workspace, arguments: &str) -> Process {
+    Process::spawn(
+        workspace
+            .command(arguments)
+            .env("PATH", std::env::var_os("PATH").unwrap())
+            .env("FLINK_HOME", flink_home())
+            .env("THALWEG_FLOW_PYTHON", installed("pyflink/bin/python")),
+    )
+}
+
+#[track_caller]
+fn assert_logged(process: &Process, texts: &[&str]) {
+    for text in texts {
+        assert!(process.stderr().contains(text), "expected: {text}");
+    }
+}
+
+/// Passes the topic `name` through the function `obey` into `name_out`.
+fn obeying(broker: &Broker, declaration: &str, name: &str) -> String {
+    let output = format!("{name}_out");
+    broker.create(name, 1);
+    broker.create(&output, 1);
+    let tables = broker.table(name, "v STRING", EARLIEST) + &broker.table(&output, "v STRING", "");
+    format!("{declaration}{tables}INSERT INTO {output} SELECT obey(v) FROM {name} WHERE v <> ''")
+}
+
+fn order(broker: &Broker, topic: &str, orders: &[&str]) {
+    let records = Vec::from_iter(orders.iter().map(|it| format!(r#"{{"v":"{it}"}}"#)));
+    broker.produce(topic, &Vec::from_iter(records.iter().map(String::as_str)));
+}
+
+#[test]
+fn the_driver_is_compiled_from_its_sources() {
+    let script = "grep -q sources-$(cat *.java | sha256sum | cut -c 1-64) driver.jar";
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-c", script])
+        .env("LC_ALL", "C")
+        .current_dir(source("udf/java"));
+    assert_eq!(
+        Process::spawn(&mut shell).exit_code(),
+        Some(0),
+        "run flow/udf/java/build.sh"
+    );
+}
+
+#[test]
+fn results_equal_those_of_flink() {
+    crate::flink::compare("functions", "", |workspace| {
+        add_samples(workspace);
+        // This leaves the JVM without a compiler.
+        flow(
+            workspace,
+            "run job.sql -e JDK_JAVA_OPTIONS=--limit-modules=java.se,jdk.unsupported",
+        )
+    });
+}
+
+#[test]
+fn a_function_that_fails_stops_only_its_job_with_its_stack_and_the_offset() {
+    let (broker, workspace) = (Broker::start(), Workspace::new(""));
+    add_samples(&workspace);
+    let command = |text: &str| flow(&workspace, &format!("{text} -b {}", broker.address));
+    let deploy = |declaration, name: &str| {
+        workspace.write("job.sql", obeying(&broker, declaration, name));
+        command(&format!("deploy job.sql --name {name}")).succeeds();
+    };
+    let logged = |job: &str, text: &str| {
+        let logs = || command(&format!("logs {job}")).succeeds();
+        wait_until(text, || logs().contains(text));
+        logs()
+    };
+
+    deploy(JAVA, "bystander");
+    let forbidding = command("worker --allow-python");
+    logged("bystander", "--allow-java");
+    forbidding.stops();
+
+    let failures = [
+        (
+            JAVA,
+            "throw",
+            [
+                "IllegalStateException: as ordered",
+                "Obey.eval(Samples.java:",
+            ],
+        ),
+        (
+            JAVA,
+            "hang",
+            ["--operator-timeout", "Obey.eval(Samples.java:"],
+        ),
+        (JAVA, "exit", ["System.exit", "Obey.eval(Samples.java:"]),
+        (JAVA, "halt", ["Java process ended", "exit status: 4"]),
+        (
+            PYTHON,
+            "throw",
+            ["ValueError: as ordered", "samples.py\", line"],
+        ),
+        (PYTHON, "hang", ["--operator-timeout", "time.sleep"]),
+        (PYTHON, "exit", ["SystemExit: 3", "sys.exit"]),
+        (PYTHON, "halt", ["Python process ended", "exit status: 4"]),
+    ];
+    for (index, (declaration, how, _)) in failures.iter().enumerate() {
+        deploy(declaration, &format!("t{index}"));
+        order(&broker, &format!("t{index}"), &["", "a", how, "b"]);
+    }
+    let mut worker = command("worker --allow-java --allow-python --operator-timeout 8s");
+    for (index, (_, _, texts)) in failures.iter().enumerate() {
+        wait_until("the job fails", || {
+            worker.stderr().contains(&format!("job 't{index}' failed"))
+        });
+        let logs = logged(&format!("t{index}"), "offset 2: function obey: ");
+        assert!(texts.iter().all(|text| logs.contains(text)), "{logs}");
+    }
+
+    order(&broker, "bystander", &["print"]);
+    logged("bystander", "printed as ordered");
+    wait_until("the result", || {
+        broker.values("bystander_out") == [r#"{"v":"print"}"#]
+    });
+    worker.signal("TERM");
+    assert_eq!(worker.exit_code(), Some(0));
+    assert_logged(&worker, &["bystander/Java: closed"]);
+
+    workspace.write("samples.jar", "another build");
+    let _worker = command("worker --allow-java");
+    logged(
+        "bystander",
+        "samples.jar is not the file with which the job was deployed",
+    );
+}
+
+#[test]
+fn check_refuses_what_a_loaded_function_cannot_do() {
+    let workspace = Workspace::new(&format!(
+        "{JAVA} SET 'python.files' = 'samples.py';
+         CREATE FUNCTION total AS 'Samples$Total';
+         CREATE FUNCTION summed AS 'samples.total' LANGUAGE PYTHON;
+         CREATE FUNCTION countdown AS 'Samples$Countdown';
+         CREATE VIEW t (k, v) AS VALUES (1, 2);
+         SELECT total(v) FROM t GROUP BY k; SELECT summed(v) FROM t;
+         SELECT obey(v) FROM t; SELECT countdown(v) FROM t"
+    ));
+    add_samples(&workspace);
+    let mut check = flow(&workspace, "check job.sql");
+    assert_eq!(check.exit_code(), Some(1));
+    assert_logged(
+        &check,
+        &[
+            "function total: Samples$Total is an aggregate function",
+            "function summed: samples.total is an aggregate function",
+            "Obey(INT)",
+            "function countdown: it is a table function",
+        ],
+    );
+}
+
+#[test]
+fn what_is_missing_is_a_warning_for_check_and_an_error_for_run() {
+    let workspace = Workspace::new("");
+    let bare: fn(&Workspace, &str) -> Process =
+        |workspace, arguments| Process::spawn(workspace.command(arguments).env("PATH", "/none"));
+    let without_jars = format!("SET 'thalweg.flink.lib' = '.'; {JAVA}");
+    let remote = format!("ADD JAR 's3://key:secret@bucket/f.jar?token=secret'; {JAVA}");
+    for (start, declaration, cause) in [
+        (bare, JAVA, "set FLINK_HOME"),
+        (bare, &without_jars, "cannot run java"),
+        (bare, PYTHON, "cannot run python3"),
+        (flow, &without_jars, "flink-dist jar is missing"),
+        (flow, &remote, "no local file s3://…/f.jar or samples.jar"),
+        (flow, PYTHON, "No module named 'samples'"),
+    ] {
+        workspace.write("job.sql", format!("{declaration} SELECT obey('a')"));
+        let mut check = start(&workspace, "check job.sql");
+        assert_eq!(check.exit_code(), Some(0));
+        assert_logged(
+            &check,
+            &["warning: job.sql: the types of function obey", cause],
+        );
+        start(&workspace, "run job.sql").fails_with(cause);
+    }
+
+    workspace.write("job.sql", format!("{JAVA} SELECT 1"));
+    assert!(bare(&workspace, "run job.sql").succeeds().contains("[1]"));
+}
