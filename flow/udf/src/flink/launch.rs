@@ -16,6 +16,13 @@ pub const LIB_SETTING: &str = "thalweg.flink.lib";
 const OPENED_PACKAGES: &str = "lang lang.reflect net io nio text time util util.concurrent \
     util.concurrent.atomic util.concurrent.locks";
 
+/// Log4j's simple logger writes to standard error, and starts much faster than its usual one.
+const LOGGING: [&str; 2] = [
+    "-Dlog4j2.loggerContextFactory=org.apache.logging.log4j.simple.SimpleLoggerContextFactory",
+    "-Dorg.apache.logging.log4j.simplelog.level=INFO",
+];
+const INITIAL_HEAP_BYTES: usize = 32 << 20;
+
 /// What runs a function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Platform {
@@ -77,6 +84,11 @@ impl Platform {
                 "-XX:-UsePerfData",
                 "-Dfile.encoding=UTF-8",
             ])
+            .args(LOGGING)
+            .arg(format!(
+                "-Xms{}m",
+                policy.memory_bytes.min(INITIAL_HEAP_BYTES) >> 20
+            ))
             .arg(format!("-Xmx{}m", policy.memory_bytes >> 20))
             .arg(format!("-D{LIB_SETTING}={}", lib.display()))
             .arg(format!(
