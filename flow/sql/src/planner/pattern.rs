@@ -238,6 +238,12 @@ fn check_variables(clause: &Recognize) -> Result {
         }
     }
 
+    for ((_, previous), (name, own)) in clause.variables.iter().zip(&clause.variables[1..]) {
+        if previous.is_greedy && own.min == 0 && matches!(own.max, None | Some(1)) {
+            return fail(name.position, "* and ? cannot follow a greedy quantifier");
+        }
+    }
+
     let (last, quantifier) = clause.variables.last().expect("a pattern has a variable");
     if clause.variables.iter().all(|(_, it)| it.min == 0) {
         fail(

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use fastrand::Rng;
-use flow_model::{Row, Value};
+use flow_model::{Row, Value, Zone};
 
 use super::flink;
 use super::history::Cells;
-use crate::job::Job;
+use crate::job::{ByKey, Job};
 
 const TABLE: &str = "CREATE TABLE s1 (a BIGINT, b BIGINT, c BIGINT, ts TIMESTAMP(3),
     WATERMARK FOR ts AS ts - INTERVAL '2' SECOND);";
@@ -105,8 +105,8 @@ struct Case {
     query: String,
     /// Key, value and number, with a time. They are out of order and share times, but none is late.
     rows: Vec<(Cells, i64)>,
-    /// The job's rows, sorted.
-    result: Vec<String>,
+    /// The job's rows, sorted. None if the query is refused.
+    result: Option<Vec<String>>,
 }
 
 impl Case {
@@ -122,7 +122,14 @@ impl Case {
             )
         }));
 
-        let mut job = Job::of_script(&format!("{TABLE}{query}"));
+        let Ok(plan) = flow_sql::plan(&format!("{TABLE}{query}"), Zone::UTC, &ByKey) else {
+            return Self {
+                query,
+                rows,
+                result: None,
+            };
+        };
+        let mut job = Job::of_plan(plan);
         job.slice_bytes = if random.bool() { 1 } else { usize::MAX };
         for chunk in rows.chunks(random.usize(1..20)) {
             let row = |([a, b, c], time): &(Cells, i64)| {
@@ -147,7 +154,7 @@ impl Case {
         Self {
             query,
             rows,
-            result,
+            result: Some(result),
         }
     }
 
@@ -168,7 +175,7 @@ fn most_patterns_match_and_those_with_a_time_limit_leave_no_state() {
     let mut with_rows = 0;
     for seed in 0..count {
         let case = Case::run(seed);
-        with_rows += u64::from(!case.result.is_empty());
+        with_rows += u64::from(case.result.as_ref().is_some_and(|rows| !rows.is_empty()));
         if let Some(folder) = env::var_os("FLOW_EXPORT") {
             fs::write(Path::new(&folder).join(seed.to_string()), case.describe()).unwrap();
         }
@@ -192,7 +199,8 @@ fn matches_are_those_that_flink_has_recorded() {
             is_current,
             "the generator has changed; record its cases again"
         );
-        if flink::digest_of_table(&case.result) != recording.stream {
+        let result = case.result.as_ref().map(flink::digest_of_table);
+        if result.as_deref().unwrap_or("FAILED") != recording.stream {
             different.push(format!("{seed}: {}", case.query));
         }
     }
