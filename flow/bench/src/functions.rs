@@ -56,10 +56,13 @@ pub(crate) fn measure(broker: &Broker, records: u64) -> Result {
     }
 
     let rate = records as f64 / usage.cpu_seconds;
-    figures::of_worker("java", &[("records_per_cpu_second", rate)]);
-    figures::note(&format!(
-        "The worker and its JVMs took {:.1} CPU seconds, and the broker {broker_seconds:.1}.",
-        usage.cpu_seconds
-    ));
+    let rate_of_all = records as f64 / (usage.cpu_seconds + broker_seconds);
+    figures::of_worker(
+        "java",
+        &[
+            ("records_per_cpu_second", rate),
+            ("records_per_cpu_second_of_all", rate_of_all),
+        ],
+    );
     Ok(())
 }
