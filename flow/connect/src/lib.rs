@@ -2,6 +2,7 @@
 //!
 //! A connector only moves records. Offsets, batching, retries, bad records and fencing belong to the runtime in the worker.
 
+pub mod capture;
 pub mod change;
 pub mod content;
 mod endpoint;

@@ -148,7 +148,7 @@ macro_rules! connector_type {
     };
 }
 
-const TYPES: [(&str, Reader); 18] = [
+const TYPES: [(&str, Reader); 19] = [
     connector_type!("http-source", http, Source, sources::Http),
     connector_type!(WEBHOOK, webhook, Source, sources::Webhook),
     connector_type!("mqtt-source", mqtt, Source, sources::Mqtt),
@@ -156,6 +156,7 @@ const TYPES: [(&str, Reader); 18] = [
     connector_type!("kafka-source", kafka, Source, sources::Kafka),
     connector_type!("s3-source", s3, Source, sources::S3),
     connector_type!("postgres-source", postgres, Source, sources::Postgres),
+    connector_type!("mysql-source", mysql, Source, sources::MySql),
     connector_type!("program-source", program, Source, crate::program::Program),
     connector_type!("http-sink", http, Sink, sinks::Http),
     connector_type!("kafka-sink", kafka, Sink, sinks::Kafka),

@@ -35,6 +35,9 @@ pub(super) struct Origin<'a> {
     connector: Option<Str<'a>>,
     lsn: Option<IgnoredAny>,
     version: Option<IgnoredAny>,
+    /// Set by `mysql-source`, which writes values as `postgres-source` does.
+    #[serde(default)]
+    has_plain_values: bool,
     /// Whether tables inherit from it in the source, and so have records of their own.
     #[serde(default)]
     pub(super) has_children: bool,
@@ -177,13 +180,14 @@ impl<'a> EnvelopeReader<'a> {
         let schema = envelope.schema.map(|json| self.schema(json)).transpose()?;
         let row_schema = schema.as_ref().and_then(|schema| schema.field("after"));
         let mut cell = |name: &str, json: &'r RawValue, column: Option<&Column>| {
-            let value = match envelope.origin.is_postgres_source() {
-                true => debezium::read_plain(json),
-                false => {
-                    let schema = row_schema.and_then(|row| row.field(name));
-                    self.debezium_value(&envelope.origin.table.0, name, json, schema, column)
-                }
-            };
+            let value =
+                match envelope.origin.is_postgres_source() || envelope.origin.has_plain_values {
+                    true => debezium::read_plain(json),
+                    false => {
+                        let schema = row_schema.and_then(|row| row.field(name));
+                        self.debezium_value(&envelope.origin.table.0, name, json, schema, column)
+                    }
+                };
             let cell = value.and_then(|value| self.cell(value, column));
             cell.map_err(|cause| format!("column {name:?}: {cause}"))
         };

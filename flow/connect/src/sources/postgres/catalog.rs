@@ -10,10 +10,8 @@ use tokio_postgres::{Client, Statement};
 
 use super::first_row::{FirstRow, VALUE_CHARS_MAX};
 use crate::Result;
+pub(super) use crate::capture::Names;
 use crate::change::{join, quote};
-
-/// The schema and the table.
-pub(super) type Names = [String; 2];
 
 /// A published table. The members that are skipped are not needed for comparing it later.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -69,6 +67,8 @@ pub(super) struct Column {
     /// Its type with domains resolved.
     #[serde(default, skip_serializing)]
     pub(super) base_type: u32,
+    #[serde(default, skip_serializing)]
+    pub(super) modifier: i32,
     #[serde(default, skip_serializing)]
     pub(super) is_domain: bool,
     #[serde(default, skip_serializing)]

@@ -6,6 +6,7 @@ use flow_cdc::Type;
 use pgwire_replication::{Lsn, ReplicationEvent};
 
 use super::catalog::Description;
+use super::chunked::{RowMessage, TypedRows};
 use super::envelope::{Encoder, Field, Origin, built_in_type, mark_unread};
 use super::first_row::{FirstRow, RowChange, Verdict};
 use super::monitor::Monitor;
@@ -69,10 +70,16 @@ impl<'a> Decoder<'a> {
         }
     }
 
+    pub(super) fn is_between_transactions(&self) -> bool {
+        self.transaction.is_none()
+    }
+
+    /// With `typed`, that gets the changes, and there are no records.
     pub(super) async fn on_event(
         &mut self,
         event: ReplicationEvent,
         monitor: &mut Monitor<'_>,
+        mut typed: Option<&mut TypedRows<'_>>,
     ) -> Result<()> {
         match event {
             ReplicationEvent::Begin {
@@ -104,8 +111,16 @@ impl<'a> Decoder<'a> {
             ReplicationEvent::XLogData {
                 wal_start, data, ..
             } => match pgoutput::parse(&data).ok_or_else(|| malformed(wal_start))? {
-                Message::Relation(relation) => self.announced.push(relation),
+                Message::Relation(relation) => {
+                    if let Some(typed) = &mut typed {
+                        typed.on_relation(&relation);
+                    }
+                    self.announced.push(relation);
+                }
                 Message::Type { oid, schema, name } => {
+                    if let Some(typed) = typed.filter(|_| schema.is_empty()) {
+                        typed.on_domain(oid, name);
+                    }
                     let base_type = schema.is_empty().then(|| Type::parse(name));
                     self.types.insert(oid, base_type.unwrap_or(Type::Text));
                 }
@@ -114,7 +129,7 @@ impl<'a> Decoder<'a> {
                     if !self.announced.is_empty() {
                         self.on_announced(&change, wal_start, monitor).await?;
                     }
-                    self.on_change(change, wal_start, monitor)?;
+                    self.on_change(change, wal_start, monitor, typed)?;
                 }
             },
             _ => {}
@@ -238,6 +253,7 @@ impl<'a> Decoder<'a> {
         change: Message<'_>,
         lsn: Lsn,
         monitor: &mut Monitor<'_>,
+        mut typed: Option<&mut TypedRows<'_>>,
     ) -> Result<()> {
         let transaction = self.transaction.as_mut().ok_or_else(|| malformed(lsn))?;
         transaction.changes += 1;
@@ -276,7 +292,9 @@ impl<'a> Decoder<'a> {
                     .any(|row| row.len() != encoder.width())
                 {
                     return Err(malformed(lsn).into());
-                } else if let Some(fault) = fault.as_deref().filter(|_| !is_insert) {
+                } else if let Some(fault) = fault.as_deref().filter(|_| !is_insert)
+                    && self.session.captures(&table.relation.names)
+                {
                     return Err(fault.into());
                 }
 
@@ -286,7 +304,18 @@ impl<'a> Decoder<'a> {
                     }
                 }
                 let (old, new) = (old.as_deref(), new.as_deref());
-                encoder.change(is_insert, old, new, origin, &mut self.records);
+                match typed {
+                    Some(typed) => {
+                        let row = RowMessage {
+                            is_insert,
+                            old,
+                            new,
+                            timestamp_ms: origin.timestamp_ms,
+                        };
+                        typed.on_row(oid, encoder, &row);
+                    }
+                    None => encoder.change(is_insert, old, new, origin, &mut self.records),
+                }
                 if new.is_some_and(|row| row.contains(&Datum::Unchanged))
                     && monitor.table(oid).is_none_or(|it| it.lacks_rows)
                 {
@@ -310,8 +339,12 @@ impl<'a> Decoder<'a> {
                     }
                     let table = self.tables.get(&oid).ok_or_else(|| malformed(lsn))?;
                     let has_other_tables = monitor.has_several_tables();
-                    self.records
-                        .push(table.encoder.truncation(origin, has_other_tables));
+                    match &mut typed {
+                        Some(typed) => typed.on_truncate(oid),
+                        None => self
+                            .records
+                            .push(table.encoder.truncation(origin, has_other_tables)),
+                    }
                     forget_first_rows(oid, transaction.id, monitor)?;
                 }
             }

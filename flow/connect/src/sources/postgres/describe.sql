@@ -50,6 +50,7 @@ SELECT json_build_object(
             'name', attname,
             'version', a.xmin::text,
             'base_type', base.type::int8,
+            'modifier', atttypmod,
             'is_domain', base.type <> atttypid,
             'is_generated', attgenerated <> '',
             'is_published', (attgenerated = '' OR current_setting('server_version_num')::int >= 180000)

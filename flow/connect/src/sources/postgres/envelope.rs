@@ -34,19 +34,21 @@ pub(super) fn built_in_type(oid: u32) -> Option<Type> {
 }
 
 /// Names the table and the key of an envelope in a message.
-pub(super) fn describe(record: &Record) -> Option<String> {
+pub(in crate::sources) fn describe(record: &Record) -> Option<String> {
     #[derive(Deserialize)]
     struct Envelope {
         source: Source,
     }
     #[derive(Deserialize)]
     struct Source {
-        schema: String,
+        db: String,
+        schema: Option<String>,
         table: String,
     }
 
     let envelope: Envelope = serde_json::from_slice(record.value.as_ref()?).ok()?;
-    let Source { schema, table } = envelope.source;
+    let Source { db, schema, table } = envelope.source;
+    let schema = schema.unwrap_or(db);
     Some(match record.key.as_deref().map(String::from_utf8_lossy) {
         Some(key) => {
             let key = &key[..key.floor_char_boundary(KEY_BYTES_SHOWN)];
@@ -223,7 +225,7 @@ impl Encoder {
 
     /// The columns of an old row that are certain to have their values; none if that is all of
     /// them. The others are NULL. The stream does not say which partition a row is from.
-    fn known_columns(&self, row: &[Datum<'_>]) -> Option<Vec<usize>> {
+    pub(super) fn known_columns(&self, row: &[Datum<'_>]) -> Option<Vec<usize>> {
         let fits = |identity: &&Vec<usize>| {
             (0..row.len()).all(|at| row[at] == Datum::Null || identity.contains(&at))
         };

@@ -1,6 +1,7 @@
 //! `postgres-source`: a snapshot of tables and then their changes, as Debezium's envelopes.
 
 mod catalog;
+mod chunked;
 mod decoder;
 mod envelope;
 mod first_row;
@@ -15,8 +16,11 @@ mod tracked;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
+pub use chunked::PostgresCapture;
+pub(super) use envelope::describe;
 pub(crate) use envelope::{NEW_KEY, OLD_KEY};
 
+use crate::capture::Policy;
 use crate::postgres::Server;
 use crate::source::{Chunk, Output, Positions, Source, position};
 use crate::values::Text;
@@ -42,16 +46,7 @@ pub(crate) struct Postgres {
     on_unsent_change: Option<Policy>,
 }
 
-/// What to do when the rows of a table change in a way that PostgreSQL does not send.
-#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Policy {
-    Snapshot,
-    Stop,
-    Warn,
-}
-
-#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 struct Position {
     /// All transactions that committed before this LSN are in the topic.
     lsn: u64,
@@ -138,24 +133,20 @@ impl Source for Postgres {
         check_name("slot", &slot)?;
         let server = Server::parse(&context.resolve(&self.url)?)?;
         let client = server.connect().await?;
-        let query =
-            "SELECT current_database()::text, session_user::text, current_setting('wal_level')";
-        let row = client.query_one(query, &[]).await?;
-        if row.get::<_, &str>(2) != "logical" {
-            return Err("PostgreSQL must run with wal_level = logical".into());
-        }
+        let row = check_server(&client).await?;
 
         let stored = position::<Position>(&positions, POSITION)?;
         let session = Session {
             client,
             server,
-            user: row.get(1),
+            user: row.get("user"),
             context,
             output,
-            names: [context.name.clone(), row.get(0)],
+            names: [context.name.clone(), row.get("database")],
             publication: self.publication.clone().unwrap_or(slot.clone()),
             slot,
             tables: &self.tables,
+            request: None,
             policy: self.policy(),
             resolves_domains_in_keys: stored.is_none_or(|it| it.resolves_domains_in_keys),
         };
@@ -186,6 +177,17 @@ impl Source for Postgres {
     }
 }
 
+/// Returns the connection's `database`, `user` and `process`.
+async fn check_server(client: &tokio_postgres::Client) -> Result<tokio_postgres::Row> {
+    let query = "SELECT current_setting('wal_level'), current_database()::text AS database,
+        session_user::text AS user, pg_backend_pid() AS process";
+    let row = client.query_one(query, &[]).await?;
+    match row.get::<_, &str>(0) {
+        "logical" => Ok(row),
+        _ => Err("PostgreSQL must run with wal_level = logical".into()),
+    }
+}
+
 /// Creates the slot and sends the first snapshot. Until that is committed, each start does so anew.
 async fn start(
     session: &Session<'_>,
@@ -197,10 +199,6 @@ async fn start(
     monitor.validate().await?;
 
     let exported = session.create_slot(&mut holder).await?;
-    session.context.log(format_args!(
-        "created replication slot '{}'; PostgreSQL keeps its WAL until it is read or the slot is dropped",
-        session.slot
-    ));
     let position = Position {
         lsn: exported.lsn,
         resolves_domains_in_keys: true,

@@ -12,6 +12,7 @@ use super::catalog::{Catalog, CatalogReader, Column, Description, Moment, Names}
 use super::first_row::Verdict;
 use super::tracked::{Finding, Probes, Tracked, Unread};
 use super::{Policy, Session};
+use crate::capture::Notice;
 use crate::source::{Positions, position};
 use crate::{Error, Result};
 
@@ -59,6 +60,8 @@ pub(super) struct Monitor<'a> {
     timeouts: u32,
     /// The warnings that would otherwise be repeated by each check.
     logged: BTreeSet<String>,
+    /// For the reader of a SQL job's table, which applies the policy itself.
+    pub(super) notices: Vec<(Names, Notice)>,
 }
 
 impl<'a> Monitor<'a> {
@@ -83,6 +86,7 @@ impl<'a> Monitor<'a> {
             failures: 0,
             timeouts: 0,
             logged: BTreeSet::new(),
+            notices: Vec::new(),
         })
     }
 
@@ -94,6 +98,11 @@ impl<'a> Monitor<'a> {
         let tracked = self.tables.get_mut(&oid)?;
         self.changed.insert(oid);
         Some(tracked)
+    }
+
+    pub(super) fn published(&self, names: &Names) -> Option<&Description> {
+        let present = self.tables.values().filter(|it| it.left_at.is_none());
+        present.map(|it| &it.table).find(|it| it.names == *names)
     }
 
     pub(super) fn has_unread(&self) -> bool {
@@ -160,6 +169,7 @@ impl<'a> Monitor<'a> {
             if has_records {
                 self.use_name(&table.names);
             }
+            self.notify(None, &table);
             let mut tracked = Tracked::new(table, &probes.nonempty);
             tracked.unread = needs_snapshot.then_some(Unread::Rows);
             self.changed.insert(tracked.table.oid);
@@ -205,7 +215,7 @@ impl<'a> Monitor<'a> {
 
     /// Notes that the stream has a change of a table under the name that it had then.
     pub(super) fn on_change(&mut self, oid: u32, names: &Names) -> Result<()> {
-        if self.table(oid).is_some_and(Tracked::is_skipped) {
+        if self.table(oid).is_some_and(Tracked::is_skipped) || !self.session.captures(names) {
             return Ok(());
         }
         if self.table(oid).is_none() {
@@ -246,6 +256,20 @@ impl<'a> Monitor<'a> {
             return Ok(());
         };
 
+        if let Some(request) = session.request {
+            let is_affected = |column: &Column| match &unread {
+                Unread::Rows => true,
+                Unread::Columns(numbers) => {
+                    numbers.contains(&column.number) && request.uses(&column.name)
+                }
+            };
+            if tracked.table.columns.iter().any(is_affected) {
+                let names = tracked.table.names.clone();
+                self.notices.push((names, Notice::Unsent(cause)));
+            }
+            return Ok(());
+        }
+
         let message = format!(
             "table {} {cause}; the stream does not show what that did to its rows",
             tracked.table.label()
@@ -263,6 +287,33 @@ impl<'a> Monitor<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Tells the reader of a SQL job's table about names and keys, which it cannot follow as
+    /// records can.
+    fn notify(&mut self, before: Option<&Description>, now: &Description) {
+        let Some(request) = self.session.request else {
+            return;
+        };
+        let Some(before) = before.filter(|it| it.names == now.names) else {
+            self.notices
+                .extend(before.map(|it| (it.names.clone(), Notice::Dropped)));
+            self.notices.push((now.names.clone(), Notice::Appeared));
+            return;
+        };
+
+        if before.key != now.key {
+            self.notices.push((now.names.clone(), Notice::Reordered));
+        }
+        for old in before.published_columns() {
+            let new = now.published_columns().find(|it| it.number == old.number);
+            let is_used = request.uses(&old.name) || new.is_some_and(|it| request.uses(&it.name));
+            if is_used && new.is_none_or(|it| it.name != old.name) {
+                let cause = format!("had column {:?} dropped or renamed", old.name);
+                self.notices
+                    .push((now.names.clone(), Notice::Unsent(cause)));
+            }
+        }
     }
 
     fn warn_once(&mut self, message: String) {
@@ -316,7 +367,10 @@ impl<'a> Monitor<'a> {
     }
 
     async fn read_catalog(&self) -> Result<(Catalog, Probes)> {
-        let catalog = self.reader.read().await?;
+        let mut catalog = self.reader.read().await?;
+        catalog
+            .tables
+            .retain(|table| self.session.captures(&table.names));
 
         let (mut probes, mut changed) = (Probes::default(), Vec::new());
         for table in &catalog.tables {
@@ -359,6 +413,7 @@ impl<'a> Monitor<'a> {
         for table in catalog.tables {
             let oid = table.oid;
             let known = self.tables.remove(&oid).filter(|it| it.left_at.is_none());
+            self.notify(known.as_ref().map(|it| &it.table), &table);
             let (tracked, finding) = match known.clone() {
                 Some(tracked) => self.compare(tracked, table, probes, stream_lsn),
                 None => self.admit(table, probes, stream_lsn),
@@ -434,6 +489,13 @@ impl<'a> Monitor<'a> {
             match self.tables[&oid].left_at {
                 Some(lsn) if lsn < stream_lsn => drop(self.tables.remove(&oid)),
                 Some(_) => continue,
+                None if self.session.request.is_some() => {
+                    self.notices
+                        .push((self.tables[&oid].table.names.clone(), Notice::Dropped));
+                    self.tables
+                        .entry(oid)
+                        .and_modify(|it| it.on_departure(self.moment.lsn));
+                }
                 None => {
                     let message = format!(
                         "table {} was dropped or has left publication '{}'; copies of it keep their rows and get no further changes",
@@ -455,16 +517,30 @@ impl<'a> Monitor<'a> {
 
     /// Names what is left out for as long as the tables and the publication stay as they are.
     fn check_supported(&mut self, catalog: &Catalog) -> Result<()> {
+        let request = self.session.request;
         if !catalog.omitted.is_empty() {
-            self.warn_once(format!(
-                "publication '{}' does not publish {}, so copies will differ from its tables",
-                self.session.publication,
-                catalog.omitted.join(", ")
-            ));
+            let (name, omitted) = (&self.session.publication, catalog.omitted.join(", "));
+            let message = format!("publication '{name}' does not publish {omitted}");
+            match request.is_some() && omitted != "TRUNCATE" {
+                true => self.refuse(message)?,
+                false => {
+                    self.warn_once(format!("{message}, so copies will differ from its tables"))
+                }
+            }
         }
 
         for table in &catalog.tables {
             table.check_key()?;
+            let is_lacking = |it: &&Column| {
+                !it.is_published && request.is_some_and(|request| request.uses(&it.name))
+            };
+            if let Some(Column { name, .. }) = table.columns.iter().find(is_lacking) {
+                let label = table.label();
+                self.refuse(format!(
+                    "PostgreSQL does not publish the values of column {name:?} of table {label}"
+                ))?;
+            }
+
             let columns = table.columns.iter();
             for Column { name, .. } in columns.filter(|it| it.is_generated && !it.is_published) {
                 self.warn_once(format!(

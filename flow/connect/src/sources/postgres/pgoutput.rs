@@ -15,6 +15,8 @@ pub(super) type Tuple<'a> = Vec<Datum<'a>>;
 pub(super) struct Attribute {
     pub(super) name: String,
     pub(super) type_oid: u32,
+    /// The parameter of its type, such as a precision, or -1.
+    pub(super) modifier: i32,
     /// Whether it is part of the replica identity.
     pub(super) is_identity: bool,
 }
@@ -109,12 +111,12 @@ pub(super) fn parse(bytes: &[u8]) -> Option<Message<'_>> {
             names: [cursor.name()?.to_owned(), cursor.name()?.to_owned()],
             is_full: cursor.byte()? == b'f',
             columns: cursor.list(|cursor| {
-                let column = Attribute {
+                Some(Attribute {
                     is_identity: cursor.byte()? & 1 == 1,
                     name: cursor.name()?.to_owned(),
                     type_oid: cursor.number()?,
-                };
-                cursor.number().map(|_modifier| column)
+                    modifier: cursor.number()?.cast_signed(),
+                })
             })?,
         }),
         b'Y' => Message::Type {

@@ -9,6 +9,7 @@ use tokio_postgres::Client;
 
 use super::Policy;
 use super::replication::Replication;
+use crate::capture::{Names, Request};
 use crate::postgres::{Server, Table};
 use crate::source::{Chunk, Output};
 use crate::{Context, Error, Result};
@@ -35,6 +36,8 @@ pub(super) struct Session<'a> {
     pub(super) publication: String,
     /// Empty for a publication of the user's.
     pub(super) tables: &'a [String],
+    /// Set for the table of a SQL job, which has neither `tables` nor a use for `output`.
+    pub(super) request: Option<&'a Request>,
     pub(super) policy: Policy,
     /// As in the stored position.
     pub(super) resolves_domains_in_keys: bool,
@@ -50,6 +53,11 @@ pub(super) struct Exported {
 impl Session<'_> {
     pub(super) fn warn(&self, message: impl std::fmt::Display) {
         self.context.log(format_args!("warning: {message}"));
+    }
+
+    /// Whether a table of the publication is wanted.
+    pub(super) fn captures(&self, table: &Names) -> bool {
+        self.request.is_none_or(|it| it.tables.matches(table))
     }
 
     /// Sends a chunk, and waits until it is committed.
@@ -91,6 +99,12 @@ impl Session<'_> {
             }
             names.push(table.sql_name);
         }
+        self.create_publication(&names).await
+    }
+
+    /// Replaces the publication by one of the tables with these names in SQL.
+    pub(super) async fn create_publication(&self, names: &[String]) -> Result<()> {
+        let (client, name) = (&self.client, &self.publication);
 
         // From version 18 on, updates fail if the replica identity has a column that is left out.
         let query = "SELECT current_setting('server_version_num')::int >= 180000";
@@ -105,7 +119,7 @@ impl Session<'_> {
         Ok(client.batch_execute(&script).await?)
     }
 
-    async fn missing_identity(&self, table: u32) -> Result<Option<String>> {
+    pub(super) async fn missing_identity(&self, table: u32) -> Result<Option<String>> {
         let row = self.client.query_opt(WITHOUT_IDENTITY, &[&table]).await?;
         Ok(row.map(|row| format!(
             "table {} needs a primary key or REPLICA IDENTITY FULL; otherwise publishing it would make its updates fail. A deferrable key does not count",
@@ -147,9 +161,45 @@ impl Session<'_> {
 
     /// Replaces the slot of an earlier state.
     pub(super) async fn create_slot(&self, holder: &mut Replication) -> Result<Exported> {
-        let drop = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1";
-        self.client.execute(drop, &[&self.slot]).await?;
-        export(holder, &format!("\"{}\"", self.slot)).await
+        self.drop_slot().await?;
+        let exported = export(holder, &format!("\"{}\"", self.slot)).await?;
+        self.announce_slot();
+        Ok(exported)
+    }
+
+    /// Creates the slot without a snapshot, and returns its LSN. A temporary one ends with `holder`.
+    pub(super) async fn create_plain_slot(
+        &self,
+        holder: &mut Replication,
+        is_temporary: bool,
+    ) -> Result<u64> {
+        let lifetime = if is_temporary { "TEMPORARY" } else { "" };
+        let command = format!(
+            "CREATE_REPLICATION_SLOT \"{}\" {lifetime} LOGICAL pgoutput NOEXPORT_SNAPSHOT",
+            self.slot
+        );
+        holder.client.simple_query(&command).await?;
+        if !is_temporary {
+            self.announce_slot();
+        }
+
+        let query = "SELECT (confirmed_flush_lsn - '0/0')::int8 FROM pg_replication_slots WHERE slot_name = $1";
+        let lsn: i64 = self.client.query_one(query, &[&self.slot]).await?.get(0);
+        Ok(lsn as u64)
+    }
+
+    fn announce_slot(&self) {
+        self.context.log(format_args!(
+            "created replication slot '{}'; PostgreSQL keeps its WAL until it is read or the slot is dropped",
+            self.slot
+        ));
+    }
+
+    pub(super) async fn drop_slot(&self) -> Result<()> {
+        let query = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
+            WHERE slot_name = $1 AND database = current_database()";
+        self.client.execute(query, &[&self.slot]).await?;
+        Ok(())
     }
 
     /// Only a new slot gives a snapshot with an exact place in the WAL. This one ends with `holder`.

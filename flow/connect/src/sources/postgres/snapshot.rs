@@ -93,7 +93,7 @@ pub(super) async fn send(
     session.commit(end.at(POSITION, finished)).await
 }
 
-fn from_clause(table: &Description) -> String {
+pub(super) fn from_clause(table: &Description) -> String {
     let only = if table.is_partitioned { "" } else { "ONLY " };
     format!("FROM {only}{}", table.sql_name())
 }

@@ -53,7 +53,7 @@ pub(super) async fn follow(
                 ReplicationEvent::Begin { final_lsn, .. } if is_past_end(final_lsn.as_u64()) => {
                     break 'stream;
                 }
-                event => decoder.on_event(event, monitor).await?,
+                event => decoder.on_event(event, monitor, None).await?,
             }
         }
 

@@ -1,0 +1,139 @@
+//! What a consumer wants to be read.
+
+use fancy_regex::Regex;
+use serde::Deserialize;
+
+use super::Names;
+
+/// The settings that are the same for all databases.
+pub struct Request {
+    /// Tells this reader from the others of its job.
+    pub id: String,
+    /// The tables to read.
+    pub tables: TableFilter,
+    /// For each value of a row, the column that it is from, if any. None stands for all columns,
+    /// and for a consumer that tells rows apart by their table's key.
+    pub columns: Option<Vec<Option<String>>>,
+    /// Rows, changes or both.
+    pub extent: Extent,
+    /// The most rows that one query of a snapshot reads.
+    pub chunk_rows: usize,
+    /// What to do when rows change in a way that the log does not show.
+    pub policy: Policy,
+    /// What to do about a TRUNCATE.
+    pub truncation: Truncation,
+}
+
+impl Request {
+    /// Flink's default.
+    pub const CHUNK_ROWS: usize = 8096;
+
+    pub(crate) fn uses(&self, column: &str) -> bool {
+        let Some(columns) = &self.columns else {
+            return true;
+        };
+        let mut names = columns.iter().flatten();
+        names.any(|name| name.eq_ignore_ascii_case(column))
+    }
+
+    /// For each value of a row, its index among the columns of a table.
+    pub(crate) fn project(&self, names: &[&str]) -> Vec<Option<usize>> {
+        let find = |wanted: &String| {
+            let exact = names.iter().position(|name| name == wanted);
+            exact.or_else(|| names.iter().position(|it| it.eq_ignore_ascii_case(wanted)))
+        };
+        match &self.columns {
+            Some(columns) => columns.iter().map(|it| find(it.as_ref()?)).collect(),
+            None => (0..names.len()).map(Some).collect(),
+        }
+    }
+}
+
+/// What is read of a table.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Extent {
+    /// Its rows, and its changes without end.
+    Everything,
+    /// Its rows, and its changes until the last row is read.
+    Snapshot,
+    /// Only its changes.
+    Log,
+}
+
+/// What to do when the rows of a table change in a way that the database does not send.
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Policy {
+    /// Read the table again.
+    Snapshot,
+    /// Fail.
+    Stop,
+    /// Go on.
+    Warn,
+}
+
+impl Policy {
+    /// Ends the message with which a job stops.
+    pub(crate) const REMEDY: &str =
+        "--reset starts over with a new snapshot, and setting `on-unsent-change` to `warn` goes on";
+}
+
+/// What a consumer makes of a TRUNCATE.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Truncation {
+    /// It passes it on.
+    Sent,
+    /// It keeps the rows.
+    Skipped,
+    /// It would need each deleted row, so the [`Policy`] decides.
+    Unsent,
+}
+
+/// Chooses tables by their names.
+pub struct TableFilter(Choice);
+
+enum Choice {
+    Patterns(Box<[Regex; 2]>),
+    Listed(Vec<Names>),
+}
+
+impl TableFilter {
+    /// Regular expressions for the schema and the table. As in Debezium, each must match a whole
+    /// name, in any case.
+    pub fn patterns(schema: &str, table: &str) -> Result<Self, String> {
+        let compile = |pattern: &str| {
+            Regex::new(&format!("(?i)^(?:{})$", pattern.trim()))
+                .map_err(|cause| format!("'{pattern}' is not a regular expression: {cause}"))
+        };
+        let patterns = [compile(schema)?, compile(table)?];
+        Ok(Self(Choice::Patterns(Box::new(patterns))))
+    }
+
+    pub(crate) fn listed(tables: Vec<Names>) -> Self {
+        Self(Choice::Listed(tables))
+    }
+
+    pub(crate) fn matches(&self, names: &Names) -> bool {
+        match &self.0 {
+            Choice::Listed(tables) => tables.contains(names),
+            Choice::Patterns(patterns) => std::iter::zip(&**patterns, names)
+                .all(|(pattern, name)| pattern.is_match(name).unwrap_or(false)),
+        }
+    }
+
+    /// Refuses to start without the tables that were asked for.
+    pub(crate) fn check_found(&self, found: &[Names]) -> Result<(), String> {
+        let missing = match &self.0 {
+            Choice::Listed(tables) => {
+                let missing = tables.iter().find(|names| !found.contains(names));
+                missing.map(|names| format!("there is no table {}", names.join(".")))
+            }
+            Choice::Patterns(_) => found
+                .is_empty()
+                .then(|| "no table matches the names".into()),
+        };
+        missing.map_or(Ok(()), |it| {
+            Err(format!("{it}, or the user may not read it"))
+        })
+    }
+}

@@ -1,0 +1,207 @@
+//! A connection for queries, and what they say about the server and its tables.
+
+use std::collections::BTreeMap;
+
+use flow_model::Zone;
+use mysql_async::prelude::Queryable;
+use mysql_async::{Conn, Row, Value};
+
+use super::column::{Dialect, Type};
+use super::schema::Schema;
+use super::tokens::{Token, Words, tokenize};
+use crate::Result;
+use crate::capture::{Names, Request};
+use crate::mysql::{Server, quote};
+
+/// The most that the protocol allows. An event can exceed the server's `max_allowed_packet`.
+const PACKET_BYTES_MAX: usize = 1 << 30;
+/// Text arrives as it is stored, as in the log. A consumer may keep both connections waiting.
+const SETTINGS: &str = "SET character_set_results = NULL, sql_mode = 'ALLOW_INVALID_DATES', \
+    sql_quote_show_create = 1, sql_select_limit = 18446744073709551615, max_sort_length = 8192, \
+    net_write_timeout = 3600, wait_timeout = 28800; \
+    SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ";
+/// What the variables must be on a server that has them. The client library would decompress a
+/// transaction whole, whatever its size.
+const REQUIRED: [(&str, &str); 7] = [
+    ("log_bin", "ON"),
+    ("binlog_format", "ROW"),
+    ("binlog_row_image", "FULL"),
+    ("binlog_row_value_options", ""),
+    ("binlog_transaction_compression", "OFF"),
+    ("log_bin_compress", "OFF"),
+    ("binlog_alter_two_phase", "OFF"),
+];
+
+pub(super) fn sql_name(names: &Names) -> String {
+    names.each_ref().map(|name| quote(name)).join(".")
+}
+
+pub(super) struct Session {
+    pub(super) connection: Conn,
+    pub(super) dialect: Dialect,
+    variables: BTreeMap<String, String>,
+}
+
+impl Session {
+    pub(super) async fn open(server: &Server) -> Result<Self> {
+        let connecting = server.connect_with(|it| it.max_allowed_packet(Some(PACKET_BYTES_MAX)));
+        let mut session = Self {
+            connection: connecting.await?,
+            dialect: Dialect::default(),
+            variables: BTreeMap::new(),
+        };
+        session.connection.query_drop(SETTINGS).await?;
+
+        let variables = session.table::<2>("SHOW GLOBAL VARIABLES").await?;
+        session.variables = variables
+            .into_iter()
+            .map(|[name, value]| (name, value))
+            .collect();
+        session.dialect.is_mariadb = session.variable("version").contains("MariaDB");
+        Ok(session)
+    }
+
+    pub(super) fn check_settings(&self) -> Result<(), String> {
+        for (name, required) in REQUIRED {
+            if let Some(actual) = self.variables.get(name).filter(|it| *it != required) {
+                return Err(format!(
+                    "the server must run with {name} = '{required}', not '{actual}'"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Empty if the server has no such variable.
+    pub(super) fn variable(&self, name: &str) -> &str {
+        self.variables.get(name).map_or("", String::as_str)
+    }
+
+    /// Tells the server from others, whose logs have other files.
+    pub(super) fn identity(&self) -> &str {
+        self.variable(if self.dialect.is_mariadb {
+            "server_id"
+        } else {
+            "server_uuid"
+        })
+    }
+
+    /// The zone of the operating system is known only by an abbreviation.
+    pub(super) fn zone(&self) -> Option<Zone> {
+        match self.variable("time_zone") {
+            "SYSTEM" => (self.variable("system_time_zone") == "UTC").then_some(Zone::UTC),
+            name => Zone::parse(name),
+        }
+    }
+
+    /// The one spelling of a table's names.
+    pub(super) fn normalize(&self, names: Names) -> Names {
+        match self.variable("lower_case_table_names") {
+            "0" => names,
+            _ => names.map(|name| name.to_lowercase()),
+        }
+    }
+
+    /// The result of a query as text, in which NULL is empty.
+    pub(super) async fn rows(
+        &mut self,
+        query: &str,
+        parameters: Vec<Value>,
+    ) -> Result<Vec<Vec<String>>> {
+        let rows: Vec<Row> = match parameters.is_empty() {
+            true => self.connection.query(query).await?,
+            false => self.connection.exec(query, parameters).await?,
+        };
+        let text = |value: Option<&Value>| match value {
+            None | Some(Value::NULL) => String::new(),
+            Some(Value::Bytes(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
+            Some(number) => number.as_sql(true),
+        };
+        let texts = |row: &Row| (0..row.len()).map(|at| text(row.as_ref(at))).collect();
+        Ok(rows.iter().map(texts).collect())
+    }
+
+    /// The first columns of a result. Those that it lacks are empty.
+    pub(super) async fn table<const N: usize>(&mut self, query: &str) -> Result<Vec<[String; N]>> {
+        let rows = self
+            .rows(query, Vec::new())
+            .await?
+            .into_iter()
+            .map(Vec::into_iter);
+        Ok(rows
+            .map(|mut row| std::array::from_fn(|_| row.next().unwrap_or_default()))
+            .collect())
+    }
+
+    /// The last value of a result, or an empty text.
+    pub(super) async fn value(&mut self, query: &str, parameters: &[&str]) -> Result<String> {
+        let rows = self
+            .rows(query, parameters.iter().map(Value::from).collect())
+            .await?;
+        Ok(rows.concat().pop().unwrap_or_default())
+    }
+
+    /// What follows the name in the table's present CREATE TABLE.
+    pub(super) async fn definition(&mut self, names: &Names) -> Result<Vec<Token>> {
+        let query = format!("SHOW CREATE TABLE {}", sql_name(names));
+        let tokens = tokenize(&self.value(&query, &[]).await?, true).into_iter();
+        Ok(tokens
+            .skip_while(|token| !matches!(token, Token::Group(_)))
+            .collect())
+    }
+
+    pub(super) async fn describe(&mut self, names: &Names) -> Result<Schema> {
+        let definition = self.definition(names).await?;
+        let schema = Schema::parse(Words(&definition), "", self.dialect);
+        let mut schema = schema.map_err(|cause| format!("table {}: {cause}", names.join(".")))?;
+
+        // A definition shows each character beyond the Basic Multilingual Plane as a question mark.
+        for column in &mut schema.columns {
+            if let Type::Enum(labels) | Type::Set(labels) = &mut column.data_type {
+                for label in labels {
+                    label.take_if(|text| text.contains('?'));
+                }
+            }
+        }
+        Ok(schema)
+    }
+
+    /// Takes the labels that are unknown from rows that have them. Returns whether it found any.
+    pub(super) async fn find_labels(
+        &mut self,
+        names: &Names,
+        schema: &mut Schema,
+        request: &Request,
+    ) -> Result<bool> {
+        let mut has_found = false;
+        for column in schema
+            .columns
+            .iter_mut()
+            .filter(|it| request.uses(&it.name))
+        {
+            let is_set = matches!(column.data_type, Type::Set(_));
+            let (Type::Enum(labels) | Type::Set(labels)) = &mut column.data_type else {
+                continue;
+            };
+
+            let (name, table) = (quote(&column.name), sql_name(names));
+            for (at, label) in labels.iter_mut().enumerate().filter(|(_, it)| it.is_none()) {
+                let (text, condition) = match is_set {
+                    true => (
+                        format!(
+                            "SUBSTRING_INDEX(SUBSTRING_INDEX({name}, ',', BIT_COUNT({name} << (63 - {at}))), ',', -1)"
+                        ),
+                        format!("{name} >> {at} & 1"),
+                    ),
+                    false => (name.clone(), format!("{name} = {at} + 1")),
+                };
+                let query = format!(
+                    "SELECT CONVERT({text} USING utf8mb4) FROM {table} WHERE {condition} LIMIT 1"
+                );
+                *label = self.rows(&query, Vec::new()).await?.concat().pop();
+                has_found |= label.is_some();
+            }
+        }
+        Ok(has_found)
+    }
+}

@@ -1,0 +1,115 @@
+//! Which tables a statement in the log concerns.
+
+use super::alter::Alteration;
+use super::tokens::Words;
+use crate::capture::Names;
+
+/// What a statement does to one table.
+pub(super) enum Effect<'a> {
+    /// With what follows the name.
+    Create(Words<'a>),
+    /// MySQL also logs it if it has had no effect.
+    CreateIfMissing,
+    Alter(Box<Alteration<'a>>),
+    Rename(Names),
+    Truncate,
+    Drop,
+    /// Only the first of the names is set.
+    DropDatabase,
+    /// DML in the format STATEMENT. The name may be that of something other than a table.
+    Write,
+}
+
+/// Nothing for a statement that changes no table, and none for one whose tables cannot be read.
+pub(super) fn parse<'a>(mut words: Words<'a>, database: &str) -> Option<Vec<(Names, Effect<'a>)>> {
+    if words.eat("SET STATEMENT") {
+        words = words.after("FOR")?;
+    }
+
+    let mut effects = Vec::new();
+    if words.eat("CREATE TABLE IF NOT EXISTS") {
+        effects.push((words.table(database)?, Effect::CreateIfMissing));
+    } else if words.eat_any(&["CREATE TABLE", "CREATE OR REPLACE TABLE"]) {
+        effects.push((words.table(database)?, Effect::Create(words)));
+    } else if words.eat("ALTER") {
+        return parse_alter(words, database);
+    } else if words.eat("DROP INDEX") {
+        words.eat("IF EXISTS");
+        let mut alteration = Box::<Alteration<'_>>::default();
+        alteration.dropped_indexes.push(words.name()?);
+        effects.push((
+            words.after("ON")?.table(database)?,
+            Effect::Alter(alteration),
+        ));
+    } else if words.eat_any(&["RENAME TABLE", "RENAME TABLES"]) {
+        words.eat("IF EXISTS");
+        for mut pair in words.items() {
+            let old = pair.table(database)?;
+            effects.push((old, Effect::Rename(pair.after("TO")?.table(database)?)));
+        }
+    } else if words.eat_any(&["TRUNCATE TABLE", "TRUNCATE"]) {
+        effects.push((words.table(database)?, Effect::Truncate));
+    } else if words.eat_any(&["DROP TABLE", "DROP TABLES"]) {
+        words.eat("IF EXISTS");
+        for mut item in words.items() {
+            effects.push((item.table(database)?, Effect::Drop));
+        }
+    } else if words.eat_any(&["DROP", "CREATE OR REPLACE"]) {
+        if words.eat_any(&["DATABASE", "SCHEMA"]) {
+            words.eat("IF EXISTS");
+            effects.push((
+                [words.name()?.to_owned(), String::new()],
+                Effect::DropDatabase,
+            ));
+        }
+    } else if words.eat_any(&["INSERT", "REPLACE"]) {
+        while words.eat_any(&["LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED", "IGNORE", "INTO"]) {}
+        effects.push((words.table(database)?, Effect::Write));
+    } else if words.eat_any(&["UPDATE", "DELETE", "WITH", "LOAD", "SELECT"]) {
+        add_all_names(words, database, &mut effects);
+    }
+    Some(effects)
+}
+
+fn parse_alter<'a>(mut words: Words<'a>, database: &str) -> Option<Vec<(Names, Effect<'a>)>> {
+    words.eat("ONLINE");
+    let drops_duplicates = words.eat("IGNORE");
+    if !words.eat_any(&["TABLE IF EXISTS", "TABLE", "ONLINE TABLE"]) {
+        return Some(Vec::new());
+    }
+    let table = words.table(database)?;
+    if !words.eat("NOWAIT") && words.eat("WAIT") {
+        words.name();
+    }
+
+    let mut alteration = Box::new(Alteration::parse(words));
+    alteration.replaces_rows |= drops_duplicates;
+    let new_name = alteration.new_name;
+    let mut effects = vec![(table.clone(), Effect::Alter(alteration))];
+    if let Some(mut name) = new_name {
+        effects.push((table, Effect::Rename(name.table(database)?)));
+    }
+
+    // A partition can be exchanged with a table, or become one, or be made of one.
+    if let Some(mut other) = words.after("WITH TABLE") {
+        let exchange = Box::new(Alteration::parse(words));
+        effects.push((other.table(database)?, Effect::Alter(exchange)));
+    } else if let Some(mut other) = words.after("TO TABLE") {
+        effects.push((other.table(database)?, Effect::CreateIfMissing));
+    } else if let Some(mut other) = words.after("CONVERT TABLE") {
+        effects.push((other.table(database)?, Effect::Drop));
+    }
+    Some(effects)
+}
+
+fn add_all_names(mut words: Words<'_>, database: &str, effects: &mut Vec<(Names, Effect<'_>)>) {
+    while !words.0.is_empty() && !words.eat("WHERE") {
+        if let Some(group) = words.group() {
+            add_all_names(group, database, effects);
+        } else if let Some(names) = words.table(database) {
+            effects.push((names, Effect::Write));
+        } else {
+            words.0.split_off_first();
+        }
+    }
+}
