@@ -5,14 +5,16 @@ use std::fmt;
 
 use fastrand::Rng;
 
+use super::generate_mysql as mysql;
+
 const COLUMNS: &str =
     "v int, big text, flag flag, data bytea, mood mood, list int[], places place[]";
 const COPY_COLUMNS: &str =
     "v bigint, big text, flag bool, data bytea, mood text, list int[], places text";
 /// `plain` has the children `child` and `late_child`. `extra` is not published at first.
-const TABLES: [&str; 6] = ["plain", "child", "late_child", "pair", "parted", "extra"];
+pub(super) const TABLES: [&str; 6] = ["plain", "child", "late_child", "pair", "parted", "extra"];
 /// Each covers ten ids.
-const PARTITIONS: usize = 4;
+pub(super) const PARTITIONS: usize = 4;
 
 /// Who makes the publication, and what it lists.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -84,7 +86,7 @@ pub(super) fn copy_schema() -> String {
 }
 
 impl History {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64, is_mysql: bool) -> Self {
         let mut random = Rng::with_seed(seed);
         let publications = [
             Publication::Connector,
@@ -95,10 +97,14 @@ impl History {
         let stops = random.u8(..8) == 0;
         let mut generator = Generator {
             random,
+            is_mysql,
             publication,
         };
 
-        let source_schema = generator.schema();
+        let source_schema = match is_mysql {
+            true => mysql::schema(&mut generator),
+            false => generator.schema(),
+        };
         let first = [Step::Start, Step::Compare][usize::from(generator.chance(70))].clone();
         let length = generator.random.usize(10..50);
         let steps = (0..length).flat_map(|_| generator.steps());
@@ -112,8 +118,9 @@ impl History {
     }
 }
 
-struct Generator {
-    random: Rng,
+pub(super) struct Generator {
+    pub(super) random: Rng,
+    is_mysql: bool,
     publication: Publication,
 }
 
@@ -122,11 +129,11 @@ impl Generator {
         self.random.u8(..100) < percent
     }
 
-    fn pick<T: Copy>(&mut self, items: &[T]) -> T {
+    pub(super) fn pick<T: Copy>(&mut self, items: &[T]) -> T {
         items[self.random.usize(..items.len())]
     }
 
-    fn table(&mut self) -> &'static str {
+    pub(super) fn table(&mut self) -> &'static str {
         self.pick(&[
             "plain", "plain", "child", "pair", "pair", "parted", "parted", "parted", "extra",
         ])
@@ -177,8 +184,11 @@ CREATE TABLE $name_parts.extra (id int PRIMARY KEY, {COLUMNS});\n"
             + &format!("\nCREATE PUBLICATION $name FOR {listed} WITH (publish_via_partition_root)")
     }
 
-    fn insert(&mut self, table: &str, first: usize, last: usize) -> String {
+    pub(super) fn insert(&mut self, table: &str, first: usize, last: usize) -> String {
         let (n, step) = (self.random.u8(..100), self.random.u8(1..5));
+        if self.is_mysql {
+            return mysql::insert(table, [first, last], step, n);
+        }
         format!(
             "INSERT INTO {table} (id, v, big, flag, data, mood, list, places) SELECT i, {n}, repeat('é{n}', i % 3 * 1000), \
             i % 2 = 0, int4send(i), enum_first(NULL::mood), ARRAY[i, NULL], \
@@ -187,22 +197,26 @@ CREATE TABLE $name_parts.extra (id int PRIMARY KEY, {COLUMNS});\n"
         )
     }
 
-    fn statement(&mut self) -> String {
+    pub(super) fn statement(&mut self) -> String {
         let (table, id) = (self.table(), self.random.usize(..PARTITIONS * 10));
         let rows = format!("WHERE id BETWEEN {id} AND {}", id + self.random.usize(..8));
         match self.random.u8(..20) {
             0..6 => self.insert(table, id, id + 5),
             6..10 => format!("UPDATE {table} SET v = v + 1, flag = NOT flag {rows};"),
-            10 => format!("UPDATE {table} SET big = repeat(v::text, 3000), list = NULL {rows};"),
+            10 => format!("UPDATE {table} SET big = repeat(concat(v), 3000), list = NULL {rows};"),
             11 => format!("UPDATE {table} SET v = NULL, big = NULL {rows};"),
             12..15 => {
                 let other = self.random.usize(..PARTITIONS * 10);
+                if self.is_mysql {
+                    return format!("UPDATE {table} SET id = {other} {rows} ORDER BY id LIMIT 1;");
+                }
                 format!(
                     "UPDATE {table} SET id = {other} WHERE id = (SELECT min(id) FROM {table} {rows});"
                 )
             }
             15..18 => format!("DELETE FROM {table} {rows};"),
             18 => format!("SAVEPOINT s; DELETE FROM {table}; ROLLBACK TO s;"),
+            _ if self.is_mysql => format!("TRUNCATE {table};"),
             _ => format!("TRUNCATE {} {table};", self.pick(&["", "ONLY"])),
         }
     }
@@ -217,6 +231,8 @@ CREATE TABLE $name_parts.extra (id int PRIMARY KEY, {COLUMNS});\n"
         vec![match self.random.u8(..100) {
             0..42 => Step::Write(self.transaction()),
             42..47 => Step::Overlap(self.transaction()),
+            47..72 if self.is_mysql => return mysql::ddl(self),
+            72 if self.is_mysql => mysql::breaking_dml(self),
             47..58 => Step::Alter(self.partition_ddl()),
             58..68 => return self.table_ddl(),
             68..72 => return self.publication_ddl(),

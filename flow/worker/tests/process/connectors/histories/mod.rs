@@ -1,15 +1,19 @@
-//! Random histories of DML and DDL on a real PostgreSQL, copied while the connectors are stopped
+//! Random histories of DML and DDL on a real database, copied while the connectors are stopped
 //! and killed. The copy must equal the source, or a connector must have stopped and named a table.
 //!
 //! `FLOW_CDC_HISTORIES=N` runs that many, from the seed in `FLOW_CDC_SEED`. The first that fails is
 //! shrunk and printed.
 
 mod generate;
+mod generate_mysql;
+mod mysql;
+mod postgres;
 mod replay;
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
+use super::mysql::Flavor;
 use generate::History;
 use replay::{Outcome, Stage};
 
@@ -66,13 +70,30 @@ fn first_failure(
 
 #[test]
 fn a_copy_equals_its_source_or_a_connector_names_the_table() {
+    run(None);
+}
+
+#[test]
+fn mysql_is_copied_in_the_same_way() {
+    run(Some(Flavor::MySql));
+}
+
+#[test]
+fn mariadb_is_copied_in_the_same_way() {
+    run(Some(Flavor::MariaDb));
+}
+
+/// Without a flavor, the source is PostgreSQL.
+fn run(flavor: Option<Flavor>) {
     let first = setting("FLOW_CDC_SEED", 0);
     let seeds = first..first + setting("FLOW_CDC_HISTORIES", SAMPLE);
-    let histories: Vec<_> = seeds.map(History::new).collect();
+    let histories: Vec<_> = seeds
+        .map(|seed| History::new(seed, flavor.is_some()))
+        .collect();
 
     let outcomes = Mutex::default();
     for histories in histories.chunks(HISTORIES_PER_STAGE) {
-        let stage = Stage::start();
+        let stage = Stage::start(flavor);
         if let Some((history, fault)) = first_failure(&stage, histories, &outcomes) {
             eprintln!("{fault}\n{history}\nshrinking...");
             let (history, fault) = shrink(&stage, history, fault);

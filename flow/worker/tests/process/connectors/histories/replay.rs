@@ -1,15 +1,14 @@
-//! Runs histories, each in its own schemas, on one PostgreSQL and one broker.
+//! Runs histories, each in its own schemas, on shared servers. The copy is always in PostgreSQL.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tokio::task::JoinHandle;
-use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
-
+use super::super::mysql::{Flavor, MySql};
 use super::super::postgres::Postgres;
 use super::super::rig::Rig;
-use super::generate::{Connector, History, Publication, Step, copy_schema};
+use super::generate::{Connector, History, Step, copy_schema};
+use super::mysql::MySqlOrigin;
+use super::postgres::Schemas;
 use crate::harness::{Process, wait_until};
 
 /// A copy has diverged if it still differs after this many rows have passed through the connectors,
@@ -33,18 +32,41 @@ enum End {
     Fault(String),
 }
 
+/// A query of the copy, and the rows that it must give.
+pub(super) struct Comparison {
+    pub(super) query: String,
+    pub(super) expected: Vec<String>,
+}
+
+/// The database in which a history happens.
+pub(super) trait Origin {
+    /// Creates the tables. Returns the name and the settings of the source's section.
+    fn prepare(&self, history: &History) -> [String; 2];
+    /// Runs statements that may fail, in one transaction.
+    fn attempt(&self, sql: &str);
+    fn start_overlap(&mut self, sql: &str);
+    fn finish_overlap(&mut self);
+    /// Ends the source's replication connection.
+    fn disconnect(&self);
+    /// One for each table, over the columns that it has.
+    fn comparisons(&self) -> Vec<Comparison>;
+    fn clean_up(&self);
+}
+
 pub(super) struct Stage {
     rig: Rig,
     server: Postgres,
+    mysql: Option<MySql>,
     replays: AtomicUsize,
 }
 
 impl Stage {
-    pub(super) fn start() -> Self {
-        let options = "-c max_replication_slots=40 -c max_wal_senders=40";
+    pub(super) fn start(flavor: Option<Flavor>) -> Self {
+        let options = "-c max_replication_slots=40 -c max_wal_senders=40 -c max_connections=150";
         Self {
             rig: Rig::new(),
             server: Postgres::start_with(options, "CREATE DATABASE copy"),
+            mysql: flavor.map(|flavor| MySql::start(flavor, "")),
             replays: AtomicUsize::new(0),
         }
     }
@@ -54,11 +76,16 @@ impl Stage {
         let mut replay = Replay {
             stage: self,
             history,
-            source: self.connect("postgres", &name),
-            overlapping: Arc::new(self.connect("postgres", &name)),
-            copy: self.connect("copy", &name),
+            source: match &self.mysql {
+                Some(server) => Box::new(MySqlOrigin {
+                    server,
+                    name: name.clone(),
+                    overlap: None,
+                }),
+                None => Box::new(self.schemas("postgres", &name)),
+            },
+            copy: self.schemas("copy", &name),
             name,
-            overlap: None,
             processes: [None, None],
             log: String::new(),
             marks: 0,
@@ -79,16 +106,8 @@ impl Stage {
         }
     }
 
-    fn connect(&self, database: &str, name: &str) -> Client {
-        let runtime = &self.rig.broker.runtime;
-        let url = self.server.url(database);
-        let connected = runtime.block_on(tokio_postgres::connect(&url, NoTls));
-        let (client, connection) = connected.unwrap();
-        runtime.spawn(connection);
-
-        let settings = format!("SET search_path = {name}, {name}_parts");
-        runtime.block_on(client.batch_execute(&settings)).unwrap();
-        client
+    fn schemas(&self, database: &str, name: &str) -> Schemas<'_> {
+        Schemas::create(&self.rig.broker.runtime, self.server.url(database), name)
     }
 }
 
@@ -96,10 +115,8 @@ struct Replay<'a> {
     stage: &'a Stage,
     history: &'a History,
     name: String,
-    source: Client,
-    overlapping: Arc<Client>,
-    copy: Client,
-    overlap: Option<JoinHandle<()>>,
+    source: Box<dyn Origin + 'a>,
+    copy: Schemas<'a>,
     /// By [`Connector`].
     processes: [Option<Process>; 2],
     /// What the processes that have ended have logged.
@@ -110,50 +127,27 @@ struct Replay<'a> {
 }
 
 impl Replay<'_> {
-    /// The first column of the result.
-    fn run(&self, client: &Client, sql: &str) -> Result<Vec<String>, tokio_postgres::Error> {
-        let (runtime, sql) = (
-            &self.stage.rig.broker.runtime,
-            sql.replace("$name", &self.name),
-        );
-        let messages = runtime.block_on(client.simple_query(&sql))?;
-        let rows = messages.iter().filter_map(|message| match message {
-            SimpleQueryMessage::Row(row) if !row.is_empty() => row.get(0).map(str::to_owned),
-            _ => None,
-        });
-        Ok(rows.collect())
-    }
-
     fn job(&self, connector: Connector) -> String {
         format!("{}_{connector:?}", self.name).to_lowercase()
     }
 
     fn prepare(&self) {
-        let create = "CREATE SCHEMA $name; CREATE SCHEMA $name_parts;";
-        let (source, copy) = (&self.history.source_schema, copy_schema());
-        self.run(&self.source, &format!("{create}{source}"))
-            .unwrap();
-        self.run(&self.copy, &format!("{create}{copy}")).unwrap();
+        let [section, mut settings] = self.source.prepare(self.history);
+        self.copy.run(&copy_schema()).unwrap();
 
         let (Stage { rig, server, .. }, name) = (self.stage, &self.name);
-        let mut settings = match self.history.publication {
-            Publication::Connector => {
-                format!("tables: [{name}.marks, {name}.plain, {name}.pair, {name}.parted]")
-            }
-            Publication::Tables | Publication::Schema => format!("publication: {name}"),
-        };
         if self.history.stops {
             settings += ", on-unsent-change: stop";
         }
-        let source = format!(
-            "postgres: {{url: '{}', {settings}}}",
-            server.url("postgres")
+        let source = format!("{section}: {{{settings}}}");
+        let sink = format!(
+            "sql: {{url: '{}?options=-csearch_path%3D{name}'}}",
+            server.url("copy")
         );
-        let sink = format!("sql: {{url: '{}'}}", server.url("copy"));
         rig.broker.create(name, 1);
         rig.file(
             &self.job(Connector::Source),
-            ["postgres-source", name],
+            [&format!("{section}-source"), name],
             "",
             &source,
         );
@@ -161,19 +155,13 @@ impl Replay<'_> {
     }
 
     fn clean_up(&mut self) {
-        self.finish_overlap();
+        self.source.finish_overlap();
         for process in self.processes.iter_mut().filter_map(Option::take) {
             self.log += &process.stderr();
         }
 
-        let slot = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
-            WHERE slot_name = 'thalweg_$name_source'";
-        wait_until("the slot is dropped", || {
-            self.run(&self.source, slot).is_ok()
-        });
-        let drop = "DROP PUBLICATION IF EXISTS $name, thalweg_$name_source; DROP SCHEMA $name, $name_parts CASCADE";
-        self.run(&self.source, drop).unwrap();
-        self.run(&self.copy, drop).unwrap();
+        self.source.clean_up();
+        self.copy.clean_up();
     }
 
     fn step(&mut self, step: &Step) -> Result<(), End> {
@@ -184,12 +172,10 @@ impl Replay<'_> {
                 self.may_stop |= self.history.stops || matches!(step, Step::Break(_));
                 self.attempt(sql);
             }
-            Step::Copy(sql) => drop(self.run(&self.copy, sql)),
+            Step::Copy(sql) => drop(self.copy.run(sql)),
             Step::Stop(connector) => self.end(*connector, "TERM")?,
             Step::Kill(connector) => self.end(*connector, "KILL")?,
-            Step::Disconnect => self.attempt(
-                "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = 'thalweg_$name_source'",
-            ),
+            Step::Disconnect => self.source.disconnect(),
             Step::Start => self.start(),
             Step::Compare => self.compare()?,
             Step::PauseMs(ms) => std::thread::sleep(Duration::from_millis(*ms)),
@@ -197,37 +183,16 @@ impl Replay<'_> {
         Ok(())
     }
 
-    /// Runs statements that may fail, in one transaction.
     fn attempt(&mut self, sql: &str) {
         // A TRUNCATE that is followed by more writes looks like one of single partitions.
         self.may_stop |= self.history.stops && sql.contains("TRUNCATE");
-        let script = match sql.starts_with("VACUUM") {
-            true => sql.to_owned(),
-            false => format!("BEGIN; {sql}; COMMIT"),
-        };
-        if let Err(error) = self.run(&self.source, &script) {
-            let state = error.as_db_error().unwrap().code().code();
-            assert_ne!(state, "42601", "a syntax error in {sql}");
-            self.run(&self.source, "ROLLBACK").unwrap();
-        }
+        self.source.attempt(sql);
     }
 
     fn start_overlap(&mut self, sql: &str) {
-        self.finish_overlap();
+        self.source.finish_overlap();
         self.may_stop |= self.history.stops && sql.contains("TRUNCATE");
-        let client = Arc::clone(&self.overlapping);
-        let script = format!("BEGIN; {sql}; SELECT pg_sleep(0.3); COMMIT");
-        self.overlap = Some(self.stage.rig.broker.runtime.spawn(async move {
-            if client.batch_execute(&script).await.is_err() {
-                client.batch_execute("ROLLBACK").await.unwrap();
-            }
-        }));
-    }
-
-    fn finish_overlap(&mut self) {
-        if let Some(overlap) = self.overlap.take() {
-            self.stage.rig.broker.runtime.block_on(overlap).unwrap();
-        }
+        self.source.start_overlap(sql);
     }
 
     fn start(&mut self) {
@@ -264,7 +229,7 @@ impl Replay<'_> {
     }
 
     fn compare(&mut self) -> Result<(), End> {
-        self.finish_overlap();
+        self.source.finish_overlap();
         self.start();
 
         // The first comparison could be with rows that are about to change.
@@ -285,7 +250,7 @@ impl Replay<'_> {
     fn pass_mark(&mut self) -> Result<(), End> {
         self.marks += 1;
         let insert = format!("INSERT INTO marks VALUES ({})", self.marks);
-        self.run(&self.source, &insert).unwrap();
+        self.source.attempt(&insert);
 
         let query = format!("SELECT id FROM marks WHERE id = {}", self.marks);
         let mut ended = None;
@@ -294,7 +259,7 @@ impl Replay<'_> {
                 let process = self.processes[*it as usize].as_mut();
                 !process.unwrap().is_running()
             });
-            ended.is_some() || !self.run(&self.copy, &query).unwrap().is_empty()
+            ended.is_some() || !self.copy.run(&query).unwrap().is_empty()
         });
         match ended {
             Some(connector) => {
@@ -309,29 +274,16 @@ impl Replay<'_> {
 
     /// How a table differs from its copy, in the columns that it has.
     fn difference(&self) -> Option<String> {
-        // The connector's own publication has to include all that inherits from its tables.
-        let tables = "SELECT tablename FROM pg_publication_tables WHERE pubname = '$name'
-            UNION SELECT relname FROM pg_class, pg_publication WHERE pubname = 'thalweg_$name_source'
-                AND relnamespace = '$name'::regnamespace AND relkind IN ('r', 'p')";
-        for table in self.run(&self.source, tables).unwrap() {
-            let columns = format!(
-                "SELECT CASE attname WHEN 'big' THEN 'md5(big)' ELSE attname END FROM pg_attribute
-                WHERE attrelid = '{table}'::regclass AND attnum > 0 AND NOT attisdropped"
-            );
-            let columns = self.run(&self.source, &columns).unwrap().join(", ");
-            let only = if table == "parted" { "" } else { "ONLY" };
-            let query = format!("SELECT ROW({columns})::text FROM {only} {table} ORDER BY 1");
-
-            let expected = self.run(&self.source, &query).unwrap();
-            let actual = match self.run(&self.copy, &query) {
+        for Comparison { query, expected } in self.source.comparisons() {
+            let actual = match self.copy.run(&query) {
                 Ok(rows) => rows,
-                Err(error) => return Some(format!("the copy of {table}: {error:?}")),
+                Err(error) => return Some(format!("`{query}` in the copy: {error:?}")),
             };
             if actual != expected {
                 let lacking: Vec<_> = expected.iter().filter(|it| !actual.contains(it)).collect();
                 let surplus: Vec<_> = actual.iter().filter(|it| !expected.contains(it)).collect();
                 return Some(format!(
-                    "the copy of {table} ({columns}) lacks {lacking:?} and has {surplus:?}"
+                    "`{query}` in the copy lacks {lacking:?} and has {surplus:?}"
                 ));
             }
         }
