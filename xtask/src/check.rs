@@ -50,7 +50,7 @@ const GROUPS: &[(&str, &[&str])] = &[
 ];
 
 /// The worker's tests that need Apache Kafka, MinIO, DuckDB or Graphite.
-const FLOW_PEER_TESTS: [&str; 11] = [
+const FLOW_PEER_TESTS: [&str; 14] = [
     "flink_functions::",
     "connectors::kafka::",
     "connectors::s3::",
@@ -62,6 +62,9 @@ const FLOW_PEER_TESTS: [&str; 11] = [
     "connectors::databases::duckdb_",
     "connectors::cdc_values::duckdb_",
     "connectors::series::carbon_",
+    "connectors::cdc_tables::mysql::",
+    "connectors::histories::mysql_",
+    "connectors::histories::mariadb_",
 ];
 
 /// Steps that run only with `--full`, or by name.

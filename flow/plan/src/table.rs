@@ -79,6 +79,9 @@ impl Column {
                     | "source.database"
                     | "source.schema"
                     | "source.table"
+                    | "database_name"
+                    | "schema_name"
+                    | "table_name"
             )
         })
     }

@@ -31,6 +31,8 @@ pub struct Epoch {
     pub checkpoints: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     /// Files to rename once the transaction has committed.
     pub renames: Vec<(PathBuf, PathBuf)>,
+    /// Tell other systems that the transaction has committed.
+    pub acknowledgements: Vec<Box<dyn FnOnce() + Send + Sync>>,
     /// Whether the job ends after this epoch, so that nothing may be put off.
     pub is_last: bool,
 }

@@ -261,8 +261,7 @@ pub(super) async fn delete(
     }
     // No worker runs a record that cannot be decoded.
     if let Ok(Some(deployment)) = jobs.get::<Deployment>(name) {
-        let job = deployment.script.plan_connector(Some(name)).ok().flatten();
-        if let Some(leftover) = job.and_then(|job| job.connector?.leftover(name)) {
+        if let Some(leftover) = deployment.script.leftover(name) {
             print(format_args!("warning: {leftover}"))?;
         }
         stop(registry, name, deployment).await?;

@@ -1,5 +1,6 @@
 //! Sources and sinks, with Flink's names and options.
 
+pub(crate) mod cdc;
 mod datagen;
 pub(crate) mod faker;
 pub(crate) mod filesystem;
@@ -142,6 +143,7 @@ pub trait Sink {
 enum Connector {
     Kafka,
     UpsertKafka,
+    Cdc(cdc::Database),
     Filesystem,
     Jdbc,
     Search,
@@ -152,10 +154,12 @@ enum Connector {
 }
 
 impl Connector {
-    const NAMES: [(&str, Self); 12] = [
+    const NAMES: [(&str, Self); 14] = [
         ("kafka", Self::Kafka),
         ("upsert-kafka", Self::UpsertKafka),
         ("filesystem", Self::Filesystem),
+        ("mysql-cdc", Self::Cdc(cdc::Database::MySql)),
+        ("postgres-cdc", Self::Cdc(cdc::Database::Postgres)),
         ("jdbc", Self::Jdbc),
         ("elasticsearch-7", Self::Search),
         ("elasticsearch-8", Self::Search),
@@ -195,6 +199,7 @@ impl flow_sql::Connectors for BuiltIn {
             Connector::Kafka | Connector::UpsertKafka => {
                 kafka::KafkaTable::parse(table)?.check_source()?
             }
+            Connector::Cdc(database) => cdc::CdcTable::parse(table, database)?.changelog,
             Connector::Filesystem => filesystem::FileTable::parse(table)?.changelog(),
             Connector::Jdbc => jdbc::JdbcTable::parse(table).map(|_| Changelog::Append)?,
             Connector::Search => return Err(search::WRITE_ONLY.to_owned()),
@@ -211,6 +216,7 @@ impl flow_sql::Connectors for BuiltIn {
             Connector::Kafka | Connector::UpsertKafka => {
                 kafka::KafkaTable::parse(table)?.check_sink()?
             }
+            Connector::Cdc(_) => return Err(cdc::READ_ONLY.to_owned()),
             Connector::Filesystem => filesystem::FileTable::parse(table)?.changelog(),
             Connector::Jdbc => jdbc::JdbcTable::parse(table)?.changelog(),
             Connector::Search => search::SearchTable::parse(table)?.changelog(),
@@ -224,6 +230,7 @@ impl flow_sql::Connectors for BuiltIn {
     fn metadata(&self, options: &Options, key: &str, write: bool) -> Result<DataType, String> {
         match Connector::of(options)? {
             Connector::Kafka | Connector::UpsertKafka => kafka::metadata_type(options, key, write),
+            Connector::Cdc(database) => Ok(cdc::Metadata::parse(key, database)?.data_type()),
             Connector::Filesystem => filesystem::Metadata::parse(key)?.data_type(write),
             Connector::Jdbc
             | Connector::Search
@@ -308,6 +315,12 @@ pub fn open_source(
         Connector::Kafka | Connector::UpsertKafka => {
             Box::new(kafka::KafkaSource::open(source, context, checkpoints)?)
         }
+        Connector::Cdc(database) => Box::new(cdc::CdcSource::open(
+            source,
+            database,
+            context,
+            checkpoints,
+        )?),
         Connector::Filesystem => {
             Box::new(filesystem::FileSource::open(source, context, checkpoints)?)
         }
@@ -332,6 +345,7 @@ pub fn open_sink(
         Connector::Kafka | Connector::UpsertKafka => {
             Box::new(kafka::KafkaSink::open(&sink.table, context)?)
         }
+        Connector::Cdc(_) => return Err(cdc::READ_ONLY.to_owned().into()),
         Connector::Filesystem => Box::new(filesystem::FileSink::open(
             &sink.table,
             context,
@@ -352,6 +366,7 @@ pub(crate) fn guarantee(table: &Table, home: Option<&ClusterConfig>) -> Result<&
         (_, None) => "written again by each run",
         (Connector::Jdbc, _) => jdbc::JdbcTable::parse(table)?.guarantee(),
         (Connector::Search, _) => search::SearchTable::parse(table)?.guarantee(),
+        (Connector::Cdc(_), _) => return Err(cdc::READ_ONLY.to_owned().into()),
         (Connector::Print, _) => "at least once",
         (Connector::Filesystem, _) => "exactly once",
         (Connector::Kafka | Connector::UpsertKafka, Some(home)) => {
@@ -362,6 +377,10 @@ pub(crate) fn guarantee(table: &Table, home: Option<&ClusterConfig>) -> Result<&
 
 /// Where a table's data is, without credentials. Part of stored keys.
 pub fn location(table: &Table) -> String {
+    if let Ok(Connector::Cdc(_)) = Connector::of(&table.options) {
+        return cdc::location(table);
+    }
+
     let mut keys = [
         "topic",
         "topic-pattern",

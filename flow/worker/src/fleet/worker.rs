@@ -234,7 +234,7 @@ impl Task {
             .unwrap_or_else(|_| Err("internal error: the planner panicked".to_owned().into()))
             .inspect(|job| {
                 log = Arc::clone(&job.operators.log);
-                leftover = job.connector.as_ref().and_then(|it| it.leftover(name));
+                leftover = deployment.script.leftover(name);
             })
             .and_then(|job| RunningJob::start(job, environment.clone()));
         let (running, status) = match started {

@@ -180,6 +180,7 @@ impl Writer<'_> {
         for (from, to) in &epoch.renames {
             publish(from, to)?;
         }
+        epoch.acknowledgements.into_iter().for_each(|call| call());
         Ok(())
     }
 

@@ -119,6 +119,14 @@ impl Script {
         }
     }
 
+    /// What its job leaves in other systems. It is not planned, as that could run its functions.
+    pub(crate) fn leftover(&self, job: &str) -> Option<String> {
+        match self.plan_connector(Some(job)) {
+            Ok(Some(planned)) => planned.connector?.leftover(job),
+            _ => crate::connectors::cdc::leftover(&self.text, job),
+        }
+    }
+
     pub(crate) fn default_zone(&self) -> Result<Zone, String> {
         Zone::parse(&self.zone).ok_or_else(|| format!("unknown time zone '{}'", self.zone))
     }

@@ -4,6 +4,7 @@
 
 mod cdc;
 mod cdc_keys;
+mod cdc_tables;
 mod cdc_unsent;
 mod cdc_values;
 mod commands;
