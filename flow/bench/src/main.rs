@@ -13,10 +13,12 @@ mod flink;
 mod functions;
 mod job;
 mod latency;
+mod mysql_cdc;
 mod nexmark;
 mod operation;
 mod operators;
 mod process;
+mod server;
 mod simplified_events;
 mod sinks;
 
@@ -41,6 +43,8 @@ enum Measurement {
     Start,
     /// From a record to its committed result, at a tenth of full load.
     Latency,
+    /// CPU time of a `mysql-cdc` table.
+    MysqlCdc,
     /// Memory with more state than fits in it.
     Keys,
     /// From the crash of a worker to the first result of its successor.
@@ -101,6 +105,7 @@ fn run(arguments: &Arguments) -> Result {
             Measurement::Simplified => nexmark::compare(&broker, Suite::Simplified, arguments)?,
             Measurement::Start => operation::first_result(&broker)?,
             Measurement::Latency => latency::measure(broker, arguments)?,
+            Measurement::MysqlCdc => mysql_cdc::measure(&broker, arguments.events / 4)?,
             Measurement::Keys => operation::many_keys(&broker, arguments.keys)?,
             Measurement::Functions => functions::measure(&broker, arguments.events)?,
             Measurement::Operators => operators::measure(&broker, arguments.events)?,

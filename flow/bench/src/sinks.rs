@@ -1,34 +1,21 @@
 //! The sinks of SQL jobs, each from a topic of JSON rows and against a temporary server.
 
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Instant;
 
 use crate::broker::Broker;
-use crate::job::{Input, Job, package};
+use crate::job::{Input, Job};
 use crate::process::{Process, cpu_seconds};
+use crate::server::{output, script, serve};
 use crate::{Result, figures};
 
-const START_TIMEOUT: Duration = Duration::from_secs(120);
-const POLL_PAUSE: Duration = Duration::from_millis(200);
 const COLUMNS: &str =
     "id BIGINT, customer STRING, price DECIMAL(10, 2), item STRING, placed TIMESTAMP(3)";
 const KEY: &str = ", PRIMARY KEY (id) NOT ENFORCED";
 const SOURCE: &str =
     "'connector' = 'kafka', 'topic' = '{input}', 'properties.bootstrap.servers' = '{servers}',
     'format' = 'json', 'scan.startup.mode' = 'earliest-offset', 'scan.bounded.mode' = '{end}'";
-
-fn script(name: &str) -> Command {
-    Command::new(package().join("../../scripts").join(name))
-}
-
-fn output(command: &mut Command) -> Result<String> {
-    let output = command.output()?;
-    match output.status.success() {
-        true => Ok(String::from_utf8(output.stdout)?.trim().to_owned()),
-        false => Err(String::from_utf8(output.stderr)?.into()),
-    }
-}
 
 fn curl(port: &str, path: &str) -> Command {
     let mut command = Command::new("curl");
@@ -39,19 +26,6 @@ fn curl(port: &str, path: &str) -> Command {
         &format!("http://127.0.0.1:{port}/{path}"),
     ]);
     command
-}
-
-/// Starts a server, and repeats `prepare` until that succeeds.
-fn serve(broker: &Broker, server: &mut Command, prepare: &mut Command) -> Result<Process> {
-    let process = Process::spawn(server.current_dir(&broker.directory).stdout(Stdio::null()))?;
-    let started = Instant::now();
-    while let Err(cause) = output(prepare) {
-        if process.peak_mib().is_none() || started.elapsed() > START_TIMEOUT {
-            return process.fail(cause);
-        }
-        std::thread::sleep(POLL_PAUSE);
-    }
-    Ok(process)
 }
 
 /// The topic that each job copies.

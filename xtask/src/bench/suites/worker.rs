@@ -30,7 +30,7 @@ const WORKER: &str = "thalweg-flow";
 const OLDER_WORKER: &str = "older thalweg-flow";
 const FLINK: &str = "Flink";
 
-const SCENARIOS: [Entry; 12] = [
+const SCENARIOS: [Entry; 13] = [
     Entry::new(
         "nexmark",
         "The 23 queries of the standard Nexmark that Flink runs",
@@ -85,6 +85,12 @@ const SCENARIOS: [Entry; 12] = [
          about 90 bytes, adds it to one of 10,000 rows of state, and writes the total. Python and \
          JavaScript get a quarter of the records. CPU time includes child processes, but not \
          compiling. The first result is that of new code after an edit under `run --watch`",
+    ),
+    Entry::new(
+        "mysql-cdc",
+        "A SQL job copies a quarter of the records, as rows of five columns, from MySQL over TLS \
+         to a topic of JSON: as a snapshot, and then as updates in transactions of 100 rows. The \
+         servers are the broker and the database",
     ),
     Entry::new(
         "connectors",
@@ -153,6 +159,9 @@ fn measure(
     }
     if name == "connectors" {
         output(Command::new(paths::workspace_root().join("scripts/setup.sh")).arg("postgres"))?;
+    } else if name == "mysql-cdc" {
+        output(Command::new(paths::workspace_root().join("scripts/setup.sh")).arg("mysql"))?;
+        outcome.details.push(Metric::RecordsPerSecond);
     }
 
     for _ in 0..rounds(session) {
