@@ -49,7 +49,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("flow", &["flow-tests", "flow-peers", "flow-lints"]),
 ];
 
-/// The worker's tests that need Apache Kafka, MinIO, DuckDB or Graphite.
+/// The worker's tests that need Java, or a server that the basic tier does not install.
 const FLOW_PEER_TESTS: [&str; 14] = [
     "flink_functions::",
     "connectors::kafka::",
@@ -290,7 +290,6 @@ fn flow_peer_tests(totals: &mut Totals) -> Result<()> {
     count_tests(tests, totals)
 }
 
-/// Jobs, commands and links against Apache Kafka 3.9 with ZooKeeper.
 /// Runs a test target of the worker, after the group of `setup.sh` that has its name.
 fn flow_suite(name: &str, totals: &mut Totals) -> Result<()> {
     script("scripts/setup.sh", &[name], &[])?;
