@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
-use thalweg_cluster::instance::is_kept;
+use thalweg_cluster::seat::is_kept;
 use thalweg_coordinator::runtime::{
     Append, AppendFailure, AppendId, BatchError, Effects, Form, ReplyToken,
 };

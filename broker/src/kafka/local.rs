@@ -213,7 +213,7 @@ impl<R: Request> Taken<R> {
         }
     }
 
-    pub(crate) async fn answer(self) -> Result<R::Response, RequestError> {
+    pub(crate) async fn reply(self) -> Result<R::Response, RequestError> {
         let answer = match self.reply {
             Reply::Now(answer) => answer,
             Reply::Later(answer) | Reply::Ordering(_, answer) => answer.await,
