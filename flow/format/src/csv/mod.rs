@@ -354,6 +354,8 @@ impl Decode for (Csv, crate::Remark) {
 
 impl Encode for Csv {
     fn encode(&self, _: Kind, values: &[Value], out: &mut Vec<u8>) -> Result<(), RecordError> {
+        // Without an escape character, Flink quotes a backslash but does not double it.
+        let escape = self.escape.unwrap_or('\\');
         for (index, (value, field)) in values.iter().zip(&self.fields).enumerate() {
             if index > 0 {
                 push(out, self.delimiter);
@@ -368,7 +370,7 @@ impl Encode for Csv {
             };
             let is_special = |byte: &u8| {
                 let c = char::from(*byte);
-                !c.is_ascii() | (c == quote) | (Some(c) == self.escape)
+                !c.is_ascii() | (c == quote) | (c == escape)
             };
             // Without an early end, the compiler tests many bytes at a time.
             let cell = &out[start..];
@@ -385,7 +387,7 @@ impl Encode for Csv {
 
             let cell = String::from_utf8_lossy(&out[start..]);
             if cell.encode_utf16().count() > UNQUOTED_LENGTH_MAX
-                || cell.contains(|c| c <= quote.max(self.delimiter) || Some(c) == self.escape)
+                || cell.contains(|c| c <= quote.max(self.delimiter) || c == escape)
             {
                 let cell = cell.into_owned();
                 out.truncate(start);
