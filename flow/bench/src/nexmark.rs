@@ -21,10 +21,6 @@ pub(crate) const QUERIES: [&str; 23] = [
 const SIMPLIFIED_QUERIES: [&str; 12] = [
     "q0", "q1", "q2", "q3", "q4", "q5", "q7", "q8", "q11", "q17", "q18", "q19",
 ];
-/// The refusal of any other query is an error.
-const REFUSED: &str = "q13";
-const REFUSAL: &str = "`thalweg-flow` refuses q13, because it has neither Flink's legacy CSV source nor lookups in files. \
-    The means leave it out.";
 /// Its windows follow the wall clock, so no two runs give the same rows.
 const BY_PROCESSING_TIME: &str = "q12";
 const TOPIC: &str = "events";
@@ -203,8 +199,7 @@ pub(crate) fn compare(broker: &Broker, suite: Suite, arguments: &Arguments) -> R
 
         let template = template.replace(FUNCTION, RUST_FUNCTION);
         match run_checked(broker, query, &template, &flink.output) {
-            Ok(Some(flow)) => figures::of_worker(query, &flow.figures(arguments.events)),
-            Ok(None) => figures::note(REFUSAL),
+            Ok(flow) => figures::of_worker(query, &flow.figures(arguments.events)),
             Err(cause) => {
                 eprintln!("{query}: {cause}");
                 figures::note(&format!(
@@ -220,22 +215,11 @@ pub(crate) fn compare(broker: &Broker, suite: Suite, arguments: &Arguments) -> R
     Ok(())
 }
 
-/// Runs a query on `thalweg-flow`. A wrong result is an error, and the expected refusal is `None`.
-fn run_checked(
-    broker: &Broker,
-    query: &str,
-    template: &str,
-    expected: &Digest,
-) -> Result<Option<Run>> {
+/// Runs a query on `thalweg-flow`. A wrong result is an error.
+fn run_checked(broker: &Broker, query: &str, template: &str, expected: &Digest) -> Result<Run> {
     let job = Job::new(broker, template, Input::Bounded(TOPIC))?;
     // This also compiles functions, so that the job finds them in the cache.
-    match job.start("build")?.finish() {
-        Err(cause) if query == REFUSED => {
-            eprintln!("{query} is refused: {cause}");
-            return Ok(None);
-        }
-        built => built?,
-    };
+    job.start("build")?.finish()?;
     let (usage, broker_cpu_seconds) = broker.cpu_during(|| job.start("run")?.finish())?;
     let output = job.into_digest()?;
     if query == BY_PROCESSING_TIME {
@@ -245,9 +229,9 @@ fn run_checked(
     } else if output != *expected || output.rows == 0 {
         return Err(format!("it gives {output:?}, and on Flink {expected:?}").into());
     }
-    Ok(Some(Run {
+    Ok(Run {
         usage,
         output,
         broker_cpu_seconds: Some(broker_cpu_seconds),
-    }))
+    })
 }

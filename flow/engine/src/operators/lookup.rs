@@ -42,20 +42,26 @@ pub(crate) fn process(
         .find(&keys)
         .map_err(|cause| (first, cause))?
         .into_iter();
-    let mut output = Vec::with_capacity(events.len());
+    let (mut output, mut results) = (Vec::with_capacity(events.len()), Vec::new());
     for event in events {
         let Body::Row(Row { kind, mut values }) = event.body else {
             output.push(event);
             continue;
         };
-        let mut results = Vec::new();
-        for right in found.next().unwrap_or_default().iter() {
-            let values = [&values[..], right].concat();
-            let holds = lookup.condition.as_ref().map(|c| c.eval(&values, context));
-            let holds = holds.transpose().map_err(|cause| (event.origin, cause))?;
-            if holds.is_none_or(|value| value.is_true()) {
-                results.push(values);
+        let matches = found.next().unwrap_or_default();
+        let width = values.len();
+        for (index, right) in matches.iter().enumerate() {
+            right.iter().for_each(|value| value.push_to(&mut values));
+            let holds = (lookup.condition.as_ref()).map_or(Ok(true), |c| c.holds(&values, context));
+            if holds.map_err(|cause| (event.origin, cause))? {
+                let is_last_use = index + 1 == matches.len() && !lookup.is_grouped;
+                results.push(if is_last_use {
+                    std::mem::take(&mut values)
+                } else {
+                    values.clone()
+                });
             }
+            values.truncate(width);
         }
         if lookup.is_outer && results.is_empty() {
             let nulls = vec![Value::Null; lookup.table.columns.len()];
@@ -64,10 +70,10 @@ pub(crate) fn process(
 
         let joined = |values| Event::new(event.origin, Body::Row(Row { kind, values }));
         if lookup.is_grouped {
-            values.push(results.into_iter().map(Value::from_iter).collect());
+            values.push(results.drain(..).map(Value::from_iter).collect());
             output.push(joined(values));
         } else {
-            output.extend(results.into_iter().map(joined));
+            output.extend(results.drain(..).map(joined));
         }
     }
     Ok(output)

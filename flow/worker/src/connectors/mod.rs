@@ -7,6 +7,7 @@ pub(crate) mod filesystem;
 pub(crate) mod jdbc;
 pub(crate) mod job_options;
 pub mod kafka;
+pub(crate) mod legacy_csv;
 mod options;
 mod print;
 mod schedule;
@@ -195,6 +196,9 @@ pub struct BuiltIn;
 
 impl flow_sql::Connectors for BuiltIn {
     fn source(&self, table: &Table) -> Result<Changelog, String> {
+        if legacy_csv::is_declared(&table.options) {
+            return legacy_csv::LegacyCsv::parse(table).map(|_| Changelog::Append);
+        }
         let changelog = match Connector::of(&table.options)? {
             Connector::Kafka | Connector::UpsertKafka => {
                 kafka::KafkaTable::parse(table)?.check_source()?
@@ -241,7 +245,9 @@ impl flow_sql::Connectors for BuiltIn {
     }
 
     fn has_lookups(&self, table: &Table) -> bool {
-        Connector::of(&table.options) == Ok(Connector::Jdbc) || faker::is_faker(table)
+        Connector::of(&table.options) == Ok(Connector::Jdbc)
+            || faker::is_faker(table)
+            || legacy_csv::is_declared(&table.options)
     }
 
     fn collates_keys(&self, table: &Table) -> bool {
@@ -332,6 +338,20 @@ pub fn open_source(
             &checkpoints,
         )?),
         Connector::Print | Connector::Blackhole => return Err(WRITE_ONLY.to_owned().into()),
+    })
+}
+
+/// Opens the table of a lookup join.
+pub(crate) fn open_lookup(
+    lookup: &flow_plan::Lookup,
+    context: &Context,
+) -> Result<Box<dyn flow_engine::LookupTable>> {
+    Ok(if legacy_csv::is_declared(&lookup.table.options) {
+        Box::new(legacy_csv::FileLookup::open(lookup)?)
+    } else if faker::is_faker(&lookup.table) {
+        Box::new(faker::FakerLookup::open(lookup)?)
+    } else {
+        Box::new(jdbc::JdbcLookup::open(lookup, &context.runtime)?)
     })
 }
 

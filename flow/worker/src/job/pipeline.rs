@@ -11,7 +11,7 @@ use super::inputs::{Inputs, Next};
 use super::load::Load;
 use super::runner::Control;
 use super::{Job, JobStatus, MemoryBudget, Phase, allocators};
-use crate::connectors::{self, Context, Sink, faker};
+use crate::connectors::{self, Context, Sink};
 use crate::epoch::Epoch;
 use crate::handover::replay::Replay;
 use crate::handover::stored;
@@ -105,13 +105,9 @@ impl Pipeline {
         )?;
         let functions = job.operators.start(&mut engine, &job.plan, store.clone())?;
         for (node, lookup) in job.plan.lookups() {
-            if faker::is_faker(&lookup.table) {
-                engine.attach_lookup(node, Box::new(faker::FakerLookup::open(lookup)?));
-                continue;
-            }
-            let table = connectors::jdbc::JdbcLookup::open(lookup, &context.runtime);
+            let table = connectors::open_lookup(lookup, context);
             let table = table.map_err(|error| error.in_table(&lookup.table.name))?;
-            engine.attach_lookup(node, Box::new(table));
+            engine.attach_lookup(node, table);
         }
         let inputs = Inputs::open(&job.plan, context, &store)?;
         if job.plan.is_dataflow() {

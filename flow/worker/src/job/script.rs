@@ -191,6 +191,7 @@ impl Script {
     /// Applies the settings of a plan that was made from this script.
     pub(crate) fn job(&self, mut plan: Plan, name: Option<&str>) -> Result<Job> {
         let file = &self.file;
+        crate::connectors::legacy_csv::check_no_scan(&plan, file)?;
         job_options::add_to_tables(&mut plan, &self.zone);
         let (mut memory, mut epoch_max) = (None, EPOCH_MAX);
         for (key, value) in &plan.settings.all {
