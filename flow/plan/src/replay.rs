@@ -31,6 +31,8 @@ pub struct Derivation {
     pub influences: BTreeSet<&'static str>,
     /// Whether Flink holds some of them back until the watermark has passed.
     pub waits_for_watermark: bool,
+    /// Whether they are first rows by event time, which Flink may emit without waiting.
+    pub may_precede_watermark: bool,
     /// For each column, whether it tells which rows have been released.
     pub release_times: Vec<Option<ReleaseTime>>,
     /// The columns that may have other values in another run.
@@ -214,7 +216,10 @@ impl Derivation {
             }
             Keyed::Rank(rank) => match rank.window {
                 Some(time) => self.wait_for_window(node, time),
-                None => self.release_times = earlier,
+                None => {
+                    self.may_precede_watermark |= earlier.contains(&Some(ReleaseTime::Row));
+                    self.release_times = earlier;
+                }
             },
             Keyed::Over(time, ..)
             | Keyed::Sort(Some(time), _)

@@ -190,6 +190,8 @@ pub struct Outline {
     pub is_one_query: bool,
     /// How many jobs Flink starts for it. A statement set is one.
     pub flink_jobs: usize,
+    /// The options of each table that it declares.
+    pub tables: Vec<Options>,
 }
 
 /// Statements that cannot be parsed are skipped.
@@ -200,7 +202,15 @@ pub fn outline(script: &str) -> Outline {
     for parser in parse::statements(script).unwrap_or_default() {
         let (opens_set, outputs) = (parser.is("_ STATEMENT SET"), queries + writes);
         is_in_set = opens_set || (is_in_set && !parser.is("END"));
-        match parser.lenient().statement() {
+        let statement = parser.lenient().statement();
+        if let Ok(Statement::Create {
+            object: Object::Table { definition, .. },
+            ..
+        }) = &statement
+        {
+            outline.tables.push(definition.options.clone());
+        }
+        match statement {
             Ok(Statement::Set(key, value)) if key == "pipeline.name" => {
                 outline.pipeline_name = value
             }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::arguments::{Connection, ScriptFile};
 use super::{deploy, print};
 use crate::cluster::{Cluster, ClusterConfig};
-use crate::connectors::kafka::is_kafka;
+use crate::connectors::kafka::{cluster_config, is_kafka};
 use crate::connectors::sink_ids;
 use crate::epoch::Epoch;
 use crate::fleet::registry::{
@@ -66,7 +66,7 @@ pub(super) async fn submit(options: &SubmitOptions, connection: &Connection) -> 
     let planned = options.script.plan(connection, Purpose::RUN).ok();
     let (resolved, job) = planned.unzip();
     let mut script = resolved.unwrap_or(script);
-    let Some(home) = find_home(job, &name, connection).await? else {
+    let Some(home) = find_home(&script, job, &name, connection).await? else {
         log(format_args!(
             "found no state of job '{name}', so Flink starts it as the script says"
         ));
@@ -99,6 +99,7 @@ pub(super) async fn submit(options: &SubmitOptions, connection: &Connection) -> 
 
 /// The cluster that has the job's state: where `run` keeps it, or where `deploy` does.
 async fn find_home(
+    script: &Script,
     job: Option<Job>,
     name: &str,
     connection: &Connection,
@@ -106,6 +107,11 @@ async fn find_home(
     let mut candidates = Vec::new();
     if let Some(job) = &job {
         candidates.extend(job.home(&connection.config_for(job)?));
+    } else {
+        let (tables, defaults) = (flow_sql::outline(&script.text).tables, connection.config()?);
+        let clusters = tables.iter().flat_map(cluster_config);
+        candidates.extend(clusters.map(|it| it.with_defaults(&defaults)));
+        candidates.dedup_by(|a, b| a.overlaps(b));
     }
     if connection.names_cluster() {
         candidates.push(connection.config_or_default()?);
@@ -115,14 +121,17 @@ async fn find_home(
     for config in candidates {
         let cluster = match config.connect().await {
             Ok(cluster) => cluster,
-            Err(error) if reads_topics => {
+            // The addresses in a script may be reachable from Flink alone.
+            Err(error) if reads_topics && connection.names_cluster() => {
                 return Err(format!(
                     "cannot look for the state of job '{name}': {error}\n{AS_WRITTEN}"
                 )
                 .into());
             }
             Err(error) => {
-                log(format_args!("warning: {error}"));
+                log(format_args!(
+                    "warning: cannot look for the state of job '{name}': {error}"
+                ));
                 continue;
             }
         };
@@ -220,7 +229,8 @@ impl Handover<'_> {
             .into());
         }
         let stored = changelog::read_manifest(&self.registry.client, name).await?;
-        let manifest = Manifest::of_job(&self.job).continue_from(stored.as_ref(), name)?;
+        let manifest = Manifest::of_job(&self.job).continue_from(stored.as_ref(), name);
+        let manifest = manifest.map_err(|error| format!("{error}\n{AS_WRITTEN}"))?;
         manifest.apply_to(Arc::make_mut(&mut self.job.plan));
 
         let (mut doubts, mut jobs) = (Doubts::default(), Vec::new());

@@ -142,6 +142,12 @@ fn boundary(plan: &Plan, index: usize, derivation: &Derivation, doubts: &mut Dou
         _ if !written::is_readable(table) => "cannot be read",
         _ if writers.count() > 1 => "is written by several statements",
         None => "has no timestamp column that follows the watermark, such as `window_end`",
+        Some((ReleaseTime::Row, _))
+            if derivation.may_precede_watermark
+                && plan.sinks[index].changelog != Changelog::Append =>
+        {
+            "may have rows that are ahead of Flink's watermark"
+        }
         Some((time, column)) => return Boundary::Time(column, time),
     };
 

@@ -66,6 +66,13 @@ impl Method {
                 )),
             }
         }
+        let is_volatile = |column| derivation.volatile_columns.contains(column);
+        if table.primary_key.iter().any(is_volatile) {
+            doubts.add(format!(
+                "the key of `{}` has the current time or random values, so Flink repeats its rows under other keys",
+                table.name
+            ));
+        }
         if plan.sinks[sink].changelog != Changelog::Upsert {
             doubts.add(format!(
                 "Flink has to read all input again, so it repeats every row of `{}`, which has no upserts",

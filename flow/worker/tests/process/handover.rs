@@ -284,6 +284,26 @@ fn explain_says_whether_a_handover_is_exact() {
             "SUM(RAND_INTEGER(9))",
             "depends on the current time or random",
         ),
+        (
+            Output {
+                columns: "k INT, t TIMESTAMP_LTZ(3)",
+                query: "SELECT k, ts FROM (SELECT *, \
+                    ROW_NUMBER() OVER (PARTITION BY k ORDER BY ts) n FROM sales) WHERE n = 1",
+                ..TOTALS
+            },
+            "",
+            "",
+            "ahead of Flink's watermark",
+        ),
+        (
+            Output {
+                query: "SELECT RAND_INTEGER(9), 1, a.id FROM sales a JOIN sales b ON a.id = b.id",
+                ..TOTALS
+            },
+            "",
+            "",
+            "under other keys",
+        ),
         (TOTALS, "EXECUTE", ttl, "depends on a time to live"),
         (
             TOTALS,
@@ -384,4 +404,17 @@ fn submit_asks_before_it_repeats_rows() {
     let (submit, scripts) = rig.submit("--allow-inexact");
     submit.succeeds();
     assert!(scripts[0].contains("'earliest-offset'"));
+}
+
+#[test]
+fn submit_finds_the_state_of_a_script_that_only_flink_can_plan() {
+    let rig = Rig::new(&[COPIES], 9);
+    rig.run("job", 9);
+    rig.workspace.write(
+        "job.sql",
+        rig.script.replace("SELECT id", "SELECT OF_FLINK(id)"),
+    );
+    let (submit, scripts) = rig.submit("");
+    submit.fails_with("--as-written");
+    assert!(scripts.is_empty());
 }
