@@ -417,7 +417,7 @@ impl Rewrite<'_> {
             let declared = &table.columns[*column];
             declared.metadata.is_some() && declared.belongs_to_row() && planned.needs[*column].any()
         };
-        let is_unique = !table.primary_key.is_empty();
+        let is_unique = !table.primary_key.is_empty() && !table.merges_mysql_shards();
         let identifies = |column: &usize| match is_unique {
             true => table.primary_key.contains(column),
             false => table.columns[*column].metadata.is_none(),

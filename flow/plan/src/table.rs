@@ -128,3 +128,16 @@ pub struct Sink {
     /// Whether it prints the result of a top-level `SELECT`.
     pub is_query: bool,
 }
+
+impl Table {
+    /// Whether it may read several MySQL tables, whose keys can overlap. Their changes have whole
+    /// old rows, so a row can be identified without its key.
+    pub(crate) fn merges_mysql_shards(&self) -> bool {
+        let is_pattern = |option| {
+            let name = self.options.get(option).unwrap_or_default();
+            name.contains(['.', '*', '+', '?', '[', '|', '\\', '{'])
+        };
+        self.options.get("connector") == Some("mysql-cdc")
+            && (is_pattern("database-name") || is_pattern("table-name"))
+    }
+}

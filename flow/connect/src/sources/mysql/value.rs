@@ -212,9 +212,25 @@ pub(super) fn decode<'a>(bytes: &'a [u8], charset: &str) -> Option<Cow<'a, str>>
         "koi8u" => encoding_rs::KOI8_U,
         "macroman" => encoding_rs::MACINTOSH,
         "tis620" => encoding_rs::WINDOWS_874,
+        // The web's table differs from MySQL's in characters that are not all known.
+        "big5" if !bytes.is_ascii() => return None,
         other => Encoding::for_label(other.as_bytes())?,
     };
-    encoding.decode_without_bom_handling_and_without_replacement(bytes)
+    let text = encoding.decode_without_bom_handling_and_without_replacement(bytes)?;
+
+    // MySQL's tables differ from the web's in these characters.
+    let (web, own) = match charset {
+        "sjis" | "ujis" => ("～－∥￠￡￢", "〜−‖¢£¬"),
+        "gb2312" => ("—·", "―・"),
+        _ => return Some(text),
+    };
+    let correct = |character| {
+        let mut pairs = web.chars().zip(own.chars());
+        pairs
+            .find(|it| it.0 == character)
+            .map_or(character, |it| it.1)
+    };
+    Some(text.chars().map(correct).collect())
 }
 
 pub(super) fn kind(column: &Column) -> Kind {

@@ -47,9 +47,10 @@ impl MySql {
         let machine_zone = machine_zone(options);
         let connection_zone = match server.time_zone.as_deref() {
             None | Some("LOCAL") => machine_zone,
-            Some(name) => Zone::parse(name).ok_or_else(|| {
-                format!("option 'url': '{name}' is not a time zone such as UTC or Asia/Shanghai")
-            })?,
+            // With a mistyped separator, the value would include the password.
+            Some(name) => Zone::parse(name).ok_or(
+                "option 'url': serverTimezone is not a time zone such as UTC or Asia/Shanghai",
+            )?,
         };
         let parameters = url.to_lowercase().replace('_', "");
         Ok(Self {

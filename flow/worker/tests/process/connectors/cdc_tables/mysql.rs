@@ -388,3 +388,18 @@ fn the_envelopes_of_mysql_source_give_a_job_the_same_rows_as_the_table() {
     });
     assert_eq!(direct, copied);
 }
+
+#[test]
+fn shards_with_equal_keys_are_all_counted() {
+    let stage = Stage::new(Database::mysql(Flavor::MariaDb, ""));
+    stage.database.create("shard1");
+    stage.database.create("shard2");
+    let columns = "id INT PRIMARY KEY NOT ENFORCED, v BIGINT";
+    let mut total = stage.total_of(&stage.database.table("shard", columns, ""), "shard");
+    stage.reaches(&mut total, "4|60");
+
+    stage
+        .database
+        .sql("DELETE FROM shard1 WHERE id = 1; UPDATE shard2 SET v = v + 1");
+    stage.reaches(&mut total, "3|52");
+}
