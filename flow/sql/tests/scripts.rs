@@ -350,7 +350,7 @@ const FEATURES: &[(&str, &str)] = &[
     ("Lookup joins with `jdbc` tables", "SELECT * FROM (SELECT v, PROCTIME() AS p FROM t) a JOIN t FOR SYSTEM_TIME AS OF a.p ON a.v = t.k"),
     (
         "[`MATCH_RECOGNIZE`](patterns.md)",
-        "SELECT * FROM t MATCH_RECOGNIZE (ORDER BY ts PATTERN (a) DEFINE a AS TRUE)",
+        "SELECT * FROM t MATCH_RECOGNIZE (ORDER BY ts MEASURES a.v AS v PATTERN (a) DEFINE a AS TRUE)",
     ),
     (
         "[Scalar and table functions in Java or PyFlink](functions.md)",

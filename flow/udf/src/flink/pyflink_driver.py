@@ -69,7 +69,8 @@ class Codec:
         self.kind: str = shape["kind"]
         self.names: list[str] = shape["names"]
         self.children = [Codec(child, zone) for child in shape["children"]]
-        self.precision, self.scale = shape["digits"] or (0, 0)
+        digits: list[int] = shape["digits"] or [0, 0]
+        self.precision, self.scale = digits
         self.row = importlib.import_module("pyflink.common").Row
         if self.kind == "TIMESTAMP_LTZ":
             pytz = importlib.import_module("pytz")

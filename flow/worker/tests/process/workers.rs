@@ -217,5 +217,7 @@ fn explain_recognizes_the_cluster_of_a_deployed_job_by_another_address() {
     let workspace = Workspace::new(&script(&broker).replace("127.0.0.1", "localhost"));
     let flow = |arguments: &str| workspace.flow(&format!("{arguments} -b {}", broker.address));
     flow("deploy job.sql").succeeds();
-    assert!(flow("explain job").succeeds().ends_with("exactly once\n"));
+    let explained = flow("explain job").succeeds();
+    let (plan, _) = explained.split_once("Takeover from Flink").unwrap();
+    assert!(plan.trim_end().ends_with("exactly once"));
 }
