@@ -7,6 +7,7 @@ mod connection;
 mod corpus;
 #[path = "../package.rs"]
 mod package;
+mod second_reader;
 mod session;
 
 use std::fmt::Write as _;

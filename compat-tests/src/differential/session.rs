@@ -196,6 +196,9 @@ impl<'a> Session<'a> {
 
 fn decoded(api: &Api, step: &Step, frame: &[u8]) -> Result<Value> {
     let version = step.reads.unwrap_or(step.version);
+    crate::second_reader::verify(api.response.key, version, frame)
+        .context("the independent reader refuses the response")?;
+
     let mut rest = frame.get(4..).context("an answer without a header")?;
     if api.response.flexible.has(version) && api.response.key != API_VERSIONS_KEY {
         let tags = decode::varint(&mut rest)?;
