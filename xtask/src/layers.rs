@@ -104,29 +104,105 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
     ("compat-tests", &["wire-json", "testkit"]),
     ("examples", &[]),
     ("xtask", &["testkit"]),
+    ("flow/model", &[]),
+    ("flow/yaml", &[]),
+    ("flow/cdc", &[]),
+    ("flow/guest", &[]),
+    ("flow/transforms", &[]),
+    ("flow/udf", &["flow/model"]),
+    ("flow/format", &["flow/cdc", "flow/model", "registry"]),
+    ("flow/expr", &["flow/model", "flow/format"]),
+    ("flow/plan", &["flow/model", "flow/expr"]),
+    ("flow/sql", &["flow/model", "flow/expr", "flow/plan"]),
+    ("flow/engine", &["flow/model", "flow/expr", "flow/plan"]),
+    ("flow/query", &["flow/model"]),
+    (
+        "flow/connect",
+        &[
+            "flow/cdc",
+            "flow/model",
+            "flow/transforms",
+            "flow/yaml",
+            "client",
+            "model",
+        ],
+    ),
+    (
+        "flow/dataflow",
+        &[
+            "flow/engine",
+            "flow/format",
+            "flow/model",
+            "flow/plan",
+            "flow/sql",
+            "flow/udf",
+            "flow/yaml",
+            "credentials",
+            "model",
+        ],
+    ),
+    (
+        "flow/worker",
+        &[
+            "flow/cdc",
+            "flow/connect",
+            "flow/dataflow",
+            "flow/engine",
+            "flow/expr",
+            "flow/format",
+            "flow/model",
+            "flow/plan",
+            "flow/query",
+            "flow/sql",
+            "flow/transforms",
+            "flow/yaml",
+            "client",
+            "model",
+            "registry",
+            "shared-features",
+            "smartmodule-host",
+            "wire",
+        ],
+    ),
+    ("flow/bench", &["flow/model", "client", "model", "testkit"]),
 ];
 
-/// Edges that tests alone may have: histories of real processes are checked as those of the simulator are, the client stands in for
-/// a worker, and `testkit` starts the processes.
+/// Dependencies that only tests may have. The simulator checks the histories of real processes, the
+/// client stands in for a worker, the engine's tests are written in SQL, and `testkit` starts servers.
 pub(crate) const TEST_EDGES: &[(&str, &str)] = &[
     ("broker", "client"),
     ("broker", "sim"),
     ("broker", "testkit"),
+    ("flow/engine", "flow/sql"),
+    ("flow/worker", "testkit"),
 ];
 
 /// Crates from outside that only some of ours may depend on, tests included.
 pub(crate) const RESTRICTED: &[(&str, &[&str])] = &[
     (
         "tokio",
-        &["broker", "api", "client", "compat", "cli", "compat-tests"],
+        &[
+            "broker",
+            "api",
+            "client",
+            "compat",
+            "cli",
+            "compat-tests",
+            "flow/connect",
+            "flow/query",
+            "flow/worker",
+            "flow/bench",
+        ],
     ),
     ("raft", &["consensus"]),
-    ("rocksdb", &["broker"]),
-    ("wasmtime", &["smartmodule-host"]),
+    ("rocksdb", &["flow/worker"]),
+    ("datafusion", &["flow/query"]),
+    ("wasmtime", &["smartmodule-host", "flow/udf"]),
     ("rand", &["sim", "compat-tests", "xtask"]),
 ];
 
-/// Crates from outside that may appear under `dev-dependencies` only: oracles of tests.
+/// Libraries that check the product, and so may appear only under `dev-dependencies` or in
+/// `compat-tests`.
 pub(crate) const TEST_ONLY: &[&str] = &["kafka-protocol", "crc32c", "proptest"];
 
 /// Crates without clock, randomness, threads or hash order: the same events give the same bytes.

@@ -21,13 +21,14 @@ struct Edge {
 }
 
 pub(super) fn check() -> Result<Vec<Finding>> {
-    Ok(edges(&metadata()?)?
-        .iter()
-        .filter_map(broken_rule)
-        .collect())
+    let mut findings = Vec::new();
+    for workspace in [".", "flow"] {
+        findings.extend(edges(&metadata(workspace)?)?.iter().filter_map(broken_rule));
+    }
+    Ok(findings)
 }
 
-fn metadata() -> Result<Value> {
+fn metadata(workspace: &str) -> Result<Value> {
     let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .args([
             "metadata",
@@ -36,7 +37,7 @@ fn metadata() -> Result<Value> {
             "--no-deps",
             "--offline",
         ])
-        .current_dir(paths::workspace_root())
+        .current_dir(paths::workspace_root().join(workspace))
         .output()
         .context("cannot run cargo metadata")?;
     ensure!(
@@ -77,9 +78,13 @@ fn edges(metadata: &Value) -> Result<Vec<Edge>> {
     Ok(edges)
 }
 
-/// The name of the crate's folder, at the root of the checkout or under `crates/`.
+/// The name of the crate's folder, at the root of the checkout or under `crates/`. The crates of
+/// the worker keep their prefix, as in `flow/model`.
 fn folder(path: &Path) -> String {
     let inside = path.strip_prefix(paths::workspace_root()).unwrap_or(path);
+    if inside.starts_with("flow") {
+        return inside.display().to_string();
+    }
     inside
         .strip_prefix("crates")
         .unwrap_or(inside)
@@ -106,7 +111,7 @@ fn broken_rule(edge: &Edge) -> Option<Finding> {
         return (from != to && !allowed.contains(&to.as_str()) && !is_for_tests)
             .then(|| Finding::new(place, format!("{from} may not depend on {to}")));
     }
-    if TEST_ONLY.contains(&to.as_str()) && !for_tests {
+    if TEST_ONLY.contains(&to.as_str()) && !for_tests && from != "compat-tests" {
         return Some(Finding::new(
             place,
             format!("{to} belongs under dev-dependencies"),
@@ -141,6 +146,15 @@ mod tests {
     }
 
     #[test]
+    fn the_crates_of_the_worker_have_layers_too() {
+        let root = paths::workspace_root();
+        assert_eq!(folder(&root.join("flow/model")), "flow/model");
+        assert!(broken_rule(&edge("flow/engine", "flow/plan", true, false)).is_none());
+        assert!(broken_rule(&edge("flow/plan", "flow/engine", true, false)).is_some());
+        assert!(broken_rule(&edge("flow/engine", "tokio", false, false)).is_some());
+    }
+
+    #[test]
     fn tokio_stays_in_the_shells() {
         assert!(broken_rule(&edge("broker", "tokio", false, false)).is_none());
         assert!(broken_rule(&edge("replica", "tokio", false, false)).is_some());
@@ -155,7 +169,7 @@ mod tests {
 
     #[test]
     fn every_workspace_edge_is_read() {
-        let all = edges(&metadata().unwrap()).unwrap();
+        let all = edges(&metadata(".").unwrap()).unwrap();
         assert!(
             all.iter()
                 .any(|edge| edge.from == "broker" && edge.to == "wire" && edge.ours)
