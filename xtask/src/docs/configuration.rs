@@ -6,9 +6,9 @@ use std::fmt::Write;
 use anyhow::Result;
 
 use super::BANNER;
-use super::settings::{Setting, own_settings, table, topic_settings_in_use, words_of_const};
-
-const EFFECTS: &str = "broker/src/config/effects.rs";
+use super::settings::{
+    EFFECTS, Setting, own_settings, table, topic_settings_in_use, words_of_const,
+};
 
 const INTRODUCTION: &str = "\
 Settings have the names, types, defaults and validation of Apache Kafka 4.4.0. In order of increasing precedence, they come from a properties file (`-f`),
@@ -62,7 +62,7 @@ pub(super) fn page() -> Result<String> {
     let topics = table("crates/metadata/configs/topic.txt")?;
     let brokers = table("crates/metadata/configs/broker.txt")?;
     let groups = table("crates/metadata/configs/group.txt")?;
-    let in_use = topic_settings_in_use()?;
+    let in_use = topic_settings_in_use(&topics)?;
     let effective = words_of_const(EFFECTS, "EFFECTIVE")?;
     let mut text = format!("# Configuration\n\n{BANNER}\n{INTRODUCTION}");
     topic_section(&mut text, &topics, &in_use)?;

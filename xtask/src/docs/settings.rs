@@ -5,10 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result};
 use regex::Regex;
 
-use crate::paths;
+pub(super) const EFFECTS: &str = "broker/src/config/effects.rs";
 
-/// Settings whose field is read and that change nothing all the same: the lz4 library has one level.
-const WITHOUT_EFFECT: &[&str] = &["compression.lz4.level"];
+/// Further topic configs without an effect. The lz4 library has one level, only leaders throttle
+/// replication, and share groups have no dead-letter topics.
+const WITHOUT_EFFECT: &[&str] = &[
+    "compression.lz4.level",
+    "errors.deadletterqueue.group.enable",
+    "follower.replication.throttled.replicas",
+];
 
 /// A line of `crates/metadata/configs`.
 #[derive(Debug, PartialEq, Eq)]
@@ -99,48 +104,12 @@ pub(super) fn words_of_const(path: &str, name: &str) -> Result<BTreeSet<String>>
         .collect())
 }
 
-/// Settings of topics whose field of `TopicConfig` the broker reads.
-pub(super) fn topic_settings_in_use() -> Result<BTreeSet<String>> {
-    let config = super::read("crates/metadata/src/config/topic.rs")?;
-    let folder = paths::workspace_root().join("broker/src/cluster");
-    let users: String = super::sources(&folder)?
-        .into_iter()
-        .map(|(_, text)| text)
-        .collect();
-    let mut used = BTreeSet::new();
-    for (settings, field) in fields(&config)? {
-        if Regex::new(&format!(r"config\s*\.{field}\b"))?.is_match(&users) {
-            used.extend(settings);
-        }
-    }
-    used.retain(|setting| !WITHOUT_EFFECT.contains(&setting.as_str()));
-    // These have no field of their own.
-    used.extend(
-        [
-            "leader.replication.throttled.replicas",
-            "local.retention.bytes",
-            "local.retention.ms",
-            "remote.log.copy.disable",
-            "remote.log.delete.on.disable",
-        ]
-        .map(str::to_owned),
-    );
-    Ok(used)
-}
-
-/// The public fields with the settings that the line above each names.
-fn fields(source: &str) -> Result<Vec<(Vec<String>, String)>> {
-    let field = Regex::new(r"(?m)^ +/// (.*)\n +pub (\w+):")?;
-    let name = Regex::new(r"`([a-z0-9]+(?:\.[a-z0-9]+)+)`")?;
-    Ok(field
-        .captures_iter(source)
-        .map(|found| {
-            let names = name.captures_iter(&found[1]);
-            (
-                names.map(|name| name[1].to_owned()).collect(),
-                found[2].to_owned(),
-            )
-        })
+/// The topic configs that have an effect: all but those that are listed as having none.
+pub(super) fn topic_settings_in_use(topics: &[Setting]) -> Result<BTreeSet<String>> {
+    let unused = words_of_const(EFFECTS, "UNUSED_TOPIC_KEYS")?;
+    let names = topics.iter().map(|topic| topic.name.clone());
+    Ok(names
+        .filter(|name| !unused.contains(name) && !WITHOUT_EFFECT.contains(&name.as_str()))
         .collect())
 }
 
@@ -159,17 +128,17 @@ mod tests {
     fn own_settings_are_read() {
         let own = own_settings().unwrap();
         assert!(own.iter().any(|own| own.name == "thalweg.tiered.s3.bucket"));
-        let door = own
+        let listener = own
             .iter()
             .find(|own| own.name == "thalweg.metrics.listener");
-        assert!(door.unwrap().meaning.contains("/metrics"));
+        assert!(listener.unwrap().meaning.contains("/metrics"));
     }
 
     #[test]
-    fn fields_name_their_settings() {
-        let source = "    /// The level: `a.b.level` or `c.d`.\n    pub level: Level,\n    /// None.\n    pub x: u8,\n";
-        let found = fields(source).unwrap();
-        assert_eq!(found[0].0, ["a.b.level", "c.d"]);
-        assert_eq!(found[1], (Vec::new(), "x".to_owned()));
+    fn unclean_elections_are_documented_as_having_an_effect() {
+        let topics = table("crates/metadata/configs/topic.txt").unwrap();
+        let in_use = topic_settings_in_use(&topics).unwrap();
+        assert!(in_use.contains("unclean.leader.election.enable"));
+        assert!(!in_use.contains("flush.ms"));
     }
 }
