@@ -451,9 +451,14 @@ impl Decoder {
     }
 
     /// As [`Self::decode`], and tells why a record was skipped.
+    #[inline]
     pub fn read(&self, record: &[u8], rows: &mut Vec<Row>) -> Result<Outcome, RecordError> {
         let before = rows.len();
-        let (decoded, remark) = (self.decode.decode(record, rows), self.remark.take());
+        let decoded = self.decode.decode(record, rows);
+        if decoded.is_ok() && !self.remark.is_set() {
+            return Ok(Outcome::Read);
+        }
+        let remark = self.remark.take();
         let Err(error) = decoded else {
             return Ok(remark.map_or(Outcome::Read, Outcome::Incomplete));
         };
@@ -476,6 +481,7 @@ pub struct Encoder(Box<dyn Encode>);
 
 impl Encoder {
     /// Appends one record, without a line end. Returns false if the record is null, as NULL is in `raw`.
+    #[inline]
     pub fn encode(
         &self,
         kind: Kind,
@@ -490,8 +496,9 @@ impl Encoder {
 }
 
 /// A record of a text format, without its byte order mark.
+#[inline]
 fn text_of(record: &[u8]) -> Result<&str, RecordError> {
-    if let Some(text) = simd::ascii(record) {
+    if let Some(text) = flow_model::text::ascii(record) {
         return Ok(text);
     }
     match std::str::from_utf8(record) {

@@ -19,6 +19,11 @@ impl Remark {
         is_set.store(true, Relaxed);
     }
 
+    #[inline]
+    pub(crate) fn is_set(&self) -> bool {
+        self.0.0.load(Relaxed)
+    }
+
     pub(crate) fn take(&self) -> Option<RecordError> {
         let (is_set, slot) = &*self.0;
         if !is_set.load(Relaxed) {

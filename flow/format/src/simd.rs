@@ -1,44 +1,24 @@
 //! SIMD scans of strings, sixteen bytes at a time. A library would select its instructions at run
 //! time, which does not pay off for strings as short as those in records.
 
-#![expect(
-    unsafe_code,
-    reason = "SSE2 has no safe interface, and ASCII needs no second validation"
-)]
-
-/// The bytes as text, if they are all ASCII.
-#[inline]
-pub(crate) fn ascii(bytes: &[u8]) -> Option<&str> {
-    const HIGH_BITS: u128 = u128::MAX / 255 * 0x80;
-    let is_ascii = match bytes.last_chunk() {
-        Some(last) => {
-            let blocks = bytes.as_chunks().0.iter();
-            let all = blocks.fold(u128::from_ne_bytes(*last), |all, block| {
-                all | u128::from_ne_bytes(*block)
-            });
-            all & HIGH_BITS == 0
-        }
-        None => bytes.is_ascii(),
-    };
-    // SAFETY: ASCII is UTF-8.
-    is_ascii.then(|| unsafe { str::from_utf8_unchecked(bytes) })
-}
+#![expect(unsafe_code, reason = "SSE2 has no safe interface")]
 
 /// How many bytes precede the first quote, backslash or control character.
 #[inline(always)]
 pub(crate) fn plain_length(bytes: &[u8]) -> usize {
     #[cfg(target_arch = "x86_64")]
     if let Some(last) = bytes.last_chunk() {
-        let (blocks, tail) = bytes.as_chunks();
-        for (index, block) in blocks.iter().enumerate() {
+        let mut rest = bytes;
+        while let Some((block, after)) = rest.split_first_chunk() {
             let found = special_bytes(block);
             if found != 0 {
-                return index * 16 + found.trailing_zeros() as usize;
+                return bytes.len() - rest.len() + found.trailing_zeros() as usize;
             }
+            rest = after;
         }
         // The last block overlaps the one before it. The added bit stands for the end.
-        let found = (special_bytes(last) | 1 << 16) >> (16 - tail.len());
-        return blocks.len() * 16 + found.trailing_zeros() as usize;
+        let found = (special_bytes(last) | 1 << 16) >> (16 - rest.len());
+        return bytes.len() - rest.len() + found.trailing_zeros() as usize;
     }
     plain_length_by_words(bytes)
 }
@@ -63,6 +43,7 @@ fn special_bytes(block: &[u8; 16]) -> u32 {
     found.cast_unsigned()
 }
 
+#[inline(never)]
 fn plain_length_by_words(bytes: &[u8]) -> usize {
     const ONES: u64 = u64::MAX / 255;
     let below = |word: u64, limit: u64| word.wrapping_sub(ONES * limit) & !word;
@@ -81,6 +62,8 @@ fn plain_length_by_words(bytes: &[u8]) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use flow_model::text::ascii;
+
     use super::*;
 
     #[test]

@@ -23,18 +23,20 @@ const ZERO: u8 = 0x30;
 const ESCAPED: u8 = 1;
 
 /// Appends an integer.
-#[inline]
+#[inline(always)]
 pub fn put_int(out: &mut Vec<u8>, value: i64) {
     let length = 8 - (value ^ (value >> 63)).leading_zeros() as u8 / 8;
-    let mut bytes = [if value < 0 {
+    // Writing nine bytes in place is much cheaper than a copy of `length` bytes.
+    let start = out.len();
+    out.extend_from_slice(&[0; 9]);
+    let [tag, digits @ ..] = out.last_chunk_mut::<9>().expect("they were appended");
+    *tag = if value < 0 {
         ZERO - 1 - length
     } else {
         ZERO + length
-    }; 9];
-    bytes[1..].copy_from_slice(&value.wrapping_shl(64 - 8 * u32::from(length)).to_be_bytes());
-    // A copy of fixed size is much cheaper than one of `length` bytes.
-    out.extend_from_slice(&bytes);
-    out.truncate(out.len() - 8 + usize::from(length));
+    };
+    *digits = value.wrapping_shl(64 - 8 * u32::from(length)).to_be_bytes();
+    out.truncate(start + 1 + usize::from(length));
 }
 
 fn put_bytes(out: &mut Vec<u8>, tag: u8, mut bytes: &[u8]) {
@@ -49,8 +51,16 @@ fn put_bytes(out: &mut Vec<u8>, tag: u8, mut bytes: &[u8]) {
 }
 
 /// Appends a value.
-#[inline]
+#[inline(always)]
 pub fn put(out: &mut Vec<u8>, value: &Value) {
+    match value {
+        Value::Null => out.push(NULL),
+        Value::Int(value) => put_int(out, *value),
+        _ => put_any(out, value),
+    }
+}
+
+fn put_any(out: &mut Vec<u8>, value: &Value) {
     match value {
         Value::Null => out.push(NULL),
         Value::Bool(value) => out.push(if *value { TRUE } else { FALSE }),
@@ -102,11 +112,7 @@ pub fn put(out: &mut Vec<u8>, value: &Value) {
 /// Appends several values.
 pub fn put_all(out: &mut Vec<u8>, values: &[Value]) {
     for value in values {
-        match value {
-            Value::Null => out.push(NULL),
-            Value::Int(value) => put_int(out, *value),
-            _ => put(out, value),
-        }
+        put(out, value);
     }
 }
 
@@ -121,6 +127,10 @@ pub fn to_bytes(values: &[Value]) -> Vec<u8> {
 #[inline]
 pub fn take_int(input: &mut &[u8]) -> Option<i64> {
     let tag = *input.split_off_first()?;
+    if let (length @ 0..=8, Some(word)) = (tag.wrapping_sub(ZERO), input.first_chunk()) {
+        *input = &input[usize::from(length)..];
+        return Some(u64::from_be_bytes(*word).unbounded_shr(64 - 8 * u32::from(length)) as i64);
+    }
     let (length, fill) = if tag >= ZERO {
         (tag - ZERO, 0)
     } else {
@@ -148,6 +158,7 @@ fn take_word(input: &mut &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(input.split_off(..8)?.try_into().ok()?))
 }
 
+#[inline(always)]
 fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<std::borrow::Cow<'a, [u8]>> {
     let mut bytes = std::borrow::Cow::from(input.split_off(..memchr::memchr(END, input)?)?);
     while input.split_off(..2)? == [END, ESCAPED] {
@@ -237,14 +248,24 @@ pub fn take_all(mut input: &[u8], values: &mut Vec<Value>) -> Option<()> {
         match *tag {
             NULL => {
                 input = rest;
-                Value::Null.push_to(values);
+                Value::push_with(values, || Value::Null);
             }
             TIMESTAMP => {
                 input = rest;
-                Value::Timestamp(take_timestamp(&mut input)?).push_to(values);
+                let time = take_timestamp(&mut input)?;
+                Value::push_with(values, || Value::Timestamp(time));
+            }
+            STRING => {
+                input = rest;
+                let bytes = take_bytes(&mut input)?;
+                let text = crate::text::ascii(&bytes).or_else(|| str::from_utf8(&bytes).ok())?;
+                Value::push_with(values, || Value::string(text));
             }
             tag if tag <= MAP => values.push(take(&mut input)?),
-            _ => Value::Int(take_int(&mut input)?).push_to(values),
+            _ => {
+                let number = take_int(&mut input)?;
+                Value::push_with(values, || Value::Int(number));
+            }
         }
     }
     Some(())

@@ -8,6 +8,7 @@ pub mod number;
 mod options;
 mod print;
 mod row;
+pub mod text;
 pub mod time;
 mod value;
 mod zone;

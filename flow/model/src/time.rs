@@ -91,6 +91,22 @@ impl Timestamp {
 /// Days since 1970, if the date exists.
 #[inline]
 pub fn days_of(year: i32, month: u32, day: u32) -> Option<i64> {
+    const DAYS_BEFORE: [u32; 13] = [0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334, 365];
+    // In these years, each fourth one is a leap year.
+    if let (1970..2100, 1..=12, 1..=31) = (year, month, day) {
+        let (years, ordinal) = (
+            year as u32 - 1970,
+            DAYS_BEFORE[month as usize - 1] + day - 1,
+        );
+        if ordinal < DAYS_BEFORE[month as usize] {
+            let leap_days = (years + 1 + u32::from(month > 2)) / 4;
+            return Some(i64::from(years * 365 + leap_days + ordinal));
+        }
+    }
+    days_of_any_date(year, month, day)
+}
+
+fn days_of_any_date(year: i32, month: u32, day: u32) -> Option<i64> {
     Some(i64::from(NaiveDate::from_ymd_opt(year, month, day)?.num_days_from_ce()) - EPOCH_DAYS)
 }
 
@@ -159,6 +175,40 @@ pub fn parse_timestamp(text: &[u8], separator: u8) -> Option<Timestamp> {
     Some(parse_time(time.strip_prefix(&[separator])?)?.plus(parse_date(date)? * DAY_MS))
 }
 
+/// As [`parse_timestamp`], for the usual `yyyy-MM-dd HH:mm:ss.SSS`. It reads eight bytes at a time.
+#[inline]
+pub fn parse_millis(text: &[u8; 23], separator: u8) -> Option<i64> {
+    const ONES: u64 = u64::MAX / 255;
+    let mut faults = 0;
+    // Each byte of the result has the number of two digits that starts there.
+    let mut pairs = |at: usize, form: [u8; 8]| {
+        let digits = u64::from_le_bytes(std::array::from_fn(|index| text[at + index]))
+            ^ u64::from_le_bytes(form);
+        let headroom = u64::from_le_bytes(form.map(|it| if it == b'0' { 0x76 } else { 0x7f }));
+        faults |= digits.wrapping_add(headroom) | digits;
+        let pairs = digits.wrapping_mul(10).wrapping_add(digits >> 8);
+        move |index: u32| (pairs >> (8 * index)) as u32 & 0xff
+    };
+    let (date, time, end) = (
+        pairs(2, *b"00-00-00"),
+        pairs(11, *b"00:00:00"),
+        pairs(15, *b"0:00.000"),
+    );
+    let (hour, minute, second) = (time(0), time(3), time(6));
+    if faults & (ONES << 7) != 0 || text[10] != separator || hour > 23 || minute > 59 || second > 59
+    {
+        return None;
+    }
+
+    let days = days_of(
+        (number(&text[..2])? * 100 + date(0)) as i32,
+        date(3),
+        date(6),
+    )?;
+    let millis = ((hour * 60 + minute) * 60 + second) * 1_000 + end(4) * 100 + end(6);
+    Some(days * DAY_MS + i64::from(millis))
+}
+
 /// As [`parse_time`], with one or two digits for each field.
 pub fn parse_short_time(text: &str) -> Option<Timestamp> {
     let (whole, fraction) = text.split_at(text.find('.').unwrap_or(text.len()));
@@ -186,7 +236,15 @@ pub enum Fraction {
 
 #[inline]
 fn pair(value: u32) -> [u8; 2] {
-    [b'0' + (value / 10) as u8, b'0' + (value % 10) as u8]
+    const PAIRS: [[u8; 2]; 128] = {
+        let (mut pairs, mut at) = ([[0; 2]; 128], 0);
+        while at < 100 {
+            pairs[at as usize] = [b'0' + at / 10, b'0' + at % 10];
+            at += 1;
+        }
+        pairs
+    };
+    PAIRS[value as usize % PAIRS.len()]
 }
 
 /// Writes `yyyy-MM-dd`.
@@ -201,44 +259,56 @@ pub fn write_date(out: &mut Vec<u8>, days: i64) {
     let Ok(year @ 0..10_000) = u32::try_from(date.year()) else {
         return out.extend(date.to_string().bytes());
     };
-    let ([y1, y2], [y3, y4], [m1, m2], [d1, d2]) = (
-        pair(year / 100),
-        pair(year % 100),
-        pair(date.month()),
-        pair(date.day()),
-    );
-    out.extend_from_slice(&[y1, y2, y3, y4, b'-', m1, m2, b'-', d1, d2]);
+    let text = append(out, b"0000-00-00");
+    for (at, value) in [
+        (0, year / 100),
+        (2, year % 100),
+        (5, date.month()),
+        (8, date.day()),
+    ] {
+        text[at..at + 2].copy_from_slice(&pair(value));
+    }
+}
+
+/// Appends a template. Filling it in place is faster than copying bytes that were just written.
+#[inline(always)]
+fn append<'a, const N: usize>(out: &'a mut Vec<u8>, template: &[u8; N]) -> &'a mut [u8; N] {
+    out.extend_from_slice(template);
+    out.last_chunk_mut().expect("it was appended")
 }
 
 /// Writes the time of day as `HH:mm:ss[.fraction]`.
+#[inline]
 pub fn write_time(out: &mut Vec<u8>, time: Timestamp, fraction: Fraction) {
-    let seconds = (time.time_of_day() / 1_000) as u32;
-    let ([h1, h2], [m1, m2], [s1, s2]) = (
-        pair(seconds / 3_600),
-        pair(seconds / 60 % 60),
-        pair(seconds % 60),
-    );
-    out.extend_from_slice(&[h1, h2, b':', m1, m2, b':', s1, s2]);
-    let millis = time.millis.rem_euclid(1_000) as u32;
-    let ([f2, f3], mut digits) = (pair(millis % 100), *b".000000000");
-    digits[1..4].copy_from_slice(&[b'0' + (millis / 100) as u8, f2, f3]);
+    let of_day = time.time_of_day() as u32;
+    let (seconds, millis) = (of_day / 1_000, of_day % 1_000);
+    let text = append(out, b"00:00:00.000000000");
+    for (at, value) in [
+        (0, seconds / 3_600),
+        (3, seconds / 60 % 60),
+        (6, seconds % 60),
+        (10, millis % 100),
+    ] {
+        text[at..at + 2].copy_from_slice(&pair(value));
+    }
+    text[9] = b'0' + (millis / 100) as u8;
+
     let needed = if time.nanos > 0 {
         let mut buffer = itoa::Buffer::new();
         let nanos = &buffer.format(1_000_000 + time.nanos % 1_000_000)[1..];
-        digits[4..].copy_from_slice(nanos.as_bytes());
+        text[12..].copy_from_slice(nanos.as_bytes());
         3 + nanos.trim_end_matches('0').len()
     } else {
-        let is_needed = |unit: &u32| !millis.is_multiple_of(*unit);
-        [1_000, 100, 10].into_iter().filter(is_needed).count()
+        text[9..12]
+            .iter()
+            .rposition(|digit| *digit != b'0')
+            .map_or(0, |last| last + 1)
     };
     let count = match fraction {
         Fraction::AtLeast(count) => needed.max(count.into()),
         Fraction::Groups => needed.next_multiple_of(3),
     };
-    if count > 0 {
-        out.extend_from_slice(&digits);
-        out.truncate(out.len() - (9 - count));
-    }
+    out.truncate(out.len() - (9 - count) - usize::from(count == 0));
 }
 
 /// Writes a date, `separator` and a time.
@@ -251,6 +321,36 @@ pub fn write_timestamp(out: &mut Vec<u8>, value: Timestamp, separator: u8, fract
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn days_are_counted_as_by_chrono() {
+        for (year, month) in (1965..2105).flat_map(|year| (0..14).map(move |month| (year, month))) {
+            for day in 0..33 {
+                assert_eq!(
+                    days_of(year, month, day),
+                    days_of_any_date(year, month, day)
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn milliseconds_are_parsed_as_any_timestamp_whatever_byte_is_changed() {
+        for valid in [b"2024-02-29 23:59:59.999", b"1970-11-30 10:00:00.120"] {
+            assert!(parse_millis(valid, b' ').is_some());
+            for (at, byte) in (0..23).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
+                let mut text = *valid;
+                text[at] = byte;
+                let found = parse_millis(&text, b' ').map(Timestamp::from_millis);
+                assert_eq!(
+                    found,
+                    parse_timestamp(&text, b' '),
+                    "{}",
+                    text.escape_ascii()
+                );
+            }
+        }
+    }
 
     #[test]
     fn timestamps_are_written_as_by_chrono_and_read_again() {

@@ -11,7 +11,9 @@ use crate::Timestamp;
 ///
 /// Values of one type compare as in SQL, except that NULL equals itself and sorts first. The
 /// accessors return zero or an empty value for NULL.
-#[derive(Debug, Clone, Default, PartialEq, PartialOrd)]
+#[derive(Debug, Default, PartialEq, PartialOrd)]
+// A tag of its own takes no more space than one inside the string, and is cheaper to test.
+#[repr(u64)]
 pub enum Value {
     /// NULL of any type.
     #[default]
@@ -36,7 +38,57 @@ pub enum Value {
     Map(Arc<[(Value, Value)]>),
 }
 
+impl Clone for Value {
+    #[inline(always)]
+    #[expect(
+        unsafe_code,
+        reason = "a match on each variant would cost an indirect jump"
+    )]
+    fn clone(&self) -> Self {
+        if self.may_own_memory() {
+            return self.share();
+        }
+        // SAFETY: the other variants hold only `Copy` types.
+        unsafe { std::ptr::read(self) }
+    }
+}
+
 impl Value {
+    #[inline(always)]
+    fn may_own_memory(&self) -> bool {
+        match self {
+            Self::String(_) | Self::Bytes(_) | Self::List(_) | Self::Map(_) => true,
+            Self::Null
+            | Self::Bool(_)
+            | Self::Int(_)
+            | Self::Double(_)
+            | Self::Decimal(_)
+            | Self::Timestamp(_) => false,
+        }
+    }
+
+    /// Clones a value that may own memory.
+    fn share(&self) -> Self {
+        match self {
+            Self::String(text) => Self::String(text.clone()),
+            Self::Bytes(bytes) => Self::Bytes(Arc::clone(bytes)),
+            Self::List(values) => Self::List(Arc::clone(values)),
+            Self::Map(entries) => Self::Map(Arc::clone(entries)),
+            _ => unreachable!("the other values are copied"),
+        }
+    }
+
+    /// As [`Vec::clear`], without a call for each number and each NULL.
+    #[inline]
+    pub fn clear(values: &mut Vec<Self>) {
+        for value in values.iter_mut().filter(|value| value.may_own_memory()) {
+            *value = Self::Null;
+        }
+        // This empties the vector without visiting its values, which own nothing now.
+        std::mem::forget(values.drain(..));
+        values.clear();
+    }
+
     /// Text.
     #[inline]
     pub fn string(text: impl AsRef<str>) -> Self {
@@ -108,17 +160,29 @@ impl Value {
         hash ^ (hash >> 16)
     }
 
-    /// Appends a clone. The usual kinds are written in place, which is much faster than a call and
-    /// a move.
+    /// Appends a clone.
     #[inline(always)]
     pub fn push_to(&self, values: &mut Vec<Self>) {
-        use std::iter::once_with;
-        match self {
-            Self::Null => values.extend(once_with(|| Self::Null)),
-            Self::Int(value) => values.extend(once_with(|| Self::Int(*value))),
-            Self::Timestamp(value) => values.extend(once_with(|| Self::Timestamp(*value))),
-            _ => values.push(self.clone()),
+        if self.may_own_memory() {
+            self.push_shared(values);
+        } else {
+            Self::push_with(values, || self.clone());
         }
+    }
+
+    fn push_shared(&self, values: &mut Vec<Self>) {
+        Self::push_with(values, || self.share());
+    }
+
+    /// Appends a value that is written in place, which is much faster than moving a new one.
+    #[inline(always)]
+    #[expect(unsafe_code, reason = "`push` takes a value that exists already")]
+    pub fn push_with(values: &mut Vec<Self>, make: impl FnOnce() -> Self) {
+        values.reserve(1);
+        let length = values.len();
+        values.spare_capacity_mut()[0].write(make());
+        // SAFETY: the value at `length` was just written.
+        unsafe { values.set_len(length + 1) };
     }
 
     /// Whether this is NULL.

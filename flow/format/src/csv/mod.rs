@@ -368,10 +368,10 @@ impl Encode for Csv {
             let Some(quote) = self.quote.filter(|_| is_text) else {
                 continue;
             };
-            let is_special = |byte: &u8| {
-                let c = char::from(*byte);
-                !c.is_ascii() | (c == quote) | (c == escape)
-            };
+            let [quote_byte, escape_byte] =
+                [quote, escape].map(|c| u8::try_from(c).unwrap_or(0x80));
+            let is_special =
+                |byte: &u8| !byte.is_ascii() | (*byte == quote_byte) | (*byte == escape_byte);
             // Without an early end, the compiler tests many bytes at a time.
             let cell = &out[start..];
             if quote.is_ascii() && !cell.iter().fold(false, |any, byte| any | is_special(byte)) {

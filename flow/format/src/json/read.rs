@@ -6,7 +6,7 @@ use std::sync::Arc;
 use flow_model::{DataType, Field, Need, Row, Value, number};
 
 use super::scan::{Label, Scanner};
-use super::shortcut::Shortcut;
+use super::shortcut::{Shortcut, put};
 use super::{Settings, postgres_text, write_string};
 use crate::{Decode, RecordError, Remark, scalar, text_of};
 
@@ -36,12 +36,15 @@ struct Member {
     name: String,
     /// Records mostly have the table's order, so one comparison finds the next member.
     label: Label,
+    /// The label behind its brace or comma: without spaces, and with those of Python's `json`.
+    openings: [Label; 2],
     shape: Shape,
     /// Only tests leave it out.
     shortcut: Option<Shortcut>,
 }
 
 impl Members {
+    #[inline(always)]
     fn nulls<T: FromIterator<Value>>(&self) -> T {
         self.list.iter().map(|_| Value::Null).collect()
     }
@@ -49,7 +52,8 @@ impl Members {
     fn new(fields: &[Field], need: &Need, separator: u8) -> Self {
         let member = |(index, field): (usize, &Field)| Member {
             name: field.name.clone(),
-            label: super::write::label(&field.name),
+            label: Label::of(&field.name),
+            openings: Label::openings(&field.name, index == 0),
             shape: Shape::new(&field.data_type, need.field(index), separator),
             shortcut: Some(match need.field(index) {
                 Need::Nothing => Shortcut::Skip,
@@ -64,39 +68,6 @@ impl Members {
                 .zip(0..)
                 .collect(),
             expects_all: false,
-        }
-    }
-
-    /// Reads members from `next` on while they follow each other and have usual values. Returns how many it has read,
-    /// with the cursor behind the last.
-    fn read_run(&self, scanner: &mut Scanner<'_>, values: &mut [Value], next: usize) -> usize {
-        // This copy stays in registers.
-        let mut ahead = Scanner { ..*scanner };
-        let mut count = 0;
-        for (member, slot) in self.list[next..].iter().zip(&mut values[next..]) {
-            if ahead.label(&member.label).is_none() {
-                break;
-            }
-            ahead.literal(b" ");
-            if !member.read_usual(&mut ahead, slot) {
-                break;
-            }
-            (scanner.at, count) = (ahead.at, count + 1);
-            if ahead.literal(b",").is_none() {
-                break;
-            }
-            ahead.literal(b" ");
-        }
-        count
-    }
-}
-
-impl Member {
-    #[inline(always)]
-    fn read_usual(&self, scanner: &mut Scanner<'_>, slot: &mut Value) -> bool {
-        match self.shortcut {
-            Some(shortcut) => shortcut.read(scanner, slot),
-            None => false,
         }
     }
 }
@@ -204,6 +175,8 @@ impl Pass<'_> {
         None
     }
 
+    /// Reads the object that starts at the cursor.
+    #[inline(always)]
     fn row(
         &mut self,
         scanner: &mut Scanner<'_>,
@@ -211,38 +184,87 @@ impl Pass<'_> {
         values: &mut [Value],
     ) -> Option<()> {
         let checks_presence = self.settings.fail_on_missing || members.expects_all;
-        let mut missing = checks_presence.then(|| vec![true; values.len()]);
-        // After a run, the next member is known not to start another.
-        let (mut next, mut may_run) = (0, !checks_presence);
-        scanner.members(b'}', |scanner| {
+        let mut next = 0;
+        if !checks_presence {
+            next = self.run(scanner, &members.list, values)?;
+            if next > 0 && scanner.literal(b"}").is_some() {
+                return Some(());
+            }
+        }
+        let missing = checks_presence.then(|| vec![true; values.len()]);
+        self.rest_of_row(scanner, members, values, next, missing)
+    }
+
+    /// Reads members while they follow each other in the table's order. Returns how many it has
+    /// read, with the cursor behind the last.
+    #[inline(never)]
+    fn run(
+        &mut self,
+        scanner: &mut Scanner<'_>,
+        members: &[Member],
+        values: &mut [Value],
+    ) -> Option<usize> {
+        let (text, mut rest, mut count) = (scanner.text, scanner.rest(), 0);
+        for (member, slot) in members.iter().zip(values) {
+            let [compact, spaced] = &member.openings;
+            let Some(shortcut) = member.shortcut else {
+                break;
+            };
+            let Some(value) = compact.strip(rest).or_else(|| spaced.strip(rest)) else {
+                break;
+            };
+            rest = match shortcut.read(text, value, slot) {
+                Some(rest) => rest,
+                None => {
+                    scanner.move_to(value);
+                    self.any_member(scanner, member, slot)?;
+                    scanner.rest()
+                }
+            };
+            count += 1;
+        }
+        scanner.move_to(rest);
+        Some(count)
+    }
+
+    /// Reads members in any order, after a run of `next`.
+    #[inline(never)]
+    fn rest_of_row(
+        &mut self,
+        scanner: &mut Scanner<'_>,
+        members: &Members,
+        values: &mut [Value],
+        mut next: usize,
+        mut missing: Option<Vec<bool>>,
+    ) -> Option<()> {
+        let mut has_more = if next == 0 {
+            scanner.at += 1;
+            scanner.peek()? != b'}'
+        } else {
+            scanner.eat(b',').is_some()
+        };
+        while has_more {
             scanner.peek();
-            if std::mem::replace(&mut may_run, !checks_presence) {
-                let count = members.read_run(scanner, values, next);
-                if count > 0 {
-                    (next, may_run) = (next + count, false);
-                    return Some(());
-                }
-            }
             let mut ahead = members.list[next..].iter().take(LOOKAHEAD);
-            if let Some(omitted) = ahead.position(|member| scanner.label(&member.label).is_some()) {
-                next += omitted;
-            } else {
-                match members.by_name.get(&*scanner.name()?) {
-                    Some(index) => next = *index,
-                    None => return scanner.skip(0),
+            let found = match ahead.position(|member| scanner.label(&member.label).is_some()) {
+                Some(omitted) => Some(next + omitted),
+                None => members.by_name.get(&*scanner.name()?).copied(),
+            };
+            if let Some(index) = found {
+                self.member(scanner, &members.list[index], &mut values[index])?;
+                next = index + 1;
+                match &mut missing {
+                    Some(missing) => missing[index] = false,
+                    None => {
+                        next += self.run(scanner, &members.list[next..], &mut values[next..])?
+                    }
                 }
+            } else {
+                scanner.skip(0)?;
             }
-            let member = &members.list[next];
-            if self.member(scanner, member, &mut values[next]).is_none() {
-                self.error = self.error.take().map(|error| error.within(&member.name));
-                return None;
-            }
-            if let Some(missing) = &mut missing {
-                missing[next] = false;
-            }
-            next += 1;
-            Some(())
-        })?;
+            has_more = scanner.eat(b',').is_some();
+        }
+        scanner.eat(b'}')?;
 
         let absent = members.list.iter().zip(missing.unwrap_or_default());
         for (member, _) in absent.filter(|(_, is_missing)| *is_missing) {
@@ -266,10 +288,40 @@ impl Pass<'_> {
         member: &Member,
         slot: &mut Value,
     ) -> Option<()> {
-        if !member.read_usual(scanner, slot) {
-            *slot = self.value(scanner, &member.shape)?;
+        scanner.peek();
+        let usual = (member.shortcut).and_then(|it| it.read(scanner.text, scanner.rest(), slot));
+        match usual {
+            Some(rest) => scanner.move_to(rest),
+            None => self.any_member(scanner, member, slot)?,
         }
         Some(())
+    }
+
+    /// Reads the value of a member without its shortcut.
+    #[inline(never)]
+    fn any_member(
+        &mut self,
+        scanner: &mut Scanner<'_>,
+        member: &Member,
+        slot: &mut Value,
+    ) -> Option<()> {
+        let read = match (&member.shape, scanner.peek()?) {
+            (Shape::Row(members), b'{') => {
+                (self.nested_row(scanner, members)).map(|row| put(slot, || Value::List(row)))
+            }
+            (shape, _) => self.value(scanner, shape).map(|value| *slot = value),
+        };
+        if read.is_none() {
+            self.error = self.error.take().map(|error| error.within(&member.name));
+        }
+        read
+    }
+
+    #[inline(always)]
+    fn nested_row(&mut self, scanner: &mut Scanner<'_>, members: &Members) -> Option<Arc<[Value]>> {
+        let mut row: Arc<[Value]> = members.nulls();
+        let values = Arc::get_mut(&mut row).expect("it is not shared yet");
+        self.row(scanner, members, values).map(|()| row)
     }
 
     fn value(&mut self, scanner: &mut Scanner<'_>, shape: &Shape) -> Option<Value> {
@@ -327,15 +379,7 @@ impl Pass<'_> {
 
     fn nested(&mut self, scanner: &mut Scanner<'_>, shape: &Shape) -> Option<Value> {
         match (shape, scanner.peek()?) {
-            (Shape::Row(members), b'{') => {
-                let mut values: Arc<[Value]> = members.nulls();
-                self.row(
-                    scanner,
-                    members,
-                    Arc::get_mut(&mut values).expect("it is not shared yet"),
-                )?;
-                Some(Value::List(values))
-            }
+            (Shape::Row(members), b'{') => self.nested_row(scanner, members).map(Value::List),
             (Shape::Array(element), b'[') => {
                 let mut values = Vec::new();
                 scanner.members(b']', |scanner| {

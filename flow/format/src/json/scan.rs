@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use super::write::write_label;
 use crate::simd::plain_length;
 
 /// The deepest nesting of arrays and objects, as in Flink.
@@ -21,7 +22,23 @@ pub(super) struct Label {
 }
 
 impl Label {
-    pub(super) fn new(text: Vec<u8>) -> Self {
+    pub(super) fn of(name: &str) -> Self {
+        Self::between("", name, "")
+    }
+
+    /// The label with all that separates its value from the previous one: compact, and with spaces.
+    pub(super) fn openings(name: &str, is_first: bool) -> [Self; 2] {
+        let [compact, spaced] = if is_first { ["{", "{"] } else { [",", ", "] };
+        [
+            Self::between(compact, name, ""),
+            Self::between(spaced, name, " "),
+        ]
+    }
+
+    fn between(before: &str, name: &str, after: &str) -> Self {
+        let mut text = Vec::from(before);
+        write_label(&mut text, name);
+        text.extend_from_slice(after.as_bytes());
         let word = |map: fn(&u8) -> u8| {
             u128::from_le_bytes(std::array::from_fn(|index| text.get(index).map_or(0, map)))
         };
@@ -30,6 +47,22 @@ impl Label {
             mask: word(|_| 0xff),
             text,
         }
+    }
+
+    /// What follows the label, if `bytes` start with it.
+    #[inline(always)]
+    pub(super) fn strip<'a>(&self, bytes: &'a [u8]) -> Option<&'a [u8]> {
+        match bytes.first_chunk() {
+            Some(head) if self.text.len() <= 16 => (u128::from_le_bytes(*head) & self.mask
+                == self.head)
+                .then(|| &bytes[self.text.len()..]),
+            _ => self.strip_slowly(bytes),
+        }
+    }
+
+    #[cold]
+    fn strip_slowly<'a>(&self, bytes: &'a [u8]) -> Option<&'a [u8]> {
+        bytes.strip_prefix(&self.text[..])
     }
 
     #[inline]
@@ -59,9 +92,38 @@ fn leading_digits(bytes: [u8; 8]) -> (usize, i64) {
     (count as usize, value as i64)
 }
 
+/// Splits off a plain integer of up to 18 digits without a sign.
+#[inline(always)]
+pub(super) fn natural(bytes: &[u8]) -> Option<(i64, &[u8])> {
+    let (mut length, mut value) = bytes.first_chunk().map_or((0, 0), |it| leading_digits(*it));
+    loop {
+        match *bytes.get(length)? {
+            b',' | b'}' => break,
+            byte @ b'0'..=b'9' if length < 18 => value = value * 10 + i64::from(byte - b'0'),
+            _ => return None,
+        }
+        length += 1;
+    }
+    (matches!(bytes[0], b'1'..=b'9') || length == 1).then(|| (value, &bytes[length..]))
+}
+
+/// Splits off a string without escapes, and drops its quotes.
+#[inline(always)]
+pub(super) fn plain_string(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let rest = bytes.strip_prefix(b"\"")?;
+    let (content, after) = rest.split_at_checked(plain_length(rest))?;
+    Some((content, after.strip_prefix(b"\"")?))
+}
+
 impl<'a> Scanner<'a> {
+    /// Moves the cursor to where `rest`, the end of the text, starts.
     #[inline]
-    fn rest(&self) -> &'a [u8] {
+    pub(super) fn move_to(&mut self, rest: &[u8]) {
+        self.at = self.text.len() - rest.len();
+    }
+
+    #[inline]
+    pub(super) fn rest(&self) -> &'a [u8] {
         &self.text.as_bytes()[self.at..]
     }
 
@@ -169,40 +231,9 @@ impl<'a> Scanner<'a> {
         (count > 0).then(|| self.at += count)
     }
 
-    /// A plain integer of up to 18 digits without a sign. At anything else the cursor stays.
-    #[inline(always)]
-    pub(super) fn natural(&mut self) -> Option<i64> {
-        let rest = self.rest();
-        let (mut length, mut value) = rest.first_chunk().map_or((0, 0), |it| leading_digits(*it));
-        loop {
-            match *rest.get(length)? {
-                b',' | b'}' if length == 1 || (length > 1 && rest[0] != b'0') => {
-                    self.at += length;
-                    return Some(value);
-                }
-                byte @ b'0'..=b'9' if length < 18 => value = value * 10 + i64::from(byte - b'0'),
-                _ => return None,
-            }
-            length += 1;
-        }
-    }
-
-    /// A string without escapes. At anything else the cursor stays.
-    #[inline(always)]
-    pub(super) fn plain_string(&mut self) -> Option<&'a str> {
-        let start = self.at + 1;
-        self.skip_plain_string()
-            .then(|| &self.text[start..self.at - 1])
-    }
-
     #[inline(always)]
     pub(super) fn label(&mut self, label: &Label) -> Option<()> {
-        match self.rest().first_chunk() {
-            Some(head) if label.text.len() <= 16 => (u128::from_le_bytes(*head) & label.mask
-                == label.head)
-                .then(|| self.at += label.text.len()),
-            _ => self.literal(&label.text),
-        }
+        label.strip(self.rest()).map(|rest| self.move_to(rest))
     }
 
     /// A number, `true`, `false` or `null`.
@@ -229,22 +260,19 @@ impl<'a> Scanner<'a> {
     }
 
     #[inline(always)]
-    pub(super) fn skip_plain_string(&mut self) -> bool {
-        let [b'"', rest @ ..] = self.rest() else {
-            return false;
-        };
-        let length = plain_length(rest);
-        let is_plain = rest.get(length) == Some(&b'"');
-        if is_plain {
-            self.at += length + 2;
-        }
-        is_plain
+    fn skip_plain_string(&mut self) -> bool {
+        plain_string(self.rest())
+            .map(|(_, rest)| self.move_to(rest))
+            .is_some()
     }
 
     /// As [`Self::skip`], with shortcuts for plain strings and integers.
     #[inline(always)]
     fn skip_member(&mut self, depth: usize) -> Option<()> {
-        if self.skip_plain_string() || self.natural().is_some() {
+        if self.skip_plain_string() {
+            Some(())
+        } else if let Some((_, rest)) = natural(self.rest()) {
+            self.move_to(rest);
             Some(())
         } else {
             self.skip(depth)

@@ -2,7 +2,7 @@
 
 use flow_model::{DataType, Value, time};
 
-use super::scan::Scanner;
+use super::scan::{natural, plain_string};
 
 /// What is read besides `null`.
 #[derive(Debug, Clone, Copy)]
@@ -28,49 +28,61 @@ impl Shortcut {
         }
     }
 
-    /// Returns false at any other value, and then the cursor stays.
+    /// Reads the value with which `rest`, the end of `text`, starts, and returns what follows it.
+    /// Returns `None` at any other value.
     #[inline(always)]
-    pub(super) fn read(self, scanner: &mut Scanner<'_>, slot: &mut Value) -> bool {
-        let start = scanner.at;
+    pub(super) fn read<'a>(self, text: &str, rest: &'a [u8], slot: &mut Value) -> Option<&'a [u8]> {
+        if let Some(after) = rest.strip_prefix(b"null") {
+            put(slot, || Value::Null);
+            return Some(after);
+        }
         match self {
-            Self::Nothing => {}
-            Self::Skip => {
-                if scanner.skip_plain_string() || scanner.natural().is_some() {
-                    return true;
-                }
-            }
+            Self::Nothing => None,
+            Self::Skip => match plain_string(rest) {
+                Some((_, after)) => Some(after),
+                None => Some(natural(rest)?.1),
+            },
             Self::Natural(max) => {
-                if let Some(value) = scanner.natural().filter(|value| *value <= max) {
-                    put(slot, || Value::Int(value));
-                    return true;
-                }
+                let (value, after) = natural(rest).filter(|(value, _)| *value <= max)?;
+                put(slot, || Value::Int(value));
+                Some(after)
             }
             Self::Text => {
-                if let Some(text) = scanner.plain_string() {
-                    put(slot, || Value::string(text));
-                    return true;
-                }
+                let (_, after) = plain_string(rest)?;
+                let content =
+                    text.get(text.len() - rest.len() + 1..text.len() - after.len() - 1)?;
+                put_text(slot, content);
+                Some(after)
             }
-            Self::Millis(separator) => {
-                let parse = |text: &str| time::parse_timestamp(text.as_bytes(), separator);
-                if let Some(time) = scanner.plain_string().and_then(parse) {
-                    put(slot, || Value::millis(time.millis));
-                    return true;
-                }
-            }
+            Self::Millis(separator) => read_millis(rest, separator, slot),
         }
-        scanner.at = start;
-        let is_null = scanner.literal(b"null").is_some();
-        if is_null {
-            put(slot, || Value::Null);
-        }
-        is_null
     }
+}
+
+/// This and the next function are calls, so that the loop over members keeps its registers.
+#[inline(never)]
+fn put_text(slot: &mut Value, text: &str) {
+    put(slot, || Value::string(text));
+}
+
+#[inline(never)]
+fn read_millis<'a>(rest: &'a [u8], separator: u8, slot: &mut Value) -> Option<&'a [u8]> {
+    let (millis, after) = if let Some(([b'"', text @ .., b'"'], after)) =
+        rest.split_first_chunk::<25>()
+        && let Some(millis) = time::parse_millis(text, separator)
+    {
+        (millis, after)
+    } else {
+        let (text, after) = plain_string(rest)?;
+        (time::parse_timestamp(text, separator)?.millis, after)
+    };
+    put(slot, || Value::millis(millis));
+    Some(after)
 }
 
 /// A slot is NULL unless its name is repeated. The compiler then writes in place, and drops nothing.
 #[inline(always)]
-fn put(slot: &mut Value, value: impl FnOnce() -> Value) {
+pub(super) fn put(slot: &mut Value, value: impl FnOnce() -> Value) {
     if !slot.is_null() {
         *slot = Value::Null;
     }

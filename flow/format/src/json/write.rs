@@ -1,6 +1,7 @@
 //! Rows to JSON text.
 
 use flow_model::decimal::{self, Notation};
+use flow_model::time::{self, Fraction};
 use flow_model::{DataType, Field, Kind, Value, number};
 
 use super::scan::Label;
@@ -20,7 +21,7 @@ impl Writer {
         Self {
             settings: settings.clone(),
             fields: fields.to_vec(),
-            labels: fields.iter().map(|field| label(&field.name)).collect(),
+            labels: fields.iter().map(|field| Label::of(&field.name)).collect(),
         }
     }
 
@@ -35,13 +36,7 @@ impl Encode for Writer {
     }
 }
 
-pub(super) fn label(name: &str) -> Label {
-    let mut label = Vec::new();
-    write_label(&mut label, name);
-    Label::new(label)
-}
-
-fn write_label(out: &mut Vec<u8>, name: &str) {
+pub(super) fn write_label(out: &mut Vec<u8>, name: &str) {
     write_string(out, name);
     out.push(b':');
 }
@@ -72,6 +67,11 @@ fn object(
         match (value, &field.data_type) {
             (Value::Int(value), DataType::BigInt | DataType::Int) => number::write_int(out, *value),
             (Value::String(text), _) => write_string(out, text),
+            (Value::Timestamp(value), DataType::Timestamp(_)) => {
+                out.push(b'"');
+                time::write_timestamp(out, *value, settings.separator(), Fraction::AtLeast(0));
+                out.push(b'"');
+            }
             _ => write_value(out, value, &field.data_type, settings)
                 .map_err(|error| error.within(&field.name))?,
         }
