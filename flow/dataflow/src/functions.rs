@@ -52,7 +52,7 @@ impl Function {
     }
 
     fn call(&self, arguments: &[Value]) -> Result<Value, String> {
-        let (mut json, mut rows) = (Vec::new(), Vec::new());
+        let (mut json, mut rows) = (Vec::with_capacity(256), Vec::with_capacity(1));
         let encoded = self
             .arguments
             .encode(flow_model::Kind::Insert, arguments, &mut json);

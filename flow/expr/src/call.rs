@@ -193,6 +193,29 @@ impl Call {
         })
     }
 
+    /// As [`Self::binary`], with three operands.
+    pub(crate) fn ternary(
+        self,
+        data_type: DataType,
+        body: impl Fn([&Value; 3]) -> Option<Value> + Send + Sync + 'static,
+    ) -> Result<Expr> {
+        let apply = move |values: [&Value; 3]| {
+            let has_null = values.iter().any(|value| value.is_null());
+            Ok(if has_null {
+                Value::Null
+            } else {
+                body(values).into()
+            })
+        };
+        self.lazy(data_type, move |args, row, context| {
+            args[0].with(row, context, |a, context| {
+                args[1].with(row, context, |b, context| {
+                    args[2].with(row, context, |c, _| apply([a, b, c]))
+                })
+            })
+        })
+    }
+
     /// A function that is NULL if any argument is.
     pub(crate) fn strict<T: Into<Value>>(
         self,
@@ -242,7 +265,10 @@ impl Call {
                     kernel(values, context)
                 }
             };
-            let mut eval = |arg: &Expr| arg.eval(row, context);
+            let mut eval = |arg: &Expr| match arg.stored(row) {
+                Some(value) => Ok(value.clone()),
+                None => arg.eval(row, context),
+            };
             let values: &[Value] = match args {
                 [a] => {
                     return a.with(row, context, |a, context| {

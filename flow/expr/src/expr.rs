@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use flow_model::{DataType, Value, Zone};
 
+use crate::date_pattern::RecentTimes;
 use crate::shortcut::Form;
 use crate::{Result, text_form};
 
@@ -20,6 +21,7 @@ pub struct Expr {
 
 /// The forms of an expression.
 #[derive(Debug, Clone, PartialEq)]
+#[repr(u8)]
 pub enum ExprKind {
     /// A column, by position.
     Column(usize),
@@ -74,6 +76,7 @@ pub struct Context {
     /// The session time zone.
     pub zone: Zone,
     pub(crate) random: fastrand::Rng,
+    pub(crate) recent_times: RecentTimes,
 }
 
 impl Context {
@@ -84,6 +87,7 @@ impl Context {
             watermark: i64::MIN,
             zone,
             random: fastrand::Rng::with_seed(seed),
+            recent_times: RecentTimes::default(),
         }
     }
 }

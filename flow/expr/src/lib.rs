@@ -9,6 +9,7 @@ mod expr;
 mod functions;
 mod json_path;
 mod shortcut;
+mod specialize;
 mod text_form;
 
 pub use batch::{BatchFunction, BatchResult, BatchRow, VOLATILE_UDF, call_batched};

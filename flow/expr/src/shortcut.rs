@@ -9,6 +9,7 @@ use crate::{Context, Expr, ExprKind, Result};
 
 /// What a function computes, if there is a shortcut for it.
 #[derive(Clone, Copy)]
+#[repr(u8)]
 pub(crate) enum Form {
     Other,
     /// The results for less, equal, greater and unordered.
@@ -58,7 +59,7 @@ impl Form {
             }
             Self::Connective(decisive) => {
                 for arg in args {
-                    match arg.borrowed(row)? {
+                    match arg.tested(row)? {
                         Value::Bool(value) if *value == decisive => return Some(boolean(decisive)),
                         other => is_unknown |= other.is_null(),
                     }
@@ -67,7 +68,7 @@ impl Form {
             }
             Self::Case => {
                 for [when, then] in args.as_chunks().0 {
-                    if when.borrowed(row)?.is_true() {
+                    if when.tested(row)?.is_true() {
                         return then.borrowed(row);
                     }
                 }
@@ -107,6 +108,16 @@ impl Expr {
     #[inline(always)]
     pub fn borrowed<'a>(&'a self, row: &'a [Value]) -> Option<&'a Value> {
         match &self.kind {
+            ExprKind::Call(function, _) if matches!(function.form, Form::Other) => None,
+            ExprKind::Call(function, args) => function.form.result(args, row),
+            _ => self.stored(row),
+        }
+    }
+
+    /// The value, if it is a literal, a column or a column's field.
+    #[inline(always)]
+    pub(crate) fn stored<'a>(&'a self, row: &'a [Value]) -> Option<&'a Value> {
+        match &self.kind {
             ExprKind::Column(index) => Some(&row[*index]),
             ExprKind::Literal(value) => Some(value),
             ExprKind::Field(parent, index) => match parent.kind {
@@ -115,9 +126,21 @@ impl Expr {
                 }
                 _ => None,
             },
-            ExprKind::Call(function, _) if matches!(function.form, Form::Other) => None,
-            ExprKind::Call(function, args) => function.form.result(args, row),
+            ExprKind::Call(..) => None,
         }
+    }
+
+    /// As [`Self::borrowed`], without a call if it compares an integer with a constant.
+    #[inline(always)]
+    pub fn tested<'a>(&'a self, row: &'a [Value]) -> Option<&'a Value> {
+        if let ExprKind::Call(function, args) = &self.kind
+            && let (Form::Comparison(results), [left, right]) = (&function.form, &args[..])
+            && let ExprKind::Literal(Value::Int(constant)) = &right.kind
+            && let Some(Value::Int(value)) = left.stored(row)
+        {
+            return Some(boolean(results[(value.cmp(constant) as i8 + 1) as usize]));
+        }
+        self.borrowed(row)
     }
 
     /// Passes the value to `apply`, without a copy.
@@ -140,8 +163,11 @@ impl Expr {
     }
 
     /// Whether the value is TRUE.
-    #[inline]
+    #[inline(always)]
     pub fn holds(&self, row: &[Value], context: &mut Context) -> Result<bool> {
-        self.with(row, context, |value, _| Ok(value.is_true()))
+        match self.tested(row) {
+            Some(value) => Ok(value.is_true()),
+            None => self.eval(row, context).map(|value| value.is_true()),
+        }
     }
 }

@@ -2,8 +2,11 @@
 //! columns, into the operators that follow them.
 
 use flow_expr::Expr;
+use flow_model::Value;
 
-use crate::expressions::{inline, only_chooses, size};
+use crate::expressions::{
+    conjuncts, inline, is_computed, is_repeatable, is_volatile, name, only_chooses, size,
+};
 use crate::{Node, Operator, Plan};
 
 /// A larger expression is computed once, and not wherever its column is read.
@@ -40,6 +43,7 @@ impl Plan {
             }
             postponed.push(columns);
         }
+        specialize(&mut nodes);
         nodes
     }
 
@@ -57,4 +61,45 @@ impl Plan {
             (0..self.nodes.len()).filter(|at| self.nodes[*at].inputs.contains(&index));
         readers.next().filter(|_| readers.next().is_none())
     }
+}
+
+/// Specializes filters and projections for the values that the filters before them have fixed.
+fn specialize(nodes: &mut [Node]) {
+    let is_pure = |expr: &Expr| is_repeatable(expr) && !is_volatile(expr);
+    let mut fixed: Vec<Vec<(Expr, Value)>> = Vec::new();
+    for node in nodes {
+        let mut known = match node.inputs[..] {
+            [input] => fixed[input].clone(),
+            _ => Vec::new(),
+        };
+        match &mut node.operator {
+            Operator::Union => {}
+            Operator::Filter(condition) => {
+                condition.specialize(&known, is_pure);
+                known.extend(conjuncts(condition).iter().filter_map(fixed_by));
+            }
+            Operator::Project(exprs) => {
+                exprs
+                    .iter_mut()
+                    .for_each(|expr| expr.specialize(&known, is_pure));
+                known.clear();
+            }
+            _ => known.clear(),
+        }
+        fixed.push(known);
+    }
+}
+
+/// The column or field that a condition fixes, with its value.
+fn fixed_by(condition: &Expr) -> Option<(Expr, Value)> {
+    let ("=", [left, right]) = (name(condition), condition.children()) else {
+        return None;
+    };
+    let value = right.as_literal()?;
+    // Of other types, equal values can differ, as the two zeros do.
+    let is_exact = match value {
+        Value::Int(_) => left.data_type.is_integer(),
+        _ => matches!(value, Value::String(_)) && left.data_type == right.data_type,
+    };
+    (is_exact && !is_computed(left)).then(|| (left.clone(), value.clone()))
 }

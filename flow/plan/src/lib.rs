@@ -111,6 +111,14 @@ impl Plan {
         })
     }
 
+    /// Whether each batch of rows may cost it a call to user code or to a database.
+    pub fn calls_for_each_batch(&self) -> bool {
+        self.nodes.iter().any(|node| {
+            matches!(node.operator, Operator::Service(_) | Operator::Lookup(_))
+                || node.operator.is_batched()
+        })
+    }
+
     /// Whether it was made from a `dataflow.yaml`.
     pub fn is_dataflow(&self) -> bool {
         let mut operators = self.nodes.iter().map(|node| &node.operator);

@@ -220,6 +220,15 @@ pub enum UnknownRows {
 }
 
 impl Operator {
+    /// Whether it calls a function for many rows at once.
+    pub fn is_batched(&self) -> bool {
+        match self {
+            Self::Project(exprs) => exprs.iter().any(Expr::is_batched),
+            Self::Filter(expr) | Self::Unnest(expr, _) => expr.is_batched(),
+            _ => false,
+        }
+    }
+
     /// Whether it only transforms each row of its inputs.
     pub(crate) fn is_stateless(&self) -> bool {
         match self {
@@ -349,6 +358,7 @@ pub enum JoinKind {
 
 impl JoinKind {
     /// Whether unmatched rows of the left (0) or right (1) input are kept.
+    #[inline]
     pub fn keeps(self, side: usize) -> bool {
         matches!(
             (self, side),
@@ -357,11 +367,13 @@ impl JoinKind {
     }
 
     /// Whether it emits matching rows side by side.
+    #[inline]
     pub fn pairs(self) -> bool {
         !matches!(self, Self::Semi | Self::Anti)
     }
 
     /// Whether a row of this input that is, or is not, matched is emitted on its own.
+    #[inline]
     pub fn shows(self, side: usize, is_matched: bool) -> bool {
         if is_matched {
             (self, side) == (Self::Semi, 0)

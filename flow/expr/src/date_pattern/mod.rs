@@ -1,10 +1,12 @@
 //! Java's date and time patterns, in the US English locale.
 
 mod parse;
+mod recent;
 
 use chrono::{Datelike, NaiveDateTime, Timelike};
 use flow_model::time::DAY_MS;
 use flow_model::{Timestamp, Value, Zone, number};
+pub(crate) use recent::RecentTimes;
 
 use crate::Result;
 use crate::text_form::utf8;
@@ -33,6 +35,7 @@ const WEEKDAYS: [&str; 7] = [
     "Sunday",
 ];
 
+#[derive(Debug)]
 enum Item {
     Literal(char),
     /// A pattern letter and how often it is repeated.
@@ -47,6 +50,7 @@ const ZONES: &str = "XxZzV";
 const DEPTH_MAX: usize = 16;
 
 /// One of Java's patterns for dates and times.
+#[derive(Debug)]
 pub struct DatePattern {
     items: Vec<Item>,
     /// Follows `SimpleDateFormat`: `S` counts milliseconds, `u` is the weekday, and parsing is

@@ -213,7 +213,11 @@ fn in_list(call: Call) -> Result<Expr> {
             Ok(result.into())
         })
     })?;
-    Ok(Form::In.of(test))
+    let form = match test.children() {
+        [_, _] => Form::comparison(|order| order == Some(Ordering::Equal)),
+        _ => Form::In,
+    };
+    Ok(form.of(test))
 }
 
 /// Stops at the first operand that is `decisive`.
@@ -223,10 +227,11 @@ fn connective(call: Call, decisive: bool) -> Result<Expr> {
             .lazy(T::Boolean, move |args, row, context| {
                 let mut result = Some(!decisive);
                 for arg in args {
-                    match arg.eval(row, context)? {
-                        Value::Bool(value) if value == decisive => return Ok(decisive.into()),
-                        Value::Null => result = None,
-                        _ => {}
+                    let truth = |value: &Value| (!value.is_null()).then(|| value.is_true());
+                    match arg.with(row, context, |value, _| Ok(truth(value)))? {
+                        Some(value) if value == decisive => return Ok(decisive.into()),
+                        Some(_) => {}
+                        None => result = None,
                     }
                 }
                 Ok(result.into())

@@ -1,5 +1,7 @@
 //! The current time, and conversions between times, text and epoch numbers.
 
+use std::sync::Arc;
+
 use flow_model::{DataType as T, Timestamp, Value, Zone};
 
 use super::Family;
@@ -18,7 +20,11 @@ pub(super) const FUNCTIONS: Family = &[
             "CURRENT_TIMESTAMP",
             "CURRENT_ROW_TIMESTAMP",
         ],
-        |c| now(c, T::TimestampLtz(3)),
+        |c| {
+            c.takes(&[])?.lazy(T::TimestampLtz(3), |_, _, context| {
+                Ok(Value::millis(context.now_ms))
+            })
+        },
     ),
     (&["LOCALTIMESTAMP"], |c| now(c, T::Timestamp(3))),
     (&["CURRENT_DATE"], |c| now(c, T::Date)),
@@ -67,6 +73,24 @@ fn watermark(call: Call) -> Result<Expr> {
 fn date_format(call: Call) -> Result<Expr> {
     let input = call.type_of(0);
     call.require(input.is_temporal() || input == T::String)?;
+    if let Some(Value::String(pattern)) = call.literal(1).filter(|_| input.is_timestamp()) {
+        let pattern = Arc::new(DatePattern::new(pattern)?);
+        let is_instant = matches!(input, T::TimestampLtz(_));
+        return call
+            .takes(&[Any, Text])?
+            .lazy(T::String, move |args, row, context| {
+                args[0].with(row, context, |time, context| {
+                    let zone = if is_instant { context.zone } else { Zone::UTC };
+                    Ok(match time {
+                        Value::Timestamp(time) => {
+                            context.recent_times.format(&pattern, *time, zone)
+                        }
+                        _ => Value::Null,
+                    })
+                })
+            });
+    }
+
     let pattern = call.pattern(
         1,
         "",

@@ -62,8 +62,11 @@ pub fn call_external(
     let mut call = Call::new("CALL", args);
     call.parameters = format!(" TO {name}");
     call.lazy(data_type, move |args, row, context| {
-        let values = args.iter().map(|arg| arg.eval(row, context));
-        body(&values.collect::<Result<Vec<_>>>()?)
+        let mut values = Vec::with_capacity(args.len());
+        for arg in args {
+            values.push(arg.eval(row, context)?);
+        }
+        body(&values)
     })
 }
 

@@ -116,7 +116,7 @@ pub(super) const FUNCTIONS: Family = &[
         c.takes(&[Text, Text])?.strict(T::array(T::String), split)
     }),
     (&["SPLIT_INDEX"], |c| {
-        c.takes(&[Text, Text, Int])?.strict(T::String, split_index)
+        c.takes(&[Text, Text, Int])?.ternary(T::String, split_index)
     }),
     (&["STARTSWITH"], |c| {
         c.takes(&[Binary, Binary])?
@@ -355,13 +355,14 @@ fn split(a: &[Value]) -> Value {
         .collect()
 }
 
-fn split_index(a: &[Value]) -> Option<Value> {
+fn split_index(a: [&Value; 3]) -> Option<Value> {
     let (text, separator, index) = (a[0].as_str(), a[1].as_str(), a[2].as_int().try_into().ok()?);
     let part = match *separator.as_bytes() {
         [] => text.split(char::is_whitespace).nth(index),
         [byte] => {
             let mut parts = text.as_bytes().split(|other| *other == byte);
-            parts.nth(index).and_then(|part| str::from_utf8(part).ok())
+            let start = parts.by_ref().take(index).map(|part| part.len() + 1).sum();
+            parts.next().map(|part| &text[start..start + part.len()])
         }
         _ => text.split(separator).nth(index),
     };
