@@ -10,10 +10,10 @@ use flow_plan::{Keyed, Node, Operator, Plan, Ties, UnknownRows};
 use crate::event::{Body, Event, Failure};
 use crate::keyed::KeyedOperator;
 use crate::operators::lookup::{self, LookupTable};
-use crate::operators::{sink, stateless, temporal_join, upsert};
+use crate::operators::{Projection, sink, stateless, temporal_join, upsert};
 use crate::services::Attached;
 use crate::state::KeyFilter;
-use crate::watermarks::SourceWatermark;
+use crate::watermarks::{SourceWatermark, time_and_delay};
 use crate::{Activity, Changes, Services, Store, StoreError};
 
 const MISSING_OLD_ROW: &str = "an update has no old row, which the sink needs; give a PostgreSQL table \
@@ -71,6 +71,7 @@ pub struct OperatorStats {
 
 struct Stage {
     keyed: Option<KeyedOperator>,
+    projection: Option<Projection>,
     lookup: Option<Box<dyn LookupTable>>,
     context: Context,
     input_watermarks: Vec<i64>,
@@ -126,6 +127,7 @@ impl Engine {
         threads: usize,
         seed: u64,
     ) -> Result<Self, EngineError> {
+        let nodes = plan.fused_nodes();
         let mut stages: Vec<Stage> = Vec::new();
         for (index, (node, ties)) in plan.nodes.iter().zip(plan.ties()).enumerate() {
             node.inputs
@@ -134,6 +136,7 @@ impl Engine {
                 .for_each(|(side, input)| stages[*input].last_consumer = (index, side));
             stages.push(Stage {
                 keyed: None,
+                projection: stateless::prepare(&nodes, index),
                 lookup: None,
                 context: Context::new(plan.settings.zone, seed.wrapping_add(index as u64)),
                 input_watermarks: vec![i64::MIN; node.inputs.len()],
@@ -180,7 +183,7 @@ impl Engine {
         Ok(Self {
             outputs: vec![Vec::new(); plan.sinks.len()],
             shared_tables: sink::SharedTables::new(&plan),
-            nodes: plan.fused_nodes(),
+            nodes,
             plan,
             stages,
             services: None,
@@ -442,6 +445,12 @@ impl Engine {
         garbage
     }
 
+    /// Ends the engine, and lets go of its store. Dropping the result frees its largest caches.
+    pub fn into_caches(self) -> impl Send {
+        let operators = self.stages.into_iter().flat_map(|stage| stage.keyed);
+        Vec::from_iter(operators.flat_map(KeyedOperator::into_caches))
+    }
+
     /// Makes periodic watermarks follow their rows at the next call, as if their timers had fired.
     pub fn end_watermark_periods(&mut self) {
         self.sources
@@ -572,12 +581,14 @@ impl Engine {
         stage.rows_in += rows.len() as u64;
         stage.rows_out = stage.rows_in;
         stage.output.reserve(rows.len());
-        let (mut rows, mut origin) = (rows.into_iter().enumerate().peekable(), 0);
-        while let Some((index, row)) = rows.next() {
-            if let Some(expr) = expr {
-                let advanced = expr.with(&row.values, &mut stage.context, |time, _| {
+        let watermark = expr.as_ref().map(time_and_delay);
+        let (count, mut rows, mut origin) = (rows.len(), rows.into_iter(), 0);
+        while let Some(row) = rows.next() {
+            let index = count - rows.len() - 1;
+            if let Some((time, delay_ms)) = watermark {
+                let advanced = time.with(&row.values, &mut stage.context, |time, _| {
                     if !time.is_null() {
-                        *own = time.as_timestamp().millis.max(*own);
+                        *own = time.as_timestamp().plus(-delay_ms).millis.max(*own);
                     }
                     Ok(())
                 });
@@ -589,8 +600,9 @@ impl Engine {
             // The old and the new row of an update are one change.
             let is_half = row.kind == Kind::UpdateBefore
                 && rows
-                    .peek()
-                    .is_some_and(|(_, next)| next.kind == Kind::UpdateAfter);
+                    .as_slice()
+                    .first()
+                    .is_some_and(|next| next.kind == Kind::UpdateAfter);
             stage.output.push(Event::new(origin, Body::Row(row)));
             if is_half {
                 continue;
@@ -615,7 +627,8 @@ impl Engine {
             .filter(|(_, node)| !node.inputs.is_empty())
         {
             let started = self.clock.map(|clock| (clock, clock()));
-            let (events, is_filtered) = merge_inputs(&mut self.stages, index, node)?;
+            let rows_before = self.stages[index].rows_in;
+            let (mut events, is_filtered) = merge_inputs(&mut self.stages, index, node)?;
             let stage = &mut self.stages[index];
             if let Operator::Sink(index) = node.operator {
                 let (sink, output) = (&self.plan.sinks[index], &mut self.outputs[index]);
@@ -627,6 +640,12 @@ impl Engine {
                     self.shared_tables
                         .hold(index, origins.into_iter().zip(output.drain(queued..)));
                 }
+            } else if stage.projection.is_some() || matches!(node.operator, Operator::Union) {
+                if let Some(projection) = &stage.projection {
+                    projection.process(&mut events, &mut stage.context)?;
+                }
+                stage.output = events;
+                stage.rows_out += stage.rows_in - rows_before;
             } else if let Operator::Lookup(join) = &node.operator {
                 let table = stage.lookup.as_deref_mut().expect("its table is attached");
                 stage.output = lookup::process(join, table, events, &mut stage.context)?;
@@ -697,7 +716,9 @@ fn merge_inputs(
             });
             stage.timeless_rows += (before - part.len()) as u64;
         }
-        part.iter_mut().for_each(|event| event.side = side);
+        if inputs.len() > 1 {
+            part.iter_mut().for_each(|event| event.side = side);
+        }
         if events.is_empty() {
             events = part
         } else {
@@ -749,5 +770,9 @@ fn merge_inputs(
         }
     }
     stage.idle &= stage.watermark < i64::MAX;
+    if inputs.len() > 1 && matches!(node.operator, Operator::Union) {
+        // It is the only such operator that passes its events on, and does not make new ones.
+        events.iter_mut().for_each(|event| event.side = 0);
+    }
     Ok((events, is_filtered))
 }

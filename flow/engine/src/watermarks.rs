@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use flow_model::{Value, codec};
+use flow_expr::{Expr, ExprKind};
+use flow_model::{DataType, Value, codec};
 
 use crate::state::decode;
 use crate::{Changes, Store, StoreError};
@@ -145,4 +146,17 @@ impl SourceWatermark {
         };
         self.current
     }
+}
+
+/// Splits the usual expression of a watermark, `time - INTERVAL …`, so that a row costs no call.
+pub(crate) fn time_and_delay(watermark: &Expr) -> (&Expr, i64) {
+    if let ExprKind::Call(function, args) = &watermark.kind
+        && let ("-", [time, delay]) = (function.name(), &args[..])
+        && time.data_type.is_timestamp()
+        && let (DataType::IntervalMillis, Some(Value::Int(delay_ms @ 0..))) =
+            (&delay.data_type, delay.as_literal())
+    {
+        return (time, *delay_ms);
+    }
+    (watermark, 0)
 }

@@ -10,7 +10,7 @@ use flow_model::{Row, codec};
 use flow_plan::{Operator, Plan, StateDescription, Ties};
 
 use crate::event::{Body, Event, Failure};
-use crate::operators::{self, Held, Logic, Scope};
+use crate::operators::{self, DecodedRows, Held, Logic, Scope};
 use crate::state::{Backing, Cells, Garbage, KeyFilter, Name, Sorted, Timers, decode_int, ints};
 use crate::{Changes, Store, StoreError};
 
@@ -66,9 +66,14 @@ struct Run {
 impl Shared {
     fn key(&self, key: &mut Vec<u8>, side: usize, row: &Row) {
         key.clear();
-        self.keys[side]
-            .iter()
-            .for_each(|column| codec::put(key, &row.values[*column]));
+        self.append_key(key, side, row);
+    }
+
+    #[inline]
+    fn append_key(&self, key: &mut Vec<u8>, side: usize, row: &Row) {
+        for column in &self.keys[side] {
+            codec::put(key, &row.values[*column]);
+        }
     }
 
     /// The watermark of the output.
@@ -115,6 +120,8 @@ impl KeyedOperator {
                 sorted: Sorted::new(table(1)?),
                 index: Sorted::new(table(INDEX_TABLE)?),
                 held: Held::default(),
+                packers: Default::default(),
+                decoded: DecodedRows::default(),
                 event_timers: Timers::new(table(2)?),
                 clock_timers: Timers::new(table(3)?),
                 context: Context::new(plan.settings.zone, seed.wrapping_add(index as u64)),
@@ -211,6 +218,7 @@ impl KeyedOperator {
     ) -> Result<Vec<Event>, Failure> {
         self.shards[0].begin(&self.shared, now_ms)?;
         let (mut output, mut origin) = (Vec::with_capacity(events.len()), 0);
+        self.shards[0].read_ahead(&self.shared, &events);
         for event in events {
             origin = event.origin;
             match event.body {
@@ -396,6 +404,11 @@ impl KeyedOperator {
                 .into_iter()
                 .for_each(Timers::evict);
         }
+    }
+
+    pub(crate) fn into_caches(self) -> impl Iterator<Item = Garbage> {
+        let scopes = self.shards.into_iter().map(|shard| shard.scope);
+        scopes.flat_map(|scope| [scope.cells.into_cache(), scope.sorted.into_cache()])
     }
 
     pub(crate) fn cache_bytes(&self) -> usize {

@@ -7,6 +7,9 @@ use super::{Run, Shard, Shared};
 use crate::event::{Body, Event, Failure};
 use crate::state::{Name, decode_int};
 
+/// What is read ahead for more rows would leave the cache before its use.
+const READ_AHEAD_ROWS_MAX: usize = 512;
+
 impl Shard {
     pub(super) fn process(
         &mut self,
@@ -27,6 +30,26 @@ impl Shard {
     pub(super) fn begin(&mut self, shared: &Shared, now_ms: i64) -> Result<(), Failure> {
         self.scope.context.now_ms = now_ms;
         self.expire(shared).map_err(|cause| (0, cause))
+    }
+
+    /// Brings the state of the rows' keys into the processor's cache. Its misses then overlap, and
+    /// do not stall each row in turn.
+    pub(super) fn read_ahead(&self, shared: &Shared, events: &[Event]) {
+        let (cells, sorted) = (&self.scope.cells, &self.scope.sorted);
+        if !cells.is_large() && !sorted.is_large() {
+            return;
+        }
+        let (mut bytes, mut spans) = (Vec::new(), Vec::new());
+        for event in events.iter().take(READ_AHEAD_ROWS_MAX) {
+            if let Body::Row(row) = &event.body {
+                let start = bytes.len();
+                shared.append_key(&mut bytes, event.side, row);
+                spans.push(start..bytes.len());
+            }
+        }
+        let keys = Vec::from_iter(spans.into_iter().map(|span| &bytes[span]));
+        cells.read_ahead(&keys);
+        sorted.read_ahead(&keys);
     }
 
     /// Ends a batch with the timers of the wall clock.

@@ -22,6 +22,8 @@ struct Call {
     slot: usize,
     distinct: Vec<u8>,
     values: Vec<u8>,
+    /// The stored count of a distinct value that is never retracted.
+    once: Vec<u8>,
 }
 
 impl Accumulators {
@@ -45,6 +47,7 @@ impl Accumulators {
                 slot,
                 distinct: ints(&[index, DISTINCT]),
                 values: ints(&[index, VALUES]),
+                once: ints(&[1]),
             });
         }
         Self { calls, width }
@@ -153,7 +156,7 @@ impl Accumulators {
     pub(super) fn push_results(&self, scope: &mut Scope, values: &mut Vec<Value>) -> Result {
         for call in &self.calls {
             match call.integer_result(&values[call.slot..]) {
-                Some(result) => Value::Int(result).push_to(values),
+                Some(result) => Value::push_with(values, || Value::Int(result)),
                 None => values.push(call.result(scope, &values[call.slot..])?),
             }
         }
@@ -170,7 +173,7 @@ impl Accumulators {
         row.reserve(self.calls.len());
         for call in &self.calls {
             match call.integer_result(&state[call.slot..]) {
-                Some(result) => Value::Int(result).push_to(&mut row),
+                Some(result) => Value::push_with(&mut row, || Value::Int(result)),
                 None => row.push(call.result(scope, &state[call.slot..])?),
             }
         }
@@ -250,17 +253,14 @@ impl Call {
             scope.count(&name, weight)? == weight.max(0)
         } else {
             // Nothing reads the count, so a repeated value changes no entry.
-            let is_new = scope.sorted.get(&scope.key, &name)?.is_none();
-            if is_new {
-                scope.put(&name, &[Value::Int(1)])?;
-            }
-            is_new
+            scope.sorted.put_new(&scope.key, &name, &self.once)?
         };
         scope.name = name;
         Ok(changes)
     }
 
     /// The row has passed the filter.
+    #[inline(never)]
     fn apply(&self, scope: &mut Scope, slots: &mut [Value], row: &[Value], weight: i64) -> Result {
         let Aggregate {
             reducer,

@@ -108,14 +108,14 @@ fn emit(scope: &mut Scope, kind: Kind, results: &[Value]) {
 }
 
 impl Logic for GroupBy {
-    fn on_row(&self, scope: &mut Scope, _: usize, row: Row) -> Result {
-        if self.folds && self.fold(scope, &row)? {
-            return Ok(());
+    fn on_row(&self, scope: &mut Scope, _: usize, mut row: Row) -> Result {
+        if !(self.folds && self.fold(scope, &row)?) {
+            let mut values = std::mem::take(&mut scope.scratch);
+            self.update(scope, &row, &mut values)?;
+            Value::clear(&mut values);
+            scope.scratch = values;
         }
-        let mut values = std::mem::take(&mut scope.scratch);
-        self.update(scope, &row, &mut values)?;
-        values.clear();
-        scope.scratch = values;
+        Value::clear(&mut row.values);
         Ok(())
     }
 

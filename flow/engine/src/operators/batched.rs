@@ -8,14 +8,6 @@ use flow_plan::{Node, Operator};
 use super::stateless;
 use crate::event::{Body, Event, Failure};
 
-pub(super) fn is_batched(operator: &Operator) -> bool {
-    match operator {
-        Operator::Project(exprs) => exprs.iter().any(Expr::is_batched),
-        Operator::Filter(expr) | Operator::Unnest(expr, _) => expr.is_batched(),
-        _ => false,
-    }
-}
-
 fn rows(events: &mut [Event]) -> impl Iterator<Item = &mut Row> {
     events.iter_mut().filter_map(|event| match &mut event.body {
         Body::Row(row) => Some(row),

@@ -1,5 +1,6 @@
 //! The regular join. Entries `side, row` hold the row's copies, matches and expiry;
-//! `EXPIRIES, time, side, row` index them.
+//! `EXPIRIES, time, side, row` index them. Rows that never change are mostly
+//! [in packs](super::packed_rows) instead.
 //!
 //! A semi or anti join without a condition only asks whether the right side has a row. While it
 //! does, the matches of the left rows are not kept up to date, beyond being positive. The cell
@@ -7,11 +8,12 @@
 
 use flow_model::{Kind, Row, Value, codec};
 use flow_plan::{Clock, Identity, Join};
+use smallvec::SmallVec;
 
 use super::row_index::{RowIn, RowIndex};
 use super::scope::entry;
-use super::{Logic, Result, Scope};
-use crate::state::{decode, decode_int, decode_into, ints};
+use super::{Logic, Result, Scope, packed_rows};
+use crate::state::{decode, decode_int, ints};
 
 const EXPIRIES: i64 = 2;
 
@@ -38,6 +40,7 @@ pub(super) fn joined(
 }
 
 /// Emits a row without its partners, if the join shows such rows of its side.
+#[inline]
 pub(super) fn alone(
     join: &Join,
     scope: &mut Scope,
@@ -76,6 +79,8 @@ pub(super) struct RegularJoin {
     /// For each input.
     pub(super) ttl_ms: [Option<i64>; 2],
     pub(super) identities: [Option<Identity>; 2],
+    /// Whether the rows of an input are only ever read by [`Self::pair`].
+    pub(super) packs: [bool; 2],
     pub(super) right_retracts: bool,
     /// The start of the names of each side.
     pub(super) lists: [Vec<u8>; 2],
@@ -209,38 +214,67 @@ impl RegularJoin {
 
     /// As [`Self::probe`], if the rows of the other side are only read.
     fn pair(&self, scope: &mut Scope, side: usize, row: &Row) -> Result<i64> {
-        let (list, mut matches) = (&self.lists[1 - side], 0);
-        for (name, counts) in scope.sorted.range(&scope.key, list, list)? {
-            // A later operator often appends a column.
-            let mut values = Vec::with_capacity(self.join.widths[0] + self.join.widths[1] + 1);
-            if side == 1 {
-                decode_into(&mut values, &name[list.len()..]);
-            }
-            row.values.iter().for_each(|own| own.push_to(&mut values));
-            if side == 0 {
-                decode_into(&mut values, &name[list.len()..]);
-            }
-            if let Some(condition) = &self.join.condition
-                && !condition.holds(&values, &mut scope.context)?
+        let (list, start) = (&self.lists[1 - side], scope.output.len());
+        let (mut partners, mut unpacked) = (SmallVec::<[&[u8]; 4]>::new(), 0);
+        let mut failure = None;
+        for (name, value) in scope.sorted.range(&scope.key, list, list)? {
+            for (index, (other, copies)) in
+                packed_rows::rows(&name[list.len()..], value).enumerate()
             {
-                continue;
+                unpacked += u64::from(index > 0);
+                // A later operator often appends a column.
+                let mut values = Vec::with_capacity(self.join.widths[0] + self.join.widths[1] + 1);
+                if side == 1 {
+                    scope.decoded.append(&mut values, other);
+                }
+                values.extend_from_slice(&row.values);
+                if side == 0 {
+                    scope.decoded.append(&mut values, other);
+                }
+                if let Some(condition) = &self.join.condition
+                    && !condition
+                        .holds(&values, &mut scope.context)
+                        .unwrap_or_else(|cause| {
+                            failure = failure.take().into_iter().chain([(other, cause)]).min();
+                            false
+                        })
+                {
+                    Value::clear(&mut values);
+                    continue;
+                }
+                for values in std::iter::repeat_n(values, copies as usize) {
+                    scope.output.push(Row {
+                        kind: row.kind,
+                        values,
+                    });
+                    partners.push(other);
+                }
             }
-
-            let (copies, kind) = (decode_int(counts), row.kind);
-            matches += copies;
-            let pairs = std::iter::repeat_n(Row { kind, values }, copies as usize);
-            scope.output.extend(pairs);
         }
-        Ok(matches)
+
+        // Neither an error nor the order of results may depend on which rows are packed.
+        if let Some((_, cause)) = failure {
+            return Err(cause);
+        }
+        if !partners.is_sorted() {
+            let mut pairs =
+                Vec::from_iter(partners.iter().copied().zip(scope.output.drain(start..)));
+            pairs.sort_unstable_by_key(|(other, _)| *other);
+            scope.output.extend(pairs.into_iter().map(|(_, row)| row));
+        }
+        drop(partners);
+        scope.sorted.reads += unpacked;
+        Ok((scope.output.len() - start) as i64)
     }
 
     /// Adds or retracts exactly this row.
-    fn apply(&self, scope: &mut Scope, side: usize, row: Row) -> Result {
+    fn apply(&self, scope: &mut Scope, side: usize, mut row: Row) -> Result {
         let mut name = std::mem::take(&mut scope.name);
         name.clone_from(&self.lists[side]);
         codec::put_all(&mut name, &row.values);
         self.apply_named(scope, side, &name, &row)?;
         scope.name = name;
+        Value::clear(&mut row.values);
         Ok(())
     }
 
@@ -259,14 +293,12 @@ impl RegularJoin {
             row.kind.adds(),
             &row.values,
         );
-        if !is_joinable {
+        let (list, encoded) = name.split_at(self.lists[side].len());
+        if !is_joinable || (self.packs[side] && packed_rows::add(scope, side, list, encoded)?) {
             return Ok(());
         }
-        // Most added rows are new, and then take one search.
-        let mut copies = 1;
-        if !row.kind.adds() {
-            copies = scope.sorted.get(&scope.key, name)?.map_or(0, decode_int) - 1;
-        }
+
+        let copies = scope.sorted.get(&scope.key, name)?.map_or(0, decode_int) + row.kind.weight();
         if copies <= 0 {
             index(side).remove(scope, name, &row.values)?;
             return scope.remove(name);
@@ -274,12 +306,7 @@ impl RegularJoin {
         index(side).add(scope, name, &row.values)?;
         // A timer of the wall clock fires after its millisecond.
         let expiry = self.ttl_ms[side].map(|ttl| scope.context.now_ms.saturating_add(ttl - 1));
-        let counts = |copies: i64| [copies.into(), matches.into(), expiry.into()];
-        if let Some(old) = scope.exchange(name, &counts(copies))?
-            && row.kind.adds()
-        {
-            scope.put(name, &counts(decode_int(&old) + 1))?;
-        }
+        scope.put(name, &[copies.into(), matches.into(), expiry.into()])?;
         if let Some(expiry) = expiry {
             scope.put(&[&ints(&[EXPIRIES, expiry]), name].concat(), &[])?;
             scope.set_timer(Clock::Processing, expiry);

@@ -114,7 +114,7 @@ impl Logic for Panes {
             .accumulators
             .apply(scope, &mut state, &row.values, 1)?;
         scope.put(&name, &state)?;
-        state.clear();
+        Value::clear(&mut state);
         scope.scratch = state;
         Ok(())
     }
@@ -297,7 +297,7 @@ impl Logic for Sessions {
             .accumulators
             .apply(scope, &mut state[1..], &row.values, 1)?;
         scope.put(&ints(&[start]), &state)?;
-        state.clear();
+        Value::clear(&mut state);
         scope.scratch = state;
         Ok(())
     }

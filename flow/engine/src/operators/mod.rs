@@ -3,6 +3,7 @@
 mod accumulators;
 mod aggregate;
 mod batched;
+mod decoded_rows;
 mod early_aggregate;
 mod held;
 mod identity;
@@ -12,8 +13,10 @@ pub(crate) mod lookup;
 mod merged_windows;
 mod old_rows;
 mod over;
+mod packed_rows;
 mod pattern;
 mod percentile;
+mod projection;
 mod rank;
 mod row_index;
 mod scope;
@@ -26,9 +29,12 @@ pub(crate) mod upsert;
 mod windows;
 
 use accumulators::Accumulators;
+pub(crate) use decoded_rows::DecodedRows;
 use flow_model::{Row, Value};
 use flow_plan::{Frame, Keyed, Operator, Plan, Ties};
 pub(crate) use held::Held;
+pub(crate) use packed_rows::Packer;
+pub(crate) use projection::Projection;
 pub(crate) use scope::Scope;
 
 type Result<T = ()> = std::result::Result<T, String>;
@@ -108,6 +114,11 @@ pub(crate) fn create(plan: &Plan, index: usize, ties: Ties) -> Box<dyn Logic> {
             ttl_ms: [0, 1].map(|side| node.ttl_of_input(side)),
             identities: [identity, plan.identity(index, 1)],
             lists: [0, 1].map(|side| crate::state::ints(&[side])),
+            packs: [0, 1].map(|side| {
+                let only_grows =
+                    !plan.nodes[node.inputs[side]].updates && node.ttl_of_input(side).is_none();
+                only_grows && join.kind.pairs() && !join::tracks(&join, side)
+            }),
             right_retracts: plan.nodes[node.inputs[1]].updates,
             join,
         }),

@@ -7,12 +7,14 @@
 //! more rows, the first place that has changed is held, and the number of rows that the key has
 //! had.
 
+use std::cmp::Ordering;
+
 use flow_model::{Kind, Row, Value, codec};
 use flow_plan::{Identity, Rank};
 
 use super::identity::superseded;
 use super::scope::{Entry, entry};
-use super::sort::{sort_key, sort_key_of_encoded};
+use super::sort::{compare, sort_key, sort_key_of_encoded};
 use super::{Logic, Result, Scope, held, windows};
 use crate::state::{Bytes, decode, decode_into};
 
@@ -63,7 +65,11 @@ impl TopN {
 
     /// Whether a new row goes before the one with this sort key.
     fn beats(&self, values: &[Value], old_key: &[u8]) -> bool {
-        let order = self.key(values)[..].cmp(old_key);
+        self.wins(self.key(values)[..].cmp(old_key))
+    }
+
+    /// `order` is that of a new row and an older one.
+    fn wins(&self, order: Ordering) -> bool {
         order.is_lt() || (order.is_eq() && self.rank.latest_first)
     }
 
@@ -81,19 +87,23 @@ impl TopN {
 
     fn hold_best(&self, scope: &mut Scope, mut values: Vec<Value>) -> Result {
         let (place, mut best) = scope.held.take(&scope.key);
-        let (old_key, existed) = match best.last() {
-            Some(existed) => (Some(self.key(&best)), existed.is_true()),
-            None => {
-                let stored = scope.cells.get(&scope.key)?;
-                (stored.map(|old| self.stored_key(old)), stored.is_some())
-            }
+        let (wins, existed) = match best.last() {
+            Some(existed) => (
+                self.wins(compare(&self.rank.order, &values, &best)),
+                existed.is_true(),
+            ),
+            None => match scope.cells.get(&scope.key)? {
+                Some(old) => (self.beats(&values, &self.stored_key(old)), true),
+                None => (true, false),
+            },
         };
-        if old_key.is_none_or(|old_key| self.beats(&values, &old_key)) {
+        if wins {
             values.reserve_exact(1);
             values.push(existed.into());
-            scope.held.bytes += held::size(&values);
-            best = values;
+            scope.held.bytes = scope.held.bytes + held::size(&values) - held::size(&best);
+            std::mem::swap(&mut best, &mut values);
         }
+        Value::clear(&mut values);
         scope.held.put(place, best);
         Ok(())
     }

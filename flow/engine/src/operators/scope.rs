@@ -4,7 +4,7 @@ use flow_expr::Context;
 use flow_model::{Kind, Row, Value, Zone, codec};
 use flow_plan::{Clock, Time};
 
-use super::{Held, Result};
+use super::{DecodedRows, Held, Packer, Result};
 use crate::state::{Bytes, Cells, Sorted, Timers, decode, decode_int};
 
 pub(crate) struct Scope {
@@ -15,6 +15,9 @@ pub(crate) struct Scope {
     /// from them.
     pub(crate) index: Sorted,
     pub(crate) held: Held,
+    /// For each input of a regular join.
+    pub(crate) packers: [Packer; 2],
+    pub(crate) decoded: DecodedRows,
     pub(crate) event_timers: Timers,
     pub(crate) clock_timers: Timers,
     pub(crate) context: Context,
@@ -59,14 +62,9 @@ impl Scope {
     }
 
     pub(super) fn put(&mut self, name: &[u8], values: &[Value]) -> Result {
-        self.exchange(name, values).map(drop)
-    }
-
-    /// As [`Self::put`], and returns the old values, encoded.
-    pub(super) fn exchange(&mut self, name: &[u8], values: &[Value]) -> Result<Option<Bytes>> {
         self.buffer.clear();
         codec::put_all(&mut self.buffer, values);
-        self.sorted.replace(&self.key, name, &self.buffer)
+        self.sorted.put(&self.key, name, &self.buffer)
     }
 
     pub(super) fn remove(&mut self, name: &[u8]) -> Result {

@@ -72,6 +72,15 @@ pub(crate) fn write(
     mut origins: Option<&mut Vec<usize>>,
 ) -> Result<(), Failure> {
     let is_upsert = sink.changelog == Changelog::Upsert;
+    output.reserve(events.len());
+    if !is_upsert && origins.is_none() && sink.table.columns.iter().all(|column| column.nullable) {
+        output.extend(events.into_iter().filter_map(|event| match event.body {
+            Body::Row(row) => Some(row),
+            Body::Watermark(_) => None,
+        }));
+        return Ok(());
+    }
+
     // The origin of the current run of rows, and where that run starts in `output`.
     let (mut origin, mut start) = (0, output.len());
     let mut finish = |origin, start: usize, output: &mut Vec<Row>| {

@@ -1,6 +1,8 @@
 //! `ORDER BY`. Entries `time, sort key, …` hold the waiting rows: as a list, or with retractions as
 //! counted values. Under an order by time, the cell holds the last emitted time.
 
+use std::cmp::Ordering;
+
 use flow_model::{Kind, Row, Value, codec};
 use flow_plan::{Clock, SortKey, Time};
 
@@ -19,6 +21,29 @@ pub(super) fn sort_key(mut out: Vec<u8>, order: &[SortKey], values: &[Value]) ->
         }
     }
     out
+}
+
+/// Compares two rows as their [`sort_key`]s do.
+pub(super) fn compare(order: &[SortKey], a: &[Value], b: &[Value]) -> Ordering {
+    for (index, key) in order.iter().enumerate() {
+        let ascending = match (&a[key.column], &b[key.column]) {
+            (Value::Int(a), Value::Int(b)) => a.cmp(b),
+            (Value::Timestamp(a), Value::Timestamp(b)) => a.cmp(b),
+            _ => {
+                let [a, b] =
+                    [a, b].map(|row| sort_key(Vec::with_capacity(48), &order[index..], row));
+                return a.cmp(&b);
+            }
+        };
+        if ascending.is_ne() {
+            return if key.descending {
+                ascending.reverse()
+            } else {
+                ascending
+            };
+        }
+    }
+    Ordering::Equal
 }
 
 /// As [`sort_key`], for a row that is encoded.

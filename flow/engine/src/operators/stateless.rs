@@ -1,13 +1,32 @@
 //! Operators that look at one row at a time.
 
-use std::iter::once_with;
-
-use flow_expr::{Context, Expr, ExprKind};
+use flow_expr::{Context, Expr};
 use flow_model::{DataType, Row, Value, Zone};
-use flow_plan::{Node, Operator};
+use flow_plan::{Keyed, Node, Operator};
 
-use super::{Result, batched, windows};
+use super::{Projection, batched, windows};
 use crate::event::{Body, Event, Failure};
+
+/// The projection of a node, prepared for all batches, unless it calls functions in batches.
+pub(crate) fn prepare(nodes: &[Node], index: usize) -> Option<Projection> {
+    let node = &nodes[index];
+    let Operator::Project(exprs) = &node.operator else {
+        return None;
+    };
+    let readers = nodes.iter().filter(|reader| reader.inputs == [index]);
+    let appended = readers.map(|reader| match &reader.operator {
+        Operator::Windows(..)
+        | Operator::Lookup(_)
+        | Operator::Keyed {
+            logic: Keyed::Rank(_),
+            ..
+        } => reader.columns.len().saturating_sub(exprs.len()),
+        _ => 0,
+    });
+    let appended = appended.max().unwrap_or(0);
+    (!node.operator.is_batched())
+        .then(|| Projection::new(exprs, &node.optional_in_retractions, appended))
+}
 
 /// Filters and projections work in place.
 pub(crate) fn process(
@@ -15,19 +34,17 @@ pub(crate) fn process(
     mut events: Vec<Event>,
     context: &mut Context,
     zone: Zone,
-) -> std::result::Result<Vec<Event>, Failure> {
+) -> Result<Vec<Event>, Failure> {
     match &node.operator {
-        other if batched::is_batched(other) => {
+        other if other.is_batched() => {
             return batched::process(node, events, context, zone);
         }
         Operator::Union => {}
-        Operator::Filter(condition) => retain(&mut events, context, |values, context| {
-            condition.holds(values, context)
-        })?,
-        Operator::Project(exprs) if !node.optional_in_retractions.is_empty() => {
-            project_changes(exprs, &node.optional_in_retractions, &mut events, context)?;
+        Operator::Filter(condition) => filter(condition, &mut events, context)?,
+        Operator::Project(exprs) => {
+            Projection::new(exprs, &node.optional_in_retractions, 0)
+                .process(&mut events, context)?;
         }
-        Operator::Project(exprs) => project(exprs, &mut events, context)?,
         _ => return expand(node, events, context, zone),
     }
     Ok(events)
@@ -38,7 +55,7 @@ pub(crate) fn select(
     condition: &Expr,
     events: &[Event],
     context: &mut Context,
-) -> std::result::Result<Vec<Event>, Failure> {
+) -> Result<Vec<Event>, Failure> {
     let mut output = Vec::with_capacity(events.len());
     for event in events {
         match &event.body {
@@ -57,23 +74,30 @@ pub(crate) fn select(
     Ok(output)
 }
 
-/// Keeps watermarks, and the rows for which `keep` is true.
-fn retain(
-    events: &mut Vec<Event>,
-    context: &mut Context,
-    mut keep: impl FnMut(&mut Vec<Value>, &mut Context) -> Result<bool>,
-) -> std::result::Result<(), Failure> {
+/// Keeps watermarks, and the rows for which the condition holds.
+fn filter(condition: &Expr, events: &mut Vec<Event>, context: &mut Context) -> Result<(), Failure> {
     let mut failure = None;
-    events.retain_mut(|event| match &mut event.body {
-        Body::Row(row) => keep(&mut row.values, context).unwrap_or_else(|cause| {
-            failure.get_or_insert((event.origin, cause));
-            false
-        }),
-        Body::Watermark(time) => {
-            context.watermark = *time;
-            true
-        }
-    });
+    events.retain_mut(
+        #[inline(always)]
+        |event| match &mut event.body {
+            Body::Row(row) => {
+                let holds = condition
+                    .holds(&row.values, context)
+                    .unwrap_or_else(|cause| {
+                        failure.get_or_insert((event.origin, cause));
+                        false
+                    });
+                if !holds {
+                    Value::clear(&mut row.values);
+                }
+                holds
+            }
+            Body::Watermark(time) => {
+                context.watermark = *time;
+                true
+            }
+        },
+    );
     failure.map_or(Ok(()), Err)
 }
 
@@ -83,7 +107,7 @@ fn expand(
     events: Vec<Event>,
     context: &mut Context,
     zone: Zone,
-) -> std::result::Result<Vec<Event>, Failure> {
+) -> Result<Vec<Event>, Failure> {
     let mut output = Vec::with_capacity(events.len());
     for event in events {
         let Row { kind, values } = match event.body {
@@ -120,115 +144,13 @@ fn expand(
                     .for_each(|(element, position)| emit(padded(element, Value::Int(position))));
             }),
             Operator::Windows(time, shape) => {
-                windows::assign(*time, shape, &values, context, zone, emit)
+                windows::assign(*time, shape, values, context, zone, emit)
             }
             _ => unreachable!("no other operator adds rows"),
         };
         done.map_err(|cause| (event.origin, cause))?;
     }
     Ok(output)
-}
-
-fn project(
-    exprs: &[Expr],
-    events: &mut Vec<Event>,
-    context: &mut Context,
-) -> std::result::Result<(), Failure> {
-    if events
-        .iter()
-        .all(|event| matches!(event.body, Body::Watermark(_)))
-    {
-        return retain(events, context, |_, _| Ok(true));
-    }
-    // Columns that stay in place are not touched.
-    let changed: Vec<_> = exprs
-        .iter()
-        .enumerate()
-        .filter(|(index, expr)| expr.kind != ExprKind::Column(*index))
-        .collect();
-    if changed
-        .iter()
-        .all(|(_, expr)| expr.kind == ExprKind::Literal(Value::Null))
-    {
-        return retain(events, context, |values, _| {
-            if values.len() != exprs.len() {
-                values.resize(exprs.len(), Value::Null);
-            }
-            for (index, _) in &changed {
-                if !values[*index].is_null() {
-                    values[*index] = Value::Null;
-                }
-            }
-            Ok(true)
-        });
-    }
-    let mut results = Vec::with_capacity(exprs.len());
-    let replaces_most = changed.len() * 2 > exprs.len();
-    retain(events, context, |values, context| {
-        results.clear();
-        if replaces_most || values.len() < exprs.len() {
-            if results.capacity() < exprs.len() {
-                results = Vec::with_capacity(exprs.len());
-            }
-            for expr in exprs {
-                push_result(&mut results, expr, values, context)?;
-            }
-            std::mem::swap(values, &mut results);
-        } else {
-            for (_, expr) in &changed {
-                push_result(&mut results, expr, values, context)?;
-            }
-            values.truncate(exprs.len());
-            for ((index, _), result) in changed.iter().zip(&mut results) {
-                std::mem::swap(&mut values[*index], result);
-            }
-        }
-        Ok(true)
-    })
-}
-
-/// A projection whose `optional` columns are NULL in a retraction for which they fail.
-fn project_changes(
-    exprs: &[Expr],
-    optional: &[usize],
-    events: &mut [Event],
-    context: &mut Context,
-) -> std::result::Result<(), Failure> {
-    for event in events {
-        let row = match &mut event.body {
-            Body::Row(row) => row,
-            Body::Watermark(time) => {
-                context.watermark = *time;
-                continue;
-            }
-        };
-        let mut results = Vec::with_capacity(exprs.len());
-        for (column, expr) in exprs.iter().enumerate() {
-            match push_result(&mut results, expr, &row.values, context) {
-                Err(_) if !row.kind.adds() && optional.contains(&column) => {
-                    results.push(Value::Null)
-                }
-                result => result.map_err(|cause| (event.origin, cause))?,
-            }
-        }
-        row.values = results;
-    }
-    Ok(())
-}
-
-#[inline(always)]
-fn push_result(
-    results: &mut Vec<Value>,
-    expr: &Expr,
-    row: &[Value],
-    context: &mut Context,
-) -> Result {
-    match expr.borrowed(row) {
-        Some(Value::Bool(value)) => results.extend(once_with(|| Value::Bool(*value))),
-        Some(value) => value.push_to(results),
-        None => results.push(expr.eval(row, context)?),
-    }
-    Ok(())
 }
 
 /// The columns of each element. A NULL in place of a ROW has none, and Flink makes no row of it.

@@ -50,9 +50,9 @@ pub(super) fn deadline(end: Time, values: &[Value], zone: Zone) -> i64 {
     closing_time(end.clock, values[end.column].as_timestamp().millis, zone)
 }
 
-fn with_window(values: &[Value], start: i64, end: i64, clock: Clock, zone: Zone) -> Vec<Value> {
-    let mut row = Vec::with_capacity(values.len() + 3);
-    values.iter().for_each(|value| value.push_to(&mut row));
+#[inline]
+fn with_window(mut row: Vec<Value>, start: i64, end: i64, clock: Clock, zone: Zone) -> Vec<Value> {
+    row.reserve_exact(3);
     row.extend(
         [start, end, window_time(clock, end, zone)]
             .into_iter()
@@ -64,14 +64,30 @@ fn with_window(values: &[Value], start: i64, end: i64, clock: Clock, zone: Zone)
 pub(super) fn assign(
     time: Time,
     windows: &Windows,
-    values: &[Value],
+    values: Vec<Value>,
     context: &Context,
     zone: Zone,
     mut emit: impl FnMut(Vec<Value>),
 ) -> Result {
-    let at = local_time(time, values, context, zone)?;
+    let at = local_time(time, &values, context, zone)?;
     let floor = |length: i64| at - (at - windows.offset).rem_euclid(length);
-    let mut window = |start, end| emit(with_window(values, start, end, time.clock, zone));
+    if windows.step == windows.size {
+        let start = floor(windows.size);
+        emit(with_window(
+            values,
+            start,
+            start + windows.size,
+            time.clock,
+            zone,
+        ));
+        return Ok(());
+    }
+
+    let mut window = |start, end| {
+        let mut copy = Vec::with_capacity(values.len() + 3);
+        copy.extend_from_slice(&values);
+        emit(with_window(copy, start, end, time.clock, zone));
+    };
     let step = windows.step as usize;
     if windows.cumulative {
         let start = floor(windows.size);
@@ -146,7 +162,7 @@ impl Logic for Sessions {
                 };
                 scope.emit(
                     kind,
-                    with_window(&values, start, end, self.time.clock, scope.zone),
+                    with_window(values, start, end, self.time.clock, scope.zone),
                 );
             }
         }

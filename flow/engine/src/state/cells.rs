@@ -158,6 +158,24 @@ impl Cells {
         }
     }
 
+    pub(crate) fn is_large(&self) -> bool {
+        self.cache.is_large()
+    }
+
+    /// Reads the memory that lookups of these keys will need.
+    pub(crate) fn read_ahead(&self, keys: &[&[u8]]) {
+        if self.is_large() {
+            self.backing.read_ahead(keys);
+            self.cache.read_ahead(keys, |cell| {
+                cell.value.first().is_some_and(|byte| *byte > 0)
+            });
+        }
+    }
+
+    pub(crate) fn into_cache(self) -> Garbage {
+        Box::new(self.cache)
+    }
+
     pub(crate) fn drain(&mut self, changes: &mut Changes) {
         let mut deleted = Vec::new();
         self.cache.take_marked(|place, key, cell| {

@@ -7,8 +7,10 @@
 mod cells;
 mod coverage;
 mod entries;
+mod entry;
 mod filter;
 mod name;
+mod present;
 mod slots;
 mod sorted;
 mod store;
@@ -33,9 +35,15 @@ pub(crate) type Garbage = Box<dyn Send>;
 const ENTRY_BYTES: usize = 160;
 
 pub(crate) fn concat(parts: &[&[u8]]) -> Bytes {
-    let mut bytes = Bytes::with_capacity(parts.iter().map(|part| part.len()).sum());
-    parts.iter().for_each(|part| bytes.extend_from_slice(part));
-    bytes
+    let (mut bytes, mut length) = ([0; 24], 0);
+    for part in parts {
+        match bytes.get_mut(length..length + part.len()) {
+            Some(place) => place.copy_from_slice(part),
+            None => return Bytes::from_vec(parts.concat()),
+        }
+        length += part.len();
+    }
+    Bytes::from_buf_and_len(bytes, length)
 }
 
 pub(crate) fn decode(bytes: &[u8]) -> Vec<Value> {

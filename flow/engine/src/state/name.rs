@@ -1,10 +1,10 @@
-//! The name of a cached entry, or the key of a timer. Its first bytes decide most comparisons,
+//! The key of a timer, or a bound between cached entries. Its first bytes decide most comparisons,
 //! without a call and without a cache miss.
 
 use std::cmp::Ordering;
 use std::ops::Deref;
 
-const HEAD_BYTES: usize = 16;
+pub(super) const HEAD_BYTES: usize = 16;
 const INLINE_BYTES: usize = 23;
 
 #[derive(Clone, PartialEq, Eq)]
@@ -17,15 +17,23 @@ pub(crate) struct Name {
     long: Option<Box<[u8]>>,
 }
 
+/// What a [`Probe`] searches.
+pub(super) trait Named {
+    /// The first bytes of the name, and then zeros.
+    fn head(&self) -> u128;
+
+    fn name(&self) -> &[u8];
+}
+
 /// Bytes to compare with names.
 #[derive(Clone, Copy)]
 pub(super) struct Probe<'a> {
-    head: u128,
-    bytes: &'a [u8],
+    pub(super) head: u128,
+    pub(super) bytes: &'a [u8],
 }
 
 impl<'a> Probe<'a> {
-    #[inline]
+    #[inline(always)]
     pub(super) fn new(bytes: &'a [u8]) -> Self {
         // Overlapping words are much cheaper than a copy of variable size.
         let spare_bits = 8 * HEAD_BYTES.saturating_sub(bytes.len());
@@ -42,6 +50,20 @@ impl<'a> Probe<'a> {
             u128::from(u32::from_be_bytes([byte(0), byte(1), byte(2), 0])) << 96
         };
         Self { head, bytes }
+    }
+
+    /// As a binary search among ascending items. It branches only where heads are equal.
+    #[inline(always)]
+    pub(super) fn search<T: Named>(self, items: &[T]) -> Result<usize, usize> {
+        let first = items.partition_point(|item| item.head() < self.head);
+        let compare = |item: &T| {
+            (item.head().cmp(&self.head)).then_with(|| compare_rest(item.name(), self.bytes))
+        };
+        match items.get(first).map(compare) {
+            None | Some(Ordering::Greater) => Err(first),
+            Some(Ordering::Equal) => Ok(first),
+            Some(Ordering::Less) => items.binary_search_by(compare),
+        }
     }
 }
 
@@ -64,15 +86,17 @@ impl Name {
     pub(super) fn bytes(&self) -> &[u8] {
         (self.long.as_deref()).unwrap_or(&self.start[..usize::from(self.length)])
     }
+}
 
+impl Named for Name {
     #[inline]
     fn head(&self) -> u128 {
         u128::from_be_bytes(*self.start.first_chunk().expect("it is longer"))
     }
 
     #[inline]
-    pub(super) fn compare(&self, probe: Probe<'_>) -> Ordering {
-        (self.head().cmp(&probe.head)).then_with(|| compare_rest(self.bytes(), probe.bytes))
+    fn name(&self) -> &[u8] {
+        self.bytes()
     }
 }
 
@@ -122,7 +146,11 @@ mod tests {
             let name = Name::new(&a);
             assert_eq!(name.bytes(), a);
             assert_eq!(name.cmp(&Name::new(&b)), a.cmp(&b), "{a:?} {b:?}");
-            assert_eq!(name.compare(Probe::new(&b)), a.cmp(&b), "{a:?} {b:?}");
+            assert_eq!(
+                Probe::new(&b).search(&[name]),
+                [&a].binary_search(&&b),
+                "{a:?} {b:?}"
+            );
         }
     }
 }

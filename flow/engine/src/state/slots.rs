@@ -3,7 +3,8 @@
 //! Recent keys are then close in memory, an operator's accesses for one row take one lookup, and
 //! the end of an epoch finds what has changed without any.
 
-use std::hash::BuildHasher;
+use std::hash::{BuildHasher, Hasher};
+use std::hint::black_box;
 use std::ops::{Index, IndexMut};
 
 use hashbrown::{DefaultHashBuilder, HashTable};
@@ -12,9 +13,11 @@ use super::Bytes;
 
 /// Growing by pages moves no value.
 const PAGE_SLOTS: usize = 512;
+/// Fewer keys mostly stay in the processor's cache.
+const LARGE_KEYS_MIN: usize = 1 << 16;
 
 /// Where a value is, until it is removed.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Place(u32);
 
 struct Slot<T> {
@@ -74,7 +77,9 @@ impl<T> Slots<T> {
 
     #[inline]
     fn hash(&self, key: &[u8]) -> u32 {
-        let hash = self.hasher.hash_one(key);
+        let mut hasher = self.hasher.build_hasher();
+        hasher.write(key);
+        let hash = hasher.finish();
         (hash ^ (hash >> 32)) as u32
     }
 
@@ -88,8 +93,33 @@ impl<T> Slots<T> {
 
     pub(super) fn search(&self, key: &[u8]) -> Option<Place> {
         let hash = self.hash(key);
-        let is_it = |it: &(u32, Place)| it.0 == hash && are_equal(self.key(it.1), key);
-        self.places.find(spread(hash), is_it).map(|it| it.1)
+        let mut candidates = self.places.iter_hash(spread(hash));
+        candidates.find_map(|(other, place)| {
+            (*other == hash && are_equal(self.key(*place), key)).then_some(*place)
+        })
+    }
+
+    pub(super) fn is_large(&self) -> bool {
+        self.len() >= LARGE_KEYS_MIN
+    }
+
+    /// Takes each step of the search for all keys before the next, so that no read waits for
+    /// another. `touch` reads what a value points to.
+    pub(super) fn read_ahead(&self, keys: &[&[u8]], touch: impl Fn(&T) -> bool) {
+        let candidates = Vec::from_iter(
+            keys.iter()
+                .map(|key| self.places.iter_hash(spread(self.hash(key)))),
+        );
+        let places = Vec::from_iter(
+            candidates
+                .into_iter()
+                .filter_map(|mut it| Some(it.next()?.1)),
+        );
+        let slots = places.iter().map(|place| self.slot(*place));
+        slots
+            .clone()
+            .for_each(|slot| _ = black_box((slot.key.spilled(), slot.is_used)));
+        slots.for_each(|slot| _ = black_box(touch(&slot.value)));
     }
 
     /// As [`Self::search`], and faster if it is the key of the last call.

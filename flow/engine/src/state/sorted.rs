@@ -8,12 +8,14 @@ use std::sync::Arc;
 use flow_model::codec;
 
 use super::coverage::{Coverage, END};
-use super::entries::{Entries, Entry};
+use super::entries::Entries;
 use super::filter::Additions;
+use super::name::Named as _;
+use super::present::Present;
 use super::{Backing, Bytes, Changes, ENTRY_BYTES, Garbage, KeyFilter, Place, Slots, concat};
 
 /// Memory of an entry of a key beyond its bytes, with the slack of its container.
-const MEMBER_BYTES: usize = 120;
+const MEMBER_BYTES: usize = 72;
 /// Memory of a covered range, or of the name of a deleted entry.
 const NAME_BYTES: usize = 64;
 /// How many entries are loaded beyond a range. A key with no more than these is loaded whole.
@@ -35,6 +37,9 @@ pub(crate) struct Sorted {
     deleted: Vec<Bytes>,
     /// The entry that the store was last found to lack. It is usually written next.
     absent: Option<Bytes>,
+    present: Present,
+    /// About the unused capacity of the values that were extended in this epoch.
+    slack: usize,
     pub(crate) bytes: usize,
     /// The change in the size of all keys and values, cached or not.
     pub(crate) growth: i64,
@@ -50,6 +55,8 @@ impl Sorted {
             cache: Slots::default(),
             deleted: Vec::new(),
             absent: None,
+            slack: 0,
+            present: Present::default(),
             bytes: 0,
             growth: 0,
             writes: 0,
@@ -197,7 +204,15 @@ impl Sorted {
         self.group(key).covered = covered;
     }
 
+    #[inline(always)]
     fn load(&mut self, key: &[u8], name: &[u8]) -> Result<(), String> {
+        if self.backing.all_cached {
+            return Ok(());
+        }
+        self.load_if_evicted(key, name)
+    }
+
+    fn load_if_evicted(&mut self, key: &[u8], name: &[u8]) -> Result<(), String> {
         let is_known =
             |group: &Group| group.covered.contains(name) || group.entries.get(name).is_some();
         if self.is_whole(key) || self.cached(key).is_some_and(is_known) {
@@ -240,7 +255,7 @@ impl Sorted {
         from: &[u8],
         to: &[u8],
     ) -> impl DoubleEndedIterator<Item = Named<'a>> + use<'a> {
-        static NONE: Entries = Entries::Few(Vec::new());
+        static NONE: Entries = Entries::Leaf(Vec::new());
         let entries = self
             .cache
             .find(key)
@@ -317,17 +332,58 @@ impl Sorted {
     }
 
     pub(crate) fn put(&mut self, key: &[u8], name: &[u8], value: &[u8]) -> Result<(), String> {
-        self.replace(key, name, value).map(drop)
+        self.load(key, name)?;
+        self.put_loaded(key, name, value);
+        Ok(())
     }
 
-    /// As [`Self::put`], and returns the old value.
-    pub(crate) fn replace(
+    /// Adds an entry unless it exists, and returns whether it has.
+    pub(crate) fn put_new(
         &mut self,
         key: &[u8],
         name: &[u8],
         value: &[u8],
-    ) -> Result<Option<Bytes>, String> {
-        self.load(key, name)?;
+    ) -> Result<bool, String> {
+        let place = self.place(key);
+        if self.cache[place].entries.is_large() && self.present.note(place, name) {
+            self.reads += 1;
+            return Ok(false);
+        }
+        let is_new = self.get(key, name)?.is_none();
+        if is_new {
+            self.put_loaded(key, name, value);
+        }
+        Ok(is_new)
+    }
+
+    /// Tries to append to the value of the last entry that starts with `list`. That entry must be
+    /// new in this epoch, so that no byte is stored twice, and must stay within `length_max`.
+    pub(crate) fn extend_last(
+        &mut self,
+        key: &[u8],
+        list: &[u8],
+        bytes: &[u8],
+        length_max: usize,
+    ) -> bool {
+        let place = self.place(key);
+        let Some(last) = self.cache[place].entries.before_mut(&end(list)) else {
+            return false;
+        };
+        if last.stored
+            || last.value().len() + bytes.len() > length_max
+            || !last.name().starts_with(list)
+        {
+            return false;
+        }
+        last.extend(bytes);
+        self.slack += bytes.len() / 2;
+        self.bytes += bytes.len() + bytes.len() / 2;
+        self.growth += bytes.len() as i64;
+        self.writes += 1;
+        true
+    }
+
+    fn put_loaded(&mut self, key: &[u8], name: &[u8], value: &[u8]) {
         let place = self.place(key);
         let old = self.cache[place].entries.put(name, value, false);
         self.cache.mark(place);
@@ -335,20 +391,14 @@ impl Sorted {
             self.bytes += MEMBER_BYTES + name.len();
             self.growth += (key.len() + name.len()) as i64;
         }
-        let old_length = old.as_ref().map_or(0, |old| old.len());
+        let old_length = old.unwrap_or(0);
         self.bytes = self.bytes + value.len() - old_length;
         self.growth += value.len() as i64 - old_length as i64;
         self.writes += 1;
-        Ok(old)
     }
 
     pub(crate) fn remove(&mut self, key: &[u8], name: &[u8]) -> Result<(), String> {
-        self.load_range(key, name, &concat(&[name, &[0]]))?;
-        self.remove_with(key, |entries, removed| {
-            if let Some(entry) = entries.remove(name) {
-                removed(name, &entry);
-            }
-        })
+        self.take_between(key, name, &followed_by(name, 0), &mut |_, _| ())
     }
 
     /// Removes what [`Self::range`] gives.
@@ -359,31 +409,28 @@ impl Sorted {
         last: &[u8],
         mut visit: impl FnMut(&[u8], &[u8]),
     ) -> Result<(), String> {
-        let end = end(last);
-        let end = first.max(&end);
-        self.load_range(key, first, end)?;
-        self.remove_with(key, |entries, removed| {
-            entries.take(first, end, |name, entry| {
-                removed(name, entry);
-                visit(name, &entry.value);
-            });
-        })
+        self.take_between(key, first, first.max(&end(last)), &mut visit)
     }
 
-    /// `remove` reports each entry that it removes to its second argument. Their range is loaded.
-    fn remove_with(
+    fn take_between(
         &mut self,
         key: &[u8],
-        remove: impl FnOnce(&mut Entries, &mut dyn FnMut(&[u8], &Entry)),
+        from: &[u8],
+        to: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]),
     ) -> Result<(), String> {
+        self.load_range(key, from, to)?;
         let Some(place) = self.cache.find(key) else {
             return Ok(());
         };
+        self.present.forget();
         let group = &mut self.cache[place];
-        remove(&mut group.entries, &mut |name, entry| {
+        group.entries.take(from, to, &mut |entry| {
+            let (name, value) = (entry.name(), entry.value());
+            visit(name, value);
             self.reads += 1;
-            self.bytes -= MEMBER_BYTES + name.len() + entry.value.len();
-            self.growth -= (key.len() + name.len() + entry.value.len()) as i64;
+            self.bytes -= MEMBER_BYTES + name.len() + value.len();
+            self.growth -= (key.len() + name.len() + value.len()) as i64;
             if entry.stored {
                 self.bytes += NAME_BYTES;
                 self.deleted.push(concat(&[key, name]));
@@ -401,15 +448,31 @@ impl Sorted {
         Ok(())
     }
 
+    pub(crate) fn is_large(&self) -> bool {
+        self.cache.is_large()
+    }
+
+    /// Reads the memory that lookups of these keys will need.
+    pub(crate) fn read_ahead(&self, keys: &[&[u8]]) {
+        if self.is_large() {
+            self.backing.read_ahead(keys);
+            self.cache.read_ahead(keys, |group| group.entries.touch());
+        }
+    }
+
+    pub(crate) fn into_cache(self) -> Garbage {
+        Box::new(self.cache)
+    }
+
     pub(crate) fn drain(&mut self, changes: &mut Changes) {
-        self.bytes -= self.deleted.len() * NAME_BYTES;
+        self.bytes -= self.deleted.len() * NAME_BYTES + std::mem::take(&mut self.slack);
         for key in std::mem::take(&mut self.deleted) {
             changes.push(&[&self.backing.prefix, &key], None);
         }
         self.cache.take_marked(|_, key, group| {
-            group
-                .entries
-                .drain(|name, value| changes.push(&[&self.backing.prefix, key, name], Some(value)));
+            group.entries.drain(&mut |name, value| {
+                changes.push(&[&self.backing.prefix, key, name], Some(value))
+            });
         });
     }
 
@@ -427,7 +490,8 @@ impl Sorted {
         };
         for (key, group) in self.cache.iter() {
             let mut list = None;
-            for name in group.entries.names() {
+            for (name, _) in group.entries.range(&[], END) {
+                evicted += 1;
                 full.clear();
                 full.extend_from_slice(key);
                 full.extend_from_slice(name);
@@ -437,11 +501,12 @@ impl Sorted {
                     add(&mut additions, &full, key.len());
                 }
             }
-            evicted += 1 + group.entries.len();
+            evicted += 1;
         }
         let add_stored = |full: &[u8]| add(&mut additions, full, key_length(full, key_columns));
         self.backing.fill_filter(filter, evicted, add_stored);
         self.backing.evict(self.cache.iter().map(|(key, _)| key));
+        self.present.forget();
         (self.absent, self.bytes) = (None, 0);
         Box::new(std::mem::take(&mut self.cache))
     }
@@ -455,8 +520,14 @@ fn key_length(full: &[u8], key_columns: usize) -> usize {
 }
 
 /// Above all names that start with `last`.
+#[inline]
 fn end(last: &[u8]) -> Bytes {
-    let mut end = Bytes::from_slice(last);
-    end.push(0xff);
-    end
+    followed_by(last, 0xff)
+}
+
+#[inline]
+fn followed_by(name: &[u8], byte: u8) -> Bytes {
+    let mut bytes = Bytes::from_slice(name);
+    bytes.push(byte);
+    bytes
 }

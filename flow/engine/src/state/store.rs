@@ -6,6 +6,7 @@ use super::{Bytes, KeyFilter, concat};
 
 /// How many keys of an earlier run an eviction adds to the filter, for each of its own.
 const EARLIER_KEYS_PER_EVICTED: usize = 4;
+const BLOCK_BYTES: usize = 256 << 10;
 
 /// Why the store cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -64,28 +65,46 @@ impl Store for EmptyStore {
 /// The writes and deletions of one epoch, to be applied in order.
 #[derive(Debug, Default)]
 pub struct Changes {
-    bytes: Vec<u8>,
+    /// One growing buffer would be copied, and leave its earlier sizes behind. No change spans two.
+    blocks: Vec<Vec<u8>>,
     lengths: Vec<(u32, Option<u32>)>,
 }
 
 impl Changes {
     pub(crate) fn push(&mut self, key: &[&[u8]], value: Option<&[u8]>) {
+        let key_length: usize = key.iter().map(|part| part.len()).sum();
+        let length = key_length + value.map_or(0, <[u8]>::len);
+        match self.blocks.last() {
+            // Most epochs are small.
+            None => self.blocks.push(Vec::new()),
+            Some(last) if last.len() + length > BLOCK_BYTES => {
+                // Large changes would leave too much of a whole block unused.
+                let capacity = if length > BLOCK_BYTES / 8 {
+                    length
+                } else {
+                    BLOCK_BYTES
+                };
+                self.blocks.push(Vec::with_capacity(capacity));
+            }
+            Some(_) => {}
+        }
+        let block = self.blocks.last_mut().expect("there is one");
         key.iter()
             .copied()
             .chain(value)
-            .for_each(|part| self.bytes.extend_from_slice(part));
-        self.lengths.push((
-            key.iter().map(|part| part.len() as u32).sum(),
-            value.map(|value| value.len() as u32),
-        ));
+            .for_each(|part| block.extend_from_slice(part));
+        self.lengths
+            .push((key_length as u32, value.map(|value| value.len() as u32)));
     }
 
     /// Keys and values. `None` is a deletion.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
-        let mut rest = self.bytes.as_slice();
-        let mut take = move |length: u32| {
-            rest.split_off(..length as usize)
-                .expect("the lengths add up")
+        let (mut blocks, mut rest) = (self.blocks.iter(), &[][..]);
+        let mut take = move |length: u32| loop {
+            match rest.split_off(..length as usize) {
+                Some(bytes) => return bytes,
+                None => rest = blocks.next().expect("the lengths add up"),
+            }
         };
         self.lengths
             .iter()
@@ -104,7 +123,7 @@ impl Changes {
 
     /// The size of all keys and values.
     pub fn bytes(&self) -> usize {
-        self.bytes.len()
+        self.blocks.iter().map(Vec::len).sum()
     }
 }
 
@@ -197,6 +216,17 @@ impl Backing {
         self.all_cached || self.was_never_evicted(key)
     }
 
+    /// Brings what the filter has for these keys into the processor's cache.
+    pub(super) fn read_ahead(&self, keys: &[&[u8]]) {
+        if let Some(filter) = &self.filter {
+            std::hint::black_box(
+                keys.iter()
+                    .filter(|key| filter.lacks(&self.prefix, key))
+                    .count(),
+            );
+        }
+    }
+
     fn was_never_evicted(&self, key: &[u8]) -> bool {
         let filter = self.filter.as_ref().filter(|_| self.unfiltered.is_none());
         self.ceiling.as_deref().is_some_and(|ceiling| key > ceiling)
@@ -255,5 +285,27 @@ impl Backing {
                 visit(&key[self.prefix.len()..], value)
             })
             .map_err(|error| error.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_of_any_size_come_back_in_order() {
+        let (mut rng, mut changes, mut expected) =
+            (fastrand::Rng::with_seed(1), Changes::default(), Vec::new());
+        for byte in 0..=255 {
+            let value =
+                (byte % 5 > 0).then(|| vec![byte; rng.usize(..2 * BLOCK_BYTES) >> rng.u8(..22)]);
+            changes.push(&[b"k", &[byte]], value.as_deref());
+            expected.push(([b'k', byte], value));
+        }
+        assert!(
+            changes.iter().eq(expected
+                .iter()
+                .map(|(key, value)| (&key[..], value.as_deref())))
+        );
     }
 }

@@ -15,7 +15,9 @@ use crate::job::Job;
 ///
 /// Format 2 adds the state `OldRows`, and an index to the state `Rank`. A job of format 1 keeps its
 /// entries. It starts `OldRows` in mid-stream, and indexes each key of a `Rank` when that changes.
-const FORMAT: u32 = 2;
+///
+/// Format 3 adds packs of rows to the state `Join`. The entries of earlier formats stay beside them.
+const FORMAT: u32 = 3;
 
 /// The sources, sinks and states of a job.
 #[derive(Clone, Debug, Serialize, Deserialize)]
