@@ -107,6 +107,9 @@ pub trait Source {
     }
     /// Reads only up to these offsets, without any effect outside the job; with `None`, goes on.
     fn hold_at(&mut self, _offsets: Option<PartitionOffsets>) {}
+
+    /// Asks it to emit at most so many rows at once.
+    fn limit_chunks(&mut self, _rows: usize) {}
     /// Whether all partitions have reached those offsets.
     fn is_held(&self) -> bool {
         false

@@ -19,6 +19,12 @@ const EPOCH_ROWS_MIN: u64 = 512;
 /// The limit until a transaction shows how many bytes a row takes.
 const EPOCH_ROWS_FIRST: u64 = 1 << 16;
 
+struct Submitted {
+    epoch: Epoch,
+    has_results: bool,
+    is_behind: bool,
+}
+
 /// What the commit thread says of an epoch.
 struct Committed {
     duration: Duration,
@@ -27,9 +33,12 @@ struct Committed {
 }
 
 pub(super) struct Committer {
-    epochs: Sender<(Epoch, bool)>,
+    epochs: Sender<Submitted>,
     results: Receiver<Result<Committed>>,
     is_busy: bool,
+    /// Whether input is waiting. The local store then collects epochs, which would delay the
+    /// results of a job that is caught up.
+    pub(super) is_behind: bool,
     /// The rows that the job has read and written in all submitted epochs, and in the last commit.
     rows_submitted: u64,
     rows_in_commit: u64,
@@ -59,9 +68,9 @@ impl Committer {
             producers: Vec::new(),
         };
         let work = move || {
-            for (epoch, has_results) in queue {
+            for submitted in queue {
                 let started = clock::now();
-                let result = runtime.block_on(writer.commit(epoch, has_results));
+                let result = runtime.block_on(writer.commit(submitted));
                 let result = result.map(|()| Committed {
                     duration: started.elapsed(),
                     bytes: writer.changelog.as_ref().map(Changelog::transaction_bytes),
@@ -82,6 +91,7 @@ impl Committer {
             epochs,
             results,
             is_busy: false,
+            is_behind: false,
             rows_submitted: 0,
             rows_in_commit: 0,
             rows_max,
@@ -109,11 +119,15 @@ impl Committer {
         self.rows_in_commit = rows - earlier;
         self.is_busy = true;
         self.epochs
-            .send((epoch, rows > 0))
+            .send(Submitted {
+                epoch,
+                has_results: rows > 0,
+                is_behind: self.is_behind,
+            })
             .or_else(|_| self.finish(None))
     }
 
-    /// Waits until all epochs are committed and in the local store.
+    /// Waits until all epochs are committed and handed to the local store.
     pub(super) fn wait(&mut self) -> Result<()> {
         if self.is_busy {
             let started = clock::now();
@@ -163,7 +177,12 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    async fn commit(&mut self, mut epoch: Epoch, has_results: bool) -> Result<()> {
+    async fn commit(&mut self, submitted: Submitted) -> Result<()> {
+        let Submitted {
+            mut epoch,
+            has_results,
+            is_behind,
+        } = submitted;
         let mut transactional = Vec::new();
         for (route, batches) in std::mem::take(&mut epoch.batches) {
             match route {
@@ -176,7 +195,7 @@ impl Writer<'_> {
             Some(changelog) => changelog.commit(transactional, &epoch, has_results).await?,
             None => None,
         };
-        self.store.write(epoch.state(), position.as_ref())?;
+        self.store.write_epoch(&mut epoch, position, is_behind)?;
         for (from, to) in &epoch.renames {
             publish(from, to)?;
         }

@@ -14,6 +14,8 @@ use crate::{Result, clock};
 
 /// How long the other partitions wait for the records of the one with the lowest watermark.
 const ALIGNMENT_TIMEOUT: Duration = Duration::from_secs(1);
+/// So many rows stay in the processor's cache from one operator to the next.
+const CACHED_CHUNK_ROWS: usize = 128;
 const ENDED: &str = "ended";
 
 /// What the job can do now.
@@ -98,10 +100,12 @@ impl Inputs {
                 );
                 None
             } else {
-                Some(
-                    connectors::open_source(planned, context, checkpoints)
-                        .map_err(|error| error.in_table(&table.name))?,
-                )
+                let mut source = connectors::open_source(planned, context, checkpoints)
+                    .map_err(|error| error.in_table(&table.name))?;
+                if context.threads == 1 && !plan.calls_for_each_batch() {
+                    source.limit_chunks(CACHED_CHUNK_ROWS);
+                }
+                Some(source)
             };
             let job_timeout = plan
                 .settings

@@ -209,7 +209,12 @@ impl Pipeline {
             };
             let remaining = length.saturating_sub(self.epoch_started.elapsed());
             if (self.committer.is_idle()? && remaining.is_zero()) || self.is_full() {
+                self.committer.is_behind = !matches!(next, Next::CaughtUp);
                 self.end_epoch(false)?;
+                if !self.committer.is_behind && self.committer.is_idle()? {
+                    // The epoch was empty, so no commit writes those that wait.
+                    self.store.catch_up()?;
+                }
                 epoch_length = if has_input {
                     length.max(TICK / 2) * 2
                 } else {
@@ -239,11 +244,13 @@ impl Pipeline {
             ..Epoch::default()
         })?;
         self.committer.wait()?;
+        self.store.catch_up()?;
         for (table, sink) in &mut self.outputs.sinks {
             sink.finish().map_err(|error| error.in_table(table))?;
         }
         self.report(control);
         self.dropped.report(&control.status.borrow(), true);
+        free_in_background(self.engine.into_caches());
         Ok(phase)
     }
 
@@ -313,10 +320,8 @@ impl Pipeline {
         if self.engine.cache_bytes() > self.memory.state_cache() {
             // The engine may forget only what the store has.
             self.committer.wait()?;
-            let garbage = self.engine.evict(self.memory.state_cache() / 2);
-            // Freeing it would delay results by a tenth of a second. If no thread can start, it is
-            // freed here.
-            let _ = std::thread::Builder::new().spawn(|| drop(garbage));
+            self.store.catch_up()?;
+            free_in_background(self.engine.evict(self.memory.state_cache() / 2));
         }
         self.cache_bytes_at_start = self.engine.cache_bytes();
         self.epoch_started = clock::now();
@@ -382,4 +387,10 @@ impl Pipeline {
         });
         self.dropped.report(&control.status.borrow(), false);
     }
+}
+
+/// Freeing a full cache would delay results, or a stop, by a tenth of a second. If no thread can
+/// start, it is freed here.
+fn free_in_background(caches: impl Send + 'static) {
+    let _ = std::thread::Builder::new().spawn(|| drop(caches));
 }

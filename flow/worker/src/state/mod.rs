@@ -1,5 +1,6 @@
 //! A job's state. The changelog topic is the source of truth, and RocksDB is a local copy of it.
 
+mod backlog;
 pub mod changelog;
 mod claims;
 pub(crate) mod compacted;
@@ -10,6 +11,8 @@ pub mod manifest;
 #[cfg(shared_rocksdb)]
 mod older_rocksdb;
 pub(crate) mod owner;
+mod rocksdb_options;
+mod sorting;
 mod store;
 pub mod tables;
 mod tail;
@@ -17,7 +20,7 @@ mod tail;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub(crate) use store::raise_open_files_limit;
+pub(crate) use rocksdb_options::raise_open_files_limit;
 pub use store::{Checkpoints, LocalStore};
 
 use crate::Result;

@@ -6,21 +6,24 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use flow_engine::{Store, StoreError};
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBCompressionType, ErrorKind,
-    IngestExternalFileOptions, Options, ReadOptions, SstFileWriter, WriteBatch,
+    DB, ErrorKind, IngestExternalFileOptions, Options, ReadOptions, SstFileWriter, WriteBatch,
 };
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use thalweg_client::LeaderEpochs;
 
+use super::backlog::Backlog;
 use super::claims::Claims;
 use super::directory::Directory;
+use super::rocksdb_options::{for_new_files, options};
+use super::sorting::{Change, latest};
 use super::{from_json, to_json};
+use crate::epoch::Epoch;
 use crate::job::MemoryBudget;
 use crate::{Error, Result, clock};
 
@@ -33,6 +36,8 @@ const DAMAGED_FILE: &str = "damaged";
 /// So many changes become a table file of their own, which costs a fraction of their way through
 /// the memtable.
 const INGESTED_CHANGES_MIN: usize = 20_000;
+/// So do changes of this size.
+const INGESTED_BYTES_MIN: usize = 4 << 20;
 
 /// How much of the changelog a local store holds.
 #[derive(Clone, Serialize, Deserialize)]
@@ -71,6 +76,10 @@ pub struct LocalStore {
     db: DB,
     /// Locked while a table file is written.
     options: Mutex<Options>,
+    /// Locked while it is written. The engine's reads do not see it, since its caches have the same.
+    backlog: Mutex<Backlog>,
+    backlog_bytes: AtomicUsize,
+    budget: MemoryBudget,
     directory: Directory,
 }
 
@@ -95,21 +104,25 @@ impl LocalStore {
                 DB::open(&options, path)?
             }
         };
-        Ok(Self {
-            db,
-            options: for_new_files(options).into(),
-            directory,
-        })
+        Ok(Self::new(db, options, budget, directory))
     }
 
     /// An empty store that is deleted when it is dropped.
     pub fn temporary(budget: MemoryBudget) -> Result<Self> {
         let (directory, options) = (Directory::scratch()?, options(budget));
-        Ok(Self {
-            db: DB::open(&options, &directory.path)?,
+        let db = DB::open(&options, &directory.path)?;
+        Ok(Self::new(db, options, budget, directory))
+    }
+
+    fn new(db: DB, options: Options, budget: MemoryBudget, directory: Directory) -> Self {
+        Self {
+            db,
             options: for_new_files(options).into(),
+            backlog: Mutex::default(),
+            backlog_bytes: AtomicUsize::new(0),
+            budget,
             directory,
-        })
+        }
     }
 
     /// RocksDB finds most damage only when it reads the block. The job then restarts with a new
@@ -144,28 +157,60 @@ impl LocalStore {
         position(&self.db)
     }
 
+    /// Takes the state out of a committed epoch. If it `may_wait`, the engine finds it in the store
+    /// only after [`Self::catch_up`].
+    pub(crate) fn write_epoch(
+        &self,
+        epoch: &mut Epoch,
+        position: Option<Position>,
+        may_wait: bool,
+    ) -> Result<()> {
+        let state = Epoch {
+            changes: epoch.changes.take(),
+            checkpoints: std::mem::take(&mut epoch.checkpoints),
+            ..Epoch::default()
+        };
+        let mut backlog = self.backlog.lock().unwrap_or_else(PoisonError::into_inner);
+        backlog.push(state, position);
+        self.backlog_bytes.store(backlog.bytes, Relaxed);
+        if may_wait && !backlog.is_due(self.budget.backlog()) {
+            return Ok(());
+        }
+        drop(backlog);
+        self.catch_up()
+    }
+
+    /// Writes the epochs that wait. They stay after an error, so that no later write leaves a gap.
+    pub(crate) fn catch_up(&self) -> Result<()> {
+        let mut backlog = self.backlog.lock().unwrap_or_else(PoisonError::into_inner);
+        if !backlog.is_empty() {
+            self.apply(backlog.changes(), backlog.position.as_ref())?;
+            *backlog = Backlog::default();
+            self.backlog_bytes.store(0, Relaxed);
+        }
+        Ok(())
+    }
+
     /// Applies changes atomically; of equal keys the last wins.
     pub(crate) fn write<'a>(
         &self,
         changes: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
         position: Option<&Position>,
     ) -> Result<()> {
+        self.catch_up()?;
+        self.apply(changes.collect(), position)
+    }
+
+    fn apply(&self, changes: Vec<Change<'_>>, position: Option<&Position>) -> Result<()> {
         let position = position.map(to_json);
-        // A table file needs ascending keys, and the memtable takes them much faster than random
-        // ones.
-        let mut changes: Vec<(&[u8], _)> = changes.collect();
+        // The new binding may borrow for a shorter time.
+        let mut changes = changes;
         changes.extend(position.as_deref().map(|json| (POSITION_KEY, Some(json))));
-        let mut order: Vec<_> = changes
+        let latest = latest(&changes);
+        let sizes = changes
             .iter()
-            .map(|(key, _)| head(key))
-            .zip(0_usize..)
-            .collect();
-        let rest = |index: usize| (changes[index].0, index);
-        order.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| rest(a.1).cmp(&rest(b.1))));
-        let latest = order
-            .chunk_by(|a, b| a.0 == b.0 && changes[a.1].0 == changes[b.1].0)
-            .map(|versions| changes[versions[versions.len() - 1].1]);
-        if changes.len() >= INGESTED_CHANGES_MIN {
+            .map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len));
+        if changes.len() >= INGESTED_CHANGES_MIN || sizes.sum::<usize>() >= INGESTED_BYTES_MIN {
             return self.ingest(latest);
         }
         let mut batch = WriteBatch::default();
@@ -203,6 +248,7 @@ impl LocalStore {
 
     /// Up to `limit` keys that start with `prefix`, from `from` on.
     pub(crate) fn keys(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Vec<u8>>> {
+        self.catch_up()?;
         let mut iterator = self.db.raw_iterator();
         iterator.seek(from);
         let mut keys = Vec::new();
@@ -217,7 +263,7 @@ impl LocalStore {
         Ok(keys)
     }
 
-    /// Bytes in files and memtables.
+    /// Bytes in files, memtables and waiting epochs.
     pub fn bytes(&self) -> u64 {
         let properties = [
             "rocksdb.live-sst-files-size",
@@ -226,7 +272,8 @@ impl LocalStore {
         properties
             .into_iter()
             .filter_map(|name| self.db.property_int_value(name).ok()?)
-            .sum()
+            .sum::<u64>()
+            + self.backlog_bytes.load(Relaxed) as u64
     }
 }
 
@@ -308,6 +355,7 @@ impl Checkpoints {
 
     /// The same for an entry that is not JSON.
     pub(crate) fn bytes(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        self.store.catch_up()?;
         self.store.checked(self.store.db.get(self.key(name)))
     }
 
@@ -327,73 +375,8 @@ impl Checkpoints {
     }
 }
 
-/// The first bytes of a key as numbers, which decide most comparisons.
-fn head(key: &[u8]) -> [u64; 4] {
-    let (mut bytes, length) = ([[0; 8]; 4], key.len().min(32));
-    bytes.as_flattened_mut()[..length].copy_from_slice(&key[..length]);
-    bytes.map(u64::from_be_bytes)
-}
-
 fn position(db: &DB) -> Option<Position> {
     serde_json::from_slice(&db.get(POSITION_KEY).ok()??).ok()
-}
-
-fn options(budget: MemoryBudget) -> Options {
-    // Partitioned indexes and filters live in the block cache, so memory does not grow with the
-    // number of keys.
-    let mut table = BlockBasedOptions::default();
-    table.set_block_cache(&Cache::new_lru_cache(budget.block_cache()));
-    table.set_bloom_filter(10.0, false);
-    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
-    table.set_partition_filters(true);
-    table.set_cache_index_and_filter_blocks(true);
-    table.set_pin_top_level_index_and_filter(true);
-    table.set_pin_l0_filter_and_index_blocks_in_cache(true);
-
-    let mut options = Options::default();
-    options.create_if_missing(true);
-    options.set_block_based_table_factory(&table);
-    options.set_write_buffer_size(budget.memtable());
-    options.set_max_write_buffer_number(2);
-    options.set_target_file_size_base(budget.table_file());
-    options.set_memtable_prefix_bloom_ratio(0.03);
-    options.set_memtable_whole_key_filtering(true);
-    options.set_compression_type(DBCompressionType::Lz4);
-    options.set_level_compaction_dynamic_level_bytes(true);
-    // The defaults are for files of 64 MB in level 0, and would rewrite the next level too often.
-    options.set_level_zero_file_num_compaction_trigger(6);
-    options.set_max_bytes_for_level_base(64 << 20);
-    // Syncing a whole table file at once would delay the commits of a broker on the same disk.
-    options.set_bytes_per_sync(1 << 20);
-    options.set_max_open_files(open_files_max(getrlimit(Resource::Nofile).current));
-    options.set_max_log_file_size(4 << 20);
-    options.set_keep_log_file_num(2);
-    options
-}
-
-/// Most entries of an epoch's file are soon rewritten by a compaction or replaced, so it is not
-/// compressed.
-fn for_new_files(mut options: Options) -> Options {
-    options.set_compression_type(DBCompressionType::None);
-    options
-}
-
-/// Raises the soft limit to the hard one. The usual 1,024 files are not enough for a few large
-/// jobs.
-pub(crate) fn raise_open_files_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit {
-        current: limit.maximum,
-        ..limit
-    };
-    // If this fails, each store keeps fewer files open.
-    let _ = setrlimit(Resource::Nofile, raised);
-}
-
-/// The files that one store keeps open. RocksDB reopens the others when it needs them, and takes no
-/// number below 20.
-fn open_files_max(process_limit: Option<u64>) -> i32 {
-    process_limit.map_or(256, |limit| (limit / 32).clamp(20, 256) as i32)
 }
 
 #[cfg(test)]
@@ -401,6 +384,37 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
+
+    #[test]
+    fn waiting_epochs_are_written_in_order_with_their_position_before_a_checkpoint_is_read() {
+        let store = Arc::new(LocalStore::temporary("1GB".parse().unwrap()).unwrap());
+        let checkpoints = Checkpoints::new(Arc::clone(&store), "source");
+        let commit = |offset: i64, may_wait| {
+            let mut epoch = Epoch::default();
+            epoch.checkpoint(checkpoints.key("offset"), &offset);
+            store
+                .write_epoch(&mut epoch, Some(Position::new(0, offset)), may_wait)
+                .unwrap();
+        };
+        let written = || store.position().map(|position| position.next_offset);
+
+        (1..=3).for_each(|offset| commit(offset, true));
+        assert_eq!(
+            (written(), store.get(&checkpoints.key("offset"))),
+            (None, Ok(None))
+        );
+        assert_eq!(
+            (checkpoints.get("offset").unwrap(), written()),
+            (Some(3), Some(3))
+        );
+
+        commit(4, true);
+        commit(5, false);
+        assert_eq!(
+            (written(), checkpoints.get("offset").unwrap()),
+            (Some(5), Some(5))
+        );
+    }
 
     #[test]
     fn a_backward_scan_stays_within_its_bounds_and_skips_deletions() {

@@ -102,9 +102,20 @@ impl RecordDecoder {
             offsets: Vec::with_capacity(entries.len()),
             ..Decoded::default()
         };
+        let value_is_row =
+            self.key.is_none() && !self.is_upsert && self.value_columns.len() == self.width;
         for entry in entries {
             let offset = entry.0.offset.value();
-            match self.decode_record(partition, entry, &mut decoded.rows) {
+            let result = match (&self.value, entry.0.value) {
+                (Some(decoder), Some(value)) if value_is_row => {
+                    decoder.read(value, &mut decoded.rows)
+                }
+                _ => self.decode_record(partition, entry, &mut decoded.rows),
+            };
+            match result {
+                Ok(Outcome::Read) if decoded.rows.len() == decoded.offsets.len() + 1 => {
+                    decoded.offsets.push(offset)
+                }
                 Ok(outcome) => {
                     decoded.offsets.resize(decoded.rows.len(), offset);
                     if outcome != Outcome::Read {

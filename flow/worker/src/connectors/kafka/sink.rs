@@ -45,7 +45,7 @@ impl PartEncoder {
         let row = match &self.columns {
             Some(columns) => {
                 self.selected.kind = row.kind;
-                self.selected.values.clear();
+                Value::clear(&mut self.selected.values);
                 for column in columns {
                     row.values[*column].push_to(&mut self.selected.values);
                 }
@@ -263,6 +263,8 @@ impl Sink for KafkaSink {
                     .push_borrowed(&record);
             }
         }
+        rows.into_iter()
+            .for_each(|mut row| Value::clear(&mut row.values));
         Ok(())
     }
 

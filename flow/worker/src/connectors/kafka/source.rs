@@ -10,7 +10,7 @@ use flow_format::{Outcome, RecordError};
 use flow_model::Row;
 use rayon::prelude::*;
 use thalweg_client::{FetchError, Fetched, LeaderEpochs, OffsetAt, Offsets, TopicPartition};
-use thalweg_model::batch::{NewRecord, Record, StoredBatch};
+use thalweg_model::batch::{NewRecord, Record, StoredBatch, Unpacked};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::KafkaTable;
@@ -71,6 +71,8 @@ pub(crate) struct KafkaSource {
     consumed: UnboundedSender<(TopicPartition, usize)>,
     /// One for each thread.
     decoders: Vec<RecordDecoder>,
+    /// The rows of one turn of a partition, and those that are emitted at once.
+    turn_rows: usize,
     chunk_rows: usize,
     checkpoints: Checkpoints,
     renewed_at_ms: i64,
@@ -140,6 +142,7 @@ impl KafkaSource {
             decoders: (0..context.threads)
                 .map(|_| RecordDecoder::new(&table.layout, &source.needs))
                 .collect(),
+            turn_rows: context.chunk_rows(),
             chunk_rows: context.chunk_rows(),
             checkpoints,
             renewed_at_ms: clock::now_ms(),
@@ -165,7 +168,7 @@ impl KafkaSource {
         self.holds_at.as_ref().map_or(i64::MAX, of_split)
     }
 
-    /// Takes whole batches of about one chunk, and moves the position behind them, but not beyond
+    /// Takes whole batches for about one turn, and moves the position behind them, but not beyond
     /// `limit`. Also returns the first offset to read.
     fn take_batches(&mut self, index: usize, limit: i64) -> (Vec<StoredBatch>, i64) {
         let Partition {
@@ -183,7 +186,7 @@ impl KafkaSource {
         while let Some(batch) = response
             .batches
             .get(*batches_read)
-            .filter(|_| records < self.chunk_rows)
+            .filter(|_| records < self.turn_rows)
         {
             records += batch.header().record_count as usize;
             next_offset = batch.header().next_offset().value();
@@ -245,19 +248,23 @@ impl KafkaSource {
             .map(|batch| batch.unpack().map_err(|cause| corrupt(batch, cause)))
             .collect::<Result<Vec<_>, _>>()?;
 
-        let mut records = batches
-            .iter()
-            .zip(&unpacked)
+        let readers = batches.iter().zip(unpacked.iter().map(Unpacked::records));
+        let mut readers = readers
             .inspect(|(batch, _)| prefetch(batch.bytes()))
-            .flat_map(|(batch, unpacked)| unpacked.records().map(move |record| (record, batch)))
             .peekable();
-        let mut entries = Vec::new();
-        while records.peek().is_some() {
+        let mut entries = Vec::with_capacity(self.chunk_rows);
+        while readers.peek().is_some() {
             entries.clear();
-            for (record, batch) in records.by_ref().take(self.chunk_rows) {
-                let record = record.map_err(|cause| corrupt(batch, cause))?;
-                if wanted.contains(&record.offset.value()) {
-                    entries.push((record, batch.header()));
+            while let Some((batch, records)) = readers.peek_mut()
+                && entries.len() < self.chunk_rows
+            {
+                match records.next() {
+                    Some(Ok(record)) if wanted.contains(&record.offset.value()) => {
+                        entries.push((record, batch.header()))
+                    }
+                    Some(Ok(_)) => {}
+                    Some(Err(cause)) => return Err(corrupt(batch, cause).into()),
+                    None => _ = readers.next(),
                 }
             }
             let Decoded {
@@ -459,6 +466,10 @@ impl Source for KafkaSource {
 
     fn hold_at(&mut self, offsets: Option<PartitionOffsets>) {
         self.holds_at = offsets;
+    }
+
+    fn limit_chunks(&mut self, rows: usize) {
+        self.chunk_rows = rows;
     }
 
     fn is_held(&self) -> bool {
