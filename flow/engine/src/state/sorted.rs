@@ -15,7 +15,7 @@ use super::present::Present;
 use super::{Backing, Bytes, Changes, ENTRY_BYTES, Garbage, KeyFilter, Place, Slots, concat};
 
 /// Memory of an entry of a key beyond its bytes, with the slack of its container.
-const MEMBER_BYTES: usize = 72;
+const MEMBER_BYTES: usize = 88;
 /// Memory of a covered range, or of the name of a deleted entry.
 const NAME_BYTES: usize = 64;
 /// How many entries are loaded beyond a range. A key with no more than these is loaded whole.

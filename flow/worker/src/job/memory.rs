@@ -54,13 +54,11 @@ impl MemoryBudget {
         (self.0 / 32).min(128 << 20)
     }
 
-    /// Committed epochs that wait to become one table file. They take the place of the memtables.
+    /// Committed epochs that wait to become one table file. A tight limit has no room for them.
     pub(crate) fn backlog(self) -> usize {
-        if self.is_tight() {
-            0
-        } else {
-            (self.0 / 10).min(256 << 20)
-        }
+        (self.0.saturating_sub(TIGHT_MAX) / 5)
+            .min(self.0 / 10)
+            .min(256 << 20)
     }
 
     /// A table file that a compaction writes. Its index and filters are in memory until it is
