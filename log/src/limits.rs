@@ -1,11 +1,19 @@
 //! The limits of this crate, each with its rationale.
 
+use std::time::Duration;
+
 /// Buffers in one vectored write: Linux's `IOV_MAX`. More need another call.
 pub const WRITE_PIECES_MAX: usize = 1024;
 
 /// Threads that sync the files of many partitions: on ext4 eight take a thirteenth of the time of
 /// one, and more are no faster.
 pub(crate) const SYNC_THREADS_MAX: usize = 8;
+
+/// How long such a thread waits for more work before it ends, so that an idle node has none.
+pub(crate) const SYNC_THREAD_IDLE: Duration = Duration::from_secs(5);
+
+/// Its stack. It only makes system calls, and stacks count towards the limit on data size.
+pub(crate) const SYNC_THREAD_STACK_BYTES: usize = 128 << 10;
 
 /// Direct-write buffers of at least this size use huge pages, so at least a quarter of a page is
 /// used.

@@ -6,6 +6,7 @@
 mod log_dirs;
 mod real;
 pub mod sim;
+mod sync_pool;
 
 use std::fmt::Debug;
 use std::io;

@@ -5,30 +5,31 @@ use std::io::{self, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
-use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
 
 use rustix::fs::{Advice, Mode, OFlags, fadvise, fdatasync};
 use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev, pwritev2, retry_on_intr};
 
+use super::sync_pool::SyncPool;
 use super::{DIRECT_ALIGNMENT, Disk, DiskFile, LogDirs, OpenMode};
-use crate::limits::{SYNC_THREADS_MAX, WRITE_PIECES_MAX};
+use crate::limits::WRITE_PIECES_MAX;
 
 /// The operating system's files.
 #[derive(Clone, Debug, Default)]
 pub struct RealDisk {
     log_dirs: Option<Arc<LogDirs>>,
+    sync_pool: Arc<SyncPool>,
 }
 
 impl RealDisk {
     /// A disk that spreads partitions over several log directories.
     #[must_use]
     pub fn with_log_dirs(log_dirs: LogDirs) -> Self {
-        let log_dirs = Some(Arc::new(log_dirs));
-        Self { log_dirs }
+        Self {
+            log_dirs: Some(Arc::new(log_dirs)),
+            sync_pool: Arc::default(),
+        }
     }
 
     #[doc(hidden)]
@@ -129,48 +130,24 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        match File::open(path) {
-            // Syncing everything is slow, but needs no descriptor.
-            Err(error) if super::is_out_of_descriptors(&error) => {
-                rustix::fs::sync();
-                Ok(())
-            }
-            opened => opened?.sync_all(),
-        }
+        sync_dir(path)
     }
 
     fn sync_all(&self, files: &[RealFile], dirs: &[PathBuf]) -> io::Result<()> {
-        for_each_parallel(files, DiskFile::sync_data)?;
-        for_each_parallel(dirs, |dir| self.sync_dir(dir))
+        self.sync_pool.for_each(files, DiskFile::sync_data)?;
+        self.sync_pool.for_each(dirs, |dir| sync_dir(dir))
     }
 }
 
-/// Runs `action` on all items from several threads, because the file system commits concurrent
-/// syncs together.
-fn for_each_parallel<T: Sync>(
-    items: &[T],
-    action: impl Fn(&T) -> io::Result<()> + Sync,
-) -> io::Result<()> {
-    let next = AtomicUsize::new(0);
-    let work = || {
-        while let Some(item) = items.get(next.fetch_add(1, Ordering::Relaxed)) {
-            action(item)?;
+fn sync_dir(path: &Path) -> io::Result<()> {
+    match File::open(path) {
+        // Syncing everything is slow, but needs no descriptor.
+        Err(error) if super::is_out_of_descriptors(&error) => {
+            rustix::fs::sync();
+            Ok(())
         }
-        Ok(())
-    };
-
-    let workers = items.len().min(SYNC_THREADS_MAX).saturating_sub(1);
-    thread::scope(|scope| {
-        let workers: Vec<_> = (0..workers)
-            .map_while(|_| thread::Builder::new().spawn_scoped(scope, work).ok())
-            .collect();
-        let own_result = work();
-        let worker_results = workers.into_iter().map(|worker| {
-            let joined = worker.join();
-            joined.unwrap_or_else(|panic| resume_unwind(panic))
-        });
-        worker_results.fold(own_result, io::Result::and)
-    })
+        opened => opened?.sync_all(),
+    }
 }
 
 const CREATE_READ_WRITE: OFlags = OFlags::CREATE.union(OFlags::RDWR);

@@ -34,6 +34,7 @@ pub(super) enum Anchor {
 /// A write and sync of a log's entire write-behind buffer.
 #[derive(Debug)]
 pub struct BulkWrite<D: Disk> {
+    disk: D,
     lease: Arc<WriteLease>,
     file: D::File,
     /// The same file opened for direct I/O, if that is cheaper.
@@ -59,12 +60,17 @@ impl<D: Disk> BulkWrite<D> {
     /// A sync failed: see [`Disk`].
     pub fn perform_all(writes: Vec<Self>, buffer: &mut AlignedBuf) -> io::Result<Vec<BulkWritten>> {
         let results: Vec<_> = writes.iter().map(|write| write.write(buffer)).collect();
-        // The device already works on all files. The sync of the last one ends about when all are
-        // written, so one commit of the file system can serve them all.
-        for (write, result) in writes.iter().zip(&results).rev() {
-            if matches!(result, Ok(true)) && !defect::is_on(Defect::BulkNotSynced) {
-                write.file.sync_data()?;
-            }
+        // All files are written before the first sync, so one commit of the file system can serve
+        // them all. The sync of the last one ends about when the device has written all.
+        let written = writes.iter().zip(&results).rev();
+        let files: Vec<_> = written
+            .filter(|(_, result)| matches!(result, Ok(true)))
+            .map(|(write, _)| write.file.clone())
+            .collect();
+        if let Some(first) = writes.first()
+            && !defect::is_on(Defect::BulkNotSynced)
+        {
+            first.disk.sync_all(&files, &[])?;
         }
         let done = writes.into_iter().zip(results);
         Ok(done.map(|(write, result)| write.finish(result)).collect())
@@ -151,6 +157,7 @@ impl<D: Disk> PartitionLog<D> {
 
         let pieces = self.write_behind.pieces.iter();
         Some(BulkWrite {
+            disk: self.files.disk().clone(),
             lease,
             file,
             direct,
