@@ -18,7 +18,7 @@ use thalweg_log::partition::{BulkWrite, BulkWritten};
 use thalweg_model::{LogIndex, Now};
 
 use crate::group_commit::BlockAttachments;
-use crate::limits::{BULK_JOB_BYTES, BULK_JOBS_MAX, RANGE_BUFFER_BYTES};
+use crate::limits::{BULK_BUFFER_BYTES, BULK_JOB_BYTES, BULK_JOBS_MAX, MISSED_BULK_WRITES_MAX};
 use crate::partition::{Replica, Role, Unwritten};
 use crate::{Effect, Shard};
 
@@ -40,6 +40,10 @@ pub(crate) struct BulkWrites<D: Disk> {
     /// The value of `referenced_bytes` when the last complete checkpoint began. Recovery would have
     /// to read the rest.
     pub(crate) checkpointed_bytes: u64,
+    /// Bulk writes that a segment could not take, since the last checkpoint ended.
+    missed: usize,
+    /// The last checkpoint began for that reason.
+    was_checkpoint_early: bool,
 }
 
 impl<D: Disk> Default for BulkWrites<D> {
@@ -53,6 +57,8 @@ impl<D: Disk> Default for BulkWrites<D> {
             waiting: Vec::new(),
             referenced_bytes: 0,
             checkpointed_bytes: 0,
+            missed: 0,
+            was_checkpoint_early: false,
         }
     }
 }
@@ -64,6 +70,22 @@ impl<D: Disk> BulkWrites<D> {
 
     pub(crate) fn since_checkpoint(&self) -> u64 {
         self.referenced_bytes - self.checkpointed_bytes
+    }
+
+    /// Whether a checkpoint should begin early, to anchor segments. At most every other one does,
+    /// however often they roll.
+    pub(crate) fn wants_anchors(&self) -> bool {
+        self.missed >= MISSED_BULK_WRITES_MAX && !self.was_checkpoint_early
+    }
+
+    pub(crate) fn on_checkpoint_start(&mut self) {
+        self.was_checkpoint_early = self.wants_anchors();
+    }
+
+    /// A checkpoint that began at `referenced_bytes` has released the journal.
+    pub(crate) fn on_checkpoint_end(&mut self, referenced_bytes: u64) {
+        self.checkpointed_bytes = referenced_bytes;
+        self.missed = 0;
     }
 }
 
@@ -150,6 +172,10 @@ impl<D: Disk> Shard<D> {
         if backlog.in_log + backlog.pending < bytes_min.max(1) {
             return;
         }
+        if !replica.log.takes_bulk() {
+            self.bulk.missed = self.bulk.missed.saturating_add(1);
+            return;
+        }
         if self.bulk.in_flight.len() >= BULK_JOBS_MAX {
             replica.bulk = BulkStep::Waiting;
             self.bulk.waiting.push(group);
@@ -165,7 +191,8 @@ impl<D: Disk> Shard<D> {
         let Some(replica) = self.replicas.get_mut(&group) else {
             return;
         };
-        let (bytes, caching) = (replica.backlog(0).in_log, replica.readers.caching(now.tick));
+        let bytes = replica.backlog(0).in_log;
+        let caching = replica.readers.caching(now.tick, replica.log.log_end());
         // The disk may have rejected the entries, or they may have rolled the segment.
         if bytes > 0
             && let Some(write) = replica.log.bulk_write(caching)
@@ -210,7 +237,7 @@ impl<D: Disk> Shard<D> {
         self.effects.push(Effect::WriteBulk(BulkJob {
             number,
             bytes: std::mem::take(&mut self.bulk.next_bytes),
-            buffer: spare.unwrap_or_else(|| AlignedBuf::with_capacity(RANGE_BUFFER_BYTES)),
+            buffer: spare.unwrap_or_else(|| AlignedBuf::with_capacity(BULK_BUFFER_BYTES)),
             writes: std::mem::take(&mut self.bulk.next_writes),
         }));
     }
@@ -252,7 +279,6 @@ impl<D: Disk> Replica<D> {
     /// Internal topics keep their second copy: without one of their replicas a node may not start.
     fn may_write_bulk(&self) -> bool {
         self.bulk == BulkStep::None
-            && self.log.takes_bulk()
             && !self.rejects_appends
             && !self.spec.topic_name.starts_with("__")
     }

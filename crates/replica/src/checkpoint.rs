@@ -146,6 +146,7 @@ impl<D: Disk> Shard<D> {
             && !self.is_checkpointing()
             && (self.journal.wants_checkpoint()
                 || self.checkpoints.has_deferred_removals && !self.is_writing_removed()
+                || self.bulk.wants_anchors()
                 || self.bulk.since_checkpoint() > self.config.journal.checkpoint_bytes)
             && self.sweep_for_checkpoint()
         {
@@ -184,6 +185,7 @@ impl<D: Disk> Shard<D> {
         }
 
         self.reset_sweeps();
+        self.bulk.on_checkpoint_start();
         self.keep_truncations_in_journal();
         let changed = self
             .replicas
@@ -434,7 +436,7 @@ impl<D: Disk> Shard<D> {
             "journal blocks and files are freed only after the manifest has every part"
         );
         self.journal.release(progress.up_to);
-        self.bulk.checkpointed_bytes = progress.referenced_bytes;
+        self.bulk.on_checkpoint_end(progress.referenced_bytes);
         for group in &progress.anchoring {
             if let Some(replica) = self.replicas.get_mut(group) {
                 replica.log.anchor();

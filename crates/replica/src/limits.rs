@@ -81,6 +81,14 @@ pub const BULK_JOBS_MAX: usize = 2;
 /// Bytes that fill a bulk job. All jobs together stay within [`WRITE_BEHIND_BYTES_MAX`].
 pub const BULK_JOB_BYTES: usize = 6 << 20;
 
+/// Size of a bulk job's buffer for direct writes, each of which waits for the device: the whole
+/// huge page that a smaller buffer would occupy too.
+pub(crate) const BULK_BUFFER_BYTES: usize = thalweg_log::limits::HUGE_PAGE_BYTES;
+
+/// How often the journal takes records that would have made a bulk write, had their segment been
+/// anchored, before a checkpoint begins early: after 6 to 32 MiB with the defaults.
+pub(crate) const MISSED_BULK_WRITES_MAX: usize = 32;
+
 /// The Raft tick interval. An election starts 10 to 20 ticks after the leader's last message.
 pub const RAFT_TICK_MS: u64 = 100;
 

@@ -198,6 +198,19 @@ impl<D: Disk> Shard<D> {
         read
     }
 
+    /// Replaces the batches that a read has just taken from the tail cache with file extents, as
+    /// far as they are in the page cache, if that is at least `bytes_min`. A caller that uses
+    /// `sendfile` then copies none of them. The bytes stay the same, and nothing is written.
+    pub fn prefer_extents(&mut self, request: &ReadRequest, read: &mut Read<D>, bytes_min: u64) {
+        if let Some(replica) = self.replicas.get_mut(&request.group)
+            && let Some((batches, extents)) =
+                replica.cached_extents(request.from, &read.pieces, bytes_min)
+        {
+            read.pieces
+                .splice(..batches, extents.into_iter().map(Piece::Extent));
+        }
+    }
+
     /// The offsets of a partition that this replica leads.
     ///
     /// # Errors
@@ -411,6 +424,35 @@ impl<D: Disk> Replica<D> {
             marks,
             has_more: next < up_to,
         })
+    }
+
+    /// How many leading `pieces` are worth sending from the page cache, and their extents.
+    fn cached_extents(
+        &mut self,
+        from: Offset,
+        pieces: &[Piece<D>],
+        bytes_min: u64,
+    ) -> Option<(usize, Vec<Extent<D::File>>)> {
+        let mut ends = pieces.iter().scan(0, |end, piece| match piece {
+            Piece::Bytes(bytes) => {
+                *end += bytes.len() as u64;
+                Some(*end)
+            }
+            Piece::Extent(_) => None,
+        });
+        let bytes = ends.clone().last()?;
+        let written_end = self
+            .log
+            .unwritten_from()
+            .unwrap_or_else(|| self.log.log_end());
+        if bytes < bytes_min || from >= written_end || !self.readers.is_cached(from) {
+            return None;
+        }
+
+        // After an error, the copy in memory still serves the reader.
+        let read = self.log.read(from, bytes, written_end, false).ok()?;
+        let last = ends.position(|end| end == read.bytes)?;
+        (read.bytes >= bytes_min).then_some((last + 1, read.extents))
     }
 
     /// The batches, and the offset after them.

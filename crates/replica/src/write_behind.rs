@@ -179,7 +179,9 @@ impl<D: Disk> Shard<D> {
         let mut ranges = Vec::new();
         for group in std::mem::take(&mut self.write_behind.ready) {
             if let Some(replica) = self.replicas.get_mut(&group) {
-                let caching = replica.readers.caching(self.latest.tick);
+                let caching = replica
+                    .readers
+                    .caching(self.latest.tick, replica.log.log_end());
                 match replica.log.range_write(caching) {
                     Ok(Some(range)) => ranges.push((group, range)),
                     Ok(None) => {}

@@ -159,6 +159,8 @@ struct Running {
     deletions: BTreeMap<Ticket, AppendCall>,
     next_ticket: u64,
     fetches: BTreeMap<WaiterId, FetchCall>,
+    /// Reads of this size prefer extents. It is small in the runs whose bulk writes are.
+    extent_bytes_min: u64,
     /// The offsets partitions with a local replica. Those that this node leads have a coordinator.
     offsets_partitions: BTreeSet<GroupId>,
     coordinators: BTreeMap<GroupId, Coordinator>,
@@ -280,6 +282,7 @@ impl SimNode {
             deletions: BTreeMap::new(),
             next_ticket: 0,
             fetches: BTreeMap::new(),
+            extent_bytes_min: self.journal.bulk_bytes_min.unwrap_or(usize::MAX) as u64,
             offsets_partitions: BTreeSet::new(),
             coordinators: BTreeMap::new(),
             member,

@@ -211,11 +211,15 @@ impl Running {
 
         let caller = fetch.caller;
         let epoch = self.shard.leader_epoch(fetch.group);
-        let read = if fetch.at_replica {
+        let mut read = if fetch.at_replica {
             self.shard.read_at_replica(&request)
         } else {
             self.shard.read(&request)
         };
+        if let Ok(read) = &mut read {
+            self.shard
+                .prefer_extents(&request, read, self.extent_bytes_min);
+        }
 
         match read {
             Err(AccessError::Elsewhere(marks)) => {

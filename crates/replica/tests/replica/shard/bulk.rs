@@ -6,11 +6,13 @@ use thalweg_log::GroupId;
 use thalweg_log::disk::SimDisk;
 use thalweg_log::disk::sim::Fault;
 use thalweg_log::limits::BULK_BYTES_MIN;
+use thalweg_model::Offset;
 use thalweg_replica::{
-    AppendError, BulkJob, DiskProblem, Effect, LowSpace, OpenError, Shard, Ticket,
+    AppendError, BulkJob, DiskProblem, Effect, Isolation, LowSpace, OpenError, Piece, ReadRequest,
+    Shard, Ticket,
 };
 
-use super::node::{NOW, Node, batch, config, spec};
+use super::node::{NOW, Node, batch, batches, config, spec};
 
 fn bulk(letter: &str) -> String {
     letter.repeat(BULK_BYTES_MIN)
@@ -149,6 +151,74 @@ fn new_segment_and_restarted_node_use_the_journal_until_a_checkpoint() {
     assert!(!is_written_once(&mut node, group, &value));
     checkpoint(&mut node);
     assert!(is_written_once(&mut node, group, &value));
+}
+
+#[test]
+fn missed_bulk_writes_bring_every_other_checkpoint_forward() {
+    let mut node = Node::new(SimDisk::new(1));
+    let value = bulk("a");
+    let first_bulk_write = |node: &mut Node, name| {
+        let group = node.add(name);
+        (0..34).position(|_| is_written_once(node, group, &value))
+    };
+    assert_eq!(first_bulk_write(&mut node, "a"), Some(32));
+    assert!(records_after_crash(&node, "a", 1) == [value.as_str(); 33]);
+    assert_eq!(first_bulk_write(&mut node, "b"), None);
+    checkpoint(&mut node);
+    assert_eq!(first_bulk_write(&mut node, "c"), Some(32));
+}
+
+/// For each piece of a read that prefers extents: whether it is one, and its batches' offsets.
+fn pieces(node: &mut Node, group: GroupId, from: i64, bytes_max: usize) -> Vec<(bool, Vec<i64>)> {
+    let request = ReadRequest {
+        group,
+        from: Offset::from_wire(from).unwrap(),
+        bytes_max,
+        at_least_one: true,
+        isolation: Isolation::Uncommitted,
+        epoch: None,
+        from_files: false,
+    };
+    let changes = node.disk.changes();
+    let mut read = node.shard.read(&request).unwrap();
+    node.shard.prefer_extents(&request, &mut read, 1_000);
+    assert_eq!(node.disk.changes(), changes, "nothing is written");
+    let describe = |piece| {
+        let is_extent = matches!(piece, Piece::Extent(_));
+        let batches = batches(piece).into_iter();
+        (
+            is_extent,
+            batches
+                .map(|batch| batch.header().first_offset().value())
+                .collect(),
+        )
+    };
+    read.pieces.into_iter().map(describe).collect()
+}
+
+#[test]
+fn committed_records_in_the_page_cache_are_offered_as_extents() {
+    const ALL: usize = 1 << 20;
+    let mut node = Node::new(SimDisk::new(1));
+    let group = anchored(&mut node, "orders");
+    assert!(is_written_once(&mut node, group, &bulk("a")));
+    // It was written before the first read, past the page cache.
+    assert_eq!(pieces(&mut node, group, 1, ALL), [(false, vec![1])]);
+
+    assert!(is_written_once(&mut node, group, &bulk("b")));
+    assert!(is_written_once(&mut node, group, &bulk("c")));
+    assert!(!is_written_once(&mut node, group, "small"));
+    assert_eq!(
+        pieces(&mut node, group, 2, ALL),
+        [(true, vec![2, 3]), (false, vec![4])]
+    );
+    assert_eq!(pieces(&mut node, group, 2, 1), [(true, vec![2])]);
+
+    // This one is in the file, but not committed.
+    let (_, job) = start_bulk_write(&mut node, group, &bulk("d"));
+    node.shard.bulk_written(job.perform());
+    assert_eq!(pieces(&mut node, group, 3, ALL), [(true, vec![3, 4])]);
+    assert_eq!(pieces(&mut node, group, 4, ALL), [(false, vec![4])]);
 }
 
 #[test]
