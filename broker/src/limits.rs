@@ -28,6 +28,9 @@ pub(crate) const MARKER_RETRY: Duration = Duration::from_millis(100);
 /// The initial size of a connection's read buffer. It doubles as data arrives.
 pub(crate) const READ_BUFFER_BYTES: usize = 16 << 10;
 
+/// The smallest read buffer, for a connection that sends small requests one at a time.
+pub(crate) const READ_BUFFER_BYTES_MIN: usize = 512;
+
 /// The read size for a connection that has sent this much before: eight of Kafka's default batches
 /// with one system call.
 pub(crate) const READ_CHUNK_BYTES: usize = 128 << 10;
@@ -114,13 +117,17 @@ pub(crate) const GROUP_COMMIT_RATE_WINDOW: Duration = Duration::from_millis(50);
 /// than the copy (measured, see the performance notes).
 pub(crate) const SENDFILE_BYTES_MIN: u64 = 32 << 10;
 
+/// The same for records that are also in the tail cache. Finding, probing and sending their extent
+/// takes about eight system calls.
+pub(crate) const TAIL_SENDFILE_BYTES_MIN: u64 = 128 << 10;
+
 /// Bytes loaded into the page cache at once for a lagging consumer: 1 MiB, which a disk of 1 GB/s
 /// reads in a millisecond.
 pub(crate) const COLD_WINDOW_BYTES: usize = 1 << 20;
 
-/// The distance between the probes that check whether a window is in the page cache. The kernel
-/// reads ahead further than this.
-pub(crate) const COLD_PROBE_BYTES: usize = 64 << 10;
+/// The distance between the probes that check whether a window is in the page cache. Each is a
+/// system call, and a gap that they miss costs one or two of the kernel's read-ahead windows.
+pub(crate) const COLD_PROBE_BYTES: usize = 256 << 10;
 
 /// Responses that are read ahead after one has waited for the disk. Then a miss has to show that
 /// this is still needed.

@@ -27,6 +27,8 @@ pub(crate) struct Client {
     pub(super) listener: Rc<str>,
     /// Whether that is the controller listener.
     pub(super) is_at_controller: bool,
+    /// Whether it has a plaintext socket, to which file ranges are sent without a copy.
+    pub(super) has_sendfile: bool,
     /// This node's advertised address, if it is chosen per connection.
     pub(super) advertised: Option<(String, u16)>,
     /// The authentication state and principal.
@@ -54,6 +56,7 @@ impl Client {
             address,
             is_at_controller: kafka.config.is_controller_listener(&listener),
             listener,
+            has_sendfile: false,
             advertised: None,
             login,
             redirected_at: Cell::default(),

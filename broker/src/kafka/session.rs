@@ -3,13 +3,15 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use thalweg_wire::ApiKey;
+use tokio::sync::futures::Notified;
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::KafkaApi;
 use super::call::{Call, Client, Outcome, Reply};
@@ -20,8 +22,10 @@ use super::pipeline::Pipeline;
 use super::stalled_producer::SILENCE_MAX;
 use crate::limits::{APPENDS_WAITING_BYTES_HIGH, REQUESTS_IN_FLIGHT_MAX};
 use crate::metrics::RequestStamp;
+use crate::net::alarm::Alarm;
 use crate::net::channel::{Channel, Demand};
 use crate::net::close_reason::CloseReason;
+use crate::net::drain::Drain;
 use crate::net::stream::Stream;
 
 struct Session<'a> {
@@ -37,15 +41,17 @@ struct Session<'a> {
     stamps: VecDeque<RequestStamp>,
     /// Whether the client pipelines Produce requests.
     pipeline: Pipeline,
+    alarm: Alarm,
 }
 
 /// Serves a connection until it ends.
 pub(super) async fn serve(
     kafka: Rc<KafkaApi>,
     stream: Stream,
-    client: Client,
+    mut client: Client,
     slot: Option<&Slot>,
 ) {
+    client.has_sendfile = stream.sendfile_socket().is_some();
     let mut session = Session {
         slot,
         kafka: Rc::clone(&kafka),
@@ -55,6 +61,7 @@ pub(super) async fn serve(
         waiting: None,
         stamps: VecDeque::new(),
         pipeline: Pipeline::new(kafka.partitions.pipelining_producers()),
+        alarm: Alarm::default(),
     };
     let _registration = kafka.network.drain().register();
     let end = tokio::select! {
@@ -71,16 +78,16 @@ pub(super) async fn serve(
 
 impl Session<'_> {
     async fn run(&mut self) -> CloseReason {
+        let kafka = Rc::clone(&self.kafka);
+        let drain = kafka.network.drain();
+        // It outlives the turns, because joining and leaving a list of all connections touches the
+        // memory of others.
+        let mut drain_changed = pin!(drain.changed());
         loop {
-            if let Some(until) = self
-                .kafka
-                .network
-                .drain()
-                .deadline(self.peer.redirected_at.get())
-            {
+            if let Some(until) = drain.deadline(self.peer.redirected_at.get()) {
                 return self.drain(until).await.unwrap_or_else(|end| end);
             }
-            if let Err(end) = self.turn().await {
+            if let Err(end) = self.turn(drain, drain_changed.as_mut()).await {
                 return end;
             }
         }
@@ -104,7 +111,11 @@ impl Session<'_> {
         Ok(self.connection.drain(until).await)
     }
 
-    async fn turn(&mut self) -> Result<(), CloseReason> {
+    async fn turn<'a>(
+        &mut self,
+        drain: &'a Drain,
+        mut drain_changed: Pin<&mut Notified<'a>>,
+    ) -> Result<(), CloseReason> {
         let has_more = self.dispatch_frames()?;
         self.collect_ready()?;
         self.connection.send(self.is_idle()).await?;
@@ -120,6 +131,11 @@ impl Session<'_> {
             return Ok(());
         }
 
+        // A response of this turn may have redirected the client.
+        if drain.deadline(self.peer.redirected_at.get()).is_some() {
+            return Ok(());
+        }
+
         let is_idle = self.is_idle();
         if is_idle {
             self.connection.release_buffer();
@@ -129,6 +145,11 @@ impl Session<'_> {
         let deadline = self.connection.next_check(demand);
         let last_activity = self.connection.last_activity();
         let may_stall = is_idle && may_read && self.peer.stall.is_active();
+        let stalled_at = may_stall.then(|| last_activity + SILENCE_MAX);
+        let wake_at = [muted_until, stalled_at, deadline]
+            .into_iter()
+            .flatten()
+            .min();
 
         tokio::select! {
             biased;
@@ -142,17 +163,16 @@ impl Session<'_> {
                 self.connection.receive()?;
             }
             () = self.kafka.partitions.capacity_available(), if !may_read => {}
-            () = sleep_until(muted_until.unwrap_or(last_activity)), if muted_until.is_some() => {}
-            () = self.kafka.network.drain().started(self.peer.redirected_at.get()) => {}
-            () = sleep_until(last_activity + SILENCE_MAX), if may_stall => {
+            () = drain_changed.as_mut() => drain_changed.set(drain.changed()),
+            () = self.alarm.wait(wake_at) => {
                 // A network thread may have received a part of a request meanwhile.
-                let is_silent = self.connection.last_activity() == last_activity;
+                let is_silent = wake_at == stalled_at && self.connection.last_activity() == last_activity;
                 if is_silent && self.peer.stall.end(&self.kafka.awaited_commits) {
                     return Err(CloseReason::Redirected("librdkafka is waiting for a stale group coordinator"));
                 }
-            }
-            () = sleep_until(deadline.unwrap_or(last_activity)), if deadline.is_some() => {
-                self.connection.check_deadline(demand)?;
+                if wake_at == deadline {
+                    self.connection.check_deadline(demand)?;
+                }
             }
         }
 

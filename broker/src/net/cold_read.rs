@@ -27,8 +27,8 @@ impl ColdRange {
         }
     }
 
-    /// File positions that represent the whole range: the kernel's read-ahead spans the gaps
-    /// between them.
+    /// File positions that represent the whole range: the kernel reads and reclaims neighbouring
+    /// pages together.
     fn probes(&self) -> impl Iterator<Item = u64> {
         let last = self.length.saturating_sub(1);
         let offsets = (0..self.length).step_by(COLD_PROBE_BYTES).chain([last]);

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 use tokio::time::{Instant, timeout_at};
 
 use crate::limits::{SHUTDOWN_DRAIN_TIMEOUT, SHUTDOWN_REDIRECT_PERIOD};
@@ -41,11 +42,9 @@ impl Drain {
         })
     }
 
-    /// Waits until this connection must drain.
-    pub(crate) async fn started(&self, redirected_at: Option<Instant>) {
-        while self.deadline(redirected_at).is_none() {
-            self.started.notified().await;
-        }
+    /// Completes when the drain begins, or is extended to all connections.
+    pub(crate) fn changed(&self) -> Notified<'_> {
+        self.started.notified()
     }
 
     /// Makes all connections send their outstanding responses and close. After a leadership

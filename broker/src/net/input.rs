@@ -9,7 +9,8 @@ use thalweg_wire::frame::{FrameError, FrameStatus, LENGTH_BYTES, frame_status, s
 use super::buffers::{Buffer, SharedPool};
 use super::stream::Stream;
 use crate::limits::{
-    IDLE_BUFFER_BYTES, POOLED_BUFFER_BYTES_MAX, READ_BUFFER_BYTES, READ_CHUNK_BYTES,
+    IDLE_BUFFER_BYTES, POOLED_BUFFER_BYTES_MAX, READ_BUFFER_BYTES, READ_BUFFER_BYTES_MIN,
+    READ_CHUNK_BYTES,
 };
 
 /// The number of frames over which a large frame's effect on the typical size decays.
@@ -29,6 +30,8 @@ pub(crate) struct Input {
     expected: usize,
     /// A decaying maximum of recent frame sizes, which predicts the next one.
     typical: usize,
+    /// The size of the last read, unless it filled the buffer, so that more may have been waiting.
+    last_read: Option<usize>,
 }
 
 impl Input {
@@ -40,6 +43,7 @@ impl Input {
             missing: 0,
             expected: 0,
             typical: 0,
+            last_read: None,
         }
     }
 
@@ -117,6 +121,7 @@ impl Input {
         self.reserve(bytes_max)?;
         let read = stream.try_read(&mut self.buffer.bytes)?;
         self.received += read;
+        self.last_read = (self.held() < self.buffer.bytes.capacity()).then_some(read);
         Ok(read)
     }
 
@@ -152,9 +157,21 @@ impl Input {
             return None;
         }
 
-        let whole = READ_CHUNK_BYTES.max(self.typical);
+        let whole = self.preferred_buffer_bytes();
         let more = self.missing.max(whole.saturating_sub(held)).min(allowed);
         Some(held + more)
+    }
+
+    /// A request holds its buffer until the response. With a large buffer for each small request,
+    /// a few hundred connections would exhaust the pool, and each read would touch cold memory.
+    fn preferred_buffer_bytes(&self) -> usize {
+        let recent = self
+            .last_read
+            .map(|read| read.max(self.typical).max(self.held() + self.missing));
+        match recent {
+            Some(bytes) if bytes <= READ_BUFFER_BYTES / 2 => (2 * bytes).max(READ_BUFFER_BYTES_MIN),
+            Some(_) | None => READ_CHUNK_BYTES.max(self.typical),
+        }
     }
 
     /// Moves the pending bytes to `buffer`, and returns the old buffer to the pool.
@@ -169,5 +186,52 @@ impl Drop for Input {
     fn drop(&mut self) {
         let last = std::mem::take(&mut self.buffer);
         self.pool.lock().put_back(last);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio::io::AsyncWriteExt;
+    use tokio::net::{TcpListener, TcpStream};
+
+    use super::*;
+    use crate::limits::POOLED_BYTES_MAX;
+
+    #[tokio::test]
+    async fn small_requests_get_small_buffers_until_they_arrive_in_bursts() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap())
+            .await
+            .unwrap();
+        let mut stream = Stream::Plain(Arc::new(listener.accept().await.unwrap().0));
+        let mut input = Input::new(&SharedPool::new(POOLED_BYTES_MAX));
+        let frame = [&996_u32.to_be_bytes()[..], &[7; 996]].concat();
+
+        // Returns the buffer's capacity at each read.
+        let mut exchange = async |mut frames: usize| {
+            client.write_all(&frame.repeat(frames)).await.unwrap();
+            let mut capacities = Vec::new();
+            while frames > 0 {
+                stream.readable().await.unwrap();
+                if input.try_read(&mut stream).is_ok() {
+                    capacities.push(input.buffer.bytes.capacity());
+                }
+                while let Some(found) = input.next_frame(1_000).unwrap() {
+                    assert_eq!(found, frame[LENGTH_BYTES..]);
+                    frames -= 1;
+                }
+            }
+            input.shrink();
+            capacities
+        };
+
+        assert_eq!(exchange(1).await, [READ_BUFFER_BYTES]);
+        for _ in 0..200 {
+            assert_eq!(exchange(1).await, [2_000]);
+        }
+        assert_eq!(exchange(12).await, [2_000, READ_CHUNK_BYTES]);
+        assert_eq!(exchange(12).await, [READ_CHUNK_BYTES]);
     }
 }

@@ -3,6 +3,7 @@
 //! A [`connection::Connection`] starts on the shard thread, and its [`channel::Channel`] can move
 //! it to a network thread.
 
+pub(crate) mod alarm;
 pub(crate) mod budget;
 mod buffers;
 pub(crate) mod channel;
@@ -11,7 +12,7 @@ pub(crate) mod close_reason;
 mod cold_read;
 mod connection;
 mod descriptors;
-mod drain;
+pub(crate) mod drain;
 mod exchange;
 pub(crate) mod input;
 pub(crate) mod listener;

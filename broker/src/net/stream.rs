@@ -91,13 +91,17 @@ impl Stream {
     /// Writes the slices. Returns the number of bytes accepted, or `WouldBlock`.
     pub(super) fn try_write(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match self {
-            Self::Plain(socket) => socket.try_write_vectored(slices),
+            Self::Plain(socket) => match slices {
+                // Unlike `writev`, `send` does not pass through the file layer.
+                [only] => socket.try_write(only),
+                _ => socket.try_write_vectored(slices),
+            },
             Self::Tls(stream) => stream.try_write(slices),
         }
     }
 
     /// The socket, if `sendfile` can write to it directly.
-    pub(super) fn sendfile_socket(&self) -> Option<&TcpStream> {
+    pub(crate) fn sendfile_socket(&self) -> Option<&TcpStream> {
         match self {
             Self::Plain(socket) => Some(&**socket),
             Self::Tls(_) => None,

@@ -15,6 +15,7 @@ use thalweg_replica::{
 };
 
 use super::Partitions;
+use crate::limits::TAIL_SENDFILE_BYTES_MIN;
 
 impl Partitions {
     pub(crate) fn read(&self, request: &ReadRequest) -> Result<Read<RealDisk>, AccessError> {
@@ -26,6 +27,10 @@ impl Partitions {
         request: &ReadRequest,
     ) -> Result<Read<RealDisk>, AccessError> {
         self.with_shard(|shard| shard.read_at_replica(request))
+    }
+
+    pub(crate) fn prefer_extents(&self, request: &ReadRequest, read: &mut Read<RealDisk>) {
+        self.with_shard(|shard| shard.prefer_extents(request, read, TAIL_SENDFILE_BYTES_MIN));
     }
 
     pub(crate) fn marks(

@@ -7,7 +7,7 @@ use std::thread;
 use rustix::fs::{Advice, fadvise};
 use thalweg_model::batch::StoredBatch;
 
-use crate::harness::{Broker, Client, THREADS, batch, fetch_request};
+use crate::harness::{Broker, Client, THREADS, batch, eventually, fetch_request};
 
 /// More than the threads that read ahead for one response.
 const PARTITIONS: i32 = 5;
@@ -141,4 +141,40 @@ fn a_consumer_that_has_fallen_behind_reads_from_memory() {
 fn a_topic_without_consumers_stays_out_of_the_page_cache() {
     let read = disk_reads_of_catching_up(false);
     assert!(read > 20 << 20, "only {read} bytes came from the disk");
+}
+
+#[test]
+fn a_consumer_at_the_log_end_gets_written_records_by_sendfile() {
+    const END: i64 = 21;
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let settings = [
+        &*format!("num.partitions={PARTITIONS}"),
+        "thalweg.scrub.bytes.per.second=0",
+    ];
+    let broker = Broker::start_with(dir.path(), &settings);
+    let mut client = broker.connect();
+    client.create_topic("t").unwrap();
+    append(&mut client, 0);
+    fetch(&mut client, &mut [0; PARTITIONS as usize], 1);
+    (1..END).for_each(|offset| append(&mut client, offset));
+
+    // All records are in the tail cache. The counters include `sendfile`, but not `recv`.
+    let mut file_reads = |records_max: u8| {
+        let counters = || ["rchar", "syscr"].map(|name| broker.io_counter(name));
+        let (before, mut offsets) = (counters(), [0; PARTITIONS as usize]);
+        fetch(&mut client, &mut offsets, records_max.into());
+        assert_eq!(offsets, [i64::from(records_max); PARTITIONS as usize]);
+        let after = counters();
+        [0, 1].map(|at| (after[at] - before[at]) / PARTITIONS as usize)
+    };
+    assert!(eventually(|| {
+        let [bytes, calls] = file_reads(14);
+        bytes / RECORD_BYTES == 14 && calls < 16
+    }));
+    assert!(
+        file_reads(1)[0] < RECORD_BYTES,
+        "short reads are from memory"
+    );
+    // This one is partly from the write-behind buffer.
+    file_reads(21);
 }

@@ -27,6 +27,8 @@ pub(crate) struct PartitionFetch<'a> {
     pub(crate) rack: Option<&'a str>,
     /// Response memory is exhausted: return file ranges only.
     pub(crate) from_files: bool,
+    /// The connection sends file ranges without copying them.
+    pub(crate) has_sendfile: bool,
 }
 
 /// The result of a [`PartitionFetch`].
@@ -104,6 +106,10 @@ impl Reader {
                     return Ok(FetchOutcome::Download(marks, download));
                 };
                 remote_read(&request, marks, cached.batches, cached.aborted)
+            }
+            Ok(mut read) if fetch.has_sendfile => {
+                self.partitions.prefer_extents(&request, &mut read);
+                read
             }
             read => read?,
         };

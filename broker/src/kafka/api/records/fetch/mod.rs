@@ -99,6 +99,7 @@ fn handle(call: Call) -> Reply {
     let wait = u64::try_from(request.max_wait_ms).unwrap_or(0);
     let wait = Duration::from_millis(wait).min(FETCH_WAIT_MAX);
     let mut limits = Limits::new(&request, &kafka, header.version);
+    limits.has_sendfile = peer.has_sendfile;
     limits.rights = Rights::enforced(
         &kafka,
         &peer,

@@ -34,6 +34,8 @@ pub(super) struct Limits {
     rack: Option<Str>,
     /// The client's permissions, or `None` if it is unrestricted.
     pub(super) rights: Option<Rights>,
+    /// The connection sends file ranges without copying them.
+    pub(super) has_sendfile: bool,
 }
 
 impl Limits {
@@ -51,6 +53,7 @@ impl Limits {
             by_id: version >= TOPIC_ID_FROM,
             rack: (!request.rack_id.is_empty()).then(|| request.rack_id.clone()),
             rights: None,
+            has_sendfile: false,
         }
     }
 }
@@ -240,6 +243,7 @@ fn read_partition(
         last_fetched_epoch: LeaderEpoch::from_wire(request.last_fetched_epoch),
         rack: limits.rack.as_deref(),
         from_files: kafka.network.response_bytes() >= kafka.config.memory().responses(),
+        has_sendfile: limits.has_sendfile,
     };
 
     match kafka.reader.fetch(&fetch) {
