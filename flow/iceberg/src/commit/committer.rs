@@ -6,6 +6,7 @@ use std::time::Duration;
 use flow_connect::{Error, Result};
 use iceberg::spec::{
     FormatVersion, MAIN_BRANCH, ManifestListWriter, Snapshot, SnapshotReference, SnapshotRetention,
+    TableMetadata,
 };
 use iceberg::{TableRequirement, TableUpdate};
 use serde::Deserialize;
@@ -66,6 +67,20 @@ fn check_writable(table: &Table) -> Result<(), String> {
     }
 }
 
+/// The branches and tags by name. The library shows them only in its JSON.
+pub(crate) fn references(metadata: &TableMetadata) -> Result<HashMap<String, SnapshotReference>> {
+    #[derive(Deserialize)]
+    struct Metadata {
+        refs: HashMap<String, SnapshotReference>,
+    }
+
+    let json = serde_json::to_vec(metadata);
+    let parsed = json.and_then(|json| serde_json::from_slice::<Metadata>(&json));
+    Ok(parsed
+        .map_err(|cause| format!("cannot list the table's branches: {cause}"))?
+        .refs)
+}
+
 impl Committer {
     pub(crate) fn new(
         catalog: Catalog,
@@ -107,18 +122,8 @@ impl Committer {
         })
     }
 
-    /// The branches and tags by name. The library shows them only in its JSON.
     pub(crate) fn references(&self) -> Result<HashMap<String, SnapshotReference>> {
-        #[derive(Deserialize)]
-        struct Metadata {
-            refs: HashMap<String, SnapshotReference>,
-        }
-
-        let json = serde_json::to_vec(&*self.table.metadata);
-        let parsed = json.and_then(|json| serde_json::from_slice::<Metadata>(&json));
-        Ok(parsed
-            .map_err(|cause| format!("cannot list the table's branches: {cause}"))?
-            .refs)
+        references(&self.table.metadata)
     }
 
     /// Also renews the credentials that came with the table.

@@ -39,11 +39,15 @@ pub(super) struct Applied {
     pub(super) summary: Summary,
 }
 
+pub(crate) fn new_snapshot_id() -> i64 {
+    let (high, low) = Uuid::now_v7().as_u64_pair();
+    (high ^ low).cast_signed() & i64::MAX
+}
+
 impl Draft {
     pub(crate) fn new() -> Self {
-        let (high, low) = Uuid::now_v7().as_u64_pair();
         Self {
-            snapshot_id: (high ^ low).cast_signed() & i64::MAX,
+            snapshot_id: new_snapshot_id(),
             started_ms: now_ms(),
             is_rewrite: false,
             removed: HashSet::new(),

@@ -13,8 +13,8 @@ mod properties;
 mod summary;
 mod tiers;
 
-pub(crate) use committer::{Attempts, Committer};
-pub(crate) use draft::Draft;
+pub(crate) use committer::{Attempts, Committer, references};
+pub(crate) use draft::{Draft, new_snapshot_id};
 pub(crate) use inventory::LiveFile;
 pub(crate) use manifests::{check_spec, read_entries, read_list};
 pub(crate) use names::{FileNames, now_ms};

@@ -8,13 +8,18 @@ use iceberg::spec::{
 };
 use iceberg::{TableRequirement, TableUpdate};
 
+use super::lost_references::{LostReferences, expiry_marker};
 use crate::commit::{Attempts, Committer, Properties, ancestors, now_ms};
 
 /// Each expiry is a commit, and looks at all remaining snapshots.
 const EXPIRED_MIN: usize = 10;
 
-/// Returns the snapshots that the table is known to have lost.
-pub(super) async fn run(committer: &mut Committer) -> Result<Vec<SnapshotRef>> {
+/// Returns the snapshots that the table is known to have lost, and whose files may be deleted.
+pub(super) async fn run(
+    committer: &mut Committer,
+    lost: &mut LostReferences,
+) -> Result<Vec<SnapshotRef>> {
+    lost.restore(committer).await?;
     let references = committer.references()?;
     let mut expired = outdated(
         &committer.table.metadata,
@@ -27,6 +32,7 @@ pub(super) async fn run(committer: &mut Committer) -> Result<Vec<SnapshotRef>> {
 
     // No requirement can exclude a new tag, so the table is read as late as possible.
     committer.reload().await?;
+    lost.restore(committer).await?;
     let references = committer.references()?;
     expired = outdated(
         &committer.table.metadata,
@@ -45,13 +51,17 @@ pub(super) async fn run(committer: &mut Committer) -> Result<Vec<SnapshotRef>> {
     let removals = expired.iter().map(|snapshot| TableUpdate::RemoveSnapshots {
         snapshot_ids: vec![snapshot.snapshot_id()],
     });
+    let marker = expiry_marker(&committer.table);
     committer
         .update(
             unmoved.collect(),
-            removals.collect(),
+            removals.chain([marker]).collect(),
             &mut Attempts::default(),
         )
         .await?;
+    if !lost.restore(committer).await? {
+        return Ok(Vec::new());
+    }
 
     expired.retain(|it| {
         committer

@@ -1,4 +1,5 @@
-//! A proxy before a REST catalog that leaves the outcome of commits unknown.
+//! A proxy before a REST catalog that leaves the outcome of commits unknown, or lets another
+//! commit go first.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -14,6 +15,22 @@ pub(super) struct LossyProxy {
 impl LossyProxy {
     /// Of five commits, one loses its response. One fails, and arrives just before the next.
     pub(super) fn before(catalog: String) -> Self {
+        let mut delayed = None;
+        Self::start(catalog, move |call, number| {
+            delayed.take().and_then(Call::forward);
+            match number % 5 {
+                1 => call.forward().and(None),
+                3 => delayed.replace(call).and(None),
+                _ => call.forward(),
+            }
+        })
+    }
+
+    /// `commit` gets each commit with its number, and returns the status and body of the response.
+    pub(super) fn start(
+        catalog: String,
+        mut commit: impl FnMut(Call, usize) -> Option<(u16, String)> + Send + 'static,
+    ) -> Self {
         let server = Arc::new(Server::http("127.0.0.1:0").unwrap());
         let commits = Arc::new(AtomicUsize::new(0));
         let proxy = Self {
@@ -23,7 +40,6 @@ impl LossyProxy {
         };
 
         std::thread::spawn(move || {
-            let mut delayed = None;
             for mut request in server.incoming_requests() {
                 let mut body = String::new();
                 if request.as_reader().read_to_string(&mut body).is_err() {
@@ -31,17 +47,15 @@ impl LossyProxy {
                 }
                 let turn = body
                     .contains("\"requirements\"")
-                    .then(|| commits.fetch_add(1, Relaxed) % 5);
+                    .then(|| commits.fetch_add(1, Relaxed));
                 let call = Call {
                     url: format!("{catalog}{}", request.url()),
                     body: (*request.method() == Method::Post).then_some(body),
                 };
 
-                delayed.take_if(|_| turn.is_some()).and_then(Call::forward);
                 let response = match turn {
-                    Some(1) => call.forward().and(None),
-                    Some(3) => delayed.replace(call).and(None),
-                    _ => call.forward(),
+                    Some(number) => commit(call, number),
+                    None => call.forward(),
                 };
                 let (status, text) = response.unwrap_or((504, String::new()));
                 drop(request.respond(Response::from_string(text).with_status_code(status)));
@@ -61,13 +75,13 @@ impl Drop for LossyProxy {
     }
 }
 
-struct Call {
-    url: String,
-    body: Option<String>,
+pub(super) struct Call {
+    pub(super) url: String,
+    pub(super) body: Option<String>,
 }
 
 impl Call {
-    fn forward(self) -> Option<(u16, String)> {
+    pub(super) fn forward(self) -> Option<(u16, String)> {
         let config = ureq::Agent::config_builder()
             .proxy(None)
             .http_status_as_error(false);

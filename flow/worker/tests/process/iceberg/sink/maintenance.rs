@@ -13,9 +13,11 @@ use flow_iceberg::write::{Definition, Partitioning, Settings, TableWriter};
 use flow_model::{DataType, Field, Kind, Value};
 use iceberg::TableUpdate;
 use iceberg::spec::{SnapshotReference, SnapshotRetention};
+use serde_json::json;
 use walkdir::WalkDir;
 
 use super::count_from;
+use super::lossy::{Call, LossyProxy};
 use crate::harness::Workspace;
 use crate::iceberg::catalogs::{ident, open};
 use crate::iceberg::lake::Lake;
@@ -336,4 +338,62 @@ async fn an_expiry_yields_to_a_tag_that_it_has_not_seen() {
     };
     let outcome = catalog.commit(&seen, Vec::new(), vec![expiry]).await;
     assert!(matches!(outcome, Ok(Outcome::Conflict)));
+}
+
+#[tokio::test]
+async fn a_tag_that_a_rest_catalog_drops_with_an_expiry_is_restored() {
+    let (lake, mut names) = (Lake::local(), ["seen", "interrupted"].into_iter());
+    let (targets, target) = std::sync::mpsc::channel::<i64>();
+    let proxy = LossyProxy::start(lake.uri(), move |call, _| {
+        if !call.body.as_ref()?.contains("remove-snapshots") {
+            return call.forward();
+        }
+        let name = names.next()?;
+        let update = json!({
+            "action": "set-snapshot-ref", "type": "tag", "ref-name": name,
+            "snapshot-id": target.recv().ok()?,
+        });
+        let body = Some(json!({"requirements": [], "updates": [update]}).to_string());
+        Call {
+            url: call.url.clone(),
+            body,
+        }
+        .forward()?;
+        let response = call.forward().filter(|_| name == "seen");
+        response.or(Some((403, String::new())))
+    });
+    let mut properties = lake.properties();
+    properties.insert("uri", proxy.uri.clone());
+    let (catalog, definition) = (open(properties), keyed(1));
+
+    let mut pairs = Pairs::open(&catalog, "only", &definition).await;
+    for value in 1..=24 {
+        pairs.write(Kind::UpdateAfter, 0, value);
+        pairs.writer.commit([(0, value)].into()).await.unwrap();
+        match value {
+            2 | 14 => targets
+                .send(pairs.writer.last_commit().unwrap().snapshot_id)
+                .unwrap(),
+            12 => {
+                let table = catalog.load(&ident("t")).await.unwrap().unwrap();
+                pairs.writer.maintain().await.unwrap();
+                let lists = table.metadata.snapshots().map(|it| it.manifest_list());
+                assert_eq!(lists.filter(|it| Path::new(it).exists()).count(), 1);
+            }
+            // This writer ends between its expiry and the check.
+            24 => assert!(pairs.writer.maintain().await.is_err()),
+            _ => {}
+        }
+    }
+    Pairs::open(&catalog, "only", &definition)
+        .await
+        .commit(25)
+        .await;
+
+    let found = lake.python(
+        "table = catalog.load_table('db.t')
+for name in ['seen', 'interrupted', 'main']:
+    print(table.scan().use_ref(name).to_arrow()['v'].to_pylist())",
+    );
+    assert_eq!(found, "[2]\n[14]\n[24]");
 }
