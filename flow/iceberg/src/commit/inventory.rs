@@ -24,8 +24,7 @@ pub(crate) struct LiveFile {
 impl LiveFile {
     /// Opens a data file.
     pub(crate) async fn open(&self, table: &Table, fields: &[NestedFieldRef]) -> Result<RowReader> {
-        let reader = RowReader::open(&table.io, &self.path, self.bytes, fields).await?;
-        Ok(reader.in_partition(&self.partition, &table.metadata))
+        RowReader::of_data(table, &self.path, self.bytes, Some(&self.partition), fields).await
     }
 }
 

@@ -11,13 +11,14 @@ use flow_model::Value;
 use futures::TryStreamExt;
 use iceberg::arrow::ArrowFileReader;
 use iceberg::io::{FileIO, FileMetadata};
-use iceberg::spec::{NestedFieldRef, PrimitiveType, TableMetadata, Type};
+use iceberg::spec::{NestedFieldRef, PrimitiveType, Type};
 use parquet::arrow::arrow_reader::ArrowReaderOptions;
 use parquet::arrow::async_reader::ParquetRecordBatchStream;
 use parquet::arrow::{PARQUET_FIELD_ID_META_KEY, ParquetRecordBatchStreamBuilder, ProjectionMask};
 use parquet::errors::ParquetError;
 
 use super::partition::{Constants, Partition, value_of};
+use crate::catalog::Table;
 use crate::schema::from_micros;
 use crate::storage::failure;
 
@@ -94,10 +95,19 @@ impl RowReader {
         })
     }
 
-    /// Takes the columns that a data file lacks from its partition, if that has them.
-    pub(crate) fn in_partition(mut self, partition: &Partition, metadata: &TableMetadata) -> Self {
-        self.constants = partition.constants(metadata);
-        self
+    /// Opens a data file. The columns that it lacks come from its partition, if that has them.
+    pub(crate) async fn of_data(
+        table: &Table,
+        path: &str,
+        size: u64,
+        partition: Option<&Partition>,
+        fields: &[NestedFieldRef],
+    ) -> Result<Self> {
+        let mut reader = Self::open(&table.io, path, size, fields).await?;
+        reader.constants = partition
+            .map(|it| it.constants(&table.metadata))
+            .unwrap_or_default();
+        Ok(reader)
     }
 
     /// The next rows, or none at the end.

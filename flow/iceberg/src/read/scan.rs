@@ -24,16 +24,6 @@ pub(super) struct ScannedFile {
     pub(super) equality_ids: Vec<i32>,
 }
 
-impl ScannedFile {
-    async fn open(&self, table: &Table, fields: &[NestedFieldRef]) -> Result<RowReader> {
-        let reader = RowReader::open(&table.io, &self.path, self.bytes, fields).await?;
-        Ok(match &self.partition {
-            Some(partition) => reader.in_partition(partition, &table.metadata),
-            None => reader,
-        })
-    }
-}
-
 /// The files of a snapshot, the oldest first.
 async fn list_files(table: &Table, snapshot: &Snapshot, part: Part) -> Result<Vec<ScannedFile>> {
     let is_wanted = |added_by| part == Part::AllRows || added_by == snapshot.snapshot_id();
@@ -127,7 +117,12 @@ impl Scan {
         while let Some(file) = self.files.get(cursor.files) {
             let reader = match &mut self.reader {
                 Some(reader) => reader,
-                none => none.insert(file.open(table, &self.columns).await?),
+                none => {
+                    let (partition, columns) = (file.partition.as_ref(), &self.columns);
+                    let reader =
+                        RowReader::of_data(table, &file.path, file.bytes, partition, columns);
+                    none.insert(reader.await?)
+                }
             };
             let Some(mut rows) = reader.next().await? else {
                 (self.reader, self.rows_read) = (None, 0);
