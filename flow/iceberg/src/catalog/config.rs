@@ -112,6 +112,17 @@ impl Config {
         self
     }
 
+    /// The directory of a `hadoop` catalog in local files, if this machine lacks it.
+    pub fn missing_directory(&self) -> Option<String> {
+        let warehouse = self
+            .warehouse()
+            .ok()
+            .filter(|_| self.kind == Kind::Hadoop)?;
+        let is_missing =
+            matches!(Location::parse(&warehouse), Ok(Location::Local(path)) if !path.exists());
+        is_missing.then_some(warehouse)
+    }
+
     /// The absolute location under which tables are created, without a slash at its end.
     pub(super) fn warehouse(&self) -> Result<String, String> {
         let text = self.properties.required("warehouse")?;

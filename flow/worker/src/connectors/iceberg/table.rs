@@ -169,6 +169,13 @@ pub(crate) fn declaration(options: &Options) -> Result<Option<String>, String> {
     );
     let stored = match wait(async { Catalog::new(&config)?.load(&ident).await }) {
         Ok(Some(stored)) => stored,
+        // The script may be meant for another machine.
+        Ok(None) if let Some(directory) = config.missing_directory() => {
+            return Err(format!(
+                "table `{ident}`: {}: the warehouse {directory} does not exist",
+                LiveCatalog::ICEBERG_UNREACHABLE
+            ));
+        }
         Ok(None) => return Ok(None),
         Err(flow_connect::Error::Unavailable(cause)) => {
             return Err(format!(

@@ -291,7 +291,6 @@ fn what_is_not_supported_is_refused_by_name() {
     }
 
     for (statements, message) in [
-        ("SELECT * FROM missing", "`lake.db.missing` does not exist"),
         ("SELECT * FROM `..`.t", "cannot be part of the name"),
         ("DROP TABLE t; SELECT 1", "only if it creates it again"),
         ("SELECT * FROM t; DROP TABLE t", "an earlier statement uses"),
@@ -325,4 +324,22 @@ fn what_is_not_supported_is_refused_by_name() {
     let limited = "CREATE TABLE t (n INT); SET 'connector.iceberg.limit' = '1'; SELECT * FROM t";
     scripts.flow("check", limited).fails_with("'limit'");
     assert!(!scripts.workspace.path("warehouse").exists());
+}
+
+#[test]
+fn check_warns_of_a_missing_warehouse_and_refuses_a_missing_table() {
+    let (scripts, query) = (Scripts::in_directory(), "SELECT * FROM missing");
+    let verdict = scripts.flow("check", query).succeeds();
+    assert!(
+        verdict.starts_with("warning: ") && verdict.contains("warehouse does not exist"),
+        "{verdict}"
+    );
+    scripts
+        .flow("run", query)
+        .fails_with("warehouse does not exist");
+
+    std::fs::create_dir(scripts.workspace.path("warehouse")).unwrap();
+    scripts
+        .flow("check", query)
+        .fails_with("`lake.db.missing` does not exist");
 }
