@@ -17,7 +17,6 @@ pub(super) struct Bounds {
     greatest: Value,
 }
 
-#[inline]
 fn is_before(a: &Value, b: &Value) -> bool {
     match (a, b) {
         (Value::Int(a), Value::Int(b)) => a < b,
@@ -28,7 +27,6 @@ fn is_before(a: &Value, b: &Value) -> bool {
 }
 
 impl Bounds {
-    #[inline]
     pub(super) fn add(&mut self, value: &Value) {
         if value.as_double().is_nan() {
             self.nans += 1;

@@ -1,4 +1,4 @@
-//! Splits rows into the columns of a row group, with definition and repetition levels.
+//! Splits packed rows into the columns of a row group, with definition and repetition levels.
 
 use std::ops::Range;
 
@@ -10,23 +10,28 @@ use parquet::data_type::{ByteArray, DataType};
 use parquet::errors::{ParquetError, Result};
 
 use super::bounds::Bounds;
-use crate::schema::{member, micros};
+use super::packed::{Item, take};
+use crate::schema::from_micros;
 
 /// About so many values are converted at a time.
 const BATCH_LEVELS: usize = 1024;
 /// Decimals with more digits are stored as bytes.
 const LONG_DIGITS: u32 = 18;
+/// So many values tell whether a column needs a dictionary.
+const SAMPLE_VALUES: usize = 256;
 
 /// A primitive field, and its values in the current row group.
 pub(super) struct Column {
     pub(super) id: i32,
     pub(super) primitive: PrimitiveType,
-    /// Over the whole file.
+    is_wide_decimal: bool,
+    /// Over the row groups that were written.
     pub(super) bounds: Bounds,
     /// For each value that is not NULL: the integer, the bits of the double, or its end in `bytes`.
     words: Vec<i64>,
     bytes: Vec<u8>,
     definitions: Vec<i16>,
+    /// It ends with the last level that is not zero.
     repetitions: Vec<i16>,
 }
 
@@ -63,7 +68,8 @@ impl Node {
                 .map(|primitive| Column {
                     id: field.id,
                     primitive: primitive.clone(),
-                    bounds: Bounds::default(),
+                    is_wide_decimal: matches!(primitive, PrimitiveType::Decimal { precision, .. } if *precision > LONG_DIGITS),
+bounds: Bounds::default(),
                     words: Vec::new(),
                     bytes: Vec::new(),
                     definitions: Vec::new(),
@@ -82,81 +88,172 @@ impl Node {
         }
     }
 
-    pub(super) fn split_row(nodes: &[Self], row: &[Value], columns: &mut [Column]) {
-        for (at, node) in nodes.iter().enumerate() {
-            node.split(member(row, at), Levels::default(), columns);
-        }
+    /// Moves the first row of `input` to the columns. None means damaged input.
+    pub(super) fn split_row(
+        nodes: &[Self],
+        input: &mut &[u8],
+        columns: &mut [Column],
+    ) -> Option<()> {
+        let Item::Group(count) = take(input)? else {
+            return None;
+        };
+        Self::split_members(nodes, count, input, Levels::default(), columns)
     }
 
-    fn split(&self, value: &Value, mut levels: Levels, columns: &mut [Column]) {
-        levels.definition += i16::from(self.is_optional && !value.is_null());
-        let of_item = |at: usize| Levels {
-            definition: levels.definition + 1,
-            repetition: if at == 0 {
-                levels.repetition
-            } else {
-                levels.depth + 1
-            },
-            depth: levels.depth + 1,
-        };
+    /// Takes values for the first `count` nodes. The others are NULL.
+    fn split_members(
+        nodes: &[Self],
+        count: usize,
+        input: &mut &[u8],
+        outer: Levels,
+        columns: &mut [Column],
+    ) -> Option<()> {
+        let (present, absent) = nodes.split_at_checked(count)?;
+        for node in present {
+            let levels = Levels {
+                definition: outer.definition + i16::from(node.is_optional),
+                ..outer
+            };
+            match take(input)? {
+                Item::Null => node.push_nothing(outer, columns),
+                Item::Word(word) => columns[node.columns.start].push_word(word, levels),
+                Item::Bytes(bytes) => columns[node.columns.start].push_bytes(bytes, levels),
+                Item::Group(0) => node.push_nothing(levels, columns),
+                Item::Group(count) if node.is_struct => {
+                    Self::split_members(&node.children, count, input, levels, columns)?;
+                }
+                Item::Group(count) => node.split_items(count, input, levels, columns)?,
+            }
+        }
+        for node in absent {
+            node.push_nothing(outer, columns);
+        }
+        Some(())
+    }
 
-        match value {
-            Value::List(members) if self.is_struct => {
-                for (at, child) in self.children.iter().enumerate() {
-                    child.split(member(members, at), levels, columns);
-                }
-            }
-            Value::List(items) if !items.is_empty() => {
-                for (at, item) in items.iter().enumerate() {
-                    self.children[0].split(item, of_item(at), columns);
-                }
-            }
-            Value::Map(entries) if !entries.is_empty() => {
-                for (at, (key, value)) in entries.iter().enumerate() {
-                    self.children[0].split(key, of_item(at), columns);
-                    self.children[1].split(value, of_item(at), columns);
-                }
-            }
-            _ => {
-                for column in &mut columns[self.columns.clone()] {
-                    column.push(value, levels);
-                }
-            }
+    /// The elements of a list, or the entries of a map.
+    fn split_items(
+        &self,
+        count: usize,
+        input: &mut &[u8],
+        mut levels: Levels,
+        columns: &mut [Column],
+    ) -> Option<()> {
+        levels.definition += 1;
+        levels.depth += 1;
+        for _ in 0..count {
+            Self::split_members(&self.children, self.children.len(), input, levels, columns)?;
+            levels.repetition = levels.depth;
+        }
+        Some(())
+    }
+
+    #[inline]
+    fn push_nothing(&self, levels: Levels, columns: &mut [Column]) {
+        for column in &mut columns[self.columns.clone()] {
+            column.push_levels(levels);
         }
     }
 }
 
+fn double(word: i64) -> f64 {
+    f64::from_bits(word.cast_unsigned())
+}
+
+fn extremes<T: Copy + Ord>(mut values: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
+    let widen = |[least, greatest]: [T; 2], it: T| [least.min(it), greatest.max(it)];
+    let both = values.next().map(|first| values.fold([first; 2], widen));
+    both.into_iter().flatten()
+}
+
+/// Whether more than one in fifty of the values repeat another.
+fn repeats<T: Ord>(values: impl Iterator<Item = T>) -> bool {
+    let mut sample = Vec::from_iter(values);
+    let count = sample.len();
+    sample.sort_unstable();
+    sample.dedup();
+    (count - sample.len()) * 50 > count
+}
+
 impl Column {
     #[inline]
-    fn push(&mut self, value: &Value, levels: Levels) {
+    fn push_levels(&mut self, levels: Levels) {
+        if levels.repetition > 0 {
+            self.repetitions.resize(self.definitions.len(), 0);
+            self.repetitions.push(levels.repetition);
+        }
         self.definitions.push(levels.definition);
-        self.repetitions.push(levels.repetition);
-
-        let word = match value {
-            Value::Null | Value::List(_) | Value::Map(_) => {
-                self.bounds.nulls += 1;
-                return;
-            }
-            Value::Bool(value) => i64::from(*value),
-            Value::Int(number) => *number,
-            Value::Double(number) => number.to_bits().cast_signed(),
-            Value::Timestamp(time) => micros(*time),
-            Value::Decimal(digits) => match self.primitive {
-                PrimitiveType::Decimal {
-                    precision: ..=LONG_DIGITS,
-                    ..
-                } => *digits as i64,
-                _ => self.append(&digits.to_be_bytes()),
-            },
-            Value::String(_) | Value::Bytes(_) => self.append(value.as_bytes()),
-        };
-        self.words.push(word);
-        self.bounds.add(value);
     }
 
-    fn append(&mut self, bytes: &[u8]) -> i64 {
+    #[inline]
+    fn push_word(&mut self, word: i64, levels: Levels) {
+        if self.is_wide_decimal {
+            return self.push_bytes(&i128::from(word).to_be_bytes(), levels);
+        }
+        self.push_levels(levels);
+        self.words.push(word);
+    }
+
+    #[inline]
+    fn push_bytes(&mut self, bytes: &[u8], levels: Levels) {
+        self.push_levels(levels);
         self.bytes.extend_from_slice(bytes);
-        self.bytes.len() as i64
+        self.words.push(self.bytes.len() as i64);
+    }
+
+    /// The values that are stored as bytes. Each follows a number of its first sixteen, by which
+    /// most pairs are compared without a call.
+    fn slices(&self) -> impl Iterator<Item = (u128, &[u8])> {
+        let mut next = 0;
+        self.words.iter().map(move |end| {
+            let start = std::mem::replace(&mut next, *end as usize);
+            let slice = &self.bytes[start..next];
+            let head = self.bytes[start..].first_chunk().copied();
+            let head =
+                head.unwrap_or_else(|| std::array::from_fn(|at| *slice.get(at).unwrap_or(&0)));
+            let mask = !u128::MAX.unbounded_shr(8 * slice.len().min(16) as u32);
+            (u128::from_be_bytes(head) & mask, slice)
+        })
+    }
+
+    /// A dictionary of values that hardly repeat takes long to build, and saves no space.
+    pub(super) fn wants_dictionary(&self) -> bool {
+        // A column with more values can use a larger dictionary, and repays a larger sample.
+        let count = SAMPLE_VALUES.max(self.words.len() / 64);
+        match self.bytes.is_empty() {
+            true => repeats(self.words.iter().copied().take(count)),
+            false => repeats(self.slices().take(count)),
+        }
+    }
+
+    fn extend_bounds(&self, mut bounds: Bounds) -> Bounds {
+        use PrimitiveType as P;
+
+        bounds.nulls += (self.definitions.len() - self.words.len()) as u64;
+        let (words, slices) = (self.words.iter().copied(), self.slices());
+        let add = |value: Value| bounds.add(&value);
+        match self.primitive {
+            P::Boolean => extremes(words).map(|it| Value::Bool(it != 0)).for_each(add),
+            P::Int | P::Long | P::Date => extremes(words).map(Value::Int).for_each(add),
+            P::Float | P::Double => words.map(double).map(Value::Double).for_each(add),
+            P::Time | P::Timestamp | P::Timestamptz | P::TimestampNs | P::TimestamptzNs => {
+                extremes(words).map(from_micros).for_each(add);
+            }
+            P::Decimal { .. } if self.is_wide_decimal => {
+                let digits = slices.map(|(head, _)| head.cast_signed());
+                extremes(digits).map(Value::Decimal).for_each(add);
+            }
+            P::Decimal { .. } => extremes(words)
+                .map(|it| Value::Decimal(it.into()))
+                .for_each(add),
+            P::String => extremes(slices)
+                .map(|(_, it)| Value::string(String::from_utf8_lossy(it)))
+                .for_each(add),
+            P::Binary | P::Fixed(_) | P::Uuid => extremes(slices)
+                .map(|(_, it)| Value::Bytes(it.into()))
+                .for_each(add),
+        }
+        bounds
     }
 
     pub(super) fn buffered_bytes(&self) -> usize {
@@ -165,8 +262,10 @@ impl Column {
 
     /// Writes the values of the row group, and forgets them.
     pub(super) fn flush(&mut self, writer: &mut ColumnWriter<'_>) -> Result<()> {
+        let earlier = std::mem::take(&mut self.bounds);
+        self.bounds = self.extend_bounds(earlier);
+        self.repetitions.resize(self.definitions.len(), 0);
         let (bytes, mut start) = (Bytes::from(std::mem::take(&mut self.bytes)), 0);
-        let double = |word: i64| f64::from_bits(word.cast_unsigned());
         match writer {
             ColumnWriter::BoolColumnWriter(writer) => self.write(writer, |word| word != 0),
             ColumnWriter::Int32ColumnWriter(writer) => self.write(writer, |word| word as i32),

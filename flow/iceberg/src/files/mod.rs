@@ -3,12 +3,14 @@
 mod bounds;
 mod column;
 mod deletes;
+mod packed;
 mod parquet_schema;
 mod partition;
 mod reader;
 mod writer;
 
 pub(crate) use deletes::{Positions, read_deletes, write_deletes};
+pub(crate) use packed::pack;
 pub(crate) use partition::Partition;
 pub(crate) use reader::RowReader;
 pub(crate) use writer::{Destination, RollingWriter, WrittenFile};

@@ -14,9 +14,10 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::SchemaDescriptor;
 
-use super::Partition;
+use super::bounds::Bounds;
 use super::column::{Column, Node};
 use super::parquet_schema::message;
+use super::{Partition, pack};
 use crate::commit::FileNames;
 use crate::storage::failure;
 
@@ -49,6 +50,11 @@ pub(crate) struct RollingWriter<'a> {
     fields: &'a [NestedFieldRef],
     partition: &'a Partition,
     content: DataContentType,
+    nodes: Vec<Node>,
+    /// The rows of the next row group.
+    columns: Vec<Column>,
+    /// The latest row of [`Self::push`].
+    packed: Vec<u8>,
     open: Option<OpenFile>,
     written: Vec<WrittenFile>,
 }
@@ -57,8 +63,6 @@ struct OpenFile {
     path: String,
     output: Box<dyn FileWrite>,
     encoder: SerializedFileWriter<Vec<u8>>,
-    nodes: Vec<Node>,
-    columns: Vec<Column>,
 }
 
 impl<'a> RollingWriter<'a> {
@@ -68,11 +72,18 @@ impl<'a> RollingWriter<'a> {
         partition: &'a Partition,
         content: DataContentType,
     ) -> Self {
+        let mut columns = Vec::new();
         Self {
             destination,
             fields,
             partition,
             content,
+            nodes: fields
+                .iter()
+                .map(|field| Node::new(field, &mut columns))
+                .collect(),
+            columns,
+            packed: Vec::new(),
             open: None,
             written: Vec::new(),
         }
@@ -80,23 +91,50 @@ impl<'a> RollingWriter<'a> {
 
     /// The row must conform to the fields.
     pub(crate) async fn push(&mut self, row: &[Value]) -> Result<()> {
-        let file = match &mut self.open {
-            Some(file) => file,
-            none => none.insert(Box::pin(OpenFile::create(self.destination, self.fields)).await?),
-        };
-        Node::split_row(&file.nodes, row, &mut file.columns);
+        let mut packed = std::mem::take(&mut self.packed);
+        packed.clear();
+        pack(&mut packed, row);
+        self.push_packed(&packed).await?;
+        self.packed = packed;
+        Ok(())
+    }
 
-        if file.buffered_bytes() >= self.destination.row_group_bytes {
-            file.encode_row_group().map_err(unwritable)?;
-            file.upload().await?;
-            if file.encoder.bytes_written() >= self.destination.file_bytes {
-                Box::pin(self.close_file()).await?;
+    /// The same for any number of rows from [`pack`].
+    pub(crate) async fn push_packed(&mut self, mut rows: &[u8]) -> Result<()> {
+        while !rows.is_empty() {
+            Node::split_row(&self.nodes, &mut rows, &mut self.columns)
+                .ok_or("a row in a temporary file is damaged")?;
+            if self.buffered_bytes() >= self.destination.row_group_bytes {
+                Box::pin(self.write_row_group()).await?;
             }
         }
         Ok(())
     }
 
+    fn buffered_bytes(&self) -> usize {
+        self.columns.iter().map(Column::buffered_bytes).sum()
+    }
+
+    async fn write_row_group(&mut self) -> Result<()> {
+        let file = match &mut self.open {
+            Some(file) => file,
+            none => {
+                none.insert(OpenFile::create(self.destination, self.fields, &self.columns).await?)
+            }
+        };
+        file.encode_row_group(&mut self.columns)
+            .map_err(unwritable)?;
+        file.upload().await?;
+        if file.encoder.bytes_written() >= self.destination.file_bytes {
+            self.close_file().await?;
+        }
+        Ok(())
+    }
+
     pub(crate) async fn finish(mut self) -> Result<Vec<WrittenFile>> {
+        if self.buffered_bytes() > 0 {
+            self.write_row_group().await?;
+        }
         self.close_file().await?;
         Ok(self.written)
     }
@@ -105,15 +143,15 @@ impl<'a> RollingWriter<'a> {
         let Some(mut open) = self.open.take() else {
             return Ok(());
         };
-        if open.buffered_bytes() > 0 {
-            open.encode_row_group().map_err(unwritable)?;
-        }
         let footer = open.encoder.finish().map_err(unwritable)?;
         open.upload().await?;
         open.output.close().await.map_err(failure)?;
 
         let Partition { spec_id, values } = self.partition.clone();
-        let mut file = open.describe(&footer, self.content);
+        let mut file = open.describe(&footer, &self.columns, self.content);
+        for column in &mut self.columns {
+            column.bounds = Bounds::default();
+        }
         let file = file
             .partition_spec_id(spec_id)
             .partition(values)
@@ -125,13 +163,22 @@ impl<'a> RollingWriter<'a> {
 }
 
 impl OpenFile {
-    async fn create(destination: &Destination, fields: &[NestedFieldRef]) -> Result<Self> {
+    /// The first row group decides how each column is encoded.
+    async fn create(
+        destination: &Destination,
+        fields: &[NestedFieldRef],
+        columns: &[Column],
+    ) -> Result<Self> {
         let schema = message(fields).map_err(unwritable)?;
         let mut properties = WriterProperties::builder()
             .set_compression(destination.compression)
             .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX)
             .set_statistics_enabled(EnabledStatistics::Chunk);
-        for column in SchemaDescriptor::new(schema.clone()).columns() {
+        let descriptor = SchemaDescriptor::new(schema.clone());
+        for (column, values) in descriptor.columns().iter().zip(columns) {
+            if !values.wants_dictionary() {
+                properties = properties.set_column_dictionary_enabled(column.path().clone(), false);
+            }
             // Their statistics would leave out NaN, and readers would skip the rows that have it.
             if matches!(column.physical_type(), Physical::FLOAT | Physical::DOUBLE) {
                 let path = column.path().clone();
@@ -141,27 +188,18 @@ impl OpenFile {
         }
         let encoder = SerializedFileWriter::new(Vec::new(), schema, properties.build().into());
 
-        let (path, mut columns) = (destination.names.data_file(), Vec::new());
+        let path = destination.names.data_file();
         let output = destination.io.new_output(&path).map_err(failure)?;
         Ok(Self {
             path,
             output: output.writer().await.map_err(failure)?,
             encoder: encoder.map_err(unwritable)?,
-            nodes: fields
-                .iter()
-                .map(|field| Node::new(field, &mut columns))
-                .collect(),
-            columns,
         })
     }
 
-    fn buffered_bytes(&self) -> usize {
-        self.columns.iter().map(Column::buffered_bytes).sum()
-    }
-
-    fn encode_row_group(&mut self) -> parquet::errors::Result<()> {
+    fn encode_row_group(&mut self, columns: &mut [Column]) -> parquet::errors::Result<()> {
         let mut group = self.encoder.next_row_group()?;
-        for column in &mut self.columns {
+        for column in columns {
             let mut writer = group
                 .next_column()?
                 .expect("both come from the same fields");
@@ -176,7 +214,12 @@ impl OpenFile {
         self.output.write(encoded.into()).await.map_err(failure)
     }
 
-    fn describe(&self, footer: &ParquetMetaData, content: DataContentType) -> DataFileBuilder {
+    fn describe(
+        &self,
+        footer: &ParquetMetaData,
+        columns: &[Column],
+        content: DataContentType,
+    ) -> DataFileBuilder {
         let rows = footer.file_metadata().num_rows() as u64;
         // Readers match deletes to data files by whole paths.
         let length = if content == DataContentType::Data {
@@ -187,8 +230,7 @@ impl OpenFile {
 
         let [mut values, mut nulls, mut nans] = [(); 3].map(|()| HashMap::new());
         let [mut lower, mut upper] = [(); 2].map(|()| HashMap::new());
-        let columns = self
-            .columns
+        let columns = columns
             .iter()
             .zip(footer.file_metadata().schema_descr().columns());
         let single = columns.filter(|(_, descriptor)| descriptor.max_rep_level() == 0);

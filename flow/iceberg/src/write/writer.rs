@@ -388,8 +388,8 @@ impl TableWriter {
         }
 
         let (table, destination) = (&self.committer.table, self.committer.destination()?);
-        while let Some((key, rows)) = self.spool.pop() {
-            let partition = self.partitioner.partition(&key);
+        for rows in self.spool.partitions() {
+            let partition = self.partitioner.partition(&rows.partition);
             let mut writer =
                 RollingWriter::new(&destination, columns, &partition, DataContentType::Data);
             self.spool.replay(rows, &mut writer).await?;
