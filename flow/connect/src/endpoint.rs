@@ -33,7 +33,7 @@ impl Context {
     }
 
     /// Reports input that was lost before it was read. Fails unless `meta.on-gap` is `continue`.
-    pub(crate) fn gap(&self, what: impl std::fmt::Display) -> crate::Result<()> {
+    pub fn gap(&self, what: impl std::fmt::Display) -> crate::Result<()> {
         if !self.continues_after_gap {
             return Err(format!("{what}; `meta.on-gap: continue` would accept the loss").into());
         }

@@ -1,8 +1,10 @@
 //! Debezium's envelopes, in JSON or Avro, as the changes of one table.
 
+use std::cell::Cell;
+
 use flow_cdc::debezium;
 use flow_connect::table::TableSink;
-use flow_connect::{Error, Record, Result};
+use flow_connect::{Context, Error, Record, Result};
 use flow_transforms::json::{self, Members};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -18,6 +20,9 @@ use super::target::{Target, key_row};
 const SOURCE_TABLE: &str = "thalweg.source-table";
 /// A deletion has this header if it is half of a change of key.
 const NEW_KEY: &[u8] = b"__debezium.newkey";
+const OTHER_KEY: &str = "the records' key does not identify the rows that they have changed";
+const LACKS_VALUES: &str = "an update lacks large values that they may have changed; set REPLICA \
+                            IDENTITY FULL on the source table";
 
 struct Envelope<'a> {
     op: &'a str,
@@ -58,6 +63,8 @@ impl Source {
 
 pub(super) struct EnvelopeReader<'a> {
     section: &'a TableSink,
+    context: &'a Context,
+    has_warned: Cell<bool>,
     /// That of the latest record.
     schema: Option<ConnectSchema>,
 }
@@ -74,9 +81,11 @@ fn member<'a, T: Deserialize<'a>>(members: &Members<'a>, name: &str) -> Result<O
 }
 
 impl<'a> EnvelopeReader<'a> {
-    pub(super) fn new(section: &'a TableSink) -> Self {
+    pub(super) fn new(section: &'a TableSink, context: &'a Context) -> Self {
         Self {
             section,
+            context,
+            has_warned: Cell::new(false),
             schema: None,
         }
     }
@@ -97,7 +106,7 @@ impl<'a> EnvelopeReader<'a> {
                 encoding: Encoding::Debezium(self.section.modes(), schema.as_ref()),
                 described: &[],
             });
-            return self.stage_tombstone(target, key.ok().map(Input::Json));
+            return self.stage_tombstone(target, key.ok().map(Input::Json), origin);
         };
         let outer: Members<'_> = parse_json(value).or_else(rejected)?;
         let schema_text = outer
@@ -170,7 +179,8 @@ impl<'a> EnvelopeReader<'a> {
                 Some(Err(Error::Rejected(_))) => None,
                 key => key.transpose()?,
             };
-            return self.stage_tombstone(target, key.as_ref().map(TypedRow::of).map(Input::Typed));
+            let key = key.as_ref().map(TypedRow::of).map(Input::Typed);
+            return self.stage_tombstone(target, key, origin);
         };
         let members = TypedRow::of(&value);
         let [db, schema, table] = ["db", "schema", "table"].map(|name| {
@@ -206,20 +216,47 @@ impl<'a> EnvelopeReader<'a> {
 
     /// Repeats the deletion before it, which compaction may have removed from the topic. It names
     /// no table, and is no bad record if its key is not the table's.
-    fn stage_tombstone(&self, target: &mut Target, key: Option<Input<'_>>) -> Result<bool> {
+    fn stage_tombstone(
+        &self,
+        target: &mut Target,
+        key: Option<Input<'_>>,
+        origin: Origin<'_>,
+    ) -> Result<bool> {
         let width = key.as_ref().map_or(0, |it| it.names().len());
-        if width == 0 || self.section.source_table.is_some() || target.writer.is_none() {
+        if self.section.source_table.is_some() || target.writer.is_none() {
             return Ok(false);
+        }
+        if width == 0 {
+            return self.needs_all_changes(origin, OTHER_KEY).map(|()| false);
         }
         let deleted = self.check_key(target, key.as_ref()).and_then(|()| {
             let writer = target.created();
             let row = key_row(writer, key.as_ref())?.filter(|_| writer.key().len() == width);
-            row.map_or(Ok(()), |row| writer.delete(&row))
+            row.map_or_else(|| rejected(OTHER_KEY), |row| writer.delete(&row))
         });
         match deleted {
-            Ok(()) | Err(Error::Rejected(_)) => Ok(false),
+            Ok(()) => Ok(false),
+            Err(Error::Rejected(_)) => self.needs_all_changes(origin, OTHER_KEY).map(|()| false),
             Err(error) => Err(error),
         }
+    }
+
+    /// Reports a gap if a record that cannot stand in for earlier ones may have replaced some.
+    fn needs_all_changes(&self, origin: Origin<'_>, cause: &str) -> Result<()> {
+        if !origin.may_replace_unread || self.has_warned.replace(true) {
+            return Ok(());
+        }
+        self.context.gap(format_args!(
+            "compaction has removed unread records from partition {} of topic '{}', and {cause}",
+            origin.partition, self.context.topic
+        ))
+    }
+
+    /// Whether the table's key is the one by which the topic is compacted.
+    fn is_table_key(&self, key: Option<&Input<'_>>) -> bool {
+        let (names, chosen) = (key.map(Input::names).unwrap_or_default(), &self.section.key);
+        chosen.is_empty()
+            || (names.len() == chosen.len() && chosen.iter().all(|it| names.contains(it)))
     }
 
     /// A record that names no table is not known to be another's.
@@ -239,6 +276,9 @@ impl<'a> EnvelopeReader<'a> {
         origin: Origin<'_>,
     ) -> Result<()> {
         self.check_table(target, &envelope.table)?;
+        if origin.may_replace_unread && !self.is_table_key(envelope.key.as_ref()) {
+            self.needs_all_changes(origin, OTHER_KEY)?;
+        }
         match (envelope.op, envelope.after.take()) {
             ("t", _) if !origin.is_only_partition => rejected(
                 "a TRUNCATE needs a topic with one partition, as it could otherwise delete later rows",
@@ -254,9 +294,13 @@ impl<'a> EnvelopeReader<'a> {
                 self.check_key(target, envelope.key.as_ref())?;
                 delete(target, &envelope, origin).await
             }
-            ("c" | "r" | "u", Some(after)) => {
+            ("c" | "r" | "u", Some(mut after)) => {
                 self.check_key(target, envelope.key.as_ref())?;
-                write(target, &envelope, after, origin).await?;
+                let unchanged = after.take_unchanged();
+                write(target, &envelope, &after, &unchanged, origin).await?;
+                if !unchanged.is_empty() {
+                    self.needs_all_changes(origin, LACKS_VALUES)?;
+                }
                 self.check_table(target, &envelope.table)
             }
             (op, _) => rejected(format!(
@@ -313,11 +357,11 @@ impl<'a> EnvelopeReader<'a> {
 async fn write(
     target: &mut Target,
     envelope: &Envelope<'_>,
-    mut after: Input<'_>,
+    after: &Input<'_>,
+    unchanged: &[String],
     origin: Origin<'_>,
 ) -> Result<()> {
-    let unchanged = after.take_unchanged();
-    let row = target.row(&after, origin.later).await?;
+    let row = target.row(after, origin.later).await?;
     let writer = target.created();
     if envelope.op != "u" && unchanged.is_empty() {
         return writer.put(row);

@@ -5,11 +5,13 @@ mod envelope;
 mod inference;
 mod input;
 mod json;
+mod key_times;
 mod plan;
 mod registered;
 mod scalar;
 mod sink;
 mod target;
 
+pub use key_times::KeyTimes;
 pub use plan::check;
 pub use sink::{Origin, TopicSink};

@@ -26,6 +26,8 @@ pub struct Origin<'a> {
     pub partition: i32,
     /// Whether it is in order with the records of all other keys.
     pub is_only_partition: bool,
+    /// Whether compaction may have removed an unread record of its key.
+    pub may_replace_unread: bool,
     /// Records that follow it, which help to choose the types of new columns.
     pub later: &'a [Record],
 }
@@ -44,7 +46,7 @@ impl<'a> TopicSink<'a> {
     /// Loads the table if it exists.
     pub async fn open(
         section: &'a TableSink,
-        context: &Context,
+        context: &'a Context,
         registry: Arc<dyn Registry>,
         memory_bytes: usize,
     ) -> Result<Self> {
@@ -58,7 +60,7 @@ impl<'a> TopicSink<'a> {
             format: section.format,
             target: Target::open(Catalog::new(&config)?, Plan::new(section)?, settings).await?,
             schemas: Schemas::new(registry),
-            envelopes: EnvelopeReader::new(section),
+            envelopes: EnvelopeReader::new(section, context),
             raw_fields: [Field::new("value", DataType::Bytes)],
             raw_layout: OnceCell::new(),
         })

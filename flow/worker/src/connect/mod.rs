@@ -2,9 +2,15 @@
 //! does for SQL jobs.
 
 mod chain;
+#[cfg(feature = "iceberg")]
+mod compaction;
 mod graph;
 #[cfg(feature = "iceberg")]
 mod merge;
+#[cfg(feature = "iceberg")]
+mod offsets;
+#[cfg(feature = "iceberg")]
+mod order;
 mod runtime;
 mod sink;
 mod source;

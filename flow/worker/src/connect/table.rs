@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use flow_connect::kafka::{Start, TOPIC_ID, TopicReader, epoch_position};
+use flow_connect::kafka::{Polled, Start, TOPIC_ID, TopicReader, epoch_position};
 use flow_connect::source::position;
 use flow_connect::table::TableSink;
 use flow_connect::{Error, ErrorPolicy, Record};
@@ -12,16 +12,21 @@ use flow_iceberg::topic::{Origin, TopicSink};
 use flow_iceberg::write::Offsets;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use thalweg_client::{LeaderEpochs, TopicPartition};
+use thalweg_client::{LeaderEpochs, OffsetAt, TopicPartition};
 use tokio::time::{Instant, timeout};
 
 use super::chain::Chain;
-use super::merge::{Merge, Run};
+use super::compaction::CompactionWatch;
+use super::merge::Run;
+use super::offsets::list_offsets;
+use super::order::Order;
 use super::runtime::{Interruption, Runtime, TICK};
 use crate::connectors::kafka::registry;
 use crate::job::{Phase, TableStatus};
 
 const TABLE_UUID: &str = "table";
+const COMPACTION: &str = "compaction";
+const ROUND_START: &str = "round";
 const SET_ASIDE: &str = "set aside";
 /// So many bad records cause a commit, since the checkpoint lists them until then.
 const SET_ASIDE_MAX: usize = 5000;
@@ -41,8 +46,12 @@ struct Drain<'a, 'b> {
     section: &'a TableSink,
     sink: TopicSink<'a>,
     chain: Chain,
-    /// Only if rows replace each other, so that their order matters.
-    merge: Option<Merge>,
+    /// Only if rows replace each other.
+    compaction: Option<CompactionWatch<'a>>,
+    /// Only if they also come from several partitions.
+    order: Option<Order>,
+    /// How many partitions the topic had when the reader was opened.
+    partitions: usize,
     is_only_partition: bool,
     /// Where reading starts unless the table is further. A rollback can return here.
     starts: Offsets,
@@ -67,26 +76,17 @@ pub(super) async fn run<'a>(
         .file
         .meta
         .reader_options_from(Start::FromBeginning(0));
+    // The client has this in its cache, and the reader refreshes it.
+    let count_partitions =
+        async || Ok::<_, Error>(client.topic(&context.topic).await?.partitions.len());
     if has_upserts(section) {
-        let topic = client.find_topic(&context.topic).await;
-        let partitions = topic.map_err(Error::from)?.map(|it| it.partitions.len());
-        let share = memory_bytes / 8 / partitions.unwrap_or(1).max(1);
+        let share = memory_bytes / 8 / count_partitions().await?.max(1);
         let share = share.clamp(MERGED_FETCH_BYTES_MIN, i32::MAX as usize);
         options.fetch_bytes = options.fetch_bytes.min(share as i32);
     }
-    if section.source_table.is_some()
-        && let Ok(configs) = client.topic_configs(&context.topic).await
-        && (configs.get("cleanup.policy")).is_some_and(|it| it.contains("compact"))
-    {
-        context.log(format_args!(
-            "warning: with `source-table`, a deletion is lost if topic '{}' is compacted before \
-             the connector has read it; give each table a topic of its own",
-            context.topic
-        ));
-    }
     let mut reader =
         TopicReader::open(&client, &context.topic, &options, &runtime.positions).await?;
-    runtime.set_position(TOPIC_ID.to_owned(), Some(reader.id.clone().into()));
+    let partitions = count_partitions().await?;
 
     let registry = registry::of_process(&runtime.environment.cluster, None).map_err(Error::from)?;
     let mut sink = TopicSink::open(section, context, Arc::new(registry), memory_bytes).await?;
@@ -99,20 +99,37 @@ pub(super) async fn run<'a>(
         return Err(Error::from(cause).into());
     }
 
-    let mut offsets = sink
+    let stored = sink
         .writer()
         .map(|writer| writer.offsets().clone())
         .unwrap_or_default();
-    for (partition, start) in reader.starts.clone() {
-        let offset = offsets.entry(partition).or_insert(start);
-        if *offset < start {
-            context.log(format_args!(
-                "warning: partition {partition} starts at offset {start}, but the table ends at {offset}"
-            ));
-            *offset = start;
+    let log_starts =
+        list_offsets(&client, &context.topic, &reader.starts, OffsetAt::Earliest).await?;
+    let mut offsets = first_offsets(runtime, &reader.starts, &log_starts, &stored)?;
+    runtime.set_position(TOPIC_ID.to_owned(), Some(reader.id.clone().into()));
+
+    let (mut compaction, mut order) = (None, None);
+    if has_upserts(section) {
+        compaction = Some(CompactionWatch::new(
+            client,
+            context,
+            section.source_table.is_some(),
+            position(&runtime.positions, COMPACTION)?.unwrap_or_default(),
+            &offsets,
+            stored.is_empty(),
+        ));
+        if offsets.len() > 1 {
+            let start = position(&runtime.positions, ROUND_START)?;
+            let resumed =
+                Order::resume(&mut reader, start, &log_starts, &offsets, memory_bytes / 16);
+            order = Some(resumed.await?);
         }
-        reader.seek(partition, *offset);
     }
+    for (partition, offset) in &offsets {
+        reader.seek(*partition, *offset);
+    }
+    // The table keeps the offsets of partitions that are no longer read.
+    offsets = stored.into_iter().chain(offsets).collect();
 
     let mut drain = Drain {
         section,
@@ -125,7 +142,9 @@ pub(super) async fn run<'a>(
                 .collect(),
         )
         .await?,
-        merge: has_upserts(section).then(|| Merge::new(reader.starts.keys().copied())),
+        compaction,
+        order,
+        partitions,
         is_only_partition: reader.starts.len() == 1,
         starts: reader.starts.clone(),
         committed: offsets.clone(),
@@ -149,6 +168,36 @@ pub(super) async fn run<'a>(
     result
 }
 
+/// Where each partition is read from. Reports a gap if that is behind what the table has.
+fn first_offsets(
+    runtime: &Runtime<'_>,
+    starts: &Offsets,
+    log_starts: &Offsets,
+    stored: &Offsets,
+) -> Result<Offsets, Error> {
+    let has_begun = !stored.is_empty() || runtime.positions.contains_key(TOPIC_ID);
+    let mut offsets = Offsets::new();
+    for (&partition, &start) in starts {
+        let is_added = has_begun && !runtime.positions.contains_key(&partition.to_string());
+        let first = start.max(log_starts[&partition]);
+        let needed = match stored.get(&partition) {
+            Some(offset) => *offset,
+            None if is_added => 0,
+            None if has_begun => start,
+            None => first,
+        };
+        if needed < first {
+            runtime.context.gap(format_args!(
+                "partition {partition} of topic '{}' starts at offset {first}, but the table ends \
+                 at {needed}",
+                runtime.context.topic
+            ))?;
+        }
+        offsets.insert(partition, needed.max(first));
+    }
+    Ok(offsets)
+}
+
 fn has_upserts(section: &TableSink) -> bool {
     section.format.is_debezium() || !section.key.is_empty()
 }
@@ -163,25 +212,17 @@ impl Drain<'_, '_> {
                 .await
                 .unwrap_or(Ok(Vec::new()))?
             {
-                due = due.or(Some(Instant::now() + self.section.commit_interval()));
-                let partition = polled.partition;
-                if let Some(merge) = &mut self.merge {
-                    merge.push(polled, reader.is_behind(partition));
-                    reader.set_paused(partition, true);
-                } else {
-                    let (records, polled) = (0..polled.records.len(), Arc::new(polled));
-                    self.stage(Run { polled, records }).await?;
-                }
+                self.receive(polled, &mut reader).await?;
             }
-            while let Some(merge) = &mut self.merge
-                && let Some(run) = merge.pop()
-            {
-                if !merge.holds(run.polled.partition) {
-                    reader.set_paused(run.polled.partition, false);
-                }
-                self.stage(run).await?;
+            self.stage_merged(&mut reader).await?;
+            if due.is_none() && self.staged != self.committed {
+                due = Some(Instant::now() + self.section.commit_interval());
             }
-            if self.runtime.has_dead_letters() {
+            let has_advanced = match &mut self.compaction {
+                Some(compaction) => compaction.advance(&self.committed).await?,
+                None => false,
+            };
+            if has_advanced || self.runtime.has_dead_letters() {
                 self.checkpoint().await?;
             }
 
@@ -197,6 +238,41 @@ impl Drain<'_, '_> {
                 return Ok(Phase::Stopped);
             }
         }
+    }
+
+    async fn receive(
+        &mut self,
+        polled: Polled,
+        reader: &mut TopicReader,
+    ) -> Result<(), Interruption> {
+        if let Some(compaction) = &mut self.compaction {
+            compaction.check(&polled).await?;
+        }
+        let Some(Order { merge, .. }) = &mut self.order else {
+            let (records, polled) = (0..polled.records.len(), Arc::new(polled));
+            return self.stage(Run { polled, records }).await;
+        };
+        let partition = polled.partition;
+        merge.push(polled);
+        reader.set_paused(partition, merge.holds(partition));
+        Ok(())
+    }
+
+    async fn stage_merged(&mut self, reader: &mut TopicReader) -> Result<(), Interruption> {
+        if let Some(order) = &mut self.order {
+            let (client, topic) = (&self.runtime.claim.client, &self.runtime.context.topic);
+            order.begin_round(client, topic, &reader.starts).await?;
+        }
+        while let Some(order) = &mut self.order {
+            let Some(run) = order.merge.pop() else {
+                return Ok(order.end_round(&self.staged)?);
+            };
+            if !order.merge.holds(run.polled.partition) {
+                reader.set_paused(run.polled.partition, false);
+            }
+            self.stage(run).await?;
+        }
+        Ok(())
     }
 
     async fn stage(&mut self, run: Run) -> Result<(), Interruption> {
@@ -220,6 +296,14 @@ impl Drain<'_, '_> {
             }
 
             self.runtime.rows_in += 1;
+            if let Some(order) = &self.order
+                && let Some(cause) = order.objection(partition, input)?
+            {
+                if !self.set_aside.contains(&place) {
+                    Box::pin(self.refuse(place, input, &cause)).await?;
+                }
+                continue;
+            }
             if !has_transforms {
                 self.stage_record(place, input, &polled.records[at + 1..])
                     .await?;
@@ -252,6 +336,10 @@ impl Drain<'_, '_> {
         let origin = Origin {
             partition: place.partition,
             is_only_partition: self.is_only_partition,
+            may_replace_unread: self
+                .compaction
+                .as_ref()
+                .is_some_and(|it| it.may_replace_unread(place.partition, place.offset)),
             later,
         };
         match self.sink.stage(record, origin).await {
@@ -288,6 +376,9 @@ impl Drain<'_, '_> {
         if self.staged == self.committed {
             return Ok(());
         }
+        if has_upserts(self.section) {
+            self.check_partitions().await?;
+        }
         // Dead letters and leader epochs must be stored before the table moves past their records.
         self.checkpoint().await?;
         let started = Instant::now();
@@ -298,6 +389,7 @@ impl Drain<'_, '_> {
         self.runtime.graph.wrote(started.elapsed());
         self.runtime.rows_out += std::mem::take(&mut self.staged_rows);
         (self.committed, self.newly_set_aside) = (self.staged.clone(), 0);
+        self.order.iter_mut().for_each(Order::on_committed);
         self.checkpoint().await?;
 
         if let Some(writer) = self
@@ -309,6 +401,18 @@ impl Drain<'_, '_> {
             self.runtime
                 .context
                 .log(format_args!("warning: maintenance: {cause}"));
+        }
+        Ok(())
+    }
+
+    /// An added partition can have changes that belong before the staged ones.
+    async fn check_partitions(&self) -> Result<(), Error> {
+        let name = &self.runtime.context.topic;
+        let topic = self.runtime.claim.client.refreshed(name, false).await?;
+        if topic.partitions.len() > self.partitions {
+            return Err(Error::Unavailable(format!(
+                "topic '{name}' has new partitions"
+            )));
         }
         Ok(())
     }
@@ -329,6 +433,13 @@ impl Drain<'_, '_> {
         self.set_aside
             .retain(|place| Some(&place.offset) >= self.committed.get(&place.partition));
         runtime.set_position(SET_ASIDE.to_owned(), Some(json!(self.set_aside)));
+        let history = self.compaction.as_ref().map(|it| json!(it.history));
+        runtime.set_position(COMPACTION.to_owned(), history);
+        let round_start = self
+            .order
+            .as_ref()
+            .map_or(&self.committed, |it| &it.committed_round_start);
+        runtime.set_position(ROUND_START.to_owned(), Some(json!(round_start)));
         // A change makes this a transaction, in which a process learns that it has a successor.
         let sums = [&self.committed, &self.staged].map(|it| it.values().sum::<i64>());
         runtime.set_position("progress".to_owned(), Some(json!(sums)));
@@ -340,7 +451,7 @@ impl Drain<'_, '_> {
     fn report(&mut self, unread: u64) {
         let staged = self.staged.values().sum::<i64>() - self.committed.values().sum::<i64>();
         let last = self.sink.writer().and_then(|writer| writer.last_commit());
-        let held = self.merge.as_ref().map_or(0, |merge| merge.held);
+        let held = self.order.as_ref().map_or(0, |it| it.merge.held);
         let lag = unread + held + staged as u64;
         let table = TableStatus {
             name: self.section.table.clone(),

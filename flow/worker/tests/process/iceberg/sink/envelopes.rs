@@ -6,16 +6,10 @@ use serde_json::json;
 use thalweg_model::Timestamp;
 use thalweg_model::batch::NewRecord;
 
-use super::{send, sink_file};
+use super::{catalog, send, sink_file};
 use crate::broker::{batches, record};
 use crate::connectors::rig::Rig;
-use crate::iceberg::lake::Properties;
 use crate::iceberg::scripts::Scripts;
-
-fn catalog(rig: &Rig) -> Properties {
-    let warehouse = rig.workspace.path("lake").display().to_string();
-    [("catalog-type", "hadoop".into()), ("warehouse", warehouse)].into()
-}
 
 fn change(rig: &Rig, op: &str, id: i64, text: &str) {
     let source = json!({"version": "3", "db": "shop", "table": "t"});

@@ -3,9 +3,11 @@
 mod changes;
 mod envelopes;
 mod formats;
+mod gaps;
 mod kills;
 mod lossy;
 mod maintenance;
+mod order;
 mod values;
 
 use thalweg_model::batch::NewRecord;
@@ -14,6 +16,12 @@ use super::lake::Properties;
 use crate::broker::{batches, record};
 use crate::connectors::rig::Rig;
 use crate::harness::{Process, wait_until};
+
+/// A catalog in a directory.
+fn catalog(rig: &Rig) -> Properties {
+    let warehouse = rig.workspace.path("lake").display().to_string();
+    [("catalog-type", "hadoop".into()), ("warehouse", warehouse)].into()
+}
 
 /// Writes a connector from a topic to the table `db.NAME`. `keys` are those of its section.
 fn sink_file(rig: &Rig, mut catalog: Properties, [name, topic]: [&str; 2], meta: &str, keys: &str) {

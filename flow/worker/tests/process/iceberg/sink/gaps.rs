@@ -1,0 +1,197 @@
+//! Records that compaction or retention removes before the connector has read them.
+
+use std::sync::Arc;
+
+use flow_cdc::UNAVAILABLE_VALUE;
+use serde_json::json;
+use thalweg_client::Producer;
+use thalweg_model::Timestamp;
+use thalweg_model::batch::NewRecord;
+
+use super::{catalog, send, sink_file};
+use crate::broker::{Broker, batches, record};
+use crate::connectors::rig::Rig;
+use crate::harness::{TIME_LIMIT, Workspace, wait_until};
+use crate::iceberg::scripts::Scripts;
+
+const PLAIN: &str = "format: debezium-json";
+const CHOSEN: &str = "format: debezium-json, source-table: shop.t";
+
+fn with_compacted_topic() -> Rig {
+    let broker = Broker::start_with("log.cleaner.backoff.ms=100");
+    broker.create("in", 1);
+    broker.admin("topic alter in --set cleanup.policy=compact");
+    Rig {
+        broker,
+        workspace: Workspace::new(""),
+    }
+}
+
+fn envelope(op: &str, id: i64, text: &str) -> [String; 2] {
+    let side = if op == "d" { "before" } else { "after" };
+    let source = json!({"version": "3", "db": "shop", "table": "t"});
+    let value = json!({"op": op, "source": source, side: {"id": id, "text": text}});
+    [json!({"id": id}).to_string(), value.to_string()]
+}
+
+fn change(rig: &Rig, op: &str, id: i64, text: &str) {
+    let [key, value] = envelope(op, id, text);
+    send(rig, "in", key.as_bytes(), Some(value.as_bytes()));
+    if op == "d" {
+        send(rig, "in", key.as_bytes(), None);
+    }
+}
+
+/// Updates the row 0 until compaction has removed an offset. Returns the topic's end.
+fn compact(rig: &Rig, offset: i64) -> i64 {
+    rig.broker
+        .admin("topic alter in --set segment.ms=100 --set min.cleanable.dirty.ratio=0");
+    let ([key, value], mut end) = (envelope("u", 0, "filler"), 0);
+    wait_until("the record is compacted", || {
+        let filler = NewRecord {
+            timestamp: Timestamp(record("").timestamp.0 + end * 1000),
+            key: Some(key.as_bytes()),
+            ..record(&value)
+        };
+        rig.broker.send(batches("in", 0, [filler]));
+        let offsets = rig.broker.read("in", |it| it.offset.value());
+        end = offsets.last().unwrap() + 1;
+        !offsets.contains(&offset)
+    });
+    end
+}
+
+/// Each sink has the rows 1 and 2, and is stopped.
+fn fill(rig: &Rig, sinks: &[[&str; 2]]) {
+    change(rig, "c", 1, "a");
+    change(rig, "c", 2, "b");
+    for [name, keys] in sinks {
+        sink_file(rig, catalog(rig), [name, "in"], "", keys);
+        rig.drain(name, 2);
+    }
+}
+
+fn ids(rig: &Rig, table: &str) -> Vec<String> {
+    Scripts::new(&catalog(rig)).rows(&format!("SELECT id FROM {table} WHERE id > 0"))
+}
+
+#[test]
+fn a_compacted_deletion_stops_the_sinks_that_cannot_use_its_tombstone() {
+    let rig = with_compacted_topic();
+    let other_key = "format: debezium-json, key: [text]";
+    fill(
+        &rig,
+        &[["t", PLAIN], ["chosen", CHOSEN], ["other", other_key]],
+    );
+    change(&rig, "d", 1, "a");
+    let end = compact(&rig, 2);
+
+    rig.drain("t", end);
+    assert_eq!(ids(&rig, "t"), ["2"]);
+    rig.spawn("other")
+        .fails_with("the records' key does not identify the rows");
+    rig.spawn("chosen")
+        .fails_with("at offset 2: with `source-table`");
+    rig.broker
+        .admin("topic alter in --set cleanup.policy=delete --set retention.ms=-1");
+    rig.spawn("chosen")
+        .fails_with("at offset 2: with `source-table`");
+
+    sink_file(
+        &rig,
+        catalog(&rig),
+        ["chosen", "in"],
+        ", on-gap: continue",
+        CHOSEN,
+    );
+    rig.drain("chosen", end);
+}
+
+#[test]
+fn a_tombstone_that_has_expired_unread_stops_the_sink() {
+    let rig = with_compacted_topic();
+    fill(&rig, &[["t", PLAIN]]);
+    change(&rig, "d", 1, "a");
+    rig.broker
+        .admin("topic alter in --set delete.retention.ms=1");
+    let end = compact(&rig, 3);
+
+    let cause = "compaction may have removed deletions";
+    rig.spawn("t").fails_with(cause);
+    rig.broker
+        .admin("topic alter in --set delete.retention.ms=86400000");
+    rig.spawn("t").fails_with(cause);
+    rig.flow("run t.yaml --reset").fails_with(cause);
+
+    sink_file(&rig, catalog(&rig), ["again", "in"], "", PLAIN);
+    rig.drain("again", end);
+    assert_eq!(ids(&rig, "again"), ["2"]);
+}
+
+#[test]
+fn an_update_does_not_inherit_a_value_whose_change_was_compacted() {
+    let rig = with_compacted_topic();
+    fill(&rig, &[["t", PLAIN]]);
+    change(&rig, "u", 1, "changed");
+    change(&rig, "u", 1, UNAVAILABLE_VALUE);
+    compact(&rig, 2);
+    rig.spawn("t")
+        .fails_with("lacks large values that they may have changed");
+}
+
+#[test]
+fn markers_and_aborted_records_are_no_gap() {
+    let rig = with_compacted_topic();
+    rig.broker
+        .admin("topic alter in --set min.compaction.lag.ms=9000000000000");
+    rig.broker.runtime.block_on(async {
+        let producer = Producer::transactional(Arc::clone(&rig.broker.client), "p", TIME_LIMIT);
+        let mut producer = producer.await.unwrap();
+        for id in 1..=3 {
+            let [key, value] = envelope("c", id, "a");
+            let change = NewRecord {
+                key: Some(key.as_bytes()),
+                ..record(&value)
+            };
+            producer.send(batches("in", 0, [change])).await.unwrap();
+            match id {
+                2 => producer.abort().await.unwrap(),
+                _ => producer.commit().await.unwrap(),
+            }
+        }
+    });
+    sink_file(&rig, catalog(&rig), ["t", "in"], "", CHOSEN);
+    rig.drain("t", 6);
+    assert_eq!(ids(&rig, "t"), ["1", "3"]);
+}
+
+#[test]
+fn retention_stops_the_sink_also_in_an_added_partition_and_after_a_reset() {
+    let rig = Rig::new();
+    fill(&rig, &[["t", PLAIN]]);
+    rig.broker.admin("topic add-partitions in --to 2");
+    rig.broker.client.forget("in");
+    rig.broker.send(batches("in", 1, [record("unread")]));
+    rig.broker
+        .admin("topic delete-records in --partition 1 --before-offset 1 --yes");
+    rig.spawn("t")
+        .fails_with("partition 1 of topic 'in' starts at offset 1");
+
+    change(&rig, "d", 1, "a");
+    change(&rig, "c", 3, "c");
+    rig.broker
+        .admin("topic delete-records in --partition 0 --before-offset 4 --yes");
+    for command in ["run t.yaml", "run t.yaml --reset"] {
+        rig.flow(command)
+            .fails_with("starts at offset 4, but the table ends at 2");
+    }
+    sink_file(
+        &rig,
+        catalog(&rig),
+        ["t", "in"],
+        ", on-gap: continue",
+        PLAIN,
+    );
+    rig.drain("t", 6);
+    assert_eq!(ids(&rig, "t"), ["1", "2", "3"]);
+}
