@@ -106,7 +106,6 @@ pub(super) async fn run<'a>(
     let log_starts =
         list_offsets(&client, &context.topic, &reader.starts, OffsetAt::Earliest).await?;
     let mut offsets = first_offsets(runtime, &reader.starts, &log_starts, &stored)?;
-    runtime.set_position(TOPIC_ID.to_owned(), Some(reader.id.clone().into()));
 
     let (mut compaction, mut order) = (None, None);
     if has_upserts(section) {
@@ -155,6 +154,9 @@ pub(super) async fn run<'a>(
         newly_set_aside: 0,
         runtime,
     };
+    // Set any earlier, a failed start would make the next one take all partitions as added.
+    let topic_id = Some(reader.id.clone().into());
+    drain.runtime.set_position(TOPIC_ID.to_owned(), topic_id);
     drain.checkpoint().await?;
     drain.runtime.set_running();
     let result = drain.run(reader).await;
