@@ -106,6 +106,23 @@ fn a_result_of_unknown_type_suits_every_place_and_hides_no_other_error() {
 }
 
 #[test]
+fn naming_the_default_character_set_changes_nothing() {
+    let explain = |clause: &str| {
+        let script = format!(
+            "CREATE TABLE s (a VARCHAR(9) {clause} NOT NULL);
+            INSERT INTO s SELECT CAST(v AS CHAR(2) {clause}) FROM t"
+        );
+        plan(&script).map(|plan| plan.explain())
+    };
+    assert_eq!(
+        explain("CHARACTER SET `UTF-16LE`").unwrap(),
+        explain("").unwrap()
+    );
+    let errors = explain("CHARACTER SET LATIN1").unwrap_err();
+    assert!(errors[0].contains("only CHARACTER SET"), "{errors:?}");
+}
+
+#[test]
 fn patterns_that_flink_lacks_are_refused() {
     for (clauses, error) in [
         ("PATTERN (A | B)", "alternatives"),

@@ -113,6 +113,9 @@ impl Parser {
             _ => return fail(name.position, format!("type {upper} is not supported")),
         };
         self.eat_any(&["PRECISION", "WITHOUT TIME ZONE"]);
+        if matches!(upper.as_str(), "CHAR" | "VARCHAR") {
+            self.clause("CHARACTER SET", Self::character_set)?;
+        }
         let kind = if data_type == DataType::Bytes {
             "BINARY"
         } else {
@@ -138,6 +141,16 @@ impl Parser {
             required_elements,
             summary,
         })
+    }
+
+    /// Accepts Flink's default character set, which generated scripts spell out.
+    fn character_set(&mut self) -> Result {
+        let name = self.name()?;
+        if name.text == "UTF-16LE" {
+            Ok(())
+        } else {
+            fail(name.position, "only CHARACTER SET `UTF-16LE` is supported")
+        }
     }
 
     /// The name that Flink has for a type of PostgreSQL.
