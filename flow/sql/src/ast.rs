@@ -49,6 +49,8 @@ pub(crate) enum Statement {
     },
     Query(Query),
     Set(String, Option<String>),
+    /// `RESET` without a key.
+    ResetAll,
     /// The brackets of a statement set, and statements that only show something in a terminal.
     NoEffect,
 }

@@ -60,6 +60,11 @@ pub trait Connectors {
     /// Validates a table's options for writing, and returns what it accepts.
     fn sink(&self, table: &Table) -> Result<Changelog, String>;
 
+    /// What to change so that a table that accepts only inserts takes updates.
+    fn advice_for_updates(&self, _table: &Table) -> &'static str {
+        "write to a table that accepts updates"
+    }
+
     /// Validates the properties of an Iceberg catalog.
     fn iceberg_catalog(&self, _options: &Options) -> Result<(), String> {
         Err("catalogs of type 'iceberg' are not supported here".to_owned())
@@ -236,6 +241,7 @@ pub fn outline(script: &str) -> Outline {
             Ok(Statement::Set(key, value)) if key == "pipeline.name" => {
                 outline.pipeline_name = value
             }
+            Ok(Statement::ResetAll) if outputs == 0 => outline.pipeline_name = None,
             Ok(Statement::Query(_)) => queries += 1,
             Ok(Statement::Insert { .. }) => writes += 1,
             Ok(Statement::Create {

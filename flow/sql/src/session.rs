@@ -169,7 +169,7 @@ impl<'a> Session<'a> {
         text: &str,
         position: flow_plan::Position,
     ) -> Result<Outcome> {
-        let is_setting = matches!(parsed, Statement::Set(..));
+        let is_setting = matches!(parsed, Statement::Set(..) | Statement::ResetAll);
         let earlier = |name: &Name| self.definitions.get(&planner.full_name(name));
         let defined = match &parsed {
             Statement::Create { name, replaces, .. } if *replaces || !planner.is_declared(name) => {

@@ -123,6 +123,34 @@ fn naming_the_default_character_set_changes_nothing() {
 }
 
 #[test]
+fn reset_without_a_key_removes_all_earlier_settings() {
+    let script = "SET 'pipeline.name' = 'a'; SET 'table.local-time-zone' = 'Asia/Tokyo';
+        CREATE VIEW w AS SELECT 1; RESET; SET 'parallelism.default' = '2'; SELECT * FROM w";
+    let settings = plan(script).unwrap().settings;
+    assert_eq!((settings.name, settings.zone), (None, Zone::UTC));
+    assert_eq!(settings.parallelism, Some(2));
+    assert_eq!(flow_sql::outline(script).pipeline_name, None);
+
+    let excerpt = flow_sql::Excerpt {
+        sink: 0,
+        tables: &[],
+        last_window_end: None,
+    };
+    let for_flink = excerpt.statements(script).unwrap();
+    assert_eq!(
+        Vec::from_iter(for_flink.iter().map(|(_, text)| text.as_str())),
+        [
+            "CREATE VIEW w AS SELECT 1",
+            "SET 'parallelism.default' = '2'",
+            "SELECT * FROM w"
+        ]
+    );
+
+    let errors = plan(&format!("{script}; RESET")).unwrap_err();
+    assert!(errors[0].contains("RESET needs a key"), "{errors:?}");
+}
+
+#[test]
 fn patterns_that_flink_lacks_are_refused() {
     for (clauses, error) in [
         ("PATTERN (A | B)", "alternatives"),

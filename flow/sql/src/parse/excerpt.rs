@@ -54,6 +54,7 @@ impl Excerpt<'_> {
     pub fn statements(&self, script: &str) -> Result<Vec<(Position, String)>> {
         let (lines, mut texts, mut outputs) = (Lines::new(script), Vec::new(), 0);
         let mut undeclared = Vec::from_iter(self.tables);
+        let mut settings = Vec::new();
         for mut parser in statements(script)? {
             parser.eat_any(&["EXECUTE STATEMENT SET BEGIN", "EXECUTE"]);
             let (first, start, adds_jar) = (parser.at, parser.position(), parser.is("ADD JAR"));
@@ -69,6 +70,16 @@ impl Excerpt<'_> {
                     change: Change::Set(_) | Change::Reset(_),
                     ..
                 } => continue,
+                Statement::Set(..) => {
+                    settings.push(start);
+                    (false, None)
+                }
+                // On Flink it would also remove what the session was opened with, such as the
+                // checkpoint interval.
+                Statement::ResetAll => {
+                    texts.retain(|(at, _)| !settings.contains(at));
+                    continue;
+                }
                 Statement::NoEffect if !adds_jar => continue,
                 _ => (false, None),
             };

@@ -95,6 +95,7 @@ impl Parser {
                 self.text_until("="),
                 Some(self.expect("=").map(|()| self.text_until(";"))?),
             ),
+            Some("RESET") if self.class(0).is_none() => Statement::ResetAll,
             Some("RESET") => Statement::Set(self.string()?, None),
             Some("BEGIN STATEMENT SET" | "END") => Statement::NoEffect,
             Some(_) => return Ok(Statement::NoEffect),

@@ -6,7 +6,6 @@ use flow_plan::{Column, Keyed, NestedConstraints, Operator, Position, Sink, Tabl
 use super::Planner;
 use super::bind::Scope;
 use super::constraints::{nested_condition, with_checked_length};
-use super::iceberg::is_iceberg;
 use super::rewrite::null;
 use crate::ast::{Name, Term};
 use crate::{At, KEY_COLUMN, Result, fail};
@@ -241,10 +240,7 @@ impl Planner<'_> {
         match accepts {
             _ if !self.node(input).updates => {}
             Changelog::Append => {
-                let advice = match is_iceberg(&table.options) {
-                    true => "give it a PRIMARY KEY",
-                    false => "use 'upsert-kafka' or the format 'debezium-json'",
-                };
+                let advice = self.connectors.advice_for_updates(&table);
                 return fail(
                     position,
                     format!(

@@ -184,6 +184,7 @@ impl<'a> Planner<'a> {
                 .result(&query, Star::Everything)
                 .and_then(|node| self.print(node, position)),
             Statement::Set(key, value) => self.set(key, value).at(position),
+            Statement::ResetAll => self.reset_all().at(position),
             Statement::NoEffect => Ok(()),
         }
     }

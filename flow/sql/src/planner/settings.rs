@@ -195,4 +195,13 @@ impl Planner<'_> {
         self.plan.settings = settings;
         Ok(())
     }
+
+    pub(super) fn reset_all(&mut self) -> Result<(), String> {
+        // The job takes its name, its S3 endpoint and more from the settings at the script's end.
+        if !self.plan.sinks.is_empty() && !self.plan.settings.all.is_empty() {
+            return Err("after the first INSERT or SELECT, RESET needs a key".to_owned());
+        }
+        self.plan.settings = interpret(BTreeMap::new(), self.default_zone)?;
+        Ok(())
+    }
 }

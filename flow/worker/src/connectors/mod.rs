@@ -15,7 +15,7 @@ mod print;
 mod schedule;
 mod search;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -269,7 +269,7 @@ impl flow_sql::Connectors for BuiltIn {
             }
             Connector::Cdc(_) => return Err(cdc::READ_ONLY.to_owned()),
             Connector::Filesystem => filesystem::FileTable::parse(table)?.changelog(),
-            Connector::LegacyCsv => return Err(legacy_csv::LOOKUPS_ONLY.to_owned()),
+            Connector::LegacyCsv => legacy_csv::check_sink(table)?,
             Connector::Iceberg => iceberg::check_sink(table)?,
             Connector::Jdbc => jdbc::JdbcTable::parse(table)?.changelog(),
             Connector::Search => search::SearchTable::parse(table)?.changelog(),
@@ -278,6 +278,17 @@ impl flow_sql::Connectors for BuiltIn {
             Connector::Datagen => return Err(READ_ONLY.to_owned()),
         };
         check_remaining_options(&table.options).map(|()| changelog)
+    }
+
+    fn advice_for_updates(&self, table: &Table) -> &'static str {
+        match Connector::of(&table.options) {
+            Ok(Connector::Search) if !table.primary_key.is_empty() => "remove now() from 'index'",
+            Ok(Connector::Search | Connector::Jdbc | Connector::Iceberg) => "give it a PRIMARY KEY",
+            Ok(Connector::Filesystem | Connector::LegacyCsv) => {
+                "use 'filesystem' with the format 'debezium-json', or batch mode"
+            }
+            _ => "use 'upsert-kafka' or the format 'debezium-json'",
+        }
     }
 
     fn iceberg_catalog(&self, options: &Options) -> Result<(), String> {
@@ -335,6 +346,9 @@ impl flow_sql::Connectors for BuiltIn {
         match [source, sink].map(|table| Connector::of(&table.options)) {
             [Ok(Connector::Filesystem), Ok(Connector::Filesystem)] => {
                 matches!([source, sink].map(filesystem::FileTable::parse), [Ok(source), Ok(sink)] if source.misses_writes(&sink))
+            }
+            [Ok(Connector::LegacyCsv), _] | [_, Ok(Connector::LegacyCsv)] => {
+                legacy_csv::share_files(source, sink)
             }
             [Ok(Connector::Iceberg), Ok(Connector::Iceberg)] => {
                 let keys = ["uri", "warehouse", "catalog-database", "catalog-table"];
@@ -405,7 +419,7 @@ pub fn open_source(
         Connector::Filesystem => {
             Box::new(filesystem::FileSource::open(source, context, checkpoints)?)
         }
-        Connector::LegacyCsv => return Err(legacy_csv::LOOKUPS_ONLY.to_owned().into()),
+        Connector::LegacyCsv => Box::new(legacy_csv::CsvScan::open(&source.table, &checkpoints)?),
         Connector::Iceberg => iceberg::open_source(source, context, &checkpoints)?,
         Connector::Jdbc => Box::new(jdbc::JdbcScan::open(source, context, &checkpoints)?),
         Connector::Search => return Err(search::WRITE_ONLY.to_owned().into()),
@@ -447,7 +461,7 @@ pub fn open_sink(
             context,
             checkpoints,
         )?),
-        Connector::LegacyCsv => return Err(legacy_csv::LOOKUPS_ONLY.to_owned().into()),
+        Connector::LegacyCsv => Box::new(legacy_csv::CsvSink::open(&sink.table)?),
         Connector::Iceberg => iceberg::open_sink(&sink.table, context, checkpoints)?,
         Connector::Jdbc => Box::new(jdbc::JdbcSink::open(&sink.table, context, checkpoints)?),
         Connector::Search => Box::new(search::SearchSink::open(&sink.table, context)?),
@@ -461,11 +475,11 @@ pub fn open_sink(
 pub(crate) fn guarantee(table: &Table, home: Option<&ClusterConfig>) -> Result<&'static str> {
     Ok(match (Connector::of(&table.options)?, home) {
         (Connector::Blackhole | Connector::Datagen, _) => "discarded",
+        (Connector::LegacyCsv, _) => "by one run; a restart fails because the file exists",
         (_, None) => "written again by each run",
         (Connector::Jdbc, _) => jdbc::JdbcTable::parse(table)?.guarantee(),
         (Connector::Search, _) => search::SearchTable::parse(table)?.guarantee(),
         (Connector::Cdc(_), _) => return Err(cdc::READ_ONLY.to_owned().into()),
-        (Connector::LegacyCsv, _) => return Err(legacy_csv::LOOKUPS_ONLY.to_owned().into()),
         (Connector::Print, _) => "at least once",
         (Connector::Filesystem | Connector::Iceberg, _) => "exactly once",
         (Connector::Kafka | Connector::UpsertKafka, Some(home)) => {
@@ -499,6 +513,7 @@ pub(crate) fn sink_location(options: &Options) -> String {
         "topic",
         "topic-pattern",
         "path",
+        "connector.path",
         "table-name",
         "index",
         "connector",
@@ -515,6 +530,22 @@ pub(crate) fn iceberg_tables(plan: &Plan) -> usize {
     tables
         .filter(|table| Connector::of(&table.options) == Ok(Connector::Iceberg))
         .count()
+}
+
+/// Iceberg reads no option with this prefix, so Flink runs as if they were absent. Other unknown
+/// options are refused, since Iceberg may know them.
+fn ignored_catalog_options(options: &Options) -> impl Iterator<Item = &str> {
+    let keys = options.iter().map(|(key, _)| key);
+    keys.filter(|key| key.starts_with("rest-catalog."))
+}
+
+/// The options of a job's tables that are probably mistakes, and have no effect in Flink either.
+pub(crate) fn ignored_options(plan: &Plan) -> BTreeSet<&str> {
+    let sources = plan.sources.iter().map(|source| &source.table);
+    let tables = sources.chain(plan.sinks.iter().map(|sink| &sink.table));
+    tables
+        .flat_map(|table| ignored_catalog_options(&table.options))
+        .collect()
 }
 
 pub(crate) fn source_ids(plan: &Plan) -> Vec<String> {

@@ -16,7 +16,7 @@ use super::{Bundle, MemoryBudget};
 use crate::catalog::PinnedCatalog;
 use crate::cluster::ClusterConfig;
 use crate::connect::ConnectorJob;
-use crate::connectors::{BuiltIn, cdc, faker, job_options, kafka};
+use crate::connectors::{BuiltIn, cdc, faker, ignored_options, job_options, kafka, legacy_csv};
 use crate::handover::Request;
 use crate::handover::assessment::Assessment;
 use crate::{Error, Result};
@@ -192,7 +192,7 @@ impl Script {
     /// Applies the settings of a plan that was made from this script.
     pub(crate) fn job(&self, mut plan: Plan, name: Option<&str>) -> Result<Job> {
         let file = &self.file;
-        crate::connectors::legacy_csv::check_no_scan(&plan, file)?;
+        legacy_csv::check_parallelism(&plan, file)?;
         job_options::add_to_tables(&mut plan, &self.zone);
         let (mut memory, mut epoch_max) = (None, EPOCH_MAX);
         for (key, value) in &plan.settings.all {
@@ -247,6 +247,12 @@ impl Script {
         for catalog in &job.plan.hive_catalogs {
             tracing::warn!(
                 "{}: catalog `{catalog}` has only the tables that the script declares; its metastore is neither read nor changed",
+                self.file
+            );
+        }
+        for key in ignored_options(&job.plan) {
+            tracing::warn!(
+                "{}: the option '{key}' has no effect, as in Flink; 'header.NAME' sets a header",
                 self.file
             );
         }

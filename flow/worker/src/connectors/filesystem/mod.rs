@@ -187,7 +187,7 @@ impl FileTable {
     }
 }
 
-fn local_path(text: &str) -> Result<PathBuf, String> {
+pub(super) fn local_path(text: &str) -> Result<PathBuf, String> {
     let path = match text.split_once("://") {
         Some(("file", path)) => path,
         Some((scheme, _)) => {

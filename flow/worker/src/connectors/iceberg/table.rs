@@ -9,6 +9,7 @@ use flow_model::{Changelog, Options};
 use flow_plan::{Column, Position, Table};
 
 use crate::catalog::{LiveCatalog, wait};
+use crate::connectors::ignored_catalog_options;
 use crate::connectors::job_options::CHECKPOINT_INTERVAL;
 use crate::connectors::options::TypedOptions;
 
@@ -103,6 +104,7 @@ impl IcebergTable {
         let options = &table.options;
         options.required("catalog-name")?;
         options.accept(&TUNING);
+        options.accept(&Vec::from_iter(ignored_catalog_options(options)));
         options.choice("write-format", &["parquet"])?;
 
         let interval = |key| {
@@ -132,6 +134,7 @@ impl IcebergTable {
 pub(crate) fn check_catalog(options: &Options) -> Result<(), String> {
     Config::from_options(options)?;
     options.accept(&["base-namespace"]);
+    options.accept(&Vec::from_iter(ignored_catalog_options(options)));
     match options.unread().as_slice() {
         [] => Ok(()),
         unknown => Err(format!(

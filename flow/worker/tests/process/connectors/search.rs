@@ -482,3 +482,21 @@ fn mistakes_are_named_without_the_password() {
         logs(&mut workspace.run(), message);
     }
 }
+
+#[test]
+fn a_table_that_cannot_take_updates_says_what_to_change() {
+    for (columns, index, advice) in [
+        ("n INT", "i", "give it a PRIMARY KEY"),
+        (
+            "n INT PRIMARY KEY NOT ENFORCED",
+            "i-{now()|yyyy}",
+            "remove now() from 'index'",
+        ),
+    ] {
+        let sink = table(free_port(), "elasticsearch-7", ["t", index], columns, "");
+        let script = sink + "INSERT INTO t SELECT MAX(n) FROM (VALUES (1), (2)) v(n)";
+        Workspace::new(&script)
+            .flow("check job.sql")
+            .fails_with(advice);
+    }
+}

@@ -264,6 +264,22 @@ fn only_drop_table_drops_a_table() {
 }
 
 #[test]
+fn an_option_that_iceberg_does_not_read_gets_a_warning() {
+    let scripts = Scripts::new(
+        &[
+            ("catalog-type", "hadoop".into()),
+            ("warehouse", "warehouse".into()),
+            ("rest-catalog.realm", "r".into()),
+        ]
+        .into(),
+    );
+    let mut job = scripts.flow("run", "CREATE TABLE t AS SELECT 7 AS n");
+    assert_eq!(job.exit_code(), Some(0), "{}", job.stderr());
+    assert!(job.stderr().contains("'rest-catalog.realm' has no effect"));
+    assert_eq!(scripts.rows("SELECT * FROM t"), ["7"]);
+}
+
+#[test]
 fn what_is_not_supported_is_refused_by_name() {
     let scripts = Scripts::in_directory();
     for (options, message) in [

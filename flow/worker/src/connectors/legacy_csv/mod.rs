@@ -1,38 +1,30 @@
-//! Lookups in a file that is declared with Flink's legacy options,
-//! `'connector.type' = 'filesystem'` and `'format.type' = 'csv'`. It is the only table of files in
-//! which Flink can look rows up.
+//! A file that is declared with Flink's legacy options, `'connector.type' = 'filesystem'` and
+//! `'format.type' = 'csv'`. It is the only table of files in which Flink can look rows up.
 //!
 //! Its dialect is not that of the format `csv`: quotes are ordinary text, an empty number is NULL,
 //! and cells beyond the last column are ignored.
 
-use std::collections::HashMap;
+mod lookup;
+mod scan;
+mod sink;
+
 use std::fs::File;
 use std::io::Read;
 use std::path::PathBuf;
 
-use flow_engine::{LookupTable, Matches};
-use flow_model::{DataType, Value, codec, number};
-use flow_plan::{Lookup, Plan, Table};
+use flow_model::{DataType, Value, number};
+use flow_plan::Table;
 
-use super::Connector;
+pub(crate) use lookup::FileLookup;
+pub(super) use scan::CsvScan;
+pub(crate) use sink::check_parallelism;
+pub(super) use sink::{CsvSink, check_sink};
+
+use super::filesystem::local_path;
 use crate::{Error, Result};
 
-/// The whole file is held in memory, as in Flink.
+/// The whole file is held in memory.
 const FILE_BYTES_MAX: u64 = 16 << 20;
-
-pub(super) const LOOKUPS_ONLY: &str = "a table with 'connector.type' can be used only in a lookup \
-    join; declare it with 'connector', 'path' and 'format'";
-
-/// Refuses a plan that reads such a table as a source.
-pub(crate) fn check_no_scan(plan: &Plan, file: &str) -> Result<(), String> {
-    let mut tables = plan.sources.iter().map(|source| &source.table);
-    match tables.find(|table| Connector::of(&table.options) == Ok(Connector::LegacyCsv)) {
-        Some(Table { position: at, .. }) => {
-            Err(format!("{file}:{}:{}: {LOOKUPS_ONLY}", at.line, at.column))
-        }
-        None => Ok(()),
-    }
-}
 
 /// The validated options of a table.
 pub(super) struct LegacyCsv<'a> {
@@ -48,7 +40,10 @@ impl<'a> LegacyCsv<'a> {
         options.required("format.type")?;
         options.choice("format.type", &["csv"])?;
         let path = options.required("connector.path")?;
-        let path = path.strip_prefix("file://").unwrap_or(path);
+        let path = path
+            .strip_prefix("file://")
+            .or(path.strip_prefix("file:"))
+            .unwrap_or(path);
         if path.contains("://") {
             return Err("option 'connector.path' must name a local file".to_owned());
         }
@@ -57,6 +52,7 @@ impl<'a> LegacyCsv<'a> {
             return Err("option 'format.field-delimiter' must not be empty".to_owned());
         }
         let has_header = options.flag("format.ignore-first-line", false)?;
+        check_fields(table)?;
         if let Some(option) = options.unread().first() {
             return Err(format!("the legacy option '{option}' is not supported"));
         }
@@ -88,6 +84,21 @@ impl<'a> LegacyCsv<'a> {
             String::from_utf8(bytes).map_err(|_| "it is not in UTF-8".to_owned())
         };
         text.map_err(Error::file("read", &self.path))
+    }
+
+    fn rows(&self, text: &str) -> Result<Vec<Vec<Value>>, String> {
+        let text = text.replace("\r\n", "\n");
+        let lines = (text.trim_start_matches('\u{feff}')).split_terminator(['\n', '\r']);
+
+        let mut rows = Vec::new();
+        for (line, number) in lines.zip(1..).skip(self.has_header.into()) {
+            match self.row(line) {
+                Ok(row) => rows.push(row),
+                Err(_) if line.trim().is_empty() => {}
+                Err(cause) => return Err(format!("{}:{number}: {cause}", self.path.display())),
+            }
+        }
+        Ok(rows)
     }
 
     fn row(&self, line: &str) -> Result<Vec<Value>, String> {
@@ -123,40 +134,39 @@ impl<'a> LegacyCsv<'a> {
     }
 }
 
-/// The rows that the file had when the job started, by their encoded keys.
-pub(crate) struct FileLookup(HashMap<Vec<u8>, Matches>);
-
-impl FileLookup {
-    pub(crate) fn open(lookup: &Lookup) -> Result<Self> {
-        let file = LegacyCsv::parse(&lookup.table)?;
-        let text = file.read()?.replace("\r\n", "\n");
-        let lines = (text.trim_start_matches('\u{feff}')).split_terminator(['\n', '\r']);
-
-        let mut rows = HashMap::<_, Vec<_>>::new();
-        for (line, number) in lines.zip(1..).skip(file.has_header.into()) {
-            let row = file.row(line);
-            if row.is_err() && line.trim().is_empty() {
-                continue;
-            }
-            let row = row.map_err(|cause| format!("{}:{number}: {cause}", file.path.display()))?;
-            let key = Vec::from_iter(lookup.keys.iter().map(|(_, column)| row[*column].clone()));
-            if !key.iter().any(Value::is_null) {
-                rows.entry(codec::to_bytes(&key)).or_default().push(row);
-            }
-        }
-        let shared = rows.into_iter().map(|(key, rows)| (key, rows.into()));
-        Ok(Self(shared.collect()))
+/// As in Flink, `format.fields` can only repeat the types of the columns, under any names.
+fn check_fields(table: &Table) -> Result<(), String> {
+    let options = &table.options;
+    if !options
+        .iter()
+        .any(|(key, _)| key.starts_with("format.fields."))
+    {
+        return Ok(());
     }
+
+    for (index, column) in table.columns.iter().enumerate() {
+        let key = |part| format!("format.fields.{index}.{part}");
+        let name = options.required(&key("name"))?;
+        let text = match options.get(&key("data-type")) {
+            Some(text) => text,
+            None => options.required(&key("type"))?,
+        };
+        if !flow_sql::field(name, text).is_ok_and(|it| it.data_type == column.data_type) {
+            return Err(format!(
+                "'format.fields.{index}' has the type {text}, but column `{}` is {}",
+                column.name, column.data_type
+            ));
+        }
+    }
+    Ok(())
 }
 
-impl LookupTable for FileLookup {
-    fn find(&mut self, keys: &[Vec<Value>]) -> Result<Vec<Matches>, String> {
-        let mut encoded = Vec::new();
-        let matches = keys.iter().map(|key| {
-            encoded.clear();
-            codec::put_all(&mut encoded, key);
-            self.0.get(&encoded).cloned().unwrap_or_default()
-        });
-        Ok(matches.collect())
-    }
+/// Whether the path of one table contains that of the other, with either kind of options.
+pub(super) fn share_files(source: &Table, sink: &Table) -> bool {
+    let path = |table: &Table| {
+        let mut keys = ["connector.path", "path"].into_iter();
+        local_path(keys.find_map(|key| table.options.get(key))?).ok()
+    };
+    let paths = path(source).zip(path(sink));
+    paths.is_some_and(|(read, written)| read.starts_with(&written) || written.starts_with(&read))
 }
