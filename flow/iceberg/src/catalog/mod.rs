@@ -104,6 +104,11 @@ impl Catalog {
         }))
     }
 
+    /// Whether an expiry can remove a tag or branch that its writer has not seen.
+    pub(crate) fn can_drop_references(&self) -> bool {
+        matches!(self.0, Backend::Rest(_))
+    }
+
     /// The current version of a table; none if it does not exist.
     pub async fn load(&self, ident: &TableIdent) -> Result<Option<Table>> {
         check_name(ident)?;

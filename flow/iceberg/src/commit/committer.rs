@@ -26,7 +26,7 @@ const DRAFT_AGE_MS_MAX: i64 = 86_400_000;
 const ROW_GROUP_BYTES_MAX: usize = 64 << 20;
 
 pub(crate) struct Committer {
-    catalog: Catalog,
+    pub(crate) catalog: Catalog,
     /// As it was last seen.
     pub(crate) table: Table,
     pub(crate) inventory: Inventory,

@@ -21,6 +21,8 @@ pub(crate) struct Properties {
 }
 
 impl Properties {
+    /// The name of the limit on the length of the metadata log.
+    pub(crate) const VERSIONS_MAX: &str = "write.metadata.previous-versions-max";
     /// History is limited by count, since each commit rewrites the list of all snapshots.
     pub(crate) const OF_NEW_TABLES: [(&str, &str); 6] = [
         (MAINTENANCE, "true"),
@@ -28,7 +30,7 @@ impl Properties {
         ("history.expire.min-snapshots-to-keep", "200"),
         ("history.expire.max-snapshot-age-ms", "600000"),
         ("write.metadata.delete-after-commit.enabled", "true"),
-        ("write.metadata.previous-versions-max", "20"),
+        (Self::VERSIONS_MAX, "20"),
     ];
     /// Iceberg's default for the age of snapshots.
     pub(crate) const FIVE_DAYS_MS: i64 = 5 * 86_400_000;

@@ -8,18 +8,15 @@ use iceberg::spec::{
 };
 use iceberg::{TableRequirement, TableUpdate};
 
-use super::lost_references::{LostReferences, expiry_marker};
+use super::lost_references::{expiry_marker, restore};
 use crate::commit::{Attempts, Committer, Properties, ancestors, now_ms};
 
 /// Each expiry is a commit, and looks at all remaining snapshots.
 const EXPIRED_MIN: usize = 10;
 
 /// Returns the snapshots that the table is known to have lost, and whose files may be deleted.
-pub(super) async fn run(
-    committer: &mut Committer,
-    lost: &mut LostReferences,
-) -> Result<Vec<SnapshotRef>> {
-    lost.restore(committer).await?;
+pub(super) async fn run(committer: &mut Committer) -> Result<Vec<SnapshotRef>> {
+    restore(committer).await?;
     let references = committer.references()?;
     let mut expired = outdated(
         &committer.table.metadata,
@@ -32,7 +29,7 @@ pub(super) async fn run(
 
     // No requirement can exclude a new tag, so the table is read as late as possible.
     committer.reload().await?;
-    lost.restore(committer).await?;
+    restore(committer).await?;
     let references = committer.references()?;
     expired = outdated(
         &committer.table.metadata,
@@ -51,17 +48,15 @@ pub(super) async fn run(
     let removals = expired.iter().map(|snapshot| TableUpdate::RemoveSnapshots {
         snapshot_ids: vec![snapshot.snapshot_id()],
     });
-    let marker = expiry_marker(&committer.table);
+    let marker = expiry_marker(committer);
     committer
         .update(
             unmoved.collect(),
-            removals.chain([marker]).collect(),
+            removals.chain(marker).collect(),
             &mut Attempts::default(),
         )
         .await?;
-    if !lost.restore(committer).await? {
-        return Ok(Vec::new());
-    }
+    restore(committer).await?;
 
     expired.retain(|it| {
         committer

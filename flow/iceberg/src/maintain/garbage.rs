@@ -8,7 +8,7 @@ use flow_connect::Result;
 use futures::{StreamExt, TryStreamExt, stream};
 use iceberg::spec::SnapshotRef;
 
-use super::lost_references::LostReferences;
+use super::lost_references::restore;
 use crate::catalog::Table;
 use crate::commit::{Committer, FileNames, now_ms, read_entries, read_list};
 use crate::storage::failure;
@@ -113,11 +113,7 @@ impl Collector {
 
     /// Deletes the old files of this table's writers that were never committed, or whose deletion
     /// was interrupted.
-    pub(super) async fn remove_orphans(
-        &mut self,
-        committer: &mut Committer,
-        lost: &mut LostReferences,
-    ) -> Result<()> {
+    pub(super) async fn remove_orphans(&mut self, committer: &mut Committer) -> Result<()> {
         let names = FileNames::new(&committer.table.metadata);
         let (mut old, limit_ms) = (HashSet::new(), now_ms() - ORPHAN_AGE_MS_MIN);
         for directory in [&names.data_directory, &names.metadata_directory] {
@@ -133,7 +129,7 @@ impl Collector {
         }
 
         committer.reload().await?;
-        lost.restore(committer).await?;
+        restore(committer).await?;
         let reachable = self.reachable(&committer.table).await?;
         old.retain(|path| !reachable.contains(&Name::of(path)));
         delete(&committer.table, old).await

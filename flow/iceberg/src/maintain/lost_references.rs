@@ -2,6 +2,8 @@
 //!
 //! No requirement of a REST catalog can exclude a new reference, and the catalog drops a reference
 //! together with its snapshot. Afterwards, only the earlier metadata files show that it existed.
+//! An expiry therefore lifts the limit on the metadata log until it has been checked, however many
+//! commits other engines make before its writer is back from a crash.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,12 +13,19 @@ use iceberg::spec::{Snapshot, SnapshotRef, SnapshotReference, SnapshotRetention,
 use iceberg::{TableRequirement, TableUpdate};
 
 use crate::catalog::Table;
-use crate::commit::{Attempts, Committer, new_snapshot_id, now_ms, references};
+use crate::commit::{Attempts, Committer, Properties, new_snapshot_id, now_ms, references};
 use crate::storage::failure;
 
 /// The table property with the metadata file from which the latest expiry chose its snapshots. By
 /// it, the next writer finishes the check after a crash.
 const EXPIRY_BASE: &str = "thalweg.expiry-base";
+/// The table property with the base of the last expiry that needs no further check.
+const CHECKED_BASE: &str = "thalweg.expiry-checked";
+/// The table property that keeps the limit on the metadata log while that is lifted.
+const USUAL_VERSIONS_MAX: &str = "thalweg.previous-versions-max";
+const UNLIMITED_VERSIONS: &str = "1000000000";
+/// Iceberg's limit for a table without the property.
+const DEFAULT_VERSIONS_MAX: &str = "100";
 
 struct Lost {
     name: String,
@@ -24,37 +33,72 @@ struct Lost {
     snapshot: SnapshotRef,
 }
 
-#[derive(Default)]
-pub(super) struct LostReferences {
-    /// The base of the last expiry that needs no further check.
-    checked: Option<String>,
+fn set_properties<const N: usize>(pairs: [(&str, &str); N]) -> TableUpdate {
+    let updates = pairs
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .into();
+    TableUpdate::SetProperties { updates }
 }
 
-/// The update that each expiry of this version of a table must include.
-pub(super) fn expiry_marker(table: &Table) -> TableUpdate {
-    TableUpdate::SetProperties {
-        updates: HashMap::from([(EXPIRY_BASE.to_owned(), table.metadata_location.clone())]),
-    }
+fn usual_versions_max(metadata: &TableMetadata) -> &str {
+    let get = |key| metadata.properties().get(key).map(String::as_str);
+    let usual = match get(Properties::VERSIONS_MAX) {
+        Some(UNLIMITED_VERSIONS) => get(USUAL_VERSIONS_MAX),
+        other => other,
+    };
+    usual.unwrap_or(DEFAULT_VERSIONS_MAX)
+}
+
+/// The update that each expiry of the present version of a table must include.
+pub(super) fn expiry_marker(committer: &Committer) -> Option<TableUpdate> {
+    committer.catalog.can_drop_references().then(|| {
+        set_properties([
+            (EXPIRY_BASE, &committer.table.metadata_location),
+            (
+                USUAL_VERSIONS_MAX,
+                usual_versions_max(&committer.table.metadata),
+            ),
+            (Properties::VERSIONS_MAX, UNLIMITED_VERSIONS),
+        ])
+    })
 }
 
 fn base_of(metadata: &TableMetadata) -> Option<&String> {
     metadata.properties().get(EXPIRY_BASE)
 }
 
-impl LostReferences {
-    /// Checks the latest expiry. Returns false if the metadata log does not reach back to it.
-    pub(super) async fn restore(&mut self, committer: &mut Committer) -> Result<bool> {
-        let base = base_of(&committer.table.metadata).cloned();
-        let Some(base) = base.filter(|it| self.checked.as_ref() != Some(it)) else {
-            return Ok(true);
-        };
-        let (lost, is_complete) = find(&committer.table, &base).await?;
-        for one in lost {
-            put_back(committer, &one).await?;
-        }
-        self.checked = Some(base);
-        Ok(is_complete)
+/// Checks the latest expiry. Fails once if the metadata log does not reach back to it.
+pub(super) async fn restore(committer: &mut Committer) -> Result<()> {
+    let metadata = &committer.table.metadata;
+    let checked = metadata.properties().get(CHECKED_BASE);
+    let Some(base) = base_of(metadata).filter(|it| checked != Some(it)).cloned() else {
+        return Ok(());
+    };
+    let (lost, is_complete) = find(&committer.table, &base).await?;
+    for one in lost {
+        put_back(committer, &one).await?;
     }
+
+    // If this is not applied, the next check finds nothing to restore, and repeats it.
+    let update = set_properties([
+        (CHECKED_BASE, &base),
+        (
+            Properties::VERSIONS_MAX,
+            usual_versions_max(&committer.table.metadata),
+        ),
+    ]);
+    committer
+        .update(Vec::new(), vec![update], &mut Attempts::default())
+        .await?;
+    if is_complete {
+        return Ok(());
+    }
+    Err(format!(
+        "the metadata log of table {} does not reach back to {base}, so a tag or branch that was \
+         created during the expiry after that version may be missing",
+        committer.table.ident
+    )
+    .into())
 }
 
 /// What expiries have removed since the version `base`, and whether all those versions were seen.

@@ -10,14 +10,12 @@ use flow_connect::Result;
 
 use crate::commit::{Committer, now_ms};
 use garbage::Collector;
-use lost_references::LostReferences;
 
 const ORPHAN_INTERVAL_MS: i64 = 86_400_000;
 
 #[derive(Default)]
 pub(crate) struct Maintenance {
     collector: Collector,
-    lost: LostReferences,
     orphans_due_ms: i64,
 }
 
@@ -32,7 +30,7 @@ impl Maintenance {
             return compacted;
         }
 
-        let expired = expiry::run(committer, &mut self.lost).await?;
+        let expired = expiry::run(committer).await?;
         if !expired.is_empty() {
             self.collector
                 .remove_files_of(&committer.table, &expired)
@@ -40,9 +38,7 @@ impl Maintenance {
         }
         if now_ms() >= self.orphans_due_ms {
             self.orphans_due_ms = now_ms() + ORPHAN_INTERVAL_MS;
-            self.collector
-                .remove_orphans(committer, &mut self.lost)
-                .await?;
+            self.collector.remove_orphans(committer).await?;
         }
         compacted
     }

@@ -348,7 +348,9 @@ async fn a_tag_that_a_rest_catalog_drops_with_an_expiry_is_restored() {
         if !call.body.as_ref()?.contains("remove-snapshots") {
             return call.forward();
         }
-        let name = names.next()?;
+        let Some(name) = names.next() else {
+            return call.forward();
+        };
         let update = json!({
             "action": "set-snapshot-ref", "type": "tag", "ref-name": name,
             "snapshot-id": target.recv().ok()?,
@@ -385,9 +387,13 @@ async fn a_tag_that_a_rest_catalog_drops_with_an_expiry_is_restored() {
             _ => {}
         }
     }
+    // Other commits would push the expiry out of a metadata log of the usual length.
+    for value in 25..50 {
+        pairs.writer.commit([(0, value)].into()).await.unwrap();
+    }
     Pairs::open(&catalog, "only", &definition)
         .await
-        .commit(25)
+        .commit(50)
         .await;
 
     let found = lake.python(
@@ -396,4 +402,6 @@ for name in ['seen', 'interrupted', 'main']:
     print(table.scan().use_ref(name).to_arrow()['v'].to_pylist())",
     );
     assert_eq!(found, "[2]\n[14]\n[24]");
+    let table = catalog.load(&ident("t")).await.unwrap().unwrap();
+    assert_eq!(table.metadata.metadata_log().len(), 20);
 }
