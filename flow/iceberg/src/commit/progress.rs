@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use iceberg::spec::{SnapshotRef, TableMetadata};
 use serde::{Deserialize, Serialize};
 
+const KEY_PREFIX: &str = "thalweg.progress.";
+
 /// For each partition of a topic, the offset before which the table has everything.
 pub type Offsets = BTreeMap<i32, i64>;
 
@@ -29,9 +31,27 @@ pub(crate) fn ancestors(
     chain.take(metadata.snapshots().len())
 }
 
+/// The writers whose ids have this suffix, without it, each with its offsets.
+pub(crate) fn writers_ending_in(
+    metadata: &TableMetadata,
+    suffix: &str,
+) -> Result<BTreeMap<String, Offsets>, String> {
+    let mut writers = BTreeMap::new();
+    for key in metadata.properties().keys() {
+        if let Some(name) = key
+            .strip_prefix(KEY_PREFIX)
+            .and_then(|id| id.strip_suffix(suffix))
+            && let Some(progress) = Progress::read(metadata, key)?
+        {
+            writers.insert(name.to_owned(), progress.offsets);
+        }
+    }
+    Ok(writers)
+}
+
 impl Progress {
     pub(super) fn key(writer_id: &str) -> String {
-        format!("thalweg.progress.{writer_id}")
+        format!("{KEY_PREFIX}{writer_id}")
     }
 
     /// None if the current snapshot has nothing of this writer.

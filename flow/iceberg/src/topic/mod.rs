@@ -5,13 +5,13 @@ mod envelope;
 mod inference;
 mod input;
 mod json;
-mod key_times;
+mod origin;
 mod plan;
 mod registered;
 mod scalar;
+mod shortcut;
 mod sink;
 mod target;
 
-pub use key_times::KeyTimes;
 pub use plan::check;
 pub use sink::{Origin, TopicSink};

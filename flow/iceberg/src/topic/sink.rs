@@ -1,6 +1,7 @@
 //! Stages one record at a time, in the format that the connector names.
 
 use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use flow_connect::table::{RecordFormat, TableSink};
@@ -16,8 +17,9 @@ use super::plan::Plan;
 use super::registered::Schemas;
 use super::target::{ORIGIN, Target, key_row};
 use crate::catalog::{Catalog, Config};
+use crate::commit::writers_ending_in;
 use crate::schema::Layout;
-use crate::write::{Settings, TableWriter};
+use crate::write::{Arrival, Offsets, Settings, TableWriter};
 
 /// Where a record is in its topic.
 #[derive(Clone, Copy)]
@@ -28,6 +30,8 @@ pub struct Origin<'a> {
     pub is_only_partition: bool,
     /// Whether compaction may have removed an unread record of its key.
     pub may_replace_unread: bool,
+    /// Whether only its key and timestamp are noted, and nothing is staged.
+    pub is_recalled: bool,
     /// Records that follow it, which help to choose the types of new columns.
     pub later: &'a [Record],
 }
@@ -40,6 +44,14 @@ pub struct TopicSink<'a> {
     envelopes: EnvelopeReader<'a>,
     raw_fields: [Field; 1],
     raw_layout: OnceCell<Layout>,
+    /// The newest timestamp of the deletions that came before the table, and so before the types
+    /// by which their keys could be noted.
+    unnoted_until: Option<i64>,
+}
+
+/// What follows the job's name in the id of a writer.
+fn topic_suffix(context: &Context) -> String {
+    format!(".{}.{}", context.topic, context.topic_id)
 }
 
 impl<'a> TopicSink<'a> {
@@ -52,7 +64,7 @@ impl<'a> TopicSink<'a> {
     ) -> Result<Self> {
         let config = Config::from_options(&section.catalog(Some(&context.secrets))?)?;
         let settings = Settings {
-            writer_id: format!("{}.{}.{}", context.name, context.topic, context.topic_id),
+            writer_id: format!("{}{}", context.name, topic_suffix(context)),
             memory_bytes,
             key: section.key.clone(),
         };
@@ -63,6 +75,7 @@ impl<'a> TopicSink<'a> {
             envelopes: EnvelopeReader::new(section, context),
             raw_fields: [Field::new("value", DataType::Bytes)],
             raw_layout: OnceCell::new(),
+            unnoted_until: None,
         })
     }
 
@@ -71,8 +84,63 @@ impl<'a> TopicSink<'a> {
         self.target.writer.as_mut()
     }
 
+    /// The jobs that have written the connector's topic to the table, each with its offsets.
+    pub fn jobs(&self, context: &Context) -> Result<BTreeMap<String, Offsets>> {
+        let Some(writer) = &self.target.writer else {
+            return Ok(BTreeMap::new());
+        };
+        Ok(writers_ending_in(
+            &writer.table().metadata,
+            &topic_suffix(context),
+        )?)
+    }
+
+    fn compaction_property(&self) -> String {
+        format!("thalweg.compacted-until.{}", self.target.settings.writer_id)
+    }
+
+    /// The offsets before which records may have replaced unread ones, as the table stores them.
+    pub fn compacted_until(&self) -> Result<Offsets> {
+        let (key, writer) = (self.compaction_property(), self.target.writer.as_ref());
+        match writer.and_then(|it| it.table().metadata.properties().get(&key)) {
+            Some(text) => serde_json::from_str(text)
+                .map_err(|cause| format!("'{key}' is damaged: {cause}").into()),
+            None => Ok(Offsets::new()),
+        }
+    }
+
+    /// Makes the next commit store [`Self::compacted_until`], which thus outlives a reset.
+    pub fn set_compacted_until(&mut self, offsets: &Offsets) {
+        let key = self.compaction_property();
+        if let Some(writer) = self.writer().filter(|_| !offsets.is_empty()) {
+            writer.set_property(key, serde_json::json!(offsets).to_string());
+        }
+    }
+
     /// Returns whether the record changes the table.
     pub async fn stage(&mut self, record: &Record, origin: Origin<'_>) -> Result<bool> {
+        let arrival = (!origin.is_only_partition).then_some(Arrival {
+            partition: origin.partition,
+            timestamp: record.timestamp.unwrap_or(i64::MIN),
+            is_recalled: origin.is_recalled,
+        });
+        self.target.set_arrival(arrival);
+        let is_change = self.stage_change(record, origin).await?;
+
+        let timestamp = arrival.map(|it| it.timestamp);
+        match &self.target.writer {
+            None => self.unnoted_until = self.unnoted_until.max(timestamp),
+            Some(writer) if timestamp < self.unnoted_until && !writer.key().is_empty() => {
+                let cause =
+                    "timestamps go back, so the deletions before the first row are read again";
+                return Err(Error::Unavailable(cause.to_owned()));
+            }
+            Some(_) => {}
+        }
+        Ok(is_change)
+    }
+
+    async fn stage_change(&mut self, record: &Record, origin: Origin<'_>) -> Result<bool> {
         let target = &mut self.target;
         let mut row = match (self.format, record.value.as_deref()) {
             (RecordFormat::DebeziumJson, _) => {

@@ -11,7 +11,7 @@ use super::json::read_row;
 use super::plan::Plan;
 use crate::catalog::Catalog;
 use crate::schema::{columns_of, evolve, list_of, new_schema, optional, struct_of};
-use crate::write::{Settings, TableWriter, creation};
+use crate::write::{Arrival, Settings, TableWriter, creation};
 
 /// The column that says which record a row is from.
 pub(super) const ORIGIN: &str = "_kafka";
@@ -24,6 +24,8 @@ pub(super) struct Target {
     pub(super) settings: Settings,
     /// None while the table does not exist.
     pub(super) writer: Option<TableWriter>,
+    /// That of the record which is being staged.
+    arrival: Option<Arrival>,
 }
 
 fn origin_column() -> NestedFieldRef {
@@ -56,7 +58,15 @@ impl Target {
             plan,
             settings,
             writer,
+            arrival: None,
         })
+    }
+
+    pub(super) fn set_arrival(&mut self, arrival: Option<Arrival>) {
+        self.arrival = arrival;
+        if let Some(writer) = &mut self.writer {
+            writer.arrival = arrival;
+        }
     }
 
     /// For use after [`Self::row`].
@@ -185,6 +195,7 @@ impl Target {
                 )));
             }
         }
+        writer.arrival = self.arrival;
         self.writer = Some(writer);
         Ok(())
     }

@@ -164,6 +164,18 @@ impl KeyIndex {
         Ok(found)
     }
 
+    /// The number of rows whose key passes a test.
+    pub(super) fn count(&self, test: impl Fn(&[u8]) -> Result<bool>) -> Result<u64> {
+        let select = self.database.prepare("SELECT key, file FROM entries");
+        let (mut select, mut count) = (select.map_err(unavailable)?, 0);
+        let entries = select.query_map([], |row| <(Vec<u8>, i64)>::try_from(row));
+        for entry in entries.map_err(unavailable)? {
+            let (key, number) = entry.map_err(unavailable)?;
+            count += u64::from(self.files.contains_key(&number) && test(&key)?);
+        }
+        Ok(count)
+    }
+
     /// For a key whose rows were deleted. It must come before the index follows that commit.
     pub(super) fn forget(&mut self, key: &[u8]) -> Result<()> {
         let delete = self

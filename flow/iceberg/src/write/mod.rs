@@ -3,13 +3,17 @@
 
 mod definition;
 mod index;
+mod key_times;
 mod partitioning;
 mod spool;
+#[cfg(test)]
+mod tests;
 mod upserts;
 mod writer;
 
 pub use crate::commit::Offsets;
 pub use definition::Definition;
 pub(crate) use definition::creation;
+pub(crate) use key_times::Arrival;
 pub use partitioning::Partitioning;
 pub use writer::{Committed, Settings, TableWriter};

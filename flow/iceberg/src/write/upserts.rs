@@ -8,6 +8,7 @@ use flow_model::{Value, codec};
 use iceberg::spec::{NestedFieldRef, Schema};
 
 use super::index::{KeyIndex, Location};
+use super::key_times::{Arrival, KeyTimes};
 use crate::commit::{Committer, Draft};
 use crate::files::{Positions, write_deletes};
 use crate::schema::{conform, member};
@@ -25,6 +26,7 @@ pub(super) struct Upserts {
     bytes: usize,
     bytes_max: usize,
     index: KeyIndex,
+    pub(super) times: KeyTimes,
 }
 
 struct NewRow {
@@ -71,6 +73,7 @@ impl Upserts {
             bytes: 0,
             bytes_max: memory_bytes / 4,
             index: KeyIndex::new(memory_bytes / 8)?,
+            times: KeyTimes::new(memory_bytes / 16)?,
         })
     }
 
@@ -94,6 +97,17 @@ impl Upserts {
             codec::put(&mut key, &value);
         }
         Ok(key)
+    }
+
+    /// Whether a change of a key is to be staged. It is rejected if a newer one has overtaken it.
+    pub(super) fn admits(&self, key: &[u8], arrival: Option<Arrival>) -> Result<bool> {
+        arrival.map_or(Ok(true), |it| {
+            self.times.note(key, it).map(|()| !it.is_recalled)
+        })
+    }
+
+    pub(super) fn count_rows_without_arrival(&self) -> Result<u64> {
+        self.index.count(|key| Ok(!self.times.has(key)?))
     }
 
     /// Without a row, the key is deleted.

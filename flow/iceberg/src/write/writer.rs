@@ -11,7 +11,7 @@ use iceberg::{TableIdent, TableRequirement, TableUpdate};
 use super::partitioning::Partitioner;
 use super::spool::Spool;
 use super::upserts::Upserts;
-use super::{Definition, Offsets};
+use super::{Arrival, Definition, Offsets};
 use crate::catalog::{Catalog, Table};
 use crate::commit::{Attempts, Committer, Draft};
 use crate::files::RollingWriter;
@@ -58,6 +58,8 @@ pub struct TableWriter {
     /// Whether the next commit removes all stored rows.
     is_truncated: bool,
     properties: HashMap<String, String>,
+    /// That of the next changes, if the topic's partitions are merged by their timestamps.
+    pub(crate) arrival: Option<Arrival>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -121,6 +123,7 @@ impl TableWriter {
             upserts: None,
             is_truncated: false,
             properties: HashMap::new(),
+            arrival: None,
         };
         writer.set_key(&settings.key)?;
         Ok(writer)
@@ -180,6 +183,31 @@ impl TableWriter {
         }
     }
 
+    pub(crate) fn table(&self) -> &Table {
+        &self.committer.table
+    }
+
+    /// Makes the next commit set a table property.
+    pub(crate) fn set_property(&mut self, key: String, value: String) {
+        self.properties.insert(key, value);
+    }
+
+    /// From now on, changes replace those that have arrived so far, whatever their timestamps.
+    pub fn forget_arrivals(&self) -> Result<()> {
+        self.upserts.iter().try_for_each(|it| it.times.clear())
+    }
+
+    /// The number of stored rows for whose key no change has arrived. None without a key.
+    pub async fn count_rows_without_arrival(&mut self) -> Result<Option<u64>> {
+        let Some(upserts) = &mut self.upserts else {
+            return Ok(None);
+        };
+        upserts
+            .refresh(&mut self.committer, self.schema.as_struct().fields())
+            .await?;
+        upserts.count_rows_without_arrival().map(Some)
+    }
+
     /// Matches the fields of an input to columns by name. The next commit adds and widens columns.
     pub fn bind(&mut self, fields: &[Field]) -> Result<Layout> {
         self.adopt(self.evolved(&columns_of(fields).map_err(Error::Rejected)?)?)?;
@@ -217,12 +245,15 @@ impl TableWriter {
     pub(crate) fn put(&mut self, mut row: Vec<Value>) -> Result<()> {
         self.check_row(&mut row, &[]).map_err(Error::Rejected)?;
         let Some(upserts) = &mut self.upserts else {
-            return self.spool.push(&self.partition, &row);
+            return match self.arrival {
+                Some(arrival) if arrival.is_recalled => Ok(()),
+                _ => self.spool.push(&self.partition, &row),
+            };
         };
-        upserts.set(
-            upserts.key_of(self.schema.as_struct().fields(), &row)?,
-            Some(&row),
-        );
+        let key = upserts.key_of(self.schema.as_struct().fields(), &row)?;
+        if upserts.admits(&key, self.arrival)? {
+            upserts.set(key, Some(&row));
+        }
         Ok(())
     }
 
@@ -232,7 +263,10 @@ impl TableWriter {
             .upserts
             .as_mut()
             .ok_or_else(|| Error::Rejected(NEEDS_KEY.to_owned()))?;
-        upserts.set(upserts.key_of(self.schema.as_struct().fields(), row)?, None);
+        let key = upserts.key_of(self.schema.as_struct().fields(), row)?;
+        if upserts.admits(&key, self.arrival)? {
+            upserts.set(key, None);
+        }
         Ok(())
     }
 
@@ -254,6 +288,12 @@ impl TableWriter {
             upserts.key_of(columns, old)?,
             upserts.key_of(columns, &row)?,
         ];
+        if old_key != key {
+            upserts.admits(&old_key, self.arrival)?;
+        }
+        if !upserts.admits(&key, self.arrival)? {
+            return Ok(());
+        }
 
         if unchanged.is_empty() {
             upserts.set(old_key, None);

@@ -40,7 +40,17 @@ pub(super) struct History {
     /// change of the topic's configuration brings no record back.
     tombstone_life_ms: Option<i64>,
     /// The records before these offsets may have replaced unread ones.
-    replacing_until: Offsets,
+    pub(super) replacing_until: Offsets,
+}
+
+impl History {
+    /// Without a checkpoint, only what the table stores is known.
+    pub(super) fn after_reset(replacing_until: Offsets) -> Self {
+        Self {
+            replacing_until,
+            ..Self::default()
+        }
+    }
 }
 
 pub(super) struct CompactionWatch<'a> {
@@ -58,32 +68,38 @@ pub(super) struct CompactionWatch<'a> {
     fetched: Offsets,
     /// Up to these offsets, nothing was read that a tombstone could delete.
     empty_at: Offsets,
+    /// The topic's end when reading began. What was compacted before, and how, is not known.
+    first_ends: Offsets,
+    /// Whether the table then had nothing of the topic.
+    is_backfill: bool,
+    has_asked_for_comparison: bool,
     has_warned: bool,
 }
 
 impl<'a> CompactionWatch<'a> {
-    /// Reading starts at `offsets`. `is_new` says that the table has nothing of the topic yet.
-    pub(super) fn new(
+    /// Reading starts at `offsets`.
+    pub(super) async fn new(
         client: Arc<Client>,
         context: &'a Context,
         shares_keys: bool,
         mut history: History,
         offsets: &Offsets,
-        is_new: bool,
-    ) -> Self {
+        is_backfill: bool,
+    ) -> Result<Self> {
         // A rollback can move the table before the mark.
         history
             .mark
             .take_if(|it| !has_reached(offsets, &it.offsets));
         let mut empty_at = Offsets::new();
-        if is_new {
+        if is_backfill {
             empty_at.clone_from(offsets);
             history.mark = Some(Mark {
                 offsets: offsets.clone(),
                 time_ms: clock::now_ms(),
             });
         }
-        Self {
+        Ok(Self {
+            first_ends: list_offsets(&client, &context.topic, offsets, OffsetAt::Latest).await?,
             client,
             context,
             stored_in: context.topic.clone(),
@@ -93,8 +109,10 @@ impl<'a> CompactionWatch<'a> {
             next_mark_due_ms: 0,
             fetched: offsets.clone(),
             empty_at,
+            is_backfill,
+            has_asked_for_comparison: false,
             has_warned: false,
-        }
+        })
     }
 
     /// Whether compaction may have removed an unread record with the key of this one.
@@ -129,28 +147,29 @@ impl<'a> CompactionWatch<'a> {
     }
 
     /// Reports a gap if the table could be wrong without the records that a response lacks.
-    pub(super) async fn check(&mut self, polled: &Polled) -> Result<()> {
+    /// Returns whether only a comparison of the table's keys with the topic's can tell, because
+    /// `delete.retention.ms` may have been lower while the connector was stopped.
+    pub(super) async fn check(&mut self, polled: &Polled) -> Result<bool> {
         let partition = polled.partition;
         let start = self.fetched.insert(partition, polled.next_offset);
         let skipped = skipped_offsets(start.unwrap_or_default(), polled);
         if skipped.is_empty() || self.has_warned {
-            return Ok(());
+            return Ok(false);
         }
 
         let life_ms = match self.tombstone_life_ms().await {
             Err(Error::Failed(cause)) => Err(cause),
             Err(error) => return Err(error),
-            Ok(_) if let Some(least) = self.history.tombstone_life_ms => Ok(least),
-            // Views and topics from an edge skip offsets too.
-            Ok(_) => return Ok(()),
+            Ok(_) => Ok(self.history.tombstone_life_ms),
         };
         let Some(affected) = self.find_removed(partition, &skipped).await? else {
-            return Ok(());
+            return Ok(false);
         };
         self.history.replacing_until.insert(partition, affected.end);
 
         let mark = self.history.mark.as_ref();
         let behind_ms = mark.map_or(i64::MAX, |it| clock::now_ms() - it.time_ms);
+        let is_old = Some(&affected.start) < self.first_ends.get(&partition);
         let cause = match life_ms {
             Err(cause) => format!("they may have been compacted, and the connector {cause}"),
             Ok(_) if self.shares_keys => {
@@ -158,7 +177,12 @@ impl<'a> CompactionWatch<'a> {
                  and tombstones name no table; give each table a topic of its own"
                     .to_owned()
             }
-            Ok(life_ms)
+            Ok(None) if !(is_old && self.is_backfill) => {
+                "the topic was compacted for a while, or an edge node has left them out, and they \
+                 may have been deletions"
+                    .to_owned()
+            }
+            Ok(Some(life_ms))
                 if behind_ms >= life_ms && start != self.empty_at.get(&partition).copied() =>
             {
                 format!(
@@ -166,13 +190,17 @@ impl<'a> CompactionWatch<'a> {
                  may have removed deletions; drop the table and use --reset to write it again"
                 )
             }
-            Ok(_) => return Ok(()),
+            Ok(_) if is_old && !self.is_backfill => {
+                return Ok(!std::mem::replace(&mut self.has_asked_for_comparison, true));
+            }
+            Ok(_) => return Ok(false),
         };
         self.has_warned = true;
         self.context.gap(format_args!(
             "partition {partition} of topic '{}' lacks unread records at offset {}: {cause}",
             self.context.topic, affected.start
-        ))
+        ))?;
+        Ok(false)
     }
 
     /// The present value, which the history also notes. None unless the topic is compacted.

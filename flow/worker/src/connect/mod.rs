@@ -11,11 +11,15 @@ mod merge;
 mod offsets;
 #[cfg(feature = "iceberg")]
 mod order;
+#[cfg(feature = "iceberg")]
+mod recall;
 mod runtime;
 mod sink;
 mod source;
 #[cfg(feature = "iceberg")]
 mod table;
+#[cfg(feature = "iceberg")]
+mod table_start;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 //! The offsets of all partitions that a table's connector reads.
 
+use flow_connect::source::Positions;
 use flow_connect::{Error, Result};
 use flow_iceberg::write::Offsets;
 use thalweg_client::{Client, OffsetAt};
@@ -17,6 +18,14 @@ pub(super) async fn list_offsets(
     let offsets: Option<Offsets> = offsets.collect();
     offsets
         .ok_or_else(|| Error::Unavailable(format!("a partition of topic '{topic}' has no offset")))
+}
+
+/// The same offsets, named as in a checkpoint.
+pub(super) fn as_positions(offsets: &Offsets) -> Positions {
+    let named = offsets
+        .iter()
+        .map(|(partition, offset)| (partition.to_string(), (*offset).into()));
+    named.collect()
 }
 
 /// Whether no partition is before its goal.

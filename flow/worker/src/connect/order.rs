@@ -1,22 +1,22 @@
 //! Keeps the records of a key in order when they are in several partitions.
 //!
 //! It gives a [`Merge`] its rounds. Timestamps that go back within a partition can mislead the
-//! merge, so each record is also compared with the earlier ones of its key in the same round.
+//! merge, so the writer also compares each change with those of its key in the same round.
 
+use flow_connect::Result;
 use flow_connect::kafka::TopicReader;
-use flow_connect::{Record, Result};
-use flow_iceberg::topic::KeyTimes;
+use flow_iceberg::topic::TopicSink;
 use flow_iceberg::write::Offsets;
 use thalweg_client::{Client, OffsetAt};
 use tokio::time::Instant;
 
 use super::merge::Merge;
 use super::offsets::{has_reached, list_offsets};
-use super::runtime::TICK;
+use super::recall::recall_keys;
+use super::runtime::{Runtime, TICK};
 
 pub(super) struct Order {
     pub(super) merge: Merge,
-    times: KeyTimes,
     /// Where the current or the next round starts.
     round_start: Offsets,
     /// The same as of the table's last commit, for the checkpoint.
@@ -29,42 +29,24 @@ impl Order {
     /// Continues at `offsets`, after reading the keys of the interrupted round again. That moves
     /// the reader.
     pub(super) async fn resume(
+        runtime: &mut Runtime<'_>,
+        sink: &mut TopicSink<'_>,
         reader: &mut TopicReader,
         round_start: Option<Offsets>,
         log_starts: &Offsets,
         offsets: &Offsets,
-        memory_bytes: usize,
     ) -> Result<Self> {
         // After a rollback or a reset, the round may have begun anywhere.
         let round_start = round_start.filter(|it| has_reached(offsets, it));
         let round_start = round_start.unwrap_or_else(|| reader.starts.clone());
-        let (times, mut unread) = (KeyTimes::new(memory_bytes)?, Offsets::new());
-        for (&partition, &end) in offsets {
-            let start = round_start.get(&partition).max(log_starts.get(&partition));
-            if let Some(&start) = start.filter(|start| **start < end) {
-                reader.seek(partition, start);
-                unread.insert(partition, end);
-            }
+        let mut starts = log_starts.clone();
+        for (partition, start) in &mut starts {
+            *start = round_start.get(partition).copied().unwrap_or(0).max(*start);
         }
-        while !unread.is_empty() {
-            for polled in reader.poll().await? {
-                let (partition, end) = (polled.partition, offsets[&polled.partition]);
-                for record in polled.records.iter().filter(|it| it.offset < Some(end)) {
-                    times.note(partition, record)?;
-                }
-                if polled.next_offset >= end || !reader.is_behind(partition) {
-                    reader.set_paused(partition, true);
-                    unread.remove(&partition);
-                }
-            }
-        }
-        for partition in offsets.keys() {
-            reader.set_paused(*partition, false);
-        }
+        recall_keys(runtime, sink, reader, &starts, offsets).await?;
 
         Ok(Self {
             merge: Merge::new(offsets),
-            times,
             committed_round_start: round_start.clone(),
             round_start,
             is_in_round: false,
@@ -91,26 +73,16 @@ impl Order {
     }
 
     /// Ends the round if all its records are staged.
-    pub(super) fn end_round(&mut self, staged: &Offsets) -> Result<()> {
+    pub(super) fn end_round(&mut self, staged: &Offsets, sink: &mut TopicSink<'_>) -> Result<()> {
         if self.is_in_round && self.merge.is_round_complete() {
             self.is_in_round = false;
             self.round_start.clone_from(staged);
-            self.times.clear()?;
+            sink.writer().map_or(Ok(()), |it| it.forget_arrivals())?;
         }
         Ok(())
     }
 
     pub(super) fn on_committed(&mut self) {
         self.committed_round_start.clone_from(&self.round_start);
-    }
-
-    /// Why a record must not be applied, if so.
-    pub(super) fn objection(&self, partition: i32, record: &Record) -> Result<Option<String>> {
-        Ok(self.times.note(partition, record)?.map(|other| {
-            format!(
-                "a newer record of its key in partition {other} was applied first, because the \
-                 timestamps of partition {partition} go back"
-            )
-        }))
     }
 }

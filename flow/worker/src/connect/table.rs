@@ -16,12 +16,14 @@ use thalweg_client::{LeaderEpochs, OffsetAt, TopicPartition};
 use tokio::time::{Instant, timeout};
 
 use super::chain::Chain;
-use super::compaction::CompactionWatch;
+use super::compaction::{CompactionWatch, History};
 use super::merge::Run;
-use super::offsets::list_offsets;
+use super::offsets::{as_positions, list_offsets};
 use super::order::Order;
 use super::runtime::{Interruption, Runtime, TICK};
-use crate::connectors::kafka::registry;
+use super::table_start::{
+    check_rows_have_records, first_offsets, offsets_of_other_jobs, open_sink,
+};
 use crate::job::{Phase, TableStatus};
 
 const TABLE_UUID: &str = "table";
@@ -88,8 +90,7 @@ pub(super) async fn run<'a>(
         TopicReader::open(&client, &context.topic, &options, &runtime.positions).await?;
     let partitions = count_partitions().await?;
 
-    let registry = registry::of_process(&runtime.environment.cluster, None).map_err(Error::from)?;
-    let mut sink = TopicSink::open(section, context, Arc::new(registry), memory_bytes).await?;
+    let mut sink = open_sink(runtime, section, memory_bytes).await?;
     let known: Option<String> = position(&runtime.positions, TABLE_UUID)?;
     if known.is_some() && known != sink.writer().map(|writer| writer.uuid()) {
         let cause = format!(
@@ -105,23 +106,34 @@ pub(super) async fn run<'a>(
         .unwrap_or_default();
     let log_starts =
         list_offsets(&client, &context.topic, &reader.starts, OffsetAt::Earliest).await?;
-    let mut offsets = first_offsets(runtime, &reader.starts, &log_starts, &stored)?;
+    let of_others = match stored.is_empty() {
+        true => offsets_of_other_jobs(runtime, &sink, &reader.starts)?,
+        false => Offsets::new(),
+    };
+    let mut offsets = first_offsets(runtime, &reader.starts, &log_starts, &stored, &of_others)?;
 
     let (mut compaction, mut order) = (None, None);
     if has_upserts(section) {
-        compaction = Some(CompactionWatch::new(
-            client,
-            context,
-            section.source_table.is_some(),
-            position(&runtime.positions, COMPACTION)?.unwrap_or_default(),
-            &offsets,
-            stored.is_empty(),
-        ));
+        let history = match position(&runtime.positions, COMPACTION)? {
+            Some(history) => history,
+            None => History::after_reset(sink.compacted_until()?),
+        };
+        let shares_keys = section.source_table.is_some();
+        let is_backfill = stored.is_empty() && of_others.is_empty();
+        let watch =
+            CompactionWatch::new(client, context, shares_keys, history, &offsets, is_backfill);
+        compaction = Some(watch.await?);
         if offsets.len() > 1 {
             let start = position(&runtime.positions, ROUND_START)?;
-            let resumed =
-                Order::resume(&mut reader, start, &log_starts, &offsets, memory_bytes / 16);
-            order = Some(resumed.await?);
+            let resumed = Order::resume(
+                runtime,
+                &mut sink,
+                &mut reader,
+                start,
+                &log_starts,
+                &offsets,
+            );
+            order = Some(Box::pin(resumed).await?);
         }
     }
     for (partition, offset) in &offsets {
@@ -133,14 +145,7 @@ pub(super) async fn run<'a>(
     let mut drain = Drain {
         section,
         sink,
-        chain: Chain::load(
-            runtime,
-            &offsets
-                .iter()
-                .map(|(at, it)| (at.to_string(), json!(it)))
-                .collect(),
-        )
-        .await?,
+        chain: Chain::load(runtime, &as_positions(&offsets)).await?,
         compaction,
         order,
         partitions,
@@ -168,36 +173,6 @@ pub(super) async fn run<'a>(
         drain.checkpoint().await?;
     }
     result
-}
-
-/// Where each partition is read from. Reports a gap if that is behind what the table has.
-fn first_offsets(
-    runtime: &Runtime<'_>,
-    starts: &Offsets,
-    log_starts: &Offsets,
-    stored: &Offsets,
-) -> Result<Offsets, Error> {
-    let has_begun = !stored.is_empty() || runtime.positions.contains_key(TOPIC_ID);
-    let mut offsets = Offsets::new();
-    for (&partition, &start) in starts {
-        let is_added = has_begun && !runtime.positions.contains_key(&partition.to_string());
-        let first = start.max(log_starts[&partition]);
-        let needed = match stored.get(&partition) {
-            Some(offset) => *offset,
-            None if is_added => 0,
-            None if has_begun => start,
-            None => first,
-        };
-        if needed < first {
-            runtime.context.gap(format_args!(
-                "partition {partition} of topic '{}' starts at offset {first}, but the table ends \
-                 at {needed}",
-                runtime.context.topic
-            ))?;
-        }
-        offsets.insert(partition, needed.max(first));
-    }
-    Ok(offsets)
 }
 
 fn has_upserts(section: &TableSink) -> bool {
@@ -247,8 +222,15 @@ impl Drain<'_, '_> {
         polled: Polled,
         reader: &mut TopicReader,
     ) -> Result<(), Interruption> {
-        if let Some(compaction) = &mut self.compaction {
-            compaction.check(&polled).await?;
+        if let Some(compaction) = &mut self.compaction
+            && compaction.check(&polled).await?
+        {
+            Box::pin(check_rows_have_records(
+                self.runtime,
+                self.section,
+                &reader.starts,
+            ))
+            .await?;
         }
         let Some(Order { merge, .. }) = &mut self.order else {
             let (records, polled) = (0..polled.records.len(), Arc::new(polled));
@@ -267,7 +249,7 @@ impl Drain<'_, '_> {
         }
         while let Some(order) = &mut self.order {
             let Some(run) = order.merge.pop() else {
-                return Ok(order.end_round(&self.staged)?);
+                return Ok(order.end_round(&self.staged, &mut self.sink)?);
             };
             if !order.merge.holds(run.polled.partition) {
                 reader.set_paused(run.polled.partition, false);
@@ -298,14 +280,6 @@ impl Drain<'_, '_> {
             }
 
             self.runtime.rows_in += 1;
-            if let Some(order) = &self.order
-                && let Some(cause) = order.objection(partition, input)?
-            {
-                if !self.set_aside.contains(&place) {
-                    Box::pin(self.refuse(place, input, &cause)).await?;
-                }
-                continue;
-            }
             if !has_transforms {
                 self.stage_record(place, input, &polled.records[at + 1..])
                     .await?;
@@ -342,6 +316,7 @@ impl Drain<'_, '_> {
                 .compaction
                 .as_ref()
                 .is_some_and(|it| it.may_replace_unread(place.partition, place.offset)),
+            is_recalled: false,
             later,
         };
         match self.sink.stage(record, origin).await {
@@ -378,7 +353,9 @@ impl Drain<'_, '_> {
         if self.staged == self.committed {
             return Ok(());
         }
-        if has_upserts(self.section) {
+        if let Some(compaction) = &self.compaction {
+            self.sink
+                .set_compacted_until(&compaction.history.replacing_until);
             self.check_partitions().await?;
         }
         // Dead letters and leader epochs must be stored before the table moves past their records.

@@ -11,7 +11,7 @@ use thalweg_model::batch::NewRecord;
 use super::{catalog, send, sink_file};
 use crate::broker::{Broker, batches, record};
 use crate::connectors::rig::Rig;
-use crate::harness::{TIME_LIMIT, Workspace, wait_until};
+use crate::harness::{Process, TIME_LIMIT, Workspace, wait_until};
 use crate::iceberg::scripts::Scripts;
 
 const PLAIN: &str = "format: debezium-json";
@@ -71,6 +71,14 @@ fn fill(rig: &Rig, sinks: &[[&str; 2]]) {
     }
 }
 
+/// Starts the connector `t` under another name.
+fn renamed(rig: &Rig) -> Process {
+    let file = std::fs::read_to_string(rig.workspace.path("t.yaml")).unwrap();
+    rig.workspace
+        .write("renamed.yaml", file.replace("name: t,", "name: renamed,"));
+    rig.spawn("renamed")
+}
+
 fn ids(rig: &Rig, table: &str) -> Vec<String> {
     Scripts::new(&catalog(rig)).rows(&format!("SELECT id FROM {table} WHERE id > 0"))
 }
@@ -89,6 +97,9 @@ fn a_compacted_deletion_stops_the_sinks_that_cannot_use_its_tombstone() {
     rig.drain("t", end);
     assert_eq!(ids(&rig, "t"), ["2"]);
     rig.spawn("other")
+        .fails_with("no record left for 1 of the table's rows");
+    sink_file(&rig, catalog(&rig), ["backfill", "in"], "", other_key);
+    rig.spawn("backfill")
         .fails_with("the records' key does not identify the rows");
     rig.spawn("chosen")
         .fails_with("at offset 2: with `source-table`");
@@ -122,10 +133,27 @@ fn a_tombstone_that_has_expired_unread_stops_the_sink() {
         .admin("topic alter in --set delete.retention.ms=86400000");
     rig.spawn("t").fails_with(cause);
     rig.flow("run t.yaml --reset").fails_with(cause);
+    renamed(&rig).fails_with(cause);
 
     sink_file(&rig, catalog(&rig), ["again", "in"], "", PLAIN);
     rig.drain("again", end);
     assert_eq!(ids(&rig, "again"), ["2"]);
+}
+
+#[test]
+fn a_tombstone_that_has_expired_under_a_setting_that_the_sink_never_saw_stops_it() {
+    let rig = with_compacted_topic();
+    fill(&rig, &[["t", PLAIN]]);
+    change(&rig, "d", 1, "a");
+    rig.broker
+        .admin("topic alter in --set delete.retention.ms=1");
+    compact(&rig, 3);
+    rig.broker
+        .admin("topic alter in --set delete.retention.ms=86400000");
+    for _ in 0..2 {
+        rig.spawn("t")
+            .fails_with("no record left for 1 of the table's rows");
+    }
 }
 
 #[test]
@@ -137,6 +165,55 @@ fn an_update_does_not_inherit_a_value_whose_change_was_compacted() {
     compact(&rig, 2);
     rig.spawn("t")
         .fails_with("lacks large values that they may have changed");
+}
+
+#[test]
+fn a_reset_does_not_forget_compacted_records_that_the_table_has_passed() {
+    let rig = with_compacted_topic();
+    fill(&rig, &[["t", PLAIN]]);
+    change(&rig, "u", 1, "changed");
+    change(&rig, "c", 3, "c");
+    send(&rig, "in", b"bad", Some(b"bad"));
+    change(&rig, "u", 1, UNAVAILABLE_VALUE);
+    compact(&rig, 2);
+    rig.spawn("t").fails_with("offset 4");
+    assert_eq!(ids(&rig, "t"), ["1", "2", "3"]);
+
+    // Each batch is fetched alone, so that the later holes come after the update.
+    let meta = ", on-error: skip, consumer: {max-bytes: 1}";
+    sink_file(&rig, catalog(&rig), ["t", "in"], meta, PLAIN);
+    rig.flow("run t.yaml --reset")
+        .fails_with("lacks large values that they may have changed");
+}
+
+#[test]
+fn compaction_that_came_and_went_stops_the_sinks_of_the_topic_and_of_its_view() {
+    let rig = with_compacted_topic();
+    let uncompacted = "topic alter in --set cleanup.policy=delete --set retention.ms=-1 \
+                       --set delete.retention.ms=86400000";
+    rig.broker.admin(uncompacted);
+    rig.broker.admin(
+        "topic create view --config view.source=in \
+         --config view.transforms=filter-key(contains:2,not:true)",
+    );
+    fill(&rig, &[["t", PLAIN]]);
+    sink_file(&rig, catalog(&rig), ["v", "view"], "", PLAIN);
+    rig.drain("v", 2);
+    assert_eq!(ids(&rig, "v"), ["1"]);
+
+    change(&rig, "d", 1, "a");
+    rig.broker
+        .admin("topic alter in --set cleanup.policy=compact --set delete.retention.ms=1");
+    let end = compact(&rig, 3);
+    rig.broker.admin(uncompacted);
+    for name in ["t", "t", "v"] {
+        rig.spawn(name)
+            .fails_with("at offset 2: the topic was compacted for a while");
+    }
+
+    sink_file(&rig, catalog(&rig), ["again", "in"], "", PLAIN);
+    rig.drain("again", end);
+    assert_eq!(ids(&rig, "again"), ["2"]);
 }
 
 #[test]
@@ -185,6 +262,7 @@ fn retention_stops_the_sink_also_in_an_added_partition_and_after_a_reset() {
         rig.flow(command)
             .fails_with("starts at offset 4, but the table ends at 2");
     }
+    renamed(&rig).fails_with("starts at offset 4, but the table ends at 2");
     sink_file(
         &rig,
         catalog(&rig),

@@ -59,6 +59,16 @@ fn reaches(rig: &Rig, sink: &mut Process, name: &str, offsets: usize) {
     });
 }
 
+/// The status of a connector's table. It is null until the connector's first report.
+fn table_status(rig: &Rig, name: &str) -> serde_json::Value {
+    let mut describe = rig.flow(&format!("describe {name} -o json"));
+    if describe.exit_code() != Some(0) {
+        describe.fails_with("is not deployed");
+        return serde_json::Value::Null;
+    }
+    describe.stdout().parse::<serde_json::Value>().unwrap()["tables"][0].clone()
+}
+
 fn count_from(variable: &str, default: usize) -> usize {
     std::env::var(variable).map_or(default, |text| text.parse().unwrap())
 }

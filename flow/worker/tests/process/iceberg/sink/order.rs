@@ -7,7 +7,7 @@ use thalweg_client::{Batch, Producer, TopicPartition};
 use thalweg_model::Timestamp;
 use thalweg_model::batch::NewRecord;
 
-use super::{catalog, reaches, sink_file};
+use super::{catalog, reaches, sink_file, table_status};
 use crate::broker::{batches, record};
 use crate::connectors::rig::Rig;
 use crate::harness::{TIME_LIMIT, wait_until};
@@ -22,11 +22,11 @@ fn with_partitions(count: i32) -> Rig {
     rig
 }
 
+/// The record has no key of its own.
 fn row(partition: i32, key: &str, time: i64) -> Vec<(TopicPartition, Batch)> {
     let value = json!({"k": key, "n": time}).to_string();
     let row = NewRecord {
         timestamp: Timestamp(time),
-        key: Some(key.as_bytes()),
         ..record(&value)
     };
     batches("in", partition, [row])
@@ -47,8 +47,7 @@ fn a_newer_record_waits_for_an_open_transaction_in_another_partition() {
 
     let mut sink = rig.run("t");
     wait_until("the sink has fetched the newer record", || {
-        let json = rig.flow("describe t -o json").succeeds();
-        let table = &json.parse::<serde_json::Value>().unwrap()["tables"][0];
+        let table = table_status(&rig, "t");
         table["lag"] == 1 || table["committed_at_ms"].is_i64()
     });
     runtime.block_on(producer.commit()).unwrap();
@@ -69,6 +68,23 @@ fn a_record_that_was_overtaken_is_refused_also_after_a_restart() {
     sink_file(&rig, catalog(&rig), ["t", "in"], ", on-error: skip", KEYS);
     rig.drain("t", 3);
     assert_eq!(rows(&rig), ["a, 2", "early, 9"]);
+}
+
+#[test]
+fn a_row_does_not_outlive_a_newer_deletion_from_before_the_table_existed() {
+    let rig = with_partitions(2);
+    let tombstone = NewRecord {
+        timestamp: Timestamp(2),
+        key: Some(b"a"),
+        value: None,
+        ..record("")
+    };
+    rig.broker.send(batches("in", 1, [tombstone]));
+    rig.broker.send(row(0, "early", 9));
+    rig.broker.send(row(0, "a", 1));
+    sink_file(&rig, catalog(&rig), ["t", "in"], ", on-error: skip", KEYS);
+    rig.drain("t", 3);
+    assert_eq!(rows(&rig), ["early, 9"]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use super::{reaches, sink_file};
+use super::{reaches, sink_file, table_status};
 use crate::connectors::rig::{Rig, output};
 use crate::harness::wait_until;
 use crate::iceberg::lake::{Lake, java};
@@ -45,8 +45,7 @@ fn other_engines_read_and_filter_every_type() {
         reaches(&rig, &mut compacted, "compacted", count);
     }
     wait_until("the status has the last commit", || {
-        let json = rig.flow("describe compacted -o json").succeeds();
-        let table = &json.parse::<serde_json::Value>().unwrap()["tables"][0];
+        let table = table_status(&rig, "compacted");
         table["name"] == "db.compacted" && table["lag"] == 0 && table["committed_at_ms"].is_i64()
     });
     compacted.stops();

@@ -1,0 +1,65 @@
+//! Reads records of a topic only for the keys that they have in its table.
+
+use flow_connect::kafka::TopicReader;
+use flow_connect::{Error, Record, Result};
+use flow_iceberg::topic::{Origin, TopicSink};
+use flow_iceberg::write::Offsets;
+
+use super::chain::Chain;
+use super::offsets::as_positions;
+use super::runtime::Runtime;
+
+/// Shows the writer the keys of each partition from its start to its end, or without one to the end
+/// of the log. It moves the reader.
+pub(super) async fn recall_keys(
+    runtime: &mut Runtime<'_>,
+    sink: &mut TopicSink<'_>,
+    reader: &mut TopicReader,
+    starts: &Offsets,
+    ends: &Offsets,
+) -> Result<()> {
+    let end_of = |partition: i32| ends.get(&partition).copied().unwrap_or(i64::MAX);
+    let mut unread = starts.clone();
+    unread.retain(|partition, start| *start < end_of(*partition));
+    if unread.is_empty() {
+        return Ok(());
+    }
+
+    let mut chain = Chain::load(runtime, &as_positions(starts)).await?;
+    for (partition, start) in &unread {
+        reader.seek(*partition, *start);
+    }
+    while !unread.is_empty() {
+        for polled in reader.poll().await? {
+            let (partition, end) = (polled.partition, end_of(polled.partition));
+            for record in polled.records.iter().filter(|it| it.offset < Some(end)) {
+                for output in chain.apply(record, &mut runtime.graph)?.unwrap_or_default() {
+                    recall(sink, partition, &output).await?;
+                }
+            }
+            if polled.next_offset >= end || !reader.is_behind(partition) {
+                reader.set_paused(partition, true);
+                unread.remove(&partition);
+            }
+        }
+    }
+    for partition in starts.keys() {
+        reader.set_paused(*partition, false);
+    }
+    Ok(())
+}
+
+/// A bad record is dealt with when it is read for the table.
+async fn recall(sink: &mut TopicSink<'_>, partition: i32, record: &Record) -> Result<()> {
+    let origin = Origin {
+        partition,
+        is_only_partition: false,
+        may_replace_unread: false,
+        is_recalled: true,
+        later: &[],
+    };
+    match sink.stage(record, origin).await {
+        Ok(_) | Err(Error::Rejected(_)) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
