@@ -102,10 +102,8 @@ fn consumers_catch_up_from_disk_across_a_restart() {
     }
 }
 
-/// The bytes read from disk while a consumer catches up on 70 MB, of which the tail cache holds 32
-/// MiB.
-fn disk_reads_of_catching_up(has_fetched_before: bool) -> usize {
-    const END: i64 = 200;
+/// A broker whose topic has one record in each partition.
+fn start_with_first_records() -> (tempfile::TempDir, Broker, Client) {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let settings = [
         &*format!("num.partitions={PARTITIONS}"),
@@ -116,6 +114,14 @@ fn disk_reads_of_catching_up(has_fetched_before: bool) -> usize {
     let mut client = broker.connect();
     client.create_topic("t").unwrap();
     append(&mut client, 0);
+    (dir, broker, client)
+}
+
+/// The bytes read from disk while a consumer catches up on 70 MB, of which the tail cache holds 32
+/// MiB.
+fn disk_reads_of_catching_up(has_fetched_before: bool) -> usize {
+    const END: i64 = 200;
+    let (_dir, broker, mut client) = start_with_first_records();
     let mut offsets = [0; PARTITIONS as usize];
     if has_fetched_before {
         fetch(&mut client, &mut offsets, 1);
@@ -146,15 +152,7 @@ fn a_topic_without_consumers_stays_out_of_the_page_cache() {
 #[test]
 fn a_consumer_at_the_log_end_gets_written_records_by_sendfile() {
     const END: i64 = 21;
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let settings = [
-        &*format!("num.partitions={PARTITIONS}"),
-        "thalweg.scrub.bytes.per.second=0",
-    ];
-    let broker = Broker::start_with(dir.path(), &settings);
-    let mut client = broker.connect();
-    client.create_topic("t").unwrap();
-    append(&mut client, 0);
+    let (_dir, broker, mut client) = start_with_first_records();
     fetch(&mut client, &mut [0; PARTITIONS as usize], 1);
     (1..END).for_each(|offset| append(&mut client, offset));
 
