@@ -2,7 +2,7 @@
 //! with Flink elsewhere.
 #![cfg(test)]
 
-use flow_format::{FORMATS, Format, RecordError};
+use flow_format::{FORMATS, Format, Outcome, RecordError};
 use flow_model::{DataType, Field, Kind, Need, Row, Value};
 
 fn columns() -> (Vec<Field>, Vec<Value>) {
@@ -105,6 +105,66 @@ fn an_error_names_field_and_cause() {
         "expected 5 cells separated by ',' ('csv.field-delimiter'), found 1"
     );
     assert!(error("debezium-json", br#"{"op":"d"}"#).contains("REPLICA IDENTITY FULL"));
+}
+
+/// The expected texts are those of Flink 2.2.
+#[test]
+fn json_in_a_string_column_is_printed_as_by_flink() {
+    let deepest = format!("{}1{}", r#"{"a":"#.repeat(999), "}".repeat(999));
+    for (value, expected) in [
+        (
+            r#"{"a":1,"b":[{"x":1,"\u0078":2}],"a":{"c":3}}"#,
+            r#"{"a":{"c":3},"b":[{"x":2}]}"#,
+        ),
+        (r#"{"z":1,"a":2,"z":3,"z":4}"#, r#"{"z":4,"a":2}"#),
+        (
+            "[-0,-0.0,1e999,-1e999,1.50,1e7]",
+            r#"[0,-0.0,"Infinity","-Infinity",1.5,1.0E7]"#,
+        ),
+        ("[ [ ], { }, true, false, null ]", "[[],{},true,false,null]"),
+        ("[\"a\0\n\"]", r#"["a\u0000\n"]"#),
+        (r#"["\ud800"]"#, r#"["?"]"#),
+        (deepest.as_str(), deepest.as_str()),
+    ] {
+        let rows = decode(&format("json", 1), format!(r#"{{"s":{value}}}"#).as_bytes());
+        assert_eq!(rows.unwrap(), [Row::insert(vec![expected.into()])]);
+    }
+    for value in [
+        "[1,]",
+        "[1 2]",
+        r#"{"a"}"#,
+        "x",
+        "[".repeat(100_000).as_str(),
+    ] {
+        let rows = decode(&format("json", 1), format!(r#"{{"s":{value}}}"#).as_bytes());
+        assert!(rows.unwrap_err().cause.starts_with("malformed"));
+    }
+}
+
+#[test]
+fn json_strings_may_have_control_characters_unless_the_format_is_strict() {
+    let record = b"{\"un\tused\":[\"\n\"],\"s\":\"\ta\r\n\\n\0\"}";
+    for (name, expected) in [("json", "\ta\r\n\n\0".into()), ("json-strict", Value::Null)] {
+        assert_eq!(
+            decode(&format(name, 1), record).unwrap(),
+            [Row::insert(vec![expected])]
+        );
+    }
+}
+
+#[test]
+fn text_after_a_json_record_is_ignored_with_a_remark() {
+    let decoder = format("json", 1).decoder(vec![Need::All]);
+    for rest in [r#"{"s":"b"}"#, r#","d":1}"#, " \r\n", ""] {
+        let (record, mut rows) = (format!(r#"{{"s":"a"}}{rest}"#), Vec::new());
+        match decoder.read(record.as_bytes(), &mut rows).unwrap() {
+            Outcome::Incomplete(remark) => {
+                assert!(remark.cause.contains("from byte 9 on") && !rest.trim().is_empty())
+            }
+            outcome => assert_eq!((outcome, rest.trim()), (Outcome::Read, "")),
+        }
+        assert_eq!(rows, [Row::insert(vec!["a".into()])]);
+    }
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The `json` format. It has its own reader and writer because Flink converts and fails field by field, and because
 //! fields that a job does not use are only skipped.
 
+mod compact;
 mod postgres_text;
 mod read;
 mod scan;

@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use flow_model::{DataType, Field, Need, Row, Value, number};
+use flow_model::{DataType, Field, Need, Row, Value};
 
+use super::compact::compact;
 use super::scan::{Label, Scanner};
 use super::shortcut::{Shortcut, put};
-use super::{Settings, postgres_text, write_string};
+use super::{Settings, postgres_text};
 use crate::{Decode, RecordError, Remark, scalar, text_of};
 
 /// How many members are tried in order before a name is looked up. Records may omit some.
@@ -119,6 +120,15 @@ impl Reader {
         }
         self
     }
+
+    /// Flink ignores what follows the first value. That can be members behind a stray brace, or
+    /// further rows.
+    #[cold]
+    fn remark_on_rest(&self, at: usize) {
+        self.remark.set(RecordError::new(format!(
+            "the text from byte {at} on follows the JSON value, and is ignored"
+        )));
+    }
 }
 
 impl Decode for Reader {
@@ -126,6 +136,7 @@ impl Decode for Reader {
         let mut scanner = Scanner {
             text: text_of(record)?,
             at: 0,
+            allows_controls: !self.settings.is_strict,
         };
         let mut pass = Pass {
             settings: &self.settings,
@@ -149,6 +160,9 @@ impl Decode for Reader {
             Some(b'[') => scanner.members(b']', object),
             Some(_) => object(&mut scanner),
         };
+        if done.is_some() && scanner.peek().is_some() {
+            self.remark_on_rest(scanner.at);
+        }
         done.ok_or_else(|| {
             pass.error.unwrap_or_else(|| {
                 RecordError::new(format!("malformed JSON at byte {}", scanner.at))
@@ -395,12 +409,10 @@ impl Pass<'_> {
                 })?;
                 Some(Value::map(entries))
             }
+            (Shape::Scalar(data_type), _) => self.scalar(&compact(scanner)?, data_type),
             _ => {
-                let start = scanner.at;
                 scanner.skip(0)?;
-                let text = &scanner.text[start..scanner.at];
                 match shape {
-                    Shape::Scalar(data_type) => self.scalar(&compact(text)?, data_type),
                     Shape::Array(_) => self.bad_field(RecordError::new("expected a JSON array")),
                     _ => self.bad_field(RecordError::new("expected a JSON object")),
                 }
@@ -425,27 +437,6 @@ fn exact(scanner: &mut Scanner<'_>, data_type: &DataType) -> Option<Value> {
         }
         _ => None,
     }
-}
-
-/// Valid JSON without white space, and with strings and fractions as Flink writes them.
-fn compact(text: &str) -> Option<String> {
-    let (mut scanner, mut out) = (Scanner { text, at: 0 }, Vec::new());
-    while let Some(byte) = scanner.peek() {
-        match byte {
-            b'"' => write_string(&mut out, &scanner.string()?),
-            b'-' | b'0'..=b'9' => match scanner.bare()? {
-                text if text.contains(['.', 'e', 'E']) => {
-                    number::write_double(&mut out, text.parse().ok()?, &DataType::Double)
-                }
-                text => out.extend_from_slice(text.as_bytes()),
-            },
-            _ => {
-                out.push(byte);
-                scanner.at += 1;
-            }
-        }
-    }
-    String::from_utf8(out).ok()
 }
 
 #[cfg(test)]

@@ -6,11 +6,13 @@ use super::write::write_label;
 use crate::simd::plain_length;
 
 /// The deepest nesting of arrays and objects, as in Flink.
-const DEPTH_MAX: usize = 1_000;
+pub(super) const DEPTH_MAX: usize = 1_000;
 
 pub(super) struct Scanner<'a> {
     pub(super) text: &'a str,
     pub(super) at: usize,
+    /// Whether a string may have control characters that are not escaped, as it may in Flink.
+    pub(super) allows_controls: bool,
 }
 
 /// `"name":`, prepared so that a short one is recognized with one comparison.
@@ -195,8 +197,15 @@ impl<'a> Scanner<'a> {
 
     fn escaped(&mut self, mut text: String) -> Option<String> {
         while self.literal(b"\"").is_none() {
-            let [b'\\', code, ..] = *self.rest() else {
-                return None;
+            let code = match *self.rest() {
+                [b'\\', code, ..] => code,
+                [control @ ..0x20, ..] if self.allows_controls => {
+                    self.at += 1;
+                    text.push(char::from(control));
+                    text.push_str(self.plain());
+                    continue;
+                }
+                _ => return None,
             };
             if code == b'u' {
                 let mut units = Vec::new();
