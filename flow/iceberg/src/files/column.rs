@@ -1,17 +1,22 @@
 //! Splits packed rows into the columns of a row group, with definition and repetition levels.
 
+use std::collections::HashSet;
+use std::hash::Hash;
 use std::ops::Range;
 
 use bytes::Bytes;
 use flow_model::Value;
+use foldhash::fast::RandomState;
 use iceberg::spec::{NestedField, NestedFieldRef, PrimitiveType, Type};
+use parquet::basic::Type as Physical;
 use parquet::column::writer::{ColumnWriter, ColumnWriterImpl};
-use parquet::data_type::{ByteArray, DataType};
+use parquet::data_type::{ByteArray, DataType, FixedLenByteArray};
 use parquet::errors::{ParquetError, Result};
+use parquet::file::statistics::{Statistics, ValueStatistics};
+use parquet::schema::types::ColumnDescriptor;
 
 use super::bounds::Bounds;
-use super::packed::{Item, take};
-use crate::schema::from_micros;
+use super::packed::{Item, double, take};
 
 /// About so many values are converted at a time.
 const BATCH_LEVELS: usize = 1024;
@@ -19,6 +24,10 @@ const BATCH_LEVELS: usize = 1024;
 const LONG_DIGITS: u32 = 18;
 /// So many values tell whether a column needs a dictionary.
 const SAMPLE_VALUES: usize = 256;
+/// A column reserves at most so much before its values arrive.
+const RESERVED_BYTES_MAX: usize = 64 << 10;
+/// The library's limit for a minimum or a maximum in a footer.
+const STATISTIC_BYTES_MAX: usize = 64;
 
 /// A primitive field, and its values in the current row group.
 pub(super) struct Column {
@@ -33,6 +42,15 @@ pub(super) struct Column {
     definitions: Vec<i16>,
     /// It ends with the last level that is not zero.
     repetitions: Vec<i16>,
+}
+
+/// The statistics of a column chunk.
+pub(super) enum Summary {
+    Exact(Statistics),
+    /// The library has to find the extremes again, and shorten them.
+    TooLong,
+    /// Those of floats would leave out NaN, and readers would skip the rows that have it.
+    Omitted,
 }
 
 /// A field, and the columns below it.
@@ -61,21 +79,8 @@ impl Node {
             Type::Map(map) => vec![&map.key_field, &map.value_field],
             _ => Vec::new(),
         };
-        columns.extend(
-            field
-                .field_type
-                .as_primitive_type()
-                .map(|primitive| Column {
-                    id: field.id,
-                    primitive: primitive.clone(),
-                    is_wide_decimal: matches!(primitive, PrimitiveType::Decimal { precision, .. } if *precision > LONG_DIGITS),
-bounds: Bounds::default(),
-                    words: Vec::new(),
-                    bytes: Vec::new(),
-                    definitions: Vec::new(),
-                    repetitions: Vec::new(),
-                }),
-        );
+        let primitive = field.field_type.as_primitive_type();
+        columns.extend(primitive.map(|it| Column::new(field.id, it)));
 
         Self {
             is_optional: !field.required,
@@ -88,7 +93,7 @@ bounds: Bounds::default(),
         }
     }
 
-    /// Moves the first row of `input` to the columns. None means damaged input.
+    /// Moves the first row of `input` to the columns. None means that it does not fit them.
     pub(super) fn split_row(
         nodes: &[Self],
         input: &mut &[u8],
@@ -115,18 +120,18 @@ bounds: Bounds::default(),
                 ..outer
             };
             match take(input)? {
-                Item::Null => node.push_nothing(outer, columns),
+                Item::Null => node.push_null(outer, columns)?,
                 Item::Word(word) => columns[node.columns.start].push_word(word, levels),
                 Item::Bytes(bytes) => columns[node.columns.start].push_bytes(bytes, levels),
-                Item::Group(0) => node.push_nothing(levels, columns),
                 Item::Group(count) if node.is_struct => {
                     Self::split_members(&node.children, count, input, levels, columns)?;
                 }
+                Item::Group(0) => node.push_nothing(levels, columns),
                 Item::Group(count) => node.split_items(count, input, levels, columns)?,
             }
         }
         for node in absent {
-            node.push_nothing(outer, columns);
+            node.push_null(outer, columns)?;
         }
         Some(())
     }
@@ -141,14 +146,20 @@ bounds: Bounds::default(),
     ) -> Option<()> {
         levels.definition += 1;
         levels.depth += 1;
-        for _ in 0..count {
+        for _ in 0..count.checked_div(self.children.len())? {
             Self::split_members(&self.children, self.children.len(), input, levels, columns)?;
             levels.repetition = levels.depth;
         }
         Some(())
     }
 
-    #[inline]
+    /// A required struct or list has no level for NULL, and would be read as an empty one.
+    #[inline(always)]
+    fn push_null(&self, levels: Levels, columns: &mut [Column]) -> Option<()> {
+        self.is_optional.then(|| self.push_nothing(levels, columns))
+    }
+
+    #[inline(always)]
     fn push_nothing(&self, levels: Levels, columns: &mut [Column]) {
         for column in &mut columns[self.columns.clone()] {
             column.push_levels(levels);
@@ -156,27 +167,42 @@ bounds: Bounds::default(),
     }
 }
 
-fn double(word: i64) -> f64 {
-    f64::from_bits(word.cast_unsigned())
-}
-
-fn extremes<T: Copy + Ord>(mut values: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
-    let widen = |[least, greatest]: [T; 2], it: T| [least.min(it), greatest.max(it)];
-    let both = values.next().map(|first| values.fold([first; 2], widen));
-    both.into_iter().flatten()
-}
-
 /// Whether more than one in fifty of the values repeat another.
-fn repeats<T: Ord>(values: impl Iterator<Item = T>) -> bool {
-    let mut sample = Vec::from_iter(values);
-    let count = sample.len();
-    sample.sort_unstable();
-    sample.dedup();
-    (count - sample.len()) * 50 > count
+fn repeats<T: Copy + Eq + Hash>(values: impl ExactSizeIterator<Item = T>) -> bool {
+    let count = values.len();
+    let mut seen = HashSet::with_capacity_and_hasher(count, RandomState::default());
+    values
+        .filter(|it| !seen.insert(*it))
+        .nth(count / 50)
+        .is_some()
+}
+
+/// Empties a buffer, and keeps room only for a row group like the last one.
+fn recycle<T>(buffer: &mut Vec<T>) {
+    let used = buffer.len();
+    buffer.clear();
+    buffer.shrink_to(2 * used);
 }
 
 impl Column {
-    #[inline]
+    fn new(id: i32, primitive: &PrimitiveType) -> Self {
+        let is_wide_decimal = match primitive {
+            PrimitiveType::Decimal { precision, .. } => *precision > LONG_DIGITS,
+            _ => false,
+        };
+        Self {
+            id,
+            primitive: primitive.clone(),
+            is_wide_decimal,
+            bounds: Bounds::default(),
+            words: Vec::new(),
+            bytes: Vec::new(),
+            definitions: Vec::new(),
+            repetitions: Vec::new(),
+        }
+    }
+
+    #[inline(always)]
     fn push_levels(&mut self, levels: Levels) {
         if levels.repetition > 0 {
             self.repetitions.resize(self.definitions.len(), 0);
@@ -194,26 +220,49 @@ impl Column {
         self.words.push(word);
     }
 
-    #[inline]
+    #[inline(always)]
     fn push_bytes(&mut self, bytes: &[u8], levels: Levels) {
         self.push_levels(levels);
         self.bytes.extend_from_slice(bytes);
         self.words.push(self.bytes.len() as i64);
     }
 
-    /// The values that are stored as bytes. Each follows a number of its first sixteen, by which
-    /// most pairs are compared without a call.
-    fn slices(&self) -> impl Iterator<Item = (u128, &[u8])> {
+    /// Where the values that are stored as bytes are.
+    fn ranges(&self) -> impl ExactSizeIterator<Item = Range<usize>> {
         let mut next = 0;
-        self.words.iter().map(move |end| {
-            let start = std::mem::replace(&mut next, *end as usize);
-            let slice = &self.bytes[start..next];
-            let head = self.bytes[start..].first_chunk().copied();
-            let head =
-                head.unwrap_or_else(|| std::array::from_fn(|at| *slice.get(at).unwrap_or(&0)));
-            let mask = !u128::MAX.unbounded_shr(8 * slice.len().min(16) as u32);
-            (u128::from_be_bytes(head) & mask, slice)
-        })
+        self.words
+            .iter()
+            .map(move |end| std::mem::replace(&mut next, *end as usize)..*end as usize)
+    }
+
+    /// The first sixteen bytes of a value, by which most pairs are compared without a call.
+    #[inline(always)]
+    fn head(&self, value: &Range<usize>) -> u128 {
+        let rest = &self.bytes[value.start..];
+        let padded = || std::array::from_fn(|at| *rest.get(at).unwrap_or(&0));
+        let head = rest.first_chunk().copied().unwrap_or_else(padded);
+        u128::from_be_bytes(head) & !u128::MAX.unbounded_shr(8 * value.len().min(16) as u32)
+    }
+
+    fn extreme_bytes(&self) -> Option<[&[u8]; 2]> {
+        // Decimals have a sign.
+        let flipped = u128::from(self.is_wide_decimal) << 127;
+        let mut values = self
+            .ranges()
+            .map(|it| (self.head(&it) ^ flipped, &self.bytes[it]));
+        let is_before = |a: (u128, &[u8]), b: (u128, &[u8])| match a.1.len().min(b.1.len()) {
+            ..=16 => (a.0 < b.0) | ((a.0 == b.0) & (a.1.len() < b.1.len())),
+            _ => a < b,
+        };
+        let [mut least, mut greatest] = [values.next()?; 2];
+        for value in values {
+            if is_before(value, least) {
+                least = value;
+            } else if is_before(greatest, value) {
+                greatest = value;
+            }
+        }
+        Some([least.1, greatest.1])
     }
 
     /// A dictionary of values that hardly repeat takes long to build, and saves no space.
@@ -222,38 +271,90 @@ impl Column {
         let count = SAMPLE_VALUES.max(self.words.len() / 64);
         match self.bytes.is_empty() {
             true => repeats(self.words.iter().copied().take(count)),
-            false => repeats(self.slices().take(count)),
+            false => repeats(self.ranges().take(count).map(|it| &self.bytes[it])),
         }
     }
 
-    fn extend_bounds(&self, mut bounds: Bounds) -> Bounds {
-        use PrimitiveType as P;
+    /// Describes the values of the row group, and adds them to the bounds.
+    pub(super) fn summarize(&mut self, descriptor: &ColumnDescriptor) -> Summary {
+        let mut bounds = std::mem::take(&mut self.bounds);
+        bounds.nulls += self.nulls();
+        let summary = match descriptor.physical_type() {
+            Physical::FLOAT | Physical::DOUBLE => {
+                for word in &self.words {
+                    bounds.add(&Value::Double(double(*word)));
+                }
+                Summary::Omitted
+            }
+            Physical::BYTE_ARRAY | Physical::FIXED_LEN_BYTE_ARRAY => {
+                self.summarize_bytes(descriptor, &mut bounds)
+            }
+            _ => self.summarize_words(descriptor, &mut bounds),
+        };
+        self.bounds = bounds;
+        summary
+    }
 
-        bounds.nulls += (self.definitions.len() - self.words.len()) as u64;
-        let (words, slices) = (self.words.iter().copied(), self.slices());
-        let add = |value: Value| bounds.add(&value);
-        match self.primitive {
-            P::Boolean => extremes(words).map(|it| Value::Bool(it != 0)).for_each(add),
-            P::Int | P::Long | P::Date => extremes(words).map(Value::Int).for_each(add),
-            P::Float | P::Double => words.map(double).map(Value::Double).for_each(add),
-            P::Time | P::Timestamp | P::Timestamptz | P::TimestampNs | P::TimestamptzNs => {
-                extremes(words).map(from_micros).for_each(add);
-            }
-            P::Decimal { .. } if self.is_wide_decimal => {
-                let digits = slices.map(|(head, _)| head.cast_signed());
-                extremes(digits).map(Value::Decimal).for_each(add);
-            }
-            P::Decimal { .. } => extremes(words)
-                .map(|it| Value::Decimal(it.into()))
-                .for_each(add),
-            P::String => extremes(slices)
-                .map(|(_, it)| Value::string(String::from_utf8_lossy(it)))
-                .for_each(add),
-            P::Binary | P::Fixed(_) | P::Uuid => extremes(slices)
-                .map(|(_, it)| Value::Bytes(it.into()))
-                .for_each(add),
+    fn summarize_words(&self, descriptor: &ColumnDescriptor, bounds: &mut Bounds) -> Summary {
+        let widen = |[least, greatest]: [i64; 2], it: &i64| [least.min(*it), greatest.max(*it)];
+        let extremes = self
+            .words
+            .first()
+            .map(|first| self.words.iter().fold([*first; 2], widen));
+        for word in extremes.into_iter().flatten() {
+            bounds.add(&Item::Word(word).value(&self.primitive));
         }
-        bounds
+        match descriptor.physical_type() {
+            Physical::BOOLEAN => self.exact(descriptor, extremes, |word| word != 0),
+            Physical::INT32 => self.exact(descriptor, extremes, |word| word as i32),
+            _ => self.exact(descriptor, extremes, |word| word),
+        }
+    }
+
+    fn summarize_bytes(&self, descriptor: &ColumnDescriptor, bounds: &mut Bounds) -> Summary {
+        let extremes = self.extreme_bytes();
+        for bytes in extremes.into_iter().flatten() {
+            bounds.add(&Item::Bytes(bytes).value(&self.primitive));
+        }
+        if extremes
+            .iter()
+            .flatten()
+            .any(|it| it.len() > STATISTIC_BYTES_MAX)
+        {
+            return Summary::TooLong;
+        }
+        match descriptor.physical_type() {
+            Physical::BYTE_ARRAY => {
+                self.exact(descriptor, extremes, |it| ByteArray::from(it.to_vec()))
+            }
+            _ => self.exact(descriptor, extremes, |bytes| {
+                let unused = bytes.len() - descriptor.type_length() as usize;
+                FixedLenByteArray::from(bytes[unused..].to_vec())
+            }),
+        }
+    }
+
+    fn exact<S: Copy, T>(
+        &self,
+        descriptor: &ColumnDescriptor,
+        extremes: Option<[S; 2]>,
+        convert: impl Fn(S) -> T,
+    ) -> Summary
+    where
+        ValueStatistics<T>: Into<Statistics>,
+    {
+        let [least, greatest] = [0, 1].map(|at| extremes.map(|both| convert(both[at])));
+        let statistics = ValueStatistics::new(least, greatest, None, Some(self.nulls()), false);
+        let is_signed = descriptor.sort_order().is_signed();
+        Summary::Exact(
+            statistics
+                .with_backwards_compatible_min_max(is_signed)
+                .into(),
+        )
+    }
+
+    fn nulls(&self) -> u64 {
+        (self.definitions.len() - self.words.len()) as u64
     }
 
     pub(super) fn buffered_bytes(&self) -> usize {
@@ -262,10 +363,10 @@ impl Column {
 
     /// Writes the values of the row group, and forgets them.
     pub(super) fn flush(&mut self, writer: &mut ColumnWriter<'_>) -> Result<()> {
-        let earlier = std::mem::take(&mut self.bounds);
-        self.bounds = self.extend_bounds(earlier);
         self.repetitions.resize(self.definitions.len(), 0);
-        let (bytes, mut start) = (Bytes::from(std::mem::take(&mut self.bytes)), 0);
+        // The library holds on to these bytes, so the next row group gets its room elsewhere.
+        let room = Vec::with_capacity(self.bytes.len().next_power_of_two().min(RESERVED_BYTES_MAX));
+        let (bytes, mut start) = (Bytes::from(std::mem::replace(&mut self.bytes, room)), 0);
         match writer {
             ColumnWriter::BoolColumnWriter(writer) => self.write(writer, |word| word != 0),
             ColumnWriter::Int32ColumnWriter(writer) => self.write(writer, |word| word as i32),
@@ -294,7 +395,7 @@ impl Column {
         convert: impl FnMut(i64) -> T::T,
     ) -> Result<()> {
         let defined = writer.get_descriptor().max_def_level();
-        let mut values = self.words.drain(..).map(convert);
+        let mut values = self.words.iter().copied().map(convert);
         let (mut batch, mut start) = (Vec::new(), 0);
         while start < self.definitions.len() {
             // A batch ends with a row.
@@ -318,8 +419,9 @@ impl Column {
             start = end;
         }
 
-        self.definitions.clear();
-        self.repetitions.clear();
+        recycle(&mut self.words);
+        recycle(&mut self.definitions);
+        recycle(&mut self.repetitions);
         Ok(())
     }
 }

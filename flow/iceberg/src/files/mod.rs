@@ -1,16 +1,16 @@
 //! The Parquet files of a table: rows with their column bounds, and position deletes.
 
 mod bounds;
+mod chunk;
 mod column;
 mod deletes;
-mod packed;
+pub(crate) mod packed;
 mod parquet_schema;
 mod partition;
 mod reader;
 mod writer;
 
 pub(crate) use deletes::{Positions, read_deletes, write_deletes};
-pub(crate) use packed::pack;
 pub(crate) use partition::Partition;
 pub(crate) use reader::RowReader;
 pub(crate) use writer::{Destination, RollingWriter, WrittenFile};

@@ -3,8 +3,9 @@
 //! Each item is a byte with its kind and the length of its number, and then that number.
 
 use flow_model::Value;
+use iceberg::spec::PrimitiveType;
 
-use crate::schema::micros;
+use crate::schema::{from_micros, micros};
 
 const NULL: u8 = 0;
 const WORD: u8 = 1;
@@ -18,8 +19,34 @@ pub(super) enum Item<'a> {
     Word(i64),
     /// Text, binary data, or the digits of a large decimal in 16 bytes, big-endian.
     Bytes(&'a [u8]),
-    /// So many members, elements or pairs of key and value follow.
+    /// So many members, elements, or keys and values follow.
     Group(usize),
+}
+
+impl Item<'_> {
+    /// The value that a primitive column has packed as this.
+    #[inline]
+    pub(super) fn value(self, column: &PrimitiveType) -> Value {
+        use PrimitiveType as P;
+
+        match (self, column) {
+            (Self::Null | Self::Group(_), _) => Value::Null,
+            (Self::Word(word), P::Boolean) => Value::Bool(word != 0),
+            (Self::Word(word), P::Int | P::Long | P::Date) => Value::Int(word),
+            (Self::Word(word), P::Float | P::Double) => Value::Double(double(word)),
+            (Self::Word(word), P::Decimal { .. }) => Value::Decimal(word.into()),
+            (Self::Word(word), _) => from_micros(word),
+            (Self::Bytes(bytes), P::Decimal { .. }) if let Ok(digits) = bytes.try_into() => {
+                Value::Decimal(i128::from_be_bytes(digits))
+            }
+            (Self::Bytes(bytes), P::String) => Value::string(String::from_utf8_lossy(bytes)),
+            (Self::Bytes(bytes), _) => Value::Bytes(bytes.into()),
+        }
+    }
+}
+
+pub(super) fn double(word: i64) -> f64 {
+    f64::from_bits(word.cast_unsigned())
 }
 
 #[inline]
@@ -32,41 +59,71 @@ fn put(out: &mut Vec<u8>, kind: u8, number: u64) {
     out.truncate(out.len() - usize::from(unused));
 }
 
+/// Appends text or binary data.
 #[inline]
-fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put(out, BYTES, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
-/// Appends a table row.
-pub(crate) fn pack(out: &mut Vec<u8>, row: &[Value]) {
-    put(out, GROUP, row.len() as u64);
-    put_all(out, row);
+/// Starts a row, a struct or a list of `count` values.
+#[inline]
+pub(crate) fn put_group(out: &mut Vec<u8>, count: usize) {
+    put(out, GROUP, count as u64);
 }
 
-fn put_all(out: &mut Vec<u8>, values: &[Value]) {
-    for value in values {
-        match value {
-            Value::Null => out.push(NULL),
-            Value::Bool(value) => put(out, WORD, u64::from(*value)),
-            Value::Int(number) => put(out, WORD, number.cast_unsigned()),
-            Value::Double(number) => put(out, WORD, number.to_bits()),
-            Value::Timestamp(time) => put(out, WORD, micros(*time).cast_unsigned()),
-            Value::Decimal(digits) => match i64::try_from(*digits) {
-                Ok(small) => put(out, WORD, small.cast_unsigned()),
-                Err(_) => put_bytes(out, &digits.to_be_bytes()),
-            },
-            Value::String(_) | Value::Bytes(_) => put_bytes(out, value.as_bytes()),
-            Value::List(items) => pack(out, items),
-            Value::Map(entries) => {
-                put(out, GROUP, entries.len() as u64);
-                for (key, value) in entries.iter() {
-                    put_all(out, std::slice::from_ref(key));
-                    put_all(out, std::slice::from_ref(value));
-                }
+/// Appends a table row.
+pub(crate) fn pack(out: &mut Vec<u8>, row: &[Value]) {
+    put_group(out, row.len());
+    for value in row {
+        put_value(out, value);
+    }
+}
+
+#[inline(always)]
+pub(crate) fn put_value(out: &mut Vec<u8>, value: &Value) {
+    let word = match value {
+        Value::Bool(value) => i64::from(*value),
+        Value::Int(number) => *number,
+        Value::Double(number) => number.to_bits().cast_signed(),
+        Value::Timestamp(time) => micros(*time),
+        Value::Decimal(digits) => match i64::try_from(*digits) {
+            Ok(small) => small,
+            Err(_) => return put_bytes(out, &digits.to_be_bytes()),
+        },
+        Value::Null => return out.push(NULL),
+        Value::String(_) | Value::Bytes(_) => return put_bytes(out, value.as_bytes()),
+        Value::List(items) => return pack(out, items),
+        Value::Map(entries) => return put_map(out, entries),
+    };
+    put(out, WORD, word.cast_unsigned());
+}
+
+fn put_map(out: &mut Vec<u8>, entries: &[(Value, Value)]) {
+    put_group(out, 2 * entries.len());
+    for (key, value) in entries {
+        put_value(out, key);
+        put_value(out, value);
+    }
+}
+
+/// A primitive value of a row, by its index there and in each struct on the way. None means
+/// damaged input.
+#[inline]
+pub(crate) fn value_at(mut row: &[u8], path: &[usize], column: &PrimitiveType) -> Option<Value> {
+    for &index in path {
+        if !matches!(take(&mut row)?, Item::Group(count) if index < count) {
+            return Some(Value::Null);
+        }
+        let mut before = index;
+        while before > 0 {
+            before -= 1;
+            if let Item::Group(count) = take(&mut row)? {
+                before += count;
             }
         }
     }
+    Some(take(&mut row)?.value(column))
 }
 
 /// Removes the first item. None means damaged input.

@@ -8,16 +8,17 @@ use iceberg::io::{FileIO, FileWrite};
 use iceberg::spec::{
     DataContentType, DataFile, DataFileBuilder, DataFileFormat, NestedFieldRef, PrimitiveType,
 };
-use parquet::basic::{Compression, Type as Physical};
+use parquet::basic::Compression;
 use parquet::file::metadata::ParquetMetaData;
-use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::SerializedFileWriter;
-use parquet::schema::types::SchemaDescriptor;
+use parquet::schema::types::TypePtr;
 
+use super::Partition;
 use super::bounds::Bounds;
+use super::chunk::ChunkEncoder;
 use super::column::{Column, Node};
+use super::packed::pack;
 use super::parquet_schema::message;
-use super::{Partition, pack};
 use crate::commit::FileNames;
 use crate::storage::failure;
 
@@ -25,8 +26,6 @@ use crate::storage::failure;
 const BOUND_LENGTH: usize = 16;
 /// Iceberg's default for the number of columns with bounds, which keeps manifests small.
 const BOUNDED_COLUMNS_MAX: usize = 100;
-/// A column with more distinct values is cheaper to write without a dictionary.
-const DICTIONARY_BYTES_MAX: usize = 128 << 10;
 
 /// A file that is stored, but in no manifest yet.
 pub(crate) struct WrittenFile {
@@ -48,13 +47,15 @@ pub(crate) struct Destination {
 pub(crate) struct RollingWriter<'a> {
     destination: &'a Destination,
     fields: &'a [NestedFieldRef],
-    partition: &'a Partition,
+    partition: Partition,
     content: DataContentType,
     nodes: Vec<Node>,
     /// The rows of the next row group.
     columns: Vec<Column>,
     /// The latest row of [`Self::push`].
     packed: Vec<u8>,
+    /// The schema and the encoder of all files, from the first row group on.
+    format: Option<(TypePtr, ChunkEncoder)>,
     open: Option<OpenFile>,
     written: Vec<WrittenFile>,
 }
@@ -69,14 +70,14 @@ impl<'a> RollingWriter<'a> {
     pub(crate) fn new(
         destination: &'a Destination,
         fields: &'a [NestedFieldRef],
-        partition: &'a Partition,
+        partition: &Partition,
         content: DataContentType,
     ) -> Self {
         let mut columns = Vec::new();
         Self {
             destination,
             fields,
-            partition,
+            partition: partition.clone(),
             content,
             nodes: fields
                 .iter()
@@ -84,9 +85,16 @@ impl<'a> RollingWriter<'a> {
                 .collect(),
             columns,
             packed: Vec::new(),
+            format: None,
             open: None,
             written: Vec::new(),
         }
+    }
+
+    /// Uses the writer again after [`Self::finish`], which is much cheaper than a new one.
+    pub(crate) fn set_partition(&mut self, partition: Partition) {
+        assert!(self.open.is_none(), "a file has one partition");
+        self.partition = partition;
     }
 
     /// The row must conform to the fields.
@@ -103,7 +111,7 @@ impl<'a> RollingWriter<'a> {
     pub(crate) async fn push_packed(&mut self, mut rows: &[u8]) -> Result<()> {
         while !rows.is_empty() {
             Node::split_row(&self.nodes, &mut rows, &mut self.columns)
-                .ok_or("a row in a temporary file is damaged")?;
+                .ok_or("a row does not fit the columns of the table")?;
             if self.buffered_bytes() >= self.destination.row_group_bytes {
                 Box::pin(self.write_row_group()).await?;
             }
@@ -116,13 +124,18 @@ impl<'a> RollingWriter<'a> {
     }
 
     async fn write_row_group(&mut self) -> Result<()> {
+        let (schema, chunks) = match &mut self.format {
+            Some(format) => format,
+            none => none.insert((
+                message(self.fields).map_err(unwritable)?,
+                ChunkEncoder::new(self.destination.compression).map_err(unwritable)?,
+            )),
+        };
         let file = match &mut self.open {
             Some(file) => file,
-            none => {
-                none.insert(OpenFile::create(self.destination, self.fields, &self.columns).await?)
-            }
+            none => none.insert(OpenFile::create(self.destination, schema.clone()).await?),
         };
-        file.encode_row_group(&mut self.columns)
+        file.encode_row_group(&mut self.columns, chunks)
             .map_err(unwritable)?;
         file.upload().await?;
         if file.encoder.bytes_written() >= self.destination.file_bytes {
@@ -131,12 +144,12 @@ impl<'a> RollingWriter<'a> {
         Ok(())
     }
 
-    pub(crate) async fn finish(mut self) -> Result<Vec<WrittenFile>> {
+    pub(crate) async fn finish(&mut self) -> Result<Vec<WrittenFile>> {
         if self.buffered_bytes() > 0 {
             self.write_row_group().await?;
         }
         self.close_file().await?;
-        Ok(self.written)
+        Ok(std::mem::take(&mut self.written))
     }
 
     async fn close_file(&mut self) -> Result<()> {
@@ -163,31 +176,8 @@ impl<'a> RollingWriter<'a> {
 }
 
 impl OpenFile {
-    /// The first row group decides how each column is encoded.
-    async fn create(
-        destination: &Destination,
-        fields: &[NestedFieldRef],
-        columns: &[Column],
-    ) -> Result<Self> {
-        let schema = message(fields).map_err(unwritable)?;
-        let mut properties = WriterProperties::builder()
-            .set_compression(destination.compression)
-            .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX)
-            .set_statistics_enabled(EnabledStatistics::Chunk);
-        let descriptor = SchemaDescriptor::new(schema.clone());
-        for (column, values) in descriptor.columns().iter().zip(columns) {
-            if !values.wants_dictionary() {
-                properties = properties.set_column_dictionary_enabled(column.path().clone(), false);
-            }
-            // Their statistics would leave out NaN, and readers would skip the rows that have it.
-            if matches!(column.physical_type(), Physical::FLOAT | Physical::DOUBLE) {
-                let path = column.path().clone();
-                properties =
-                    properties.set_column_statistics_enabled(path, EnabledStatistics::None);
-            }
-        }
-        let encoder = SerializedFileWriter::new(Vec::new(), schema, properties.build().into());
-
+    async fn create(destination: &Destination, schema: TypePtr) -> Result<Self> {
+        let encoder = SerializedFileWriter::new(Vec::new(), schema, Default::default());
         let path = destination.names.data_file();
         let output = destination.io.new_output(&path).map_err(failure)?;
         Ok(Self {
@@ -197,14 +187,16 @@ impl OpenFile {
         })
     }
 
-    fn encode_row_group(&mut self, columns: &mut [Column]) -> parquet::errors::Result<()> {
+    fn encode_row_group(
+        &mut self,
+        columns: &mut [Column],
+        chunks: &mut ChunkEncoder,
+    ) -> parquet::errors::Result<()> {
+        let descriptors = self.encoder.schema_descr().columns().to_vec();
         let mut group = self.encoder.next_row_group()?;
-        for column in columns {
-            let mut writer = group
-                .next_column()?
-                .expect("both come from the same fields");
-            column.flush(writer.untyped())?;
-            writer.close()?;
+        for (column, descriptor) in columns.iter_mut().zip(&descriptors) {
+            let (pages, chunk) = chunks.encode(column, descriptor)?;
+            group.append_column(&pages, chunk)?;
         }
         group.close().map(drop)
     }
@@ -228,8 +220,10 @@ impl OpenFile {
             usize::MAX
         };
 
-        let [mut values, mut nulls, mut nans] = [(); 3].map(|()| HashMap::new());
-        let [mut lower, mut upper] = [(); 2].map(|()| HashMap::new());
+        let count = columns.len().min(BOUNDED_COLUMNS_MAX);
+        let mut nans = HashMap::new();
+        let [mut values, mut nulls] = [(); 2].map(|()| HashMap::with_capacity(count));
+        let [mut lower, mut upper] = [(); 2].map(|()| HashMap::with_capacity(count));
         let columns = columns
             .iter()
             .zip(footer.file_metadata().schema_descr().columns());

@@ -14,5 +14,7 @@ pub(crate) use evolution::{FIELDS_MAX, evolve};
 pub use layout::Layout;
 pub use mapping::{check_fields, to_iceberg};
 pub(crate) use mapping::{columns_of, list_of, new_schema, optional, struct_of};
-pub(crate) use row::{conform, datum, from_micros, member, micros, shortest_bytes};
+pub(crate) use row::{
+    conform, conform_primitive, datum, from_micros, member, micros, shortest_bytes,
+};
 pub(crate) use type_name::parse_type;

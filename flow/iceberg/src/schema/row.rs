@@ -45,12 +45,17 @@ pub(crate) fn conform(field: &NestedField, value: &mut Value) -> Result<(), Stri
 }
 
 fn conform_members(fields: &[NestedFieldRef], values: &mut [Value]) -> Result<(), String> {
+    if values.len() > fields.len() {
+        return Err("the value has more members than its type".to_owned());
+    }
     let mut fields = fields.iter().enumerate();
     fields
         .try_for_each(|(at, field)| conform(field, values.get_mut(at).unwrap_or(&mut Value::Null)))
 }
 
-fn conform_primitive(column: &PrimitiveType, value: &mut Value) -> bool {
+/// As [`conform`], for a value that is not NULL.
+#[inline(always)]
+pub(crate) fn conform_primitive(column: &PrimitiveType, value: &mut Value) -> bool {
     use {PrimitiveType as P, Value as V};
 
     match (column, &mut *value) {

@@ -32,9 +32,13 @@ pub(super) struct TypedRow<'a> {
 }
 
 /// The text may follow the id of a JSON Schema, or a byte order mark.
-pub(super) fn parse_json<'a, T: Deserialize<'a>>(record: &'a [u8]) -> Result<T, String> {
+pub(super) fn json_text(record: &[u8]) -> Option<&str> {
     let ([0, _, _, _, _, text @ ..] | [0xef, 0xbb, 0xbf, text @ ..] | text) = record;
-    json::parse(str::from_utf8(text).map_err(|_| "the record is not UTF-8")?)
+    str::from_utf8(text).ok()
+}
+
+pub(super) fn parse_json<'a, T: Deserialize<'a>>(record: &'a [u8]) -> Result<T, String> {
+    json::parse(json_text(record).ok_or("the record is not UTF-8")?)
 }
 
 /// The members of an object, or those of its `payload` if Kafka Connect has wrapped it.

@@ -9,7 +9,7 @@ const YEAR_10000_MS: u64 = 253_402_300_800_000;
 const LONG_DIGITS: u32 = 19;
 const DATE_BYTES: usize = "2024-01-31".len();
 
-#[inline]
+#[inline(always)]
 pub(super) fn parse(text: &str, column: &PrimitiveType) -> Option<Value> {
     use PrimitiveType as P;
 
@@ -53,6 +53,32 @@ pub(super) fn parse(text: &str, column: &PrimitiveType) -> Option<Value> {
 }
 
 fn exact(text: &str, precision: u32, scale: u32) -> Option<i128> {
+    match short_decimal(text, scale) {
+        Some(digits) => (digits.abs() < decimal::power(precision as u8)).then_some(digits),
+        None => any_decimal(text, precision, scale),
+    }
+}
+
+/// The usual form: few digits, no exponent, and no more places than the scale.
+fn short_decimal(text: &str, scale: u32) -> Option<i128> {
+    let unsigned = text.strip_prefix('-').unwrap_or(text).as_bytes();
+    if !(1..LONG_DIGITS as usize).contains(&unsigned.len()) || scale > LONG_DIGITS {
+        return None;
+    }
+    let (mut digits, mut places) = (0_i64, None);
+    for (at, byte) in unsigned.iter().enumerate() {
+        match byte {
+            b'0'..=b'9' => digits = digits * 10 + i64::from(byte - b'0'),
+            b'.' if at > 0 && places.is_none() => places = Some((unsigned.len() - at - 1) as u32),
+            _ => return None,
+        }
+    }
+    let zeros = scale.checked_sub(places.unwrap_or(0))?;
+    let sign = if text.starts_with('-') { -1 } else { 1 };
+    Some(i128::from(sign * digits) * decimal::power(zeros as u8))
+}
+
+fn any_decimal(text: &str, precision: u32, scale: u32) -> Option<i128> {
     let digits = decimal::parse(text, (precision as u8, scale as u8))??;
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
@@ -100,4 +126,26 @@ fn instant(text: &str) -> Option<Timestamp> {
     } else {
         -offset_ms
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_decimals_are_read_as_all_others() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..100_000 {
+            let length = random.usize(..22);
+            let text = (0..length).filter_map(|_| random.choice(b"0000123456789999..-+e"));
+            let text = String::from_iter(text.copied().map(char::from));
+            let precision = random.u32(1..=38);
+            let scale = random.u32(..=precision);
+            assert_eq!(
+                exact(&text, precision, scale),
+                any_decimal(&text, precision, scale),
+                "{text} as decimal({precision}, {scale})"
+            );
+        }
+    }
 }

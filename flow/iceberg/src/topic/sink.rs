@@ -8,13 +8,15 @@ use flow_connect::table::{RecordFormat, TableSink};
 use flow_connect::{Context, Error, Record, Result};
 use flow_format::Registry;
 use flow_model::{DataType, Field, Value};
-use iceberg::spec::{NestedFieldRef, Type};
+use iceberg::spec::Type;
 
 use super::envelope::EnvelopeReader;
 use super::input::{Input, TypedRow, parse_json, unwrapped};
 use super::json::read_text;
+use super::origin::{bytes, describe};
 use super::plan::Plan;
 use super::registered::Schemas;
+use super::shortcut::Shortcut;
 use super::target::{ORIGIN, Target, key_row};
 use crate::catalog::{Catalog, Config};
 use crate::commit::writers_ending_in;
@@ -42,6 +44,7 @@ pub struct TopicSink<'a> {
     target: Target,
     schemas: Schemas,
     envelopes: EnvelopeReader<'a>,
+    shortcut: Shortcut,
     raw_fields: [Field; 1],
     raw_layout: OnceCell<Layout>,
     /// The newest timestamp of the deletions that came before the table, and so before the types
@@ -73,6 +76,7 @@ impl<'a> TopicSink<'a> {
             target: Target::open(Catalog::new(&config)?, Plan::new(section)?, settings).await?,
             schemas: Schemas::new(registry),
             envelopes: EnvelopeReader::new(section, context),
+            shortcut: Shortcut::default(),
             raw_fields: [Field::new("value", DataType::Bytes)],
             raw_layout: OnceCell::new(),
             unnoted_until: None,
@@ -167,6 +171,12 @@ impl<'a> TopicSink<'a> {
                 return self.delete(record.key.as_deref());
             }
             (RecordFormat::Json, Some(value)) => {
+                let shortcut = &mut self.shortcut;
+                if let Some(writer) = target.writer.as_mut().filter(|it| it.key().is_empty())
+                    && let Some(row) = shortcut.read(writer.schema(), record, origin.partition)
+                {
+                    return writer.append_packed(row).map(|()| true);
+                }
                 let members = parse_json(value).map_err(Error::Rejected)?;
                 target.row(&Input::plain(members), origin.later).await?
             }
@@ -230,33 +240,4 @@ impl<'a> TopicSink<'a> {
             || Error::Rejected("the key of a tombstone must have the table's key".to_owned());
         writer.delete(&row.ok_or_else(cause)?).map(|()| true)
     }
-}
-
-fn bytes(value: Option<&[u8]>) -> Value {
-    value.map_or(Value::Null, |bytes| Value::Bytes(bytes.into()))
-}
-
-/// The value of the column [`ORIGIN`], from which a user may have dropped members.
-fn describe(record: &Record, partition: i32, members: &[NestedFieldRef]) -> Value {
-    let header = |(name, value): &(Vec<u8>, Option<Vec<u8>>)| {
-        Value::List(
-            [
-                Value::string(String::from_utf8_lossy(name)),
-                bytes(value.as_deref()),
-            ]
-            .into(),
-        )
-    };
-    let values = members.iter().map(|member| match &*member.name {
-        "partition" => Value::Int(partition.into()),
-        "offset" => record.offset.map_or(Value::Null, Value::Int),
-        "timestamp" => record
-            .timestamp
-            .filter(|it| *it >= 0)
-            .map_or(Value::Null, Value::millis),
-        "key" => bytes(record.key.as_deref()),
-        "headers" => Value::List(record.headers.iter().map(header).collect()),
-        _ => Value::Null,
-    });
-    Value::List(values.collect())
 }

@@ -9,7 +9,7 @@ use iceberg::spec::{
     Literal, NestedFieldRef, PartitionSpec, PrimitiveType, Schema, Transform, Type,
 };
 
-use crate::files::Partition;
+use crate::files::{Partition, packed};
 use crate::schema::{datum, member, micros, shortest_bytes};
 
 const HOUR_MS: i64 = 3_600_000;
@@ -89,6 +89,7 @@ pub(super) struct Partitioner {
 struct PartitionField {
     /// The index of the source column, and of its member in each struct on the way.
     path: Vec<usize>,
+    source: PrimitiveType,
     transform: Transform,
     result: PrimitiveType,
 }
@@ -108,11 +109,14 @@ impl Partitioner {
                     (_, Transform::Unknown | Transform::Bucket(0) | Transform::Truncate(0), _) => {
                         None
                     }
-                    (Some(path), transform, Type::Primitive(result)) => Some(PartitionField {
-                        path,
-                        transform,
-                        result: result.clone(),
-                    }),
+                    (Some((path, source)), transform, Type::Primitive(result)) => {
+                        Some(PartitionField {
+                            path,
+                            source: source.clone(),
+                            transform,
+                            result: result.clone(),
+                        })
+                    }
                     _ => None,
                 }
                 .ok_or_else(|| format!("the partition field `{}` is not supported", field.name))
@@ -129,11 +133,17 @@ impl Partitioner {
         for field in &self.fields {
             let (column, inner) = (member(row, field.path[0]), field.path[1..].iter());
             let source = inner.fold(column, |value, at| member(value.as_list(), *at));
-            let value = field.apply(source);
-            codec::put(
-                key,
-                &value.ok_or("the row's partition value is out of range")?,
-            );
+            field.put(source, key)?;
+        }
+        Ok(())
+    }
+
+    /// The same for a packed row.
+    pub(super) fn key_of_packed(&self, row: &[u8], key: &mut Vec<u8>) -> Result<(), String> {
+        key.clear();
+        for field in &self.fields {
+            let source = packed::value_at(row, &field.path, &field.source);
+            field.put(&source.expect("it was packed in this process"), key)?;
         }
         Ok(())
     }
@@ -149,17 +159,30 @@ impl Partitioner {
     }
 }
 
-fn path_to(fields: &[NestedFieldRef], id: i32) -> Option<Vec<usize>> {
+fn path_to(fields: &[NestedFieldRef], id: i32) -> Option<(Vec<usize>, &PrimitiveType)> {
     fields
         .iter()
         .enumerate()
         .find_map(|(at, field)| match &*field.field_type {
-            Type::Struct(members) => Some([vec![at], path_to(members.fields(), id)?].concat()),
-            _ => (field.id == id).then(|| vec![at]),
+            Type::Struct(members) => {
+                let (inner, source) = path_to(members.fields(), id)?;
+                Some(([vec![at], inner].concat(), source))
+            }
+            Type::Primitive(source) if field.id == id => Some((vec![at], source)),
+            _ => None,
         })
 }
 
 impl PartitionField {
+    fn put(&self, source: &Value, key: &mut Vec<u8>) -> Result<(), &'static str> {
+        let value = self.apply(source);
+        codec::put(
+            key,
+            &value.ok_or("the row's partition value is out of range")?,
+        );
+        Ok(())
+    }
+
     fn apply(&self, value: &Value) -> Option<Value> {
         let time = || match value {
             Value::Int(days) => Timestamp::from_millis(days * DAY_MS),

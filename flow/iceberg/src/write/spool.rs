@@ -12,8 +12,10 @@ use std::os::unix::fs::FileExt;
 
 use flow_connect::{Error, Result};
 use flow_model::Value;
+use foldhash::fast::RandomState;
 
-use crate::files::{RollingWriter, pack};
+use crate::files::RollingWriter;
+use crate::files::packed::pack;
 
 /// Limits the temporary file, and the work that a crash repeats.
 const SPILLED_BYTES_MAX: u64 = 1 << 30;
@@ -28,7 +30,7 @@ const PARTITIONS_MAX: usize = 10_000;
 #[derive(Default)]
 pub(super) struct Spool {
     /// The index in `partitions`, by encoded partition values.
-    indexes: HashMap<Vec<u8>, usize>,
+    indexes: HashMap<Vec<u8>, usize, RandomState>,
     partitions: Vec<Rows>,
     /// The index of the latest row's partition.
     latest: usize,
@@ -80,6 +82,17 @@ impl Spool {
     pub(super) fn push(&mut self, partition: &[u8], row: &[Value]) -> Result<()> {
         let start = self.buffer.len() as u32;
         pack(&mut self.buffer, row);
+        self.assign(start, partition)
+    }
+
+    pub(super) fn push_packed(&mut self, partition: &[u8], row: &[u8]) -> Result<()> {
+        let start = self.buffer.len() as u32;
+        self.buffer.extend_from_slice(row);
+        self.assign(start, partition)
+    }
+
+    /// Gives the end of the buffer to a partition.
+    fn assign(&mut self, start: u32, partition: &[u8]) -> Result<()> {
         let end = u32::try_from(self.buffer.len()).map_err(|_| "a row is too large")?;
 
         self.latest = self.index_of(partition);

@@ -257,6 +257,18 @@ impl TableWriter {
         Ok(())
     }
 
+    /// As [`Self::put`], for a row that already conforms to the schema.
+    pub(crate) fn append_packed(&mut self, row: &[u8]) -> Result<()> {
+        assert!(self.upserts.is_none(), "rows with a key are not appended");
+        self.partitioner
+            .key_of_packed(row, &mut self.partition)
+            .map_err(Error::Rejected)?;
+        match self.arrival {
+            Some(arrival) if arrival.is_recalled => Ok(()),
+            _ => self.spool.push_packed(&self.partition, row),
+        }
+    }
+
     /// Only the key of the row matters.
     pub(crate) fn delete(&mut self, row: &[Value]) -> Result<()> {
         let upserts = self
@@ -428,11 +440,14 @@ impl TableWriter {
         }
 
         let (table, destination) = (&self.committer.table, self.committer.destination()?);
+        let mut writer = None;
         for rows in self.spool.partitions() {
             let partition = self.partitioner.partition(&rows.partition);
-            let mut writer =
-                RollingWriter::new(&destination, columns, &partition, DataContentType::Data);
-            self.spool.replay(rows, &mut writer).await?;
+            let writer = writer.get_or_insert_with(|| {
+                RollingWriter::new(&destination, columns, &partition, DataContentType::Data)
+            });
+            writer.set_partition(partition);
+            self.spool.replay(rows, writer).await?;
             draft.add(table, writer.finish().await?).await?;
         }
         self.spool.clear();
