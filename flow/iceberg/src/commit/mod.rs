@@ -19,6 +19,6 @@ pub(crate) use inventory::LiveFile;
 pub(crate) use manifests::{check_spec, read_entries, read_list};
 pub(crate) use names::{FileNames, now_ms};
 pub use progress::Offsets;
-pub(crate) use progress::{ancestors, writers_ending_in};
+pub(crate) use progress::{ancestors, progress_corrections, writers_ending_in};
 pub(crate) use properties::Properties;
 pub(crate) use tiers::worth_merging;

@@ -1,18 +1,21 @@
 //! How far a writer has read its topic, as the table stores it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use iceberg::TableUpdate;
 use iceberg::spec::{SnapshotRef, TableMetadata};
 use serde::{Deserialize, Serialize};
 
 const KEY_PREFIX: &str = "thalweg.progress.";
+/// The sequence number of a commit that a rollback has undone. No history begins after it.
+const UNDONE: i64 = i64::MAX;
 
 /// For each partition of a topic, the offset before which the table has everything.
 pub type Offsets = BTreeMap<i32, i64>;
 
 /// It is in the summary of each snapshot, which a rollback undoes, and in a table property, which
 /// outlives the snapshot.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Progress {
     pub(crate) offsets: Offsets,
@@ -47,6 +50,38 @@ pub(crate) fn writers_ending_in(
         }
     }
     Ok(writers)
+}
+
+/// The updates that make each writer's property agree with the history. A rollback changes no
+/// property, so an expiry without them would make the undone commits of an idle writer count again.
+pub(crate) fn progress_corrections(metadata: &TableMetadata) -> Vec<TableUpdate> {
+    let keys = ancestors(metadata, metadata.current_snapshot_id())
+        .flat_map(|it| it.summary().additional_properties.keys())
+        .chain(metadata.properties().keys())
+        .filter(|key| key.starts_with(KEY_PREFIX));
+
+    let correction = |key: &String| {
+        let stored = metadata.properties().get(key);
+        let stored = stored.and_then(|text| serde_json::from_str::<Progress>(text).ok());
+        let actual = match Progress::read(metadata, key) {
+            Ok(Some(progress)) => progress,
+            Ok(None) => {
+                let removals = vec![key.clone()];
+                return Some(TableUpdate::RemoveProperties { removals });
+            }
+            Err(_) => Progress {
+                sequence_number: UNDONE,
+                ..stored.clone()?
+            },
+        };
+        (stored.as_ref() != Some(&actual)).then(|| TableUpdate::SetProperties {
+            updates: [(key.clone(), serde_json::json!(actual).to_string())].into(),
+        })
+    };
+    BTreeSet::from_iter(keys)
+        .into_iter()
+        .filter_map(correction)
+        .collect()
 }
 
 impl Progress {

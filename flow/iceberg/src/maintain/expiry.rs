@@ -9,7 +9,7 @@ use iceberg::spec::{
 use iceberg::{TableRequirement, TableUpdate};
 
 use super::lost_references::{expiry_marker, restore};
-use crate::commit::{Attempts, Committer, Properties, ancestors, now_ms};
+use crate::commit::{Attempts, Committer, Properties, ancestors, now_ms, progress_corrections};
 
 /// Each expiry is a commit, and looks at all remaining snapshots.
 const EXPIRED_MIN: usize = 10;
@@ -48,11 +48,13 @@ pub(super) async fn run(committer: &mut Committer) -> Result<Vec<SnapshotRef>> {
     let removals = expired.iter().map(|snapshot| TableUpdate::RemoveSnapshots {
         snapshot_ids: vec![snapshot.snapshot_id()],
     });
-    let marker = expiry_marker(committer);
+    let updates = removals
+        .chain(progress_corrections(&committer.table.metadata))
+        .chain(expiry_marker(committer));
     committer
         .update(
             unmoved.collect(),
-            removals.chain(marker).collect(),
+            updates.collect(),
             &mut Attempts::default(),
         )
         .await?;

@@ -162,8 +162,20 @@ impl<'a> CompactionWatch<'a> {
             Err(error) => return Err(error),
             Ok(_) => Ok(self.history.tombstone_life_ms),
         };
-        let Some(affected) = self.find_removed(partition, &skipped).await? else {
-            return Ok(false);
+        let affected = match self.find_removed(partition, &skipped).await {
+            Ok(Some(affected)) => affected,
+            Ok(None) => return Ok(false),
+            // The right to read a view does not include its source.
+            Err(Error::Failed(cause)) if self.stored_in != self.context.topic => {
+                let cause = format!(
+                    "only with READ on the view's source can the connector tell filtered records \
+                     from compacted ones: {cause}"
+                );
+                return self
+                    .report(partition, skipped[0].start, &cause)
+                    .map(|()| false);
+            }
+            Err(error) => return Err(error),
         };
         self.history.replacing_until.insert(partition, affected.end);
 
@@ -171,7 +183,10 @@ impl<'a> CompactionWatch<'a> {
         let behind_ms = mark.map_or(i64::MAX, |it| clock::now_ms() - it.time_ms);
         let is_old = Some(&affected.start) < self.first_ends.get(&partition);
         let cause = match life_ms {
-            Err(cause) => format!("they may have been compacted, and the connector {cause}"),
+            Err(cause) => format!(
+                "only with DESCRIBE_CONFIGS can the connector tell whether the table needs them: \
+                 {cause}"
+            ),
             Ok(_) if self.shares_keys => {
                 "with `source-table`, compaction loses changes, since keys \
                  and tombstones name no table; give each table a topic of its own"
@@ -195,12 +210,16 @@ impl<'a> CompactionWatch<'a> {
             }
             Ok(_) => return Ok(false),
         };
+        self.report(partition, affected.start, &cause)
+            .map(|()| false)
+    }
+
+    fn report(&mut self, partition: i32, offset: i64, cause: &str) -> Result<()> {
         self.has_warned = true;
         self.context.gap(format_args!(
-            "partition {partition} of topic '{}' lacks unread records at offset {}: {cause}",
-            self.context.topic, affected.start
-        ))?;
-        Ok(false)
+            "partition {partition} of topic '{}' lacks unread records at offset {offset}: {cause}",
+            self.context.topic
+        ))
     }
 
     /// The present value, which the history also notes. None unless the topic is compacted.

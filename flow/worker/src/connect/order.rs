@@ -43,7 +43,7 @@ impl Order {
         for (partition, start) in &mut starts {
             *start = round_start.get(partition).copied().unwrap_or(0).max(*start);
         }
-        recall_keys(runtime, sink, reader, &starts, offsets).await?;
+        recall_keys(runtime, sink, reader, &starts, offsets, &Offsets::new()).await?;
 
         Ok(Self {
             merge: Merge::new(offsets),

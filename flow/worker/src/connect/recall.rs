@@ -11,12 +11,15 @@ use super::runtime::Runtime;
 
 /// Shows the writer the keys of each partition from its start to its end, or without one to the end
 /// of the log. It moves the reader.
+///
+/// Before the offsets in `passed`, a bad or filtered record shows the key that its tombstone would.
 pub(super) async fn recall_keys(
     runtime: &mut Runtime<'_>,
     sink: &mut TopicSink<'_>,
     reader: &mut TopicReader,
     starts: &Offsets,
     ends: &Offsets,
+    passed: &Offsets,
 ) -> Result<()> {
     let end_of = |partition: i32| ends.get(&partition).copied().unwrap_or(i64::MAX);
     let mut unread = starts.clone();
@@ -33,8 +36,12 @@ pub(super) async fn recall_keys(
         for polled in reader.poll().await? {
             let (partition, end) = (polled.partition, end_of(polled.partition));
             for record in polled.records.iter().filter(|it| it.offset < Some(end)) {
+                let mut is_change = false;
                 for output in chain.apply(record, &mut runtime.graph)?.unwrap_or_default() {
-                    recall(sink, partition, &output).await?;
+                    is_change |= recall(sink, partition, &output).await?;
+                }
+                if !is_change && record.offset < passed.get(&partition).copied() {
+                    recall(sink, partition, &record.with_value(None)).await?;
                 }
             }
             if polled.next_offset >= end || !reader.is_behind(partition) {
@@ -49,8 +56,8 @@ pub(super) async fn recall_keys(
     Ok(())
 }
 
-/// A bad record is dealt with when it is read for the table.
-async fn recall(sink: &mut TopicSink<'_>, partition: i32, record: &Record) -> Result<()> {
+/// Returns whether it is a change. A bad record is dealt with when it is read for the table.
+async fn recall(sink: &mut TopicSink<'_>, partition: i32, record: &Record) -> Result<bool> {
     let origin = Origin {
         partition,
         is_only_partition: false,
@@ -59,7 +66,7 @@ async fn recall(sink: &mut TopicSink<'_>, partition: i32, record: &Record) -> Re
         later: &[],
     };
     match sink.stage(record, origin).await {
-        Ok(_) | Err(Error::Rejected(_)) => Ok(()),
-        Err(error) => Err(error),
+        Err(Error::Rejected(_)) => Ok(false),
+        other => other,
     }
 }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use flow_connect::kafka::{Polled, Start, TOPIC_ID, TopicReader, epoch_position};
 use flow_connect::source::position;
@@ -34,6 +35,8 @@ const SET_ASIDE: &str = "set aside";
 const SET_ASIDE_MAX: usize = 5000;
 /// The smallest response for a partition whose records wait for those of the others.
 const MERGED_FETCH_BYTES_MIN: usize = 16 << 10;
+/// An idle connector loads its table once in each commit interval, but no more often than this.
+const IDLE_CHECK_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
 /// A record of the topic, or one of those that the transforms make of it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -181,7 +184,8 @@ fn has_upserts(section: &TableSink) -> bool {
 
 impl Drain<'_, '_> {
     async fn run(&mut self, mut reader: TopicReader) -> Result<Phase, Interruption> {
-        let mut due = None;
+        let idle_interval = self.section.commit_interval().max(IDLE_CHECK_INTERVAL_MIN);
+        let (mut due, mut checked) = (None, Instant::now());
         loop {
             let is_last = self.runtime.control.should_stop();
             let wait = due.map_or(TICK, |due: Instant| TICK.min(due - Instant::now()));
@@ -209,10 +213,15 @@ impl Drain<'_, '_> {
                 .is_some()
             {
                 self.commit().await?;
+                checked = Instant::now();
                 self.report(reader.lag());
             }
             if is_last {
                 return Ok(Phase::Stopped);
+            }
+            if due.is_none() && checked.elapsed() >= idle_interval {
+                Box::pin(self.check_offsets()).await?;
+                checked = Instant::now();
             }
         }
     }
@@ -382,6 +391,22 @@ impl Drain<'_, '_> {
                 .log(format_args!("warning: maintenance: {cause}"));
         }
         Ok(())
+    }
+
+    /// Notices a rollback without a commit, before an expiry can remove its traces.
+    async fn check_offsets(&mut self) -> Result<(), Error> {
+        let Some(writer) = self.sink.writer() else {
+            return Ok(());
+        };
+        let memory_bytes = self.runtime.environment.memory.table_writer();
+        let mut current = open_sink(self.runtime, self.section, memory_bytes).await?;
+        if current.writer().map(|it| it.offsets()) == Some(writer.offsets()) {
+            return Ok(());
+        }
+        Err(Error::Unavailable(format!(
+            "a rollback or another process has moved the offsets in table {}",
+            self.section.table
+        )))
     }
 
     /// An added partition can have changes that belong before the staged ones.

@@ -107,8 +107,22 @@ pub(super) async fn check_rows_have_records(
     let mut starts = list_offsets(&client, &context.topic, read, OffsetAt::Earliest).await?;
     let ends = list_offsets(&client, &context.topic, read, OffsetAt::LastStable).await?;
     starts.retain(|partition, start| *start < ends[partition]);
+    // A bad or filtered record that the table has passed proves that no later tombstone has
+    // expired. An unread one may itself have replaced a tombstone.
+    let passed = sink
+        .writer()
+        .map(|it| it.offsets().clone())
+        .unwrap_or_default();
     // A record that is compacted meanwhile has a successor behind those ends.
-    recall_keys(runtime, &mut sink, &mut reader, &starts, &Offsets::new()).await?;
+    recall_keys(
+        runtime,
+        &mut sink,
+        &mut reader,
+        &starts,
+        &Offsets::new(),
+        &passed,
+    )
+    .await?;
 
     let count = match sink.writer() {
         Some(writer) => writer.count_rows_without_arrival().await?,

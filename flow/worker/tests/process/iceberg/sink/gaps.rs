@@ -3,15 +3,19 @@
 use std::sync::Arc;
 
 use flow_cdc::UNAVAILABLE_VALUE;
+use flow_iceberg::catalog::Outcome;
+use iceberg::TableUpdate;
+use iceberg::spec::{SnapshotReference, SnapshotRetention};
 use serde_json::json;
 use thalweg_client::Producer;
 use thalweg_model::Timestamp;
 use thalweg_model::batch::NewRecord;
 
-use super::{catalog, send, sink_file};
+use super::{catalog, reaches, send, sink_file};
 use crate::broker::{Broker, batches, record};
 use crate::connectors::rig::Rig;
 use crate::harness::{Process, TIME_LIMIT, Workspace, wait_until};
+use crate::iceberg::catalogs::{ident, open};
 use crate::iceberg::scripts::Scripts;
 
 const PLAIN: &str = "format: debezium-json";
@@ -157,6 +161,59 @@ fn a_tombstone_that_has_expired_under_a_setting_that_the_sink_never_saw_stops_it
 }
 
 #[test]
+fn a_bad_record_is_a_gap_only_if_it_may_have_replaced_an_unread_one() {
+    let rig = with_compacted_topic();
+    fill(&rig, &[["t", PLAIN]]);
+    sink_file(&rig, catalog(&rig), ["t", "in"], ", on-error: skip", PLAIN);
+    change(&rig, "bad", 1, "a");
+    rig.drain("t", 3);
+    let end = compact(&rig, 3);
+    rig.drain("t", end);
+    assert_eq!(ids(&rig, "t"), ["1", "2"]);
+
+    change(&rig, "d", 2, "b");
+    change(&rig, "bad", 2, "b");
+    compact(&rig, end + 1);
+    rig.spawn("t")
+        .fails_with("no record left for 1 of the table's rows");
+}
+
+#[test]
+fn the_sink_of_a_view_names_the_rights_that_it_lacks_and_can_go_without() {
+    let rig = Rig {
+        broker: Broker::start_with(
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+            allow.everyone.if.no.acl.found=true
+            super.users=User:ANONYMOUS",
+        ),
+        workspace: Workspace::new(""),
+    };
+    (1..=3).for_each(|id| change(&rig, "c", id, "a"));
+    rig.broker.admin(
+        "topic create view --config view.source=in \
+         --config view.transforms=filter-key(contains:2,not:true)",
+    );
+    let run = |meta| {
+        sink_file(&rig, catalog(&rig), ["v", "view"], meta, PLAIN);
+        rig.flow(&format!(
+            "run v.yaml -b {} -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN \
+             -X sasl.username=alice -X sasl.password=secret",
+            rig.broker.sasl_address
+        ))
+    };
+
+    rig.broker
+        .admin("acl allow alice create,read,write,describe-configs --topic _flow-v-changelog");
+    rig.broker.admin("acl allow bob read --topic in");
+    run("").fails_with("only with DESCRIBE_CONFIGS");
+    rig.broker
+        .admin("acl allow alice describe-configs --topic in");
+    run("").fails_with("only with READ on the view's source");
+    reaches(&rig, &mut run(", on-gap: continue"), "v", 3);
+    assert_eq!(ids(&rig, "v"), ["1", "3"]);
+}
+
+#[test]
 fn an_update_does_not_inherit_a_value_whose_change_was_compacted() {
     let rig = with_compacted_topic();
     fill(&rig, &[["t", PLAIN]]);
@@ -214,6 +271,28 @@ fn compaction_that_came_and_went_stops_the_sinks_of_the_topic_and_of_its_view() 
     sink_file(&rig, catalog(&rig), ["again", "in"], "", PLAIN);
     rig.drain("again", end);
     assert_eq!(ids(&rig, "again"), ["2"]);
+}
+
+#[test]
+fn an_idle_sink_writes_again_what_a_rollback_has_removed() {
+    let rig = Rig::new();
+    fill(&rig, &[["t", PLAIN]]);
+    let (runtime, lake) = (&rig.broker.runtime, open(catalog(&rig)));
+    let load = || runtime.block_on(lake.load(&ident("t"))).unwrap().unwrap();
+    let current = || load().metadata.current_snapshot_id().unwrap();
+    let earlier = current();
+    change(&rig, "c", 3, "c");
+    let mut sink = rig.run("t");
+    reaches(&rig, &mut sink, "t", 3);
+
+    let rollback = TableUpdate::SetSnapshotRef {
+        ref_name: "main".to_owned(),
+        reference: SnapshotReference::new(earlier, SnapshotRetention::branch(None, None, None)),
+    };
+    let outcome = runtime.block_on(lake.commit(&load(), Vec::new(), vec![rollback]));
+    assert!(matches!(outcome, Ok(Outcome::Committed(_))));
+    wait_until("the sink has committed again", || current() != earlier);
+    assert_eq!(ids(&rig, "t"), ["1", "2", "3"]);
 }
 
 #[test]

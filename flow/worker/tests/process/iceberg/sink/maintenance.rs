@@ -291,6 +291,51 @@ async fn a_backfill_beyond_memory_writes_one_file_for_each_partition() {
 }
 
 #[tokio::test]
+async fn an_expiry_does_not_hide_a_rollback_from_an_idle_writer() {
+    // The idle writer's commits that stay, the other's commits after them, and the offsets left.
+    for (kept, later, expected) in [(1, 1, "{0: 1}"), (0, 1, "{}"), (1, 15, "was rolled back")] {
+        let workspace = Workspace::new("");
+        let (catalog, definition) = (catalog_in(&workspace.path("lake")), keyed(1));
+        let mut idle = Pairs::open(&catalog, "idle", &definition).await;
+        let mut busy = Pairs::open(&catalog, "busy", &definition).await;
+        for offset in 1..=kept {
+            idle.commit(offset).await;
+        }
+        for offset in 0..later {
+            busy.commit(offset).await;
+        }
+        idle.commit(kept + 1).await;
+
+        let table = catalog.load(&ident("t")).await.unwrap().unwrap();
+        let rollback = TableUpdate::SetSnapshotRef {
+            ref_name: "main".to_owned(),
+            reference: SnapshotReference::new(
+                busy.writer.last_commit().unwrap().snapshot_id,
+                SnapshotRetention::branch(None, None, None),
+            ),
+        };
+        catalog
+            .commit(&table, Vec::new(), vec![rollback])
+            .await
+            .unwrap();
+        for offset in later..later + 25 {
+            busy.commit(offset).await;
+        }
+
+        let settings = Settings {
+            writer_id: "idle".to_owned(),
+            memory_bytes: 1 << 20,
+            key: definition.key,
+        };
+        let found = match TableWriter::open(catalog, ident("t"), settings).await {
+            Ok(writer) => format!("{:?}", writer.unwrap().offsets()),
+            Err(error) => error.to_string(),
+        };
+        assert!(found.contains(expected), "{found} lacks {expected}");
+    }
+}
+
+#[tokio::test]
 async fn a_compaction_yields_to_a_deletion_that_it_has_not_seen() {
     let workspace = Workspace::new("");
     let (catalog, definition) = (catalog_in(&workspace.path("lake")), keyed(100));
