@@ -245,17 +245,21 @@ impl Column {
     }
 
     fn extreme_bytes(&self) -> Option<[&[u8]; 2]> {
+        #[inline(always)]
+        fn is_before(a: (u128, &[u8]), b: (u128, &[u8])) -> bool {
+            match a.1.len().min(b.1.len()) {
+                // Few distinct values often tie, which a branch would mispredict.
+                ..=16 => (a.0 < b.0) | ((a.0 == b.0) & (a.1.len() < b.1.len())),
+                _ => a < b,
+            }
+        }
+
         // Decimals have a sign.
         let flipped = u128::from(self.is_wide_decimal) << 127;
-        let mut values = self
-            .ranges()
-            .map(|it| (self.head(&it) ^ flipped, &self.bytes[it]));
-        let is_before = |a: (u128, &[u8]), b: (u128, &[u8])| match a.1.len().min(b.1.len()) {
-            ..=16 => (a.0 < b.0) | ((a.0 == b.0) & (a.1.len() < b.1.len())),
-            _ => a < b,
-        };
-        let [mut least, mut greatest] = [values.next()?; 2];
-        for value in values {
+        let first = self.ranges().next()?;
+        let [mut least, mut greatest] = [(self.head(&first) ^ flipped, &self.bytes[first]); 2];
+        for range in self.ranges() {
+            let value = (self.head(&range) ^ flipped, &self.bytes[range]);
             if is_before(value, least) {
                 least = value;
             } else if is_before(greatest, value) {

@@ -8,6 +8,27 @@ pub(super) struct Cursor<'a> {
     at: usize,
 }
 
+/// `"name":`, prepared so that a short one is recognized with one comparison.
+pub(super) struct Label {
+    text: Vec<u8>,
+    head: u128,
+    mask: u128,
+}
+
+impl Label {
+    pub(super) fn new(name: &str) -> Self {
+        let text = format!("{}:", serde_json::Value::from(name)).into_bytes();
+        let word = |map: fn(&u8) -> u8| {
+            u128::from_le_bytes(std::array::from_fn(|at| text.get(at).map_or(0, map)))
+        };
+        Self {
+            head: word(|byte| *byte),
+            mask: word(|_| 0xff),
+            text,
+        }
+    }
+}
+
 impl<'a> Cursor<'a> {
     pub(super) fn new(text: &'a str) -> Self {
         Self { text, at: 0 }
@@ -58,8 +79,19 @@ impl<'a> Cursor<'a> {
         self.eat(close)
     }
 
-    /// A member's name and its colon.
     #[inline(always)]
+    pub(super) fn label(&mut self, label: &Label) -> Option<()> {
+        self.peek()?;
+        let is_next = match self.rest().first_chunk() {
+            Some(head) if label.text.len() <= 16 => {
+                u128::from_le_bytes(*head) & label.mask == label.head
+            }
+            _ => self.rest().starts_with(&label.text),
+        };
+        is_next.then(|| self.at += label.text.len())
+    }
+
+    /// A member's name and its colon.
     pub(super) fn name(&mut self) -> Option<&'a str> {
         self.peek()?;
         let name = self.string()?;

@@ -20,7 +20,7 @@ use super::target::ORIGIN;
 use super::{inference, origin, scalar};
 use crate::files::packed::{put_bytes, put_group, put_value};
 use crate::schema::{conform, conform_primitive};
-use cursor::Cursor;
+use cursor::{Cursor, Label};
 
 #[derive(Default)]
 pub(super) struct Shortcut {
@@ -44,6 +44,7 @@ struct Object {
 
 struct Reader {
     field: NestedFieldRef,
+    label: Label,
     shape: Shape,
 }
 
@@ -110,14 +111,15 @@ impl Object {
         self.places.fill(0..0);
         let (first, mut previous) = (out.len(), 0);
         json.items(*b"{}", |json| {
-            let name = json.name()?;
             let likely = self.successors[previous];
-            let is_named = |it: &Reader| it.field.name == name;
-            let at = if self.members.get(likely).is_some_and(is_named) {
+            let at = if let Some(member) = self.members.get(likely)
+                && json.label(&member.label).is_some()
+            {
                 likely
             } else {
+                let name = json.name()?;
                 let mut all = (previous..self.members.len()).chain(0..previous);
-                match all.find(|at| is_named(&self.members[*at])) {
+                match all.find(|at| self.members[*at].field.name == name) {
                     Some(at) => at,
                     None => return (!inference::has_type(json.any()?)).then_some(()),
                 }
@@ -164,6 +166,7 @@ impl Reader {
         };
         Self {
             field: Arc::clone(field),
+            label: Label::new(&field.name),
             shape,
         }
     }

@@ -19,8 +19,8 @@ const MEMBERS: &str = r#""id":-2147483648
 "text":{"a": [1]}
 "text":null
 "text":false
-"flag":true
-"real":1e-3
+"fourteen_bytes":true
+"just_13_bytes":1e-3
 "price":-12.5
 "huge":123456789012345678901234.50
 "at":"2024-02-29T23:59:59.123456789+02:00"
@@ -39,7 +39,8 @@ const MEMBERS: &str = r#""id":-2147483648
 
 fn schema() -> SchemaRef {
     let columns = json!({
-        "text": "string", "id": "int", "flag": "boolean", "real": "float", "price": "decimal(4,2)",
+        "text": "string", "id": "int", "fourteen_bytes": "boolean", "just_13_bytes": "float",
+        "price": "decimal(4,2)",
         "huge": "decimal(30,2)", "at": "timestamptz", "token": "uuid", "data": "fixed[2]",
         "_kafka": {
             "partition": "int", "offset": "long", "timestamp": "timestamptz", "key": "binary",
