@@ -103,10 +103,17 @@ impl Progress {
             return Ok(None);
         };
 
+        // Without a rollback, the very next commit has the writer's snapshot as its parent.
+        let was_passed_over = history().any(|it| {
+            it.sequence_number() - 1 == stored.sequence_number
+                && it
+                    .parent_snapshot_id()
+                    .is_some_and(|id| id != stored.snapshot_id)
+        });
         match history().last().map(|oldest| oldest.sequence_number()) {
             // The history is complete, so a rollback has undone all of the writer's commits.
             Some(1) => Ok(None),
-            Some(oldest) if oldest > stored.sequence_number => Ok(Some(stored)),
+            Some(oldest) if oldest > stored.sequence_number && !was_passed_over => Ok(Some(stored)),
             _ => Err(format!(
                 "the table was rolled back, and no snapshot says which records it still has; \
                  removing its property '{key}' would write all of them again"

@@ -330,11 +330,16 @@ impl TableWriter {
         self.partitioner.key_of(row, &mut self.partition)
     }
 
+    /// Loads the table again, and fails unless it still has [`Self::offsets`].
+    pub async fn check_offsets(&mut self) -> Result<()> {
+        self.committer.reload().await?;
+        self.committer.check_offsets()
+    }
+
     /// Adds one snapshot with everything that is staged, which must be what the topic has between
     /// [`Self::offsets`] and `offsets`.
     pub async fn commit(&mut self, offsets: Offsets) -> Result<()> {
-        self.committer.reload().await?;
-        self.committer.check_offsets()?;
+        self.check_offsets().await?;
         self.commit_schema().await?;
         let with_rows = self.write_rows().await?;
 

@@ -219,8 +219,12 @@ impl Drain<'_, '_> {
             if is_last {
                 return Ok(Phase::Stopped);
             }
-            if due.is_none() && checked.elapsed() >= idle_interval {
-                Box::pin(self.check_offsets()).await?;
+            // A rollback must be noticed before an expiry can remove its traces.
+            if due.is_none()
+                && checked.elapsed() >= idle_interval
+                && let Some(writer) = self.sink.writer()
+            {
+                Box::pin(writer.check_offsets()).await?;
                 checked = Instant::now();
             }
         }
@@ -391,22 +395,6 @@ impl Drain<'_, '_> {
                 .log(format_args!("warning: maintenance: {cause}"));
         }
         Ok(())
-    }
-
-    /// Notices a rollback without a commit, before an expiry can remove its traces.
-    async fn check_offsets(&mut self) -> Result<(), Error> {
-        let Some(writer) = self.sink.writer() else {
-            return Ok(());
-        };
-        let memory_bytes = self.runtime.environment.memory.table_writer();
-        let mut current = open_sink(self.runtime, self.section, memory_bytes).await?;
-        if current.writer().map(|it| it.offsets()) == Some(writer.offsets()) {
-            return Ok(());
-        }
-        Err(Error::Unavailable(format!(
-            "a rollback or another process has moved the offsets in table {}",
-            self.section.table
-        )))
     }
 
     /// An added partition can have changes that belong before the staged ones.

@@ -291,6 +291,39 @@ async fn a_backfill_beyond_memory_writes_one_file_for_each_partition() {
 }
 
 #[tokio::test]
+async fn a_rollback_is_noticed_after_one_foreign_commit_and_a_foreign_expiry() {
+    let workspace = Workspace::new("");
+    let (catalog, definition) = (catalog_in(&workspace.path("lake")), keyed(100));
+    let mut stopped = Pairs::open(&catalog, "stopped", &definition).await;
+    let mut snapshot_ids = Vec::new();
+    for offset in 1..=2 {
+        stopped.commit(offset).await;
+        snapshot_ids.push(stopped.writer.last_commit().unwrap().snapshot_id);
+    }
+    let apply = async |update| {
+        let table = catalog.load(&ident("t")).await.unwrap().unwrap();
+        catalog
+            .commit(&table, Vec::new(), vec![update])
+            .await
+            .unwrap();
+    };
+
+    let retention = SnapshotRetention::branch(None, None, None);
+    apply(TableUpdate::SetSnapshotRef {
+        ref_name: "main".to_owned(),
+        reference: SnapshotReference::new(snapshot_ids[0], retention),
+    })
+    .await;
+    Pairs::open(&catalog, "other", &definition)
+        .await
+        .commit(1)
+        .await;
+    apply(TableUpdate::RemoveSnapshots { snapshot_ids }).await;
+    let error = stopped.writer.check_offsets().await.unwrap_err();
+    assert!(error.to_string().contains("was rolled back"), "{error}");
+}
+
+#[tokio::test]
 async fn an_expiry_does_not_hide_a_rollback_from_an_idle_writer() {
     // The idle writer's commits that stay, the other's commits after them, and the offsets left.
     for (kept, later, expected) in [(1, 1, "{0: 1}"), (0, 1, "{}"), (1, 15, "was rolled back")] {
