@@ -13,8 +13,8 @@ fi
 [ -n "${THALWEG_BIN:-}" ] || cargo build --workspace --bin thalweg
 binary="$(realpath "${THALWEG_BIN:-${CARGO_TARGET_DIR:-target}/debug/thalweg}")"
 target="$(realpath -m "${CARGO_TARGET_DIR:-target}")"
-[ -n "${THALWEG_FLOW_BIN:-}" ] || scripts/flow.sh cargo build --locked --profile worker --bin thalweg-flow --target-dir "$target"
-worker="$(realpath "${THALWEG_FLOW_BIN:-$target/worker/thalweg-flow}")"
+[ -n "${THALWEG_FLOW_BIN:-}" ] || scripts/flow.sh cargo build --locked --bin thalweg-flow --target-dir "$target"
+worker="$(realpath "${THALWEG_FLOW_BIN:-$target/debug/thalweg-flow}")"
 
 work="$(mktemp -d)"
 finish() {

@@ -6,10 +6,10 @@ set -euo pipefail
 CDPATH='' cd "$(dirname "${BASH_SOURCE[0]}")/.."
 if [ -z "${THALWEG_BIN:-}" ] || [ -z "${THALWEG_FLOW_BIN:-}" ]; then
     target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-    scripts/flow.sh cargo build --locked --profile worker --bin thalweg-flow --target-dir "$target"
+    scripts/flow.sh cargo build --locked --bin thalweg-flow --target-dir "$target"
     cargo build --locked --workspace --bin thalweg --target-dir "$target"
     THALWEG_BIN=$target/debug/thalweg
-    THALWEG_FLOW_BIN=$target/worker/thalweg-flow
+    THALWEG_FLOW_BIN=$target/debug/thalweg-flow
 fi
 
 scratch=$(mktemp -d)

@@ -27,8 +27,8 @@ case "${1:-}" in
         "$scripts/setup.sh" browser
         if [ "$1" = test ] && [ -z "${THALWEG_FLOW_BIN:-}" ]; then
             target=$(realpath -m "${CARGO_TARGET_DIR:-../target}")
-            "$scripts/flow.sh" cargo build --locked --profile worker --bin thalweg-flow --target-dir "$target"
-            export THALWEG_FLOW_BIN=$target/worker/thalweg-flow
+            "$scripts/flow.sh" cargo build --locked --bin thalweg-flow --target-dir "$target"
+            export THALWEG_FLOW_BIN=$target/debug/thalweg-flow
         fi
         rm -rf node_modules/.cache/tests
         tsc --project tests

@@ -5,7 +5,7 @@
 #   flow.sh lint                runs ruff and mypy on the Python that is part of it
 #   flow.sh record [NAME]       records the results of Flink that the tests compare with
 #   flow.sh bench [ARGUMENT…]   measures it, alone and beside Flink, through `cargo xtask bench worker`
-#   flow.sh cargo ARGUMENT…     runs cargo in flow/
+#   flow.sh cargo ARGUMENT…     runs cargo on the worker's packages, unless the arguments select others
 #   flow.sh COMMAND…            builds it and runs it in the current directory, as in `flow.sh run job.sql`
 set -euo pipefail
 root=$(CDPATH='' cd "$(dirname "$0")/.." && pwd)
@@ -21,8 +21,16 @@ if [ -z "${ROCKSDB_LIB_DIR:-}${ROCKSDB_COMPILE:-}" ]; then
     fi
 fi
 
-# Release builds share the broker's target directory, so that the libraries of both are compiled once.
 target=$(cd "$root" && realpath -m "${CARGO_TARGET_DIR:-target}")
+
+# thalweg-released gives the libraries the features of the whole workspace, so that they are compiled once for both programs.
+packages=(--package 'flow-*' --package thalweg-released)
+for argument in "$@"; do
+    case "$argument" in
+        --) break ;;
+        -p* | --package | --package=* | --workspace | --all | --manifest-path*) packages=() ;;
+    esac
+done
 
 # Only Rust operators need this target, so a failed download stops nothing.
 offer_wasm() {
@@ -55,7 +63,7 @@ case "${1:-}" in
         fi
         [ "${FLOW_TEST_SETUP:-}" = test ] || scripts/setup.sh connectors >&2
         export FLOW_PYTHON=$venv/bin/python
-        exec cargo test --manifest-path flow/Cargo.toml --locked --profile worker --workspace "${@:2}"
+        exec cargo test --locked "${packages[@]}" "${@:2}"
         ;;
     lint)
         "$root/scripts/setup.sh" flow-test >&2
@@ -85,12 +93,13 @@ case "${1:-}" in
     record) exec "$root/flow/flink/record.sh" "${@:2}" ;;
     cargo)
         [ "${2:-}" != test ] || offer_wasm
+        [[ "${2:-}" =~ ^(bench|build|check|clippy|doc|test|tree)$ ]] || packages=()
         cd "$root/flow"
-        exec "$@"
+        CARGO_TARGET_DIR=$target exec "${@:1:2}" "${packages[@]}" "${@:3}"
         ;;
     *)
         offer_wasm
-        exec cargo run --manifest-path "$root/flow/Cargo.toml" --locked --release --package flow-worker --bin thalweg-flow \
+        exec cargo run --manifest-path "$root/Cargo.toml" --locked --release --package flow-worker --bin thalweg-flow \
             --target-dir "$target" -- "$@"
         ;;
 esac

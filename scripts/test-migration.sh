@@ -10,13 +10,13 @@ kafka="127.0.0.1:$port" thalweg="127.0.0.1:$((port + 2))" registry="127.0.0.1:$(
 
 scripts/setup.sh migration
 [ -n "${THALWEG_BIN:-}" ] || cargo build --workspace --bin thalweg
-[ -n "${THALWEG_FLOW_BIN:-}" ] || scripts/flow.sh cargo build --locked --profile worker --workspace --bin thalweg-flow
+[ -n "${THALWEG_FLOW_BIN:-}" ] || scripts/flow.sh cargo build --locked --workspace --bin thalweg-flow
 jars="${KAFKA_JARS:-$(cargo xtask kafka jars)}"
 work="$(mktemp -d)"
 trap '[ $? -eq 0 ] || tail -n 20 "$work"/*.log >&2; jobs -pr | xargs -r kill -9; wait 2>/dev/null; rm -rf "$work"' EXIT
 mkdir "$work/bin"
 ln -s "$(realpath "${THALWEG_BIN:-${CARGO_TARGET_DIR:-target}/debug/thalweg}")" "$work/bin/thalweg"
-ln -s "$(realpath "${THALWEG_FLOW_BIN:-${CARGO_TARGET_DIR:-flow/target}/worker/thalweg-flow}")" "$work/bin/thalweg-flow"
+ln -s "$(realpath "${THALWEG_FLOW_BIN:-${CARGO_TARGET_DIR:-target}/debug/thalweg-flow}")" "$work/bin/thalweg-flow"
 mvn --quiet --batch-mode --file flow/flink/pom.xml dependency:build-classpath -Dmdep.outputFile="$work/class-path"
 cd "$work"
 export PATH="$work/bin:$PATH" FLINK_CONF_DIR="$work" THALWEG_FLOW_POSTGRES=off THALWEG_FLOW_ARROW=off

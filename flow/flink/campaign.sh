@@ -15,7 +15,7 @@ scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 recording=$(realpath -m "${2:-$scratch/recording}")
 engine_test() {
-    "$here/../../scripts/flow.sh" cargo test --locked --profile worker --workspace --test engine -- --nocapture "$1"
+    "$here/../../scripts/flow.sh" cargo test --locked --test engine -- --nocapture "$1"
 }
 
 mkdir "$scratch/cases"

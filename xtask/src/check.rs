@@ -9,12 +9,20 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::brokers::{BrokerSpec, System};
+use crate::prebuild::Prebuild;
 use crate::stopwatch::Stopwatch;
 use crate::totals::Totals;
-use crate::{brokers, bug_bank, docs, import, paths, prebuild, schema, shared_build, tidy};
+use crate::{brokers, bug_bank, docs, import, paths, prebuild, schema, tidy};
+
+/// What the steps of one run share.
+#[derive(Debug, Default)]
+struct Progress {
+    totals: Totals,
+    prebuild: Prebuild,
+}
 
 /// One step: its name and what it does.
-type Step = (&'static str, fn(&mut Totals) -> Result<()>);
+type Step = (&'static str, fn(&mut Progress) -> Result<()>);
 
 /// The README's test command: both programs, with only Rust and Debian's packages.
 const BASIC_STEPS: &[Step] = &[("quick", quick_tests), ("flow-tests", flow_basic_tests)];
@@ -38,7 +46,6 @@ const PEER_STEPS: &[Step] = &[
     }),
     ("codegen", |_| schema::run_codegen(true)),
     ("documents", |_| docs::run(true)),
-    ("shared-build", |_| shared_build::check()),
     ("flow-lints", |_| flow_lints()),
     ("bank", |_| bug_bank::run_sample()),
 ];
@@ -47,6 +54,8 @@ const PEER_STEPS: &[Step] = &[
 const GROUPS: &[(&str, &[&str])] = &[
     ("tests", &["quick", "process"]),
     ("flow", &["flow-tests", "flow-peers", "flow-lints"]),
+    // A step of 0.4.0, which compared the manifests of two workspaces.
+    ("shared-build", &["tidy"]),
 ];
 
 /// The worker's tests that need Java, or a server that the basic tier does not install.
@@ -94,8 +103,8 @@ const FULL_STEPS: &[Step] = &[
     ("link-failures", |_| {
         script("scripts/test-link-failures.sh", &[], &[])
     }),
-    ("zookeeper", |totals| flow_suite("zookeeper", totals)),
-    ("handover", |totals| flow_suite("handover", totals)),
+    ("zookeeper", |progress| flow_suite("zookeeper", progress)),
+    ("handover", |progress| flow_suite("handover", progress)),
     ("patterns", |_| {
         script("flow/flink/campaign.sh", &["--patterns", "1000"], &[])
     }),
@@ -110,18 +119,11 @@ const FULL_STEPS: &[Step] = &[
     }),
     ("chart", |_| script("deploy/test-chart.sh", &[], &[])),
     // Last, because it replaces the broker's binary.
-    ("edge", |_| {
-        cargo(&[
-            "test",
-            "--workspace",
-            "--no-default-features",
-            // Keeps the features of shared dependencies, which would be recompiled.
-            "--features",
-            "object_store/ring,thalweg-shared-features/zstd",
-            "--test",
-            "process",
-            "edge::",
-        ])
+    ("edge", |progress| {
+        count_tests(
+            broker_tests("--no-default-features --test process edge::"),
+            progress,
+        )
     }),
 ];
 
@@ -181,26 +183,25 @@ fn select(args: &[String]) -> Result<Vec<Step>> {
 /// Entry point of the command. Every selected step runs, even after an earlier one has failed.
 pub(crate) fn run(args: &[String]) -> Result<()> {
     let steps = select(args)?;
-    let prebuilding = prebuild::start(steps.iter().skip(1).map(|(name, _)| *name))?;
-
-    let mut totals = Totals::default();
+    let mut progress = Progress {
+        totals: Totals::default(),
+        prebuild: Prebuild::for_steps(steps.iter().skip(1).map(|(name, _)| *name)),
+    };
     let mut outcomes = Vec::new();
     for (name, step) in &steps {
         println!("==> {name}");
-        let (started, failed_before) = (Stopwatch::start(), totals.failed);
-        let outcome = step(&mut totals);
+        let (started, failed_before) = (Stopwatch::start(), progress.totals.failed);
+        let outcome = step(&mut progress);
         if let Err(error) = &outcome {
             println!("{error:#}");
             // A step that fails without a failed test counts as one.
-            totals.failed = totals.failed.max(failed_before + 1);
+            progress.totals.failed = progress.totals.failed.max(failed_before + 1);
         }
         outcomes.push((*name, started.elapsed(), outcome.is_ok()));
     }
 
-    ensure!(
-        prebuilding.join().is_ok(),
-        "the builds in the background panicked"
-    );
+    let Progress { totals, prebuild } = progress;
+    prebuild.wait()?;
 
     println!();
     for (name, elapsed, ok) in &outcomes {
@@ -231,6 +232,11 @@ fn cargo_command(args: &[&str]) -> Command {
     command
 }
 
+/// The tests of every package but the worker's.
+fn broker_tests(args: &str) -> Command {
+    flow_script(&format!("{} {args}", prebuild::BROKER_TESTS))
+}
+
 fn cargo(args: &[&str]) -> Result<()> {
     run_checked(cargo_command(&[]), args)
 }
@@ -251,43 +257,20 @@ fn run_checked(mut program: Command, args: &[&str]) -> Result<()> {
 }
 
 /// Runs the tests of plain `cargo test`, and those of the tools.
-fn quick_tests(totals: &mut Totals) -> Result<()> {
-    count_tests(
-        cargo_command(&["test", "--workspace", "--no-fail-fast"]),
-        totals,
-    )
+fn quick_tests(progress: &mut Progress) -> Result<()> {
+    count_tests(broker_tests("--no-fail-fast"), progress)
 }
 
-fn process_tests(totals: &mut Totals) -> Result<()> {
-    let tests = cargo_command(&["test", "--workspace", "--test", "process"]);
-    count_tests(tests, totals)
+fn process_tests(progress: &mut Progress) -> Result<()> {
+    let tests = broker_tests("--test process");
+    count_tests(tests, progress)
 }
 
 fn clippy() -> Result<()> {
-    // `--all-targets` leaves out the targets that plain `cargo test` does not run.
-    for targets in ["--all-targets", "--test=process"] {
-        cargo(&[
-            "clippy",
-            "--workspace",
-            targets,
-            "--quiet",
-            "--",
-            "-D",
-            "warnings",
-        ])?;
+    for args in prebuild::CLIPPY {
+        run_checked(flow_script(args), &[])?;
     }
-
-    // The edge build. The feature keeps shared dependencies from being checked again.
-    cargo(&[
-        "clippy",
-        "--workspace",
-        "--no-default-features",
-        "--features=object_store/ring,thalweg-shared-features/zstd",
-        "--quiet",
-        "--",
-        "-D",
-        "warnings",
-    ])
+    Ok(())
 }
 
 fn flow_script(args: &str) -> Command {
@@ -298,48 +281,46 @@ fn flow_script(args: &str) -> Command {
     script
 }
 
-fn flow_basic_tests(totals: &mut Totals) -> Result<()> {
+fn flow_basic_tests(progress: &mut Progress) -> Result<()> {
     let mut tests = flow_script("test --no-fail-fast --");
     tests
         .args(FLOW_PEER_TESTS.iter().flat_map(|name| ["--skip", name]))
         .env("FLOW_TEST_SETUP", "test")
         .env("THALWEG_BIN", thalweg()?);
-    count_tests(tests, totals)
+    count_tests(tests, progress)
 }
 
-fn flow_peer_tests(totals: &mut Totals) -> Result<()> {
+fn flow_peer_tests(progress: &mut Progress) -> Result<()> {
     let mut tests = flow_script("test --test process --");
     tests.args(FLOW_PEER_TESTS).env("THALWEG_BIN", thalweg()?);
     tests.args(FLOW_SLOW_TESTS.iter().flat_map(|name| ["--skip", name]));
-    count_tests(tests, totals)
+    count_tests(tests, progress)
 }
 
 /// Runs a test target of the worker, after the group of `setup.sh` that has its name.
-fn flow_suite(name: &str, totals: &mut Totals) -> Result<()> {
+fn flow_suite(name: &str, progress: &mut Progress) -> Result<()> {
     script("scripts/setup.sh", &[name], &[])?;
     let mut tests = flow_script(&format!("test --test {name}"));
     tests
         .env("FLOW_TEST_SETUP", "test")
         .env("THALWEG_BIN", thalweg()?);
-    count_tests(tests, totals)
+    count_tests(tests, progress)
 }
 
 fn flow_lints() -> Result<()> {
-    for args in ["cargo fmt --check", "lint", prebuild::FLOW_CLIPPY] {
-        let status = flow_script(args).status().context("cannot run flow.sh")?;
-        ensure!(status.success(), "{args} ended with {status}");
-    }
-    Ok(())
+    run_checked(flow_script("lint"), &[])?;
+    clippy()
 }
 
 /// Runs `cargo test` and adds up its summaries.
-fn count_tests(mut tests: Command, totals: &mut Totals) -> Result<()> {
+fn count_tests(mut tests: Command, progress: &mut Progress) -> Result<()> {
     if std::env::var_os("RUST_TEST_THREADS").is_none() {
         // Process tests spend much of their time waiting.
         let threads = std::thread::available_parallelism()?.get() + EXTRA_TEST_THREADS;
         tests.env("RUST_TEST_THREADS", threads.to_string());
     }
 
+    let Progress { totals, prebuild } = progress;
     let (passed_before, failed_before) = (totals.passed, totals.failed);
     let mut child = tests
         .stdout(Stdio::piped())
@@ -349,6 +330,8 @@ fn count_tests(mut tests: Command, totals: &mut Totals) -> Result<()> {
     let output = child.stdout.take().context("no output")?;
     for line in BufReader::new(output).lines() {
         let line = line?;
+        // Only tests write to this stream, so cargo has finished compiling.
+        prebuild.start();
         totals.add(&line);
         writeln!(std::io::stdout(), "{line}")?;
     }
@@ -364,10 +347,10 @@ fn count_tests(mut tests: Command, totals: &mut Totals) -> Result<()> {
 /// The randomized tests with more seeds and kills.
 fn campaigns() -> Result<()> {
     for threads in ["0", "3"] {
-        let mut tests = cargo_command(&["test", "--workspace", "--test", "process"]);
+        let mut tests = broker_tests("--test process");
         tests.envs(CAMPAIGNS.iter().copied());
         tests.env("THALWEG_TEST_THREADS", threads);
-        count_tests(tests, &mut Totals::default())?;
+        count_tests(tests, &mut Progress::default())?;
     }
 
     script(
@@ -395,10 +378,10 @@ fn script(path: &str, args: &[&str], variables: &[(&str, &str)]) -> Result<()> {
     run_checked(script, args)
 }
 
-/// A binary of the workspace. It is built together with the tests, because other features would
+/// A binary of the workspace. All packages are selected, because other features would
 /// recompile the dependencies.
 fn binary(name: &str) -> Result<PathBuf> {
-    cargo(&["build", "--quiet", "--workspace", "--bins", "--tests"])?;
+    cargo(&["build", "--quiet", "--workspace", "--bin", name])?;
     Ok(paths::target_dir().join("debug").join(name))
 }
 

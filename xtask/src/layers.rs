@@ -4,7 +4,6 @@
 
 /// The crates of the workspace by folder, and the folders each may depend on.
 pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
-    ("shared-features", &[]),
     ("model", &[]),
     ("wire", &["model"]),
     ("wire-json", &[]),
@@ -63,7 +62,6 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
     (
         "broker",
         &[
-            "shared-features",
             "api",
             "model",
             "wire",
@@ -181,13 +179,15 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "client",
             "model",
             "registry",
-            "shared-features",
             "smartmodule-host",
             "wire",
         ],
     ),
     ("flow/bench", &["flow/model", "client", "model", "testkit"]),
 ];
+
+/// The crate that tests the released items of all others.
+pub(crate) const USES_ALL: &str = "released";
 
 /// Dependencies that only tests may have. The simulator checks the histories of real processes, the
 /// client stands in for a worker, the engine's tests are written in SQL, and `testkit` starts

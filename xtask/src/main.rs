@@ -20,7 +20,6 @@ mod layers;
 mod paths;
 mod prebuild;
 mod schema;
-mod shared_build;
 mod sim;
 mod soak;
 mod stopwatch;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::Finding;
-use crate::layers::{ALLOWED_EDGES, RESTRICTED, TEST_EDGES, TEST_ONLY};
+use crate::layers::{ALLOWED_EDGES, RESTRICTED, TEST_EDGES, TEST_ONLY, USES_ALL};
 use crate::paths;
 
 /// One line under `[dependencies]`, `[dev-dependencies]` or `[build-dependencies]`.
@@ -21,14 +21,10 @@ struct Edge {
 }
 
 pub(super) fn check() -> Result<Vec<Finding>> {
-    let mut findings = Vec::new();
-    for workspace in [".", "flow"] {
-        findings.extend(edges(&metadata(workspace)?)?.iter().filter_map(violation));
-    }
-    Ok(findings)
+    Ok(edges(&metadata()?)?.iter().filter_map(violation).collect())
 }
 
-fn metadata(workspace: &str) -> Result<Value> {
+fn metadata() -> Result<Value> {
     let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .args([
             "metadata",
@@ -37,7 +33,7 @@ fn metadata(workspace: &str) -> Result<Value> {
             "--no-deps",
             "--offline",
         ])
-        .current_dir(paths::workspace_root().join(workspace))
+        .current_dir(paths::workspace_root())
         .output()
         .context("cannot run cargo metadata")?;
     ensure!(
@@ -104,6 +100,9 @@ fn violation(edge: &Edge) -> Option<Finding> {
     } = edge;
     let location = format!("{from}/Cargo.toml");
     if *is_internal {
+        if from == USES_ALL {
+            return None;
+        }
         let Some((_, allowed)) = ALLOWED_EDGES.iter().find(|(name, _)| name == from) else {
             return Some(Finding::new(location, "is not in xtask/src/layers.rs"));
         };
@@ -185,7 +184,7 @@ mod tests {
 
     #[test]
     fn every_workspace_edge_is_read() {
-        let all = edges(&metadata(".").unwrap()).unwrap();
+        let all = edges(&metadata().unwrap()).unwrap();
         assert!(
             all.iter()
                 .any(|edge| edge.from == "broker" && edge.to == "wire" && edge.is_internal)

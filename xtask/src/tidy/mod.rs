@@ -8,7 +8,6 @@ mod dependencies;
 mod invariants;
 mod lexer;
 mod links;
-mod locks;
 mod names;
 mod purity;
 mod text;
@@ -67,7 +66,6 @@ fn findings() -> Result<Vec<Finding>> {
     findings.extend(api_headers::check(&files));
     findings.extend(text::check(&files));
     findings.extend(links::check(&files));
-    findings.extend(locks::check(&files));
     findings.sort();
     Ok(findings)
 }

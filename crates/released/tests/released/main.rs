@@ -1,0 +1,1 @@
+//! Uses every released public item.
