@@ -5,9 +5,12 @@ use std::path::{Path, PathBuf};
 
 use thalweg_model::Uuid;
 
-use crate::disk::{Disk, OpenMode};
+use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::file_cache::{FileCache, FileKey, IoMode, LogNumber};
 use crate::segment::{FileKind, SegmentId};
+
+/// The new content of a file until it is renamed. The next replacement reuses what a crash left.
+const REPLACEMENT_FILE: &str = "replacement.tmp";
 
 /// Opens and removes the files of one partition.
 #[derive(Clone, Debug)]
@@ -101,6 +104,38 @@ impl<D: Disk> PartitionFiles<D> {
         self.cache
             .mark_clean(self.key(segment, kind, IoMode::Cached));
         Ok(file)
+    }
+
+    /// Reads a small file without keeping it open. A missing file counts as empty.
+    pub(crate) fn read_all(&self, segment: SegmentId, kind: FileKind) -> io::Result<Vec<u8>> {
+        let file = match self.disk.open(&self.path(segment, kind), OpenMode::Read) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            opened => opened?,
+        };
+        let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
+        file.read_exact_at(&mut bytes, 0)?;
+        Ok(bytes)
+    }
+
+    /// Replaces a file, so that a power loss leaves either its old or its new content. Waits for
+    /// the disk. The new content is durable once the directory is synced.
+    pub(crate) fn replace(
+        &self,
+        segment: SegmentId,
+        kind: FileKind,
+        bytes: &[u8],
+    ) -> io::Result<()> {
+        let path = self.path(segment, kind);
+        let temporary = path.with_file_name(REPLACEMENT_FILE);
+        // A leftover is unlinked and not truncated, in case a crash left it with both names.
+        let _absent = self.disk.remove_file(&temporary);
+        let file = self.disk.open(&temporary, OpenMode::Create)?;
+        file.write_all_at(bytes, 0)?;
+        file.set_len(bytes.len() as u64)?;
+        file.sync_data()?;
+        self.disk.rename(&temporary, &path)?;
+        self.close(segment, kind);
+        Ok(())
     }
 
     /// Closes and removes a file. A missing file is not an error.

@@ -26,6 +26,7 @@ mod replay_filter;
 mod retention;
 mod roll;
 mod scrub;
+mod snapshots;
 mod state;
 mod state_codec;
 mod tier;

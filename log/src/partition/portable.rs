@@ -4,12 +4,12 @@
 use std::io;
 
 use bytes::Bytes;
-use thalweg_model::{LogIndex, Offset};
+use thalweg_model::LogIndex;
 
 use super::{EntryId, LogState, PartitionLog, ProducerBase, TierState};
 use crate::disk::{Disk, DiskFile};
 use crate::producers::ProducerStates;
-use crate::segment::{FileKind, Segment, SegmentId, SegmentState, Snapshot};
+use crate::segment::{FileKind, Segment, SegmentState, Snapshot};
 
 impl LogState {
     /// Whether another replica can start a log from this state: it is self-consistent and consists
@@ -153,19 +153,10 @@ impl<D: Disk> PartitionLog<D> {
             return Ok(snapshot_of(&self.producers));
         };
         match segment.snapshot {
-            Snapshot::File => self.read_snapshot(segment.base),
+            Snapshot::File => Ok(snapshot_of(&self.producers_before(segment.base)?)),
             // Unknown producers count as none, as when the log is opened.
             Snapshot::Empty | Snapshot::Unknown => Ok(Bytes::new()),
         }
-    }
-
-    pub(super) fn read_snapshot(&self, at: Offset) -> io::Result<Bytes> {
-        let file = self.files.file(SegmentId::plain(at), FileKind::Snapshot)?;
-        let length = usize::try_from(file.len()?).map_err(io::Error::other)?;
-        let mut bytes = vec![0; length];
-        file.read_exact_at(&mut bytes, 0)?;
-        self.files.close(SegmentId::plain(at), FileKind::Snapshot);
-        Ok(bytes.into())
     }
 
     /// Opens a file of a sealed segment and returns it with its size; `None` if the segment no

@@ -15,7 +15,7 @@ impl<D: Disk> PartitionLog<D> {
     /// Ends the recovery that [`Self::open`] started, so that the log accepts appends.
     ///
     /// # Errors
-    /// The producer snapshot or the headers after it cannot be read.
+    /// The batch headers that the producer states depend on cannot be read.
     ///
     /// # Panics
     /// If called twice.
@@ -77,8 +77,8 @@ impl<D: Disk> PartitionLog<D> {
             return;
         }
         // A later truncation may discard an unreadable snapshot. Otherwise `finish_recovery`
-        // reports it.
-        if let Ok(producers) = self.read_base(&self.producer_base) {
+        // rebuilds it.
+        if let Ok(Some(producers)) = self.read_base(&self.producer_base) {
             self.producers = producers;
             self.producers_current = true;
         }
@@ -115,7 +115,9 @@ impl<D: Disk> PartitionLog<D> {
         let end = cut.next_offset;
         let base = self.earlier_base(kept, end, base_is_gone);
         let base = base.as_ref().unwrap_or(&self.producer_base);
-        self.read_base(base)?;
+        if self.read_base(base)?.is_none() {
+            self.derive_producers(base.at, |_| {})?;
+        }
         let Some(active) = kept.last() else {
             return Ok(());
         };
@@ -141,9 +143,7 @@ impl<D: Disk> PartitionLog<D> {
             while position < bytes
                 && let Some(scanned) = scan.next()?
             {
-                if scanned.header.attributes.is_control() {
-                    self.read_marker(segment, &scanned)?;
-                }
+                self.read_marker(segment, &scanned)?;
                 position = scanned.end();
             }
             if position > bytes {
@@ -187,7 +187,13 @@ impl<D: Disk> PartitionLog<D> {
     /// Loads the producer snapshot and applies the batch headers after it.
     fn reload_producers(&mut self) -> Result<(), OpenError> {
         let base = self.producer_base.clone();
-        self.producers = self.read_base(&base)?;
+        if let Some(producers) = self.read_base(&base)? {
+            self.producers = producers;
+        } else {
+            self.producers = self.derive_producers(base.at, |_| {})?;
+            self.write_snapshot(base.at)?;
+            self.changed = true;
+        }
 
         let mut promotion = self.promoted_at().filter(|&at| at > base.at);
         let first = self.segment_of(base.at).unwrap_or(self.segments.len());
@@ -197,11 +203,7 @@ impl<D: Disk> PartitionLog<D> {
             let mut scan = self.segments[at].scan(&self.files, start.position)?;
             while let Some(scanned) = scan.next()? {
                 let header = scanned.header;
-                let marker = if header.attributes.is_control() {
-                    self.read_marker(&self.segments[at], &scanned)?
-                } else {
-                    None
-                };
+                let marker = self.read_marker(&self.segments[at], &scanned)?;
                 if let Some(completed) = self.producers.append(&header, marker) {
                     self.index_aborted(at, &completed)?;
                 }
@@ -216,15 +218,16 @@ impl<D: Disk> PartitionLog<D> {
         Ok(())
     }
 
-    fn read_base(&self, base: &ProducerBase) -> Result<ProducerStates, OpenError> {
+    /// Returns `None` if the base is in a file that is missing or damaged.
+    fn read_base(&self, base: &ProducerBase) -> Result<Option<ProducerStates>, OpenError> {
         let states = match &base.inline {
             // A snapshot at that offset may be from just before the promotion.
             _ if self.promoted_at() == Some(base.at) => ProducerStates::default(),
             Some(bytes) if bytes.is_empty() => ProducerStates::default(),
             Some(bytes) => ProducerStates::from_snapshot(bytes)?,
-            None => ProducerStates::from_snapshot(&self.read_snapshot(base.at)?)?,
+            None => return Ok(self.read_snapshot(base.at)?),
         };
-        Ok(states)
+        Ok(Some(states))
     }
 
     /// Writes the missing producer snapshot of a recovered segment.
@@ -253,11 +256,15 @@ impl<D: Disk> PartitionLog<D> {
         Ok(())
     }
 
-    fn read_marker(
+    /// Reads the transaction marker that a batch holds, if it is a control batch.
+    pub(super) fn read_marker(
         &self,
         segment: &Segment,
         scanned: &ScannedBatch,
     ) -> Result<Option<Marker>, OpenError> {
+        if !scanned.header.attributes.is_control() {
+            return Ok(None);
+        }
         let batch = self.read_batch(segment, scanned.position, scanned.header.batch_bytes)?;
         Ok(Marker::of(&batch)?)
     }

@@ -4,14 +4,14 @@ use std::io;
 use std::path::Path;
 
 use thalweg_model::defect::{self, Defect};
-use thalweg_model::{LogIndex, Now, Offset, Timestamp, Uuid};
+use thalweg_model::{LogIndex, Now, Timestamp, Uuid};
 
 use super::append::{first_timestamp, span};
 use super::bulk::Anchor;
 use super::log::DirSync;
-use super::{AppendError, LogEntry, ObsoleteFile, PartitionLog, ProducerBase};
+use super::{AppendError, LogEntry, ObsoleteFile, PartitionLog};
 use crate::disk::{Disk, DiskFile, OpenMode};
-use crate::segment::{FileKind, Segment, SegmentId, Snapshot};
+use crate::segment::{FileKind, Segment, SegmentId};
 
 const METADATA_FILE: &str = "partition.metadata";
 const EPOCHS_FILE: &str = "leader-epoch-checkpoint";
@@ -129,50 +129,6 @@ impl<D: Disk> PartitionLog<D> {
         self.mark_dir_dirty();
         self.changed = true;
         Ok(())
-    }
-
-    /// Writes the current producer states as the snapshot of a segment, as Kafka does.
-    pub(super) fn snapshot_at(&mut self, base: Offset) -> io::Result<Snapshot> {
-        if self.producers.is_empty() {
-            return Ok(Snapshot::Empty);
-        }
-        self.write_snapshot(base)?;
-        self.rebase_producers(ProducerBase {
-            at: base,
-            inline: None,
-        });
-        Ok(Snapshot::File)
-    }
-
-    /// Writes the producers to the file named for `at`.
-    pub(super) fn write_snapshot(&mut self, at: Offset) -> io::Result<()> {
-        let bytes = self.producers.to_snapshot();
-        self.write_snapshot_bytes(at, &bytes)
-    }
-
-    pub(super) fn write_snapshot_bytes(&mut self, at: Offset, bytes: &[u8]) -> io::Result<()> {
-        let file = self
-            .files
-            .file_to_write(SegmentId::plain(at), FileKind::Snapshot)?;
-        file.set_len(0)?;
-        file.write_all_at(bytes, 0)?;
-        self.unsynced_snapshots.push(at);
-        self.mark_dir_dirty();
-        Ok(())
-    }
-
-    /// Replaces the producer base. The old snapshot file becomes obsolete unless a segment needs
-    /// it.
-    pub(super) fn rebase_producers(&mut self, base: ProducerBase) {
-        let old = std::mem::replace(&mut self.producer_base, base);
-        let is_needed =
-            |segment: &Segment| segment.base == old.at && segment.snapshot == Snapshot::File;
-        if old.inline.is_none()
-            && old.at != self.producer_base.at
-            && !self.segments.iter().any(is_needed)
-        {
-            self.obsolete.push(ObsoleteFile::Snapshot(old.at));
-        }
     }
 
     fn make_directory(&mut self) -> io::Result<()> {

@@ -265,6 +265,13 @@ impl ProducerStates {
         };
     }
 
+    /// Forgets the producers without an open transaction, after a gap that compaction has left. A
+    /// removed batch may have been any producer's last, and a stale sequence would reject its next.
+    pub(crate) fn forget_sequences(&mut self) {
+        self.appended.retain(|_, state| state.txn_first.is_some());
+        self.last_markers.clear();
+    }
+
     /// Inserts a producer from a snapshot.
     pub(super) fn restore(&mut self, id: ProducerId, state: ProducerState) {
         if let Some(first) = state.txn_first {

@@ -14,6 +14,7 @@ mod range_writes;
 mod recovery;
 mod retention;
 mod segment_transfer;
+mod snapshots;
 mod tier;
 mod times;
 mod transactions;

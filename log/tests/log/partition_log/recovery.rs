@@ -11,7 +11,10 @@ use thalweg_model::{Offset, ProducerId, Term};
 use super::fixture::{Fixture, at, batch, idempotent, index, small_segments, stamp};
 
 /// Replays one entry.
-fn recover<D: Disk>(log: &mut Fixture<D>, entry: &StoredEntry) -> Result<Recovered, RecoverError> {
+pub(super) fn recover<D: Disk>(
+    log: &mut Fixture<D>,
+    entry: &StoredEntry,
+) -> Result<Recovered, RecoverError> {
     let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, &entry.payload);
     let table = RecoveredEntry {
         index: entry.index,
@@ -24,12 +27,12 @@ fn recover<D: Disk>(log: &mut Fixture<D>, entry: &StoredEntry) -> Result<Recover
     log.log.recover_append(&table, at(20_000), || Ok(payload))
 }
 
-fn producers<D: Disk>(log: &Fixture<D>) -> Vec<(ProducerId, ProducerState)> {
+pub(super) fn producers<D: Disk>(log: &Fixture<D>) -> Vec<(ProducerId, ProducerState)> {
     let producers = log.log.producers().active();
     producers.map(|(id, state)| (id, *state)).collect()
 }
 
-fn all<D: Disk>(log: &mut Fixture<D>) -> Vec<StoredEntry> {
+pub(super) fn all<D: Disk>(log: &mut Fixture<D>) -> Vec<StoredEntry> {
     let end = log.log.last_entry().index.next();
     log.log
         .entries(index(1), end, u64::MAX)
