@@ -64,7 +64,7 @@ fn report_irreplaceable(cluster: &Cluster) {
     });
     for (cause, holds_journal) in damaged {
         let reason = format!(
-            "{cause}, and no other replica leads the partition: restore the files and restart, elect an unclean leader, or delete the topic"
+            "{cause}, and no other replica leads the partition: restore the files and restart, run `thalweg cluster elect --unclean`, or delete the topic"
         );
         tracing::error!("{reason}");
         if holds_journal {

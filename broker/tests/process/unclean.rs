@@ -3,6 +3,7 @@
 use thalweg_model::ErrorCode;
 use thalweg_wire::messages::ElectLeadersRequest;
 
+use crate::commands::{assert_cli_fails, cli};
 use crate::harness::{Broker, batch, eventually};
 use crate::moves::{TrackedProducer, await_replicas, connect_any, create_on, metadata, partition};
 use crate::trio::{BROKER, CONTROLLER, TestCluster};
@@ -82,6 +83,30 @@ fn the_tool_elects_a_stale_replica_and_the_others_follow_it() {
     await_replicas(&nodes, &[1, 2, 3]);
     nodes.kill(0);
     append(&nodes, &mut values, "without the survivor");
+    assert_eq!(nodes.records(), values);
+}
+
+#[test]
+fn the_command_names_the_loss_and_elects_only_with_consent() {
+    let (mut nodes, mut values, _) = stale_survivor();
+    let fails = |line, text| assert_cli_fails(nodes.node(0), line, text);
+    fails("cluster elect --topic u", "does not exist");
+    fails("cluster elect --topic t --partition 1", "no partition 1");
+    fails("cluster elect --unclean", "still exist on nodes 2,3");
+    assert_eq!(partition(&nodes).unwrap().leader_id, -1);
+
+    let unclean = "cluster elect --unclean --topic t --partition 0 --yes";
+    assert_eq!(cli(nodes.node(0), unclean), "t\t0\t1\t1,2,3\n");
+    assert_eq!(cli(nodes.node(0), unclean), "");
+    nodes.start_missing();
+    await_replicas(&nodes, &[1, 2, 3]);
+
+    nodes.kill(0);
+    append(&nodes, &mut values, "under another leader");
+    nodes.start_one(0);
+    await_replicas(&nodes, &[1, 2, 3]);
+    cli(nodes.node(0), "cluster elect");
+    assert_eq!(partition(&nodes).unwrap().leader_id, 1);
     assert_eq!(nodes.records(), values);
 }
 

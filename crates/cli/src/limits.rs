@@ -36,3 +36,6 @@ pub(crate) const REASSIGNMENTS_PER_REQUEST: usize = 50;
 
 /// The interval between progress notices while waiting for reassignments.
 pub(crate) const REASSIGNMENT_NOTICE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// As many unclean elections as the controller decides at once.
+pub(crate) const UNCLEAN_ELECTIONS_PER_REQUEST: usize = 5_000;

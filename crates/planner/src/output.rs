@@ -110,11 +110,11 @@ impl Obstacle {
             Self::Offline(node) => format!(
                 "{count} replicas cannot leave node {node}, because their partitions have no \
                  leader to copy from: start their nodes, delete their topics, or accept the loss \
-                 with `kafka-leader-election --election-type unclean`"
+                 with `thalweg cluster elect --unclean`"
             ),
             Self::Reassigning(node) => format!(
                 "{count} replicas cannot leave node {node} during a reassignment that the balancer \
-                 did not start: wait for it, or cancel it with `kafka-reassign-partitions`"
+                 did not start: wait for it, or cancel it with the tool that started it"
             ),
             Self::TooFewReplicas => format!(
                 "{count} partitions cannot get the requested number of replicas, because they have \

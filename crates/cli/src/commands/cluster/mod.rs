@@ -3,6 +3,7 @@
 mod assignments;
 mod balance;
 mod balancer;
+mod elect;
 mod health;
 pub(crate) mod health_report;
 mod leaderless;
@@ -58,6 +59,8 @@ enum Action {
     },
     /// Show what each broker holds, the balancer's moves, and what is stalled
     Balance,
+    /// Elect the preferred leaders, or any leaders for partitions that have lost their majority
+    Elect(elect::ElectArgs),
     /// Move all leaders off a node, so that clients do not notice when it stops
     Maintenance(maintenance::MaintenanceArgs),
     /// Reassign partitions to balance replicas, bytes and leaders, and raise low replication factors
@@ -144,6 +147,7 @@ pub(crate) async fn execute(session: &mut Session, args: ClusterArgs) -> Result<
             Ok(session.out.rows(&found)?)
         }
         Action::Balance => balance::execute(session).await,
+        Action::Elect(args) => elect::execute(session, &args).await,
         Action::Maintenance(args) => maintenance::execute(session, &args).await,
         Action::Rebalance(args) => reassignment::rebalance(session, &args).await,
         Action::Drain(args) => reassignment::drain(session, &args).await,

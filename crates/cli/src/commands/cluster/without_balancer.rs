@@ -160,7 +160,7 @@ async fn await_reassignments(session: &mut Session, remaining_max: usize) -> Res
             let metadata = session.client.metadata(None, false).await?;
             if let Some(name) = first_leaderless(&response, &metadata) {
                 session.out.notice(format!(
-                    "{name} has no leader to copy from: start its nodes, delete the topic, or accept the loss with `kafka-leader-election --election-type unclean`"
+                    "{name} has no leader to copy from: start its nodes, delete the topic, or accept the loss with `thalweg cluster elect --unclean`"
                 ));
             }
         }
