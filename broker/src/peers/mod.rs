@@ -24,6 +24,7 @@ mod link;
 mod location;
 mod outbox;
 mod request;
+mod resolver;
 mod sasl;
 mod sniff;
 mod socket;

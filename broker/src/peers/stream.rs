@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::resolver::Resolver;
 use super::sasl;
 use super::socket::Socket;
 use crate::limits::{PEER_DIAL_TIME_MAX, PEER_SILENCE_MAX};
@@ -57,6 +58,7 @@ type Wrap = Rc<dyn Fn(Side, &str, Box<dyn ByteStream>) -> Handshake>;
 pub(crate) struct Transport {
     wrap: Wrap,
     sasl: Option<Rc<NodeSasl>>,
+    resolver: Resolver,
 }
 
 impl fmt::Debug for Transport {
@@ -78,6 +80,7 @@ impl Transport {
         Self {
             wrap: Rc::new(wrap),
             sasl: None,
+            resolver: Resolver::default(),
         }
     }
 
@@ -119,8 +122,9 @@ impl Transport {
 
     /// Dials `host:port`.
     pub(super) async fn dial(&self, address: &str) -> io::Result<Connection> {
-        self.open(Side::Dials, address, TcpStream::connect(address))
-            .await
+        let connecting =
+            async { TcpStream::connect(&*self.resolver.resolve(address).await?).await };
+        self.open(Side::Dials, address, connecting).await
     }
 
     /// Runs the accepting side of the handshakes on an inbound connection.
