@@ -240,6 +240,16 @@ if wants connectors || wants telemetry || wants kerberos; then
     fi
     ln -sfn "$kafka/jars" "$cache/kafka-jars"
 fi
+if wants test; then
+    # Debian's librdkafka predates 2.1, which added the validation of leader epochs.
+    requirements="$(dirname "$0")/../compat-tests/clients/confluent-kafka-python/requirements.txt"
+    if ! cmp -s "$requirements" "$cache/librdkafka/requirements.txt"; then
+        python3 -m venv --clear "$cache/librdkafka"
+        "$cache/librdkafka/bin/pip" install --quiet --no-deps --no-compile --requirement "$requirements"
+        ln -s "$cache"/librdkafka/lib/python*/site-packages/confluent_kafka.libs/librdkafka-* "$cache/librdkafka/librdkafka.so"
+        cp "$requirements" "$cache/librdkafka"
+    fi
+fi
 if wants functions; then
     requirements="$(dirname "$0")/../flow/flink/functions/requirements.txt"
     if ! cmp -s "$requirements" "$cache/pyflink/requirements.txt"; then

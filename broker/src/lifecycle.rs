@@ -12,10 +12,19 @@ pub(crate) enum Phase {
     /// It is joining its cluster or loading its data.
     #[default]
     Starting,
+    /// Its start waits for other nodes. It accepts only the requests that explain or end the wait.
+    Waiting,
     /// It accepts clients.
     Serving,
     /// It is shutting down.
     Stopping,
+}
+
+impl Phase {
+    /// Whether the node has yet to serve clients.
+    pub(crate) fn is_starting(self) -> bool {
+        matches!(self, Self::Starting | Self::Waiting)
+    }
 }
 
 /// Shared by the services that can stop the broker or depend on its phase.

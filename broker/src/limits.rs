@@ -553,6 +553,16 @@ pub(crate) const GUARD_WAITING_INTERVAL: Duration = Duration::from_millis(20);
 /// How long after a start replicas that do not vote yet are worth a warning.
 pub(crate) const GUARD_WARNING_DELAY: Duration = Duration::from_secs(5);
 
+/// A node that has no current metadata this long after its start opens its listeners to explain
+/// why. An ordinary start is over by then, and scripts take an open port for a ready broker.
+pub(crate) const WAITING_PHASE_DELAY: Duration = Duration::from_secs(5);
+
+/// How long a node may take to store that another one is given up.
+pub(crate) const GIVE_UP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A partition that has enough running replicas, and no leader for this long, will not elect one.
+pub(crate) const ELECTION_STALL_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Terms that a replica skips when it starts without another voter: more than the elections that it
 /// may have forgotten, and few enough for half a million such starts in a 31-bit leader epoch.
 pub(crate) const SKIPPED_TERMS: std::ops::Range<u64> = 100..4_196;

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use thalweg_cli::{Cell, Listing, RepairOptions};
 use thalweg_cluster::recovery::{self, Survivor, succeeds};
 use thalweg_cluster::unclean::{self, Survival};
-use thalweg_cluster::{Follower, damage, metadata_log};
+use thalweg_cluster::{Follower, damage, metadata_log, rollback};
 use thalweg_log::disk::RealDisk;
 use thalweg_metadata::config::StaticConfigs;
 use thalweg_metadata::controller::UncleanChoice;
@@ -67,12 +67,14 @@ pub(crate) fn resume(path: &Path) -> Result<()> {
         "a recovery of {} was interrupted: stop all nodes and run `thalweg recover` again",
         path.display()
     );
-    if Marker::Recover.read(path).is_none() {
+    let Some(given_up) = Marker::Recover.read(path) else {
         return Ok(());
-    }
+    };
     let now = Clock::start().now();
     let node = open(path, now)?;
-    let records = recovery::quorum_records(&node.image, &[node.survivor], now.wall);
+    let mut records = recovery::quorum_records(&node.image, &[node.survivor], now.wall);
+    let is_lost = |node: BrokerId| given_up.split(' ').any(|id| id.parse() == Ok(node.0));
+    records.extend(recovery::given_up_records(&node.image, is_lost));
     let (image, _) = node.image.apply(&records)?;
     install(node, &image, now)?;
     Marker::Recover.remove(path)?;
@@ -224,9 +226,13 @@ pub(crate) fn recover(options: &RepairOptions) -> Result<Listing> {
         nodes.iter().map(|stopped| stopped.survivor),
     );
 
-    let records = recovery::quorum_records(&best.image, &survivors.collect::<Vec<_>>(), now.wall);
+    let survivors: Vec<_> = survivors.collect();
+    let mut records = recovery::quorum_records(&best.image, &survivors, now.wall);
+    let is_lost = |node| survivors.iter().all(|survivor| survivor.node != node);
+    records.extend(recovery::given_up_records(&best.image, is_lost));
     let (image, _) = best.image.apply(&records)?;
     let (choices, rows) = elections(&image, &nodes);
+    let choices = rollback::above_restores(&choices, now.wall);
     let elected =
         Controller::new(&image, source, &StaticConfigs::default()).elect_unclean(&choices);
     let (image, _) = image.apply(&elected.records)?;

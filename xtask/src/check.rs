@@ -138,6 +138,7 @@ const CAMPAIGNS: &[(&str, &str)] = &[
     ("THALWEG_HTTP_LOAD", "10"),
     ("THALWEG_KILL_ROUNDS", "20"),
     ("THALWEG_MONEY_ROUNDS", "12"),
+    ("THALWEG_RECOVERIES", "248"),
     ("THALWEG_REGISTRY_KILLS", "12"),
     ("FLOW_CDC_HISTORIES", "500"),
     ("FLOW_CHARACTER_STEP", "1"),

@@ -5,10 +5,11 @@ use std::rc::Rc;
 use anyhow::Context;
 use thalweg_metadata::record::Role;
 use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
 
 use super::services::Services;
 use crate::config::{BrokerConfig, Listener};
-use crate::kafka::listener::{accept_at_controller, accept_with_peers};
+use crate::kafka::listener::{accept, accept_at_controller, accept_with_peers};
 use crate::net::listener;
 use crate::task::spawn_local;
 
@@ -66,7 +67,15 @@ pub(super) fn listen_for_peers(services: &Services, listener: &Listener) -> anyh
     }
 }
 
-pub(super) fn bind(config: &BrokerConfig) -> anyhow::Result<Vec<(Rc<str>, TcpListener)>> {
+/// Binds the Kafka listeners, and returns the tasks that accept their connections.
+pub(super) fn listen_for_clients(services: &Services) -> anyhow::Result<Vec<JoinHandle<()>>> {
+    services.start_security();
+    let sockets = bind(&services.env.config)?.into_iter();
+    let serve = |(name, socket)| spawn_local(accept(Rc::clone(&services.kafka), socket, name));
+    Ok(sockets.map(serve).collect())
+}
+
+fn bind(config: &BrokerConfig) -> anyhow::Result<Vec<(Rc<str>, TcpListener)>> {
     let mut sockets = Vec::new();
     for listener in config
         .listeners()

@@ -26,12 +26,10 @@ use crate::config::BrokerConfig;
 use crate::environment::Environment;
 use crate::fluvio;
 use crate::http;
-use crate::kafka::listener;
 use crate::lifecycle::Phase;
 use crate::limits::COLD_READERS_MAX;
 use crate::storage::data_dir::{DataDir, predates_class_check, refuse_foreign};
 use crate::storage::privileges::drop_privileges;
-use crate::task::spawn_local;
 
 /// Runs a node until it receives a stop signal or its storage fails.
 pub(crate) fn start(options: &StartOptions) -> ExitCode {
@@ -140,8 +138,18 @@ async fn serve(
 
     // Probes are also served during start and shutdown.
     let mut http = http::start(services.exporter())?;
+    let mut accepting = None;
+    let explain_wait = async {
+        services.cluster.begin_waiting().await;
+        match listeners::listen_for_clients(&services) {
+            Ok(tasks) => accepting = Some(tasks),
+            Err(error) => return error,
+        }
+        services.cluster.keep_waiting().await
+    };
     tokio::select! {
         booted = boot(&services.cluster, &data) => booted?,
+        error = explain_wait => return Err(error),
         reason = lifecycle.failed() => anyhow::bail!("{reason}"),
         () = stop.wait() => return Ok(()),
     }
@@ -150,12 +158,10 @@ async fn serve(
     create_initial_topics(&services.cluster).await?;
     let data = Rc::new(data);
     services.start(&data);
-    let sockets = listeners::bind(config)?;
-    let mut accepting = Vec::new();
-    for (name, socket) in sockets {
-        let task = listener::accept(Rc::clone(&services.kafka), socket, name);
-        accepting.push(spawn_local(task));
-    }
+    let mut accepting = match accepting {
+        Some(tasks) => tasks,
+        None => listeners::listen_for_clients(&services)?,
+    };
 
     let mut profile = None;
     if let Some(fluvio_config) = config.fluvio() {

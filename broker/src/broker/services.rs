@@ -154,8 +154,11 @@ impl Services {
         let (config, cluster) = (Rc::clone(&self.env.config), Rc::clone(&self.cluster));
         self.partitions
             .start_housekeeping(Rc::clone(data), move || config.compaction(&cluster.image()));
-        let config = Rc::clone(&self.env.config);
+    }
 
+    /// Starts the tasks that keep the listeners' signing keys and certificates current.
+    pub(super) fn start_security(&self) {
+        let config = Rc::clone(&self.env.config);
         jwks::start_refresh(config.all_listener_security());
         spawn_local(async move {
             watch_certificates(config.certificates()).await;

@@ -103,6 +103,8 @@ pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), Bo
     if cluster.config.peer_listener().is_some() {
         spawn_local(sole_voter_loop(Rc::clone(cluster)));
         spawn_local(rollback_guard::guard_loop(Rc::clone(cluster)));
+        spawn_local(super::give_up::replace_overruled_loop(Rc::clone(cluster)));
+        spawn_local(super::ways_out::watch_outage_loop(Rc::clone(cluster)));
         spawn_local(watch_quorum_loop(Rc::clone(cluster)));
         spawn_local(announce_resignations_loop(Rc::clone(cluster)));
         spawn_local(log_offline_loop(Rc::clone(cluster)));
@@ -139,6 +141,9 @@ pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), Bo
     cluster
         .await_leaders(&unreplicated_partitions(cluster))
         .await;
+    if cluster.config.peer_listener().is_none() {
+        cluster.mark_as_original().await;
+    }
     cluster.last_step_down.set(cluster.clock.tick());
     super::leader_append::listen(cluster);
     super::balancing::start(cluster);

@@ -66,6 +66,7 @@ pub(super) async fn join_or_bootstrap(
         let step = search.borrow().next();
         match step {
             Step::Wait(reason) => {
+                cluster.outage.discovery.replace(reason.clone());
                 if reason != last_logged {
                     tracing::info!("{reason}");
                     last_logged = reason;
@@ -78,6 +79,9 @@ pub(super) async fn join_or_bootstrap(
                 return Ok(founding);
             }
             Step::Join(member) => {
+                cluster.outage.discovery.replace(format!(
+                    "it joins through node {member} once there is a controller: run `thalweg cluster health` against that node"
+                ));
                 if let Some(spec) = join(cluster, data, &search, member).await? {
                     return Ok(spec);
                 }

@@ -9,6 +9,7 @@ mod controller_requests;
 mod corruption;
 mod damage;
 mod discovery;
+mod give_up;
 mod hooks;
 pub(crate) mod initial_topics;
 pub(crate) mod initial_users;
@@ -29,6 +30,7 @@ mod reassignment_throttle;
 mod reassignments;
 mod replica_maintenance;
 mod resignations;
+mod restored_alone;
 mod rollback_guard;
 mod routes;
 mod saturation;
@@ -38,6 +40,8 @@ mod sole_voter;
 mod unclean_election;
 mod usage;
 mod voters;
+mod waiting;
+mod ways_out;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -108,6 +112,8 @@ pub(crate) struct Cluster {
     /// Whether this node discarded its replica of the metadata log at this start.
     has_rejoined: Cell<bool>,
     guard_state: rollback_guard::GuardState,
+    waiting: waiting::WaitingState,
+    outage: ways_out::Outage,
     balancing: balancing::Balancing,
 }
 
@@ -144,12 +150,15 @@ impl Cluster {
             stepped_down: RefCell::default(),
             has_rejoined: Cell::default(),
             guard_state: rollback_guard::GuardState::default(),
+            waiting: waiting::WaitingState::default(),
+            outage: ways_out::Outage::default(),
             balancing: balancing::Balancing::default(),
         });
 
         partitions.set_leader_hook(Rc::<Self>::downgrade(&cluster));
         peer_nodes::listen(&cluster);
         corruption::listen(&cluster);
+        give_up::listen(&cluster);
         problems::listen(&cluster);
         snapshots::listen(&cluster);
         unclean_election::listen(&cluster);

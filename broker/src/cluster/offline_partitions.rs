@@ -82,7 +82,7 @@ impl Cluster {
     }
 
     /// The metadata voters, or the configured seeds until this node has read the voter set.
-    fn metadata_voters(&self) -> BTreeSet<BrokerId> {
+    pub(super) fn metadata_voters(&self) -> BTreeSet<BrokerId> {
         let image = self.image();
         let known = image.quorum().voters();
         if !known.is_empty() {

@@ -151,20 +151,18 @@ impl Cluster {
             .then_some(last)
     }
 
-    /// Explains to the operator why there is no controller.
+    /// Explains why there is no controller, with the connection errors that only the log shows.
     pub(super) fn describe_missing_quorum(&self) -> String {
         let peer_ids = self.peer_ids.borrow();
-        let missing = peer_ids.iter().filter(|node| !self.peers.is_up(**node));
+        let missing = peer_ids.iter().filter(|&&node| self.is_absent(node));
         let missing: Vec<_> = missing
             .map(|&node| self.describe_unreachable(node))
             .collect();
+        let cause = self.describe_no_controller();
         if missing.is_empty() {
-            "waiting for the metadata quorum to elect a controller".to_owned()
+            cause
         } else {
-            format!(
-                "waiting for a majority of the metadata quorum; unreachable: {}",
-                missing.join(", ")
-            )
+            format!("{cause}. Unreachable: {}", missing.join(", "))
         }
     }
 

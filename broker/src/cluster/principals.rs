@@ -16,7 +16,6 @@ use thalweg_model::BrokerId;
 use thalweg_model::acl::{Operation, ResourceType};
 
 use super::Cluster;
-use crate::lifecycle::Phase;
 use crate::peers::{Claim, Remote};
 
 /// In the data directory: a line `NODE=PRINCIPAL` for each peer.
@@ -86,7 +85,7 @@ impl Principals {
         let principal = remote.principal.escape_default().to_string();
         if !has_cluster_action(cluster, remote) {
             // A starting node may not have replayed the member's record yet.
-            let is_behind = cluster.lifecycle.phase() == Phase::Starting
+            let is_behind = cluster.lifecycle.phase().is_starting()
                 && cluster.peers.identity().cluster.is_some();
             let image = cluster.image();
             let is_member =

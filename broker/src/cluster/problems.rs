@@ -18,6 +18,8 @@ pub(super) enum ProblemKind {
     CannotWrite,
     CannotAccept,
     Restored,
+    NoController,
+    OfflinePartition,
     DamagedReplica,
     DivergedReplica,
     VotersChanging,
@@ -25,10 +27,12 @@ pub(super) enum ProblemKind {
 }
 
 impl ProblemKind {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 9] = [
         Self::CannotWrite,
         Self::CannotAccept,
         Self::Restored,
+        Self::NoController,
+        Self::OfflinePartition,
         Self::DamagedReplica,
         Self::DivergedReplica,
         Self::VotersChanging,
@@ -41,6 +45,8 @@ impl ProblemKind {
             Self::CannotWrite => "cannot_write",
             Self::CannotAccept => "cannot_accept",
             Self::Restored => "restored",
+            Self::NoController => "no_controller",
+            Self::OfflinePartition => "offline_partition",
             Self::DamagedReplica => "damaged_replica",
             Self::DivergedReplica => "diverged_replica",
             Self::VotersChanging => "voters_changing",
@@ -115,13 +121,14 @@ impl Cluster {
             usize::from(self.saturation.is_lasting()),
             format!("node {node} cannot accept connections: raise its limit of open files"),
         );
-        if let Some(waiting) = self.waiting_replicas() {
-            add(
-                ProblemKind::Restored,
-                waiting.replicas,
-                format!("node {node} {waiting}"),
-            );
+        if let Some((waiting, hold)) = self.waiting_replicas().zip(self.describe_hold()) {
+            add(ProblemKind::Restored, waiting.replicas, hold);
         }
+        if self.lacks_controller() {
+            add(ProblemKind::NoController, 1, self.describe_no_controller());
+        }
+        let (offline, remedies) = self.describe_offline_partitions();
+        add(ProblemKind::OfflinePartition, offline, remedies);
         add(
             ProblemKind::DamagedReplica,
             damaged,
@@ -134,7 +141,9 @@ impl Cluster {
             diverged,
             format!(
                 "committed records of {diverged} partitions exist only on node {node}, because their \
-                 leaders were restored from old copies: do not wipe its data"
+                 leaders were restored from old copies: do not wipe its data. To continue without \
+                 them, stop it, save them with `thalweg export`, use `thalweg cluster give-up \
+                 {node}`, and start it again"
             ),
         );
 

@@ -1,7 +1,7 @@
 //! Notices that the metadata quorum is lost, or that another node has recovered it, and restarts
 //! the process to act on it (ADR 0036).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use thalweg_cluster::metadata_log::{self, METADATA_PARTITION};
@@ -22,6 +22,7 @@ use crate::storage::marker::Marker;
 pub(super) async fn watch_quorum_loop(cluster: Rc<Cluster>) {
     let (mut controller_seen_at, mut logged) = (Instant::now(), String::new());
     let mut next_check = controller_seen_at;
+    let mut given_up = BTreeSet::new();
     loop {
         if (cluster.partitions).with_shard(|shard| metadata_log::is_replaced(shard)) {
             cluster.rejoin("the cluster has replaced this node's copy of the metadata log");
@@ -33,13 +34,21 @@ pub(super) async fn watch_quorum_loop(cluster: Rc<Cluster>) {
         if !has_controller || next_check <= Instant::now() {
             next_check = Instant::now() + RECOVERY_CHECK_INTERVAL;
             let empty = cluster.check_seeds().await;
-            if controller_seen_at.elapsed() >= QUORUM_LOSS_TIMEOUT
-                && let Some(reason) = cluster.recover_if_lost(empty).await
-                && reason != logged
-            {
-                tracing::error!("{reason}");
-                logged = reason;
+            cluster.outage.empty_nodes.replace(empty.clone());
+            let mut obstacle = None;
+            if controller_seen_at.elapsed() >= QUORUM_LOSS_TIMEOUT {
+                obstacle = cluster.recover_if_lost(&empty, &given_up).await;
             }
+            if let Some(reason) = obstacle.as_ref().filter(|&reason| *reason != logged) {
+                tracing::error!("{reason}");
+                logged.clone_from(reason);
+            }
+            cluster.outage.recovery_obstacle.replace(obstacle);
+        }
+
+        // They count from the next round, so that the operator gets a response before a restart.
+        if cluster.with_guard(|guard| guard.has_saved_given_up()) == Some(true) {
+            given_up = cluster.given_up();
         }
         sleep(MAINTENANCE_INTERVAL).await;
     }
@@ -53,9 +62,9 @@ impl Cluster {
 
     /// Rejoins if a configured voter belongs to a successor of this cluster. Returns the voters
     /// that have no metadata log.
-    async fn check_seeds(&self) -> Vec<BrokerId> {
+    async fn check_seeds(&self) -> BTreeSet<BrokerId> {
         let (quorum, own) = (self.config.quorum(), self.peers.identity().cluster);
-        let mut empty = Vec::new();
+        let mut empty = BTreeSet::new();
         for seed in &quorum.seeds {
             let is_connected = match seed.node {
                 Some(node) => self.is_live(node),
@@ -73,7 +82,10 @@ impl Cluster {
             };
             let clusters = identity.cluster.as_ref().zip(own.as_ref());
             if discovery.lacks_log {
-                empty.push(identity.node);
+                if seed.node.is_none_or(|node| node == identity.node) {
+                    self.note_empty(identity.node);
+                    empty.insert(identity.node);
+                }
             } else if clusters
                 .is_some_and(|(peer_cluster, own_cluster)| peer_cluster.succeeds(own_cluster))
             {
@@ -88,8 +100,14 @@ impl Cluster {
     }
 
     /// Returns what the operator has to do, if this node cannot decide.
-    async fn recover_if_lost(&self, empty: Vec<BrokerId>) -> Option<String> {
-        let mut others: BTreeMap<_, _> = empty.into_iter().map(|node| (node, None)).collect();
+    async fn recover_if_lost(
+        &self,
+        empty: &BTreeSet<BrokerId>,
+        given_up: &BTreeSet<BrokerId>,
+    ) -> Option<String> {
+        let mut given_up = given_up & &self.given_up();
+        given_up.retain(|&node| !self.peers.is_up(node));
+        let mut others: BTreeMap<_, _> = empty.union(&given_up).map(|&node| (node, None)).collect();
         let known = self.peer_ids.borrow().clone();
         for node in known.into_iter().filter(|&node| self.peers.is_up(node)) {
             let ends = self.fetch_log_ends(node, &[METADATA_PARTITION]).await;
@@ -103,6 +121,8 @@ impl Cluster {
             if Marker::HadOtherVoters.read(self.config.data()).is_none() {
                 return Some("there is no controller; if the other voters are lost, stop this node and run `thalweg recover`".to_owned());
             }
+            let voters = self.metadata_voters().into_iter();
+            given_up.extend(voters.filter(|&voter| !self.is_live(voter)));
             "controller.quorum.voters now lists only this node".to_owned()
         } else {
             match decide(self.image().quorum(), (self.broker, &own), &others) {
@@ -111,7 +131,7 @@ impl Cluster {
                 Verdict::Recover(lost) => {
                     let lost: Vec<_> = lost.iter().map(ToString::to_string).collect();
                     format!(
-                        "the metadata quorum cannot return, because these voters have lost their logs: {}",
+                        "the metadata quorum cannot return, because these voters have lost their logs or are given up: {}",
                         lost.join(", ")
                     )
                 }
@@ -121,7 +141,8 @@ impl Cluster {
         tracing::error!(
             "{cause}; restarting as its only voter. Metadata changes that had not reached this node are lost"
         );
-        self.restart(Marker::Recover, "");
+        let given_up: Vec<_> = given_up.iter().map(ToString::to_string).collect();
+        self.restart(Marker::Recover, &given_up.join(" "));
         None
     }
 

@@ -27,6 +27,10 @@ impl Cluster {
     async fn unready_reason(&self, accepts_full_disk: bool) -> Option<String> {
         match self.lifecycle.phase() {
             Phase::Starting => return Some("starting".to_owned()),
+            Phase::Waiting => {
+                let advice = || "waiting for other nodes: see `thalweg cluster health`".to_owned();
+                return Some(self.describe_hold().unwrap_or_else(advice));
+            }
             Phase::Stopping => return Some("stopping".to_owned()),
             Phase::Serving => {}
         }
@@ -46,11 +50,8 @@ impl Cluster {
             let (leaderless, total) = self.partitions_without_leader();
             let reason = if leaderless > 0 && !self.reaches_quorum() {
                 format!("{leaderless} of {total} partitions have no leader")
-            } else if let Some(waiting) = self
-                .waiting_replicas()
-                .filter(|waiting| waiting.is_rolled_back)
-            {
-                format!("this node {waiting}")
+            } else if let Some(hold) = self.describe_hold() {
+                hold
             } else if self.is_missing_from_quorum() {
                 "this voter of the metadata quorum is not in sync".to_owned()
             } else {

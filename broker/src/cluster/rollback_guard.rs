@@ -9,14 +9,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message;
 use thalweg_cluster::message;
+use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use thalweg_cluster::rollback::{Guard, STATUS_INTERVAL_MS, Status, Waiting};
+use thalweg_cluster::unclean::LogEnds;
 use thalweg_model::{BrokerId, Tick, TopicPartition, Uuid};
 use tokio::sync::Mutex;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Cluster;
-use crate::lifecycle::Phase;
 use crate::limits::{
     GUARD_WAITING_INTERVAL, GUARD_WARNING_DELAY, SKIPPED_TERMS, STATUS_TIMEOUT, WITNESSES_TIMEOUT,
 };
@@ -43,7 +44,7 @@ pub(super) struct GuardState {
 /// message is handled.
 pub(super) fn start(cluster: &Rc<Cluster>, directory: Uuid) {
     if cluster.config.peer_listener().is_none() {
-        return;
+        return cluster.raise_terms_of_copy();
     }
 
     let stored = history::read(cluster.config.data());
@@ -83,14 +84,17 @@ pub(super) async fn guard_loop(cluster: Rc<Cluster>) {
             cluster.send_statuses();
         }
 
-        let waiting = cluster.waiting_replicas();
-        let nodes = waiting.as_ref().map(|waiting| waiting.nodes.clone());
-        if Instant::now() >= warn_from && nodes != warned_of {
-            match &waiting {
-                Some(waiting) => tracing::warn!("this node {waiting}"),
-                None => tracing::info!("all replicas of this node vote again"),
+        let state = cluster.with_guard(|guard| {
+            let nodes = guard.waiting()?.nodes.clone();
+            Some((nodes, guard.cause(), guard.limits()))
+        });
+        let state = state.flatten();
+        if Instant::now() >= warn_from && state != warned_of {
+            match cluster.describe_hold() {
+                Some(hold) => tracing::warn!("{hold}"),
+                None => tracing::info!("no replica of this node waits for another node any more"),
             }
-            warned_of = nodes;
+            warned_of = state;
         }
 
         let is_starting = has_work && Instant::now() < warn_from;
@@ -104,6 +108,19 @@ pub(super) async fn guard_loop(cluster: Rc<Cluster>) {
 }
 
 impl Cluster {
+    /// Returns `None` if the node has no guard.
+    pub(super) fn with_guard<T>(&self, call: impl FnOnce(&mut Guard) -> T) -> Option<T> {
+        self.guard_state.guard.borrow_mut().as_mut().map(call)
+    }
+
+    /// Counts a node without a metadata log as having responded. It cannot connect as a peer until
+    /// there is a controller, and its registration then shows which other replicas it has lost.
+    pub(super) fn note_empty(&self, node: BrokerId) {
+        self.with_guard(|guard| {
+            guard.on_log_ends(node, &[METADATA_PARTITION], &LogEnds::default());
+        });
+    }
+
     /// The replicas here that cannot vote yet.
     pub(super) fn waiting_replicas(&self) -> Option<Waiting> {
         self.guard_state.guard.borrow().as_ref()?.waiting().cloned()
@@ -233,7 +250,7 @@ impl Cluster {
         }
     }
 
-    async fn save_history(&self, bytes: Vec<u8>) -> bool {
+    pub(super) async fn save_history(&self, bytes: Vec<u8>) -> bool {
         let _saving = self.guard_state.save_lock.lock().await;
         let dir = self.config.data().to_path_buf();
         let written = spawn_blocking(move || history::write(&dir, &bytes)).await;
@@ -259,7 +276,7 @@ impl Cluster {
                 .collect()
         });
         for (node, mut status) in statuses {
-            status.is_starting = self.lifecycle.phase() == Phase::Starting;
+            status.is_starting = self.lifecycle.phase().is_starting();
             self.peers.notify(
                 node,
                 subjects::GUARD_STATUS,

@@ -19,9 +19,10 @@ pub(super) async fn sole_voter_loop(cluster: Rc<Cluster>) {
     loop {
         let image_changed = cluster.image_changed();
         let now = cluster.clock.now();
-        let takeovers = cluster
-            .partitions
-            .with_shard(|shard| sole_voter::act(shard, &cluster.follower.borrow(), now));
+        let given_up = cluster.given_up();
+        let takeovers = cluster.partitions.with_shard(|shard| {
+            sole_voter::act_without(shard, &cluster.follower.borrow(), &given_up, now)
+        });
         if takeovers.started > 0 {
             tracing::warn!(
                 "{} partitions continue with one replica, because the other is unavailable",

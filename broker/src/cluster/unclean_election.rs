@@ -6,6 +6,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use prost::Message;
 use thalweg_cluster::message::{self, ControllerCommand, Partitions};
+use thalweg_cluster::rollback::above_restores;
 use thalweg_cluster::unclean::{self, LogEnds, PARTITIONS_MAX, Survival};
 use thalweg_metadata::config::ConfigLayers;
 use thalweg_model::{BrokerId, ErrorCode, Tick, TopicPartition};
@@ -138,6 +139,7 @@ impl Cluster {
             });
 
             let choices: Vec<_> = chosen.collect();
+            let choices = above_restores(&choices, self.clock.now().wall);
             let elected = self
                 .command(|controller| controller.elect_unclean(&choices))
                 .await;

@@ -19,6 +19,7 @@ use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::time::{sleep, sleep_until};
 
 use super::{Exporter, LISTENER};
+use crate::cluster::Cluster;
 use crate::config::BrokerConfig;
 use crate::kafka::local::LocalClient;
 use crate::limits::CONTROLLER_TIMEOUT;
@@ -46,6 +47,17 @@ struct AuthAttempt {
     has_certificate: bool,
 }
 
+/// The node's metadata, as the HTTP thread sees it.
+#[derive(Default)]
+struct Images {
+    /// Present once the node serves.
+    serving: Option<MetadataImage>,
+    /// Present while its start waits for other nodes.
+    waiting: Option<MetadataImage>,
+    /// The image whose ACLs apply.
+    access: Option<MetadataImage>,
+}
+
 struct Bridge {
     id: BrokerId,
     static_configs: StaticConfigs,
@@ -53,7 +65,7 @@ struct Bridge {
     has_audit: bool,
     /// `thalweg.memory.bytes`.
     memory_bytes: Option<u64>,
-    image: watch::Receiver<Option<MetadataImage>>,
+    images: watch::Receiver<Images>,
     jobs: mpsc::UnboundedSender<Job>,
 }
 
@@ -67,7 +79,11 @@ impl Node for Bridge {
     }
 
     fn image(&self) -> Option<MetadataImage> {
-        self.image.borrow().clone()
+        self.images.borrow().serving.clone()
+    }
+
+    fn image_while_waiting(&self) -> Option<MetadataImage> {
+        self.images.borrow().waiting.clone()
     }
 
     fn is_live(&self, node: i32) -> BoxFuture<'static, bool> {
@@ -106,9 +122,9 @@ impl Node for Bridge {
             address: caller.address.ip().to_canonical(),
         };
         self.access.as_ref().is_none_or(|access| {
-            let image = self.image.borrow();
+            let images = self.images.borrow();
             access.is_super_user(requester.principal)
-                || image.as_ref().is_some_and(|image| {
+                || images.access.as_ref().is_some_and(|image| {
                     access.allows(image.acls(), &requester, operation, resource)
                 })
         })
@@ -191,7 +207,7 @@ fn policy(config: &BrokerConfig) -> Policy {
 }
 
 /// Returns a function that adds the API's routes to the metrics route; `None` on a controller-only
-/// node. The API responds with 503 until the node serves.
+/// node. The API responds with 503 until the node serves, except for the health of a waiting node.
 pub(super) fn start(
     services: &Rc<Exporter>,
     serving: oneshot::Receiver<super::Opening>,
@@ -199,7 +215,7 @@ pub(super) fn start(
     let config = &services.config;
     let listener: Rc<str> = config.listeners().first()?.bound.name.as_str().into();
 
-    let (images, image) = watch::channel(None);
+    let (publisher, images) = watch::channel(Images::default());
     let (jobs, mut queue) = mpsc::unbounded_channel();
     let bridge = Bridge {
         id: config.node_id(),
@@ -207,7 +223,7 @@ pub(super) fn start(
         access: config.authorizer().cloned(),
         memory_bytes: config.resources().memory_bytes,
         has_audit: services.telemetry.audit.is_some(),
-        image,
+        images,
         jobs,
     };
 
@@ -220,18 +236,11 @@ pub(super) fn start(
 
     let derivations = Rc::new(Mutex::new(()));
     let (services, policy) = (Rc::clone(services), policy(config));
-    let cluster = Rc::clone(&services.cluster);
-    spawn_local(async move {
-        if let Ok(opening) = serving.await {
-            // Its receiver runs only after the image below is published.
-            drop(opening);
-            loop {
-                let changed = cluster.image_changed();
-                images.send_replace(Some(cluster.image()));
-                changed.await;
-            }
-        }
-    });
+    spawn_local(publish_images(
+        Rc::clone(&services.cluster),
+        publisher,
+        serving,
+    ));
 
     spawn_local(async move {
         while let Some(job) = queue.recv().await {
@@ -267,6 +276,30 @@ pub(super) fn start(
     });
 
     Some(move |metrics| thalweg_api::router_with_metrics(&schemas, policy, Some(metrics)))
+}
+
+async fn publish_images(
+    cluster: Rc<Cluster>,
+    publisher: watch::Sender<Images>,
+    mut serving: oneshot::Receiver<super::Opening>,
+) {
+    let mut is_serving = false;
+    loop {
+        tokio::select! {
+            // The receiver of the opening runs only after the images below are published.
+            opening = &mut serving, if !is_serving => match opening {
+                Ok(_opening) => is_serving = true,
+                Err(_stopped) => return,
+            },
+            () = cluster.image_changed() => {}
+        }
+        let is_open = is_serving || cluster.is_waiting();
+        publisher.send_replace(Images {
+            serving: is_serving.then(|| cluster.image()),
+            waiting: cluster.is_waiting().then(|| cluster.image()),
+            access: cluster.access_image().filter(|_| is_open),
+        });
+    }
 }
 
 /// Serves one request at a time until the connection ends.
@@ -308,9 +341,10 @@ async fn authenticate(
         Credentials::Token(_) => ("Bearer", None),
     };
 
+    let image = services.cluster.access_image().unwrap_or_default();
     let name = match credentials {
         Credentials::Password(name, password) => accounts
-            .is_password(&services.cluster.image(), &name, password, derivations)
+            .is_password(&image, &name, password, derivations)
             .await
             .then_some(name),
         Credentials::Token(token) => {

@@ -27,6 +27,8 @@ pub(crate) struct Client {
     pub(super) listener: Rc<str>,
     /// Whether that is the controller listener.
     pub(super) is_at_controller: bool,
+    /// Whether it connected to a listener while the node was waiting for other nodes.
+    pub(super) is_restricted: bool,
     /// Whether it has a plaintext socket, to which file ranges are sent without a copy.
     pub(super) has_sendfile: bool,
     /// This node's advertised address, if it is chosen per connection.
@@ -56,6 +58,7 @@ impl Client {
             address,
             is_at_controller: kafka.config.is_controller_listener(&listener),
             listener,
+            is_restricted: false,
             has_sendfile: false,
             advertised: None,
             login,

@@ -7,6 +7,7 @@ use thalweg_wire::ApiKey;
 use thalweg_wire::header::{HeaderError, RequestHeader};
 use tracing::Instrument;
 
+use super::api::cluster::alter_balance::gives_up_nodes;
 use super::api::topics::incremental_alter_configs::names_loggers;
 use super::call::{Call, Outcome, Reply};
 use super::client::Client;
@@ -143,6 +144,10 @@ fn route(call: Call) -> Reply {
     }
 
     let api = api::find(call.header.key).filter(|api| api.accepts(call.header.version));
+    if call.peer.is_restricted && !is_allowed_while_waiting(&call) {
+        let reason = "the connection was opened while the node waited for other nodes";
+        return Reply::Now(Outcome::Redirect(reason));
+    }
     if call.peer.is_at_controller && api.is_some_and(|api| !api.is_served_at_controller()) {
         let name = call.header.key.spec().name;
         return Reply::Now(Outcome::Close(format!(
@@ -153,11 +158,24 @@ fn route(call: Call) -> Reply {
     if api.is_some_and(|api| api.is_for_controller)
         && !call.kafka.cluster.is_controller()
         && !names_loggers(&call)
+        && !gives_up_nodes(&call)
     {
         forward(call)
     } else {
         handle_locally(call)
     }
+}
+
+/// Whether a connection that was opened during the node's wait may send this request. Other clients
+/// than the command line must try another broker, as if the port were closed. The connection ends
+/// with the wait, because it was authenticated with metadata that may have been out of date.
+fn is_allowed_while_waiting(call: &Call) -> bool {
+    let is_served = |api: &api::Api| {
+        api.is_served_while_waiting() && (!api.is_for_controller || gives_up_nodes(call))
+    };
+    call.kafka.cluster.is_waiting()
+        && call.header.client_id.as_deref() == Some(api::CLI_CLIENT_ID)
+        && api::find(call.header.key).is_some_and(is_served)
 }
 
 /// The APIs that a client needs in order to authenticate.

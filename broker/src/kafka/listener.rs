@@ -55,7 +55,7 @@ pub(crate) async fn accept_with_peers(
         spawn_local(async move {
             if is_peer(&stream).await {
                 kafka.peers.accept_member(stream, address);
-            } else if lifecycle.phase() == Phase::Serving
+            } else if matches!(lifecycle.phase(), Phase::Waiting | Phase::Serving)
                 && let Some(slot) = admit(&kafka, &name, address).await
             {
                 serve(kafka, stream, address, permit, Some(slot), name).await;
@@ -115,6 +115,7 @@ async fn serve(
     if let Some(stream) = established {
         let mut client = Client::new(&kafka, address, listener, login);
         client.advertised = advertised;
+        client.is_restricted = kafka.cluster.is_waiting();
         session::serve(kafka, stream, client, slot.as_ref()).await;
     }
 }

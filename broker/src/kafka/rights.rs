@@ -71,9 +71,11 @@ impl Rights {
 
     /// Checks the ACLs without recording a denial.
     fn probe(&self, operation: Operation, resource: (ResourceType, &str)) -> bool {
-        let image = self.kafka.cluster.image();
         let allows = |access: &crate::security::Authorizer| {
-            access.allows(image.acls(), &self.requester(), operation, resource)
+            let image = self.kafka.cluster.access_image();
+            image.is_some_and(|image| {
+                access.allows(image.acls(), &self.requester(), operation, resource)
+            })
         };
         let is_allowed = self.kafka.config.authorizer().is_none_or(allows);
         if !is_allowed {

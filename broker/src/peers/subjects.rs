@@ -53,6 +53,8 @@ subjects! {
     ADD_PARTITIONS_TO_TXN = 20;
     /// Carries WriteTxnMarkers.
     WRITE_TXN_MARKERS = 21;
+    /// Makes a node stop waiting for others: a `GiveUpRequest` and a `GiveUpResponse`.
+    GIVE_UP = 23;
     /// Carries a `StateRequest` and its `StateResponse`.
     SHARE_STATE = 24;
     /// The inter-node subject for a Kafka request that is forwarded to the leader of a partition or

@@ -10,7 +10,8 @@ use super::data_dir::{DataDirError, failure};
 pub(crate) enum Marker {
     /// The node has run with other nodes in its quorum settings.
     HadOtherVoters,
-    /// The node is to restart the metadata quorum from its own log.
+    /// The node is to restart the metadata quorum from its own log, and to give up the nodes whose
+    /// ids the file has.
     Recover,
     /// The node must discard its replica of the metadata log whose id the file has, and rejoin.
     Rejoin,

@@ -54,7 +54,7 @@ pub(crate) fn configure_as_sole_voter(nodes: &mut TestCluster, voter: usize, on:
     }
 }
 
-fn recover(directories: &[&Path], flags: &[&str]) -> (String, String) {
+pub(crate) fn recover(directories: &[&Path], flags: &[&str]) -> (String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_thalweg"));
     command.arg("recover").args(flags);
     for directory in directories {

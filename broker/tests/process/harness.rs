@@ -99,7 +99,8 @@ impl Broker {
         Self::spawn(Self::command(data, port, overrides), data, port)
     }
 
-    fn spawn(mut command: Command, data: &Path, port: u16) -> Self {
+    /// Runs a command that starts a broker, and does not wait.
+    pub(crate) fn spawn(mut command: Command, data: &Path, port: u16) -> Self {
         Self {
             node: Node::spawn(&mut command, Output::Memory).unwrap(),
             port,
@@ -328,6 +329,21 @@ impl Client {
             ..MetadataRequest::default()
         };
         self.send(&request, 9)
+    }
+
+    /// The leader of a topic's first partition, and its epoch.
+    pub(crate) fn leader_and_epoch(&mut self, topic: &str) -> Option<(i32, i32)> {
+        let request = MetadataRequest {
+            topics: Some(vec![MetadataRequestTopic {
+                name: Some(Str::from(topic)),
+                ..MetadataRequestTopic::default()
+            }]),
+            allow_auto_topic_creation: false,
+            ..MetadataRequest::default()
+        };
+        let response = self.call(&request, 9).ok()?;
+        let partition = response.topics.first()?.partitions.first()?;
+        (partition.leader_id >= 0).then_some((partition.leader_id, partition.leader_epoch))
     }
 
     pub(crate) fn init_producer_id(&mut self) -> io::Result<i64> {

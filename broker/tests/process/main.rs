@@ -49,6 +49,8 @@ mod internal_retention;
 mod kerberos;
 mod kill_nine;
 mod links;
+#[cfg(feature = "http-api")]
+mod lost_nodes;
 mod manual;
 mod member;
 mod memory;
@@ -66,6 +68,7 @@ mod privileged;
 mod quotas;
 mod records;
 mod restore_drill;
+mod restored_epochs;
 mod roles;
 mod rollback;
 mod secrets;

@@ -32,25 +32,25 @@ enum Backup {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Medium {
+pub(crate) enum Medium {
     Files,
     /// A volume snapshot: the restored files are indistinguishable from the originals.
     Volume,
 }
 
-fn stop(nodes: &mut TestCluster, node: usize) {
+pub(crate) fn stop(nodes: &mut TestCluster, node: usize) {
     assert!(nodes.running[node].take().unwrap().terminate().success());
 }
 
 /// Starts a node without waiting until it serves, which needs a controller.
-fn start_no_wait(nodes: &mut TestCluster, node: usize) {
+pub(crate) fn start_no_wait(nodes: &mut TestCluster, node: usize) {
     let (data, port, overrides) = &nodes.settings[node];
     let overrides: Vec<_> = overrides.iter().map(String::as_str).collect();
     nodes.running[node] = Some(Broker::start_no_wait(data, *port, &overrides));
 }
 
 /// Copies a data directory. Returns it and the copy.
-fn snapshot(data: &Path, medium: Medium) -> (PathBuf, PathBuf) {
+pub(crate) fn snapshot(data: &Path, medium: Medium) -> (PathBuf, PathBuf) {
     let backup = data.with_extension("backup");
     copy(data, &backup);
     if medium == Medium::Volume {
@@ -61,7 +61,7 @@ fn snapshot(data: &Path, medium: Medium) -> (PathBuf, PathBuf) {
     (data.to_owned(), backup)
 }
 
-fn restore((data, backup): (PathBuf, PathBuf)) {
+pub(crate) fn restore((data, backup): (PathBuf, PathBuf)) {
     fs::remove_dir_all(&data).unwrap();
     fs::rename(backup, &data).unwrap();
     reboot(&data);
@@ -112,6 +112,7 @@ fn assert_restore_keeps_records(roles: &[&str], kind: Backup, medium: Medium) {
         assert!(eventually(
             || cluster_command(&nodes, &["health"]).contains(warning)
         ));
+        assert!(eventually(|| partition(&nodes).is_some()));
         assert_eq!(partition(&nodes).unwrap().leader_id, -1);
     }
 
@@ -150,7 +151,7 @@ fn the_metadata_quorum_waits_although_no_node_has_witnessed_the_loss() {
 }
 
 /// Three nodes with records, which then crash at the same moment.
-fn crash_all() -> (TestCluster, TrackedProducer) {
+pub(crate) fn crash_all() -> (TestCluster, TrackedProducer) {
     let mut nodes = TestCluster::start_roles(&[COMBINED; 3]);
     let mut written = TrackedProducer::with_new_topic(&nodes);
     nodes.await_topic("t");
@@ -166,7 +167,7 @@ fn crash_all() -> (TestCluster, TrackedProducer) {
 }
 
 /// Gives a node's history file another boot id, and keeps the file itself.
-fn reboot(data: &Path) {
+pub(crate) fn reboot(data: &Path) {
     const CHECKSUM_END: usize = 4;
     const BOOT_ID: usize = 20;
     let path = data.join("history");

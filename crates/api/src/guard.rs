@@ -66,7 +66,9 @@ impl Guard {
             Credentials::Token(token) => format!("token {token}"),
         };
         let has_certificate = connection.principal.is_some();
-        let text = format!("{has_certificate} {text}");
+        // A waiting node may not know yet that a password was changed.
+        let is_serving = self.node.image().is_some();
+        let text = format!("{is_serving} {has_certificate} {text}");
         let key = Base64::encode_string(digest(&SHA256, text.as_bytes()).as_ref());
 
         if let Some(principal) = self.verified.get(&key) {
@@ -187,6 +189,20 @@ fn is_cross_origin(headers: &HeaderMap) -> bool {
         .is_none_or(|(origin, host)| !origin.eq_ignore_ascii_case(host))
 }
 
+/// Why the node cannot serve a path now. A waiting node serves only what the console needs to show
+/// the cluster's health.
+fn unavailable(node: &dyn Node, path: &str) -> Option<&'static str> {
+    if node.image().is_some() {
+        return None;
+    }
+    if node.image_while_waiting().is_none() {
+        return Some("the node is starting");
+    }
+    let shows_health =
+        matches!(path, "/ui" | "/api/v1/session" | "/api/v1/cluster") || path.starts_with("/ui/");
+    (!shows_health).then_some("the node is waiting for other nodes; the cluster's health says why")
+}
+
 /// Keeps other origins out of all routes.
 pub(crate) async fn isolate_origin(
     State(guard): State<Arc<Guard>>,
@@ -195,8 +211,8 @@ pub(crate) async fn isolate_origin(
 ) -> Response {
     let mut response = if is_cross_origin(request.headers()) {
         ApiError::new(403, "requests from other origins are not allowed").into_response()
-    } else if guard.node.image().is_none() {
-        ApiError::new(503, "the node is starting").into_response()
+    } else if let Some(reason) = unavailable(&*guard.node, request.uri().path()) {
+        ApiError::new(503, reason).into_response()
     } else {
         next.run(request).await
     };

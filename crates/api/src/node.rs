@@ -16,6 +16,11 @@ pub trait Node: Send + Sync {
     fn id(&self) -> i32;
     /// The current metadata; none while the node does not serve.
     fn image(&self) -> Option<MetadataImage>;
+    /// The metadata of a node whose start waits for other nodes. It may be out of date.
+    #[doc(hidden)]
+    fn image_while_waiting(&self) -> Option<MetadataImage> {
+        None
+    }
     /// Whether this node is in contact with another, which may be a dedicated controller.
     fn is_live(&self, node: i32) -> BoxFuture<'static, bool>;
     /// A topic's `min.insync.replicas`.

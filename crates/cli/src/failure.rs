@@ -96,6 +96,11 @@ impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
         let message = error.to_string();
         match error {
+            ClientError::Connect { ref address, .. } if error.is_waiting_node() => {
+                Self::new(format!("the broker at {address} does not serve clients yet"))
+                    .why("it is waiting for other nodes")
+                    .fix("run `thalweg cluster health`, which says how to end the wait")
+            }
             ClientError::Connect { address, cause, .. } => unreachable_broker(&address, &cause),
             ClientError::Disconnected { .. } => Self::new(message)
                 .why("the broker stopped, or the listener requires TLS or SASL, or it is not a Kafka listener")

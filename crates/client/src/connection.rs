@@ -164,6 +164,12 @@ impl Connection {
             || self.expires.get().is_some_and(|at| *at <= Instant::now())
     }
 
+    /// Whether the broker is a Thalweg node whose start waits for other nodes.
+    pub(crate) fn is_waiting(&self) -> bool {
+        let serves = |key| self.versions.highest_common(key).is_some();
+        serves(ApiKey::DescribeProblems) && !serves(ApiKey::Metadata)
+    }
+
     /// Whether the broker keeps its metadata in ZooKeeper.
     pub(crate) fn has_zookeeper(&self) -> bool {
         self.versions.has_zookeeper()

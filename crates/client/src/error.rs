@@ -157,6 +157,12 @@ impl ClientError {
             )
     }
 
+    /// Whether the broker runs, but serves no clients because it waits for other nodes.
+    #[doc(hidden)]
+    pub fn is_waiting_node(&self) -> bool {
+        matches!(self, Self::Connect { cause, .. } if cause.kind() == io::ErrorKind::ResourceBusy)
+    }
+
     /// The broker's error code, if it is one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {

@@ -2,6 +2,7 @@
 //! coordinators.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -92,6 +93,15 @@ struct InProcess(Box<dyn Fn(Option<i32>) -> DuplexStream + Send + Sync>);
 impl std::fmt::Debug for InProcess {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("InProcess")
+    }
+}
+
+/// Chooses which of two failures to connect is reported: a node that waits, or else the last one.
+fn more_telling(earlier: ClientError, last: ClientError) -> ClientError {
+    if earlier.is_waiting_node() {
+        earlier
+    } else {
+        last
     }
 }
 
@@ -205,6 +215,19 @@ impl Client {
         })
     }
 
+    /// Connections to all bootstrap servers that respond, including those that wait for other nodes
+    /// and so serve only the requests that explain or end that wait.
+    #[doc(hidden)]
+    pub async fn bootstrap_nodes(&self) -> Vec<Connection> {
+        let mut connections = Vec::new();
+        for address in &self.bootstrap {
+            let opening =
+                Connection::open(address.clone(), self.timeout, &self.security, self.name);
+            connections.extend(opening.await);
+        }
+        connections
+    }
+
     /// Makes [`Self::any`] connect to the next broker.
     pub(crate) fn try_next_broker(&self) {
         self.rotation.fetch_add(1, Ordering::Relaxed);
@@ -229,13 +252,13 @@ impl Client {
                     opened = &mut first => opened,
                     opened = &mut others => match opened {
                         Ok(connection) => return Ok(connection),
-                        Err(_) => return first.await,
+                        Err(error) => return first.await.map_err(|last| more_telling(error, last)),
                     },
                 },
             };
             match opened {
                 Ok(connection) => Ok(connection),
-                Err(_) => others.await,
+                Err(error) => others.await.map_err(|last| more_telling(error, last)),
             }
         })
     }
@@ -301,7 +324,15 @@ impl Client {
     }
 
     async fn open(&self, address: Address) -> Result<Connection, ClientError> {
-        match Connection::open(address, self.timeout, &self.security, self.name).await {
+        match Connection::open(address.clone(), self.timeout, &self.security, self.name).await {
+            Ok(connection) if connection.is_waiting() => Err(ClientError::Connect {
+                address,
+                cause: io::Error::new(
+                    io::ErrorKind::ResourceBusy,
+                    "the node is waiting for other nodes",
+                ),
+                known: self.has_connected.load(Ordering::Relaxed),
+            }),
             Ok(connection) => {
                 self.has_connected.store(true, Ordering::Relaxed);
                 Ok(connection)

@@ -122,7 +122,7 @@ impl Discovery {
             .collect();
         if !unreachable.is_empty() {
             return Step::Wait(format!(
-                "waiting for {}: an unreachable node may hold the cluster's data",
+                "waiting for {}: an unreachable node may hold the cluster's data. Start it, with an empty data directory if its data is lost",
                 unreachable.join(", ")
             ));
         }

@@ -11,6 +11,8 @@ use thalweg_metadata::record::{
 use thalweg_metadata::{MetadataImage, MetadataRecord as R};
 use thalweg_model::{BrokerId, ProducerId, ReplicaId, Timestamp, Uuid};
 
+use crate::controller::has_left;
+
 /// More producer ids than the lost end of the log can have handed out.
 const PRODUCER_IDS_SKIPPED: i64 = 1_000_000_000;
 
@@ -84,6 +86,32 @@ pub fn quorum_records(image: &MetadataImage, survivors: &[Survivor], now: Timest
     nodes.truncate(voter_count(candidates.count()));
     records.push(R::VotersChosen(VotersChosen { nodes }));
     records
+}
+
+/// The feature level that marks a node as given up. Earlier releases keep and ignore it.
+fn given_up_feature(node: BrokerId) -> String {
+    format!("thalweg.given.up.{node}")
+}
+
+/// The records that mark the lost nodes as given up, and the other nodes as not. `image` is
+/// the one from before [`quorum_records`].
+#[doc(hidden)]
+#[must_use]
+pub fn given_up_records(image: &MetadataImage, is_lost: impl Fn(BrokerId) -> bool) -> Vec<R> {
+    let lost_before: Vec<_> = given_up(image).collect();
+    let marks = image.nodes().map(|node| node.id).map(|node| {
+        R::FeatureLevelSet(FeatureLevelSet {
+            name: given_up_feature(node).into(),
+            level: i16::from(is_lost(node) || lost_before.contains(&node)),
+        })
+    });
+    marks.collect()
+}
+
+/// The nodes that a recovery has given up, and that have not joined again.
+pub(crate) fn given_up(image: &MetadataImage) -> impl Iterator<Item = BrokerId> {
+    let nodes = image.nodes().map(|node| node.id);
+    nodes.filter(|&node| has_left(image, node) && image.feature_level(&given_up_feature(node)) > 0)
 }
 
 #[cfg(test)]

@@ -3,10 +3,12 @@
 //! The surviving replica requests a term from the controller, and takes over when its node has read
 //! the grant from the metadata log.
 
+use std::collections::BTreeSet;
+
 use thalweg_log::disk::Disk;
 use thalweg_metadata::controller::SoleVoterRequest;
 use thalweg_metadata::image::{MetadataImage, PartitionImage, SoleVoter};
-use thalweg_model::{Now, ReplicaId, Term};
+use thalweg_model::{BrokerId, Now, ReplicaId, Term};
 use thalweg_replica::{PairedReplica, Shard};
 
 use crate::Follower;
@@ -26,6 +28,17 @@ pub struct Takeovers {
 
 /// Uses the grants in the image, and finds the replicas that need one. Called periodically.
 pub fn act<D: Disk>(shard: &mut Shard<D>, follower: &Follower, now: Now) -> Takeovers {
+    act_without(shard, follower, &BTreeSet::new(), now)
+}
+
+/// As [`act`], where no replica waits for a partner on one of the nodes that are `given_up`.
+#[doc(hidden)]
+pub fn act_without<D: Disk>(
+    shard: &mut Shard<D>,
+    follower: &Follower,
+    given_up: &BTreeSet<BrokerId>,
+    now: Now,
+) -> Takeovers {
     let (image, mut takeovers) = (follower.image(), Takeovers::default());
     if !follower.is_current() {
         return takeovers;
@@ -37,7 +50,7 @@ pub fn act<D: Disk>(shard: &mut Shard<D>, follower: &Follower, now: Now) -> Take
         let Some(partition) = image.partition(paired.partition) else {
             continue;
         };
-        let is_needed = must_take_over(&paired, partition, image);
+        let is_needed = must_take_over(&paired, partition, image, given_up);
         let request = match partition.sole_voter {
             Some(SoleVoter { replica, term })
                 if is_needed && replica == paired.replica && term > paired.term =>
@@ -71,15 +84,20 @@ pub fn act<D: Disk>(shard: &mut Shard<D>, follower: &Follower, now: Now) -> Take
     takeovers
 }
 
-/// A replica that may be from an old backup waits for its partner, unless that one's disk is lost.
+/// A replica that may be from an old backup waits for its partner, unless that one's disk is lost
+/// or its node is given up.
 fn must_take_over(
     paired: &PairedReplica,
     partition: &PartitionImage,
     image: &MetadataImage,
+    given_up: &BTreeSet<BrokerId>,
 ) -> bool {
-    let mut replicas = partition.replicas.iter();
+    let replicas = partition.replicas.iter();
+    let mut partners = replicas.filter(|replica| paired.partners.contains(&replica.id));
     paired.is_partner_down && paired.has_been_current
-        || replicas.any(|replica| paired.partners.contains(&replica.id) && image.is_lost(replica))
+        || partners.any(|partner| {
+            image.is_lost(partner) || paired.is_partner_down && given_up.contains(&partner.broker)
+        })
 }
 
 fn request_of(paired: &PairedReplica, replica: ReplicaId, term: u64) -> SoleVoterRequest {

@@ -130,6 +130,18 @@ impl<D: Disk> Shard<D> {
         self.replicas.get(&group)?.peers.get(&replica).copied()
     }
 
+    /// Calls `read` while the replica can be read to its end, beyond what it knows to be committed.
+    #[doc(hidden)]
+    pub fn with_whole_log<T>(&mut self, group: GroupId, read: impl FnOnce(&mut Self) -> T) -> T {
+        let committed = (self.replicas.get(&group)).map(|replica| replica.high_watermark);
+        self.assume_committed(group);
+        let result = read(self);
+        if let Some((replica, committed)) = self.replicas.get_mut(&group).zip(committed) {
+            replica.high_watermark = committed;
+        }
+        result
+    }
+
     /// The number of the last durable journal block. Only a rollback lowers it.
     #[must_use]
     pub fn durable_block(&self) -> u64 {

@@ -61,6 +61,39 @@ pub fn return_from_blackout(seed: u64, quorum_wait_ms: u64) -> Outcome {
     })
 }
 
+/// All nodes lose power, and the first one is given up. The others continue, also after a second
+/// power loss. The first node then returns after all, and is awaited again after a third one.
+#[must_use]
+pub fn give_up_after_blackout(seed: u64) -> Outcome {
+    run_scenario(seed, QUORUM_WAIT_MS, vec![Role::Combined; 3], 3, |world| {
+        let survivors = [RESTORED, THIRD];
+        world.phase(&[FIRST, RESTORED, THIRD], &[])?;
+        world.phase_without_leader(&survivors)?;
+        // Only one survivor has stored the decision when the power fails again.
+        world.node(RESTORED).give_up(FIRST);
+        world.phase_without_leader(&[])?;
+        world.phase(&survivors, &survivors)?;
+        world.give_up_on(THIRD, FIRST)?;
+
+        world.phase(&[], &[FIRST])?;
+        world.phase(&[FIRST, RESTORED, THIRD], &[])?;
+        world.phase_without_leader(&survivors)?;
+        world.phase(&[], &[FIRST])
+    })
+}
+
+/// Both replicas of a partition lose power. One is given up, and returns after all.
+#[must_use]
+pub fn give_up_partner(seed: u64) -> Outcome {
+    let roles = vec![Role::Controller, Role::Broker, Role::Broker];
+    run_scenario(seed, QUORUM_WAIT_MS, roles, 2, |world| {
+        world.phase(&[RESTORED, THIRD], &[])?;
+        world.phase_without_leader(&[RESTORED])?;
+        world.give_up_on(RESTORED, THIRD)?;
+        world.phase(&[], &[THIRD])
+    })
+}
+
 /// All processes are killed, and one disk is copied. That node and a second one acknowledge more,
 /// and stop. The restored node then starts with the third one, which has been down all along.
 #[must_use]
@@ -198,6 +231,17 @@ impl World {
         }
         self.has_lost_metadata = has_lost_metadata;
         Ok(())
+    }
+
+    /// Makes a survivor give up a node, and checks that the topic then gets a leader.
+    fn give_up_on(&mut self, survivor: BrokerId, lost: BrokerId) -> Result<(), Violation> {
+        self.node(survivor).give_up(lost);
+        self.run_until(self.schedule.now().0 + 2 * PHASE_US)?;
+        if self.has_leader() {
+            return Ok(());
+        }
+        let rule = "no partition waits for a node that is given up";
+        Err(Violation::new(rule, "the topic has no leader".to_owned()))
     }
 
     fn has_leader(&self) -> bool {

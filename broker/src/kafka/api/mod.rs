@@ -18,6 +18,9 @@ use thalweg_wire::ApiKey;
 
 use super::call::{Call, Reply};
 
+/// The client id of the command line.
+pub(super) const CLI_CLIENT_ID: &str = "thalweg-cli";
+
 /// The client id of the HTTP API. It is repeated here, because the edge build lacks that crate.
 const HTTP_CLIENT_ID: &str = "thalweg-http";
 
@@ -69,6 +72,18 @@ impl Api {
             ApiKey::SaslHandshake,
         ];
         self.is_for_controller || LOCAL.contains(&self.key)
+    }
+
+    /// Whether a node serves it while its start waits for other nodes.
+    pub(crate) fn is_served_while_waiting(&self) -> bool {
+        const KEYS: &[ApiKey] = &[
+            ApiKey::AlterBalance,
+            ApiKey::ApiVersions,
+            ApiKey::DescribeProblems,
+            ApiKey::SaslAuthenticate,
+            ApiKey::SaslHandshake,
+        ];
+        KEYS.contains(&self.key)
     }
 
     pub(crate) fn accepts(&self, version: i16) -> bool {

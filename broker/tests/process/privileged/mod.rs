@@ -2,11 +2,13 @@
 //! `--skip privileged::` leaves them all out.
 //!
 //! - `balancing`, `small_disk` and `sick_disks` mount file systems: root with `CAP_SYS_ADMIN`.
+//! - `recovery_matrix` creates mount namespaces, which needs the same.
 //! - `owner` and `threads` change the owner of files and processes: root.
 //! - `syscalls` attaches `strace` to a broker: `CAP_SYS_PTRACE`, or `kernel.yama.ptrace_scope=0`.
 
 mod balancing;
 mod owner;
+mod recovery_matrix;
 mod sick_disks;
 mod small_disk;
 mod syscalls;

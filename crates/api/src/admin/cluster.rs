@@ -71,7 +71,10 @@ struct Broker {
 /// Describes the brokers and controllers, and counts partitions that lack a leader or replicas.
 #[utoipa::path(get, path = "/cluster", operation_id = "describe_cluster", tag = "cluster", responses((status = OK, body = Cluster)))]
 pub(super) async fn describe(caller: Caller) -> ApiResult<Json<Cluster>> {
-    let (node, image, client) = (&caller.guard.node, image(&caller)?, caller.client());
+    let (node, client) = (&caller.guard.node, caller.client());
+    let waiting = node.image_while_waiting();
+    let is_serving = waiting.is_none();
+    let image = waiting.map_or_else(|| image(&caller), Ok)?;
     let visible: Vec<_> = image
         .topics()
         .filter(|it| allows(&caller, Operation::Describe, &it.name))
@@ -135,7 +138,8 @@ pub(super) async fn describe(caller: Caller) -> ApiResult<Json<Cluster>> {
     }
 
     cluster.problems = problems(&caller).await?;
-    cluster.healthy = cluster.problems.is_empty()
+    cluster.healthy = is_serving
+        && cluster.problems.is_empty()
         && brokers.values().all(|it| it.up)
         && cluster.controllers.iter().all(|it| it.up)
         && cluster.leaderless_partitions + cluster.under_replicated_partitions == 0;

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost::Message;
 use thalweg_model::{BrokerId, Uuid};
 
+use super::hold::HoldCause;
+
 /// The format of [`History::encode`].
 const FORMAT: u32 = 1;
 
@@ -46,6 +48,59 @@ pub(super) struct Sighting {
     /// After that crash, the witness has caught up while it was in contact with these nodes.
     #[prost(int32, repeated, tag = "5")]
     met: Vec<i32>,
+    /// The witness's contacts when it shut down. Release 0.4.0 leaves them out.
+    #[prost(int32, repeated, tag = "6")]
+    left_behind: Vec<i32>,
+}
+
+impl Sighting {
+    pub(super) fn has_crashed(&self) -> bool {
+        self.has_crashed
+    }
+}
+
+/// How long a replica waits for an absent voter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Wait {
+    None,
+    /// Long enough for a voter that is started together with this node.
+    Brief,
+    /// For `thalweg.quorum.absent.voter.wait.ms`.
+    Limited,
+    Unlimited,
+}
+
+/// The awaited nodes that only the copying of the directory has put in doubt. The original would
+/// not wait for them, so the copy waits for a limited time.
+#[derive(Clone, PartialEq, prost::Message)]
+struct CopyDoubts {
+    /// The last start that the copy has.
+    #[prost(bytes = "vec", tag = "1")]
+    incarnation: Vec<u8>,
+    #[prost(int32, repeated, tag = "2")]
+    nodes: Vec<i32>,
+    /// The contacts at the end of that start.
+    #[prost(int32, repeated, tag = "3")]
+    contacts: Vec<i32>,
+    /// The nodes that had left by then, according to both this node and a witness.
+    #[prost(int32, repeated, tag = "4")]
+    departed: Vec<i32>,
+}
+
+impl CopyDoubts {
+    /// Notes the nodes that had left, if the witness and this node were the last to run.
+    fn compare(&mut self, witness: BrokerId, seen: &Sighting) {
+        let ran_together = if seen.has_left {
+            !seen.left_behind.is_empty()
+        } else {
+            self.contacts.contains(&witness.0)
+        };
+        if ran_together && seen.position.incarnation == self.incarnation {
+            let had_left =
+                |node: &i32| !self.contacts.contains(node) && !seen.left_behind.contains(node);
+            self.departed = self.nodes.iter().copied().filter(had_left).collect();
+        }
+    }
 }
 
 /// The content of a node's history file.
@@ -91,6 +146,15 @@ pub(super) struct History {
     /// The nodes that may have seen that end, and have yet to report.
     #[prost(int32, repeated, tag = "13")]
     pending_witnesses: Vec<i32>,
+    /// Present from the first start of a copy until its replicas have caught up.
+    #[prost(message, optional, tag = "14")]
+    copy_doubts: Option<CopyDoubts>,
+    /// The nodes that an operator has given up, and that have not returned since.
+    #[prost(int32, repeated, tag = "15")]
+    pub(super) given_up: Vec<i32>,
+    /// This node was given up and has returned, so the other nodes' logs overrule its own.
+    #[prost(bool, tag = "16")]
+    pub(super) was_given_up: bool,
 }
 
 /// A history as it was found at a start.
@@ -131,6 +195,12 @@ impl History {
             history.pending_witnesses.clone_from(&contacts);
         }
         if is_copy {
+            history.copy_doubts = Some(history.doubts_of_copy(&contacts));
+        }
+        if let Some(doubts) = history.copy_doubts.as_mut().filter(|_| !history.is_stopped) {
+            doubts.nodes.retain(|node| !contacts.contains(node));
+        }
+        if is_copy {
             history.awaited = history.sightings.keys().copied().collect();
             history.is_copy = true;
         } else if !history.is_stopped {
@@ -158,6 +228,18 @@ impl History {
         history.format = FORMAT;
         history.is_stopped = false;
         history
+    }
+
+    fn doubts_of_copy(&self, contacts: &[i32]) -> CopyDoubts {
+        let nodes = self.sightings.keys().copied();
+        let nodes = nodes.filter(|&node| self.wait_for(BrokerId(node)) < Wait::Unlimited);
+        let last_start = self.starts.last().cloned().unwrap_or_default();
+        CopyDoubts {
+            incarnation: last_start.incarnation,
+            nodes: nodes.collect(),
+            contacts: contacts.to_vec(),
+            departed: Vec::new(),
+        }
     }
 
     fn current(&self) -> &Position {
@@ -195,6 +277,10 @@ impl History {
             return !std::mem::replace(&mut self.is_rolled_back, true);
         }
 
+        if let Some((doubts, seen)) = self.copy_doubts.as_mut().zip(seen) {
+            doubts.compare(witness, seen);
+        }
+
         let seen = seen.filter(|seen| !seen.has_left);
         if remove_node(&mut self.awaited, witness)
             && seen.is_some_and(|seen| seen.is_firsthand || !self.is_copy)
@@ -230,15 +316,40 @@ impl History {
         self.is_rolled_back
     }
 
-    /// Whether this node may have committed entries with `node` and forgotten them, even if
-    /// witnesses that also crashed are trusted.
-    pub(super) fn awaits(&self, node: BrokerId) -> bool {
-        self.awaited.contains(&node.0)
+    /// Whether there is a sign that the disk is older than the node's last run. A crash is none.
+    pub(super) fn may_be_restored(&self) -> bool {
+        self.cause() != HoldCause::Crashed
     }
 
-    /// The same, but a witness that has crashed is trusted only about nodes that it has met since.
+    /// The strongest reason to doubt the disk.
+    pub(super) fn cause(&self) -> HoldCause {
+        if self.is_rolled_back {
+            HoldCause::RolledBack
+        } else if self.lacks_start {
+            HoldCause::UnknownStart
+        } else if self.is_copy || self.copy_doubts.is_some() {
+            HoldCause::Copied
+        } else {
+            HoldCause::Crashed
+        }
+    }
+
+    /// The wait for a node with which this one may have committed entries that it has forgotten,
+    /// even if witnesses that also crashed are trusted.
+    pub(super) fn wait_for(&self, BrokerId(node): BrokerId) -> Wait {
+        let doubts = self.copy_doubts.as_ref();
+        match doubts.filter(|doubts| doubts.nodes.contains(&node)) {
+            _ if !self.awaited.contains(&node) => Wait::None,
+            Some(doubts) if doubts.departed.contains(&node) => Wait::Brief,
+            Some(_) => Wait::Limited,
+            None => Wait::Unlimited,
+        }
+    }
+
+    /// Whether `node` is in doubt if a witness that has crashed is trusted only about the nodes
+    /// that it has met since.
     pub(super) fn awaits_strictly(&self, node: BrokerId) -> bool {
-        self.awaits(node) || self.lacks_start || self.strictly_awaited.contains(&node.0)
+        self.lacks_start || self.strictly_awaited.contains(&node.0)
     }
 
     /// Whether a sole voter here may have gained a partner and forgotten it.
@@ -253,6 +364,7 @@ impl History {
         (self.is_rolled_back, self.is_copy, self.lacks_start) = (false, false, false);
         self.is_unwitnessed = false;
         self.pending_witnesses.clear();
+        self.copy_doubts = None;
 
         for sighting in self.sightings.values_mut().filter(|item| item.has_crashed) {
             for node in &self.contacts {
@@ -291,7 +403,10 @@ impl History {
     pub(super) fn stop(&mut self) {
         self.is_stopped = true;
         for (node, sighting) in &mut self.sightings {
-            sighting.has_left |= self.contacts.contains(node);
+            if self.contacts.contains(node) {
+                sighting.has_left = true;
+                sighting.left_behind.clone_from(&self.contacts);
+            }
         }
     }
 
@@ -337,7 +452,8 @@ mod tests {
     }
 
     fn waits(history: &History) -> [bool; 2] {
-        [history.awaits(ABSENT), history.awaits_strictly(ABSENT)]
+        let awaits = history.wait_for(ABSENT) != Wait::None;
+        [awaits, awaits || history.awaits_strictly(ABSENT)]
     }
 
     /// A node that runs in contact with two others.
@@ -390,7 +506,7 @@ mod tests {
                 has_left,
                 is_firsthand,
                 has_crashed: !is_firsthand,
-                met: Vec::new(),
+                ..Sighting::default()
             };
             second.apply_witness_report(WITNESS, Some(&sighting));
             assert_eq!(waits(&second), expected, "{is_copy} {sighting:?}");
@@ -463,6 +579,41 @@ mod tests {
         assert_eq!(waits(&second), [false, true]);
         second.settle();
         assert_eq!(waits(&second), [false, false]);
+    }
+
+    #[test]
+    fn a_copy_waits_without_a_limit_only_where_its_original_would_wait() {
+        const COPIED: BrokerId = BrokerId(2);
+        for (is_clean, saw_it_leave, witness_saw_it_leave, expected) in [
+            (true, true, true, Wait::Brief),
+            (false, true, true, Wait::Brief),
+            (true, true, false, Wait::Limited),
+            (true, false, true, Wait::Limited),
+            (true, false, false, Wait::Limited),
+            (false, false, false, Wait::Unlimited),
+        ] {
+            let (mut first, mut witness) = (running(), History::start(None, id(0), id(5), 1));
+            witness.record_sighting(COPIED, first.position(10));
+            for (history, other, has_left) in [
+                (&mut first, WITNESS, saw_it_leave),
+                (&mut witness, COPIED, witness_saw_it_leave),
+            ] {
+                let contacts = [other].into_iter().chain((!has_left).then_some(ABSENT));
+                history.set_contacts(&contacts.collect());
+                if is_clean {
+                    history.stop();
+                }
+            }
+
+            let mut second = restart(&first, true, 2, 11);
+            second.apply_witness_report(WITNESS, restart(&witness, true, 6, 2).sighting(COPIED));
+            assert_eq!(second.wait_for(ABSENT), expected);
+
+            // Neither a restart nor another copy shortens the wait.
+            assert_eq!(restart(&second, false, 3, 12).wait_for(ABSENT), expected);
+            second.stop();
+            assert!(restart(&second, true, 3, 12).wait_for(ABSENT) >= expected);
+        }
     }
 
     #[test]

@@ -3,10 +3,14 @@
 //! A disk snapshot of a running node looks like a crash, so every start holds all replicas. Each is
 //! released when the other voters have reported their log ends (`survey`), which is safe whatever
 //! the disk has lost. If some are absent, it is released only if the other nodes' records of this
-//! one show no rollback, and could have shown one (`history`).
+//! one show no rollback, and could have shown one (`history`), or if an operator has given them up
+//! (`give_up`).
 
+mod give_up;
 mod history;
+mod hold;
 mod survey;
+mod terms;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,11 +23,16 @@ use thalweg_model::{BrokerId, LogIndex, Now, Term, Tick, TopicPartition, Uuid};
 use thalweg_replica::{DiskProblem, Shard};
 
 pub use self::history::StoredHistory;
-use self::history::{History, Position, Sighting};
+use self::history::{History, Position, Sighting, Wait};
+use self::hold::NEVER;
+#[doc(hidden)]
+pub use self::hold::{HoldCause, HoldLimits};
 use self::survey::{Responses, Survey};
-use crate::Follower;
+#[doc(hidden)]
+pub use self::terms::{above_restores, term_after_restore};
 use crate::metadata_log::METADATA_PARTITION;
 use crate::unclean::{LogEnds, PARTITIONS_MAX};
+use crate::{Follower, recovery};
 
 /// How often a node sends its [`Status`], and the longest time between two calls of [`Guard::act`].
 pub const STATUS_INTERVAL_MS: u64 = 100;
@@ -63,6 +72,12 @@ pub struct Status {
     /// The sender does not accept clients yet.
     #[prost(bool, tag = "4")]
     pub is_starting: bool,
+    /// The nodes that the sender has given up.
+    #[prost(int32, repeated, tag = "5")]
+    given_up: Vec<i32>,
+    /// The sender knows that it was given up. Release 0.4.0 leaves it out.
+    #[prost(bool, optional, tag = "6")]
+    was_given_up: Option<bool>,
 }
 
 const DISK_PROBLEMS: [DiskProblem; 3] =
@@ -134,9 +149,16 @@ pub struct Guard {
     trusted: BTreeSet<GroupId>,
     /// See [`Self::skip_terms`].
     skipped_terms: u64,
-    /// See [`Self::wait_for_quorum`]. None once that time has passed.
-    quorum_wait_ends: Option<Tick>,
+    /// See [`Self::wait_for_quorum`].
+    limited_wait_ends: Tick,
+    /// Sole voters that were released in their stored terms.
+    released_alone: BTreeSet<GroupId>,
+    /// Whether every witness has crashed too; `None` before the first one reports.
+    have_witnesses_crashed: Option<bool>,
+    /// Until then, this node remembers that it was given up even if it holds no replicas.
+    return_ends: Tick,
     waiting: Waiting,
+    limits: HoldLimits,
 }
 
 impl Guard {
@@ -169,8 +191,12 @@ impl Guard {
             last_request: BTreeMap::new(),
             trusted: BTreeSet::new(),
             skipped_terms: 0,
-            quorum_wait_ends: None,
+            limited_wait_ends: now,
+            released_alone: BTreeSet::new(),
+            have_witnesses_crashed: None,
+            return_ends: now,
             waiting: Waiting::default(),
+            limits: HoldLimits::default(),
         }
     }
 
@@ -185,6 +211,8 @@ impl Guard {
             sighting: self.history.sighting(to).cloned(),
             disk_problem: disk_problem.map_or(0, |(code, _)| code),
             is_starting: false,
+            given_up: self.history.given_up.clone(),
+            was_given_up: Some(self.history.was_given_up),
         }
     }
 
@@ -213,9 +241,6 @@ impl Guard {
             .zip(DISK_PROBLEMS)
             .find(|&(code, _)| code == status.disk_problem);
         shard.on_peer_disk_problem(from, disk_problem.map(|(_, disk_problem)| disk_problem));
-        if let Some(position) = status.position {
-            self.history.record_sighting(from, position);
-        }
 
         let is_first = self.last_status.insert(from, now).is_none();
         let is_proof = is_first
@@ -223,9 +248,18 @@ impl Guard {
                 .history
                 .apply_witness_report(from, status.sighting.as_ref());
         if is_proof {
-            for group in std::mem::take(&mut self.trusted) {
+            let alone = std::mem::take(&mut self.released_alone);
+            for group in std::mem::take(&mut self.trusted).into_iter().chain(alone) {
                 shard.hold_replica(group);
             }
+        }
+        if let Some(sighting) = status.sighting.as_ref().filter(|_| is_first) {
+            *self.have_witnesses_crashed.get_or_insert(true) &= sighting.has_crashed();
+        }
+
+        self.compare_given_up((from, &status), is_proof, now);
+        if let Some(position) = status.position {
+            self.history.record_sighting(from, position);
         }
         is_proof
     }
@@ -251,8 +285,9 @@ impl Guard {
 
     /// After a power loss of all nodes, makes the metadata quorum wait this long for an absent
     /// voter. Topics wait without a limit, but an unclean election for them needs a controller.
+    /// It also limits the wait of a copy whose original would not have waited.
     pub fn wait_for_quorum(&mut self, wait_ms: u64) {
-        self.quorum_wait_ends = Some(self.started.after_ms(wait_ms));
+        self.limited_wait_ends = self.started.after_ms(wait_ms);
     }
 
     /// Handles the response to one of [`Actions::requests`].
@@ -267,6 +302,24 @@ impl Guard {
     #[must_use]
     pub fn waiting(&self) -> Option<&Waiting> {
         Some(&self.waiting).filter(|waiting| !waiting.nodes.is_empty())
+    }
+
+    /// Why the replicas of [`Self::waiting`] wait.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn cause(&self) -> HoldCause {
+        if !self.history.may_be_restored() && self.have_witnesses_crashed == Some(true) {
+            HoldCause::AllCrashed
+        } else {
+            self.history.cause()
+        }
+    }
+
+    /// Until when the replicas of [`Self::waiting`] wait.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn limits(&self) -> HoldLimits {
+        self.limits
     }
 
     /// The replicas that were released although some voters had not responded, because nothing
@@ -340,10 +393,10 @@ impl Guard {
         follower: &Follower,
         now: Now,
     ) -> Vec<(BrokerId, Vec<TopicPartition>)> {
-        self.quorum_wait_ends.take_if(|end| now.tick >= *end);
         let restrained = shard.restrained();
         let image = follower.is_current().then(|| follower.image());
-        if image.is_some() {
+        if let Some(image) = image {
+            self.give_up(recovery::given_up(image));
             let may_be_reverted = std::mem::take(&mut self.may_be_reverted);
             let previous = follower.previous_incarnation();
             (self.history).check_registration(previous.filter(|_| may_be_reverted));
@@ -355,6 +408,7 @@ impl Guard {
             is_rolled_back: self.history.is_rolled_back(),
             ..Waiting::default()
         };
+        self.limits = HoldLimits::default();
         // For each node: the partitions to query, and whether a response about one is still
         // missing.
         let mut queries = BTreeMap::<BrokerId, (Vec<TopicPartition>, bool)>::new();
@@ -385,14 +439,30 @@ impl Guard {
             let is_growing = is_metadata
                 && (follower.image().quorum().voters().len() > 1 || shard.gains_voters(group));
             let may_trust = may_trust
-                && !(is_growing && survey.is_alone() && !self.awaited(&survey).is_empty());
-            self.release_one(shard, group, &survey, may_trust, now);
+                && !(is_growing
+                    && survey.is_alone()
+                    && !self.awaited(&survey, now.tick).is_empty());
+            // The terms must not be raised among replicas that an unclean election has discarded.
+            if is_metadata || image.is_some() || !self.may_have_lost_terms(&survey) {
+                self.release_one(shard, group, &survey, may_trust, now);
+            }
             if !shard.log_end(group).is_some_and(|end| end.is_restrained) {
                 continue;
             }
 
             is_settled = false;
-            let awaited = self.awaited(&survey);
+            let awaited = self.awaited(&survey, now.tick);
+            for &node in &awaited {
+                let end = Some(self.wait_end(node, &survey));
+                if is_metadata {
+                    self.limits.metadata = self.limits.metadata.max(end);
+                }
+                self.limits.all = self.limits.all.max(end);
+                if self.history.awaits_strictly(node) {
+                    // Some replicas of topics are not surveyed until the metadata is current.
+                    self.limits.all = Some(NEVER);
+                }
+            }
             waiting.replicas += usize::from(!awaited.is_empty());
             waiting.nodes.extend(awaited);
             if is_metadata {
@@ -408,6 +478,7 @@ impl Guard {
 
         if is_settled {
             self.history.settle();
+            self.history.was_given_up &= now.tick < self.return_ends;
         } else {
             self.responses = responses;
         }
@@ -415,12 +486,31 @@ impl Guard {
         self.due_requests(queries, now.tick)
     }
 
-    fn awaits(&self, node: BrokerId, survey: &Survey<'_>) -> bool {
-        if survey.partition == METADATA_PARTITION && self.quorum_wait_ends.is_none() {
-            self.history.awaits(node)
+    /// When a replica stops waiting for an absent node.
+    fn wait_end(&self, node: BrokerId, survey: &Survey<'_>) -> Tick {
+        let is_strict = self.history.awaits_strictly(node) || self.doubts_sole_voter(survey);
+        let wait = if self.is_given_up(node) {
+            Wait::None
+        } else if self.history.is_rolled_back()
+            || is_strict && survey.partition != METADATA_PARTITION
+        {
+            Wait::Unlimited
+        } else if is_strict {
+            self.history.wait_for(node).max(Wait::Limited)
         } else {
-            self.history.awaits_strictly(node) || self.doubts_sole_voter(survey)
+            self.history.wait_for(node)
+        };
+        match wait {
+            Wait::None => Tick(0),
+            Wait::Brief => (self.started.after_ms(RESPONSE_TIMEOUT_MS)).min(self.limited_wait_ends),
+            Wait::Limited => self.limited_wait_ends,
+            Wait::Unlimited => NEVER,
         }
+    }
+
+    /// Whether the partition may have had terms that none of the responding replicas remembers.
+    fn may_have_lost_terms(&self, survey: &Survey<'_>) -> bool {
+        self.history.may_be_restored() && survey.own.votes() && !survey.has_leader()
     }
 
     /// Whether the replica is the only voter, and has to wait for its partner all the same. Alone,
@@ -431,15 +521,13 @@ impl Guard {
 
     /// The nodes that a replica waits for because of a rollback, rather than after an ordinary
     /// start.
-    fn awaited(&self, survey: &Survey<'_>) -> Vec<BrokerId> {
-        let missing = survey.missing.iter().copied();
-        if !self.history.is_rolled_back() {
-            let awaits = |&node: &BrokerId| self.awaits(node, survey);
-            missing.filter(awaits).collect()
-        } else if survey.missing.is_empty() {
-            survey.ahead().collect()
+    fn awaited(&self, survey: &Survey<'_>, now: Tick) -> Vec<BrokerId> {
+        let awaits = |&node: &BrokerId| now < self.wait_end(node, survey);
+        let missing: Vec<_> = survey.missing.iter().copied().filter(awaits).collect();
+        if missing.is_empty() && self.history.is_rolled_back() {
+            survey.ahead().filter(awaits).collect()
         } else {
-            missing.collect()
+            missing
         }
     }
 
@@ -453,9 +541,9 @@ impl Guard {
     ) {
         let is_rolled_back = self.history.is_rolled_back();
         let is_alone = survey.is_alone();
-        let needs_none = is_alone && !self.doubts_sole_voter(survey);
-        let awaits = |node| !needs_none && self.awaits(node, survey);
-        let can_do_without = |node| may_trust && !is_rolled_back && !awaits(node);
+        let needs_none = is_alone && !is_rolled_back && !self.doubts_sole_voter(survey);
+        let can_do_without =
+            |node| may_trust && (needs_none || now.tick >= self.wait_end(node, survey));
 
         let is_late = now.tick >= self.started.after_ms(RESPONSE_TIMEOUT_MS);
         let is_excused = |&node| can_do_without(node) && (is_late || !shard.is_node_live(node));
@@ -468,7 +556,7 @@ impl Guard {
         // voter that is ahead of a sole voter shows that this one has forgotten a change of the
         // members.
         let floor = survey.floor(is_rolled_back, |node| {
-            is_alone || shard.is_node_live(node) || !can_do_without(node)
+            is_alone && !self.is_given_up(node) || shard.is_node_live(node) || !can_do_without(node)
         });
         if !is_surveyed || floor < survey.floor(is_rolled_back, |_| true) {
             self.trusted.insert(group);
@@ -477,11 +565,16 @@ impl Guard {
         // The learners of a sole controller would not notice other entries in a term that they
         // know.
         let keeps_term = is_surveyed || is_alone && self.stored_metadata != Some(group);
-        let term = if keeps_term || self.skipped_terms == 0 {
+        let mut term = if keeps_term || self.skipped_terms == 0 {
             survey.term()
         } else {
             Term(survey.term().max(survey.own.term).0 + self.skipped_terms)
         };
+        if self.may_have_lost_terms(survey) {
+            term = term.max(term_after_restore(survey.own.term, now.wall));
+        } else if survey.nodes.is_empty() && survey.partition != METADATA_PARTITION {
+            self.released_alone.insert(group);
+        }
         shard.release(group, term, floor, now);
     }
 

@@ -102,6 +102,11 @@ impl<'a> Survey<'a> {
         })
     }
 
+    /// Whether a replica that leads has responded.
+    pub(super) fn has_leader(&self) -> bool {
+        self.ends.iter().any(|(_, end)| end.leads)
+    }
+
     /// Whether the replica here is the only voter, according to its own log.
     pub(super) fn is_alone(&self) -> bool {
         self.own.voters == [self.own.replica]

@@ -692,7 +692,10 @@ impl Running {
         let (Some(member), Some(metadata)) = (&mut self.member, &self.metadata) else {
             return;
         };
-        let takeovers = sole_voter::act(&mut self.shard, &metadata.follower, now);
+        let given_up = self.guard_state.as_ref().map(|state| state.given_up());
+        let given_up = given_up.unwrap_or_default();
+        let takeovers =
+            sole_voter::act_without(&mut self.shard, &metadata.follower, &given_up, now);
         if takeovers.started > 0 {
             let notice = format!("{} replicas take over", takeovers.started);
             self.outputs.push(Output::Notice(notice));

@@ -22,6 +22,12 @@ pub(super) struct GuardState {
     trusted: BTreeMap<TopicPartition, (BTreeSet<BrokerId>, Option<Term>)>,
 }
 
+impl GuardState {
+    pub(super) fn given_up(&self) -> BTreeSet<BrokerId> {
+        self.guard.given_up()
+    }
+}
+
 impl SimNode {
     /// The nodes that this node had reached when it let a replica vote, assuming that the replica
     /// was not rolled back. `None` if it made no such assumption.
@@ -32,6 +38,14 @@ impl SimNode {
             .and_then(|process| process.guard_state.as_ref());
         let current = guard_state.and_then(|state| Some(&state.trusted.get(&partition)?.0));
         self.trusted_before.get(&partition).or(current)
+    }
+
+    /// An operator makes this node stop waiting for another one.
+    pub(crate) fn give_up(&mut self, node: BrokerId) {
+        let running = self.running.as_mut();
+        if let Some(guard_state) = running.and_then(|process| process.guard_state.as_mut()) {
+            guard_state.guard.give_up([node]);
+        }
     }
 
     /// Forgets earlier assumptions, because they do not apply to the next rollback.

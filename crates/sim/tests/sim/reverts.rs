@@ -2,8 +2,9 @@
 //! 0047 allows a loss.
 
 use thalweg_sim::{
-    Outcome, restore_after_blackout, restore_elected_replica, restore_sole_voter,
-    restore_to_before_registration, return_from_blackout,
+    Outcome, give_up_after_blackout, give_up_partner, restore_after_blackout,
+    restore_elected_replica, restore_sole_voter, restore_to_before_registration,
+    return_from_blackout,
 };
 
 fn assert_keeps_all(outcome: &Outcome) {
@@ -63,4 +64,14 @@ fn topic_waits_if_metadata_shows_a_later_registration_of_reverted_node() {
     assert_eq!(outcome.violation, None);
     assert_eq!(outcome.partitions_given_up, 0);
     assert!(!outcome.trace.text().contains("3 shows a rollback"));
+}
+
+#[test]
+fn giving_up_a_node_ends_the_wait_without_an_unclean_election() {
+    for outcome in [give_up_after_blackout(1), give_up_partner(1)] {
+        assert_eq!(outcome.violation, None);
+        assert_eq!(outcome.partitions_given_up, 0);
+        assert_eq!(outcome.unclean_elections, 0);
+        assert!(outcome.acknowledged > 50, "{}", outcome.acknowledged);
+    }
 }

@@ -21,7 +21,7 @@ use thalweg_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use thalweg_wire::{ApiKey, Str};
 
 use crate::kafka::KafkaApi;
-use crate::kafka::api::{Api, HTTP_CLIENT_ID};
+use crate::kafka::api::{Api, CLI_CLIENT_ID, HTTP_CLIENT_ID};
 use crate::kafka::call::{Call, Caller, Outcome, Reply};
 use crate::telemetry::clipped;
 
@@ -30,7 +30,7 @@ pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::ApiVersions, 0, 5, h
 /// First version whose clients can read a feature with a lowest level of 0.
 const LOWEST_LEVEL_ZERO_FROM: i16 = 4;
 /// The client software names of the command line, the HTTP API and edge nodes.
-const OWN_CLIENTS: [&str; 3] = ["thalweg-cli", HTTP_CLIENT_ID, "thalweg-edge"];
+const OWN_CLIENTS: [&str; 3] = [CLI_CLIENT_ID, HTTP_CLIENT_ID, "thalweg-edge"];
 /// Advertised only if the metrics have a destination, as in Kafka.
 const CLIENT_METRICS: [ApiKey; 2] = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry];
 
@@ -67,6 +67,12 @@ fn serve(request: &ApiVersionsRequest, caller: &Caller) -> ApiVersionsResponse {
     let mut api_keys = advertised_apis(&request.client_software_name, caller.peer.is_at_controller);
     api_keys
         .retain(|api| accepts_metrics || !CLIENT_METRICS.map(ApiKey::code).contains(&api.api_key));
+    if caller.peer.is_restricted {
+        api_keys.retain(|advertised| {
+            let api = ApiKey::from_code(advertised.api_key).and_then(crate::kafka::api::find);
+            api.is_some_and(Api::is_served_while_waiting)
+        });
+    }
 
     let cluster = &caller.kafka.cluster;
     let readable = FEATURES

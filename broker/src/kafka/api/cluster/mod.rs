@@ -1,7 +1,7 @@
 //! Cluster APIs: nodes, replica placement and leadership.
 
 pub(super) mod add_raft_voter;
-pub(super) mod alter_balance;
+pub(in crate::kafka) mod alter_balance;
 pub(super) mod alter_partition_reassignments;
 pub(super) mod alter_replica_log_dirs;
 pub(crate) mod api_versions;

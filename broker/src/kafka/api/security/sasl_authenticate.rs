@@ -143,13 +143,14 @@ fn audit_step(audit: &Audit, peer: &Client, error: Option<&SaslError>) {
 
 impl Users for KafkaApi {
     fn scram(&self, mechanism: Mechanism, name: &str) -> ScramKeys {
-        let stored = stored_keys(&self.cluster.image(), mechanism, name);
+        let image = self.cluster.access_image();
+        let stored = image.and_then(|image| stored_keys(&image, mechanism, name));
         stored.unwrap_or_else(|| decoy_keys(mechanism, name))
     }
 
     fn delegate(&self, mechanism: Mechanism, id: &str) -> Option<(ScramKeys, TokenOwner)> {
         let key = self.config.delegation_key()?;
-        let image = self.cluster.image();
+        let image = self.cluster.access_image()?;
         let token = image.delegation_token(id)?;
         if token.is_expired(self.clock.now().wall.0) {
             return None;

@@ -10,7 +10,8 @@ use thalweg_wire::messages::describe_problems_response::ClusterProblem;
 use thalweg_wire::messages::describe_quorum_request::{PartitionData, TopicData};
 use thalweg_wire::messages::describe_quorum_response::PartitionData as Quorum;
 use thalweg_wire::messages::{
-    DescribeClusterRequest, DescribeProblemsRequest, DescribeQuorumRequest, MetadataResponse,
+    DescribeClusterRequest, DescribeProblemsRequest, DescribeProblemsResponse,
+    DescribeQuorumRequest, MetadataResponse,
 };
 
 use super::leaderless::unreachable;
@@ -53,7 +54,10 @@ impl Report {
     }
 
     pub(crate) async fn collect(client: &Client) -> Result<Self, ClientError> {
-        let metadata = client.metadata(None, false).await?;
+        let metadata = match client.metadata(None, false).await {
+            Err(error) if error.is_waiting_node() => return Ok(Self::of_waiting(client).await),
+            metadata => metadata?,
+        };
         let mut report = Self::default();
 
         report.check_brokers(client, &metadata).await?;
@@ -86,6 +90,27 @@ impl Report {
 
         report.healthy = report.reasons.is_empty();
         Ok(report)
+    }
+
+    /// The report for nodes whose start waits for other nodes. They describe only their problems.
+    async fn of_waiting(client: &Client) -> Self {
+        let (mut reasons, mut not_checked) = (BTreeSet::new(), BTreeSet::new());
+        for node in client.bootstrap_nodes().await {
+            let response = node.send(&DescribeProblemsRequest::default()).await;
+            match response.and_then(checked_problems) {
+                Ok(problems) => reasons.extend(problems.iter().map(|it| it.message.to_string())),
+                Err(error) => not_checked.extend([error.to_string()]),
+            }
+        }
+        if reasons.is_empty() {
+            reasons.insert("the broker is waiting for other nodes; its log says why".to_owned());
+        }
+        not_checked.insert("brokers and partitions, until a broker serves clients".to_owned());
+        Self {
+            reasons: reasons.into_iter().collect(),
+            not_checked: not_checked.into_iter().collect(),
+            ..Self::default()
+        }
     }
 
     /// A starting broker is registered a moment before it accepts clients.
@@ -271,13 +296,17 @@ impl Report {
 /// The problems that the nodes report. Empty if the broker does not support the request.
 pub(super) async fn problems(client: &Client) -> Result<Vec<ClusterProblem>, ClientError> {
     match client.send(&DescribeProblemsRequest::default()).await {
-        Ok(response) => {
-            check(response.error_code, "cannot describe the problems of nodes")?;
-            Ok(response.problems)
-        }
+        Ok(response) => checked_problems(response),
         Err(ClientError::Unsupported { .. }) => Ok(Vec::new()),
         Err(error) => Err(error),
     }
+}
+
+fn checked_problems(
+    response: DescribeProblemsResponse,
+) -> Result<Vec<ClusterProblem>, ClientError> {
+    check(response.error_code, "cannot describe the problems of nodes")?;
+    Ok(response.problems)
 }
 
 async fn describe_quorum(client: &Client) -> Result<Quorum, ClientError> {

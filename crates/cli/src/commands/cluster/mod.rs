@@ -4,6 +4,7 @@ mod assignments;
 mod balance;
 mod balancer;
 mod elect;
+mod give_up;
 mod health;
 pub(crate) mod health_report;
 mod leaderless;
@@ -69,6 +70,8 @@ enum Action {
     Drain(DrainArgs),
     /// Unregister a drained node from the cluster
     Remove(RemoveArgs),
+    /// Stop waiting for nodes whose data is lost for good; shows what can be lost first
+    GiveUp(give_up::GiveUpArgs),
 }
 
 #[derive(Serialize)]
@@ -152,6 +155,7 @@ pub(crate) async fn execute(session: &mut Session, args: ClusterArgs) -> Result<
         Action::Rebalance(args) => reassignment::rebalance(session, &args).await,
         Action::Drain(args) => reassignment::drain(session, &args).await,
         Action::Remove(args) => reassignment::remove(session, &args).await,
+        Action::GiveUp(args) => give_up::execute(session, &args).await,
     }
 }
 

@@ -1,0 +1,246 @@
+//! Explains what the cluster waits for, until when, and which command ends the wait.
+//!
+//! The messages name no topic, because `/readyz` shows them without authentication.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use thalweg_cli::show_time;
+use thalweg_cluster::missing_voters::MissingVoters;
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::image::PartitionImage;
+use thalweg_model::{BrokerId, Tick, Timestamp, TopicPartition};
+use tokio::time::{sleep, timeout};
+
+use super::Cluster;
+use crate::lifecycle::Phase;
+use crate::limits::{ELECTION_STALL_TIMEOUT, OFFLINE_CHECK_INTERVAL, QUORUM_LOSS_TIMEOUT};
+
+/// What the node's background tasks have found out about an outage.
+#[derive(Debug, Default)]
+pub(super) struct Outage {
+    /// What a node without a metadata log waits for.
+    pub(super) discovery: RefCell<String>,
+    /// The nodes that run without a metadata log.
+    pub(super) empty_nodes: RefCell<BTreeSet<BrokerId>>,
+    /// Why a lost quorum cannot be recovered yet.
+    pub(super) recovery_obstacle: RefCell<Option<String>>,
+    no_controller_since: Cell<Option<Tick>>,
+    /// Since when partitions have had no leader. Only the controller tracks them.
+    leaderless_since: RefCell<BTreeMap<TopicPartition, Tick>>,
+}
+
+/// What gives an offline partition a leader.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Remedy {
+    StartNodes,
+    Elect,
+    ReplaceNodes,
+}
+
+/// Tracks how long the metadata log and the partitions have had no leader.
+pub(super) async fn watch_outage_loop(cluster: Rc<Cluster>) {
+    let outage = &cluster.outage;
+    let (mut have_leaders_changed, mut scanned_for) = (true, None);
+    loop {
+        let leaders_changed = cluster.leaders_changed();
+        let now = cluster.clock.tick();
+        let since = outage.no_controller_since.get().unwrap_or(now);
+        (outage.no_controller_since).set(cluster.controller().is_none().then_some(since));
+
+        let before = outage.leaderless_since.take();
+        let mut live = cluster.peer_ids.borrow().clone();
+        live.retain(|&node| cluster.is_live(node));
+        let state = Some((cluster.applied(), live));
+        // An idle cluster is not scanned, because it may have very many partitions.
+        let is_due = have_leaders_changed || !before.is_empty() || state != scanned_for;
+        if is_due && cluster.is_controller() {
+            scanned_for = state;
+            let image = cluster.image();
+            let leaderless = stored_partitions(&image)
+                .filter(|&(id, _)| !cluster.has_live_leader(id))
+                .map(|(id, _)| (id, before.get(&id).copied().unwrap_or(now)));
+            outage.leaderless_since.replace(leaderless.collect());
+        }
+        sleep(OFFLINE_CHECK_INTERVAL).await;
+        have_leaders_changed = timeout(Duration::ZERO, leaders_changed).await.is_ok();
+    }
+}
+
+/// The partitions of all topics except views, which have no replicas of their own.
+pub(super) fn stored_partitions(
+    image: &MetadataImage,
+) -> impl Iterator<Item = (TopicPartition, &PartitionImage)> {
+    let topics = image.topics().filter(|topic| topic.view_of.is_none());
+    topics.flat_map(|topic| {
+        topic.indexed().map(|(partition, stored)| {
+            let topic = topic.id;
+            (TopicPartition { topic, partition }, stored)
+        })
+    })
+}
+
+/// Formats nodes as `node 2, node 3`.
+pub(super) fn named(nodes: &BTreeSet<BrokerId>) -> String {
+    let names: Vec<_> = nodes.iter().map(|node| format!("node {node}")).collect();
+    names.join(", ")
+}
+
+fn start_or_give_up(nodes: &BTreeSet<BrokerId>) -> String {
+    let ids: Vec<_> = nodes.iter().map(ToString::to_string).collect();
+    format!(
+        "Start {}, or if that data is lost for good, run `thalweg cluster give-up {}`",
+        named(nodes),
+        ids.join(" ")
+    )
+}
+
+impl Cluster {
+    /// Whether nothing shows that a node runs.
+    pub(super) fn is_absent(&self, node: BrokerId) -> bool {
+        !self.is_live(node) && !self.outage.empty_nodes.borrow().contains(&node)
+    }
+
+    /// Explains why replicas of this node do not vote, if some wait for other nodes.
+    pub(super) fn describe_hold(&self) -> Option<String> {
+        let waiting = self.waiting_replicas()?;
+        let (cause, limits) = self.with_guard(|guard| (guard.cause(), guard.limits()))?;
+        let (node, count) = (self.broker, waiting.replicas);
+        let mut absent = waiting.nodes.clone();
+        absent.retain(|&node| self.is_absent(node));
+        if absent.is_empty() {
+            return Some(format!(
+                "node {node} does not vote with {count} of its replicas until they have caught up, \
+                 because {cause}. Committed records may exist only on {}: do not wipe that data",
+                named(&waiting.nodes)
+            ));
+        }
+
+        let limit = match (limits.of_all(), limits.of_metadata()) {
+            (Some(end), _) => format!("It waits until {}", self.time_of(end)),
+            (None, Some(end)) => format!(
+                "The metadata quorum waits until {}, and topics wait without a time limit",
+                self.time_of(end)
+            ),
+            (None, None) => "It waits without a time limit".to_owned(),
+        };
+        let names = named(&absent);
+        Some(format!(
+            "node {node} waits for {names} with {count} of its replicas, because {cause}. \
+             Committed records may exist only on {names}: do not wipe that data. {limit}. {}",
+            start_or_give_up(&absent)
+        ))
+    }
+
+    /// The wall-clock time of a tick, in whole seconds.
+    fn time_of(&self, tick: Tick) -> String {
+        let now = self.clock.now();
+        let remaining_ms = i64::try_from(tick.since(now.tick).as_millis()).unwrap_or(i64::MAX);
+        let seconds = now.wall.0.saturating_add(remaining_ms) / 1_000;
+        show_time(Timestamp(seconds * 1_000)).replace(".000", "")
+    }
+
+    /// Whether this node has been without a controller for longer than an election takes.
+    pub(super) fn lacks_controller(&self) -> bool {
+        let since = self.outage.no_controller_since.get();
+        self.lifecycle.phase() == Phase::Waiting
+            || self.controller().is_none()
+                && since.is_some_and(|since| since.after(QUORUM_LOSS_TIMEOUT) <= self.clock.tick())
+    }
+
+    /// Explains why this node has no controller, or no current metadata.
+    pub(super) fn describe_no_controller(&self) -> String {
+        let node = self.broker;
+        let Some(own) = self.metadata_end() else {
+            let discovery = self.outage.discovery.borrow();
+            return format!("node {node} has no metadata log yet; {discovery}");
+        };
+        if let Some(controller) = self.controller() {
+            return format!("node {node} is catching up with the controller, node {controller}");
+        }
+
+        let (voters, given_up) = (self.metadata_voters(), self.given_up());
+        let mut absent = voters.clone();
+        absent.retain(|&voter| self.is_absent(voter) && !given_up.contains(&voter));
+        let lacks_majority = MissingVoters::of(&voters, |voter| self.is_live(voter)).is_some();
+        let obstacle = self.outage.recovery_obstacle.borrow().clone();
+        let cause = if lacks_majority && !absent.is_empty() {
+            format!(
+                "it is waiting for a majority of the metadata quorum, without a time limit. {}",
+                start_or_give_up(&absent)
+            )
+        } else if let Some(obstacle) = obstacle {
+            obstacle
+        } else if lacks_majority {
+            "a majority of the metadata quorum is lost. If no node recovers it within a minute, \
+             stop all nodes and use `thalweg recover`"
+                .to_owned()
+        } else if own.is_restrained {
+            "a majority of the metadata quorum runs, but this node does not vote yet".to_owned()
+        } else {
+            "a majority of the metadata quorum runs, but has not elected one yet".to_owned()
+        };
+        format!("node {node} has no controller: {cause}")
+    }
+
+    /// Counts the partitions that will get no leader without an operator, and says what to do.
+    pub(super) fn describe_offline_partitions(&self) -> (usize, String) {
+        let (image, given_up, now) = (self.image(), self.given_up(), self.clock.tick());
+        let mut groups = BTreeMap::<Remedy, (usize, BTreeSet<BrokerId>)>::new();
+        let mut awaits_nodes = false;
+        for (&id, &since) in self.outage.leaderless_since.borrow().iter() {
+            let partition = image.partition(id).filter(|_| !self.has_live_leader(id));
+            let Some(partition) = partition.filter(|_| since.after(QUORUM_LOSS_TIMEOUT) <= now)
+            else {
+                continue;
+            };
+
+            let replicas = partition.settled_replicas();
+            let kept = replicas.iter().filter(|replica| !image.is_lost(replica));
+            let (running, down): (BTreeSet<_>, BTreeSet<_>) = kept
+                .map(|replica| replica.broker)
+                .partition(|&node| self.is_live(node));
+            let awaited = &down - &given_up;
+            awaits_nodes |= !awaited.is_empty();
+            let is_electing = partition.unclean.is_some_and(|elected| elected.is_pending);
+            let may_elect = 2 * running.len() > replicas.len() || is_electing;
+            let (remedy, nodes) = if may_elect && now < since.after(ELECTION_STALL_TIMEOUT) {
+                continue;
+            } else if !awaited.is_empty() {
+                (Remedy::StartNodes, awaited)
+            } else if partition.brokers().any(|node| self.is_live(node)) {
+                (Remedy::Elect, BTreeSet::new())
+            } else {
+                (Remedy::ReplaceNodes, partition.brokers().collect())
+            };
+            let (count, all_nodes) = groups.entry(remedy).or_default();
+            *count += 1;
+            all_nodes.extend(nodes);
+        }
+
+        let sentences = groups.iter().map(|(remedy, (count, nodes))| match remedy {
+            Remedy::StartNodes => format!(
+                "{count} partitions have no leader, and wait for {}. {}",
+                named(nodes),
+                start_or_give_up(nodes)
+            ),
+            // The command would also elect leaders for the partitions that can still be saved.
+            Remedy::Elect if awaits_nodes => format!(
+                "{count} partitions need an unclean election, once no others wait for a node"
+            ),
+            Remedy::Elect => format!(
+                "{count} partitions cannot elect a leader among their remaining replicas: to \
+                 continue with the records that those have, run `thalweg cluster elect --unclean`"
+            ),
+            Remedy::ReplaceNodes => format!(
+                "{count} partitions have lost all their replicas: delete their topics, or start {} \
+                 with an empty data directory",
+                named(nodes)
+            ),
+        });
+        let count = groups.values().map(|(count, _)| count).sum();
+        (count, sentences.collect::<Vec<_>>().join(". "))
+    }
+}

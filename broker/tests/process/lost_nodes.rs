@@ -1,0 +1,248 @@
+//! The ways out when a node does not return, and what a waiting node shows meanwhile.
+
+use std::fs;
+use std::path::Path;
+
+use crate::commands::{assert_cli_fails, cli, run, run_ok};
+use crate::disasters::{configure_as_sole_voter, recover};
+use crate::harness::{Broker, eventually};
+use crate::http::{get, send};
+use crate::moves::{TrackedProducer, await_replicas, create_on};
+use crate::rollback::{Medium, crash_all, reboot, restore, snapshot, start_no_wait, stop};
+use crate::trio::{COMBINED, TestCluster, free_port};
+use crate::unclean::append;
+
+fn lose_power() -> (TestCluster, TrackedProducer) {
+    let (nodes, written) = crash_all();
+    nodes.settings.iter().for_each(|(data, ..)| reboot(data));
+    (nodes, written)
+}
+
+/// Starts nodes that print no banner, so their HTTP ports have to be known beforehand.
+fn start_waiting(nodes: &mut TestCluster, starting: &[usize]) {
+    for &node in starting {
+        let address = format!("127.0.0.1:{}", free_port());
+        (nodes.settings[node].2).push(format!("thalweg.metrics.listener={address}"));
+        start_no_wait(nodes, node);
+        nodes.running[node].as_mut().unwrap().metrics = Some(address);
+    }
+    for &node in starting {
+        assert!(eventually(|| nodes
+            .node(node)
+            .log()
+            .contains("has no controller: ")));
+    }
+}
+
+fn await_serving(nodes: &TestCluster) {
+    let serves = |node: &Broker| node.log().contains("Kafka Server started");
+    assert!(eventually(|| nodes.running.iter().flatten().all(serves)));
+}
+
+/// All output of a command, whether it succeeds or not.
+fn output(broker: &Broker, line: &str) -> String {
+    let output = run(broker, &Vec::from_iter(line.split(' ')), b"");
+    output.stdout + &output.stderr
+}
+
+/// The first segments in the directories of `t-0`. A replica that is copied again gets a new one.
+fn first_segments(data: &Path) -> Vec<(std::path::PathBuf, std::time::SystemTime)> {
+    let folders = fs::read_dir(data).unwrap().map(Result::unwrap);
+    let folders = folders.filter(|it| it.file_name().to_string_lossy().starts_with("t-0"));
+    let segments = folders.map(|it| it.path().join("00000000000000000000.log"));
+    segments
+        .filter_map(|path| Some((path.clone(), fs::metadata(path).ok()?.created().unwrap())))
+        .collect()
+}
+
+#[test]
+fn waiting_nodes_explain_themselves_and_give_up_the_missing_one() {
+    let (mut nodes, mut written) = lose_power();
+    start_waiting(&mut nodes, &[0, 1]);
+    let node = nodes.node(0);
+    let health = output(node, "cluster health");
+    for text in [
+        "node 1 waits for node 3",
+        "because all nodes stopped uncleanly",
+        "The metadata quorum waits until 20",
+        "run `thalweg cluster give-up 3`",
+    ] {
+        assert!(health.contains(text), "{health}");
+        assert!(eventually(|| node.log().contains(text)));
+        get(node, "/api/v1/cluster").assert(200, text);
+        get(node, "/readyz").assert(503, text);
+    }
+    get(node, "/ui/").assert(200, "console.js");
+    get(node, "/api/v1/topics").assert(503, "waiting for other nodes");
+    assert_cli_fails(node, "topic list", "run `thalweg cluster health`");
+    assert!(node.connect().fetch("t", 0, 0).is_err());
+
+    assert_cli_fails(node, "cluster give-up 2 --yes", "node 2 is running");
+    assert_cli_fails(node, "cluster give-up 9 --yes", "has no node 9");
+    assert_cli_fails(node, "cluster give-up 3", "pass --yes");
+    let plan = output(node, "cluster give-up 3 --dry-run");
+    assert!(
+        plan.contains("keep a majority") && plan.contains("t-0"),
+        "{plan}"
+    );
+    assert!(output(node, "cluster health").contains("waits for node 3"));
+
+    let segments = |nodes: &TestCluster| [0, 1].map(|it| first_segments(&nodes.settings[it].0));
+    let before = segments(&nodes);
+    cli(node, "cluster give-up 3 --yes");
+    // The decision survives another power loss.
+    for node in [0, 1] {
+        nodes.kill(node);
+        reboot(&nodes.settings[node].0);
+    }
+    nodes.start_some(&[0, 1]);
+    written.write(&nodes, 5);
+    assert_eq!(nodes.records(), written.values);
+    assert_eq!(segments(&nodes), before);
+
+    nodes.start_one(2);
+    cli(nodes.node(0), "cluster health --wait");
+    nodes.kill(0);
+    written.write(&nodes, 1);
+    assert_eq!(nodes.records(), written.values);
+}
+
+#[test]
+fn a_node_that_returns_with_given_up_records_follows_the_others_and_keeps_its_files() {
+    let mut nodes = TestCluster::start_roles(&[COMBINED; 3]);
+    create_on(&nodes, "t", &[1, 2, 3]);
+    create_on(&nodes, "own", &[3]);
+    run_ok(nodes.node(0), &["produce", "own"], b"only here\n");
+    let mut values = Vec::new();
+    append(&nodes, &mut values, "kept");
+    stop(&mut nodes, 1);
+    let backup = snapshot(&nodes.settings[1].0, Medium::Files);
+    nodes.start_one(1);
+    cli(nodes.node(0), "cluster health --wait");
+    stop(&mut nodes, 0);
+    append(&nodes, &mut values.clone(), "given up");
+    create_on(&nodes, "later", &[2, 3]);
+    stop(&mut nodes, 2);
+    stop(&mut nodes, 1);
+    restore(backup);
+
+    start_waiting(&mut nodes, &[0, 1]);
+    let plan = output(nodes.node(0), "cluster give-up 3 --yes");
+    assert!(plan.contains("node 2 may lack records"), "{plan}");
+    assert!(plan.contains("all their records are lost: own-0"), "{plan}");
+    await_serving(&nodes);
+    append(&nodes, &mut values, "afterwards");
+
+    start_no_wait(&mut nodes, 2);
+    await_serving(&nodes);
+    cli(nodes.node(0), "cluster health --wait --timeout 60");
+    await_replicas(&nodes, &[1, 2, 3]);
+    assert_eq!(
+        cli(nodes.node(0), "consume own --from-beginning"),
+        "only here\n"
+    );
+    nodes.kill(0);
+    append(&nodes, &mut values, "last");
+    assert_eq!(nodes.records(), values);
+    let mut segments = first_segments(&nodes.settings[2].0).into_iter();
+    let text = |path| String::from_utf8_lossy(&fs::read(path).unwrap()).into_owned();
+    assert!(segments.any(|(path, _)| text(path).contains("given up")));
+}
+
+#[test]
+fn two_copies_that_saw_the_third_node_leave_continue_by_themselves() {
+    let mut nodes = TestCluster::start_roles(&[COMBINED; 3]);
+    let mut written = TrackedProducer::with_new_topic(&nodes);
+    nodes.await_topic("t");
+    nodes.kill(2);
+    written.write(&nodes, 5);
+    // After 3 s of silence, a node no longer counts as in contact.
+    std::thread::sleep(std::time::Duration::from_secs(4));
+    for node in [0, 1] {
+        stop(&mut nodes, node);
+        restore(snapshot(&nodes.settings[node].0, Medium::Files));
+    }
+
+    start_no_wait(&mut nodes, 0);
+    start_no_wait(&mut nodes, 1);
+    await_serving(&nodes);
+    written.write(&nodes, 5);
+    assert_eq!(nodes.records(), written.values);
+}
+
+#[test]
+fn the_survivors_serve_after_an_offline_recovery() {
+    let (mut nodes, mut written) = lose_power();
+    restore(snapshot(&nodes.settings[1].0, Medium::Files));
+    let (_, notices) = recover(&[&nodes.settings[0].0, &nodes.settings[1].0], &["--yes"]);
+    assert!(notices.contains("recovered: start"), "{notices}");
+    nodes.start_some(&[0, 1]);
+    written.write(&nodes, 5);
+    assert_eq!(nodes.records(), written.values);
+
+    nodes.start_one(2);
+    cli(nodes.node(0), "cluster health --wait");
+    assert_eq!(nodes.records(), written.values);
+}
+
+#[test]
+fn the_survivors_serve_with_a_single_configured_voter() {
+    let (mut nodes, mut written) = lose_power();
+    configure_as_sole_voter(&mut nodes, 0, &[0]);
+    nodes.start_some(&[0, 1]);
+    written.write(&nodes, 5);
+    assert_eq!(nodes.records(), written.values);
+}
+
+#[test]
+fn a_waiting_node_authenticates_and_authorizes_its_operators() {
+    let mut nodes = TestCluster::prepare("controller.quorum.voters", |id| format!("{id}@"));
+    for (.., settings) in &mut nodes.settings {
+        let secure = [
+            "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+            "sasl.enabled.mechanisms=PLAIN",
+            "sasl.mechanism.inter.broker.protocol=PLAIN",
+            "listener.name.plaintext.plain.sasl.jaas.config=PlainLoginModule required user_admin=p user_alice=p user_bob=p;",
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "allow.everyone.if.no.acl.found=true",
+            "super.users=User:admin",
+        ];
+        settings.extend(secure.map(str::to_owned));
+    }
+    nodes.start_missing();
+    let by = |user: &str, line: &str| {
+        format!(
+            "{line} -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.username={user} -X sasl.password=p"
+        )
+    };
+
+    // Node 2 misses the first ACL, so its own metadata would allow everything.
+    stop(&mut nodes, 1);
+    cli(
+        nodes.node(0),
+        &by("admin", "acl allow alice alter --cluster"),
+    );
+    nodes.kill(0);
+    nodes.kill(2);
+    reboot(&nodes.settings[0].0);
+    start_waiting(&mut nodes, &[0, 1]);
+
+    let give_up = "cluster give-up 3 --yes";
+    for node in [0, 1].map(|node| nodes.node(node)) {
+        assert_cli_fails(node, give_up, "check security.protocol");
+        assert_cli_fails(node, &by("mallory", give_up), "sasl.*");
+        assert_cli_fails(node, &by("bob", give_up), "CLUSTER_AUTHORIZATION_FAILED");
+        for line in ["cluster health", &by("bob", "cluster health")] {
+            assert!(!output(node, line).contains("node 3"));
+        }
+        assert!(output(node, &by("admin", "cluster health")).contains("give-up 3"));
+
+        get(node, "/api/v1/cluster").assert(401, "credentials are required");
+        let console = |user| send(node, "GET /api/v1/cluster", "", &["-u", user]);
+        console("bob:p").assert(200, r#""healthy":false,"problems":[]"#);
+        console("admin:p").assert(200, "give-up 3");
+    }
+
+    cli(nodes.node(0), &by("alice", give_up));
+    await_serving(&nodes);
+}

@@ -1,0 +1,56 @@
+//! Why a node's replicas wait, and for how long.
+
+use std::fmt;
+
+use thalweg_model::Tick;
+
+/// The end of a wait that has no time limit.
+pub(super) const NEVER: Tick = Tick(u64::MAX);
+
+/// Why a node may have lost entries that it had acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HoldCause {
+    /// Another node has seen a later state of it.
+    RolledBack,
+    /// The metadata log has a start of it that its disk lacks.
+    UnknownStart,
+    /// Its files are copies.
+    Copied,
+    /// It has crashed, and so has every node that has reported since.
+    AllCrashed,
+    /// It has crashed, and no node that has reported since saw that.
+    Crashed,
+}
+
+impl fmt::Display for HoldCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::RolledBack => "it was restored from an old copy",
+            Self::UnknownStart => "the cluster has recorded a start of it that its disk lacks",
+            Self::Copied => "its data directory is a copy, which may be an old one",
+            Self::AllCrashed => "all nodes stopped uncleanly, as far as it knows",
+            Self::Crashed => "it stopped uncleanly, and no running node saw it stop",
+        })
+    }
+}
+
+/// When the current waits end by themselves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HoldLimits {
+    pub(super) metadata: Option<Tick>,
+    pub(super) all: Option<Tick>,
+}
+
+impl HoldLimits {
+    /// When the metadata log stops waiting. `None` if it does not wait, or has no limit.
+    #[must_use]
+    pub fn of_metadata(self) -> Option<Tick> {
+        self.metadata.filter(|&end| end != NEVER)
+    }
+
+    /// When the last replica stops waiting. `None` if one has no limit.
+    #[must_use]
+    pub fn of_all(self) -> Option<Tick> {
+        self.all.filter(|&end| end != NEVER)
+    }
+}
