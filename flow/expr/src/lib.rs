@@ -17,6 +17,8 @@ pub use cast::{cast, legacy_cast};
 pub use coercion::{assign, common_type};
 pub use date_pattern::DatePattern;
 pub use expr::{Context, Expr, ExprKind, Function};
-pub use functions::{call, call_external, function_names, guarded, standard};
+pub use functions::{
+    call, call_external, function_names, guarded, standard, stream_function_names,
+};
 
 type Result<T, E = String> = std::result::Result<T, E>;

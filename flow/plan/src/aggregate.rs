@@ -30,6 +30,37 @@ pub enum Reducer {
     Percentile,
 }
 
+impl Reducer {
+    /// Whether the engine for queries lacks this function.
+    #[doc(hidden)]
+    pub fn is_only_in_streams(self) -> bool {
+        match self {
+            Self::ListAgg
+            | Self::Collect
+            | Self::JsonArrayAgg
+            | Self::JsonObjectAgg
+            | Self::Percentile => true,
+            Self::Count
+            | Self::Sum
+            | Self::Avg
+            | Self::Min
+            | Self::Max
+            | Self::VarPop
+            | Self::VarSamp
+            | Self::StddevPop
+            | Self::StddevSamp
+            | Self::FirstValue
+            | Self::LastValue
+            | Self::ArrayAgg
+            | Self::SingleValue
+            | Self::Lag
+            | Self::Lead
+            | Self::Rank
+            | Self::DenseRank => false,
+        }
+    }
+}
+
 /// The aggregate functions by name.
 pub const AGGREGATES: &[(&str, Reducer)] = &[
     ("COUNT", Reducer::Count),

@@ -3,6 +3,7 @@
 use flow_model::decimal::{self, PRECISION_MAX, Scaled, Shape};
 use flow_model::{DataType as T, Value, Zone};
 
+use super::Engines::Both;
 use super::{Family, calendar};
 use crate::call::Call;
 use crate::call::Param::{Any, Number};
@@ -11,8 +12,8 @@ use crate::coercion::operator_type;
 use crate::{Expr, Result, common_type};
 
 pub(super) const FUNCTIONS: Family = &[
-    (&["+", "-", "*", "/", "%", "MOD"], operator),
-    (&["NEGATE", "ABS"], change_sign),
+    (&["+", "-", "*", "/", "%", "MOD"], Both, operator),
+    (&["NEGATE", "ABS"], Both, change_sign),
 ];
 
 pub(super) const DIVISION_BY_ZERO: &str = "division by zero; NULLIF(divisor, 0) gives NULL instead";

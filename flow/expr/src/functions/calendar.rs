@@ -4,6 +4,7 @@ use chrono::Datelike;
 use flow_model::time::DAY_MS;
 use flow_model::{DataType as T, Timestamp, Value, Zone};
 
+use super::Engines::{Both, Streams};
 use super::Family;
 use crate::call::Call;
 use crate::call::Param::{Any, Int, Temporal, Text};
@@ -12,7 +13,7 @@ use crate::text_form::clamped_date;
 use crate::{Expr, Result};
 
 pub(super) const FUNCTIONS: Family = &[
-    (&["EXTRACT"], |c| extract(c.takes(&[Text, Any])?, 1)),
+    (&["EXTRACT"], Both, |c| extract(c.takes(&[Text, Any])?, 1)),
     (
         &[
             "YEAR",
@@ -26,10 +27,11 @@ pub(super) const FUNCTIONS: Family = &[
             "MINUTE",
             "SECOND",
         ],
+        Streams,
         |c| extract(c.takes(&[Any])?, 0),
     ),
-    (&["TIMESTAMPADD"], add_units),
-    (&["TIMESTAMPDIFF"], difference),
+    (&["TIMESTAMPADD"], Streams, add_units),
+    (&["TIMESTAMPDIFF"], Streams, difference),
 ];
 
 const WEEK_MS: i64 = 7 * DAY_MS;

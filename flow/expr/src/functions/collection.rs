@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use flow_model::{DataType as T, Field, Value, codec};
 
+use super::Engines::{Both, Streams};
 use super::conditional::best;
 use super::{Family, string};
 use crate::call::Call;
@@ -12,12 +13,12 @@ use crate::coercion::operator_type;
 use crate::{Expr, ExprKind, Result, common_type};
 
 pub(super) const FUNCTIONS: Family = &[
-    (&["ARRAY"], array),
-    (&["MAP"], map),
-    (&["ROW"], row),
-    (&["ITEM"], item),
-    (&["CARDINALITY"], cardinality),
-    (&["ELEMENT"], |c| {
+    (&["ARRAY"], Both, array),
+    (&["MAP"], Both, map),
+    (&["ROW"], Both, row),
+    (&["ITEM"], Both, item),
+    (&["CARDINALITY"], Both, cardinality),
+    (&["ELEMENT"], Streams, |c| {
         pick(c, |values| {
             if values.len() > 1 {
                 Err("ELEMENT needs an array of at most one element".to_owned())
@@ -26,16 +27,16 @@ pub(super) const FUNCTIONS: Family = &[
             }
         })
     }),
-    (&["ARRAY_MAX"], |c| {
+    (&["ARRAY_MAX"], Both, |c| {
         pick(c, |values| Ok(best(values, Value::gt)))
     }),
-    (&["ARRAY_MIN"], |c| {
+    (&["ARRAY_MIN"], Both, |c| {
         pick(c, |values| Ok(best(values, Value::lt)))
     }),
-    (&["ARRAY_CONTAINS"], |c| {
+    (&["ARRAY_CONTAINS"], Both, |c| {
         with_element(c)?.nullable(T::Boolean, 1, |a| Ok(a[0].as_list().contains(&a[1])))
     }),
-    (&["ARRAY_POSITION"], |c| {
+    (&["ARRAY_POSITION"], Both, |c| {
         with_element(c)?.strict(T::Int, |a| {
             a[0].as_list()
                 .iter()
@@ -43,17 +44,17 @@ pub(super) const FUNCTIONS: Family = &[
                 .map_or(0, |at| at as i64 + 1)
         })
     }),
-    (&["ARRAY_APPEND"], |c| {
+    (&["ARRAY_APPEND"], Both, |c| {
         edit(c, |values, new| {
             values.iter().chain([new]).cloned().collect()
         })
     }),
-    (&["ARRAY_PREPEND"], |c| {
+    (&["ARRAY_PREPEND"], Both, |c| {
         edit(c, |values, new| {
             std::iter::once(new).chain(values).cloned().collect()
         })
     }),
-    (&["ARRAY_REMOVE"], |c| {
+    (&["ARRAY_REMOVE"], Both, |c| {
         edit(c, |values, old| {
             values
                 .iter()
@@ -62,38 +63,42 @@ pub(super) const FUNCTIONS: Family = &[
                 .collect()
         })
     }),
-    (&["ARRAY_REVERSE"], |c| {
+    (&["ARRAY_REVERSE"], Both, |c| {
         combine(c.takes(&[Array])?, |a| {
             a[0].as_list().iter().rev().cloned().collect()
         })
     }),
-    (&["ARRAY_DISTINCT"], |c| {
+    (&["ARRAY_DISTINCT"], Both, |c| {
         combine(c.takes(&[Array])?, distinct)
     }),
-    (&["ARRAY_UNION"], |c| {
+    (&["ARRAY_UNION"], Both, |c| {
         combine(c.takes(&[Array, Array])?, distinct)
     }),
-    (&["ARRAY_EXCEPT"], |c| {
+    (&["ARRAY_EXCEPT"], Both, |c| {
         combine(c.takes(&[Array, Array])?, |a| matching(a, false))
     }),
-    (&["ARRAY_INTERSECT"], |c| {
+    (&["ARRAY_INTERSECT"], Both, |c| {
         combine(c.takes(&[Array, Array])?, |a| matching(a, true))
     }),
-    (&["ARRAY_CONCAT"], |c| {
+    (&["ARRAY_CONCAT"], Both, |c| {
         combine(c.takes_repeated(&[Array], Array)?, |a| {
             a.iter().flat_map(Value::as_list).cloned().collect()
         })
     }),
-    (&["ARRAY_SLICE"], |c| {
+    (&["ARRAY_SLICE"], Both, |c| {
         transform(c.takes_optional(&[Array, Int], &[Int])?, slice)
     }),
-    (&["ARRAY_SORT"], |c| {
+    (&["ARRAY_SORT"], Both, |c| {
         transform(c.takes_optional(&[Array], &[Bool, Bool])?, sort)
     }),
-    (&["ARRAY_JOIN"], join),
-    (&["MAP_KEYS", "MAP_VALUES", "MAP_ENTRIES"], map_to_array),
-    (&["MAP_FROM_ARRAYS"], map_from_arrays),
-    (&["MAP_UNION"], |c| {
+    (&["ARRAY_JOIN"], Both, join),
+    (
+        &["MAP_KEYS", "MAP_VALUES", "MAP_ENTRIES"],
+        Both,
+        map_to_array,
+    ),
+    (&["MAP_FROM_ARRAYS"], Streams, map_from_arrays),
+    (&["MAP_UNION"], Streams, |c| {
         c.require(matches!(c.type_of(0), T::Map(..)))?;
         combine(c, |a| {
             let mut seen = BTreeSet::new();

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use flow_model::{DataType as T, Value, decimal};
 
+use super::Engines::Both;
 use super::Family;
 use super::collection::sorted_map;
 use crate::call::Call;
@@ -12,39 +13,39 @@ use crate::shortcut::{Form, equals};
 use crate::{Expr, ExprKind, Result, common_type};
 
 pub(super) const FUNCTIONS: Family = &[
-    (&["="], |c| match pairs_of_fields(&c.args) {
+    (&["="], Both, |c| match pairs_of_fields(&c.args) {
         Some(pairs) => joined("AND", "=", pairs),
         None => compare(c, |order| order == Some(Ordering::Equal)),
     }),
-    (&["<>"], |c| match pairs_of_fields(&c.args) {
+    (&["<>"], Both, |c| match pairs_of_fields(&c.args) {
         Some(pairs) => joined("OR", "<>", pairs),
         None => compare(c, |order| order != Some(Ordering::Equal)),
     }),
-    (&["<"], |c| {
+    (&["<"], Both, |c| {
         compare(c, |order| order.is_some_and(Ordering::is_lt))
     }),
-    (&["<="], |c| {
+    (&["<="], Both, |c| {
         compare(c, |order| order.is_some_and(Ordering::is_le))
     }),
-    (&[">"], |c| {
+    (&[">"], Both, |c| {
         compare(c, |order| order.is_some_and(Ordering::is_gt))
     }),
-    (&[">="], |c| {
+    (&[">="], Both, |c| {
         compare(c, |order| order.is_some_and(Ordering::is_ge))
     }),
-    (&["IS DISTINCT FROM"], |c| {
+    (&["IS DISTINCT FROM"], Both, |c| {
         comparable(c.takes(&[Any, Any])?)?.nullable(T::Boolean, 0, |a| Ok(a[0] != a[1]))
     }),
-    (&["IN"], in_list),
-    (&["OVERLAPS"], overlaps),
-    (&["AND"], |c| connective(c, false)),
-    (&["OR"], |c| connective(c, true)),
-    (&["NOT"], |c| {
+    (&["IN"], Both, in_list),
+    (&["OVERLAPS"], Both, overlaps),
+    (&["AND"], Both, |c| connective(c, false)),
+    (&["OR"], Both, |c| connective(c, true)),
+    (&["NOT"], Both, |c| {
         c.takes(&[Bool])?.strict(T::Boolean, |a| !a[0].is_true())
     }),
-    (&["IS NULL"], |c| is(c.takes(&[Any])?, Value::Null)),
-    (&["IS TRUE"], |c| is(c.takes(&[Bool])?, true.into())),
-    (&["IS FALSE"], |c| is(c.takes(&[Bool])?, false.into())),
+    (&["IS NULL"], Both, |c| is(c.takes(&[Any])?, Value::Null)),
+    (&["IS TRUE"], Both, |c| is(c.takes(&[Bool])?, true.into())),
+    (&["IS FALSE"], Both, |c| is(c.takes(&[Bool])?, false.into())),
 ];
 
 fn constructed_fields(expr: &Expr) -> Option<&[Expr]> {

@@ -2,6 +2,7 @@
 
 use flow_model::{DataType as T, Value};
 
+use super::Engines::{Both, Streams};
 use super::Family;
 use crate::call::Call;
 use crate::call::Param::{Any, Bool};
@@ -10,13 +11,15 @@ use crate::shortcut::Form;
 use crate::{Expr, Result};
 
 pub(super) const FUNCTIONS: Family = &[
-    (&["CASE"], case),
-    (&["IF"], |c| case(c.takes(&[Bool, Any, Any])?)),
-    (&["COALESCE"], |c| coalesce(c.takes_repeated(&[Any], Any)?)),
-    (&["IFNULL"], |c| coalesce(c.takes(&[Any, Any])?)),
-    (&["NULLIF"], null_if),
-    (&["GREATEST"], |c| extreme(c, Value::gt)),
-    (&["LEAST"], |c| extreme(c, Value::lt)),
+    (&["CASE"], Both, case),
+    (&["IF"], Streams, |c| case(c.takes(&[Bool, Any, Any])?)),
+    (&["COALESCE"], Both, |c| {
+        coalesce(c.takes_repeated(&[Any], Any)?)
+    }),
+    (&["IFNULL"], Both, |c| coalesce(c.takes(&[Any, Any])?)),
+    (&["NULLIF"], Both, null_if),
+    (&["GREATEST"], Both, |c| extreme(c, Value::gt)),
+    (&["LEAST"], Both, |c| extreme(c, Value::lt)),
 ];
 
 fn case(mut call: Call) -> Result<Expr> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use flow_model::{DataType as T, Timestamp, Value, Zone};
 
+use super::Engines::{Both, Streams};
 use super::Family;
 use crate::call::Call;
 use crate::call::Param::{Any, Double, Int, Number, Temporal, Text};
@@ -13,37 +14,36 @@ use crate::text_form::{parse_date, parse_timestamp};
 use crate::{Expr, Result};
 
 pub(super) const FUNCTIONS: Family = &[
+    (&["NOW", "CURRENT_TIMESTAMP"], Both, current_time),
     (
-        &[
-            "PROCTIME",
-            "NOW",
-            "CURRENT_TIMESTAMP",
-            "CURRENT_ROW_TIMESTAMP",
-        ],
-        |c| {
-            c.takes(&[])?.lazy(T::TimestampLtz(3), |_, _, context| {
-                Ok(Value::millis(context.now_ms))
-            })
-        },
+        &["PROCTIME", "CURRENT_ROW_TIMESTAMP"],
+        Streams,
+        current_time,
     ),
-    (&["LOCALTIMESTAMP"], |c| now(c, T::Timestamp(3))),
-    (&["CURRENT_DATE"], |c| now(c, T::Date)),
-    (&["CURRENT_TIME", "LOCALTIME"], |c| now(c, T::Time(0))),
-    (&["CURRENT_WATERMARK"], watermark),
-    (&["DATE_FORMAT"], date_format),
-    (&["FROM_UNIXTIME"], from_unixtime),
-    (&["UNIX_TIMESTAMP"], unix_timestamp),
-    (&["TO_DATE"], to_date),
-    (&["TO_TIMESTAMP"], to_timestamp),
-    (&["TO_TIMESTAMP_LTZ"], |c| {
+    (&["LOCALTIMESTAMP"], Both, |c| now(c, T::Timestamp(3))),
+    (&["CURRENT_DATE"], Both, |c| now(c, T::Date)),
+    (&["CURRENT_TIME", "LOCALTIME"], Both, |c| now(c, T::Time(0))),
+    (&["CURRENT_WATERMARK"], Both, watermark),
+    (&["DATE_FORMAT"], Both, date_format),
+    (&["FROM_UNIXTIME"], Both, from_unixtime),
+    (&["UNIX_TIMESTAMP"], Streams, unix_timestamp),
+    (&["TO_DATE"], Both, to_date),
+    (&["TO_TIMESTAMP"], Both, to_timestamp),
+    (&["TO_TIMESTAMP_LTZ"], Streams, |c| {
         if c.type_of(0) == T::String {
             instant_of_text(c)
         } else {
             instant_of_epoch(c)
         }
     }),
-    (&["CONVERT_TZ"], convert_zone),
+    (&["CONVERT_TZ"], Streams, convert_zone),
 ];
+
+fn current_time(c: Call) -> Result<Expr> {
+    c.takes(&[])?.lazy(T::TimestampLtz(3), |_, _, context| {
+        Ok(Value::millis(context.now_ms))
+    })
+}
 
 const DEFAULT_PATTERN: &str = "yyyy-MM-dd HH:mm:ss";
 /// The years 0 to 9999.

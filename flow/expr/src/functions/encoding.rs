@@ -7,6 +7,7 @@ use flow_model::{DataType as T, Value};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
+use super::Engines::{Both, Streams};
 use super::Family;
 use super::string::unary;
 use crate::call::Call;
@@ -15,43 +16,47 @@ use crate::text_form::utf8;
 use crate::{Expr, Result};
 
 pub(super) const FUNCTIONS: Family = &[
-    (&["MD5"], hash::<md5::Md5>),
-    (&["SHA1"], hash::<sha1::Sha1>),
-    (&["SHA224"], hash::<Sha224>),
-    (&["SHA256"], hash::<Sha256>),
-    (&["SHA384"], hash::<Sha384>),
-    (&["SHA512"], hash::<Sha512>),
-    (&["SHA2"], |c| {
+    (&["MD5"], Streams, hash::<md5::Md5>),
+    (&["SHA1"], Streams, hash::<sha1::Sha1>),
+    (&["SHA224"], Streams, hash::<Sha224>),
+    (&["SHA256"], Streams, hash::<Sha256>),
+    (&["SHA384"], Streams, hash::<Sha384>),
+    (&["SHA512"], Streams, hash::<Sha512>),
+    (&["SHA2"], Streams, |c| {
         c.takes(&[Binary, Int])?
             .fallible(T::String, |a, _| sha2(a[0].as_bytes(), a[1].as_int()))
     }),
-    (&["TO_BASE64"], |c| {
+    (&["TO_BASE64"], Streams, |c| {
         c.takes(&[Binary])?
             .strict(T::String, |a| STANDARD.encode(a[0].as_bytes()))
     }),
-    (&["FROM_BASE64"], |c| {
+    (&["FROM_BASE64"], Streams, |c| {
         c.takes(&[Text])?
             .fallible(T::String, |a, _| from_base64(a[0].as_str()))
     }),
-    (&["ENCODE"], encode),
-    (&["DECODE"], decode),
-    (&["HASH_CODE"], |c| unary(c, T::Int, hash_code)),
-    (&["BIN"], |c| {
+    (&["ENCODE"], Both, encode),
+    (&["DECODE"], Both, decode),
+    (&["HASH_CODE"], Streams, |c| unary(c, T::Int, hash_code)),
+    (&["BIN"], Streams, |c| {
         c.takes(&[Int])?
             .strict(T::String, |a| format!("{:b}", a[0].as_int()))
     }),
-    (&["HEX"], to_hex),
-    (&["UNHEX"], |c| {
+    (&["HEX"], Streams, to_hex),
+    (&["UNHEX"], Streams, |c| {
         unary(c, T::Bytes, |text| from_hex(text).into())
     }),
-    (&["UUID"], |c| {
+    (&["UUID"], Both, |c| {
         c.takes(&[])?.fallible(T::String, |_, context| {
             Ok(uuid(context.random.u128(..).to_be_bytes()))
         })
     }),
-    (&["URL_ENCODE"], |c| unary(c, T::String, url_encode)),
-    (&["URL_DECODE"], |c| unary(c, T::String, url_decode)),
-    (&["PARSE_URL"], |c| {
+    (&["URL_ENCODE"], Streams, |c| {
+        unary(c, T::String, url_encode)
+    }),
+    (&["URL_DECODE"], Streams, |c| {
+        unary(c, T::String, url_decode)
+    }),
+    (&["PARSE_URL"], Streams, |c| {
         c.takes_optional(&[Text, Text], &[Text])?
             .strict(T::String, |a| {
                 Value::from(url_part(

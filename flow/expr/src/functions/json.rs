@@ -6,6 +6,7 @@ use flow_format::json::{Settings, supports, write_string, write_value};
 use flow_model::{DataType as T, Value, Zone, decimal};
 use serde_json::Value as Json;
 
+use super::Engines::{Both, Streams};
 use super::Family;
 use super::string::unary;
 use crate::call::Call;
@@ -16,16 +17,16 @@ use crate::text_form::{to_text, utf8};
 use crate::{Expr, ExprKind, Result};
 
 pub(super) const FUNCTIONS: Family = &[
-    (&["IS JSON"], |c| {
+    (&["IS JSON"], Both, |c| {
         c.takes(&[Text, Text])?
             .nullable(T::Boolean, 0, |a| Ok(is_json(a[0].as_str(), a[1].as_str())))
     }),
-    (&["JSON_EXISTS"], exists),
-    (&["JSON_VALUE"], value),
-    (&["JSON_QUERY"], query),
-    (&["JSON_OBJECT", "JSON_ARRAY"], construct),
-    (&["JSON_STRING"], serialize),
-    (&["JSON"], |c| {
+    (&["JSON_EXISTS"], Streams, exists),
+    (&["JSON_VALUE"], Streams, value),
+    (&["JSON_QUERY"], Streams, query),
+    (&["JSON_OBJECT", "JSON_ARRAY"], Streams, construct),
+    (&["JSON_STRING"], Streams, serialize),
+    (&["JSON"], Both, |c| {
         c.takes(&[Text])?
             .fallible(T::String, |a, _| match a[0].as_str().trim() {
                 "" => Ok(Value::Null),
@@ -33,8 +34,8 @@ pub(super) const FUNCTIONS: Family = &[
                 text => Err(format!("'{text:.100}' is not JSON")),
             })
     }),
-    (&["JSON_QUOTE"], |c| unary(c, T::String, quote)),
-    (&["JSON_UNQUOTE"], |c| unary(c, T::String, unquote)),
+    (&["JSON_QUOTE"], Streams, |c| unary(c, T::String, quote)),
+    (&["JSON_UNQUOTE"], Streams, |c| unary(c, T::String, unquote)),
 ];
 
 /// How deeply the result of JSON_QUERY may nest.

@@ -5,43 +5,49 @@ use std::f64::consts;
 use flow_model::decimal::{self, PRECISION_MAX};
 use flow_model::{DataType as T, Value};
 
+use super::Engines::{Both, Streams};
 use super::{Family, calendar};
 use crate::call::Call;
 use crate::call::Param::{Double, Int, Number};
 use crate::{Expr, Result};
 
 pub(super) const FUNCTIONS: Family = &[
-    (&["SQRT"], |c| unary(c, f64::sqrt)),
-    (&["EXP"], |c| unary(c, f64::exp)),
-    (&["LN"], |c| unary(c, f64::ln)),
-    (&["LOG10"], |c| unary(c, f64::log10)),
-    (&["LOG2"], |c| unary(c, |x| x.ln() / consts::LN_2)),
-    (&["COT"], |c| unary(c, |x| 1.0 / x.tan())),
-    (&["DEGREES"], |c| unary(c, f64::to_degrees)),
-    (&["RADIANS"], |c| unary(c, f64::to_radians)),
-    (&["SIN"], |c| unary(c, f64::sin)),
-    (&["COS"], |c| unary(c, f64::cos)),
-    (&["TAN"], |c| unary(c, f64::tan)),
-    (&["ASIN"], |c| unary(c, f64::asin)),
-    (&["ACOS"], |c| unary(c, f64::acos)),
-    (&["ATAN"], |c| unary(c, f64::atan)),
-    (&["SINH"], |c| unary(c, f64::sinh)),
-    (&["COSH"], |c| unary(c, f64::cosh)),
-    (&["TANH"], |c| unary(c, f64::tanh)),
-    (&["POWER", "POW"], |c| binary(c, f64::powf)),
-    (&["ATAN2"], |c| binary(c, f64::atan2)),
-    (&["LOG"], |c| {
+    (&["SQRT"], Both, |c| unary(c, f64::sqrt)),
+    (&["EXP"], Both, |c| unary(c, f64::exp)),
+    (&["LN"], Both, |c| unary(c, f64::ln)),
+    (&["LOG10"], Both, |c| unary(c, f64::log10)),
+    (&["LOG2"], Both, |c| unary(c, |x| x.ln() / consts::LN_2)),
+    (&["COT"], Both, |c| unary(c, |x| 1.0 / x.tan())),
+    (&["DEGREES"], Both, |c| unary(c, f64::to_degrees)),
+    (&["RADIANS"], Both, |c| unary(c, f64::to_radians)),
+    (&["SIN"], Both, |c| unary(c, f64::sin)),
+    (&["COS"], Both, |c| unary(c, f64::cos)),
+    (&["TAN"], Both, |c| unary(c, f64::tan)),
+    (&["ASIN"], Both, |c| unary(c, f64::asin)),
+    (&["ACOS"], Both, |c| unary(c, f64::acos)),
+    (&["ATAN"], Both, |c| unary(c, f64::atan)),
+    (&["SINH"], Both, |c| unary(c, f64::sinh)),
+    (&["COSH"], Both, |c| unary(c, f64::cosh)),
+    (&["TANH"], Both, |c| unary(c, f64::tanh)),
+    (&["POWER", "POW"], Both, |c| binary(c, f64::powf)),
+    (&["ATAN2"], Both, |c| binary(c, f64::atan2)),
+    (&["LOG"], Both, |c| {
         if c.args.len() == 1 {
             unary(c, f64::ln)
         } else {
             binary(c, |base, x| x.ln() / base.ln())
         }
     }),
-    (&["PI"], |c| c.takes(&[])?.strict(T::Double, |_| consts::PI)),
-    (&["E"], |c| c.takes(&[])?.strict(T::Double, |_| consts::E)),
-    (&["SIGN"], sign),
-    (&["FLOOR", "CEIL", "CEILING"], floor),
-    (&["ROUND", "TRUNCATE"], round),
+    (&["PI"], Both, |c| {
+        c.takes(&[])?.strict(T::Double, |_| consts::PI)
+    }),
+    (&["E"], Both, |c| {
+        c.takes(&[])?.strict(T::Double, |_| consts::E)
+    }),
+    (&["SIGN"], Both, sign),
+    (&["FLOOR", "CEIL", "CEILING"], Both, floor),
+    (&["ROUND"], Both, round),
+    (&["TRUNCATE"], Streams, round),
 ];
 
 fn unary(call: Call, apply: fn(f64) -> f64) -> Result<Expr> {

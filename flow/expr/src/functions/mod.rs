@@ -19,8 +19,17 @@ mod variant;
 use crate::call::Call;
 use crate::{Expr, Result};
 
-/// Function names, and what binds a call to one of them.
-type Family = &'static [(&'static [&'static str], fn(Call) -> Result<Expr>)];
+/// Which engines may get a `SELECT` that calls a function.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Engines {
+    /// The name does not decide between the engine for queries and the engine for streams.
+    Both,
+    /// The engine for queries has no function of this name, so a call makes the statement a stream.
+    Streams,
+}
+
+/// Function names, the engines that have them, and what binds a call to one of them.
+type Family = &'static [(&'static [&'static str], Engines, fn(Call) -> Result<Expr>)];
 
 const FAMILIES: [Family; 14] = [
     arithmetic::FUNCTIONS,
@@ -44,7 +53,7 @@ const FAMILIES: [Family; 14] = [
 ///
 /// Units and modes, such as the `DAY` of `EXTRACT`, are passed as string literals in upper case.
 pub fn call(name: &str, args: Vec<Expr>) -> Result<Expr> {
-    for (names, bind) in FAMILIES.into_iter().flatten() {
+    for (names, _, bind) in FAMILIES.into_iter().flatten() {
         if let Some(name) = names.iter().find(|known| **known == name) {
             return bind(Call::new(name, args));
         }
@@ -99,9 +108,17 @@ pub fn function_names() -> Vec<&'static str> {
     let mut names: Vec<_> = FAMILIES
         .into_iter()
         .flatten()
-        .flat_map(|(names, _)| *names)
+        .flat_map(|(names, ..)| *names)
         .copied()
         .collect();
     names.sort_unstable();
     names
+}
+
+/// Returns the names of the functions that the engine for queries lacks.
+#[doc(hidden)]
+pub fn stream_function_names() -> impl Iterator<Item = &'static str> {
+    let rows = FAMILIES.into_iter().flatten();
+    rows.filter(|(_, engines, _)| *engines == Engines::Streams)
+        .flat_map(|(names, ..)| names.iter().copied())
 }

@@ -2,13 +2,14 @@
 
 use flow_model::{DataType as T, Value, Zone};
 
+use super::Engines::Streams;
 use super::Family;
 use crate::call::Call;
 use crate::call::Param::{Any, Text};
 use crate::text_form::to_text;
 use crate::{Expr, Result};
 
-pub(super) const FUNCTIONS: Family = &[(&["PRINTF"], printf)];
+pub(super) const FUNCTIONS: Family = &[(&["PRINTF"], Streams, printf)];
 
 /// The widest field and the longest fraction.
 const WIDTH_MAX: usize = 10_000;

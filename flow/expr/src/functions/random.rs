@@ -4,19 +4,20 @@ use std::sync::Mutex;
 
 use flow_model::{DataType as T, Value};
 
+use super::Engines::{Both, Streams};
 use super::Family;
 use crate::call::Call;
 use crate::call::Param::Int;
 use crate::{Expr, Result};
 
 pub(super) const FUNCTIONS: Family = &[
-    (&["RAND"], |c| match c.args.len() {
+    (&["RAND"], Both, |c| match c.args.len() {
         0 => c.fallible(T::Double, |_, context| Ok(context.random.f64())),
         _ => seeded(c.takes(&[Int])?, T::Double, |random, _| {
             Ok(random.fraction().into())
         }),
     }),
-    (&["RAND_INTEGER"], |c| match c.args.len() {
+    (&["RAND_INTEGER"], Streams, |c| match c.args.len() {
         2 => seeded(c.takes(&[Int, Int])?, T::Int, |random, a| {
             Ok(random.below(bound(&a[1])?).into())
         }),

@@ -3,32 +3,37 @@
 use fancy_regex::{Match, Regex};
 use flow_model::{DataType as T, Value, sort_as_hash_map};
 
+use super::Engines::{Both, Streams};
 use super::{Family, string};
 use crate::call::Call;
 use crate::call::Param::{self, Int, Text};
 use crate::{Expr, Result};
 
 pub(super) const FUNCTIONS: Family = &[
-    (&["LIKE", "SIMILAR"], like),
-    (&["REGEXP"], |c| {
+    (&["LIKE", "SIMILAR"], Both, like),
+    (&["REGEXP"], Both, |c| {
         bind(c, &[], T::Boolean, |regex, text, _| {
             Ok((!regex.as_str().is_empty() && regex.is_match(text).map_err(failed)?).into())
         })
     }),
-    (&["REGEXP_REPLACE"], |c| {
+    (&["REGEXP_REPLACE"], Both, |c| {
         bind(c.takes(&[Text, Text, Text])?, &[Text], T::String, replace)
     }),
-    (&["REGEXP_EXTRACT"], |c| bind(c, &[Int], T::String, extract)),
-    (&["REGEXP_SUBSTR"], |c| bind(c, &[], T::String, extract)),
-    (&["REGEXP_EXTRACT_ALL"], |c| {
+    (&["REGEXP_EXTRACT"], Streams, |c| {
+        bind(c, &[Int], T::String, extract)
+    }),
+    (&["REGEXP_SUBSTR"], Streams, |c| {
+        bind(c, &[], T::String, extract)
+    }),
+    (&["REGEXP_EXTRACT_ALL"], Streams, |c| {
         bind(c, &[Int], T::array(T::String), extract_all)
     }),
-    (&["REGEXP_COUNT"], |c| {
+    (&["REGEXP_COUNT"], Both, |c| {
         bind(c, &[], T::Int, |regex, text, _| {
             Ok(Value::Int(all_matches(regex, text)?.len() as i64))
         })
     }),
-    (&["REGEXP_INSTR"], |c| {
+    (&["REGEXP_INSTR"], Both, |c| {
         bind(c, &[], T::Int, |regex, text, _| {
             Ok(regex
                 .find(text)
@@ -37,7 +42,7 @@ pub(super) const FUNCTIONS: Family = &[
                 .into())
         })
     }),
-    (&["STR_TO_MAP"], to_map),
+    (&["STR_TO_MAP"], Streams, to_map),
 ];
 
 fn failed(cause: fancy_regex::Error) -> String {

@@ -2,37 +2,38 @@
 
 use flow_model::{DataType as T, Value, number};
 
+use super::Engines::{Both, Streams};
 use super::Family;
 use crate::call::Call;
 use crate::call::Param::{Binary, Int, Text};
 use crate::{Expr, Result};
 
 pub(super) const FUNCTIONS: Family = &[
-    (&["||", "CONCAT"], concat),
-    (&["CONCAT_WS"], |c| {
+    (&["||", "CONCAT"], Both, concat),
+    (&["CONCAT_WS"], Both, |c| {
         c.takes_repeated(&[Text], Text)?
             .nullable(T::String, 1, |a| Ok(join(a[1..].iter(), &a[0])))
     }),
-    (&["CHAR_LENGTH", "CHARACTER_LENGTH"], |c| {
+    (&["CHAR_LENGTH", "CHARACTER_LENGTH"], Both, |c| {
         unary(c, T::Int, |text| length(text).into())
     }),
-    (&["UPPER"], |c| {
+    (&["UPPER"], Both, |c| {
         unary(c, T::String, |text| {
             recase(text, str::make_ascii_uppercase, str::to_uppercase)
         })
     }),
-    (&["LOWER"], |c| {
+    (&["LOWER"], Both, |c| {
         unary(c, T::String, |text| {
             recase(text, str::make_ascii_lowercase, str::to_lowercase)
         })
     }),
-    (&["INITCAP"], |c| unary(c, T::String, init_cap)),
-    (&["REVERSE"], |c| {
+    (&["INITCAP"], Both, |c| unary(c, T::String, init_cap)),
+    (&["REVERSE"], Both, |c| {
         unary(c, T::String, |text| {
             Value::String(text.chars().rev().collect())
         })
     }),
-    (&["ASCII"], |c| {
+    (&["ASCII"], Both, |c| {
         unary(c, T::Int, |text| {
             text.bytes()
                 .next()
@@ -40,7 +41,7 @@ pub(super) const FUNCTIONS: Family = &[
                 .into()
         })
     }),
-    (&["CHR"], |c| {
+    (&["CHR"], Both, |c| {
         c.takes(&[Int])?.strict(T::String, |a| {
             if a[0].as_int() < 0 {
                 String::new()
@@ -49,24 +50,24 @@ pub(super) const FUNCTIONS: Family = &[
             }
         })
     }),
-    (&["TRIM"], |c| {
+    (&["TRIM"], Both, |c| {
         c.takes(&[Text, Text, Text])?.strict(T::String, |a| {
             trim(a[0].as_str(), a[1].as_str(), a[2].as_str())
         })
     }),
-    (&["LTRIM"], |c| trim_side(c, "LEADING")),
-    (&["RTRIM"], |c| trim_side(c, "TRAILING")),
-    (&["BTRIM"], |c| trim_side(c, "BOTH")),
-    (&["SUBSTRING", "SUBSTR"], |c| {
+    (&["LTRIM"], Both, |c| trim_side(c, "LEADING")),
+    (&["RTRIM"], Both, |c| trim_side(c, "TRAILING")),
+    (&["BTRIM"], Both, |c| trim_side(c, "BOTH")),
+    (&["SUBSTRING", "SUBSTR"], Both, |c| {
         c.takes_optional(&[Text, Int], &[Int])?
             .strict(T::String, substring)
     }),
-    (&["LEFT"], |c| {
+    (&["LEFT"], Both, |c| {
         c.takes(&[Text, Int])?.strict(T::String, |a| {
             Value::string(split_at(a[0].as_str(), a[1].as_int()).0)
         })
     }),
-    (&["RIGHT"], |c| {
+    (&["RIGHT"], Both, |c| {
         c.takes(&[Text, Int])?.strict(T::String, |a| {
             Value::string(
                 split_at(
@@ -77,71 +78,74 @@ pub(super) const FUNCTIONS: Family = &[
             )
         })
     }),
-    (&["POSITION", "LOCATE"], |c| {
-        c.takes_optional(&[Text, Text], &[Int])?
-            .strict(T::Int, |a| {
-                position(
-                    a[0].as_str(),
-                    a[1].as_str(),
-                    a.get(2).map_or(1, Value::as_int),
-                )
-            })
-    }),
-    (&["INSTR"], |c| {
+    (&["POSITION"], Both, locate),
+    (&["LOCATE"], Streams, locate),
+    (&["INSTR"], Both, |c| {
         c.takes_optional(&[Text, Text], &[Int, Int])?
             .fallible(T::Int, |a, _| occurrence(a))
     }),
-    (&["OVERLAY"], |c| {
+    (&["OVERLAY"], Both, |c| {
         c.takes_optional(&[Text, Text, Int], &[Int])?
             .strict(T::String, overlay)
     }),
-    (&["REPLACE"], |c| {
+    (&["REPLACE"], Both, |c| {
         c.takes(&[Text, Text, Text])?.strict(T::String, |a| {
             a[0].as_str().replace(a[1].as_str(), a[2].as_str())
         })
     }),
-    (&["TRANSLATE"], |c| {
+    (&["TRANSLATE"], Both, |c| {
         c.takes(&[Text, Text, Text])?
             .nullable(T::String, 1, |a| Ok(translate(a)))
     }),
-    (&["REPEAT"], |c| {
+    (&["REPEAT"], Both, |c| {
         c.takes(&[Text, Int])?.fallible(T::String, |a, _| {
             Ok(a[0]
                 .as_str()
                 .repeat(repetitions(a[1].as_int(), a[0].as_str().len())?))
         })
     }),
-    (&["LPAD", "RPAD"], pad),
-    (&["SPLIT"], |c| {
+    (&["LPAD", "RPAD"], Both, pad),
+    (&["SPLIT"], Streams, |c| {
         c.takes(&[Text, Text])?.strict(T::array(T::String), split)
     }),
-    (&["SPLIT_INDEX"], |c| {
+    (&["SPLIT_INDEX"], Streams, |c| {
         c.takes(&[Text, Text, Int])?.ternary(T::String, split_index)
     }),
-    (&["STARTSWITH"], |c| {
+    (&["STARTSWITH"], Streams, |c| {
         c.takes(&[Binary, Binary])?
             .strict(T::Boolean, |a| a[0].as_bytes().starts_with(a[1].as_bytes()))
     }),
-    (&["ENDSWITH"], |c| {
+    (&["ENDSWITH"], Streams, |c| {
         c.takes(&[Binary, Binary])?
             .strict(T::Boolean, |a| a[0].as_bytes().ends_with(a[1].as_bytes()))
     }),
-    (&["ELT"], |c| {
+    (&["ELT"], Streams, |c| {
         c.takes_repeated(&[Int, Text], Text)?
             .nullable(T::String, 1, |a| {
                 Ok(super::collection::element_at(&a[1..], a[0].as_int()))
             })
     }),
-    (&["IS_DIGIT"], |c| {
+    (&["IS_DIGIT"], Streams, |c| {
         classify(c, |text| text.chars().all(char::is_numeric))
     }),
-    (&["IS_ALPHA"], |c| {
+    (&["IS_ALPHA"], Streams, |c| {
         classify(c, |text| text.chars().all(char::is_alphabetic))
     }),
-    (&["IS_DECIMAL"], |c| {
+    (&["IS_DECIMAL"], Streams, |c| {
         classify(c, |text| number::parse_double(text, &T::Double).is_some())
     }),
 ];
+
+fn locate(c: Call) -> Result<Expr> {
+    c.takes_optional(&[Text, Text], &[Int])?
+        .strict(T::Int, |a| {
+            position(
+                a[0].as_str(),
+                a[1].as_str(),
+                a.get(2).map_or(1, Value::as_int),
+            )
+        })
+}
 
 /// Keeps a count in a record from exhausting the worker's memory.
 const GENERATED_LENGTH_MAX: usize = 256 << 20;

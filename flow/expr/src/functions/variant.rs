@@ -7,6 +7,7 @@ use flow_model::{DataType as T, Value, number};
 use serde::de::{Deserializer as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
+use super::Engines::Streams;
 use super::Family;
 use crate::call::Call;
 use crate::call::Param::{Bool, Text};
@@ -17,7 +18,7 @@ use crate::{Expr, Result};
 const DEPTH_MAX: usize = 128;
 const DECIMAL_DIGITS_MAX: usize = 38;
 
-pub(super) const FUNCTIONS: Family = &[(&["PARSE_JSON", "TRY_PARSE_JSON"], parse)];
+pub(super) const FUNCTIONS: Family = &[(&["PARSE_JSON", "TRY_PARSE_JSON"], Streams, parse)];
 
 fn parse(call: Call) -> Result<Expr> {
     let or_null = call.name == "TRY_PARSE_JSON";

@@ -15,19 +15,22 @@ const BEFORE_EXPRESSION: &str = "SELECT DISTINCT WHERE HAVING QUALIFY ON BY AND 
 /// Functions that need event time.
 const WINDOWS: &str = "TUMBLE HOP CUMULATE SESSION CURRENT_WATERMARK";
 
-/// Other functions that only streams have. The engine for queries has none of these names.
-const ONLY_IN_STREAMS: &str = "PROCTIME CURRENT_ROW_TIMESTAMP YEAR QUARTER MONTH WEEK DAYOFYEAR \
-    DAYOFMONTH DAYOFWEEK HOUR MINUTE SECOND TIMESTAMPADD TIMESTAMPDIFF UNIX_TIMESTAMP TO_TIMESTAMP_LTZ CONVERT_TZ ELEMENT MAP_FROM_ARRAYS \
-    MAP_UNION IF MD5 SHA1 SHA224 SHA256 SHA384 SHA512 SHA2 TO_BASE64 FROM_BASE64 HASH_CODE BIN HEX UNHEX URL_ENCODE URL_DECODE PARSE_URL \
-    JSON_EXISTS JSON_VALUE JSON_QUERY JSON_OBJECT JSON_ARRAY JSON_STRING JSON_QUOTE JSON_UNQUOTE TRUNCATE PRINTF RAND_INTEGER \
-    REGEXP_EXTRACT REGEXP_SUBSTR REGEXP_EXTRACT_ALL STR_TO_MAP LOCATE SPLIT SPLIT_INDEX STARTSWITH ENDSWITH ELT IS_DIGIT IS_ALPHA \
-    IS_DECIMAL PARSE_JSON TRY_PARSE_JSON LISTAGG COLLECT JSON_ARRAYAGG JSON_OBJECTAGG PERCENTILE TYPEOF";
+/// Returns the other functions that only streams have. The planner itself evaluates `TYPEOF`.
+fn stream_functions() -> impl Iterator<Item = &'static str> {
+    let aggregates = flow_plan::AGGREGATES
+        .iter()
+        .filter(|(_, reducer)| reducer.is_only_in_streams())
+        .map(|(name, _)| *name);
+    flow_expr::stream_function_names()
+        .chain(aggregates)
+        .chain(["TYPEOF"])
+}
 
 /// Whether no query can call a function of this name in upper case, so that it can only have
 /// Flink's meaning.
 pub(crate) fn is_only_in_streams(upper: &str) -> bool {
     let stem = upper.split('_').next().unwrap_or_default();
-    let mut others = ONLY_IN_STREAMS.split_whitespace();
+    let mut others = stream_functions();
     WINDOWS.split(' ').any(|name| name == upper || name == stem) || others.any(|name| name == upper)
 }
 
@@ -95,7 +98,7 @@ impl Parser {
                 let hint = hint.to_uppercase();
                 return (hint.contains("OPTIONS") || hint.contains("STATE_TTL")).then_some(());
             }
-            (parser.is_lateral_unnest() || parser.is_call_of(ONLY_IN_STREAMS)).then_some(())
+            (parser.is_lateral_unnest() || parser.is_call_of(stream_functions())).then_some(())
         });
         !found.is_empty() || self.needs_event_time()
     }
@@ -103,13 +106,13 @@ impl Parser {
     pub(crate) fn needs_event_time(&mut self) -> bool {
         let found = self.survey(|parser| {
             let is_clause = parser.is("FOR SYSTEM_TIME") || parser.is("MATCH_RECOGNIZE (");
-            (is_clause || parser.is_call_of(WINDOWS)).then_some(())
+            (is_clause || parser.is_call_of(WINDOWS.split(' '))).then_some(())
         });
         !found.is_empty()
     }
 
-    fn is_call_of(&mut self, names: &str) -> bool {
-        let is_named = self.is("_ (") && names.split_whitespace().any(|name| self.is(name));
+    fn is_call_of(&mut self, mut names: impl Iterator<Item = &'static str>) -> bool {
+        let is_named = self.is("_ (") && names.any(|name| self.is(name));
         is_named && !self.is_column_list()
     }
 
