@@ -15,4 +15,4 @@ pub use group::{MARK, OtherUsers, TAKEOVER_DELAY, report_offsets};
 pub use pace::{Pace, TRANSACTION_TIMEOUT_KEY, parse_transaction_timeout};
 pub use reader::{Partitions, Polled, ReaderOptions, Start, TOPIC_ID, TopicReader, epoch_position};
 pub(crate) use writer::parse_compression;
-pub use writer::{Spread, TopicWriter, WriterOptions};
+pub use writer::{Spread, TopicWriter, WriterClient, WriterOptions};

@@ -64,17 +64,57 @@ pub struct TopicWriter {
     _task: JoinSet<()>,
 }
 
+/// A client that a writer either borrows while it opens, or shares for as long as it lives.
+#[doc(hidden)]
+pub trait WriterClient {
+    /// Returns the client, and a handle of it if it is shared.
+    fn parts(&self) -> (&Client, Option<&Arc<Client>>);
+}
+
+impl WriterClient for Client {
+    fn parts(&self) -> (&Client, Option<&Arc<Client>>) {
+        (self, None)
+    }
+}
+
+impl WriterClient for Arc<Client> {
+    fn parts(&self) -> (&Client, Option<&Arc<Client>>) {
+        (self, Some(self))
+    }
+}
+
+impl<T: WriterClient> WriterClient for &T {
+    fn parts(&self) -> (&Client, Option<&Arc<Client>>) {
+        T::parts(self)
+    }
+}
+
 impl TopicWriter {
-    /// For a topic that exists.
-    pub async fn open(client: &Arc<Client>, name: &str, options: WriterOptions) -> Result<Self> {
+    /// Opens a topic that exists. `client` is a `Client` or an `Arc<Client>`; only with the latter does
+    /// the writer use partitions that are added later.
+    pub async fn open(
+        client: &impl WriterClient,
+        name: &str,
+        options: WriterOptions,
+    ) -> Result<Self> {
+        let (client, shared) = client.parts();
         let topic = client.find_topic(name).await?;
         let topic = topic.ok_or_else(|| format!("topic '{name}' does not exist"))?;
-        Self::for_topic(client, &topic, options).await
+        Self::new(client, shared, &topic, options).await
     }
 
     /// For a topic that was just looked up or created.
     pub async fn for_topic(
         client: &Arc<Client>,
+        topic: &Topic,
+        options: WriterOptions,
+    ) -> Result<Self> {
+        Self::new(client, Some(client), topic, options).await
+    }
+
+    async fn new(
+        client: &Client,
+        shared: Option<&Arc<Client>>,
         topic: &Topic,
         options: WriterOptions,
     ) -> Result<Self> {
@@ -93,11 +133,13 @@ impl TopicWriter {
 
         let partition_count = Arc::new(AtomicUsize::new(count));
         let mut task = JoinSet::new();
-        task.spawn(count_partitions(
-            Arc::clone(client),
-            name.to_owned(),
-            Arc::clone(&partition_count),
-        ));
+        if let Some(client) = shared {
+            task.spawn(count_partitions(
+                Arc::clone(client),
+                name.to_owned(),
+                Arc::clone(&partition_count),
+            ));
+        }
         let mut writer = Self {
             name: name.into(),
             options,
