@@ -17,6 +17,7 @@ mod old_rows;
 mod pattern;
 mod prune;
 mod rank_limit;
+mod released;
 mod replay;
 mod table;
 
@@ -32,6 +33,7 @@ pub use node::{
     Rank, Role, Service, SortKey, SortedOver, Time, UnknownRows, WindowShape, Windows,
 };
 pub use pattern::{Pattern, Quantifier, Reference, Skip, Summary, Variable};
+pub use released::stores_rows_by_default;
 pub use replay::{Derivation, ReleaseTime, WindowedInput};
 pub use table::{Column, Position, Sink, Source, Table};
 
@@ -69,9 +71,11 @@ impl Plan {
     }
 
     /// Turns the operators of a script, as the planner made them, into those that run.
-    pub fn optimize(&mut self) {
+    /// `stores_rows` says whether a sink keeps what it gets, and so needs complete retractions.
+    #[doc(hidden)]
+    pub fn optimize_for(&mut self, stores_rows: &dyn Fn(&Table) -> bool) {
         let mut earlier = self.clone();
-        self.rewrite(true);
+        self.rewrite(true, stores_rows);
 
         let slides = |node: &Node| {
             matches!(
@@ -80,14 +84,14 @@ impl Plan {
             )
         };
         if self.nodes.iter().any(slides) {
-            earlier.rewrite(false);
+            earlier.rewrite(false, stores_rows);
             self.earlier = Some(Box::new(earlier));
         }
     }
 
     /// States are named and their columns fixed right after pruning, so that no later rewrite
     /// changes what a stored job has. A new rewrite must come after that point too.
-    fn rewrite(&mut self, may_slide: bool) {
+    fn rewrite(&mut self, may_slide: bool, stores_rows: &dyn Fn(&Table) -> bool) {
         let stored = self.prune_for_state(may_slide);
         self.named_states = self.describe_states();
 
@@ -95,6 +99,7 @@ impl Plan {
         self.prune_around_state(&stored, &moved);
         self.apply_late_guards();
         self.track_old_rows();
+        self.require_old_rows(stores_rows);
         self.drop_unreachable();
 
         self.extend_lives_of_old_rows();

@@ -12,7 +12,7 @@ use flow_model::{Changelog, Need, Value};
 
 use crate::builder::{Builder, Readers};
 use crate::expressions::{columns, is_computed, is_random, is_unused, is_volatile};
-use crate::{Keyed, Node, OldRows, Operator, Plan, UnknownRows};
+use crate::{Keyed, Node, OldRows, Operator, Plan, Table, UnknownRows};
 
 type Columns = BTreeSet<usize>;
 
@@ -75,18 +75,16 @@ impl Plan {
         for (source, column) in identifying {
             self.sources[source].needs[column] = Need::All;
         }
-        self.require_old_rows();
     }
 
     /// Marks the sources whose changes reach a sink of changes without passing any state.
-    fn require_old_rows(&mut self) {
+    pub(crate) fn require_old_rows(&mut self, stores_rows: &dyn Fn(&Table) -> bool) {
         let mut is_passed_on = vec![false; self.nodes.len()];
         for (index, node) in self.nodes.iter().enumerate().rev() {
             let passes_on = match node.operator {
                 Operator::Sink(sink) => {
-                    let connector = self.sinks[sink].table.options.get("connector");
-                    self.sinks[sink].changelog == Changelog::Retract
-                        && !matches!(connector, Some("print" | "blackhole"))
+                    let sink = &self.sinks[sink];
+                    sink.changelog == Changelog::Retract && stores_rows(&sink.table)
                 }
                 Operator::Source(source, _) => {
                     let source = &mut self.sources[source];

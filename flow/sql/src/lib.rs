@@ -103,6 +103,12 @@ pub trait Connectors {
         false
     }
 
+    /// Whether a sink keeps its rows, as opposed to printing or discarding them.
+    #[doc(hidden)]
+    fn stores_rows(&self, sink: &Table) -> bool {
+        flow_plan::stores_rows_by_default(sink)
+    }
+
     /// Whether reading `source` ends with the rows that exist at the start, and `sink` adds to
     /// them.
     fn misses_writes(&self, _source: &Table, _sink: &Table) -> bool {

@@ -67,6 +67,7 @@ impl TryFrom<Value> for Start {
 }
 
 /// What to read of a topic.
+#[derive(Clone)]
 pub struct ReaderOptions {
     /// Which partitions.
     pub partitions: Partitions,

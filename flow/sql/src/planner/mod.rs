@@ -233,7 +233,7 @@ impl<'a> Planner<'a> {
                 _ => {}
             }
         }
-        plan.optimize();
+        plan.optimize_for(&|sink| self.connectors.stores_rows(sink));
         if let Some(sink) = plan.sink_with_volatile_join() {
             let table = &plan.sinks[sink].table;
             return fail(

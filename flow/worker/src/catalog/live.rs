@@ -30,9 +30,6 @@ impl LiveCatalog {
     /// What it says about each table if the cluster does not respond.
     pub(crate) const UNREACHABLE: &str =
         "it is not declared, and the cluster's topics cannot be listed";
-    /// The same for a table of an Iceberg catalog.
-    pub(crate) const ICEBERG_UNREACHABLE: &str =
-        "it is not declared, and its catalog does not respond";
 
     /// With `rights`, it has only the tables that they allow.
     pub(crate) fn new(cluster: ClusterConfig, rights: Option<Arc<Rights>>) -> Arc<Self> {

@@ -8,7 +8,7 @@ use flow_model::Options;
 use flow_sql::{Access, Catalog};
 
 use super::{LiveCatalog, lock};
-use crate::connectors::{iceberg, sink_location};
+use crate::connectors::{iceberg, location_of};
 
 /// Each answer of a catalog, by its question. Both are part of stored jobs.
 pub(crate) type Definitions = BTreeMap<String, String>;
@@ -94,7 +94,7 @@ impl Catalog for PinnedCatalog {
     fn iceberg_table(&self, options: &Options) -> Result<Option<String>, String> {
         match self.asks_iceberg {
             true => iceberg::declaration(options),
-            false => self.answer(sink_location(options), |live| live.iceberg_table(options)),
+            false => self.answer(location_of(options), |live| live.iceberg_table(options)),
         }
     }
 

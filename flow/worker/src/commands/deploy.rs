@@ -146,7 +146,7 @@ async fn store(
         .into());
     }
 
-    let manifest = Manifest::of_job(job);
+    let manifest = job.manifest();
     for (action, state) in manifest.changes(stored.as_ref(), reset) {
         print(format_args!("{action:<8}{state}"))?;
     }

@@ -7,7 +7,7 @@ use super::{deploy, print};
 use crate::Result;
 use crate::catalog::LiveCatalog;
 use crate::cluster::ClusterConfig;
-use crate::connectors::{guarantee, kafka, location};
+use crate::connectors::{CATALOG_UNREACHABLE, guarantee, kafka, location};
 use crate::handover::assessment::Assessment;
 use crate::handover::continuation;
 use crate::job::{Job, Purpose, check_name};
@@ -23,7 +23,7 @@ pub(super) fn check_script(script: &ScriptFile, connection: &Connection) -> Resu
         Err(error) => error.to_string(),
     };
 
-    let causes = [LiveCatalog::UNREACHABLE, LiveCatalog::ICEBERG_UNREACHABLE];
+    let causes = [LiveCatalog::UNREACHABLE, CATALOG_UNREACHABLE];
     let is_unreachable = |text: &str| causes.iter().any(|it| text.contains(it));
     // A view over such a table is missing in turn.
     let is_unverified = |line: &str| is_unreachable(line) || line.contains(": table or view `");

@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use super::arguments::Resources;
 use super::watch::Watch;
 use crate::cluster::ClusterConfig;
+use crate::connectors::{Output, capabilities};
 use crate::fleet::foreground::Announcement;
 use crate::fleet::registry::process_name;
 use crate::fleet::worker::{self, WorkerConfig};
@@ -80,7 +81,7 @@ async fn run_until(
         .plan
         .sinks
         .iter()
-        .any(|sink| sink.table.options.get("connector") == Some("print"));
+        .any(|sink| capabilities(&sink.table).is_some_and(|it| it.output == Output::Printed));
     let progress = if prints && std::io::stdout().is_terminal() {
         ProgressBar::hidden()
     } else {

@@ -126,9 +126,7 @@ async fn may_start_afresh(
             .sinks
             .iter()
             .all(|it| stored.writes(&location(&it.table)))
-            && Manifest::of_job(job)
-                .continue_from(Some(&stored), name)
-                .is_ok()
+            && job.manifest().continue_from(Some(&stored), name).is_ok()
     };
     if job.is_some_and(fits) {
         return Ok(false);
@@ -310,7 +308,7 @@ impl Handover<'_> {
             .into());
         }
         let stored = changelog::read_manifest(&self.registry.client, name).await?;
-        let manifest = Manifest::of_job(&self.job).continue_from(stored.as_ref(), name);
+        let manifest = self.job.manifest().continue_from(stored.as_ref(), name);
         let manifest = manifest.map_err(|error| format!("{error}\n{AS_WRITTEN}"))?;
         manifest.apply_to(Arc::make_mut(&mut self.job.plan));
 

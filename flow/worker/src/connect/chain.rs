@@ -16,8 +16,8 @@ use thalweg_smartmodule_host::{
 };
 use thalweg_wire::messages::DescribeSmartModulesRequest;
 
-use super::graph::Graph;
 use super::runtime::{Claim, Runtime};
+use super::table_job::{CountStep, Transforms};
 use crate::clock;
 use crate::job::cache_directory;
 
@@ -205,13 +205,13 @@ impl Chain {
         }
         Ok(Self(steps))
     }
+}
 
-    /// The records that `record` becomes. The inner error says why it is a bad record. Without a
-    /// graph, it is not counted.
-    pub(super) fn apply(
+impl Transforms for Chain {
+    fn apply(
         &mut self,
         record: &Record,
-        mut graph: Option<&mut Graph>,
+        count: &mut CountStep<'_>,
     ) -> Result<Result<Vec<Record>, String>> {
         let mut records = Cow::Borrowed(std::slice::from_ref(record));
         for (index, (name, step)) in self.0.iter_mut().enumerate() {
@@ -220,9 +220,7 @@ impl Chain {
                 let (started, before) = (clock::now(), next.len());
                 let applied = step.apply(record, &mut next)?;
                 let outputs = applied.is_ok().then(|| next.len() - before);
-                if let Some(graph) = &mut graph {
-                    graph.transformed(index, outputs, started.elapsed());
-                }
+                count(index, outputs, started.elapsed());
                 if let Err(cause) = applied {
                     return Ok(Err(format!("{name}: {cause}")));
                 }

@@ -4,7 +4,7 @@
 //! row is current if the topic still has a record that the connector has applied to it.
 
 use flow_connect::Result;
-use flow_connect::kafka::{Start, TopicReader};
+use flow_connect::kafka::TopicReader;
 use flow_connect::source::Positions;
 use flow_connect::table::TableSink;
 use flow_iceberg::write::Offsets;
@@ -13,7 +13,7 @@ use thalweg_client::OffsetAt;
 use super::offsets::list_offsets;
 use super::placement::Placement;
 use super::recall::recall_keys;
-use super::runtime::Runtime;
+use super::table::Runtime;
 use super::table_start::open_sink;
 
 /// Reports a gap unless the partitions in `complete` show that each row of the table is current.
@@ -23,20 +23,17 @@ pub(super) async fn compare_keys(
     section: &TableSink,
     complete: &Offsets,
 ) -> Result<()> {
-    let (context, client) = (runtime.context, &runtime.claim.client);
+    let (context, client) = (runtime.context, runtime.job.client());
     let topic = &context.topic;
     context.log("unread records were compacted; comparing the table's keys with the topic's");
     // This sink never commits, so the records ahead of the table add no columns out of turn.
-    let memory_bytes = runtime.environment.memory.table_writer() / 2;
+    let memory_bytes = runtime.job.memory_bytes() / 2;
     let mut sink = open_sink(runtime, section, memory_bytes).await?;
     if sink.writer().is_none() {
         return Err(format!("table {} was dropped", section.table).into());
     }
 
-    let options = runtime
-        .file
-        .meta
-        .reader_options_from(Start::FromBeginning(0));
+    let options = runtime.reader_options.clone();
     let mut reader = TopicReader::open(client, topic, &options, &Positions::new()).await?;
     let mut starts = list_offsets(client, topic, complete, OffsetAt::Earliest).await?;
     let ends = list_offsets(client, topic, complete, OffsetAt::LastStable).await?;

@@ -25,13 +25,15 @@ impl Graph {
         }
     }
 
-    /// Counts one record that the transform at `index` took. `outputs` is none for a bad record.
-    pub(super) fn transformed(&mut self, index: usize, outputs: Option<usize>, time: Duration) {
-        let (status, busy) = &mut self.steps[index + 1];
-        status.rows_in += 1;
-        status.rows_out += outputs.unwrap_or(0) as u64;
-        status.bad_records += u64::from(outputs.is_none());
-        *busy += time;
+    /// Returns the function that counts each record that a transform takes.
+    pub(super) fn counter(&mut self) -> impl FnMut(usize, Option<usize>, Duration) {
+        |index, outputs, time| {
+            let (status, busy) = &mut self.steps[index + 1];
+            status.rows_in += 1;
+            status.rows_out += outputs.unwrap_or(0) as u64;
+            status.bad_records += u64::from(outputs.is_none());
+            *busy += time;
+        }
     }
 
     /// Adds time spent waiting for the destination.

@@ -23,7 +23,9 @@ mod runtime;
 mod sink;
 mod source;
 #[cfg(feature = "iceberg")]
-mod table;
+pub(crate) mod table;
+mod table_host;
+pub(crate) mod table_job;
 #[cfg(feature = "iceberg")]
 mod table_start;
 
@@ -33,13 +35,12 @@ use std::time::Duration;
 
 use clap::Args;
 use flow_connect::{Connector, Direction, ErrorPolicy};
-#[cfg(feature = "iceberg")]
-use flow_iceberg::topic::check as check_table;
 use flow_plan::{Plan, Settings};
 
 pub(crate) use runtime::{Claim, run};
 
 use crate::Result;
+use crate::connectors::iceberg;
 use crate::job::{Job, Script, legal_name};
 
 /// What a process gives the connectors that it runs.
@@ -62,11 +63,6 @@ pub(crate) struct ConnectorJob {
     directory: PathBuf,
 }
 
-#[cfg(not(feature = "iceberg"))]
-fn check_table(_: &flow_connect::table::TableSink) -> Result<(), &'static str> {
-    Err("this worker was built without the feature `iceberg`")
-}
-
 impl Script {
     /// None unless it is a connector file.
     pub(crate) fn plan_connector(&self, name: Option<&str>) -> Result<Option<Job>> {
@@ -75,7 +71,8 @@ impl Script {
             return Ok(None);
         };
         if let Direction::Table(section) = &file.direction {
-            check_table(section).map_err(|cause| format!("{}: iceberg: {cause}", self.file))?;
+            iceberg::check_section(section)
+                .map_err(|cause| format!("{}: iceberg: {cause}", self.file))?;
         }
         let plan = Plan::new(Settings::new(self.default_zone()?));
         let mut job = self.job(plan, Some(name.unwrap_or(&legal_name(&file.meta.name))))?;

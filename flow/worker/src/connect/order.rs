@@ -13,7 +13,8 @@ use tokio::time::Instant;
 use super::merge::Merge;
 use super::offsets::{has_reached, list_offsets};
 use super::recall::recall_keys;
-use super::runtime::{Runtime, TICK};
+use super::table::Runtime;
+use super::table_job::TICK;
 
 pub(super) struct Order {
     pub(super) merge: Merge,

@@ -5,9 +5,8 @@ use flow_connect::{Error, Record, Result};
 use flow_iceberg::topic::{Origin, TopicSink};
 use flow_iceberg::write::Offsets;
 
-use super::chain::Chain;
 use super::offsets::as_positions;
-use super::runtime::Runtime;
+use super::table::Runtime;
 
 /// Shows the writer the keys of each partition from its start to its end, or without one to the end
 /// of the log. It moves the reader. `inspect` sees each record before the transforms.
@@ -29,7 +28,7 @@ pub(super) async fn recall_keys(
         return Ok(());
     }
 
-    let mut chain = Chain::load(runtime, &as_positions(starts)).await?;
+    let mut chain = runtime.job.load_transforms(&as_positions(starts)).await?;
     for (partition, start) in &unread {
         reader.seek(*partition, *start);
     }
@@ -39,7 +38,7 @@ pub(super) async fn recall_keys(
             for record in polled.records.iter().filter(|it| it.offset < Some(end)) {
                 inspect(partition, record);
                 let mut is_change = false;
-                for output in chain.apply(record, None)?.unwrap_or_default() {
+                for output in chain.apply(record, &mut |_, _, _| {})?.unwrap_or_default() {
                     is_change |= recall(sink, partition, &output).await?;
                 }
                 if !is_change && record.offset < passed.get(&partition).copied() {

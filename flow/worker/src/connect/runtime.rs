@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flow_connect::kafka::{TopicWriter, WriterOptions};
+use flow_connect::kafka::{Start, TopicWriter, WriterOptions};
 use flow_connect::source::Positions;
 use flow_connect::{self as connect, Connector, Context, Direction, ErrorPolicy, Record, Secrets};
 use serde_json::Value;
@@ -13,15 +13,15 @@ use thalweg_client::{Batch, Client, TopicPartition};
 use tokio::time::sleep;
 
 use super::graph::Graph;
+use super::table_job::{Interruption, TICK};
 use super::{ConnectorJob, sink, source};
+use crate::connectors::iceberg;
 use crate::epoch::{Epoch, Route};
 use crate::job::{Control, Environment, Job, Phase, SourceStatus};
 use crate::state::changelog::{self, Changelog};
 use crate::state::{Checkpoints, LocalStore};
 use crate::{Error, Result, clock};
 
-/// How often an idle connector looks for a stop and updates its status.
-pub(super) const TICK: Duration = Duration::from_millis(100);
 /// How long a stop waits for the other system. Giving up is as safe as a crash.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// After these, only every thousandth skipped record is logged.
@@ -40,26 +40,6 @@ pub(crate) struct Claim {
     pub(crate) token: u64,
 }
 
-/// Why a connector has to be opened again, if it is not ended.
-pub(super) enum Interruption {
-    /// The other system failed.
-    Connector(connect::Error),
-    /// A commit failed, so the job is claimed again.
-    Job(Error),
-}
-
-impl From<connect::Error> for Interruption {
-    fn from(error: connect::Error) -> Self {
-        Self::Connector(error)
-    }
-}
-
-impl From<Error> for Interruption {
-    fn from(error: Error) -> Self {
-        Self::Job(error)
-    }
-}
-
 impl From<connect::Error> for Error {
     fn from(error: connect::Error) -> Self {
         match error {
@@ -75,7 +55,6 @@ pub(super) struct Runtime<'a> {
     pub(super) file: &'a Connector,
     pub(super) context: &'a Context,
     pub(super) control: &'a Control,
-    #[cfg(feature = "iceberg")]
     pub(super) environment: &'a Environment,
     pub(super) claim: Claim,
     checkpoints: Checkpoints,
@@ -139,7 +118,6 @@ pub(crate) async fn run(
         file,
         context: &context,
         control,
-        #[cfg(feature = "iceberg")]
         environment,
         claim,
         checkpoints,
@@ -188,10 +166,14 @@ impl Runtime<'_> {
             let result = match &file.direction {
                 Direction::Source(source) => source::run(self, &**source).await,
                 Direction::Sink(sink) => sink::run(self, &**sink).await,
-                #[cfg(feature = "iceberg")]
-                Direction::Table(table) => Box::pin(super::table::run(self, table)).await,
-                #[cfg(not(feature = "iceberg"))]
-                Direction::Table(_) => unreachable!("planning has refused it"),
+                Direction::Table(section) => {
+                    let (context, options) = (
+                        self.context,
+                        file.meta.reader_options_from(Start::FromBeginning(0)),
+                    );
+                    let written = Box::pin(iceberg::write_topic(self, context, section, options));
+                    written.await.map(|()| Phase::Stopped)
+                }
             };
             let (cause, pause_min) = match result {
                 Ok(phase) => return Ok(phase),

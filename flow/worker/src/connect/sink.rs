@@ -12,7 +12,8 @@ use thalweg_client::{LeaderEpochs, TopicPartition};
 use tokio::time::{Instant, timeout};
 
 use super::chain::Chain;
-use super::runtime::{Interruption, Runtime, TICK};
+use super::runtime::Runtime;
+use super::table_job::{Interruption, TICK, Transforms};
 use crate::epoch::Epoch;
 use crate::job::Phase;
 use crate::state::owner::Owner;
@@ -147,7 +148,7 @@ impl Pump<'_, '_> {
         for input in inputs {
             let checked = self
                 .chain
-                .apply(input, Some(&mut self.runtime.graph))?
+                .apply(input, &mut self.runtime.graph.counter())?
                 .and_then(|records| {
                     records
                         .iter()

@@ -10,7 +10,8 @@ use flow_connect::{ErrorPolicy, Record};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::chain::Chain;
-use super::runtime::{Interruption, Runtime, TICK};
+use super::runtime::Runtime;
+use super::table_job::{Interruption, TICK, Transforms};
 use crate::epoch::Epoch;
 use crate::job::Phase;
 use crate::{Error, clock};
@@ -120,7 +121,7 @@ impl Pump<'_, '_> {
     fn transform(&mut self, record: &Record) -> Result<Result<Vec<Record>, String>, Interruption> {
         Ok(self
             .chain
-            .apply(record, Some(&mut self.runtime.graph))?
+            .apply(record, &mut self.runtime.graph.counter())?
             .and_then(|records| {
                 records
                     .iter()

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use flow_connect::kafka::{Polled, Start, TOPIC_ID, TopicReader, epoch_position};
+use flow_connect::kafka::{Polled, ReaderOptions, TOPIC_ID, TopicReader, epoch_position};
 use flow_connect::source::position;
 use flow_connect::table::TableSink;
-use flow_connect::{Error, ErrorPolicy, Record};
+use flow_connect::{Context, Error, Record};
 use flow_iceberg::topic::{Origin, TopicSink};
 use flow_iceberg::write::Offsets;
 use serde::{Deserialize, Serialize};
@@ -16,17 +16,16 @@ use serde_json::json;
 use thalweg_client::{LeaderEpochs, OffsetAt, TopicPartition};
 use tokio::time::{Instant, timeout};
 
-use super::chain::Chain;
 use super::compaction::{CompactionWatch, History, Need};
 use super::comparison::compare_keys;
 use super::merge::Run;
 use super::offsets::{as_positions, list_offsets};
 use super::order::Order;
-use super::runtime::{Interruption, Runtime, TICK};
+use super::table_job::{Interruption, TICK, TableJob, Transforms};
 use super::table_start::{
     first_offsets, offsets_of_other_jobs, open_sink, warn_of_deleted_records,
 };
-use crate::job::{Phase, TableStatus};
+use crate::job::TableStatus;
 
 const TABLE_UUID: &str = "table";
 const COMPACTION: &str = "compaction";
@@ -47,11 +46,18 @@ struct Place {
     output: usize,
 }
 
+/// The job that runs the connector, and what its file says of the topic.
+pub(super) struct Runtime<'a> {
+    pub(super) job: &'a mut dyn TableJob,
+    pub(super) context: &'a Context,
+    pub(super) reader_options: ReaderOptions,
+}
+
 struct Drain<'a, 'b> {
     runtime: &'a mut Runtime<'b>,
     section: &'a TableSink,
     sink: TopicSink<'a>,
-    chain: Chain,
+    chain: Box<dyn Transforms>,
     compaction: CompactionWatch<'a>,
     /// Only if rows replace each other, and come from several partitions.
     order: Option<Order>,
@@ -71,16 +77,21 @@ struct Drain<'a, 'b> {
     newly_set_aside: usize,
 }
 
-pub(super) async fn run<'a>(
-    runtime: &'a mut Runtime<'_>,
-    section: &'a TableSink,
-) -> Result<Phase, Interruption> {
-    let (context, client) = (runtime.context, Arc::clone(&runtime.claim.client));
-    let memory_bytes = runtime.environment.memory.table_writer();
-    let mut options = runtime
-        .file
-        .meta
-        .reader_options_from(Start::FromBeginning(0));
+/// Writes the job's topic to the table of `section`, until the job is stopped or interrupted.
+pub(crate) async fn write_topic(
+    job: &mut dyn TableJob,
+    context: &Context,
+    section: &TableSink,
+    reader_options: ReaderOptions,
+) -> Result<(), Interruption> {
+    let runtime = &mut Runtime {
+        job,
+        context,
+        reader_options,
+    };
+    let (context, client) = (runtime.context, Arc::clone(runtime.job.client()));
+    let memory_bytes = runtime.job.memory_bytes();
+    let mut options = runtime.reader_options.clone();
     // The client has this in its cache, and the reader refreshes it.
     let count_partitions =
         async || Ok::<_, Error>(client.topic(&context.topic).await?.partitions.len());
@@ -90,11 +101,11 @@ pub(super) async fn run<'a>(
         options.fetch_bytes = options.fetch_bytes.min(share as i32);
     }
     let mut reader =
-        TopicReader::open(&client, &context.topic, &options, &runtime.positions).await?;
+        TopicReader::open(&client, &context.topic, &options, runtime.job.positions()).await?;
     let partitions = count_partitions().await?;
 
     let mut sink = open_sink(runtime, section, memory_bytes).await?;
-    let known: Option<String> = position(&runtime.positions, TABLE_UUID)?;
+    let known: Option<String> = position(runtime.job.positions(), TABLE_UUID)?;
     if known.is_some() && known != sink.writer().map(|writer| writer.uuid()) {
         let cause = format!(
             "table {} was dropped or replaced; --reset starts over",
@@ -118,7 +129,7 @@ pub(super) async fn run<'a>(
     };
     let mut offsets = first_offsets(runtime, &reader.starts, &log_starts, &stored, &of_others)?;
 
-    let history = match position(&runtime.positions, COMPACTION)? {
+    let history = match position(runtime.job.positions(), COMPACTION)? {
         Some(history) => history,
         None => History::after_reset(sink.compaction_note()?),
     };
@@ -129,7 +140,7 @@ pub(super) async fn run<'a>(
     };
     // The rows of another job can need the deletions that this one reads.
     let is_backfill = stored.is_empty() && (of_others.is_empty() || need == Need::Appends);
-    if is_backfill && has_upserts(section) && !runtime.positions.contains_key(TOPIC_ID) {
+    if is_backfill && has_upserts(section) && !runtime.job.positions().contains_key(TOPIC_ID) {
         warn_of_deleted_records(context, &log_starts);
     }
     let compaction =
@@ -137,7 +148,7 @@ pub(super) async fn run<'a>(
 
     let mut order = None;
     if has_upserts(section) && offsets.len() > 1 {
-        let start = position(&runtime.positions, ROUND_START)?;
+        let start = position(runtime.job.positions(), ROUND_START)?;
         let resumed = Order::resume(
             runtime,
             &mut sink,
@@ -157,7 +168,7 @@ pub(super) async fn run<'a>(
     let mut drain = Drain {
         section,
         sink,
-        chain: Chain::load(runtime, &as_positions(&offsets)).await?,
+        chain: runtime.job.load_transforms(&as_positions(&offsets)).await?,
         compaction,
         order,
         partitions,
@@ -167,19 +178,21 @@ pub(super) async fn run<'a>(
         staged: offsets,
         staged_rows: 0,
         epochs: BTreeMap::new(),
-        set_aside: position(&runtime.positions, SET_ASIDE)?.unwrap_or_default(),
+        set_aside: position(runtime.job.positions(), SET_ASIDE)?.unwrap_or_default(),
         newly_set_aside: 0,
         runtime,
     };
     // Set any earlier, a failed start would make the next one take all partitions as added.
     let topic_id = Some(reader.id.clone().into());
-    drain.runtime.set_position(TOPIC_ID.to_owned(), topic_id);
+    drain
+        .runtime
+        .job
+        .set_position(TOPIC_ID.to_owned(), topic_id);
     drain.checkpoint().await?;
-    drain.runtime.set_running();
+    drain.runtime.job.set_running();
     let result = drain.run(reader).await;
     if result.is_err() {
-        let status = &drain.runtime.control.status;
-        status.send_modify(|status| status.tables.iter_mut().for_each(|it| it.lag = None));
+        drain.runtime.job.forget_lag();
     }
     if !matches!(result, Err(Interruption::Job(_))) {
         drain.checkpoint().await?;
@@ -192,11 +205,11 @@ fn has_upserts(section: &TableSink) -> bool {
 }
 
 impl Drain<'_, '_> {
-    async fn run(&mut self, mut reader: TopicReader) -> Result<Phase, Interruption> {
+    async fn run(&mut self, mut reader: TopicReader) -> Result<(), Interruption> {
         let idle_interval = self.section.commit_interval().max(IDLE_CHECK_INTERVAL_MIN);
         let (mut due, mut checked) = (None, Instant::now());
         loop {
-            let is_last = self.runtime.control.should_stop();
+            let is_last = self.runtime.job.should_stop();
             let wait = due.map_or(TICK, |due: Instant| TICK.min(due - Instant::now()));
             for polled in timeout(wait, reader.poll())
                 .await
@@ -209,7 +222,7 @@ impl Drain<'_, '_> {
                 due = Some(Instant::now() + self.section.commit_interval());
             }
             let has_advanced = self.compaction.advance(&self.committed).await?;
-            if has_advanced || self.runtime.has_dead_letters() {
+            if has_advanced || self.runtime.job.has_dead_letters() {
                 self.checkpoint().await?;
             }
 
@@ -223,7 +236,7 @@ impl Drain<'_, '_> {
                 self.report(reader.lag());
             }
             if is_last {
-                return Ok(Phase::Stopped);
+                return Ok(());
             }
             self.compare_if_due().await?;
             // A rollback must be noticed before an expiry can remove its traces.
@@ -241,7 +254,7 @@ impl Drain<'_, '_> {
         let Some(complete) = self.compaction.due_comparison(&self.committed) else {
             return Ok(());
         };
-        let may_filter = !self.runtime.file.transforms.is_empty() || self.compaction.is_view();
+        let may_filter = self.runtime.job.has_transforms() || self.compaction.is_view();
         if may_filter && self.compaction.has_lagged() {
             self.runtime.context.log(
                 "warning: compaction has removed unread records, so the table may lack the rows of \
@@ -277,7 +290,7 @@ impl Drain<'_, '_> {
 
     async fn stage_merged(&mut self, reader: &mut TopicReader) -> Result<(), Interruption> {
         if let Some(order) = &mut self.order {
-            let (client, topic) = (&self.runtime.claim.client, &self.runtime.context.topic);
+            let (client, topic) = (self.runtime.job.client(), &self.runtime.context.topic);
             order.begin_round(client, topic, &reader.starts).await?;
         }
         while let Some(order) = &mut self.order {
@@ -294,8 +307,7 @@ impl Drain<'_, '_> {
 
     async fn stage(&mut self, run: Run) -> Result<(), Interruption> {
         let polled = &*run.polled;
-        let (partition, has_transforms) =
-            (polled.partition, !self.runtime.file.transforms.is_empty());
+        let (partition, has_transforms) = (polled.partition, self.runtime.job.has_transforms());
         if run.records.start == 0 {
             self.epochs.insert(partition, polled.leader_epochs.clone());
         }
@@ -312,13 +324,13 @@ impl Drain<'_, '_> {
                 Box::pin(self.commit()).await?;
             }
 
-            self.runtime.rows_in += 1;
+            self.runtime.job.count_input();
             if !has_transforms {
                 self.stage_record(place, input, &polled.records[at + 1..])
                     .await?;
                 continue;
             }
-            match self.chain.apply(input, Some(&mut self.runtime.graph))? {
+            match self.runtime.job.transform(&mut *self.chain, input)? {
                 Ok(outputs) => {
                     for (output, record) in outputs.iter().enumerate() {
                         self.stage_record(Place { output, ..place }, record, &[])
@@ -370,10 +382,10 @@ impl Drain<'_, '_> {
     ) -> Result<(), Interruption> {
         let origin = TopicPartition::new(&*self.runtime.context.topic, place.partition);
         let origin = format!("{origin} offset");
-        if self.runtime.file.meta.error_policy() != ErrorPolicy::Stop {
+        if !self.runtime.job.stops_at_bad_records() {
             self.set_aside.insert(place);
             self.newly_set_aside += 1;
-            return Ok(self.runtime.set_aside(&origin, record, cause)?);
+            return Ok(self.runtime.job.set_aside(&origin, record, cause)?);
         }
 
         // No offset lies between two outputs of one record.
@@ -381,7 +393,7 @@ impl Drain<'_, '_> {
             self.staged.insert(place.partition, place.offset);
             self.commit().await?;
         }
-        Err(self.runtime.stop_at(&origin, record, cause).into())
+        Err(self.runtime.job.stop_at(&origin, record, cause).into())
     }
 
     async fn commit(&mut self) -> Result<(), Interruption> {
@@ -402,8 +414,8 @@ impl Drain<'_, '_> {
             Some(writer) => writer.commit(self.staged.clone()).await?,
             None => self.starts = self.staged.clone(),
         }
-        self.runtime.graph.wrote(started.elapsed());
-        self.runtime.rows_out += std::mem::take(&mut self.staged_rows);
+        let rows = std::mem::take(&mut self.staged_rows);
+        self.runtime.job.count_output(rows, started.elapsed());
         (self.committed, self.newly_set_aside) = (self.staged.clone(), 0);
         self.order.iter_mut().for_each(Order::on_committed);
         self.checkpoint().await?;
@@ -411,7 +423,7 @@ impl Drain<'_, '_> {
         if let Some(writer) = self
             .sink
             .writer()
-            .filter(|_| !self.runtime.control.should_stop())
+            .filter(|_| !self.runtime.job.should_stop())
             && let Err(cause) = writer.maintain().await
         {
             self.runtime
@@ -424,7 +436,7 @@ impl Drain<'_, '_> {
     /// An added partition can have changes that belong before the staged ones.
     async fn check_partitions(&self) -> Result<(), Error> {
         let name = &self.runtime.context.topic;
-        let topic = self.runtime.claim.client.refreshed(name, false).await?;
+        let topic = self.runtime.job.client().refreshed(name, false).await?;
         if topic.partitions.len() > self.partitions {
             return Err(Error::Unavailable(format!(
                 "topic '{name}' has new partitions"
@@ -436,31 +448,39 @@ impl Drain<'_, '_> {
     async fn checkpoint(&mut self) -> Result<(), Interruption> {
         let runtime = &mut *self.runtime;
         for (partition, start) in &self.starts {
-            runtime.set_position(partition.to_string(), Some((*start).into()));
+            runtime
+                .job
+                .set_position(partition.to_string(), Some((*start).into()));
             if let Some(epochs) = self.epochs.get(partition) {
                 let (name, value) = epoch_position(*partition, *start, epochs);
-                runtime.set_position(name, value);
+                runtime.job.set_position(name, value);
             }
         }
-        runtime.set_position(
+        runtime.job.set_position(
             TABLE_UUID.to_owned(),
             self.sink.writer().map(|it| it.uuid().into()),
         );
         self.set_aside
             .retain(|place| Some(&place.offset) >= self.committed.get(&place.partition));
-        runtime.set_position(SET_ASIDE.to_owned(), Some(json!(self.set_aside)));
+        runtime
+            .job
+            .set_position(SET_ASIDE.to_owned(), Some(json!(self.set_aside)));
         let history = Some(json!(self.compaction.history));
-        runtime.set_position(COMPACTION.to_owned(), history);
+        runtime.job.set_position(COMPACTION.to_owned(), history);
         let round_start = self
             .order
             .as_ref()
             .map_or(&self.committed, |it| &it.committed_round_start);
-        runtime.set_position(ROUND_START.to_owned(), Some(json!(round_start)));
+        runtime
+            .job
+            .set_position(ROUND_START.to_owned(), Some(json!(round_start)));
         // A change makes this a transaction, in which a process learns that it has a successor.
         let sums = [&self.committed, &self.staged].map(|it| it.values().sum::<i64>());
-        runtime.set_position("progress".to_owned(), Some(json!(sums)));
+        runtime
+            .job
+            .set_position("progress".to_owned(), Some(json!(sums)));
 
-        Ok(runtime.commit_offsets(&self.committed).await?)
+        Ok(runtime.job.commit_offsets(&self.committed).await?)
     }
 
     /// Staged records count as lag, since no reader of the table sees them.
@@ -476,10 +496,6 @@ impl Drain<'_, '_> {
             snapshot_id: last.map(|it| it.snapshot_id.to_string()),
             committed_at_ms: last.map(|it| it.timestamp_ms),
         };
-        self.runtime.report(lag);
-        self.runtime
-            .control
-            .status
-            .send_modify(|status| status.tables = vec![table]);
+        self.runtime.job.report_table(table);
     }
 }

@@ -9,7 +9,7 @@ use flow_connect::{Context, Result};
 use flow_iceberg::topic::TopicSink;
 use flow_iceberg::write::Offsets;
 
-use super::runtime::Runtime;
+use super::table::Runtime;
 use crate::connectors::kafka::registry;
 
 pub(super) async fn open_sink<'a>(
@@ -17,7 +17,7 @@ pub(super) async fn open_sink<'a>(
     section: &'a TableSink,
     memory_bytes: usize,
 ) -> Result<TopicSink<'a>> {
-    let registry = registry::of_process(&runtime.environment.cluster, None)?;
+    let registry = registry::of_process(runtime.job.cluster(), None)?;
     TopicSink::open(section, runtime.context, Arc::new(registry), memory_bytes).await
 }
 
@@ -53,10 +53,10 @@ pub(super) fn first_offsets(
     stored: &Offsets,
     of_other_jobs: &Offsets,
 ) -> Result<Offsets> {
-    let has_begun = !stored.is_empty() || runtime.positions.contains_key(TOPIC_ID);
+    let has_begun = !stored.is_empty() || runtime.job.positions().contains_key(TOPIC_ID);
     let mut offsets = Offsets::new();
     for (&partition, &start) in starts {
-        let is_added = has_begun && !runtime.positions.contains_key(&partition.to_string());
+        let is_added = has_begun && !runtime.job.positions().contains_key(&partition.to_string());
         let first = start.max(log_starts[&partition]);
         let inherited = of_other_jobs.get(&partition).copied().unwrap_or(0);
         let needed = match stored.get(&partition) {

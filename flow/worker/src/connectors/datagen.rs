@@ -4,11 +4,15 @@ use std::num::NonZeroU64;
 use std::time::Instant;
 
 use fastrand::Rng;
-use flow_model::{DataType, Options, Row, Timestamp, Value, Zone, decimal};
-use flow_plan::Table;
+use flow_engine::LookupTable;
+use flow_model::{Changelog, DataType, Options, Row, Timestamp, Value, Zone, decimal};
+use flow_plan::{Lookup, Plan, Table};
 
-use super::faker::{Faker, is_faker};
-use super::{Availability, Context, Emit, Source, TypedOptions};
+use super::faker::{Faker, FakerLookup, is_faker, missing_word_lists};
+use super::{
+    Availability, Capabilities, ConsoleAccess, Context, Emit, Output, Source, TableConnector,
+    TypedOptions,
+};
 use crate::epoch::Epoch;
 use crate::state::Checkpoints;
 use crate::{Result, clock};
@@ -44,10 +48,12 @@ impl Datagen {
             .map_or(ROWS_PER_SECOND, NonZeroU64::get);
         let mut datagen = Self {
             columns: Vec::new(),
-            faker: is_faker(table).then(|| Faker::parse(table)).transpose()?,
+            faker: is_faker(&table.options)
+                .then(|| Faker::parse(table))
+                .transpose()?,
             rows_per_second,
             rows: match options.get("number-of-rows") {
-                Some("-1") if is_faker(table) => u64::MAX,
+                Some("-1") if is_faker(&table.options) => u64::MAX,
                 _ => options.number("number-of-rows")?.unwrap_or(u64::MAX),
             },
             zone,
@@ -345,5 +351,56 @@ impl Source for DatagenSource {
             epoch.checkpoint(self.key.clone(), &self.draw.row);
         }
         Ok(())
+    }
+}
+
+/// Generates rows. `faker` differs from `datagen` only in its values, and in having lookups.
+pub(crate) struct DatagenConnector;
+
+impl TableConnector for DatagenConnector {
+    fn names(&self) -> &'static [&'static str] {
+        &["datagen", "faker"]
+    }
+
+    fn capabilities(&self, options: &Options) -> Capabilities {
+        Capabilities {
+            output: Output::Refused,
+            has_lookups: is_faker(options),
+            has_periodic_watermark: false,
+            can_be_read_back: false,
+            takes_job_settings: false,
+            is_in_catalog: false,
+            console: match is_faker(options) {
+                true => ConsoleAccess::Refused,
+                false => ConsoleAccess::GeneratedRows,
+            },
+        }
+    }
+
+    fn check_source(&self, table: &Table) -> Result<Changelog, String> {
+        Datagen::parse(table, Zone::UTC).map(|_| Changelog::Append)
+    }
+
+    fn check_sink(&self, _: &Table) -> Result<Changelog, String> {
+        Err("the connectors 'datagen' and 'faker' cannot be written".to_owned())
+    }
+
+    fn open_source(
+        &self,
+        source: &flow_plan::Source,
+        context: &Context,
+        checkpoints: Checkpoints,
+    ) -> Result<Box<dyn Source>> {
+        let opened = DatagenSource::open(&source.table, context, &checkpoints)?;
+        Ok(Box::new(opened))
+    }
+
+    fn open_lookup(&self, lookup: &Lookup, _: &Context) -> Result<Box<dyn LookupTable>> {
+        Ok(Box::new(FakerLookup::open(lookup)?))
+    }
+
+    fn warnings(&self, plan: &Plan) -> Vec<String> {
+        let warning = |list| format!("'faker' has no words for {list}, and gives numbered ones");
+        missing_word_lists(plan).into_iter().map(warning).collect()
     }
 }

@@ -5,6 +5,8 @@ use flow_connect::s3::setting_name as s3_setting;
 use flow_model::{Options, Zone};
 use flow_plan::{Operator, Plan, Settings};
 
+use super::capabilities;
+
 const MACHINE_ZONE: &str = "thalweg.machine-time-zone";
 pub(super) const CHECKPOINT_INTERVAL: &str = "execution.checkpointing.interval";
 
@@ -39,13 +41,10 @@ pub(crate) fn add_to_tables(plan: &mut Plan, zone: &str) {
         });
 
     for table in sources.chain(sinks).chain(lookups) {
-        let options = &mut table.options;
-        if !matches!(
-            options.get("connector"),
-            Some("filesystem" | "iceberg" | "jdbc")
-        ) {
+        if !capabilities(table).is_some_and(|it| it.takes_job_settings) {
             continue;
         }
+        let options = &mut table.options;
         options.set(MACHINE_ZONE, zone);
         add_settings(options, &plan.settings);
     }

@@ -1,6 +1,8 @@
 //! Sources and sinks, with Flink's names and options.
 
+mod catalog;
 pub(crate) mod cdc;
+mod connector;
 mod datagen;
 pub(crate) mod faker;
 pub(crate) mod filesystem;
@@ -12,10 +14,11 @@ pub mod kafka;
 pub(crate) mod legacy_csv;
 mod options;
 mod print;
+mod registry;
 mod schedule;
 mod search;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,12 +28,16 @@ use flow_model::{Changelog, DataType, Options, Row, Zone};
 use flow_plan::{Plan, Table};
 use tokio::runtime::Handle;
 
+pub(crate) use catalog::{CATALOG_UNREACHABLE, catalog_location};
+pub(crate) use connector::{Capabilities, ConsoleAccess, Output, TableConnector, default_location};
+
 use crate::Result;
 use crate::cluster::{Cluster, ClusterConfig};
 use crate::epoch::Epoch;
 use crate::job::TableStatus;
 use crate::state::{Checkpoints, LocalStore};
 use options::TypedOptions;
+use registry::{DATAFLOW_TABLES, TABLES};
 
 /// What connectors know of their job.
 pub struct Context {
@@ -170,125 +177,26 @@ pub trait Sink {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Connector {
-    Kafka,
-    UpsertKafka,
-    Cdc(cdc::Database),
-    Filesystem,
-    /// It is named by `connector.type`.
-    LegacyCsv,
-    Iceberg,
-    Jdbc,
-    Search,
-    /// Also `faker`, which differs only in its values.
-    Datagen,
-    Print,
-    Blackhole,
-}
-
-impl Connector {
-    const NAMES: [(&str, Self); 15] = [
-        ("kafka", Self::Kafka),
-        ("upsert-kafka", Self::UpsertKafka),
-        ("filesystem", Self::Filesystem),
-        ("mysql-cdc", Self::Cdc(cdc::Database::MySql)),
-        ("postgres-cdc", Self::Cdc(cdc::Database::Postgres)),
-        ("iceberg", Self::Iceberg),
-        ("jdbc", Self::Jdbc),
-        ("elasticsearch-7", Self::Search),
-        ("elasticsearch-8", Self::Search),
-        ("opensearch", Self::Search),
-        ("opensearch-2", Self::Search),
-        ("datagen", Self::Datagen),
-        ("faker", Self::Datagen),
-        ("print", Self::Print),
-        ("blackhole", Self::Blackhole),
-    ];
-
-    fn of(options: &Options) -> Result<Self, String> {
-        if options.get("connector").is_none() && options.get("connector.type") == Some("filesystem")
-        {
-            return Ok(Self::LegacyCsv);
-        }
-
-        let name = options.required("connector")?;
-        let found = Self::NAMES
-            .iter()
-            .find(|(known, _)| *known == name)
-            .map(|(_, connector)| *connector);
-        found.ok_or_else(|| {
-            format!(
-                "connector '{name}' is not supported; use one of: {}",
-                Self::NAMES.map(|(name, _)| name).join(", ")
-            )
-        })
-    }
-}
-
 pub(crate) const EMIT_STRATEGY: &str = "scan.watermark.emit.strategy";
-const WRITE_ONLY: &str = "the connectors 'print' and 'blackhole' cannot be read";
-const READ_ONLY: &str = "the connectors 'datagen' and 'faker' cannot be written";
-
-fn cdc_table(table: &Table) -> Option<cdc::CdcTable> {
-    match Connector::of(&table.options) {
-        Ok(Connector::Cdc(database)) => cdc::CdcTable::parse(table, database).ok(),
-        _ => None,
-    }
-}
 
 /// Validates tables for the planner, without any I/O.
 pub struct BuiltIn;
 
 impl flow_sql::Connectors for BuiltIn {
     fn source(&self, table: &Table) -> Result<Changelog, String> {
-        let changelog = match Connector::of(&table.options)? {
-            Connector::Kafka | Connector::UpsertKafka => {
-                kafka::KafkaTable::parse(table)?.check_source()?
-            }
-            Connector::Cdc(database) => cdc::CdcTable::parse(table, database)?.changelog,
-            Connector::Filesystem => filesystem::FileTable::parse(table)?.changelog(),
-            Connector::LegacyCsv => {
-                legacy_csv::LegacyCsv::parse(table).map(|_| Changelog::Append)?
-            }
-            Connector::Iceberg => iceberg::check_source(table)?,
-            Connector::Jdbc => jdbc::JdbcTable::parse(table).map(|_| Changelog::Append)?,
-            Connector::Search => return Err(search::WRITE_ONLY.to_owned()),
-            Connector::Datagen => {
-                datagen::Datagen::parse(table, Zone::UTC).map(|_| Changelog::Append)?
-            }
-            Connector::Print | Connector::Blackhole => return Err(WRITE_ONLY.to_owned()),
-        };
+        let changelog = connector_of(&table.options)?.check_source(table)?;
         check_remaining_options(&table.options).map(|()| changelog)
     }
 
     fn sink(&self, table: &Table) -> Result<Changelog, String> {
-        let changelog = match Connector::of(&table.options)? {
-            Connector::Kafka | Connector::UpsertKafka => {
-                kafka::KafkaTable::parse(table)?.check_sink()?
-            }
-            Connector::Cdc(_) => return Err(cdc::READ_ONLY.to_owned()),
-            Connector::Filesystem => filesystem::FileTable::parse(table)?.changelog(),
-            Connector::LegacyCsv => legacy_csv::check_sink(table)?,
-            Connector::Iceberg => iceberg::check_sink(table)?,
-            Connector::Jdbc => jdbc::JdbcTable::parse(table)?.changelog(),
-            Connector::Search => search::SearchTable::parse(table)?.changelog(),
-            Connector::Print => print::Print::parse(table).map(|_| Changelog::Retract)?,
-            Connector::Blackhole => Changelog::Retract,
-            Connector::Datagen => return Err(READ_ONLY.to_owned()),
-        };
+        let changelog = connector_of(&table.options)?.check_sink(table)?;
         check_remaining_options(&table.options).map(|()| changelog)
     }
 
     fn advice_for_updates(&self, table: &Table) -> &'static str {
-        match Connector::of(&table.options) {
-            Ok(Connector::Search) if !table.primary_key.is_empty() => "remove now() from 'index'",
-            Ok(Connector::Search | Connector::Jdbc | Connector::Iceberg) => "give it a PRIMARY KEY",
-            Ok(Connector::Filesystem | Connector::LegacyCsv) => {
-                "use 'filesystem' with the format 'debezium-json', or batch mode"
-            }
-            _ => "use 'upsert-kafka' or the format 'debezium-json'",
-        }
+        let connector = connector_of(&table.options).ok();
+        let advice = connector.and_then(|it| it.advice_for_updates(table));
+        advice.unwrap_or("use 'upsert-kafka' or the format 'debezium-json'")
     }
 
     fn iceberg_catalog(&self, options: &Options) -> Result<(), String> {
@@ -301,69 +209,135 @@ impl flow_sql::Connectors for BuiltIn {
     }
 
     fn metadata(&self, options: &Options, key: &str, write: bool) -> Result<DataType, String> {
-        match Connector::of(options)? {
-            Connector::Kafka | Connector::UpsertKafka => kafka::metadata_type(options, key, write),
-            Connector::Cdc(database) => Ok(cdc::Metadata::parse(key, database)?.data_type()),
-            Connector::Filesystem => filesystem::Metadata::parse(key)?.data_type(write),
-            Connector::Jdbc
-            | Connector::Iceberg
-            | Connector::LegacyCsv
-            | Connector::Search
-            | Connector::Datagen
-            | Connector::Print
-            | Connector::Blackhole => Err("this connector has no metadata columns".to_owned()),
-        }
+        connector_of(options)?.metadata(options, key, write)
     }
 
     fn shard_metadata(&self, table: &Table) -> Vec<&'static str> {
-        cdc_table(table).map_or_else(Vec::new, |it| it.shard_metadata)
+        connector_of(&table.options).map_or(Vec::new(), |it| it.shard_metadata(table))
     }
 
     fn skips_snapshot(&self, table: &Table) -> bool {
-        cdc_table(table).is_some_and(|it| it.skips_snapshot())
+        connector_of(&table.options).is_ok_and(|it| it.skips_snapshot(table))
     }
 
     fn has_lookups(&self, table: &Table) -> bool {
-        matches!(
-            Connector::of(&table.options),
-            Ok(Connector::Jdbc | Connector::LegacyCsv)
-        ) || faker::is_faker(table)
+        capabilities(table).is_some_and(|it| it.has_lookups)
     }
 
     fn collates_keys(&self, table: &Table) -> bool {
-        jdbc::JdbcTable::parse(table).is_ok_and(|jdbc| jdbc.collates_keys())
+        connector_of(&table.options).is_ok_and(|it| it.collates_keys(table))
     }
 
     fn has_periodic_watermark(&self, table: &Table) -> bool {
-        // For other connectors, Flink assigns watermarks in an operator that looks at each row.
-        matches!(
-            Connector::of(&table.options),
-            Ok(Connector::Kafka | Connector::UpsertKafka)
-        ) && emit_strategy(&table.options) == Ok("on-periodic")
+        capabilities(table).is_some_and(|it| it.has_periodic_watermark)
+            && emit_strategy(&table.options) == Ok("on-periodic")
+    }
+
+    fn stores_rows(&self, sink: &Table) -> bool {
+        capabilities(sink).is_none_or(|it| it.output == Output::Stored)
     }
 
     fn misses_writes(&self, source: &Table, sink: &Table) -> bool {
-        match [source, sink].map(|table| Connector::of(&table.options)) {
-            [Ok(Connector::Filesystem), Ok(Connector::Filesystem)] => {
-                matches!([source, sink].map(filesystem::FileTable::parse), [Ok(source), Ok(sink)] if source.misses_writes(&sink))
-            }
-            [Ok(Connector::LegacyCsv), _] | [_, Ok(Connector::LegacyCsv)] => {
-                legacy_csv::share_files(source, sink)
-            }
-            [Ok(Connector::Iceberg), Ok(Connector::Iceberg)] => {
-                let keys = ["uri", "warehouse", "catalog-database", "catalog-table"];
-                keys.iter()
-                    .all(|key| source.options.get(key) == sink.options.get(key))
-                    && source.options.flag("streaming", false) == Ok(false)
-            }
-            [Ok(Connector::Jdbc), Ok(Connector::Jdbc)] => ["url", "table-name"]
-                .iter()
-                .all(|key| source.options.get(key) == sink.options.get(key)),
-            _ => {
-                matches!([source, sink].map(kafka::KafkaTable::parse), [Ok(source), Ok(sink)] if source.misses_writes(&sink))
-            }
-        }
+        let connectors = [source, sink].map(|table| connector_of(&table.options));
+        connectors
+            .iter()
+            .flatten()
+            .any(|connector| connector.misses_writes(source, sink))
     }
+}
+
+/// Returns the connector that the options of a table select.
+pub(crate) fn connector_of(options: &Options) -> Result<&'static dyn TableConnector, String> {
+    if let Some(connector) = TABLES.iter().find(|it| it.serves(options)) {
+        return Ok(*connector);
+    }
+    let name = options.required("connector")?;
+    let known = Vec::from_iter(TABLES.iter().flat_map(|it| it.names()).copied());
+    Err(format!(
+        "connector '{name}' is not supported; use one of: {}",
+        known.join(", ")
+    ))
+}
+
+/// Returns the capabilities of a table, or `None` if scripts have no such connector.
+pub(crate) fn capabilities(table: &Table) -> Option<Capabilities> {
+    let connector = connector_of(&table.options).ok()?;
+    Some(connector.capabilities(&table.options))
+}
+
+/// Opens a source at its checkpoints, or where its options say if it has none.
+pub fn open_source(
+    source: &flow_plan::Source,
+    context: &Context,
+    checkpoints: Checkpoints,
+) -> Result<Box<dyn Source>> {
+    let options = &source.table.options;
+    let connector = match DATAFLOW_TABLES.iter().find(|it| it.serves(options)) {
+        Some(connector) => *connector,
+        None => connector_of(options)?,
+    };
+    connector.open_source(source, context, checkpoints)
+}
+
+/// Opens the table of a lookup join.
+pub(crate) fn open_lookup(
+    lookup: &flow_plan::Lookup,
+    context: &Context,
+) -> Result<Box<dyn flow_engine::LookupTable>> {
+    connector_of(&lookup.table.options)?.open_lookup(lookup, context)
+}
+
+/// Opens a sink, and completes what an earlier run committed.
+pub fn open_sink(
+    sink: &flow_plan::Sink,
+    context: &Context,
+    checkpoints: &Checkpoints,
+) -> Result<Box<dyn Sink>> {
+    connector_of(&sink.table.options)?.open_sink(&sink.table, context, checkpoints)
+}
+
+/// Returns the delivery guarantee of a sink, as far as the script shows it.
+pub(crate) fn guarantee(table: &Table, home: Option<&ClusterConfig>) -> Result<&'static str> {
+    let connector = connector_of(&table.options)?;
+    Ok(match home {
+        Some(home) => connector.guarantee(table, home)?,
+        None => connector.guarantee_without_state(),
+    })
+}
+
+/// Describes where a table's data is, without credentials. The text is part of stored keys.
+pub fn location(table: &Table) -> String {
+    location_of(&table.options)
+}
+
+/// Returns the [`location`] of a table with these options, even if only Flink has its connector.
+pub(crate) fn location_of(options: &Options) -> String {
+    connector_of(options).map_or_else(|_| default_location(options), |it| it.location(options))
+}
+
+/// Counts the sources and sinks that are stored in an Iceberg catalog.
+pub(crate) fn catalog_tables(plan: &Plan) -> usize {
+    let sources = plan.sources.iter().map(|source| &source.table);
+    let tables = sources.chain(plan.sinks.iter().map(|sink| &sink.table));
+    tables
+        .filter_map(capabilities)
+        .filter(|it| it.is_in_catalog)
+        .count()
+}
+
+/// Refuses a plan whose settings one of its connectors cannot follow. `file` names the script.
+pub(crate) fn check_plan(plan: &Plan, file: &str) -> Result<(), String> {
+    TABLES.iter().try_for_each(|it| it.check_plan(plan, file))
+}
+
+/// Returns the warnings of all connectors about a plan.
+pub(crate) fn warnings(plan: &Plan) -> Vec<String> {
+    TABLES.iter().flat_map(|it| it.warnings(plan)).collect()
+}
+
+/// Describes what the job of a script may leave in other systems.
+pub(crate) fn leftover(script: &str, job: &str) -> Option<String> {
+    TABLES.iter().find_map(|it| it.leftover(script, job))
 }
 
 fn emit_strategy(options: &Options) -> Result<&'static str, String> {
@@ -393,169 +367,6 @@ fn check_remaining_options(options: &Options) -> Result<(), String> {
 
 pub(crate) fn idle_timeout(options: &Options) -> Result<Option<Duration>, String> {
     options.duration("scan.watermark.idle-timeout")
-}
-
-/// Opens a source at its checkpoints, or where its options say if it has none.
-pub fn open_source(
-    source: &flow_plan::Source,
-    context: &Context,
-    checkpoints: Checkpoints,
-) -> Result<Box<dyn Source>> {
-    // Only dataflows have it.
-    if source.table.options.get("connector") == Some("schedule") {
-        let schedule = schedule::ScheduleSource::open(&source.table, &checkpoints)?;
-        return Ok(Box::new(schedule));
-    }
-    Ok(match Connector::of(&source.table.options)? {
-        Connector::Kafka | Connector::UpsertKafka => {
-            Box::new(kafka::KafkaSource::open(source, context, checkpoints)?)
-        }
-        Connector::Cdc(database) => Box::new(cdc::CdcSource::open(
-            source,
-            database,
-            context,
-            checkpoints,
-        )?),
-        Connector::Filesystem => {
-            Box::new(filesystem::FileSource::open(source, context, checkpoints)?)
-        }
-        Connector::LegacyCsv => Box::new(legacy_csv::CsvScan::open(&source.table, &checkpoints)?),
-        Connector::Iceberg => iceberg::open_source(source, context, &checkpoints)?,
-        Connector::Jdbc => Box::new(jdbc::JdbcScan::open(source, context, &checkpoints)?),
-        Connector::Search => return Err(search::WRITE_ONLY.to_owned().into()),
-        Connector::Datagen => Box::new(datagen::DatagenSource::open(
-            &source.table,
-            context,
-            &checkpoints,
-        )?),
-        Connector::Print | Connector::Blackhole => return Err(WRITE_ONLY.to_owned().into()),
-    })
-}
-
-/// Opens the table of a lookup join.
-pub(crate) fn open_lookup(
-    lookup: &flow_plan::Lookup,
-    context: &Context,
-) -> Result<Box<dyn flow_engine::LookupTable>> {
-    Ok(match Connector::of(&lookup.table.options)? {
-        Connector::LegacyCsv => Box::new(legacy_csv::FileLookup::open(lookup)?),
-        Connector::Datagen => Box::new(faker::FakerLookup::open(lookup)?),
-        Connector::Jdbc => Box::new(jdbc::JdbcLookup::open(lookup, &context.runtime)?),
-        _ => return Err("this connector has no lookups".to_owned().into()),
-    })
-}
-
-/// Opens a sink, and completes what an earlier run committed.
-pub fn open_sink(
-    sink: &flow_plan::Sink,
-    context: &Context,
-    checkpoints: &Checkpoints,
-) -> Result<Box<dyn Sink>> {
-    Ok(match Connector::of(&sink.table.options)? {
-        Connector::Kafka | Connector::UpsertKafka => {
-            Box::new(kafka::KafkaSink::open(&sink.table, context)?)
-        }
-        Connector::Cdc(_) => return Err(cdc::READ_ONLY.to_owned().into()),
-        Connector::Filesystem => Box::new(filesystem::FileSink::open(
-            &sink.table,
-            context,
-            checkpoints,
-        )?),
-        Connector::LegacyCsv => Box::new(legacy_csv::CsvSink::open(&sink.table)?),
-        Connector::Iceberg => iceberg::open_sink(&sink.table, context, checkpoints)?,
-        Connector::Jdbc => Box::new(jdbc::JdbcSink::open(&sink.table, context, checkpoints)?),
-        Connector::Search => Box::new(search::SearchSink::open(&sink.table, context)?),
-        Connector::Print => Box::new(print::Print::parse(&sink.table)?),
-        Connector::Blackhole => Box::new(print::Blackhole),
-        Connector::Datagen => return Err(READ_ONLY.to_owned().into()),
-    })
-}
-
-/// The delivery guarantee of a sink, as far as the script shows it.
-pub(crate) fn guarantee(table: &Table, home: Option<&ClusterConfig>) -> Result<&'static str> {
-    Ok(match (Connector::of(&table.options)?, home) {
-        (Connector::Blackhole | Connector::Datagen, _) => "discarded",
-        (Connector::LegacyCsv, _) => "by one run; a restart fails because the file exists",
-        (_, None) => "written again by each run",
-        (Connector::Jdbc, _) => jdbc::JdbcTable::parse(table)?.guarantee(),
-        (Connector::Search, _) => search::SearchTable::parse(table)?.guarantee(),
-        (Connector::Cdc(_), _) => return Err(cdc::READ_ONLY.to_owned().into()),
-        (Connector::Print, _) => "at least once",
-        (Connector::Filesystem | Connector::Iceberg, _) => "exactly once",
-        (Connector::Kafka | Connector::UpsertKafka, Some(home)) => {
-            kafka::KafkaTable::parse(table)?.guarantee(home)
-        }
-    })
-}
-
-/// Where a table's data is, without credentials. Part of stored keys.
-pub fn location(table: &Table) -> String {
-    if let Ok(Connector::Cdc(_)) = Connector::of(&table.options) {
-        return cdc::location(table);
-    }
-    sink_location(&table.options)
-}
-
-/// The [`location`] of a table that can be written.
-pub(crate) fn sink_location(options: &Options) -> String {
-    if Connector::of(options) == Ok(Connector::Iceberg) {
-        let keys = [
-            "catalog-name",
-            "base-namespace",
-            "catalog-database",
-            "catalog-table",
-        ];
-        let parts = Vec::from_iter(keys.iter().filter_map(|key| options.get(key)));
-        return format!("Iceberg table '{}'", parts.join("."));
-    }
-
-    let mut keys = [
-        "topic",
-        "topic-pattern",
-        "path",
-        "connector.path",
-        "table-name",
-        "index",
-        "connector",
-    ]
-    .into_iter();
-    keys.find_map(|key| Some(format!("{key} '{}'", options.get(key)?)))
-        .unwrap_or_default()
-}
-
-/// How many sources and sinks are Iceberg tables.
-pub(crate) fn iceberg_tables(plan: &Plan) -> usize {
-    let sources = plan.sources.iter().map(|source| &source.table);
-    let tables = sources.chain(plan.sinks.iter().map(|sink| &sink.table));
-    tables
-        .filter(|table| Connector::of(&table.options) == Ok(Connector::Iceberg))
-        .count()
-}
-
-/// Iceberg reads no option with this prefix, so Flink runs as if they were absent. Other unknown
-/// options are refused, since Iceberg may know them.
-fn ignored_catalog_options(options: &Options) -> impl Iterator<Item = &str> {
-    let keys = options.iter().map(|(key, _)| key);
-    keys.filter(|key| key.starts_with("rest-catalog."))
-}
-
-/// The options of a job's tables that are probably mistakes, and have no effect in Flink either.
-pub(crate) fn ignored_options(plan: &Plan) -> BTreeSet<&str> {
-    let sources = plan.sources.iter().map(|source| &source.table);
-    let tables = sources.chain(plan.sinks.iter().map(|sink| &sink.table));
-    tables
-        .flat_map(|table| ignored_catalog_options(&table.options))
-        .collect()
-}
-
-/// The streaming reads of Iceberg tables that do not say where they start.
-pub(crate) fn streams_without_start(plan: &Plan) -> impl Iterator<Item = &Table> {
-    let tables = plan.sources.iter().map(|source| &source.table);
-    tables.filter(|Table { options, .. }| {
-        options.get("connector") == Some("iceberg")
-            && options.flag("streaming", false) == Ok(true)
-            && !options.iter().any(|(key, _)| key.starts_with("start"))
-    })
 }
 
 pub(crate) fn source_ids(plan: &Plan) -> Vec<String> {

@@ -2,20 +2,24 @@
 
 use std::io::{ErrorKind, Write};
 
-use flow_model::{DataType, Row, print_row};
+use flow_model::{Changelog, DataType, Options, Row, print_row};
 use flow_plan::Table;
 
-use super::Sink;
+use super::{Capabilities, ConsoleAccess, Context, Output, Sink, TableConnector};
+use crate::cluster::ClusterConfig;
+use crate::state::Checkpoints;
 use crate::{Error, Result};
 
-pub(super) struct Print {
+const WRITE_ONLY: &str = "the connectors 'print' and 'blackhole' cannot be read";
+
+struct Print {
     prefix: String,
     to_stderr: bool,
     types: Vec<DataType>,
 }
 
 impl Print {
-    pub(super) fn parse(table: &Table) -> Result<Self, String> {
+    fn parse(table: &Table) -> Result<Self, String> {
         Ok(Self {
             prefix: table
                 .options
@@ -59,10 +63,84 @@ impl Sink for tokio::sync::mpsc::Sender<Vec<Row>> {
     }
 }
 
-pub(super) struct Blackhole;
+struct Blackhole;
 
 impl Sink for Blackhole {
     fn write(&mut self, _rows: Vec<Row>) -> Result<()> {
         Ok(())
+    }
+}
+
+/// Prints each change to standard output or standard error.
+pub(crate) struct PrintConnector;
+
+impl TableConnector for PrintConnector {
+    fn names(&self) -> &'static [&'static str] {
+        &["print"]
+    }
+
+    fn capabilities(&self, _: &Options) -> Capabilities {
+        Capabilities {
+            output: Output::Printed,
+            has_lookups: false,
+            has_periodic_watermark: false,
+            can_be_read_back: false,
+            takes_job_settings: false,
+            is_in_catalog: false,
+            console: ConsoleAccess::Refused,
+        }
+    }
+
+    fn check_source(&self, _: &Table) -> Result<Changelog, String> {
+        Err(WRITE_ONLY.to_owned())
+    }
+
+    fn check_sink(&self, table: &Table) -> Result<Changelog, String> {
+        Print::parse(table).map(|_| Changelog::Retract)
+    }
+
+    fn open_sink(&self, table: &Table, _: &Context, _: &Checkpoints) -> Result<Box<dyn Sink>> {
+        Ok(Box::new(Print::parse(table)?))
+    }
+}
+
+/// Discards all rows.
+pub(crate) struct BlackholeConnector;
+
+impl TableConnector for BlackholeConnector {
+    fn names(&self) -> &'static [&'static str] {
+        &["blackhole"]
+    }
+
+    fn capabilities(&self, _: &Options) -> Capabilities {
+        Capabilities {
+            output: Output::Discarded,
+            has_lookups: false,
+            has_periodic_watermark: false,
+            can_be_read_back: false,
+            takes_job_settings: false,
+            is_in_catalog: false,
+            console: ConsoleAccess::Refused,
+        }
+    }
+
+    fn check_source(&self, _: &Table) -> Result<Changelog, String> {
+        Err(WRITE_ONLY.to_owned())
+    }
+
+    fn check_sink(&self, _: &Table) -> Result<Changelog, String> {
+        Ok(Changelog::Retract)
+    }
+
+    fn open_sink(&self, _: &Table, _: &Context, _: &Checkpoints) -> Result<Box<dyn Sink>> {
+        Ok(Box::new(Blackhole))
+    }
+
+    fn guarantee(&self, _: &Table, _: &ClusterConfig) -> Result<&'static str, String> {
+        Ok("discarded")
+    }
+
+    fn guarantee_without_state(&self) -> &'static str {
+        "discarded"
     }
 }

@@ -1,10 +1,12 @@
 //! The `schedule` of a dataflow: a record at each time that a cron expression names.
 
 use flow_dataflow::Schedule;
-use flow_model::{Row, Value};
+use flow_model::{Changelog, Options, Row, Value};
 use flow_plan::Table;
 
-use super::{Availability, Emit, Source};
+use super::{
+    Availability, Capabilities, ConsoleAccess, Context, Emit, Output, Source, TableConnector,
+};
 use crate::epoch::Epoch;
 use crate::state::Checkpoints;
 use crate::{Result, clock};
@@ -73,5 +75,43 @@ impl Source for ScheduleSource {
 
     fn is_bounded(&self) -> bool {
         false
+    }
+}
+
+/// Produces the records of a schedule. Only the plans of dataflows have such tables.
+pub(crate) struct ScheduleConnector;
+
+impl TableConnector for ScheduleConnector {
+    fn names(&self) -> &'static [&'static str] {
+        &["schedule"]
+    }
+
+    fn capabilities(&self, _: &Options) -> Capabilities {
+        Capabilities {
+            output: Output::Refused,
+            has_lookups: false,
+            has_periodic_watermark: false,
+            can_be_read_back: false,
+            takes_job_settings: false,
+            is_in_catalog: false,
+            console: ConsoleAccess::Refused,
+        }
+    }
+
+    fn check_source(&self, table: &Table) -> Result<Changelog, String> {
+        Schedule::parse(table.options.required("cron")?).map(|_| Changelog::Append)
+    }
+
+    fn check_sink(&self, _: &Table) -> Result<Changelog, String> {
+        Err("a schedule cannot be written".to_owned())
+    }
+
+    fn open_source(
+        &self,
+        source: &flow_plan::Source,
+        _: &Context,
+        checkpoints: Checkpoints,
+    ) -> Result<Box<dyn Source>> {
+        Ok(Box::new(ScheduleSource::open(&source.table, &checkpoints)?))
     }
 }

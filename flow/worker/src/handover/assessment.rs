@@ -6,7 +6,7 @@ use flow_plan::{Derivation, Plan, ReleaseTime, Table};
 use super::{Doubts, written};
 use crate::connectors::kafka::history::flink_group;
 use crate::connectors::kafka::{is_kafka, list};
-use crate::connectors::location;
+use crate::connectors::{Output, capabilities, connector_of, location};
 use crate::job::Job;
 
 /// Which results of a sink Flink has written.
@@ -52,7 +52,7 @@ impl Assessment {
                     doubts.add_gaps(&plan.sources[*source].table, &[]);
                 }
             }
-            if keeps_files_open(&sink.table) {
+            if connector_of(&sink.table.options)?.flink_keeps_files_open(&sink.table) {
                 doubts.add(format!(
                     "Flink does not finish the open files of `{}` when it stops, so their rows may be missing",
                     sink.table.name
@@ -130,7 +130,7 @@ fn check_sources(plan: &Plan) -> Result<(), String> {
 
 fn boundary(plan: &Plan, index: usize, derivation: &Derivation, doubts: &mut Doubts) -> Boundary {
     let table = &plan.sinks[index].table;
-    let is_discarded = table.options.get("connector") == Some("blackhole");
+    let is_discarded = capabilities(table).is_some_and(|it| it.output == Output::Discarded);
     if !derivation.waits_for_watermark || is_discarded {
         return Boundary::Offsets;
     }
@@ -167,13 +167,6 @@ fn boundary(plan: &Plan, index: usize, derivation: &Derivation, doubts: &mut Dou
     };
     doubts.add(format!("`{}` {cause}, so {outcome}", table.name));
     boundary
-}
-
-/// Flink ends a file at each checkpoint only for bulk formats and for compaction.
-fn keeps_files_open(Table { options, .. }: &Table) -> bool {
-    options.get("connector") == Some("filesystem")
-        && !matches!(options.get("format"), Some("parquet" | "avro"))
-        && options.flag("auto-compaction", false) != Ok(true)
 }
 
 /// A pattern may match any topic.

@@ -18,7 +18,7 @@ use super::{Doubts, stored};
 use crate::Result;
 use crate::cluster::ClusterConfig;
 use crate::connectors::kafka::history::{History, flink_group, has_fixed_start};
-use crate::connectors::kafka::is_kafka;
+use crate::connectors::kafka::{is_kafka, is_plain_kafka};
 use crate::connectors::{sink_ids, source_checkpoints};
 use crate::job::{Job, Script};
 use crate::state::{LocalStore, changelog};
@@ -49,7 +49,7 @@ impl Method {
         let sources = || derivation.sources.iter().map(|it| &plan.sources[*it].table);
         let can_seek = sources().count() > 0
             && !plan.settings.batch
-            && sources().all(|it| it.options.get("connector") == Some("kafka"));
+            && sources().all(|it| is_plain_kafka(&it.options));
         if can_seek && derivation.stored_sources.is_empty() {
             return Self::Offsets;
         } else if let Some(input) = plan.windowed_input(sink).filter(|_| can_seek) {

@@ -6,8 +6,8 @@ use flow_plan::Plan;
 use super::written;
 use crate::cluster::ClusterConfig;
 use crate::connectors::kafka::history::{History, flink_group};
-use crate::connectors::kafka::is_kafka;
-use crate::connectors::sink_location;
+use crate::connectors::kafka::{is_kafka, is_plain_kafka, is_upsert_kafka};
+use crate::connectors::location_of;
 use crate::job::Job;
 use crate::state::changelog;
 use crate::state::manifest::Manifest;
@@ -31,7 +31,7 @@ pub(crate) enum Effect {
 impl Effect {
     /// Without a plan, the options of the `declared` tables have to tell.
     pub(crate) fn of(plan: Option<&Plan>, declared: &[Options], stored: &Manifest) -> Self {
-        let is_shared = |options: &Options| stored.writes(&sink_location(options));
+        let is_shared = |options: &Options| stored.writes(&location_of(options));
         let (sources, take_upserts): (Vec<_>, Vec<_>) = match plan {
             Some(plan) => {
                 let shared = plan.sinks.iter().filter(|it| is_shared(&it.table.options));
@@ -45,7 +45,7 @@ impl Effect {
             None => (
                 declared
                     .iter()
-                    .filter(|it| stored.reads(&sink_location(it)))
+                    .filter(|it| stored.reads(&location_of(it)))
                     .collect(),
                 declared
                     .iter()
@@ -72,12 +72,8 @@ impl Effect {
     }
 }
 
-fn is_upsert_kafka(options: &Options) -> bool {
-    options.get("connector") == Some("upsert-kafka")
-}
-
 fn starts_at_group(options: &Options) -> bool {
-    options.get("connector") == Some("kafka")
+    is_plain_kafka(options)
         && options.get("properties.group.id").is_some()
         && matches!(options.get(STARTUP_MODE), None | Some("group-offsets"))
 }
@@ -92,7 +88,7 @@ pub(crate) async fn group_of_unseen_job(
     job: &Job,
     defaults: &ClusterConfig,
 ) -> Result<Option<String>> {
-    if Effect::of(Some(&job.plan), &[], &Manifest::of_job(job)) != Effect::Harmful {
+    if Effect::of(Some(&job.plan), &[], &job.manifest()) != Effect::Harmful {
         return Ok(None);
     }
 

@@ -55,7 +55,7 @@ impl Rewriter<'_> {
     ) -> Result<Vec<(Position, String)>> {
         let (plan, sink) = (&self.job.plan, self.sink);
         // Flink would run the statements that create or drop them again, once for each sink.
-        if crate::connectors::iceberg_tables(plan) > 0 {
+        if crate::connectors::catalog_tables(plan) > 0 {
             return Err("a job with Iceberg tables cannot be handed over"
                 .to_owned()
                 .into());

@@ -19,7 +19,7 @@ use crate::{Error, Result};
 const WAIT_MAX: Duration = Duration::from_millis(100);
 
 pub(super) fn is_readable(table: &Table) -> bool {
-    is_kafka(table) || matches!(table.options.get("connector"), Some("jdbc" | "filesystem"))
+    connectors::capabilities(table).is_some_and(|it| it.can_be_read_back)
 }
 
 /// A bounded source of all rows that a sink has now.

@@ -29,7 +29,6 @@ impl MemoryBudget {
     }
 
     /// The Iceberg writer of a connector, which has no state to cache.
-    #[cfg(feature = "iceberg")]
     pub(crate) fn table_writer(self) -> usize {
         self.0 / 2
     }

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use flow_dataflow::Inspection;
-use thalweg_client::Client;
+use serde::Deserialize;
+use thalweg_client::{Client, TopicPartition};
 
 use super::{Job, Script, result_topics};
 use crate::Result;
 use crate::catalog::{Definitions, LiveCatalog, PinnedCatalog, wait};
-use crate::fleet::registry::{Deployment, JOBS_TOPIC, Registry};
+use crate::fleet::registry::JOBS_TOPIC;
 use crate::state::changelog;
+use crate::state::compacted::CompactedMap;
 
 /// Among the definitions, the table that stores the result of a script's only `SELECT`.
 pub(super) const RESULT_TABLE: &str = "result";
@@ -97,6 +99,12 @@ impl Script {
     }
 }
 
+/// The part of a record in [`JOBS_TOPIC`] that planning needs.
+#[derive(Deserialize)]
+struct Deployed {
+    script: Script,
+}
+
 async fn stored_definitions(
     client: &Arc<Client>,
     job: &str,
@@ -106,8 +114,8 @@ async fn stored_definitions(
         return Ok(Definitions::new());
     }
     if purpose.is_deployed {
-        let jobs = Registry::new(Arc::clone(client)).read(JOBS_TOPIC).await?;
-        if let Some(deployed) = jobs.get::<Deployment>(job)? {
+        let jobs = CompactedMap::read(client, TopicPartition::new(JOBS_TOPIC, 0)).await?;
+        if let Some(deployed) = jobs.get::<Deployed>(job)? {
             return Ok(deployed.script.bundle.tables);
         }
     }

@@ -18,7 +18,7 @@ use super::takeover::Takeover;
 use super::{Job, JobStatus, MemoryBudget, Phase, allocators};
 use crate::cluster::{Cluster, ClusterConfig};
 use crate::connect::{self, Claim, ConnectorOptions};
-use crate::connectors::{Context, iceberg_tables, kafka};
+use crate::connectors::{Context, catalog_tables, kafka};
 use crate::epoch::Epoch;
 use crate::handover::replay::Replay;
 use crate::state::LocalStore;
@@ -282,7 +282,7 @@ impl Runner {
                     .unwrap_or(1)
                     .clamp(1, cores)
             }),
-            input_bytes: memory.input() / plan.sources.len().max(iceberg_tables(plan)).max(1),
+            input_bytes: memory.input() / plan.sources.len().max(catalog_tables(plan)).max(1),
             zone: self.job.plan.settings.zone,
         };
         if let Some(changelog) = &mut changelog {
@@ -325,7 +325,7 @@ impl Runner {
             return Err(Error::Fenced);
         }
         changelog::check_not_lost(client, name).await?;
-        let manifest = Manifest::of_job(&self.job);
+        let manifest = self.job.manifest();
         let stored = changelog::read_manifest(client, name).await?;
         manifest.continue_from(stored.as_ref(), name)?;
 

@@ -16,11 +16,10 @@ use super::{Bundle, MemoryBudget};
 use crate::catalog::PinnedCatalog;
 use crate::cluster::ClusterConfig;
 use crate::connect::ConnectorJob;
-use crate::connectors::{
-    BuiltIn, cdc, faker, ignored_options, job_options, kafka, legacy_csv, streams_without_start,
-};
+use crate::connectors::{self, BuiltIn, job_options, kafka};
 use crate::handover::Request;
 use crate::handover::assessment::Assessment;
+use crate::state::manifest::Manifest;
 use crate::{Error, Result};
 
 const STDIN: &str = "stdin";
@@ -125,7 +124,7 @@ impl Script {
     pub(crate) fn leftover(&self, job: &str) -> Option<String> {
         match self.plan_connector(Some(job)) {
             Ok(Some(planned)) => planned.connector?.leftover(job),
-            _ => crate::connectors::cdc::leftover(&self.text, job),
+            _ => connectors::leftover(&self.text, job),
         }
     }
 
@@ -194,7 +193,7 @@ impl Script {
     /// Applies the settings of a plan that was made from this script.
     pub(crate) fn job(&self, mut plan: Plan, name: Option<&str>) -> Result<Job> {
         let file = &self.file;
-        legacy_csv::check_parallelism(&plan, file)?;
+        connectors::check_plan(&plan, file)?;
         job_options::add_to_tables(&mut plan, &self.zone);
         let (mut memory, mut epoch_max) = (None, EPOCH_MAX);
         for (key, value) in &plan.settings.all {
@@ -252,34 +251,8 @@ impl Script {
                 self.file
             );
         }
-        for key in ignored_options(&job.plan) {
-            tracing::warn!(
-                "{}: the option '{key}' has no effect, as in Flink; 'header.NAME' sets a header",
-                self.file
-            );
-        }
-        for table in streams_without_start(&job.plan) {
-            tracing::warn!(
-                "{}: the stream of `{}` starts with all rows, while Flink from 1.20 on starts with \
-                 those of the latest snapshot; set 'starting-strategy' to choose",
-                self.file,
-                table.name
-            );
-        }
-        for table in cdc::unchecked_copies(&job.plan) {
-            tracing::warn!(
-                "{}: `{}` has no snapshot, so a deletion in one shard deletes the key in the sink \
-                 even if another shard has it; add the shards' names to the sink's key, or set \
-                 'shard-keys' = 'distinct' if no key is in two shards",
-                self.file,
-                table.name
-            );
-        }
-        for list in faker::missing_word_lists(&job.plan) {
-            tracing::warn!(
-                "{}: 'faker' has no words for {list}, and gives numbered ones",
-                self.file
-            );
+        for warning in connectors::warnings(&job.plan) {
+            tracing::warn!("{}: {warning}", self.file);
         }
         for (name, cause) in &job.operators.flink_functions.unverified {
             tracing::warn!(
@@ -307,6 +280,12 @@ impl Script {
 }
 
 impl Job {
+    /// Describes the sources, sinks and states that the job would store.
+    pub(crate) fn manifest(&self) -> Manifest {
+        let ends = self.connector.as_ref().map(|connector| connector.ends());
+        Manifest::of_job(&self.plan, self.definitions(), ends)
+    }
+
     /// Fails if workers cannot run the job, or its script must not be stored.
     pub(crate) fn check_deployable(&self, file: &str) -> Result<(), String> {
         if self.plan.sinks.iter().any(|sink| sink.is_query) {

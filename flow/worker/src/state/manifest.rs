@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use crate::Result;
 use crate::catalog::Definitions;
 use crate::connectors::{EMIT_STRATEGY, location, source_ids};
-use crate::job::Job;
 
 /// The version of the changelog's keys and values.
 ///
@@ -141,14 +140,15 @@ impl Manifest {
             && !stored.dropped.contains(&state.prefix)
     }
 
-    /// Describes a job, which may be a connector.
-    pub(crate) fn of_job(job: &Job) -> Self {
-        let mut manifest = Self::of(&job.plan);
-        manifest.tables.clone_from(job.definitions());
+    /// Describes a job with the definitions of its undeclared tables. `ends` are the input and the
+    /// output of a connector file.
+    pub(crate) fn of_job(plan: &Plan, tables: &Definitions, ends: Option<[String; 2]>) -> Self {
+        let mut manifest = Self::of(plan);
+        manifest.tables.clone_from(tables);
         if let Some(earlier) = &mut manifest.earlier {
-            earlier.tables.clone_from(job.definitions());
+            earlier.tables.clone_from(tables);
         }
-        if let Some([from, to]) = job.connector.as_ref().map(|connector| connector.ends()) {
+        if let Some([from, to]) = ends {
             manifest.sources.insert("input".to_owned(), from);
             manifest.sinks.insert(to);
         }

@@ -113,11 +113,13 @@ impl PublishedTable {
 
     /// Whether its records update and delete rows.
     pub(crate) fn has_changes(&self) -> bool {
-        let is_changelog =
-            |value: &String| value == "upsert-kafka" || value.starts_with("debezium-");
-        let keys = ["connector", "format", "value.format"].into_iter();
-        keys.filter_map(|key| self.options.get(key))
-            .any(is_changelog)
+        let options = self.options.iter().collect();
+        let is_debezium = |key| {
+            self.options
+                .get(key)
+                .is_some_and(|it| it.starts_with("debezium-"))
+        };
+        kafka::is_upsert_kafka(&options) || is_debezium("format") || is_debezium("value.format")
     }
 
     /// Whether its schemas are in a registry, under subjects that are named after its topic.

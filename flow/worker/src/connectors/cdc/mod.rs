@@ -1,21 +1,22 @@
 //! The connectors `mysql-cdc` and `postgres-cdc`: the rows of database tables, and their changes.
 
+mod connector;
 mod convert;
 mod options;
 mod rows;
 mod shards;
 mod source;
 
-use flow_connect::capture::PostgresCapture;
-use flow_model::DataType;
+use flow_model::{DataType, Options};
 use flow_plan::Table;
 
-pub(super) use options::CdcTable;
-pub(crate) use shards::unchecked_copies;
-pub(super) use source::CdcSource;
+pub(crate) use connector::CdcConnector;
 
-pub(super) const READ_ONLY: &str =
-    "the connectors 'mysql-cdc' and 'postgres-cdc' cannot be written; use 'jdbc'";
+use super::TableConnector;
+use options::CdcTable;
+
+const MYSQL: &str = "mysql-cdc";
+const POSTGRES: &str = "postgres-cdc";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Database {
@@ -24,6 +25,14 @@ pub(super) enum Database {
 }
 
 impl Database {
+    /// Returns the database of a table that belongs to one of the two connectors.
+    fn of(options: &Options) -> Self {
+        match options.get("connector") {
+            Some(MYSQL) => Self::MySql,
+            _ => Self::Postgres,
+        }
+    }
+
     /// The metadata keys of the two names of a table.
     fn name_metadata(self) -> [&'static str; 2] {
         match self {
@@ -70,20 +79,10 @@ impl Metadata {
     }
 }
 
-/// It leaves out the host, which changes in a failover.
-pub(super) fn location(Table { options, .. }: &Table) -> String {
-    let keys = ["database-name", "schema-name", "table-name"];
-    let names: Vec<_> = keys.iter().filter_map(|key| options.get(key)).collect();
-    format!(
-        "{} '{}'",
-        options.get("connector").unwrap_or_default(),
-        names.join(".")
-    )
-}
-
-/// What the job of a script may leave in its databases.
-pub(crate) fn leftover(script: &str, job: &str) -> Option<String> {
-    script
-        .contains("'postgres-cdc'")
-        .then(|| PostgresCapture::leftover(job))
+/// Returns the options of a table if it is a valid CDC table.
+fn cdc_table(table: &Table) -> Option<CdcTable> {
+    if !CdcConnector.serves(&table.options) {
+        return None;
+    }
+    CdcTable::parse(table, Database::of(&table.options)).ok()
 }

@@ -3,7 +3,7 @@
 use flow_model::Changelog;
 use flow_plan::{Keyed, Operator, Plan, Table};
 
-use crate::connectors::cdc_table;
+use super::cdc_table;
 
 /// The sources whose changes reach an upsert sink without the names of their shards. As they have
 /// no snapshot, nothing shows whether another shard still has a key that one deletes.

@@ -169,15 +169,17 @@ impl Faker {
     }
 }
 
-pub(crate) fn is_faker(table: &Table) -> bool {
-    table.options.get("connector") == Some("faker")
+pub(crate) fn is_faker(options: &Options) -> bool {
+    options.get("connector") == Some("faker")
 }
 
 /// The word lists that a plan asks for and that are not built in.
 pub(crate) fn missing_word_lists(plan: &Plan) -> BTreeSet<String> {
     let sources = plan.sources.iter().map(|source| &source.table);
     let tables = sources.chain(plan.lookups().map(|(_, lookup)| &lookup.table));
-    let fakers = tables.filter(|it| is_faker(it)).flat_map(Faker::parse);
+    let fakers = tables
+        .filter(|it| is_faker(&it.options))
+        .flat_map(Faker::parse);
     let parts = fakers.flat_map(|it| it.columns).flat_map(|it| it.parts);
     parts
         .flat_map(|it| it.template.missing_word_lists)

@@ -1,6 +1,7 @@
 //! The `filesystem` connector, for local files and S3.
 
 mod commit;
+mod connector;
 mod hidden;
 mod listing;
 mod partition;
@@ -19,9 +20,8 @@ use flow_model::{Changelog, DataType};
 use flow_plan::Table;
 use tokio::runtime::Handle;
 
+pub(crate) use connector::FilesystemConnector;
 pub(crate) use hidden::publish;
-pub(super) use sink::FileSink;
-pub(super) use source::FileSource;
 
 use super::{TypedOptions, job_options, metadata_columns, physical_columns};
 use crate::size::parse_bytes;
@@ -29,6 +29,9 @@ use commit::CommitPolicy;
 use partition::Partitioning;
 use records::Framing;
 use s3::{S3Directory, S3Path};
+
+pub(super) const UPDATE_ADVICE: &str =
+    "use 'filesystem' with the format 'debezium-json', or batch mode";
 
 #[derive(Clone, Copy)]
 pub(super) enum Metadata {

@@ -3,6 +3,7 @@
 //! An Iceberg commit cannot be part of the job's transaction. So that transaction writes the rows
 //! to an outbox topic, and a thread moves them to the table, which stores how far it has come.
 
+mod connector;
 mod destination;
 mod direct;
 mod drain;
@@ -12,7 +13,7 @@ mod source;
 mod table;
 mod task;
 
-pub(super) use sink::open_sink;
-pub(super) use source::open_source;
-pub(crate) use table::declaration;
-pub(super) use table::{check_catalog, check_sink, check_source};
+pub(crate) use crate::connect::table::write_topic;
+pub(crate) use connector::IcebergConnector;
+pub(crate) use flow_iceberg::topic::check as check_section;
+pub(crate) use table::{check_catalog, declaration};

@@ -8,8 +8,8 @@ use flow_iceberg::write::{Definition, Partitioning};
 use flow_model::{Changelog, Options};
 use flow_plan::{Column, Position, Table};
 
-use crate::catalog::{LiveCatalog, wait};
-use crate::connectors::ignored_catalog_options;
+use crate::catalog::wait;
+use crate::connectors::CATALOG_UNREACHABLE;
 use crate::connectors::job_options::CHECKPOINT_INTERVAL;
 use crate::connectors::options::TypedOptions;
 
@@ -181,16 +181,12 @@ pub(crate) fn declaration(options: &Options) -> Result<Option<String>, String> {
         // The script may be meant for another machine.
         Ok(None) if let Some(directory) = config.missing_directory() => {
             return Err(format!(
-                "table `{ident}`: {}: the warehouse {directory} does not exist",
-                LiveCatalog::ICEBERG_UNREACHABLE
+                "table `{ident}`: {CATALOG_UNREACHABLE}: the warehouse {directory} does not exist"
             ));
         }
         Ok(None) => return Ok(None),
         Err(flow_connect::Error::Unavailable(cause)) => {
-            return Err(format!(
-                "table `{ident}`: {}: {cause}",
-                LiveCatalog::ICEBERG_UNREACHABLE
-            ));
+            return Err(format!("table `{ident}`: {CATALOG_UNREACHABLE}: {cause}"));
         }
         Err(cause) => return Err(format!("table `{ident}`: {cause}")),
     };
@@ -209,4 +205,11 @@ pub(crate) fn declaration(options: &Options) -> Result<Option<String>, String> {
         position: Position::default(),
     };
     Ok(Some(flow_sql::declaration(&table, None)))
+}
+
+/// Iceberg reads no option with this prefix, so Flink runs as if they were absent. Other unknown
+/// options are refused, since Iceberg may know them.
+pub(super) fn ignored_catalog_options(options: &Options) -> impl Iterator<Item = &str> {
+    let keys = options.iter().map(|(key, _)| key);
+    keys.filter(|key| key.starts_with("rest-catalog."))
 }

@@ -1,6 +1,7 @@
 //! The `jdbc` connector for PostgreSQL, MySQL and MariaDB: a sink, a bounded source, and the table
 //! of a lookup join.
 
+mod connector;
 mod database;
 mod lookup;
 mod mysql;
@@ -15,9 +16,7 @@ use std::time::Duration;
 use flow_model::{Changelog, Options};
 use flow_plan::Table;
 
-pub(crate) use lookup::JdbcLookup;
-pub(super) use scan::JdbcScan;
-pub(super) use sink::JdbcSink;
+pub(crate) use connector::JdbcConnector;
 
 use super::options::TypedOptions;
 use database::{Bounds, Database};

@@ -1,5 +1,6 @@
 //! The `kafka` and `upsert-kafka` connectors.
 
+mod connector;
 mod decoder;
 pub(crate) mod history;
 mod layout;
@@ -21,12 +22,10 @@ use flow_plan::{Plan, Table};
 use thalweg_client::{Client, parse_bootstrap};
 use thalweg_model::check_topic_name;
 
-pub(super) use layout::metadata_type;
+pub(crate) use connector::KafkaConnector;
 pub use rows::TableFormat;
-pub(super) use sink::KafkaSink;
-pub(super) use source::KafkaSource;
 
-use super::{Connector, Context, TypedOptions};
+use super::{Context, TableConnector, TypedOptions};
 use crate::Result;
 use crate::cluster::ClusterConfig;
 use crate::epoch::Route;
@@ -34,6 +33,8 @@ use layout::{Layout, Metadata};
 use scan::Scan;
 use writer::WriterOptions;
 
+const PLAIN: &str = "kafka";
+const UPSERT: &str = "upsert-kafka";
 const BOOTSTRAP: &str = "properties.bootstrap.servers";
 const STARTUP_MODE: &str = "scan.startup.mode";
 const TRANSACTION_TIMEOUT: &str = "properties.transaction.timeout.ms";
@@ -53,7 +54,7 @@ pub(super) struct KafkaTable {
 impl KafkaTable {
     pub(super) fn parse(table: &Table) -> Result<Self, String> {
         let options = &table.options;
-        let is_upsert = Connector::of(options)? == Connector::UpsertKafka;
+        let is_upsert = is_upsert_kafka(options);
         check_complete(options, is_upsert)?;
         options.accept(&[
             "sink.transactional-id-prefix",
@@ -191,18 +192,24 @@ fn any_cluster_config(options: &Options) -> Result<ClusterConfig, String> {
     })
 }
 
+/// Whether a table belongs to either of the two connectors.
 pub(crate) fn is_kafka(table: &Table) -> bool {
-    matches!(
-        Connector::of(&table.options),
-        Ok(Connector::Kafka | Connector::UpsertKafka)
-    )
+    KafkaConnector.serves(&table.options)
+}
+
+/// Whether a table has a row or a change event in each record, and can start at any offset.
+pub(crate) fn is_plain_kafka(options: &Options) -> bool {
+    options.get("connector") == Some(PLAIN)
+}
+
+/// Whether each record of a table replaces or deletes the row of its key.
+pub(crate) fn is_upsert_kafka(options: &Options) -> bool {
+    options.get("connector") == Some(UPSERT)
 }
 
 /// Whether a table is on a topic of the job's own cluster.
 pub(crate) fn lacks_servers(options: &Options) -> bool {
-    let connector = Connector::of(options);
-    matches!(connector, Ok(Connector::Kafka | Connector::UpsertKafka))
-        && options.get(BOOTSTRAP).is_none()
+    KafkaConnector.serves(options) && options.get(BOOTSTRAP).is_none()
 }
 
 /// Flink requires servers, so a table without any need not start where it would in Flink.

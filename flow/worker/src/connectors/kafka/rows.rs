@@ -6,9 +6,9 @@ use thalweg_client::Fetched;
 use thalweg_model::batch::Record;
 
 use super::decoder::RecordDecoder;
+use super::is_upsert_kafka;
 use super::layout::Layout;
 use crate::Result;
-use crate::connectors::Connector;
 
 /// The key and value formats of a `kafka` or `upsert-kafka` table.
 pub struct TableFormat(Layout);
@@ -16,11 +16,8 @@ pub struct TableFormat(Layout);
 impl TableFormat {
     /// Reads the table's options.
     pub fn parse(table: &Table) -> Result<Self, String> {
-        Layout::parse(
-            table,
-            Connector::of(&table.options)? == Connector::UpsertKafka,
-        )
-        .map(Self)
+        table.options.required("connector")?;
+        Layout::parse(table, is_upsert_kafka(&table.options)).map(Self)
     }
 
     /// The kinds of change that its records carry.

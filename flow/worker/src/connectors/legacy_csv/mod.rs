@@ -4,6 +4,7 @@
 //! Its dialect is not that of the format `csv`: quotes are ordinary text, an empty number is NULL,
 //! and cells beyond the last column are ignored.
 
+mod connector;
 mod lookup;
 mod scan;
 mod sink;
@@ -12,13 +13,10 @@ use std::fs::File;
 use std::io::Read;
 use std::path::PathBuf;
 
-use flow_model::{DataType, Value, number};
+use flow_model::{DataType, Options, Value, number};
 use flow_plan::Table;
 
-pub(crate) use lookup::FileLookup;
-pub(super) use scan::CsvScan;
-pub(crate) use sink::check_parallelism;
-pub(super) use sink::{CsvSink, check_sink};
+pub(crate) use connector::LegacyCsvConnector;
 
 use super::filesystem::local_path;
 use crate::{Error, Result};
@@ -169,4 +167,8 @@ pub(super) fn share_files(source: &Table, sink: &Table) -> bool {
     };
     let paths = path(source).zip(path(sink));
     paths.is_some_and(|(read, written)| read.starts_with(&written) || written.starts_with(&read))
+}
+
+fn is_legacy_csv(options: &Options) -> bool {
+    options.get("connector").is_none() && options.get("connector.type") == Some("filesystem")
 }

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use flow_model::{Changelog, DataType, Row, print_value};
 use flow_plan::{Plan, Table};
 
-use super::LegacyCsv;
-use crate::connectors::{Connector, Sink};
+use super::{LegacyCsv, is_legacy_csv};
+use crate::connectors::Sink;
 use crate::epoch::Epoch;
 use crate::{Error, Result};
 
@@ -30,7 +30,7 @@ pub(crate) fn check_sink(table: &Table) -> Result<Changelog, String> {
 pub(crate) fn check_parallelism(plan: &Plan, file: &str) -> Result<(), String> {
     let is_parallel = plan.settings.parallelism.is_some_and(|count| count > 1);
     let mut tables = plan.sinks.iter().map(|sink| &sink.table);
-    match tables.find(|table| Connector::of(&table.options) == Ok(Connector::LegacyCsv)) {
+    match tables.find(|table| is_legacy_csv(&table.options)) {
         Some(Table { position: at, .. }) if is_parallel => Err(format!(
             "{file}:{}:{}: a table with 'connector.type' cannot be written in parallel; {ADVICE}",
             at.line, at.column

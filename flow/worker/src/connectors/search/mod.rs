@@ -1,5 +1,6 @@
 //! The sinks `elasticsearch-7`, `elasticsearch-8` and `opensearch`.
 
+mod connector;
 mod document;
 mod naming;
 mod sink;
@@ -8,14 +9,12 @@ use flow_connect::search::Settings;
 use flow_model::{Changelog, Options};
 use flow_plan::Table;
 
-pub(super) use sink::SearchSink;
+pub(crate) use connector::SearchConnector;
 
 use super::TypedOptions;
 use crate::size::parse_bytes;
 use document::Documents;
 use naming::{DocumentId, IndexName};
-
-pub(super) const WRITE_ONLY: &str = "Elasticsearch and OpenSearch tables can only be written";
 
 /// The validated options of a table.
 pub(super) struct SearchTable {

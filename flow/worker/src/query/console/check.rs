@@ -73,7 +73,7 @@ async fn check(
     }
     changelog::check_not_lost(&registry.client, name).await?;
     let stored = changelog::read_manifest(&registry.client, name).await?;
-    Manifest::of_job(&job).continue_from(stored.as_ref(), name)?;
+    job.manifest().continue_from(stored.as_ref(), name)?;
     let used = CatalogUse {
         tables: job.definitions().clone(),
         reads: own_topics(job.plan.sources.iter().map(|it| &it.table))?,

@@ -8,6 +8,7 @@ use flow_plan::{Plan, Table};
 use crate::catalog::{Rights, is_internal};
 use crate::cluster::ClusterConfig;
 use crate::connectors::kafka::{self, registry};
+use crate::connectors::{ConsoleAccess, capabilities};
 
 const KAFKA_OPTIONS: [&str; 7] = [
     flow_sql::ROW_PER_RECORD,
@@ -49,14 +50,12 @@ pub(super) fn confine(
     for source in &mut plan.sources {
         let table = &mut source.table;
         kafka::default_to(&mut table.options, cluster);
-        match table.options.get("connector") {
-            Some("datagen") => check_generated(table),
-            Some("kafka" | "upsert-kafka") => {
-                check_topics(table, cluster, &rights.topics).map(|()| {
-                    *table = registry::with_own_registry(table, cluster, Some(&rights.schemas()))
-                })
-            }
-            _ => Err(
+        match capabilities(table).map(|it| it.console) {
+            Some(ConsoleAccess::GeneratedRows) => check_generated(table),
+            Some(ConsoleAccess::Topics) => check_topics(table, cluster, &rights.topics).map(|()| {
+                *table = registry::with_own_registry(table, cluster, Some(&rights.schemas()))
+            }),
+            Some(ConsoleAccess::Refused) | None => Err(
                 "the console reads only 'kafka', 'upsert-kafka' and 'datagen' tables".to_owned(),
             ),
         }
