@@ -144,3 +144,15 @@ impl From<ParserError> for Error {
         }
     }
 }
+
+impl From<flow_state::Error> for Error {
+    fn from(error: flow_state::Error) -> Self {
+        Self::unreadable(error)
+    }
+}
+
+impl From<Error> for flow_state::Error {
+    fn from(error: Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}

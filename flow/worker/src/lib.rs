@@ -1,22 +1,10 @@
-//! The shell around the engine: connectors, state, transactions, workers and the command line.
+//! The program `thalweg-flow`: its commands, the fleet of workers and the query shell.
 
-mod catalog;
-mod clock;
-pub mod cluster;
 pub mod commands;
-mod connect;
-pub mod connectors;
-pub mod epoch;
-mod error;
 mod fleet;
 mod flink_gateway;
-mod handover;
-pub mod job;
-mod log;
-mod metrics;
 #[cfg(feature = "query")]
 mod query;
-mod size;
-pub mod state;
+mod released;
 
-pub use error::{Error, Result};
+pub use released::{Error, Result, cluster, connectors, epoch, job, state};

@@ -3,15 +3,16 @@
 use std::fmt;
 use std::time::Duration;
 
+use flow_connector_api::values::{Size, Span};
+use flow_connector_api::{RECORD_BYTES_MAX, Result};
+use flow_kafka::client::{
+    self as kafka, Partitions, ReaderOptions, Start, WriterOptions, parse_compression,
+};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use thalweg_client::{Client, NewTopic};
 use thalweg_model::compression::Compression;
-
-use crate::kafka::{self, Partitions, ReaderOptions, Start, WriterOptions, parse_compression};
-use crate::values::{Size, Span};
-use crate::{RECORD_BYTES_MAX, Result};
 
 /// The name, topic and secrets of a connector, and how it uses the topic.
 #[derive(Deserialize)]
@@ -183,7 +184,8 @@ fn name_or_config<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Topic, D
 }
 
 impl Meta {
-    pub(super) fn check(&self) -> Result<(), String> {
+    #[doc(hidden)]
+    pub fn check(&self) -> Result<(), String> {
         let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
         let dead_letters = self.dead_letter_topic.as_deref();
         for name in [self.topic()].into_iter().chain(dead_letters) {

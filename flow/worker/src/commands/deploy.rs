@@ -5,18 +5,21 @@ use std::io::IsTerminal;
 use std::sync::Arc;
 use std::time::Duration;
 
+#[cfg(feature = "query")]
+use flow_connector_api::table::wait;
+#[cfg(feature = "query")]
+use flow_runtime::catalog::LiveCatalog;
+use flow_runtime::job::Job;
+use flow_runtime::result_topics::EarlierResult;
+use flow_runtime::script::{Purpose, Script};
+use flow_runtime::state::changelog;
+use flow_state::cluster::ClusterConfig;
+use flow_state::names::{JOBS_TOPIC, topic_name};
+use flow_state::{Error, Result, clock};
+
 use super::arguments::{Connection, ScriptFile};
 use super::print;
-#[cfg(feature = "query")]
-use crate::catalog::{LiveCatalog, wait};
-use crate::cluster::ClusterConfig;
-use crate::fleet::registry::{
-    Deployment, JOBS_TOPIC, REPORT_INTERVAL, Registry, Report, STATUS_TOPIC,
-};
-use crate::job::{EarlierResult, Job, Purpose, Script};
-use crate::state::changelog;
-use crate::state::manifest::Manifest;
-use crate::{Error, Result, clock};
+use crate::fleet::registry::{Deployment, REPORT_INTERVAL, Registry, Report, STATUS_TOPIC};
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 /// If no worker reports on a new job within this time, there is probably none.
@@ -65,7 +68,7 @@ pub(super) fn deploy_table(
     table: &str,
     if_missing: bool,
 ) -> Result<()> {
-    let name = &crate::job::legal_name(table);
+    let name = &flow_runtime::job::legal_name(table);
     let mut registry = Registry::new(Arc::clone(wait(catalog.client())?));
     if wait(registry.read(JOBS_TOPIC))?
         .keys()
@@ -243,7 +246,7 @@ pub(super) async fn delete(
         && (keep_state
             || registry
                 .client
-                .find_topic(&changelog::topic_name(name))
+                .find_topic(&topic_name(name))
                 .await?
                 .is_none())
     {

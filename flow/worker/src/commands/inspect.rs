@@ -2,16 +2,20 @@
 
 use std::time::Duration;
 
+use flow_connect::tables::{guarantee, location};
+use flow_connector_api::table::CATALOG_UNREACHABLE;
+use flow_kafka::table as kafka;
+use flow_runtime::catalog::LiveCatalog;
+use flow_runtime::continuation;
+use flow_runtime::handover::assessment::Assessment;
+use flow_runtime::job::{Job, check_name};
+use flow_runtime::script::Purpose;
+use flow_state::Result;
+use flow_state::cluster::ClusterConfig;
+use flow_state::names::topic_name;
+
 use super::arguments::{Connection, ScriptFile};
 use super::{deploy, print};
-use crate::Result;
-use crate::catalog::LiveCatalog;
-use crate::cluster::ClusterConfig;
-use crate::connectors::{CATALOG_UNREACHABLE, guarantee, kafka, location};
-use crate::handover::assessment::Assessment;
-use crate::handover::continuation;
-use crate::job::{Job, Purpose, check_name};
-use crate::state::changelog;
 
 /// For the servers of a table to say which cluster they belong to.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -78,7 +82,7 @@ pub(super) async fn explain(script: &ScriptFile, connection: &Connection) -> Res
     match &home {
         Some(home) => print(format_args!(
             "State and offsets: topic '{}' at {}",
-            changelog::topic_name(&job.name),
+            topic_name(&job.name),
             home.bootstrap[0]
         ))?,
         None => print("State and offsets: temporary; each run starts over")?,

@@ -3,6 +3,10 @@
 use std::collections::BTreeSet;
 
 use comfy_table::{Table, presets};
+use flow_runtime::job::{JobStatus, Phase};
+use flow_runtime::state::compacted::CompactedMap;
+use flow_state::names::JOBS_TOPIC;
+use flow_state::{Result, clock};
 use indicatif::HumanBytes;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -12,12 +16,9 @@ use super::{deploy, print};
 use crate::fleet::assignor::Role;
 use crate::fleet::history::{Event, History};
 use crate::fleet::registry::{
-    Deployment, FOREGROUND_SUFFIX, JOBS_TOPIC, Registry, Report, STATUS_TOPIC, StandbyReport,
-    foreground_key, history_key, standby_key,
+    Deployment, FOREGROUND_SUFFIX, Registry, Report, STATUS_TOPIC, StandbyReport, foreground_key,
+    history_key, standby_key,
 };
-use crate::job::{JobStatus, Phase};
-use crate::state::compacted::CompactedMap;
-use crate::{Result, clock};
 
 /// Deployed, and not running on any worker.
 const PENDING: &str = "pending";

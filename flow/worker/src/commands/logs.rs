@@ -1,8 +1,9 @@
 //! `logs`: what the operators of a deployed job have printed.
 
+use flow_state::{Result, clock};
+
 use super::{deploy, print};
 use crate::fleet::registry::{Registry, Report, STATUS_TOPIC};
-use crate::{Result, clock};
 
 pub(super) async fn logs(registry: &Registry, name: &str, follow: bool) -> Result<()> {
     deploy::find(registry, name).await?;

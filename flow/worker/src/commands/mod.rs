@@ -1,6 +1,7 @@
 //! The command line.
 
 mod arguments;
+mod cli;
 mod deploy;
 mod inspect;
 mod list;
@@ -15,15 +16,16 @@ use std::io::{ErrorKind, Write};
 use std::process::ExitCode;
 
 use clap::Parser;
+use flow_runtime::script::Purpose;
+use flow_state::{Error, Result};
 
-use crate::job::Purpose;
-use crate::{Error, Result};
-use arguments::{Cli, Command, ScriptFile};
+use arguments::ScriptFile;
+use cli::{Cli, Command};
 
 /// Runs the command that the process's arguments name. Exit codes: 0 done, 1 failed, 2 invalid
 /// arguments.
 pub fn main() -> ExitCode {
-    crate::state::raise_open_files_limit();
+    flow_state::raise_open_files_limit();
     match execute(Cli::parse()) {
         Ok(()) | Err(Error::Stopped) => ExitCode::SUCCESS,
         Err(error) => {
@@ -42,7 +44,7 @@ fn execute(
         command,
     }: Cli,
 ) -> Result<()> {
-    crate::log::start()?;
+    flow_runtime::log::start()?;
 
     // These threads only move bytes; each job computes on threads of its own.
     let threads = std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(4));

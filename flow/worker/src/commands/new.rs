@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Subcommand, ValueEnum};
+use flow_runtime::job::check_name;
+use flow_state::{Error, Result};
 
 use super::print;
-use crate::job::check_name;
-use crate::{Error, Result};
 
 #[derive(Subcommand)]
 pub(super) enum Template {

@@ -4,20 +4,24 @@ use std::io::IsTerminal;
 use std::pin::pin;
 use std::time::Duration;
 
+use flow_connect::tables::capabilities;
+use flow_connector_api::table::Output;
+use flow_runtime::job::{Environment, Job, JobStatus, Phase};
+use flow_runtime::result_topics::EarlierResult;
+use flow_runtime::runner::RunningJob;
+use flow_runtime::state::changelog;
+use flow_state::cluster::ClusterConfig;
+use flow_state::{Result, clock};
 use indicatif::{HumanBytes, HumanCount, ProgressBar};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 
 use super::arguments::Resources;
 use super::watch::Watch;
-use crate::cluster::ClusterConfig;
-use crate::connectors::{Output, capabilities};
 use crate::fleet::foreground::Announcement;
+use crate::fleet::metrics;
 use crate::fleet::registry::process_name;
 use crate::fleet::worker::{self, WorkerConfig};
-use crate::job::{EarlierResult, Environment, Job, JobStatus, Phase, RunningJob};
-use crate::state::changelog;
-use crate::{Result, clock, metrics};
 
 const LAST_COMMIT: &str = "stopping after a last commit";
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);

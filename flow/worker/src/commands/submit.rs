@@ -4,30 +4,28 @@
 use std::sync::Arc;
 
 use clap::Args;
+use flow_connect::tables::{location, sink_ids};
+use flow_kafka::table::{cluster_config, is_kafka};
 use flow_plan::Position;
+use flow_runtime::continuation::Continuation;
+use flow_runtime::handover::Doubts;
+use flow_runtime::handover::cut::Cut;
+use flow_runtime::handover::fresh_start::{Effect, group_of_unseen_job};
+use flow_runtime::handover::stored::{self, FlinkJobs};
+use flow_runtime::job::{Job, check_name};
+use flow_runtime::script::{Purpose, Script};
+use flow_runtime::state::changelog::{self, Changelog};
+use flow_runtime::state::groups::ForeignGroups;
+use flow_state::cluster::{Cluster, ClusterConfig};
+use flow_state::epoch::Epoch;
+use flow_state::names::{JOBS_TOPIC, topic_name};
+use flow_state::{Error, LocalStore, MemoryBudget, Result};
 use serde_json::{Value, json};
 
 use super::arguments::{Connection, ScriptFile};
 use super::{deploy, print};
-use crate::cluster::{Cluster, ClusterConfig};
-use crate::connectors::kafka::{cluster_config, is_kafka};
-use crate::connectors::{location, sink_ids};
-use crate::epoch::Epoch;
-use crate::fleet::registry::{
-    Deployment, JOBS_TOPIC, Registry, Report, STATUS_TOPIC, foreground_key,
-};
+use crate::fleet::registry::{Deployment, Registry, Report, STATUS_TOPIC, foreground_key};
 use crate::flink_gateway::Session;
-use crate::handover::Doubts;
-use crate::handover::continuation::Continuation;
-use crate::handover::cut::Cut;
-use crate::handover::fresh_start::{Effect, group_of_unseen_job};
-use crate::handover::stored::{self, FlinkJobs};
-use crate::job::{Job, MemoryBudget, Purpose, Script, check_name};
-use crate::state::LocalStore;
-use crate::state::changelog::{self, Changelog};
-use crate::state::groups::ForeignGroups;
-use crate::state::manifest::Manifest;
-use crate::{Error, Result};
 
 /// Unless the script sets one. Flink's exactly-once output appears at each checkpoint.
 const CHECKPOINT_INTERVAL: &str = "10 s";
@@ -187,7 +185,7 @@ async fn find_home(
         }
     }
 
-    let topic = changelog::topic_name(name);
+    let topic = topic_name(name);
     let unknown = |error| format!("cannot look for the state of job '{name}': {error}");
     let mut has_reached_all = true;
     for (index, config) in candidates.iter().enumerate() {

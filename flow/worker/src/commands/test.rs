@@ -9,11 +9,11 @@ use flow_engine::{EmptyStore, Engine};
 use flow_format::Format;
 use flow_model::{Options, Row, Value};
 use flow_plan::{Operator, Plan, Table};
+use flow_runtime::script::Script;
+use flow_state::{Error, MemoryBudget, Result, clock};
 
 use super::arguments::{OperatorOptions, ScriptFile};
 use super::print;
-use crate::job::{MemoryBudget, Script};
-use crate::{Error, Result, clock};
 
 #[derive(Args)]
 pub(super) struct TestOptions {

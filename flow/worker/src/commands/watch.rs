@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use flow_runtime::job::Job;
+use flow_runtime::script::{Purpose, Script};
+
 use super::arguments::{Connection, ScriptFile};
-use crate::job::{Job, Purpose, Script};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -7,11 +7,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use flow_state::to_json;
 use serde::{Deserialize, Serialize};
 use thalweg_client::GroupProtocol;
 use tokio::sync::watch;
-
-use crate::state::to_json;
 
 pub(super) type Names = BTreeSet<String>;
 /// The jobs whose changelogs a worker follows.

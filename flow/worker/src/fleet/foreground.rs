@@ -1,6 +1,9 @@
 //! Makes a job of `thalweg-flow run` visible to `list` and the console. The job does not depend on
 //! it.
 
+use flow_runtime::job::{Environment, Job, JobStatus, Phase};
+use flow_state::cluster::ClusterConfig;
+use flow_state::{Error, Result, clock};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -8,9 +11,6 @@ use tokio::time::timeout;
 use super::registry::{
     REPORT_INTERVAL, Registry, Report, STATUS_TOPIC, foreground_key, process_name,
 };
-use crate::cluster::ClusterConfig;
-use crate::job::{Environment, Job, JobStatus, Phase};
-use crate::{Error, Result, clock};
 
 /// Reports a job until it is closed. The last report of a process that is killed expires.
 pub(crate) struct Announcement {

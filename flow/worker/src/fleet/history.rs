@@ -1,10 +1,9 @@
 //! What has happened to a job. Commands keep their events in its deployment, and workers theirs in
 //! the status topic.
 
+use flow_runtime::job::{JobStatus, Phase};
+use flow_state::clock;
 use serde::{Deserialize, Serialize};
-
-use crate::clock;
-use crate::job::{JobStatus, Phase};
 
 /// Of each of the two lists. The oldest make room.
 const EVENTS_MAX: usize = 50;

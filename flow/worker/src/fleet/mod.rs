@@ -3,6 +3,7 @@
 pub(crate) mod assignor;
 pub(crate) mod foreground;
 pub(crate) mod history;
+pub(crate) mod metrics;
 pub(crate) mod registry;
 mod reporter;
 mod standby;

@@ -7,18 +7,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use flow_runtime::job::{JobStatus, LogLine, Phase};
+use flow_runtime::script::Script;
+use flow_runtime::state::compacted::{self, CompactedMap};
+use flow_state::names::JOBS_TOPIC;
+use flow_state::{Result, clock, to_json};
 use serde::{Deserialize, Serialize};
 use thalweg_client::{Client, Producer, TopicPartition};
 
 use super::assignor::Role;
 use super::history::{Event, History};
-use crate::job::{JobStatus, LogLine, Phase, Script};
-use crate::state::compacted::{self, CompactedMap};
-use crate::state::to_json;
-use crate::{Result, clock};
 
-/// Holds a [`Deployment`] for each job.
-pub(crate) const JOBS_TOPIC: &str = "_flow-jobs";
 /// Holds a [`Report`] for each job.
 pub(crate) const STATUS_TOPIC: &str = "_flow-status";
 /// How often a worker reports a job whose phase has not changed.

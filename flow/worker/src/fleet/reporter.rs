@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use flow_runtime::state::compacted::CompactedMap;
+use flow_state::{Error, Result, clock, to_json};
 use tokio::sync::mpsc;
 
 use super::history::{Event, History};
 use super::registry::{Registry, Report, STATUS_TOPIC, StandbyReport, history_key};
-use crate::state::compacted::CompactedMap;
-use crate::state::to_json;
-use crate::{Error, Result, clock};
 
 /// After this time the topic is read anew, because compaction may have removed tombstones.
 const COPY_AGE_MAX: Duration = Duration::from_secs(600);

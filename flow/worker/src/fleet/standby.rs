@@ -3,16 +3,17 @@
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use flow_runtime::job::{Environment, Job};
+use flow_runtime::runner::STACK_BYTES;
+use flow_runtime::script::Script;
+use flow_runtime::state::follower::{Follower, ROUND_MAX};
+use flow_state::{Error, LocalStore, Result, clock};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::sleep;
 
 use super::assignor::{Role, Warmth};
 use super::registry::{Deployment, REPORT_INTERVAL, StandbyReport, StandbyStatus, standby_key};
 use super::reporter::Update;
-use crate::job::{Environment, Job, STACK_BYTES, Script};
-use crate::state::LocalStore;
-use crate::state::follower::{Follower, ROUND_MAX};
-use crate::{Error, Result, clock};
 
 /// A restore of so many offsets takes a few milliseconds.
 const WARM_LAG_MAX: u64 = 10_000;

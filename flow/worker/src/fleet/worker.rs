@@ -7,6 +7,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use flow_runtime::job::{Environment, JobStatus, OperatorLog, Phase, check_name};
+use flow_runtime::runner::RunningJob;
+use flow_runtime::state::compacted::CompactedMap;
+use flow_state::names::JOBS_TOPIC;
+use flow_state::{Error, LocalStore, Result, clock, directory};
 use thalweg_client::{ClientError, GroupConfig, MemberState, Membership};
 use thalweg_model::ErrorCode;
 use tokio::sync::{mpsc, watch};
@@ -14,14 +19,10 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::assignor::{Assignment, Assignor, Copies, Role, Runnable, Warmth};
 use super::history::Event;
-use super::registry::{Deployment, JOBS_TOPIC, REPORT_INTERVAL, Registry, Report};
+use super::metrics::Snapshot;
+use super::registry::{Deployment, REPORT_INTERVAL, Registry, Report};
 use super::reporter::{self, Update};
 use super::standby::Standby;
-use crate::job::{Environment, JobStatus, OperatorLog, Phase, RunningJob, check_name};
-use crate::metrics::Snapshot;
-use crate::state::compacted::CompactedMap;
-use crate::state::{LocalStore, directory};
-use crate::{Error, Result, clock};
 
 const GROUP: &str = "thalweg-flow.workers";
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);

@@ -5,18 +5,18 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use flow_kafka::table::registry;
 use flow_query::{Catalog, Table, TableName};
+use flow_runtime::catalog::records::Records;
+use flow_runtime::catalog::sample::Sample;
+use flow_runtime::catalog::{self, JobTableEntry, Rights, TOPICS_SCHEMA, is_internal, lock};
+use flow_state::cluster::ClusterConfig;
+use flow_state::{Error, Result, clock};
 use tokio::sync::OnceCell;
 
 use super::job_table::JobTable;
 use super::row_store::RowStore;
 use super::topic_table::TopicTable;
-use crate::catalog::records::Records;
-use crate::catalog::sample::Sample;
-use crate::catalog::{self, JobTableEntry, Rights, TOPICS_SCHEMA, is_internal, lock};
-use crate::cluster::ClusterConfig;
-use crate::connectors::kafka::registry;
-use crate::{Error, Result, clock};
 
 /// How long queries may miss that a job has changed its tables.
 const LISTING_AGE_MAX: Duration = Duration::from_secs(1);

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
+use flow_kafka::table::TableFormat;
 use flow_model::{Changelog, DataType, Field, Need, Value};
 use flow_plan::Column;
 use flow_query::{Rows, Scan, Table};
+use flow_runtime::catalog::records::{Extent, Records};
+use flow_state::{Error, Result, clock};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use thalweg_client::{Fetched, OffsetAt, murmur2};
 use tokio::sync::{Mutex, mpsc};
 
 use super::row_store::{Merge, RowSet, RowStore};
-use crate::catalog::records::{Extent, Records};
-use crate::connectors::kafka::TableFormat;
-use crate::{Error, Result, clock};
 
 /// Kafka's default `delete.retention.ms`, for a topic whose configuration may not be read.
 const TOMBSTONE_RETENTION_MS: i64 = 86_400_000;

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use flow_query::{Access, Protocol};
+use flow_state::cluster::ClusterConfig;
+use flow_state::{Error, Result};
 
 use super::console::Console;
 use super::{QueryMemory, QueryThreads};
-use crate::cluster::ClusterConfig;
-use crate::{Error, Result};
 
 const POSTGRES_DEFAULT: &str = "127.0.0.1:9650-9669";
 const ARROW_DEFAULT: &str = "127.0.0.1:9670-9689";
@@ -215,7 +215,7 @@ impl Listeners {
 }
 
 fn read_users(path: &Path) -> Result<BTreeMap<String, String>> {
-    let text = crate::job::Script::read(path)?.text;
+    let text = flow_runtime::script::Script::read(path)?.text;
     let mut users = BTreeMap::new();
     for (line, number) in text
         .lines()

@@ -9,7 +9,6 @@ mod row_store;
 pub(crate) mod shell;
 mod spans;
 mod streaming;
-mod topic_scan;
 mod topic_table;
 
 use std::sync::Arc;
@@ -17,12 +16,12 @@ use std::time::Duration;
 
 use clap::Args;
 use flow_query::Engine;
+use flow_runtime::job::Environment;
+use flow_state::Result;
+use flow_state::cluster::ClusterConfig;
+use flow_state::size::parse_bytes;
 use tokio::runtime::{Builder, Handle, Runtime};
 
-use crate::cluster::ClusterConfig;
-use crate::job::Environment;
-use crate::size::parse_bytes;
-use crate::{Error, Result};
 use catalog::ClusterCatalog;
 
 const MEMORY_MIN: usize = 16 << 20;
@@ -96,17 +95,5 @@ impl Drop for QueryThreads {
         if let Some(runtime) = self.runtime.take() {
             tokio::task::block_in_place(|| runtime.shutdown_timeout(SHUTDOWN_TIMEOUT));
         }
-    }
-}
-
-impl From<Error> for flow_query::Error {
-    fn from(error: Error) -> Self {
-        Self::unreadable(error)
-    }
-}
-
-impl From<flow_query::Error> for Error {
-    fn from(error: flow_query::Error) -> Self {
-        Self::Failed(error.to_string())
     }
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use flow_model::{Row, Value, codec};
 use flow_query::Rows;
+use flow_state::Result;
+use flow_state::directory::Directory;
 use rocksdb::{BlockBasedOptions, Cache, DB, DBCompressionType, Options, WriteBatch};
-
-use crate::Result;
-use crate::state::directory::Directory;
 
 const CHUNK_ROWS: usize = 2048;
 const CHUNK_BYTES: usize = 1 << 20;

@@ -7,9 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use flow_connect::tables::BuiltIn;
 use flow_model::{Value, Zone};
 use flow_query::{Engine, Format, Printer, RecordBatch};
+use flow_runtime::catalog::LiveCatalog;
+use flow_runtime::job::Environment;
+use flow_runtime::script::Script;
 use flow_sql::{Outcome, Session};
+use flow_state::cluster::ClusterConfig;
+use flow_state::{Error, Result};
 use futures::TryStreamExt;
 use rustyline::error::ReadlineError;
 use rustyline::{Behavior, Config, DefaultEditor};
@@ -17,11 +23,6 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::streaming::{self, StreamingQuery};
 use super::{QueryMemory, QueryThreads};
-use crate::catalog::LiveCatalog;
-use crate::cluster::ClusterConfig;
-use crate::connectors::BuiltIn;
-use crate::job::{Environment, Script};
-use crate::{Error, Result};
 
 const HELP: &str =
     "End each statement with ';'. Start with SHOW TABLES, DESCRIBE name, SELECT or CREATE TABLE.

@@ -3,10 +3,10 @@
 use flow_model::{DataType, Field, Row, Value};
 use flow_plan::{Keyed, Node, Operator, Plan, Position, Rank};
 use flow_query::RecordBatch;
+use flow_runtime::job::{Environment, Job};
+use flow_runtime::runner::RunningJob;
+use flow_state::{Error, Result};
 use tokio::sync::mpsc;
-
-use crate::job::{Environment, Job, RunningJob};
-use crate::{Error, Result};
 
 pub(super) struct StreamingQuery {
     job: RunningJob,

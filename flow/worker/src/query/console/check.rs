@@ -3,18 +3,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use flow_kafka::table as kafka;
 use flow_plan::Table;
+use flow_runtime::catalog::{LiveCatalog, Rights};
+use flow_runtime::job::{Job, check_name};
+use flow_runtime::script::{Purpose, Script};
+use flow_runtime::state::changelog;
+use flow_state::Result;
+use flow_state::cluster::ClusterConfig;
+use flow_state::names::JOBS_TOPIC;
 use thalweg_client::sql::{CatalogUse, Event, Problem};
 
 use super::problem;
-use crate::Result;
-use crate::catalog::{LiveCatalog, Rights};
-use crate::cluster::ClusterConfig;
-use crate::connectors::kafka;
-use crate::fleet::registry::{Deployment, JOBS_TOPIC, Registry};
-use crate::job::{Job, Purpose, Script, check_name};
-use crate::state::changelog;
-use crate::state::manifest::Manifest;
+use crate::fleet::registry::{Deployment, Registry};
 
 pub(super) async fn script(
     cluster: &ClusterConfig,

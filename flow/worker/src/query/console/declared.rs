@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use flow_connect::tables::capabilities;
+use flow_connector_api::table::ConsoleAccess;
+use flow_kafka::table::{self as kafka, registry};
 use flow_plan::{Plan, Table};
-
-use crate::catalog::{Rights, is_internal};
-use crate::cluster::ClusterConfig;
-use crate::connectors::kafka::{self, registry};
-use crate::connectors::{ConsoleAccess, capabilities};
+use flow_runtime::catalog::{Rights, is_internal};
+use flow_state::cluster::ClusterConfig;
 
 const KAFKA_OPTIONS: [&str; 7] = [
     flow_sql::ROW_PER_RECORD,

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flow_query::Engine;
+use flow_runtime::catalog::Rights;
+use flow_runtime::job::Environment;
 use thalweg_client::Client;
 use thalweg_client::sql::{
     Event, HEARTBEAT_INTERVAL, Invitation, Listener, Problem, Request, TOPIC, TunnelError,
@@ -19,8 +21,6 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{interval, sleep};
 
 use super::catalog::ClusterCatalog;
-use crate::catalog::Rights;
-use crate::job::Environment;
 
 /// Further queries are refused. Deployments do not count, so that endless queries cannot block
 /// them.

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
+use flow_connect::tables::BuiltIn;
 use flow_model::{Value, Zone};
 use flow_plan::{Plan, Position};
 use flow_query::{Engine, RecordBatch};
+use flow_runtime::catalog::{LiveCatalog, Rights};
+use flow_runtime::script::Script;
 use flow_sql::{Outcome, Session};
 use futures::TryStreamExt;
 use thalweg_client::sql::{Event, Problem};
 use tokio::sync::mpsc;
 
 use super::{Console, declared, located, problem};
-use crate::catalog::{LiveCatalog, Rights};
-use crate::connectors::BuiltIn;
-use crate::job::Script;
 use crate::query::catalog::Restricted;
 use crate::query::streaming::{self, StreamingQuery};
 
@@ -39,8 +39,8 @@ impl From<flow_query::Error> for Stop {
     }
 }
 
-impl From<crate::Error> for Stop {
-    fn from(error: crate::Error) -> Self {
+impl From<flow_state::Error> for Stop {
+    fn from(error: flow_state::Error) -> Self {
         Self::Failed(problem(error))
     }
 }
@@ -154,7 +154,7 @@ impl Run<'_> {
     async fn follow(&mut self, mut plan: Plan) -> Result<(), Stop> {
         let environment = self.console.environment.clone();
         declared::confine(&mut plan, &environment.cluster, &self.rights)
-            .map_err(crate::Error::from)?;
+            .map_err(flow_state::Error::from)?;
         let mut job = self
             .script
             .with_warnings(self.script.job(plan, Some("query"))?);

@@ -1,9 +1,0 @@
-//! The bulk API of Elasticsearch and OpenSearch, for connector files and the tables of SQL jobs.
-
-mod actions;
-mod client;
-mod fence;
-mod folding;
-
-pub use actions::{Actions, Operation};
-pub use client::{Client, Settings};

@@ -1,0 +1,112 @@
+//! Finds the connector of a SQL table, and passes each request on to it.
+
+mod ids;
+pub mod job_options;
+mod planning;
+
+use flow_connector_api::table::{
+    Capabilities, Context, Sink, Source, TableConnector, default_location,
+};
+use flow_model::Options;
+use flow_plan::{Plan, Table};
+use flow_state::cluster::ClusterConfig;
+use flow_state::{Checkpoints, Result};
+
+use crate::registry::{DATAFLOW_TABLES, TABLES};
+
+pub use ids::{sink_ids, source_checkpoints, source_ids};
+pub use planning::{BuiltIn, EMIT_STRATEGY, idle_timeout};
+
+/// Returns the connector that the options of a table select.
+pub fn connector_of(options: &Options) -> Result<&'static dyn TableConnector, String> {
+    if let Some(connector) = TABLES.iter().find(|it| it.serves(options)) {
+        return Ok(*connector);
+    }
+    let name = options.required("connector")?;
+    let known = Vec::from_iter(TABLES.iter().flat_map(|it| it.names()).copied());
+    Err(format!(
+        "connector '{name}' is not supported; use one of: {}",
+        known.join(", ")
+    ))
+}
+
+/// Returns the capabilities of a table, or `None` if scripts have no such connector.
+pub fn capabilities(table: &Table) -> Option<Capabilities> {
+    let connector = connector_of(&table.options).ok()?;
+    Some(connector.capabilities(&table.options))
+}
+
+/// Opens a source at its checkpoints, or where its options say if it has none.
+pub fn open_source(
+    source: &flow_plan::Source,
+    context: &Context,
+    checkpoints: Checkpoints,
+) -> Result<Box<dyn Source>> {
+    let options = &source.table.options;
+    let connector = match DATAFLOW_TABLES.iter().find(|it| it.serves(options)) {
+        Some(connector) => *connector,
+        None => connector_of(options)?,
+    };
+    connector.open_source(source, context, checkpoints)
+}
+
+/// Opens the table of a lookup join.
+pub fn open_lookup(
+    lookup: &flow_plan::Lookup,
+    context: &Context,
+) -> Result<Box<dyn flow_engine::LookupTable>> {
+    connector_of(&lookup.table.options)?.open_lookup(lookup, context)
+}
+
+/// Opens a sink, and completes what an earlier run committed.
+pub fn open_sink(
+    sink: &flow_plan::Sink,
+    context: &Context,
+    checkpoints: &Checkpoints,
+) -> Result<Box<dyn Sink>> {
+    connector_of(&sink.table.options)?.open_sink(&sink.table, context, checkpoints)
+}
+
+/// Returns the delivery guarantee of a sink, as far as the script shows it.
+pub fn guarantee(table: &Table, home: Option<&ClusterConfig>) -> Result<&'static str> {
+    let connector = connector_of(&table.options)?;
+    Ok(match home {
+        Some(home) => connector.guarantee(table, home)?,
+        None => connector.guarantee_without_state(),
+    })
+}
+
+/// Describes where a table's data is, without credentials. The text is part of stored keys.
+pub fn location(table: &Table) -> String {
+    location_of(&table.options)
+}
+
+/// Returns the [`location`] of a table with these options, even if only Flink has its connector.
+pub fn location_of(options: &Options) -> String {
+    connector_of(options).map_or_else(|_| default_location(options), |it| it.location(options))
+}
+
+/// Counts the sources and sinks that are stored in an Iceberg catalog.
+pub fn catalog_tables(plan: &Plan) -> usize {
+    let sources = plan.sources.iter().map(|source| &source.table);
+    let tables = sources.chain(plan.sinks.iter().map(|sink| &sink.table));
+    tables
+        .filter_map(capabilities)
+        .filter(|it| it.is_in_catalog)
+        .count()
+}
+
+/// Refuses a plan whose settings one of its connectors cannot follow. `file` names the script.
+pub fn check_plan(plan: &Plan, file: &str) -> Result<(), String> {
+    TABLES.iter().try_for_each(|it| it.check_plan(plan, file))
+}
+
+/// Returns the warnings of all connectors about a plan.
+pub fn warnings(plan: &Plan) -> Vec<String> {
+    TABLES.iter().flat_map(|it| it.warnings(plan)).collect()
+}
+
+/// Describes what the job of a script may leave in other systems.
+pub fn leftover(script: &str, job: &str) -> Option<String> {
+    TABLES.iter().find_map(|it| it.leftover(script, job))
+}

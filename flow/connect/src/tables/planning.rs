@@ -1,0 +1,111 @@
+//! Answers the planner's questions about tables.
+
+use std::time::Duration;
+
+use flow_connector_api::table::{Output, TypedOptions};
+use flow_model::{Changelog, DataType, Options};
+use flow_plan::Table;
+use flow_state::Result;
+
+use super::{capabilities, connector_of, job_options};
+use crate::iceberg;
+
+/// The option that says whether a watermark advances on a timer or with each row.
+pub const EMIT_STRATEGY: &str = "scan.watermark.emit.strategy";
+
+/// Validates tables for the planner, without any I/O.
+pub struct BuiltIn;
+
+impl flow_sql::Connectors for BuiltIn {
+    fn source(&self, table: &Table) -> Result<Changelog, String> {
+        let changelog = connector_of(&table.options)?.check_source(table)?;
+        check_remaining_options(&table.options).map(|()| changelog)
+    }
+
+    fn sink(&self, table: &Table) -> Result<Changelog, String> {
+        let changelog = connector_of(&table.options)?.check_sink(table)?;
+        check_remaining_options(&table.options).map(|()| changelog)
+    }
+
+    fn advice_for_updates(&self, table: &Table) -> &'static str {
+        let connector = connector_of(&table.options).ok();
+        let advice = connector.and_then(|it| it.advice_for_updates(table));
+        advice.unwrap_or("use 'upsert-kafka' or the format 'debezium-json'")
+    }
+
+    fn iceberg_catalog(&self, options: &Options) -> Result<(), String> {
+        iceberg::check_catalog(options)
+    }
+
+    fn with_settings(&self, mut options: Options, settings: &flow_plan::Settings) -> Options {
+        job_options::add_settings(&mut options, settings);
+        options
+    }
+
+    fn metadata(&self, options: &Options, key: &str, write: bool) -> Result<DataType, String> {
+        connector_of(options)?.metadata(options, key, write)
+    }
+
+    fn shard_metadata(&self, table: &Table) -> Vec<&'static str> {
+        connector_of(&table.options).map_or(Vec::new(), |it| it.shard_metadata(table))
+    }
+
+    fn skips_snapshot(&self, table: &Table) -> bool {
+        connector_of(&table.options).is_ok_and(|it| it.skips_snapshot(table))
+    }
+
+    fn has_lookups(&self, table: &Table) -> bool {
+        capabilities(table).is_some_and(|it| it.has_lookups)
+    }
+
+    fn collates_keys(&self, table: &Table) -> bool {
+        connector_of(&table.options).is_ok_and(|it| it.collates_keys(table))
+    }
+
+    fn has_periodic_watermark(&self, table: &Table) -> bool {
+        capabilities(table).is_some_and(|it| it.has_periodic_watermark)
+            && emit_strategy(&table.options) == Ok("on-periodic")
+    }
+
+    fn stores_rows(&self, sink: &Table) -> bool {
+        capabilities(sink).is_none_or(|it| it.output == Output::Stored)
+    }
+
+    fn misses_writes(&self, source: &Table, sink: &Table) -> bool {
+        let connectors = [source, sink].map(|table| connector_of(&table.options));
+        connectors
+            .iter()
+            .flatten()
+            .any(|connector| connector.misses_writes(source, sink))
+    }
+}
+
+fn emit_strategy(options: &Options) -> Result<&'static str, String> {
+    options.choice(EMIT_STRATEGY, &["on-periodic", "on-event"])
+}
+
+fn check_remaining_options(options: &Options) -> Result<(), String> {
+    idle_timeout(options)?;
+    emit_strategy(options)?;
+    // Partitions are always read in event-time order.
+    options.accept(&[
+        "scan.parallelism",
+        "sink.parallelism",
+        "scan.watermark.alignment.group",
+        "scan.watermark.alignment.max-drift",
+        "scan.watermark.alignment.update-interval",
+    ]);
+    match options.unread().as_slice() {
+        [] => Ok(()),
+        unknown => Err(format!(
+            "unsupported options for connector '{}': '{}'",
+            options.required("connector")?,
+            unknown.join("', '")
+        )),
+    }
+}
+
+/// Returns the time after which a partition without rows stops holding back the watermark.
+pub fn idle_timeout(options: &Options) -> Result<Option<Duration>, String> {
+    options.duration("scan.watermark.idle-timeout")
+}

@@ -1,0 +1,78 @@
+//! The trait through which a job reads a table.
+
+use std::collections::BTreeMap;
+
+use flow_model::Row;
+use flow_state::Result;
+use flow_state::epoch::Epoch;
+
+/// Whether a partition has rows to read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Availability {
+    /// It has.
+    Ready,
+    /// They exist and are being fetched.
+    Loading,
+    /// There are none at present.
+    CaughtUp,
+    /// It may have, but [waits at an offset](Source::hold_at).
+    Held,
+    /// It has reached its bound.
+    Finished,
+}
+
+/// An offset for each partition, by its name.
+pub type PartitionOffsets = BTreeMap<String, i64>;
+
+/// Receives a chunk of rows.
+pub type Emit<'a> = dyn FnMut(Vec<Row>) -> Result<()> + 'a;
+
+/// Reads a table. It never waits for records; the thread that opened it is unparked when some
+/// arrive.
+pub trait Source {
+    /// Takes in what has arrived, and returns the number of partitions, which never shrinks.
+    fn refresh(&mut self) -> Result<usize>;
+    /// A name that is the same after a restart.
+    fn partition_name(&self, partition: usize) -> &str;
+    /// Whether [`Self::read`] would make progress.
+    fn availability(&self, partition: usize) -> Availability;
+    /// Emits the next rows of a partition that is ready.
+    fn read(&mut self, partition: usize, emit: &mut Emit<'_>) -> Result<()>;
+    /// Emits the next rows that the job has [read before](flow_plan::Source::has_untracked_rows),
+    /// and that precede those of [`Self::read`]. Returns whether the partition has been read for
+    /// now.
+    fn recall(&mut self, _partition: usize, _emit: &mut Emit<'_>) -> Result<bool> {
+        Ok(false)
+    }
+    /// Reads only up to these offsets, without any effect outside the job; with `None`, goes on.
+    fn hold_at(&mut self, _offsets: Option<PartitionOffsets>) {}
+
+    /// Asks it to emit at most so many rows at once.
+    fn limit_chunks(&mut self, _rows: usize) {}
+    /// Whether all partitions have reached those offsets.
+    fn is_held(&self) -> bool {
+        false
+    }
+    /// Adds the positions behind the emitted rows to an epoch.
+    fn checkpoint(&mut self, epoch: &mut Epoch) -> Result<()>;
+    /// Whether it ends when its present partitions have finished.
+    fn is_bounded(&self) -> bool {
+        true
+    }
+    /// Offsets not yet read.
+    fn lag(&self) -> u64 {
+        0
+    }
+    /// Records sent to the dead-letter topic.
+    fn dead_letters(&self) -> u64 {
+        0
+    }
+    /// Records that `ignore-parse-errors` has left out.
+    fn skipped(&self) -> u64 {
+        0
+    }
+    /// The size of the dead letters that wait for the next checkpoint.
+    fn buffered_bytes(&self) -> usize {
+        0
+    }
+}

@@ -1,0 +1,84 @@
+//! What the registry calls for tables of `jdbc`.
+
+use flow_connector_api::table::{
+    Capabilities, ConsoleAccess, Context, Output, Sink, Source, TableConnector,
+};
+use flow_engine::LookupTable;
+use flow_model::{Changelog, Options};
+use flow_plan::{Lookup, Table};
+use flow_state::cluster::ClusterConfig;
+use flow_state::{Checkpoints, Result};
+
+use super::JdbcTable;
+use super::lookup::JdbcLookup;
+use super::scan::JdbcScan;
+use super::sink::JdbcSink;
+
+/// Scans, writes and looks up tables of PostgreSQL, MySQL and MariaDB.
+pub struct JdbcConnector;
+
+impl TableConnector for JdbcConnector {
+    fn names(&self) -> &'static [&'static str] {
+        &["jdbc"]
+    }
+
+    fn capabilities(&self, _: &Options) -> Capabilities {
+        Capabilities {
+            output: Output::Stored,
+            has_lookups: true,
+            has_periodic_watermark: false,
+            can_be_read_back: true,
+            takes_job_settings: true,
+            is_in_catalog: false,
+            console: ConsoleAccess::Refused,
+        }
+    }
+
+    fn check_source(&self, table: &Table) -> Result<Changelog, String> {
+        JdbcTable::parse(table).map(|_| Changelog::Append)
+    }
+
+    fn check_sink(&self, table: &Table) -> Result<Changelog, String> {
+        Ok(JdbcTable::parse(table)?.changelog())
+    }
+
+    fn open_source(
+        &self,
+        source: &flow_plan::Source,
+        context: &Context,
+        checkpoints: Checkpoints,
+    ) -> Result<Box<dyn Source>> {
+        Ok(Box::new(JdbcScan::open(source, context, &checkpoints)?))
+    }
+
+    fn open_sink(
+        &self,
+        table: &Table,
+        context: &Context,
+        checkpoints: &Checkpoints,
+    ) -> Result<Box<dyn Sink>> {
+        Ok(Box::new(JdbcSink::open(table, context, checkpoints)?))
+    }
+
+    fn open_lookup(&self, lookup: &Lookup, context: &Context) -> Result<Box<dyn LookupTable>> {
+        Ok(Box::new(JdbcLookup::open(lookup, &context.runtime)?))
+    }
+
+    fn guarantee(&self, table: &Table, _: &ClusterConfig) -> Result<&'static str, String> {
+        Ok(JdbcTable::parse(table)?.guarantee())
+    }
+
+    fn advice_for_updates(&self, _: &Table) -> Option<&'static str> {
+        Some("give it a PRIMARY KEY")
+    }
+
+    fn collates_keys(&self, table: &Table) -> bool {
+        JdbcTable::parse(table).is_ok_and(|jdbc| jdbc.collates_keys())
+    }
+
+    fn misses_writes(&self, source: &Table, sink: &Table) -> bool {
+        ["connector", "url", "table-name"]
+            .iter()
+            .all(|key| source.options.get(key) == sink.options.get(key))
+    }
+}

@@ -1,0 +1,217 @@
+//! A table of PostgreSQL. Values are sent and read as text.
+
+use flow_connector_api::Result;
+use flow_model::{DataType, Options, Value};
+use flow_plan::{Column, Lookup, Table};
+use futures::TryStreamExt;
+use tokio_postgres::types::ToSql;
+use tokio_postgres::{Client, Row, Statement};
+
+use super::database::{Database, Finder, Key, Pending, Scan, ScanQuery, Scanned, unreadable};
+use super::text;
+use crate::change::{ChangeWriter, Shape, quote};
+use crate::postgres::{self, Server, TableWriter};
+
+/// The primary key, unless the tables that inherit from this one can repeat its values.
+const PRIMARY_KEY: &str =
+    "SELECT attname::text FROM pg_constraint JOIN pg_class AS c ON c.oid = conrelid
+    JOIN pg_attribute ON attrelid = conrelid AND attnum = ANY (conkey)
+    WHERE conrelid = to_regclass($1) AND contype = 'p' AND (relkind = 'p' OR NOT relhassubclass)
+    ORDER BY array_position(conkey, attnum)";
+/// With these, an unchanged table gives its rows in the same order each time.
+const SCAN_SETTINGS: &str =
+    "SET synchronize_seqscans = off; SET max_parallel_workers_per_gather = 0";
+
+pub(super) struct Postgres {
+    server: Server,
+    name: String,
+}
+
+impl Postgres {
+    pub(super) fn parse(url: &str, options: &Options) -> Result<Self, String> {
+        let mut server = Server::parse_jdbc(url)?;
+        if let Some(user) = options.get("username") {
+            server.config.user(user);
+        }
+        if let Some(password) = options.get("password") {
+            server.config.password(password);
+        }
+        Ok(Self {
+            server,
+            name: options.required("table-name")?.to_owned(),
+        })
+    }
+}
+
+impl Database for Postgres {
+    fn supports(&self, data_type: &DataType) -> bool {
+        text::is_supported(data_type)
+    }
+
+    fn text(&self, value: &Value, data_type: &DataType) -> Option<String> {
+        text::write(value, data_type)
+    }
+
+    fn writer<'a>(
+        &'a mut self,
+        _: &'a Table,
+        shape: &'a mut Shape,
+        session: Option<&'a str>,
+    ) -> Pending<'a, Box<dyn ChangeWriter>> {
+        if let Some(session) = session {
+            self.server.config.application_name(session);
+        }
+        Box::pin(async move {
+            let mut writer = TableWriter::new(self.server.connect().await?);
+            // A predecessor that was only paused must not overwrite newer rows when it wakes up.
+            let fence = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+                WHERE application_name = $1 AND usename = session_user AND pid <> pg_backend_pid()";
+            writer.client.execute(fence, &[&session]).await?;
+            writer.prepare(shape).await?;
+            Ok(Box::new(writer) as _)
+        })
+    }
+
+    fn finder<'a>(&'a self, lookup: &'a Lookup) -> Pending<'a, Box<dyn Finder>> {
+        Box::pin(async move {
+            let (client, declared) = (self.server.connect().await?, &lookup.table.columns);
+            let stored = postgres::Table::find(&client, &self.name).await?;
+            let selected = selected(&stored, declared)?.join(", ");
+
+            let (mut arrays, mut aliases, mut conditions) = (Vec::new(), String::new(), Vec::new());
+            for ((key, index), number) in lookup.keys.iter().zip(1..) {
+                let column = stored.column(&declared[*index].name)?;
+                // A number beyond the column's range matches nothing; a cast to the column's type
+                // would fail.
+                let sql_type = if key.data_type.is_integer() {
+                    "bigint"
+                } else {
+                    &column.sql_type
+                };
+                arrays.push(format!("${number}::text[]"));
+                aliases += &format!("k{number}, ");
+                conditions.push(format!(
+                    "t.{} = k.k{number}::{sql_type}",
+                    quote(&column.name)
+                ));
+            }
+            let query = format!(
+                "SELECT k.n, {selected} FROM unnest({}) WITH ORDINALITY AS k ({aliases}n) JOIN {} AS t ON {}",
+                arrays.join(", "),
+                stored.sql_name,
+                conditions.join(" AND ")
+            );
+            let statement = client.prepare(&query).await?;
+            Ok(Box::new(Join {
+                client,
+                statement,
+                columns: declared.clone(),
+            }) as _)
+        })
+    }
+
+    fn scan<'a>(
+        &'a self,
+        scan: &'a Scan,
+        take: &'a mut dyn FnMut(Scanned) -> bool,
+    ) -> Pending<'a, ()> {
+        Box::pin(async move {
+            let client = self.server.connect().await?;
+            client.batch_execute(SCAN_SETTINGS).await?;
+            let stored = postgres::Table::find(&client, &self.name).await?;
+
+            let mut query = ScanQuery {
+                selected: selected(&stored, &scan.columns)?,
+                ..ScanQuery::default()
+            };
+            if let Some(bounds) = &scan.bounds {
+                query.bounded = quote(&stored.column(&bounds.column)?.name);
+            }
+            for (row, number) in client
+                .query(PRIMARY_KEY, &[&self.name])
+                .await?
+                .iter()
+                .zip(1..)
+            {
+                let column = stored.column(row.get(0))?;
+                let name = format!("t.{}", quote(&column.name));
+                query.selected.push(format!("{name}::text"));
+                query.key.push(name);
+                query
+                    .placeholders
+                    .push(format!("${number}::text::{}", column.sql_type));
+            }
+
+            let sql = query.sql(&stored.sql_name, scan)?;
+            let mut rows = std::pin::pin!(client.query_raw(&sql, &scan.after).await?);
+            while let Some(row) = rows.try_next().await? {
+                let values = values(&row, &scan.columns)?;
+                let key = (values.len() + 1..row.len())
+                    .map(|at| row.get(at))
+                    .collect();
+                if !take(Scanned { values, key }) {
+                    break;
+                }
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Its statement takes an array for each key column. It returns a key's position, from 1, and the
+/// columns.
+struct Join {
+    client: Client,
+    statement: Statement,
+    columns: Vec<Column>,
+}
+
+impl Finder for Join {
+    fn find<'a>(&'a mut self, keys: &'a [&Key]) -> Pending<'a, Vec<Vec<Vec<Value>>>> {
+        Box::pin(async move {
+            let array = |at: usize| keys.iter().map(|key| key[at].as_deref()).collect();
+            let arrays: Vec<Vec<_>> = (0..self.statement.params().len()).map(array).collect();
+            let parameters: Vec<_> = arrays.iter().map(|a| a as &(dyn ToSql + Sync)).collect();
+
+            let mut found = vec![Vec::new(); keys.len()];
+            for row in self.client.query(&self.statement, &parameters).await? {
+                found[row.get::<_, i64>(0) as usize - 1].push(values(&row, &self.columns)?);
+            }
+            Ok(found)
+        })
+    }
+}
+
+/// The columns of the table `t` as text.
+fn selected(stored: &postgres::Table, columns: &[Column]) -> Result<Vec<String>> {
+    let expression = |column: &Column| {
+        let name = quote(&stored.column(&column.name)?.name);
+        Ok(match column.data_type {
+            DataType::Array(_) => format!("t.{name}::text[]"),
+            _ => format!("t.{name}::text"),
+        })
+    };
+    columns.iter().map(expression).collect()
+}
+
+/// Reads those, from the second column of a result on.
+fn values(row: &Row, columns: &[Column]) -> Result<Vec<Value>> {
+    let values = columns.iter().zip(1..).map(|(column, at): (_, usize)| {
+        let read = |text: Option<&str>, data_type| {
+            text.map_or(Some(Value::Null), |text| text::read(text, data_type))
+        };
+        let value = match &column.data_type {
+            DataType::Array(element) => match row.try_get::<_, Option<Vec<Option<&str>>>>(at) {
+                Ok(Some(texts)) => {
+                    let elements = texts.into_iter().map(|text| read(text, element));
+                    elements.collect::<Option<_>>().map(Value::List)
+                }
+                Ok(None) => Some(Value::Null),
+                Err(_) => None,
+            },
+            data_type => read(row.get(at), data_type),
+        };
+        value.ok_or_else(|| unreadable(column))
+    });
+    values.collect()
+}

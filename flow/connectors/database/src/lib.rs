@@ -1,0 +1,12 @@
+//! PostgreSQL, MySQL, SQLite and DuckDB: change data capture, SQL tables and sinks.
+//!
+//! This crate is internal to the worker, and its interface can change in any release.
+
+pub mod capture;
+pub mod cdc;
+pub mod change;
+pub mod jdbc;
+pub mod mysql;
+pub mod postgres;
+pub mod sink;
+pub mod sources;

@@ -1,0 +1,9 @@
+//! PostgreSQL, for the SQL sink, the CDC source and the `jdbc` tables of SQL jobs.
+
+mod catalog;
+mod server;
+mod tables;
+
+pub use catalog::{Column, Table};
+pub use server::Server;
+pub use tables::TableWriter;

@@ -1,0 +1,260 @@
+//! `sql-sink` and `duckdb-sink`. Each transaction writes the rows of a batch and moves its offset,
+//! or does neither.
+
+mod decode;
+mod destination;
+mod draft;
+mod duckdb;
+mod embedded;
+mod envelope;
+mod mysql;
+mod postgres;
+mod sqlite;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use flow_cdc::debezium::{BinaryMode, DecimalMode, Modes};
+use flow_connector_api::sink::{Batch, Batching, Sink, Writer};
+use flow_connector_api::values::{Span, Text};
+use flow_connector_api::{Backoff, Context, Endpoint, Error, Result};
+use serde::Deserialize;
+
+use crate::change::Change;
+use crate::postgres::Server;
+use decode::Decoder;
+use destination::{Column, Destination};
+use embedded::Embedded;
+use envelope::Hints;
+
+const GUARANTEE: &str = "exactly once";
+const OFFSETS_TABLE: &str = "thalweg_flow_offsets";
+const CREATE_OFFSETS: &str = "CREATE TABLE IF NOT EXISTS thalweg_flow_offsets
+    (state text, partition_id text, connector text, next_offset bigint NOT NULL, PRIMARY KEY (state, partition_id))";
+/// Takes the state and the partition.
+const READ_OFFSET: &str = "SELECT coalesce(max(next_offset), 0) FROM thalweg_flow_offsets WHERE state = $1 AND partition_id = $2";
+/// Also takes the connector, and the end and the start of the batch. It changes no row if the batch
+/// has been written.
+const MOVE_OFFSET: &str =
+    "INSERT INTO thalweg_flow_offsets AS stored (state, partition_id, connector, next_offset)
+    VALUES ($1, $2, $3, CAST(CAST($4 AS text) AS bigint))
+    ON CONFLICT (state, partition_id) DO UPDATE SET next_offset = excluded.next_offset
+    WHERE stored.next_offset <= CAST(CAST($5 AS text) AS bigint)";
+
+/// The section `sql` of a `sql-sink`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub struct Sql {
+    url: Text,
+    table: Option<String>,
+    decimal_handling_mode: Option<DecimalMode>,
+    binary_handling_mode: Option<BinaryMode>,
+    #[serde(default)]
+    source_types: BTreeMap<String, String>,
+    #[serde(alias = "backoff_min")]
+    backoff_min: Option<Span>,
+    #[serde(alias = "backoff_max")]
+    backoff_max: Option<Span>,
+    /// Fluvio's own examples have it, and its sink ignores it.
+    #[serde(rename = "rust_log")]
+    _log_level: Option<String>,
+}
+
+/// The section `duckdb` of a `duckdb-sink`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub struct DuckDb {
+    url: Text,
+    table: Option<String>,
+    decimal_handling_mode: Option<DecimalMode>,
+    binary_handling_mode: Option<BinaryMode>,
+    #[serde(default)]
+    source_types: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Dialect {
+    Postgres,
+    MySql,
+    Sqlite,
+    DuckDb,
+}
+
+#[async_trait(?Send)]
+trait Database {
+    /// Runs [`READ_OFFSET`].
+    async fn offset(&mut self, parameters: [&str; 2]) -> Result<i64>;
+
+    /// The columns of a table, which must exist.
+    async fn columns(&mut self, table: &str) -> Result<Vec<Column>>;
+
+    /// Runs [`MOVE_OFFSET`] and applies the changes, in one transaction. `destination` has the
+    /// columns of the tables that envelopes change.
+    async fn commit(
+        &mut self,
+        parameters: [&str; 5],
+        changes: &[Change<'_>],
+        destination: &Destination,
+    ) -> Result<()>;
+
+    /// Lets other processes use the database until the next call.
+    fn release(&mut self) {}
+}
+
+/// Checks the number of rows that [`MOVE_OFFSET`] changed.
+fn check_moved(rows: u64) -> Result<()> {
+    let message = "the database is ahead of this process, so another one has written to it";
+    (rows == 1)
+        .then_some(())
+        .ok_or_else(|| Error::Unavailable(message.to_owned()))
+}
+
+struct Rows<'a, D> {
+    context: &'a Context,
+    decoder: Decoder<'a>,
+    destination: Destination,
+    database: D,
+}
+
+fn writer<'a>(
+    context: &'a Context,
+    decoder: Decoder<'a>,
+    database: impl Database + 'a,
+) -> Box<dyn Writer + 'a> {
+    Box::new(Rows {
+        context,
+        decoder,
+        destination: Destination::default(),
+        database,
+    })
+}
+
+#[async_trait(?Send)]
+impl<D: Database> Writer for Rows<'_, D> {
+    async fn resume(&mut self, partition: i32, committed: i64) -> Result<i64> {
+        self.decoder.partitions += 1;
+        let parameters = [&self.context.state, &partition.to_string()];
+        let stored = self.database.offset(parameters.map(String::as_str)).await;
+        self.database.release();
+        Ok(committed.max(stored?))
+    }
+
+    async fn write(&mut self, batch: Batch<'_>) -> Result<()> {
+        let written = self.apply(batch).await;
+        self.database.release();
+        for warning in self.decoder.envelopes.warnings.drain(..) {
+            self.context.log(warning);
+        }
+        written
+    }
+}
+
+impl<D: Database> Rows<'_, D> {
+    async fn apply(&mut self, batch: Batch<'_>) -> Result<()> {
+        self.destination.start_batch();
+        let mut changes = Vec::with_capacity(batch.records.len());
+        for record in batch.records {
+            let decoded = self
+                .decoder
+                .decode(record, &mut self.destination, &mut self.database);
+            changes.extend(decoded.await?);
+        }
+
+        let [partition, to, from] =
+            [batch.partition.into(), batch.to, batch.from].map(|n| n.to_string());
+        let parameters = [
+            &self.context.state,
+            &partition,
+            &self.context.name,
+            &to,
+            &from,
+        ];
+        self.database
+            .commit(parameters.map(String::as_str), &changes, &self.destination)
+            .await
+    }
+}
+
+impl Endpoint for Sql {
+    fn guarantee(&self) -> &'static str {
+        GUARANTEE
+    }
+
+    fn check(&self) -> Result<(), String> {
+        self.url.check(|url| match sqlite::path(url) {
+            Some(_) => Ok(()),
+            None if url.starts_with("postgres") => Server::parse(url).map(drop),
+            None if mysql::is_url(url) => crate::mysql::Server::parse(url).map(drop),
+            None => Err(
+                "`url` must start with postgresql://, mysql://, mariadb:// or sqlite:".to_owned(),
+            ),
+        })
+    }
+
+    fn backoff(&self) -> Backoff {
+        Backoff::new(self.backoff_min, self.backoff_max)
+    }
+}
+
+#[async_trait(?Send)]
+impl Sink for Sql {
+    async fn open<'a>(&'a self, context: &'a Context) -> Result<Box<dyn Writer + 'a>> {
+        let url = context.resolve(&self.url)?;
+        let hints = Hints {
+            modes: Modes {
+                decimals: self.decimal_handling_mode,
+                bytes: self.binary_handling_mode,
+            },
+            source_types: &self.source_types,
+        };
+        let decoder = |dialect| Decoder::new(dialect, self.table.as_deref(), hints);
+        Ok(match sqlite::path(&url) {
+            Some(path) => {
+                let database = Embedded::<sqlite::Sqlite>::open(path)?;
+                writer(context, decoder(Dialect::Sqlite), database)
+            }
+            None if mysql::is_url(&url) => {
+                let server = crate::mysql::Server::parse(&url)?;
+                let database = mysql::open(&server, &context.state).await?;
+                writer(context, decoder(Dialect::MySql), database)
+            }
+            None => {
+                let database = postgres::open(&Server::parse(&url)?).await?;
+                writer(context, decoder(Dialect::Postgres), database)
+            }
+        })
+    }
+}
+
+impl Endpoint for DuckDb {
+    fn guarantee(&self) -> &'static str {
+        GUARANTEE
+    }
+}
+
+#[async_trait(?Send)]
+impl Sink for DuckDb {
+    async fn open<'a>(&'a self, context: &'a Context) -> Result<Box<dyn Writer + 'a>> {
+        let database = Embedded::<duckdb::DuckDb>::open(&context.resolve(&self.url)?)?;
+        let hints = Hints {
+            modes: Modes {
+                decimals: self.decimal_handling_mode,
+                bytes: self.binary_handling_mode,
+            },
+            source_types: &self.source_types,
+        };
+        let decoder = Decoder::new(Dialect::DuckDb, self.table.as_deref(), hints);
+        Ok(writer(context, decoder, database))
+    }
+
+    /// An open file locks other processes out, so it is open only for each batch, with pauses
+    /// between them.
+    fn batching(&self) -> Batching {
+        Batching {
+            records_max: 100_000,
+            linger: Duration::from_secs(1),
+            bytes: 8 << 20,
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! The SQL sink on PostgreSQL.
+
+use async_trait::async_trait;
+use flow_connector_api::{Error, Result};
+
+use super::destination::{Column, Destination};
+use super::{CREATE_OFFSETS, Database, MOVE_OFFSET, OFFSETS_TABLE, READ_OFFSET, check_moved};
+use crate::change::Change;
+use crate::postgres::{Server, Table, TableWriter};
+
+/// Beside the offsets, a row under this name and that of a table says that its trigger diverts
+/// rows.
+const DIVERTING_PREFIX: &str = "diverts rows: ";
+/// Takes the state and the prefix.
+const READ_DIVERTING: &str = "SELECT substr(partition_id, length($2) + 1) FROM thalweg_flow_offsets
+    WHERE state = $1 AND left(partition_id, length($2)) = $2";
+/// Also takes the connector and the tables.
+const WRITE_DIVERTING: &str =
+    "INSERT INTO thalweg_flow_offsets (state, partition_id, connector, next_offset)
+    SELECT $1, $2::text || name, $3, 0 FROM unnest($4::text[]) AS name ON CONFLICT DO NOTHING";
+
+pub(super) async fn open(server: &Server) -> Result<TableWriter> {
+    let client = server.connect().await?;
+    // A process that hangs in a transaction must not keep its successor waiting for the offset's
+    // row.
+    client
+        .batch_execute("SET idle_in_transaction_session_timeout = '60s'")
+        .await?;
+    // Even with IF NOT EXISTS, creating takes a privilege that using does not.
+    if Table::find(&client, OFFSETS_TABLE).await.is_err() {
+        let script =
+            format!("SELECT pg_advisory_xact_lock(hashtext('{OFFSETS_TABLE}')); {CREATE_OFFSETS}");
+        client
+            .batch_execute(&script)
+            .await
+            .map_err(|cause| match cause.into() {
+                Error::Failed(cause) => {
+                    Error::Failed(format!("cannot create table {OFFSETS_TABLE}: {cause}"))
+                }
+                other => other,
+            })?;
+    }
+    Ok(TableWriter::new(client))
+}
+
+#[async_trait(?Send)]
+impl Database for TableWriter {
+    async fn offset(&mut self, [state, partition]: [&str; 2]) -> Result<i64> {
+        let tables = self
+            .client
+            .query(READ_DIVERTING, &[&state, &DIVERTING_PREFIX])
+            .await?;
+        self.diverting
+            .extend(tables.iter().map(|row| row.get::<_, String>(0)));
+
+        let row = self
+            .client
+            .query_one(READ_OFFSET, &[&state, &partition])
+            .await?;
+        Ok(row.try_get(0)?)
+    }
+
+    async fn columns(&mut self, table: &str) -> Result<Vec<Column>> {
+        let columns = Table::find(&self.client, table).await?.columns.into_iter();
+        let columns = columns.map(|column| Column {
+            name: column.name,
+            base_type: column.base_type,
+            is_generated: column.is_generated,
+            rounds_to_integer: false,
+        });
+        Ok(columns.collect())
+    }
+
+    async fn commit(
+        &mut self,
+        parameters: [&str; 5],
+        changes: &[Change<'_>],
+        _: &Destination,
+    ) -> Result<()> {
+        self.client
+            .batch_execute("BEGIN; SET CONSTRAINTS ALL DEFERRED")
+            .await?;
+        check_moved(self.client.execute_raw(MOVE_OFFSET, parameters).await?)?;
+        let known = self.diverting.clone();
+        let applied = self.apply(changes).await;
+        if applied.is_err() {
+            // Its rows are rolled back.
+            self.diverting = known;
+        } else if self.diverting != known {
+            let ([state, _, connector, ..], tables) = (parameters, Vec::from_iter(&self.diverting));
+            self.client
+                .execute(
+                    WRITE_DIVERTING,
+                    &[&state, &DIVERTING_PREFIX, &connector, &tables],
+                )
+                .await?;
+        }
+        self.finish(applied).await
+    }
+}

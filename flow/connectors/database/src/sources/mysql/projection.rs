@@ -1,0 +1,117 @@
+//! Makes the rows that a consumer wants from the columns of a table.
+
+use std::sync::Arc;
+
+use flow_connector_api::Result;
+use flow_model::Value;
+
+use super::charset::Charset;
+use super::column::{Column, Type};
+use super::schema::Schema;
+use super::session::Session;
+use super::value::{Raw, kind};
+use crate::capture::{self, Demand, Image, Layout, Names, Request};
+
+pub(super) struct Projection {
+    pub(super) layout: Arc<Layout>,
+    pub(super) columns: Vec<Column>,
+    /// Indexes into `columns`.
+    pub(super) key: Vec<usize>,
+    /// For each value of a row, an index into `columns`.
+    sources: Vec<Option<usize>>,
+    /// For each of `columns`. It is UTF-8 for those that are not read as strings.
+    charsets: Vec<Arc<Charset>>,
+}
+
+impl Projection {
+    pub(super) async fn new(
+        names: &Names,
+        schema: &Schema,
+        request: &Request,
+        session: &mut Session,
+    ) -> Result<Self> {
+        let (columns, key) = (schema.columns.clone(), schema.key_indexes());
+        let sources = request.project(&columns.iter().map(|it| &*it.name).collect::<Vec<_>>());
+
+        let mut charsets = vec![Arc::default(); columns.len()];
+        for at in sources.iter().flatten().copied() {
+            if let Type::String { .. } = columns[at].data_type {
+                charsets[at] = session.charset(&columns[at].charset).await?;
+            }
+        }
+
+        let describe = |at: usize| capture::Column {
+            name: columns[at].name.clone(),
+            kind: kind(&columns[at]),
+        };
+        let place = |at: &usize| sources.iter().position(|source| *source == Some(*at));
+        let layout = Arc::new(Layout {
+            names: names.clone(),
+            columns: sources.iter().map(|source| source.map(describe)).collect(),
+            key: key.iter().filter_map(place).collect(),
+            zone: session.zone(),
+        });
+        Ok(Self {
+            layout,
+            columns,
+            key,
+            sources,
+            charsets,
+        })
+    }
+
+    pub(super) fn uses(&self, column: usize) -> bool {
+        self.key.contains(&column) || self.sources.contains(&Some(column))
+    }
+
+    /// `read` gives the value of the column with an index.
+    pub(super) fn image<'a>(
+        &self,
+        demand: Demand,
+        read: impl Fn(usize, &Column) -> Option<Raw<'a>>,
+    ) -> Result<Image, String> {
+        let mut values = Vec::with_capacity(self.sources.len());
+        for source in &self.sources {
+            let Some(at) = *source else {
+                values.push(Value::Null);
+                continue;
+            };
+            let column = &self.columns[at];
+            let value = read(at, column).and_then(|raw| raw.into_value(column, &self.charsets[at]));
+            values.push(value.ok_or_else(|| undecodable(column))?);
+        }
+
+        let mut key = Vec::new();
+        if demand == Demand::RowsAndKeys {
+            key.reserve_exact(self.key.len());
+            for at in &self.key {
+                let part = read(*at, &self.columns[*at]).and_then(Raw::into_key);
+                key.push(part.ok_or_else(|| undecodable(&self.columns[*at]))?);
+            }
+        }
+        Ok(Image {
+            values,
+            unknown: Vec::new(),
+            key,
+        })
+    }
+}
+
+fn undecodable(
+    Column {
+        name,
+        data_type,
+        charset,
+        ..
+    }: &Column,
+) -> String {
+    match data_type {
+        Type::String { .. } => {
+            format!("cannot decode column {name:?} from the character set {charset}")
+        }
+        Type::Enum(_) | Type::Set(_) => format!(
+            "column {name:?} has a label that the table's definition does not spell out; each start looks for a row that has it"
+        ),
+        _ => format!("cannot decode a value of column {name:?}"),
+    }
+}

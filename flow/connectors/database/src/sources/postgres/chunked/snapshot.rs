@@ -1,0 +1,138 @@
+//! The queries of a snapshot. Keys reach the server only as parameters.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+
+use flow_connector_api::Result;
+use futures::TryStreamExt;
+use tokio_postgres::Client;
+use tokio_postgres::types::ToSql;
+
+use crate::capture::{Chunk, Key, KeyPart, Request};
+use crate::change::{join, quote};
+use crate::sources::postgres::catalog::Description;
+use crate::sources::postgres::pgoutput::{Attribute, Datum};
+use crate::sources::postgres::snapshot::from_clause;
+use crate::sources::postgres::typed_rows::{KeyColumn, Projection};
+
+/// The columns of the key that [`Description`] has, in the order of its index.
+const KEY: &str = "SELECT attname::text, atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype),
+        concat('::', format_type(atttypid, atttypmod), ' COLLATE ' || nullif(attcollation, 0)::regcollation::text)
+    FROM pg_index JOIN pg_class AS c ON c.oid = indrelid
+    CROSS JOIN unnest((indkey::int2[])[0:indnkeyatts - 1]) WITH ORDINALITY AS part (number, place)
+    JOIN pg_attribute ON attrelid = indrelid AND attnum = number
+    WHERE indrelid = $1 AND indimmediate AND CASE relreplident WHEN 'i' THEN indisreplident ELSE indisprimary END
+    ORDER BY place";
+
+pub(super) async fn key(client: &Client, table: u32) -> Result<Vec<KeyColumn>> {
+    let rows = client.query(KEY, &[&table]).await?;
+    let columns = rows.iter().map(|row| KeyColumn {
+        name: row.get(0),
+        is_integer: row.get(1),
+        cast: row.get(2),
+    });
+    Ok(columns.collect())
+}
+
+fn text(part: &KeyPart) -> String {
+    match part {
+        KeyPart::Signed(value) => value.to_string(),
+        KeyPart::Unsigned(value) => value.to_string(),
+        KeyPart::Text(text) => text.clone(),
+    }
+}
+
+/// The key in the first parameters.
+fn placeholders(key: &[KeyColumn]) -> String {
+    join(0..key.len(), ", ", |at| {
+        format!("${}::text{}", at + 1, key[at].cast)
+    })
+}
+
+pub(super) async fn select(
+    client: &Client,
+    request: &Request,
+    table: &Description,
+    key: &[KeyColumn],
+    after: Option<&Key>,
+    rows_max: usize,
+) -> Result<Chunk> {
+    let used = table
+        .published_columns()
+        .filter(|it| request.uses(&it.name) || table.is_key(&it.name));
+    let columns = used.map(|column| Attribute {
+        name: column.name.clone(),
+        type_oid: column.base_type,
+        modifier: column.modifier,
+        is_identity: false,
+    });
+    let columns: Vec<_> = columns.collect();
+    let projection = Projection::new(&table.names, &columns, &BTreeMap::new(), request);
+    let mut chunk = Chunk::new(Arc::clone(&projection.layout), !key.is_empty(), rows_max);
+
+    // Unlike a cast to text, `concat` gives the text that the stream has.
+    let texts = join(0..columns.len(), ", ", |at| {
+        format!(
+            "CASE num_nulls({0}) WHEN 0 THEN concat({0}) END",
+            quote(&columns[at].name)
+        )
+    });
+    let filter = table.row_filter.as_deref().unwrap_or("true");
+    let mut query = format!(
+        "SELECT {texts} {} AS t WHERE ({filter})",
+        from_clause(table)
+    );
+    let order = join(0..key.len(), ", ", |at| {
+        format!("t.{}", quote(&key[at].name))
+    });
+    if after.is_some() {
+        query += &format!(" AND ({order}) > ({})", placeholders(key));
+    }
+    if !key.is_empty() {
+        query += &format!(" ORDER BY {order}");
+    }
+    query += &format!(" LIMIT {}", chunk.rows_max());
+
+    let parameters: Vec<_> = after.into_iter().flatten().map(text).collect();
+    let mut rows = pin!(client.query_raw(&query, parameters).await?);
+    while let Some(row) = rows.try_next().await? {
+        let datum = |at| {
+            Ok(row
+                .try_get::<_, Option<&str>>(at)?
+                .map_or(Datum::Null, Datum::Text))
+        };
+        let values = (0..columns.len()).map(datum).collect::<Result<Vec<_>>>()?;
+        chunk.push(projection.image(&values, None, key)?)?;
+    }
+    Ok(chunk)
+}
+
+/// Which of the keys are at or below `bound`.
+pub(super) async fn compare(
+    client: &Client,
+    key: &[KeyColumn],
+    keys: &[&Key],
+    bound: &Key,
+) -> Result<Vec<bool>> {
+    let query = format!(
+        "SELECT ({}) <= ({}) FROM unnest({}) WITH ORDINALITY AS keys ({}, place) ORDER BY place",
+        join(0..key.len(), ", ", |at| format!("k{at}{}", key[at].cast)),
+        placeholders(key),
+        join(0..key.len(), ", ", |at| format!(
+            "${}::text[]",
+            key.len() + at + 1
+        )),
+        join(0..key.len(), ", ", |at| format!("k{at}")),
+    );
+
+    let bound: Vec<_> = bound.iter().map(text).collect();
+    let column = |at: usize| keys.iter().map(|key| text(&key[at])).collect();
+    let columns: Vec<Vec<_>> = (0..key.len()).map(column).collect();
+    let mut parameters: Vec<&(dyn ToSql + Sync)> = Vec::new();
+    bound.iter().for_each(|part| parameters.push(part));
+    columns.iter().for_each(|column| parameters.push(column));
+
+    let rows = client.query(&query, &parameters).await?;
+    Ok(rows.iter().map(|row| row.get(0)).collect())
+}

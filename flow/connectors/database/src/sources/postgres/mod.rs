@@ -1,0 +1,246 @@
+//! `postgres-source`: a snapshot of tables and then their changes, as Debezium's envelopes.
+
+mod catalog;
+mod chunked;
+mod decoder;
+mod envelope;
+mod first_row;
+mod moment;
+mod monitor;
+mod pgoutput;
+mod session;
+mod snapshot;
+mod stream;
+mod tracked;
+mod typed_rows;
+
+use async_trait::async_trait;
+use flow_connector_api::source::{Chunk, Output, Positions, Source, position};
+use flow_connector_api::values::Text;
+use flow_connector_api::{Context, Endpoint, Record, Result};
+use serde::{Deserialize, Serialize};
+
+pub use chunked::PostgresCapture;
+pub(super) use envelope::describe;
+pub(crate) use envelope::{NEW_KEY, OLD_KEY};
+
+use crate::capture::Policy;
+use crate::postgres::Server;
+use monitor::Monitor;
+use session::Session;
+use session::replication::Replication;
+
+const POSITION: &str = "slot";
+/// A first start replaces the slot and publication of its name, which must never be those of
+/// another tool.
+const PREFIX: &str = "thalweg_";
+const NAME_BYTES_MAX: usize = 63;
+
+/// The section `postgres` of a `postgres-source`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub struct Postgres {
+    url: Text,
+    #[serde(default)]
+    tables: Vec<String>,
+    publication: Option<String>,
+    slot: Option<String>,
+    snapshot: Option<bool>,
+    on_unsent_change: Option<Policy>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+struct Position {
+    /// All transactions that committed before this LSN are in the topic.
+    lsn: u64,
+    /// The commit LSN of a transaction of which only the first changes are, and their number.
+    partial: Option<(u64, u64)>,
+    /// Committed only with the first part of a first snapshot that takes several transactions.
+    needs_snapshot: bool,
+    /// False for a topic that an earlier release began, where a key must keep its bytes.
+    #[serde(default)]
+    resolves_domains_in_keys: bool,
+}
+
+fn check_name(key: &str, name: &str) -> Result<(), String> {
+    let is_legal = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
+    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_legal) {
+        return Ok(());
+    }
+    Err(format!(
+        "`{key}` must have 1 to {NAME_BYTES_MAX} lower-case letters, digits or underscores"
+    ))
+}
+
+impl Postgres {
+    fn has_snapshot(&self) -> bool {
+        self.snapshot != Some(false)
+    }
+
+    fn policy(&self) -> Policy {
+        self.on_unsent_change.unwrap_or(match self.has_snapshot() {
+            true => Policy::Snapshot,
+            false => Policy::Warn,
+        })
+    }
+
+    fn slot(&self, job: &str) -> String {
+        let own = format!("{PREFIX}{job}").to_lowercase();
+        self.slot.clone().unwrap_or(own.replace(['-', '.'], "_"))
+    }
+}
+
+impl Endpoint for Postgres {
+    fn guarantee(&self) -> &'static str {
+        "exactly once, unless a snapshot is interrupted after more than 14 minutes"
+    }
+
+    fn subject(&self) -> Option<String> {
+        Some(match &self.publication {
+            Some(name) => format!("publication '{name}'"),
+            None => format!("tables {}", self.tables.join(", ")),
+        })
+    }
+
+    fn check(&self) -> Result<(), String> {
+        if self.tables.is_empty() == self.publication.is_none() {
+            return Err("set either `tables` or `publication`".to_owned());
+        }
+        for (key, name) in [("slot", &self.slot), ("publication", &self.publication)] {
+            name.iter().try_for_each(|name| check_name(key, name))?;
+        }
+        if self
+            .slot
+            .as_ref()
+            .is_some_and(|name| !name.starts_with(PREFIX))
+        {
+            return Err(format!(
+                "`slot` must start with {PREFIX}; the connector creates it"
+            ));
+        }
+        self.url.check(Server::parse)
+    }
+
+    fn leftover(&self, job: &str) -> Option<String> {
+        Some(format!(
+            "PostgreSQL keeps all new WAL until you run: SELECT pg_drop_replication_slot('{}')",
+            self.slot(job)
+        ))
+    }
+}
+
+#[async_trait(?Send)]
+impl Source for Postgres {
+    async fn read(&self, context: &Context, positions: Positions, output: &Output) -> Result<()> {
+        let slot = self.slot(&context.name);
+        check_name("slot", &slot)?;
+        let server = Server::parse(&context.resolve(&self.url)?)?;
+        let client = server.connect().await?;
+        let row = check_server(&client).await?;
+
+        let stored = position::<Position>(&positions, POSITION)?;
+        let session = Session {
+            client,
+            server,
+            user: row.get("user"),
+            context,
+            output,
+            names: [context.name.clone(), row.get("database")],
+            publication: self.publication.clone().unwrap_or(slot.clone()),
+            slot,
+            tables: &self.tables,
+            request: None,
+            policy: self.policy(),
+            resolves_domains_in_keys: stored.is_none_or(|it| it.resolves_domains_in_keys),
+        };
+        let mut monitor = Monitor::new(&session, &positions).await?;
+        let mut position = match stored {
+            Some(stored) => resume(&session, &mut monitor, stored).await?,
+            None => start(&session, &mut monitor, self.has_snapshot()).await?,
+        };
+
+        loop {
+            position = stream::follow(&session, &mut monitor, position, None).await?;
+
+            // The stream is followed up to a new snapshot, so that its rows fit in exactly there.
+            let mut holder = Replication::connect(&session, 0).await?;
+            let exported = session.export_snapshot(&mut holder).await?;
+            monitor.check(position.lsn).await?;
+            position = stream::follow(&session, &mut monitor, position, Some(exported.lsn)).await?;
+            snapshot::send(&session, &mut monitor, &exported, position).await?;
+        }
+    }
+
+    fn has_long_transactions(&self) -> bool {
+        self.has_snapshot() || self.policy() == Policy::Snapshot
+    }
+
+    fn describe(&self, record: &Record) -> Option<String> {
+        envelope::describe(record)
+    }
+}
+
+/// Returns the connection's `database`, `user` and `process`.
+async fn check_server(client: &tokio_postgres::Client) -> Result<tokio_postgres::Row> {
+    let query = "SELECT current_setting('wal_level'), current_database()::text AS database,
+        session_user::text AS user, pg_backend_pid() AS process";
+    let row = client.query_one(query, &[]).await?;
+    match row.get::<_, &str>(0) {
+        "logical" => Ok(row),
+        _ => Err("PostgreSQL must run with wal_level = logical".into()),
+    }
+}
+
+/// Creates the slot and sends the first snapshot. Until that is committed, each start does so anew.
+async fn start(
+    session: &Session<'_>,
+    monitor: &mut Monitor<'_>,
+    needs_snapshot: bool,
+) -> Result<Position> {
+    let mut holder = Replication::connect(session, 0).await?;
+    session.prepare_publication().await?;
+    monitor.validate().await?;
+
+    let exported = session.create_slot(&mut holder).await?;
+    let position = Position {
+        lsn: exported.lsn,
+        resolves_domains_in_keys: true,
+        ..Position::default()
+    };
+    monitor.adopt(needs_snapshot, !needs_snapshot).await?;
+
+    if needs_snapshot {
+        session.output.set_connected();
+        let unfinished = Position {
+            needs_snapshot,
+            ..position
+        };
+        snapshot::send(session, monitor, &exported, unfinished).await?;
+    } else {
+        let chunk = Chunk {
+            positions: monitor.take_positions(),
+            ..Chunk::default()
+        };
+        session.commit(chunk.at(POSITION, position)).await?;
+        session.output.set_connected();
+    }
+    Ok(position)
+}
+
+async fn resume(
+    session: &Session<'_>,
+    monitor: &mut Monitor<'_>,
+    stored: Position,
+) -> Result<Position> {
+    session.check_slot(stored.lsn).await?;
+    if stored.needs_snapshot {
+        session.warn("repeats a snapshot of which some rows are in the topic already");
+    }
+
+    monitor.adopt(stored.needs_snapshot, true).await?;
+    monitor.check(stored.lsn).await?;
+    Ok(Position {
+        needs_snapshot: false,
+        ..stored
+    })
+}

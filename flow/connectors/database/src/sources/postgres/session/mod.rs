@@ -1,0 +1,276 @@
+//! The connector's ordinary connection, and its publication and slots.
+
+pub(super) mod replication;
+
+use std::time::Duration;
+
+use flow_connector_api::source::{Chunk, Output};
+use flow_connector_api::{Context, Error, Result};
+use pgwire_replication::Lsn;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
+use tokio_postgres::Client;
+
+use crate::capture::{Names, Policy, Request};
+use crate::postgres::{Server, Table};
+use replication::Replication;
+
+/// How long the server may take to notice that a replication connection has ended.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The first of a table, its partitions and its children that has no replica identity.
+const WITHOUT_IDENTITY: &str = "WITH RECURSIVE tree (oid) AS
+        (SELECT $1::oid UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid)
+    SELECT oid::regclass::text FROM tree JOIN pg_class AS c USING (oid)
+    WHERE relreplident <> 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisvalid AND indimmediate
+        AND CASE relreplident WHEN 'i' THEN indisreplident WHEN 'd' THEN indisprimary END) LIMIT 1";
+
+/// What the snapshot and the stream work with.
+pub(crate) struct Session<'a> {
+    pub(super) client: Client,
+    pub(super) server: Server,
+    pub(super) user: String,
+    pub(super) context: &'a Context,
+    pub(super) output: &'a Output,
+    /// The connector's name and the database's, for the envelope.
+    pub(super) names: [String; 2],
+    pub(super) slot: String,
+    pub(super) publication: String,
+    /// Empty for a publication of the user's.
+    pub(super) tables: &'a [String],
+    /// Set for the table of a SQL job, which has neither `tables` nor a use for `output`.
+    pub(super) request: Option<&'a Request>,
+    pub(super) policy: Policy,
+    /// As in the stored position.
+    pub(super) resolves_domains_in_keys: bool,
+}
+
+/// A snapshot of the database. It lasts while the connection that exported it is open and unused.
+pub(super) struct Exported {
+    pub(super) name: String,
+    /// It has exactly the transactions that committed before this LSN.
+    pub(super) lsn: u64,
+}
+
+impl Session<'_> {
+    pub(super) fn warn(&self, message: impl std::fmt::Display) {
+        self.context.log(format_args!("warning: {message}"));
+    }
+
+    /// Whether a table of the publication is wanted.
+    pub(super) fn captures(&self, table: &Names) -> bool {
+        self.request.is_none_or(|it| it.tables.matches(table))
+    }
+
+    /// Sends a chunk, and waits until it is committed.
+    pub(super) async fn commit(&self, chunk: Chunk) -> Result<()> {
+        let (sender, committed) = oneshot::channel();
+        let chunk = chunk.then(|outcome| drop(sender.send(outcome)));
+        self.output.send(chunk).await;
+
+        let outcome = committed.await.map(drop);
+        outcome.map_err(Error::unavailable("the slot's position was not stored"))
+    }
+
+    /// Creates the publication of `tables`, or without any, checks that it exists.
+    pub(super) async fn prepare_publication(&self) -> Result<()> {
+        let (client, name, tables) = (&self.client, &self.publication, self.tables);
+        let query = "SELECT FROM pg_replication_slots WHERE slot_name = $1 AND (active OR database IS DISTINCT FROM current_database())";
+        if client.query_opt(query, &[&self.slot]).await?.is_some() {
+            let message = format!(
+                "replication slot '{}' is in use; `slot` sets another name",
+                self.slot
+            );
+            return Err(Error::Unavailable(message));
+        }
+        if tables.is_empty() {
+            let query = "SELECT FROM pg_publication WHERE pubname = $1";
+            let missing = || format!("publication '{name}' does not exist").into();
+            return client
+                .query_opt(query, &[name])
+                .await?
+                .map(drop)
+                .ok_or_else(missing);
+        }
+
+        let mut names = Vec::new();
+        for table in tables {
+            let table = Table::find(client, table).await?;
+            if let Some(cause) = self.missing_identity(table.oid).await? {
+                return Err(cause.into());
+            }
+            names.push(table.sql_name);
+        }
+        self.create_publication(&names).await
+    }
+
+    /// Replaces the publication by one of the tables with these names in SQL.
+    pub(super) async fn create_publication(&self, names: &[String]) -> Result<()> {
+        let (client, name) = (&self.client, &self.publication);
+
+        // From version 18 on, updates fail if the replica identity has a column that is left out.
+        let query = "SELECT current_setting('server_version_num')::int >= 180000";
+        let generated = match client.query_one(query, &[]).await?.get(0) {
+            true => ", publish_generated_columns = stored",
+            false => "",
+        };
+        let script = format!(
+            "DROP PUBLICATION IF EXISTS \"{name}\"; CREATE PUBLICATION \"{name}\" FOR TABLE {} WITH (publish_via_partition_root{generated})",
+            names.join(", ")
+        );
+        Ok(client.batch_execute(&script).await?)
+    }
+
+    pub(super) async fn missing_identity(&self, table: u32) -> Result<Option<String>> {
+        let row = self.client.query_opt(WITHOUT_IDENTITY, &[&table]).await?;
+        Ok(row.map(|row| format!(
+            "table {} needs a primary key or REPLICA IDENTITY FULL; otherwise publishing it would make its updates fail. A deferrable key does not count",
+            row.get::<_, &str>(0)
+        )))
+    }
+
+    /// Adds a table that has begun to inherit from a published one to the connector's publication.
+    /// If that is not possible, returns the table's name and the reason.
+    pub(super) async fn publish_child(&self, table: u32) -> Result<Option<(String, String)>> {
+        let query = "SELECT oid::regclass::text FROM pg_class WHERE oid = $1 AND NOT EXISTS
+            (SELECT FROM pg_publication_rel JOIN pg_publication AS p ON p.oid = prpubid WHERE prrelid = $1 AND pubname = $2)";
+        let publication = &self.publication;
+        let Some(row) = self.client.query_opt(query, &[&table, publication]).await? else {
+            return Ok(None);
+        };
+        let name: String = row.get(0);
+
+        if self.tables.is_empty() {
+            return Ok(Some((
+                name,
+                format!("it is not in publication '{publication}'"),
+            )));
+        } else if let Some(cause) = self.missing_identity(table).await? {
+            return Ok(Some((name, cause)));
+        }
+        let command = format!("ALTER PUBLICATION \"{publication}\" ADD TABLE ONLY {name}");
+        match self
+            .client
+            .batch_execute(&command)
+            .await
+            .map_err(Error::from)
+        {
+            Ok(()) => Ok(None),
+            Err(Error::Rejected(cause) | Error::Failed(cause)) => Ok(Some((name, cause))),
+            Err(error @ (Error::Unavailable(_) | Error::Throttled(..))) => Err(error),
+        }
+    }
+
+    /// Replaces the slot of an earlier state.
+    pub(super) async fn create_slot(&self, holder: &mut Replication) -> Result<Exported> {
+        self.drop_slot().await?;
+        let exported = export(holder, &format!("\"{}\"", self.slot)).await?;
+        self.announce_slot();
+        Ok(exported)
+    }
+
+    /// Creates the slot without a snapshot, and returns its LSN. A temporary one ends with
+    /// `holder`.
+    pub(super) async fn create_plain_slot(
+        &self,
+        holder: &mut Replication,
+        is_temporary: bool,
+    ) -> Result<u64> {
+        let lifetime = if is_temporary { "TEMPORARY" } else { "" };
+        let command = format!(
+            "CREATE_REPLICATION_SLOT \"{}\" {lifetime} LOGICAL pgoutput NOEXPORT_SNAPSHOT",
+            self.slot
+        );
+        holder.client.simple_query(&command).await?;
+        if !is_temporary {
+            self.announce_slot();
+        }
+
+        let query = "SELECT (confirmed_flush_lsn - '0/0')::int8 FROM pg_replication_slots WHERE slot_name = $1";
+        let lsn: i64 = self.client.query_one(query, &[&self.slot]).await?.get(0);
+        Ok(lsn as u64)
+    }
+
+    fn announce_slot(&self) {
+        self.context.log(format_args!(
+            "created replication slot '{}'; PostgreSQL keeps its WAL until it is read or the slot is dropped",
+            self.slot
+        ));
+    }
+
+    pub(super) async fn drop_slot(&self) -> Result<()> {
+        let query = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
+            WHERE slot_name = $1 AND database = current_database()";
+        self.client.execute(query, &[&self.slot]).await?;
+        Ok(())
+    }
+
+    /// Only a new slot gives a snapshot with an exact place in the WAL. This one ends with
+    /// `holder`.
+    pub(super) async fn export_snapshot(&self, holder: &mut Replication) -> Result<Exported> {
+        let query = "SELECT 'thalweg_snapshot_' || md5(random()::text)";
+        let name: String = self.client.query_one(query, &[]).await?.get(0);
+        export(holder, &format!("{name} TEMPORARY")).await
+    }
+
+    /// Waits a moment for the connector's previous replication connection to let go of the slot.
+    pub(super) async fn await_slot(&self) -> Result<()> {
+        let query = "SELECT FROM pg_replication_slots WHERE slot_name = $1 AND active";
+        let deadline = Instant::now() + RELEASE_TIMEOUT;
+        while self.client.query_opt(query, &[&self.slot]).await?.is_some()
+            && Instant::now() < deadline
+        {
+            sleep(RELEASE_TIMEOUT / 100).await;
+        }
+        Ok(())
+    }
+
+    /// The bytes of WAL that the slot keeps.
+    pub(super) async fn retained_bytes(&self) -> Result<u64> {
+        let query = "SELECT coalesce(max(pg_current_wal_lsn() - restart_lsn), 0)::int8 FROM pg_replication_slots WHERE slot_name = $1";
+        let bytes: i64 = self.client.query_one(query, &[&self.slot]).await?.get(0);
+        Ok(bytes.max(0) as u64)
+    }
+
+    /// A table that is dropped and created again, or replaced by renaming, leaves the publication
+    /// without any message in the stream.
+    pub(super) async fn check_published(&self) -> Result<()> {
+        let query = "SELECT name FROM unnest($1::text[]) AS name WHERE to_regclass(name) <> ALL
+            (SELECT prrelid FROM pg_publication_rel JOIN pg_publication AS p ON p.oid = prpubid WHERE pubname = $2)
+            AND to_regclass(name) IS NOT NULL LIMIT 1";
+        match self.client.query_opt(query, &[&self.tables, &self.publication]).await? {
+            None => Ok(()),
+            Some(row) => Err(format!(
+                "table {} was replaced or has left publication '{}', so its changes are not captured; --reset starts over with a new snapshot",
+                row.get::<_, &str>(0), self.publication
+            ).into()),
+        }
+    }
+
+    /// Requires that the slot still has everything after the stored position.
+    pub(super) async fn check_slot(&self, stored_lsn: u64) -> Result<()> {
+        let query = "SELECT FROM pg_replication_slots WHERE slot_name = $1 AND wal_status <> 'lost'
+            AND $2::text::pg_lsn BETWEEN confirmed_flush_lsn AND pg_current_wal_insert_lsn()";
+        let lsn = Lsn::from_u64(stored_lsn).to_string();
+        match self.client.query_opt(query, &[&self.slot, &lsn]).await? {
+            Some(_) => Ok(()),
+            None => Err(format!(
+                "replication slot '{}' is gone or no longer has the changes after LSN {lsn}; --reset starts over with a new snapshot",
+                self.slot
+            ).into()),
+        }
+    }
+}
+
+async fn export(holder: &mut Replication, slot: &str) -> Result<Exported> {
+    let command = format!("CREATE_REPLICATION_SLOT {slot} LOGICAL pgoutput EXPORT_SNAPSHOT");
+    let row = holder.client.simple_query(&command).await?.concat();
+
+    let field = |index: usize| String::from_utf8(row.get(index)?.as_ref()?.to_vec()).ok();
+    let lsn = field(1).and_then(|text| Lsn::parse(&text).ok());
+    Ok(Exported {
+        name: field(2).ok_or("PostgreSQL returned no snapshot for the slot")?,
+        lsn: lsn
+            .ok_or("PostgreSQL returned no LSN for the slot")?
+            .as_u64(),
+    })
+}

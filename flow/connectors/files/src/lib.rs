@@ -1,0 +1,9 @@
+//! Local files and S3 as SQL tables, and the connectors s3-source and s3-sink.
+//!
+//! This crate is internal to the worker, and its interface can change in any release.
+
+pub mod filesystem;
+pub mod legacy_csv;
+pub mod s3;
+pub mod s3_sink;
+pub mod s3_source;

@@ -1,0 +1,190 @@
+//! How connectors reach a bucket. Credentials never come from instance metadata.
+
+mod bucket;
+mod files;
+mod settings;
+
+use std::time::Duration;
+
+use flow_connector_api::http::client_builder;
+use flow_connector_api::values::{Text, parse_url};
+use flow_connector_api::{Context, Result};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential, Checksum};
+use object_store::client::{HttpClient, HttpConnector};
+use object_store::path::Path;
+use object_store::{ClientOptions, RetryConfig};
+
+pub(crate) use bucket::Bucket;
+pub use bucket::Object;
+pub use files::Files;
+pub use settings::{Settings, setting_name};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Declares an `s3` section: the keys of the bucket, and further ones. Serde cannot flatten a
+/// struct and refuse unknown keys.
+macro_rules! s3_section {
+    ($name:ident { $($(#[$attribute:meta])* $key:ident: $kind:ty,)* }) => {
+        #[derive(serde::Deserialize)]
+        #[serde(deny_unknown_fields)]
+        /// The section `s3` of a connector file.
+        pub struct $name {
+            bucket: flow_connector_api::values::Text,
+            #[serde(default)]
+            prefix: String,
+            region: Option<flow_connector_api::values::Text>,
+            endpoint: Option<flow_connector_api::values::Text>,
+            access_key_id: Option<flow_connector_api::values::Text>,
+            secret_access_key: Option<flow_connector_api::values::Text>,
+            session_token: Option<flow_connector_api::values::Text>,
+            $($(#[$attribute])* $key: $kind,)*
+        }
+
+        impl $name {
+            fn location(&self) -> $crate::s3::Location<'_> {
+                $crate::s3::Location {
+                    bucket: &self.bucket,
+                    prefix: &self.prefix,
+                    region: self.region.as_ref(),
+                    endpoint: self.endpoint.as_ref(),
+                    keys: [self.access_key_id.as_ref(), self.secret_access_key.as_ref()],
+                    session_token: self.session_token.as_ref(),
+                }
+            }
+        }
+    };
+}
+pub(crate) use s3_section;
+
+pub(crate) struct Location<'a> {
+    pub(crate) bucket: &'a Text,
+    pub(crate) prefix: &'a str,
+    pub(crate) region: Option<&'a Text>,
+    pub(crate) endpoint: Option<&'a Text>,
+    pub(crate) keys: [Option<&'a Text>; 2],
+    pub(crate) session_token: Option<&'a Text>,
+}
+
+#[derive(Debug)]
+struct Prebuilt(reqwest::Client);
+
+impl HttpConnector for Prebuilt {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.0.clone()))
+    }
+}
+
+fn parse_endpoint(text: &str) -> Result<url::Url, String> {
+    parse_url("endpoint", text, &["https", "http"])
+}
+
+impl Location<'_> {
+    pub(crate) fn check(&self) -> Result<(), String> {
+        if self.keys[0].is_some() != self.keys[1].is_some() {
+            return Err("set both `access_key_id` and `secret_access_key`, or neither".to_owned());
+        }
+        self.directory()?;
+        self.endpoint
+            .map_or(Ok(()), |url| url.check(parse_endpoint))
+    }
+
+    pub(crate) fn directory(&self) -> Result<Path, String> {
+        Path::parse(self.prefix).map_err(|cause| format!("`prefix`: {cause}"))
+    }
+
+    /// What the keys in the directory start with.
+    pub(crate) fn key_prefix(&self) -> Result<String, String> {
+        Ok(match self.directory()?.as_ref() {
+            "" => String::new(),
+            directory => format!("{directory}/"),
+        })
+    }
+
+    pub(crate) fn open(&self, context: &Context) -> Result<Bucket> {
+        let resolve = |text: Option<&Text>| text.map(|text| context.resolve(text)).transpose();
+        let access = Access {
+            bucket: context.resolve(self.bucket)?,
+            region: resolve(self.region)?,
+            endpoint: resolve(self.endpoint)?,
+            access_key: resolve(self.keys[0])?,
+            secret_key: resolve(self.keys[1])?,
+            session_token: resolve(self.session_token)?,
+        };
+        access.open()
+    }
+}
+
+/// A bucket and how to log in to it. Without keys, requests are anonymous.
+pub struct Access {
+    /// Its name.
+    pub bucket: String,
+    /// By default `us-east-1`.
+    pub region: Option<String>,
+    /// By default that of AWS in the region.
+    pub endpoint: Option<String>,
+    /// The id of the key.
+    pub access_key: Option<String>,
+    /// Its secret.
+    pub secret_key: Option<String>,
+    /// For temporary credentials.
+    pub session_token: Option<String>,
+}
+
+impl Access {
+    /// A client of the bucket.
+    pub fn store(&self) -> Result<AmazonS3> {
+        self.open()?.store(None)
+    }
+
+    fn open(&self) -> Result<Bucket> {
+        let region = self.region.clone().unwrap_or("us-east-1".to_owned());
+        let endpoint = self.endpoint.clone();
+        let endpoint = endpoint.unwrap_or(format!("https://s3.{region}.amazonaws.com"));
+        let client = client_builder(&parse_endpoint(&endpoint)?)?;
+        let client = client.connect_timeout(TIMEOUT).read_timeout(TIMEOUT * 5);
+
+        let (name, token) = (&self.bucket, self.session_token.clone());
+        let keys = self.access_key.clone().zip(self.secret_key.clone());
+        Ok(Bucket {
+            client: client.build().map_err(|cause| cause.to_string())?,
+            url: format!("{}/{name}", endpoint.trim().trim_end_matches('/')),
+            region,
+            credential: keys.map(|(key_id, secret_key)| AwsCredential {
+                key_id,
+                secret_key,
+                token,
+            }),
+        })
+    }
+}
+
+impl Bucket {
+    /// A client for writing, whose uploads carry `checksum`.
+    pub(crate) fn store(&self, checksum: Option<Checksum>) -> Result<AmazonS3> {
+        let (endpoint, name) = self.url.rsplit_once('/').unwrap_or_default();
+        let mut builder = AmazonS3Builder::new()
+            .with_http_connector(Prebuilt(self.client.clone()))
+            .with_bucket_name(name)
+            .with_region(&self.region)
+            .with_endpoint(endpoint)
+            .with_allow_http(true)
+            // The runtime retries, and logs why.
+            .with_retry(RetryConfig {
+                max_retries: 1,
+                ..RetryConfig::default()
+            });
+        builder = match &self.credential {
+            Some(it) => builder
+                .with_access_key_id(&it.key_id)
+                .with_secret_access_key(&it.secret_key),
+            None => builder.with_skip_signature(true),
+        };
+        if let Some(token) = self.credential.as_ref().and_then(|it| it.token.as_ref()) {
+            builder = builder.with_token(token);
+        }
+        if let Some(checksum) = checksum {
+            builder = builder.with_checksum_algorithm(checksum);
+        }
+        Ok(builder.build().map_err(|cause| format!("S3: {cause}"))?)
+    }
+}

@@ -1,0 +1,272 @@
+//! Stages one record at a time, in the format that the connector names.
+
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use flow_connector_api::table_sink::{RecordFormat, TableSink};
+use flow_connector_api::{Context, Error, Record, Result};
+use flow_format::Registry;
+use flow_model::{DataType, Field, Value};
+use iceberg::spec::Type;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::Origin;
+use super::envelope::EnvelopeReader;
+use super::gaps::{Gaps, OTHER_KEY};
+use super::input::{Input, TypedRow, parse_json, unwrapped};
+use super::json::read_text;
+use super::origin::{bytes, describe};
+use super::plan::Plan;
+use super::registered::Schemas;
+use super::shortcut::Shortcut;
+use super::target::{ORIGIN, Target, key_row};
+use crate::catalog::{Catalog, Config};
+use crate::commit::{Offsets, writers_ending_in};
+use crate::schema::Layout;
+use crate::write::{Arrival, Settings, TableWriter};
+
+/// An open `iceberg-sink`. After any error but [`Rejected`](Error::Rejected), it is dropped.
+pub struct TopicSink<'a> {
+    format: RecordFormat,
+    target: Target,
+    schemas: Schemas,
+    envelopes: EnvelopeReader<'a>,
+    gaps: Gaps<'a>,
+    shortcut: Shortcut,
+    raw_fields: [Field; 1],
+    raw_layout: OnceCell<Layout>,
+    /// The newest timestamp of the deletions that came before the table, and so before the types
+    /// by which their keys could be noted.
+    unnoted_until: Option<i64>,
+}
+
+/// What follows the job's name in the id of a writer.
+fn topic_suffix(context: &Context) -> String {
+    format!(".{}.{}", context.topic, context.topic_id)
+}
+
+impl<'a> TopicSink<'a> {
+    /// Loads the table if it exists.
+    pub async fn open(
+        section: &'a TableSink,
+        context: &'a Context,
+        registry: Arc<dyn Registry>,
+        memory_bytes: usize,
+    ) -> Result<Self> {
+        let config = Config::from_options(&section.catalog(Some(&context.secrets))?)?;
+        let settings = Settings {
+            writer_id: format!("{}{}", context.name, topic_suffix(context)),
+            memory_bytes,
+            key: section.key.clone(),
+        };
+        Ok(Self {
+            format: section.format,
+            target: Target::open(Catalog::new(&config)?, Plan::new(section)?, settings).await?,
+            schemas: Schemas::new(registry),
+            envelopes: EnvelopeReader::new(section, context),
+            gaps: Gaps::new(context),
+            shortcut: Shortcut::default(),
+            raw_fields: [Field::new("value", DataType::Bytes)],
+            raw_layout: OnceCell::new(),
+            unnoted_until: None,
+        })
+    }
+
+    /// None until the table exists.
+    pub fn writer(&mut self) -> Option<&mut TableWriter> {
+        self.target.writer.as_mut()
+    }
+
+    /// The jobs that have written the connector's topic to the table, each with its offsets.
+    pub fn jobs(&self, context: &Context) -> Result<BTreeMap<String, Offsets>> {
+        let Some(writer) = &self.target.writer else {
+            return Ok(BTreeMap::new());
+        };
+        Ok(writers_ending_in(
+            &writer.table().metadata,
+            &topic_suffix(context),
+        )?)
+    }
+
+    fn compaction_property(&self) -> String {
+        format!("thalweg.compaction.{}", self.target.settings.writer_id)
+    }
+
+    /// What the connector has stored in the table about the compaction of its topic.
+    pub fn compaction_note<T: DeserializeOwned + Default>(&self) -> Result<T> {
+        let (key, writer) = (self.compaction_property(), self.target.writer.as_ref());
+        match writer.and_then(|it| it.table().metadata.properties().get(&key)) {
+            Some(text) => serde_json::from_str(text)
+                .map_err(|cause| format!("'{key}' is damaged: {cause}").into()),
+            None => Ok(T::default()),
+        }
+    }
+
+    /// Makes the next commit store [`Self::compaction_note`], which thus outlives a reset.
+    pub fn set_compaction_note(&mut self, note: &impl Serialize) {
+        let key = self.compaction_property();
+        if let Some(writer) = self.writer() {
+            writer.set_property(key, serde_json::json!(note).to_string());
+        }
+    }
+
+    /// Returns whether the record changes the table.
+    pub async fn stage(&mut self, record: &Record, origin: Origin<'_>) -> Result<bool> {
+        let arrival = (!origin.is_only_partition).then_some(Arrival {
+            partition: origin.partition,
+            timestamp: record.timestamp.unwrap_or(i64::MIN),
+            is_recalled: origin.is_recalled,
+        });
+        self.target.set_arrival(arrival);
+        let is_change = self.stage_change(record, origin).await?;
+
+        let timestamp = arrival.map(|it| it.timestamp);
+        match &self.target.writer {
+            None => self.unnoted_until = self.unnoted_until.max(timestamp),
+            Some(writer) if timestamp < self.unnoted_until && !writer.key().is_empty() => {
+                let cause =
+                    "timestamps go back, so the deletions before the first row are read again";
+                return Err(Error::Unavailable(cause.to_owned()));
+            }
+            Some(_) => {}
+        }
+        Ok(is_change)
+    }
+
+    async fn stage_change(&mut self, record: &Record, origin: Origin<'_>) -> Result<bool> {
+        let target = &mut self.target;
+        let mut row = match (self.format, record.value.as_deref()) {
+            (RecordFormat::DebeziumJson, _) => {
+                return Box::pin(self.envelopes.stage_json(target, record, origin)).await;
+            }
+            (RecordFormat::DebeziumAvro, _) => {
+                return Box::pin(self.envelopes.stage_avro(
+                    target,
+                    &mut self.schemas,
+                    record,
+                    origin,
+                ))
+                .await;
+            }
+            (RecordFormat::Raw, value) => {
+                let row = TypedRow {
+                    fields: &self.raw_fields,
+                    values: &[bytes(value)],
+                    layout: &self.raw_layout,
+                };
+                target.row(&Input::Typed(row), &[]).await?
+            }
+            (RecordFormat::Json | RecordFormat::Avro | RecordFormat::Protobuf, None) => {
+                return self.delete(record.key.as_deref());
+            }
+            (RecordFormat::Json, Some(value)) => {
+                let shortcut = &mut self.shortcut;
+                if let Some(writer) = target.writer.as_mut().filter(|it| it.key().is_empty())
+                    && let Some(row) = shortcut.read(writer.schema(), record, origin.partition)
+                {
+                    return writer.append_packed(row).map(|()| true);
+                }
+                let members = parse_json(value).map_err(Error::Rejected)?;
+                target.row(&Input::plain(members), origin.later).await?
+            }
+            (RecordFormat::Avro | RecordFormat::Protobuf, Some(value)) => {
+                let decoded = self.schemas.decode(value)?;
+                target
+                    .row(&Input::Typed(TypedRow::of(&decoded)), &[])
+                    .await?
+            }
+        };
+
+        if origin.may_replace_unread {
+            self.check_record_key(record, &row, origin)?;
+        }
+
+        let writer = self.target.created();
+        let columns = writer.schema().as_struct().fields();
+        if let Some((column, value)) = columns
+            .iter()
+            .zip(&mut row)
+            .rfind(|(it, _)| it.name == ORIGIN)
+            && let Type::Struct(members) = &*column.field_type
+        {
+            *value = describe(record, origin.partition, members.fields());
+        }
+        writer.put(row).map(|()| true)
+    }
+
+    /// Reports a gap unless the record's key, by which the topic is compacted, names its row.
+    fn check_record_key(
+        &mut self,
+        record: &Record,
+        row: &[Value],
+        origin: Origin<'_>,
+    ) -> Result<()> {
+        let Some(key) = self.target.created().encoded_key(row) else {
+            return Ok(());
+        };
+        let names_row = match self.row_named_by(record.key.as_deref()) {
+            Ok((named, width)) => {
+                let writer = self.target.created();
+                width == writer.key().len() && writer.encoded_key(&named) == Some(key)
+            }
+            // A binary number may well name it.
+            Err(Error::Rejected(_)) if origin.is_in_backfill => {
+                self.gaps.note_unreadable_key();
+                true
+            }
+            Err(Error::Rejected(_)) => false,
+            Err(error) => return Err(error),
+        };
+        match names_row {
+            true => Ok(()),
+            false => self.gaps.needs_all_changes(origin, OTHER_KEY),
+        }
+    }
+
+    /// Stages a tombstone, which means nothing to a table without a key.
+    fn delete(&mut self, key: Option<&[u8]>) -> Result<bool> {
+        if self.writer().is_none_or(|it| it.key().is_empty()) {
+            return Ok(false);
+        }
+        let (row, _) = self.row_named_by(key)?;
+        self.target.created().delete(&row).map(|()| true)
+    }
+
+    /// The key of a record as a row with only the key columns, and the number of its fields.
+    fn row_named_by(&mut self, key: Option<&[u8]>) -> Result<(Vec<Value>, usize)> {
+        let writer = self.target.created();
+        let columns = writer.schema().as_struct().fields();
+        let only = |at: usize, value| Some([vec![Value::Null; at], vec![value]].concat());
+
+        let mut width = 1;
+        let row = match (key, writer.key()) {
+            (Some(key @ [0, ..]), _) if self.format != RecordFormat::Json => {
+                let decoded = self.schemas.decode(key)?;
+                width = decoded.values.len();
+                match (writer.key(), &decoded.values[..]) {
+                    (&[at], [value]) if decoded.shape.fields[0].name == "value" => {
+                        only(at, value.clone())
+                    }
+                    _ => key_row(writer, Some(&Input::Typed(TypedRow::of(&decoded))))?,
+                }
+            }
+            (Some(key), _) if let Ok(members) = parse_json(key).and_then(unwrapped) => {
+                width = members.0.len();
+                key_row(writer, Some(&Input::plain(members)))?
+            }
+            (Some(key), &[at]) if let Ok(text) = str::from_utf8(key) => {
+                let text = parse_json(key).unwrap_or_else(|_| text.to_owned());
+                only(
+                    at,
+                    read_text(&text, &columns[at].field_type).map_err(Error::Rejected)?,
+                )
+            }
+            _ => None,
+        };
+        let cause =
+            || Error::Rejected("the key of a tombstone must have the table's key".to_owned());
+        Ok((row.ok_or_else(cause)?, width))
+    }
+}

@@ -1,0 +1,260 @@
+//! The table of a connector, which is created for the first row and grows with later ones.
+
+use flow_connector_api::{Error, Record, Result};
+use flow_model::Value;
+use flow_transforms::json::{self, Members};
+use iceberg::spec::{NestedFieldRef, PrimitiveType, Schema, Type};
+
+use super::inference::{allow_fractions, new_columns};
+use super::input::{Input, JsonRow, TypedRow, parse_json};
+use super::json::read_row;
+use super::plan::Plan;
+use crate::catalog::Catalog;
+use crate::schema::{columns_of, evolve, list_of, new_schema, optional, struct_of};
+use crate::write::{Arrival, Settings, TableWriter, creation};
+
+/// The column that says which record a row is from.
+pub(super) const ORIGIN: &str = "_kafka";
+/// Spark refuses `SELECT *` on a table that has one of Iceberg's metadata columns as its own.
+const METADATA_COLUMNS: [&str; 7] = [
+    "_file",
+    "_pos",
+    "_deleted",
+    "_spec_id",
+    "_partition",
+    "_row_id",
+    "_last_updated_sequence_number",
+];
+/// So many later records are asked whether a new number can have a fraction.
+const LOOKAHEAD_MAX: usize = 1000;
+
+pub(super) struct Target {
+    catalog: Catalog,
+    plan: Plan,
+    pub(super) settings: Settings,
+    /// None while the table does not exist.
+    pub(super) writer: Option<TableWriter>,
+    /// That of the record which is being staged.
+    arrival: Option<Arrival>,
+}
+
+fn origin_column() -> NestedFieldRef {
+    use PrimitiveType as P;
+
+    let header = struct_of(vec![
+        optional("key", P::String),
+        optional("value", P::Binary),
+    ]);
+    let members = vec![
+        optional("partition", P::Int),
+        optional("offset", P::Long),
+        optional("timestamp", P::Timestamptz),
+        optional("key", P::Binary),
+        optional("headers", list_of(header)),
+    ];
+    optional(ORIGIN, struct_of(members))
+}
+
+impl Target {
+    pub(super) async fn open(catalog: Catalog, plan: Plan, settings: Settings) -> Result<Self> {
+        let mut writer =
+            TableWriter::open(catalog.clone(), plan.ident.clone(), settings.clone()).await?;
+        if let Some(writer) = &mut writer {
+            let evolved = writer.evolved(&plan.declared);
+            writer.adopt(evolved.map_err(|cause| format!("`columns`: {cause}"))?)?;
+        }
+        Ok(Self {
+            catalog,
+            plan,
+            settings,
+            writer,
+            arrival: None,
+        })
+    }
+
+    pub(super) fn set_arrival(&mut self, arrival: Option<Arrival>) {
+        self.arrival = arrival;
+        if let Some(writer) = &mut self.writer {
+            writer.arrival = arrival;
+        }
+    }
+
+    /// For use after [`Self::row`].
+    pub(super) fn created(&mut self) -> &mut TableWriter {
+        self.writer
+            .as_mut()
+            .expect("the first row has created the table")
+    }
+
+    /// Gives the table the columns that an input needs, and returns that as a table row.
+    pub(super) async fn row(&mut self, input: &Input<'_>, later: &[Record]) -> Result<Vec<Value>> {
+        match input {
+            Input::Json(row) => {
+                let columns = self
+                    .writer
+                    .as_ref()
+                    .map(|it| it.schema().as_struct().fields());
+                match columns.map(|columns| read_row(&row.members, columns, row.encoding)) {
+                    Some(Ok(values)) => Ok(values),
+                    _ => Box::pin(self.grow_for_json(row, later)).await,
+                }
+            }
+            Input::Typed(row) => match row.layout.get() {
+                Some(layout) => Ok(layout.arrange(row.values)),
+                None => Box::pin(self.grow_for_schema(*row)).await,
+            },
+        }
+    }
+
+    async fn grow_for_schema(&mut self, row: TypedRow<'_>) -> Result<Vec<Value>> {
+        let wanted = columns_of(row.fields).map_err(Error::Rejected)?;
+        self.adopt(self.evolved(&wanted)?).await?;
+        let layout = self.created().bind(row.fields)?;
+        Ok(row.layout.get_or_init(|| layout).arrange(row.values))
+    }
+
+    async fn grow_for_json(&mut self, row: &JsonRow<'_>, later: &[Record]) -> Result<Vec<Value>> {
+        let read = |schema: &Schema| {
+            read_row(&row.members, schema.as_struct().fields(), row.encoding)
+                .map_err(Error::Rejected)
+        };
+        let columns = self.columns();
+        let described = row
+            .described
+            .iter()
+            .filter(|it| adds_or_widens(it, columns));
+        let described = Vec::from_iter(described.cloned());
+        let known = [columns, &described].concat();
+        let mut inferred = new_columns(&row.members, &known);
+
+        // A bad record adds no columns.
+        read(&self.evolved(&[&described[..], &inferred].concat())?)?;
+        for members in later
+            .iter()
+            .take(LOOKAHEAD_MAX)
+            .filter_map(|it| self.members_of(it))
+        {
+            inferred = allow_fractions(&inferred, &new_columns(&members, &known));
+        }
+        self.adopt(self.evolved(&[described, inferred].concat())?)
+            .await?;
+        read(self.created().schema())
+    }
+
+    /// Those of the table, or the declared ones while it does not exist.
+    fn columns(&self) -> &[NestedFieldRef] {
+        self.writer.as_ref().map_or(&self.plan.declared[..], |it| {
+            it.schema().as_struct().fields()
+        })
+    }
+
+    fn members_of<'a>(&self, record: &'a Record) -> Option<Members<'a>> {
+        let members: Members<'_> = parse_json(record.value.as_ref()?).ok()?;
+        match self.plan.has_envelopes {
+            true => json::parse(members.get("after")?.get()).ok(),
+            false => Some(members),
+        }
+    }
+
+    fn evolved(&self, wanted: &[NestedFieldRef]) -> Result<Schema> {
+        if !self.plan.has_envelopes && wanted.iter().any(|it| it.name.eq_ignore_ascii_case(ORIGIN))
+        {
+            return Err(Error::Rejected(format!("the name `{ORIGIN}` is reserved")));
+        }
+        let is_new = |name: &&String| self.columns().iter().all(|it| it.name != **name);
+        let mut names = wanted.iter().map(|it| &it.name);
+        if let Some(name) = names.find(|it| METADATA_COLUMNS.contains(&it.as_str()) && is_new(it)) {
+            return Err(Error::Rejected(format!(
+                "Spark cannot select a column named `{name}`; rename it with a transform, or \
+                 declare it in `columns` to add it anyway"
+            )));
+        }
+        match (&self.writer, &self.plan.declared[..]) {
+            (Some(writer), _) => return writer.evolved(wanted),
+            (None, []) => new_schema(wanted, &[]),
+            (None, declared) => evolve(&new_schema(declared, &[])?, 0, wanted),
+        }
+        .map_err(Error::Rejected)
+    }
+
+    async fn adopt(&mut self, schema: Schema) -> Result<()> {
+        if let Some(writer) = &mut self.writer {
+            return writer.adopt(schema);
+        }
+
+        let (plan, key) = (&self.plan, &self.settings.key);
+        let mut columns = schema.as_struct().fields().to_vec();
+        columns.extend((!plan.has_envelopes).then(origin_column));
+        let partitioning = match &plan.partitioning {
+            Some(chosen) => chosen.clone(),
+            None if plan.has_envelopes || !key.is_empty() => Vec::new(),
+            None => vec![format!("day({ORIGIN}.timestamp)").parse()?],
+        };
+        let new = new_schema(&columns, key).and_then(|schema| {
+            creation(
+                plan.ident.name(),
+                schema,
+                &partitioning,
+                plan.properties.clone(),
+            )
+        });
+        let new = new.map_err(|cause| {
+            format!(
+                "cannot create table {}: {cause}; `columns` can declare a column and its type",
+                plan.ident
+            )
+        })?;
+
+        let wanted = new.schema.as_struct().fields().to_vec();
+        let table = self.catalog.create(&plan.ident, new).await?;
+        let mut writer = TableWriter::new(self.catalog.clone(), table, &self.settings)?;
+        // Another process may have been first.
+        match writer.evolved(&wanted) {
+            Ok(schema) if writer.offsets().is_empty() => writer.adopt(schema)?,
+            _ => {
+                return Err(Error::Unavailable(format!(
+                    "table {} has just been created",
+                    plan.ident
+                )));
+            }
+        }
+        writer.arrival = self.arrival;
+        self.writer = Some(writer);
+        Ok(())
+    }
+}
+
+/// Otherwise the table's type stands, and each value must fit it.
+fn adds_or_widens(described: &NestedFieldRef, columns: &[NestedFieldRef]) -> bool {
+    use PrimitiveType::{Decimal, Int, Long};
+
+    let known = columns.iter().find(|column| column.name == described.name);
+    known.is_none_or(|known| match (&*known.field_type, &*described.field_type) {
+        (Type::Primitive(Int), Type::Primitive(Long)) => true,
+        (
+            Type::Primitive(Decimal { scale: old, .. }),
+            Type::Primitive(Decimal { scale: new, .. }),
+        ) => old == new,
+        _ => false,
+    })
+}
+
+/// A table row with only the key columns, if the input has all of them.
+pub(super) fn key_row(
+    writer: &TableWriter,
+    input: Option<&Input<'_>>,
+) -> Result<Option<Vec<Value>>> {
+    let columns = writer.schema().as_struct().fields();
+    let mut row = vec![Value::Null; columns.len()];
+    for at in writer.key() {
+        match input
+            .map(|input| input.get(&columns[*at]))
+            .transpose()
+            .map_err(Error::Rejected)?
+        {
+            None | Some(Value::Null) => return Ok(None),
+            Some(value) => row[*at] = value,
+        }
+    }
+    Ok(Some(row).filter(|_| !writer.key().is_empty()))
+}

@@ -1,0 +1,356 @@
+//! Notices when compaction has removed unread records that a table needs.
+//!
+//! With upserts, a later record of the same key usually stands in for a removed one. That fails if
+//! the later record was a tombstone and has expired, if it belongs to another source table, or if
+//! the connector leaves it out. A [comparison](super::comparison) of keys decides most cases.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use flow_connector_api::{Context, Error, Result};
+use flow_kafka::client::Polled;
+use serde::{Deserialize, Serialize};
+use thalweg_client::{Client, OffsetAt};
+use tokio::time::Instant;
+
+use super::holes::{find_removed, skipped_offsets};
+use super::offsets::{has_reached, list_offsets};
+use crate::commit::Offsets;
+
+const MARK_INTERVAL: Duration = Duration::from_secs(60);
+/// Comparisons take at most one part in so many of the time.
+const COMPARISON_SHARE: u32 = 4;
+
+/// Which records of its topic a table needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Need {
+    /// The last one of each key.
+    LastChanges,
+    /// All, because the keys of other source tables can replace those of this one.
+    AllChanges,
+    /// All that are written after the connector's first start, since each becomes a row.
+    Appends,
+}
+
+/// The topic's policy at a moment, and its end then.
+struct Mark {
+    offsets: Offsets,
+    is_compacted: Option<bool>,
+}
+
+/// What the checkpoint keeps.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct History {
+    /// Whether the topic was compacted when the table was last current, if that is known. A change
+    /// of the topic's configuration brings no record back.
+    was_compacted: Option<bool>,
+    pub(super) holes: Holes,
+}
+
+/// The part of the history that the table stores too, so that it outlives a reset.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct Holes {
+    /// The records before these offsets may have replaced unread ones.
+    replacing_until: Offsets,
+    /// From the first missing record that no comparison has covered, to the offset that the table
+    /// must reach before the next one.
+    uncompared: BTreeMap<i32, Range<i64>>,
+    /// The topic's end at the connector's first start.
+    backfill_ends: Option<Offsets>,
+}
+
+impl Holes {
+    pub(super) fn is_empty(&self) -> bool {
+        self.replacing_until.is_empty()
+    }
+}
+
+impl History {
+    /// Without a checkpoint, only what the table stores is known.
+    pub(super) fn after_reset(holes: Holes) -> Self {
+        Self {
+            holes,
+            ..Self::default()
+        }
+    }
+}
+
+pub(super) struct CompactionWatch<'a> {
+    client: Arc<Client>,
+    context: &'a Context,
+    /// The topic, or its source if it is a view.
+    stored_in: String,
+    need: Need,
+    pub(super) history: History,
+    /// The one that the table has yet to reach.
+    mark: Option<Mark>,
+    mark_due: Instant,
+    /// A comparison lets the connector fall behind, which must not lead straight to the next one.
+    comparison_due: Instant,
+    /// Where the next response of each partition starts.
+    fetched: Offsets,
+    /// The topic's end when reading began. What was compacted before, and how, is not known.
+    first_ends: Offsets,
+    /// Whether the table then had nothing of the topic.
+    is_backfill: bool,
+    /// Whether `meta.on-gap` has let a gap pass.
+    has_warned: bool,
+    has_noted_holes: bool,
+}
+
+impl<'a> CompactionWatch<'a> {
+    /// Reading starts at `offsets`. In a backfill, the table has nothing of the topic yet.
+    pub(super) async fn new(
+        client: Arc<Client>,
+        context: &'a Context,
+        need: Need,
+        mut history: History,
+        offsets: &Offsets,
+        is_backfill: bool,
+    ) -> Result<Self> {
+        history
+            .holes
+            .uncompared
+            .retain(|it, _| offsets.contains_key(it));
+        let first_ends = list_offsets(&client, &context.topic, offsets, OffsetAt::Latest).await?;
+        if is_backfill {
+            history
+                .holes
+                .backfill_ends
+                .get_or_insert_with(|| first_ends.clone());
+        }
+        Ok(Self {
+            first_ends,
+            client,
+            context,
+            stored_in: context.topic.clone(),
+            need,
+            history,
+            mark: None,
+            mark_due: Instant::now(),
+            comparison_due: Instant::now(),
+            fetched: offsets.clone(),
+            is_backfill,
+            has_warned: false,
+            has_noted_holes: false,
+        })
+    }
+
+    /// Whether compaction may have removed an unread record with the key of this one.
+    pub(super) fn may_replace_unread(&self, partition: i32, offset: i64) -> bool {
+        Some(&offset) < self.history.holes.replacing_until.get(&partition)
+    }
+
+    /// Whether the record was in the topic at the connector's first start.
+    pub(super) fn is_in_backfill(&self, partition: i32, offset: i64) -> bool {
+        offset < self.backfill_end(partition)
+    }
+
+    fn backfill_end(&self, partition: i32) -> i64 {
+        let ends = self.history.holes.backfill_ends.as_ref();
+        ends.and_then(|it| it.get(&partition).copied()).unwrap_or(0)
+    }
+
+    /// Whether records that followed the backfill have been compacted unread since the last
+    /// comparison.
+    pub(super) fn has_lagged(&self) -> bool {
+        let mut uncompared = self.history.holes.uncompared.iter();
+        uncompared.any(|(at, range)| !self.is_in_backfill(*at, range.start))
+    }
+
+    pub(super) fn is_view(&self) -> bool {
+        self.stored_in != self.context.topic
+    }
+
+    /// Notes the topic's policy from time to time. Returns whether the history needs a checkpoint.
+    pub(super) async fn advance(&mut self, committed: &Offsets) -> Result<bool> {
+        if self.mark.is_none() && Instant::now() >= self.mark_due {
+            // Compaction never passes the last stable offset.
+            let (topic, at) = (&self.context.topic, OffsetAt::LastStable);
+            let offsets = list_offsets(&self.client, topic, &self.fetched, at).await?;
+            let is_compacted = self.is_compacted().await?.ok();
+            self.mark = Some(Mark {
+                offsets,
+                is_compacted,
+            });
+            self.mark_due = Instant::now() + MARK_INTERVAL;
+        }
+
+        let reached = self.mark.take_if(|it| has_reached(committed, &it.offsets));
+        Ok(reached.is_some_and(|it| {
+            std::mem::replace(&mut self.history.was_compacted, it.is_compacted) != it.is_compacted
+        }))
+    }
+
+    /// If a comparison is due, the offsets before which it need not doubt any record. It waits
+    /// until the table has passed the compacted part of the log, so that one covers all of that.
+    pub(super) fn due_comparison(&self, committed: &Offsets) -> Option<Offsets> {
+        let uncompared = &self.history.holes.uncompared;
+        let is_reached = |(at, range): (_, &Range<_>)| committed.get(at) >= Some(&range.end);
+        if uncompared.is_empty()
+            || Instant::now() < self.comparison_due
+            || !uncompared.iter().all(is_reached)
+        {
+            return None;
+        }
+        let complete = |at| uncompared.get(at).map_or(committed[at], |it| it.start);
+        Some(self.fetched.keys().map(|at| (*at, complete(at))).collect())
+    }
+
+    /// The records that are missing ahead of the table need another comparison.
+    pub(super) fn on_compared(&mut self, committed: &Offsets, duration: Duration) {
+        self.comparison_due = Instant::now() + duration * (COMPARISON_SHARE - 1);
+        let replacing_until = &self.history.holes.replacing_until;
+        self.history.holes.uncompared.retain(|partition, range| {
+            *range = committed[partition]..replacing_until[partition];
+            !range.is_empty()
+        });
+    }
+
+    /// Reports a gap if the table could be wrong without the records that a response lacks, or
+    /// schedules a comparison. The log lacks no record from `holes_end` on.
+    pub(super) async fn check(&mut self, polled: &Polled, holes_end: i64) -> Result<()> {
+        let partition = polled.partition;
+        let start = self.fetched.insert(partition, polled.next_offset);
+        if start >= Some(holes_end) || self.has_warned {
+            return Ok(());
+        }
+        let skipped = skipped_offsets(start.unwrap_or_default(), polled);
+        if self.need == Need::Appends {
+            return self.check_appends(partition, skipped).await;
+        }
+        if skipped.is_empty() {
+            return Ok(());
+        }
+
+        let is_compacted = self.is_compacted().await?;
+        let affected = match find_removed(&self.client, &self.stored_in, partition, &skipped).await
+        {
+            Ok(Some(affected)) => affected,
+            Ok(None) => return Ok(()),
+            // The right to read a view does not include its source.
+            Err(Error::Failed(cause)) if self.is_view() => {
+                let cause = format!(
+                    "only with READ on the view's source can the connector tell filtered records \
+                     from compacted ones: {cause}"
+                );
+                return self.report(partition, skipped[0].start, &cause);
+            }
+            Err(error) => return Err(error),
+        };
+        self.history
+            .holes
+            .replacing_until
+            .insert(partition, affected.end);
+
+        let is_before_backfill =
+            self.is_backfill && Some(&affected.start) < self.first_ends.get(&partition);
+        let was_compacted = self.history.was_compacted;
+        let cause = match is_compacted {
+            Err(cause) => format!(
+                "only with DESCRIBE_CONFIGS can the connector tell whether the table needs them: \
+                 {cause}"
+            ),
+            Ok(_) if self.need == Need::AllChanges => {
+                "with `source-table`, compaction loses changes, since keys \
+                 and tombstones name no table; give each table a topic of its own"
+                    .to_owned()
+            }
+            Ok(false) if !is_before_backfill && was_compacted != Some(true) => {
+                "the topic was compacted for a while, or an edge node has left them out, and they \
+                 may have been deletions"
+                    .to_owned()
+            }
+            Ok(true) if !is_before_backfill && was_compacted == Some(false) => {
+                "the topic was not compacted when the table was last current, and compaction drops \
+                 records without a key, such as a TRUNCATE"
+                    .to_owned()
+            }
+            Ok(_) => {
+                let doubt = "the table gets what compaction has left of the topic";
+                self.note_hole(partition, affected.start, doubt);
+                self.history
+                    .holes
+                    .uncompared
+                    .entry(partition)
+                    .or_insert(affected);
+                return Ok(());
+            }
+        };
+        self.report(partition, affected.start, &cause)
+    }
+
+    async fn check_appends(&mut self, partition: i32, mut skipped: Vec<Range<i64>>) -> Result<()> {
+        let needed_from = self.backfill_end(partition);
+        skipped.retain_mut(|range| {
+            range.start = range.start.max(needed_from);
+            !range.is_empty()
+        });
+        let Some(first) = skipped.first().map(|it| it.start) else {
+            return Ok(());
+        };
+
+        let is_compacted =
+            self.is_compacted().await? == Ok(true) || self.history.was_compacted == Some(true);
+        // Most responses of a view have holes, and to check them would fetch all of its source.
+        let is_view = self.is_view();
+        if is_view && !is_compacted && Some(&first) >= self.first_ends.get(&partition) {
+            return Ok(());
+        }
+        let offset = match find_removed(&self.client, &self.stored_in, partition, &skipped).await {
+            Ok(Some(affected)) => affected.start,
+            Ok(None) => return Ok(()),
+            Err(Error::Failed(_)) if is_view => first,
+            Err(error) => return Err(error),
+        };
+
+        if is_compacted {
+            let cause = "the topic is compacted, and a table without a key needs every record";
+            return self.report(partition, offset, cause);
+        }
+        let doubt =
+            "unless a view or an edge node has left it out, compaction has removed it unread";
+        self.note_hole(partition, offset, doubt);
+        Ok(())
+    }
+
+    fn note_hole(&mut self, partition: i32, offset: i64, doubt: &str) {
+        if !std::mem::replace(&mut self.has_noted_holes, true) {
+            self.context.log(format_args!(
+                "warning: partition {partition} of topic '{}' has no record at offset {offset}; {doubt}",
+                self.context.topic
+            ));
+        }
+    }
+
+    fn report(&mut self, partition: i32, offset: i64, cause: &str) -> Result<()> {
+        self.has_warned = true;
+        self.context.gap(format_args!(
+            "partition {partition} of topic '{}' lacks unread records at offset {offset}: {cause}",
+            self.context.topic
+        ))
+    }
+
+    /// The inner error is a refusal. The right to read the configuration is needed only once
+    /// records are missing.
+    async fn is_compacted(&mut self) -> Result<Result<bool, String>> {
+        let describe = async {
+            let mut configs = self.client.topic_configs(&self.stored_in).await?;
+            if let Some(source) = configs.remove("view.source").filter(|it| !it.is_empty()) {
+                configs = self.client.topic_configs(&source).await?;
+                self.stored_in = source;
+            }
+            Ok(configs
+                .get("cleanup.policy")
+                .is_some_and(|it| it.contains("compact")))
+        };
+        match describe.await {
+            Err(Error::Failed(cause)) => Ok(Err(cause)),
+            described => described.map(Ok),
+        }
+    }
+}

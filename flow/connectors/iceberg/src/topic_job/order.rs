@@ -1,0 +1,90 @@
+//! Keeps the records of a key in order when they are in several partitions.
+//!
+//! It gives a [`Merge`] its rounds. Timestamps that go back within a partition can mislead the
+//! merge, so the writer also compares each change with those of its key in the same round.
+
+use flow_connector_api::Result;
+use flow_connector_api::table_job::TICK;
+use flow_kafka::client::TopicReader;
+use thalweg_client::{Client, OffsetAt};
+use tokio::time::Instant;
+
+use super::Runtime;
+use super::merge::Merge;
+use super::offsets::{has_reached, list_offsets};
+use super::recall::recall_keys;
+use crate::commit::Offsets;
+use crate::topic::TopicSink;
+
+pub(super) struct Order {
+    pub(super) merge: Merge,
+    /// Where the current or the next round starts.
+    round_start: Offsets,
+    /// The same as of the table's last commit, for the checkpoint.
+    pub(super) committed_round_start: Offsets,
+    is_in_round: bool,
+    next_round_at: Instant,
+}
+
+impl Order {
+    /// Continues at `offsets`, after reading the keys of the interrupted round again. That moves
+    /// the reader.
+    pub(super) async fn resume(
+        runtime: &Runtime<'_>,
+        sink: &mut TopicSink<'_>,
+        reader: &mut TopicReader,
+        round_start: Option<Offsets>,
+        log_starts: &Offsets,
+        offsets: &Offsets,
+    ) -> Result<Self> {
+        // After a rollback or a reset, the round may have begun anywhere.
+        let round_start = round_start.filter(|it| has_reached(offsets, it));
+        let round_start = round_start.unwrap_or_else(|| reader.starts.clone());
+        let mut starts = log_starts.clone();
+        for (partition, start) in &mut starts {
+            *start = round_start.get(partition).copied().unwrap_or(0).max(*start);
+        }
+        let passed = Offsets::new();
+        recall_keys(runtime, sink, reader, &starts, offsets, &passed, |_, _| {}).await?;
+
+        Ok(Self {
+            merge: Merge::new(offsets),
+            committed_round_start: round_start.clone(),
+            round_start,
+            is_in_round: false,
+            next_round_at: Instant::now(),
+        })
+    }
+
+    /// Begins a round if records wait for one.
+    pub(super) async fn begin_round(
+        &mut self,
+        client: &Client,
+        topic: &str,
+        read: &Offsets,
+    ) -> Result<()> {
+        if self.is_in_round || self.merge.is_empty() || Instant::now() < self.next_round_at {
+            return Ok(());
+        }
+        // The last stable offset would leave out the records behind an open transaction.
+        let due = list_offsets(client, topic, read, OffsetAt::Latest).await?;
+        let known = list_offsets(client, topic, read, OffsetAt::Latest).await?;
+        self.merge.begin_round(&due, &known);
+        (self.is_in_round, self.next_round_at) = (true, Instant::now() + TICK);
+        Ok(())
+    }
+
+    /// Ends the round if all its records are staged.
+    pub(super) fn end_round(&mut self, staged: &Offsets, sink: &mut TopicSink<'_>) -> Result<()> {
+        if self.is_in_round && self.merge.is_round_complete() {
+            self.is_in_round = false;
+            self.round_start.clone_from(staged);
+            sink.writer().map_or(Ok(()), |it| it.forget_arrivals())?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn on_committed(&mut self) {
+        self.committed_round_start.clone_from(&self.round_start);
+    }
+}

@@ -1,0 +1,17 @@
+//! The Kafka layer of all jobs: SQL tables, dataflows and connectors read and write topics with it.
+
+mod cluster;
+mod consumer;
+mod creation;
+mod group;
+mod pace;
+mod reader;
+mod writer;
+
+pub(crate) use cluster::{ClientOptions, Tls, connect};
+pub use consumer::{Consumer, Event, Position, Recovery};
+pub use creation::ensure_topic;
+pub use group::{MARK, OtherUsers, TAKEOVER_DELAY, report_offsets};
+pub use pace::{Pace, TRANSACTION_TIMEOUT_KEY, parse_transaction_timeout};
+pub use reader::{Partitions, Polled, ReaderOptions, Start, TOPIC_ID, TopicReader, epoch_position};
+pub use writer::{Spread, TopicWriter, WriterClient, WriterOptions, parse_compression};

@@ -1,0 +1,252 @@
+//! From Kafka records to rows.
+
+use flow_connector_api::table::spread;
+use flow_format::{Decoder, Fault, Outcome, RecordError, TextDecoder, text_or_hex};
+use flow_model::{Kind, Need, Row, Value};
+use thalweg_client::TopicPartition;
+use thalweg_model::batch::{BatchHeader, Record, TimestampType};
+
+use super::layout::{Layout, Metadata, Part};
+
+/// A record and the header of its batch.
+pub(super) type Entry<'a> = (Record<'a>, &'a BatchHeader);
+
+#[derive(Default)]
+pub(super) struct Decoded {
+    pub(super) rows: Vec<Row>,
+    /// The offset that each row came from.
+    pub(super) offsets: Vec<i64>,
+    /// The offsets of the records that could not be decoded, with the cause.
+    pub(super) rejected: Vec<(i64, String)>,
+    /// The same for those that were skipped, or read with NULL in place of a value.
+    pub(super) tolerated: Vec<(i64, Outcome)>,
+}
+
+impl Decoded {
+    pub(super) fn append(mut self, other: Self) -> Self {
+        self.rows.extend(other.rows);
+        self.offsets.extend(other.offsets);
+        self.rejected.extend(other.rejected);
+        self.tolerated.extend(other.tolerated);
+        self
+    }
+}
+
+pub(super) struct RecordDecoder {
+    key: Option<Decoder>,
+    /// The column of each key field, and whether the value holds it too.
+    key_columns: Vec<(usize, bool)>,
+    has_key_row: bool,
+    keys: Vec<Row>,
+    /// None if each record is a row, and no column needs the value.
+    value: Option<Decoder>,
+    has_row_per_record: bool,
+    text: Option<TextDecoder>,
+    value_columns: Vec<usize>,
+    /// The columns of the metadata that the format appends to the value's fields.
+    appended_columns: Vec<usize>,
+    metadata: Vec<(usize, Metadata)>,
+    width: usize,
+    is_upsert: bool,
+}
+
+impl RecordDecoder {
+    pub(super) fn new(layout: &Layout, needs: &[Need]) -> Self {
+        let decoder = |part: &Part| {
+            let own = Vec::from_iter(part.columns.iter().map(|column| needs[*column].clone()));
+            let is_read = !layout.has_row_per_record || own.iter().any(Need::any);
+            is_read.then(|| match &own[..] {
+                [whole] if part.is_row => part.format.decoder_of_row(whole),
+                _ => part.format.decoder(own),
+            })
+        };
+        let text_column = layout.column_of(Metadata::ValueText);
+        let key_columns = layout.key.iter().flat_map(|key| &key.columns);
+        Self {
+            key: layout.key.as_ref().and_then(decoder),
+            has_key_row: layout.key.as_ref().is_some_and(|key| key.is_row),
+            has_row_per_record: layout.has_row_per_record,
+            text: text_column.map(|_| TextDecoder::new(&layout.value.format)),
+            key_columns: key_columns
+                .map(|column| (*column, layout.value.columns.contains(column)))
+                .collect(),
+            keys: Vec::new(),
+            value: decoder(&layout.value),
+            value_columns: layout.value.columns.clone(),
+            appended_columns: layout
+                .metadata
+                .iter()
+                .filter(|(_, metadata)| *metadata == Metadata::Format)
+                .map(|(column, _)| *column)
+                .collect(),
+            metadata: layout
+                .metadata
+                .iter()
+                .copied()
+                .filter(|(column, metadata)| needs[*column].any() && *metadata != Metadata::Format)
+                .collect(),
+            width: layout.width,
+            is_upsert: layout.is_upsert,
+        }
+    }
+
+    /// Fails, without rejecting the record, if the fault lies with the schema registry or its
+    /// options.
+    pub(super) fn decode(
+        &mut self,
+        partition: &TopicPartition,
+        entries: &[Entry<'_>],
+    ) -> Result<Decoded, RecordError> {
+        let mut decoded = Decoded {
+            rows: Vec::with_capacity(entries.len()),
+            offsets: Vec::with_capacity(entries.len()),
+            ..Decoded::default()
+        };
+        let value_is_row =
+            self.key.is_none() && !self.is_upsert && self.value_columns.len() == self.width;
+        for entry in entries {
+            let offset = entry.0.offset.value();
+            let result = match (&self.value, entry.0.value) {
+                (Some(decoder), Some(value)) if value_is_row => {
+                    decoder.read(value, &mut decoded.rows)
+                }
+                _ => self.decode_record(partition, entry, &mut decoded.rows),
+            };
+            match result {
+                Ok(Outcome::Read) if decoded.rows.len() == decoded.offsets.len() + 1 => {
+                    decoded.offsets.push(offset)
+                }
+                Ok(outcome) => {
+                    decoded.offsets.resize(decoded.rows.len(), offset);
+                    if outcome != Outcome::Read {
+                        decoded.tolerated.push((offset, outcome));
+                    }
+                }
+                Err(mut error) if error.fault != Fault::Record => {
+                    error.cause += &format!(" (at {partition} offset {offset})");
+                    return Err(error);
+                }
+                Err(error) => {
+                    decoded.rows.truncate(decoded.offsets.len());
+                    decoded.rejected.push((offset, error.to_string()));
+                }
+            }
+        }
+        Ok(decoded)
+    }
+
+    fn decode_record(
+        &mut self,
+        partition: &TopicPartition,
+        entry: &Entry<'_>,
+        rows: &mut Vec<Row>,
+    ) -> Result<Outcome, RecordError> {
+        let (record, first) = (&entry.0, rows.len());
+        let mut outcome = Outcome::Read;
+        if let Some(decoder) = &mut self.key {
+            self.keys.clear();
+            outcome = read(decoder, record.key, &mut self.keys)
+                .map_err(|error| RecordError::of(error.fault, format!("key: {error}")))?;
+            for key in self.keys.iter_mut().filter(|_| self.has_key_row) {
+                key.values = vec![Value::List(std::mem::take(&mut key.values).into())];
+            }
+        }
+        let is_deletion = self.is_upsert && record.value.is_none();
+        if is_deletion {
+            rows.extend(self.keys.first().map(|_| Row {
+                kind: Kind::Delete,
+                values: Vec::new(),
+            }));
+        } else if self.has_row_per_record && (self.value.is_none() || record.value.is_none()) {
+            rows.push(Row::insert(vec![Value::Null; self.value_columns.len()]));
+        } else if let Some(decoder) = &self.value {
+            outcome = match (outcome, read(decoder, record.value, rows)?) {
+                // The row of the value remains, without its key.
+                (Outcome::Skipped(cause), Outcome::Read) => Outcome::Incomplete(cause),
+                (of_key, Outcome::Read) => of_key,
+                (_, of_value) => of_value,
+            };
+        }
+        for row in &mut rows[first..] {
+            let appended = row
+                .values
+                .split_off(row.values.len().min(self.value_columns.len()));
+            if row.values.len() != self.width {
+                spread(row, &self.value_columns, self.width);
+            }
+            for (column, value) in self.appended_columns.iter().zip(appended) {
+                row.values[*column] = value;
+            }
+            if self.is_upsert && !is_deletion {
+                row.kind = Kind::UpdateAfter;
+            }
+            if let Some(key) = self.keys.first() {
+                for (&(column, is_in_value), value) in self.key_columns.iter().zip(&key.values) {
+                    if is_deletion || !is_in_value {
+                        row.values[column] = value.clone();
+                    }
+                }
+            }
+            for &(column, metadata) in &self.metadata {
+                row.values[column] = match (metadata, &self.text, record.value) {
+                    (Metadata::ValueText, Some(text), Some(value)) => text.decode(value)?,
+                    _ => metadata_value(metadata, partition, entry),
+                };
+            }
+        }
+        Ok(outcome)
+    }
+}
+
+fn read(
+    decoder: &Decoder,
+    part: Option<&[u8]>,
+    rows: &mut Vec<Row>,
+) -> Result<Outcome, RecordError> {
+    match part {
+        Some(bytes) => decoder.read(bytes, rows),
+        None => decoder.decode(None, rows).map(|()| Outcome::Read),
+    }
+}
+
+fn metadata_value(
+    metadata: Metadata,
+    partition: &TopicPartition,
+    (record, batch): &Entry<'_>,
+) -> Value {
+    match metadata {
+        Metadata::Topic => Value::string(&partition.topic),
+        Metadata::Partition => i64::from(partition.partition).into(),
+        Metadata::Offset => record.offset.value().into(),
+        Metadata::LeaderEpoch => (batch.leader_epoch >= 0)
+            .then_some(i64::from(batch.leader_epoch))
+            .into(),
+        Metadata::Timestamp => Value::millis(record.timestamp.0),
+        Metadata::TimestampType => match batch.attributes.timestamp_type() {
+            TimestampType::CreateTime => "CreateTime".into(),
+            TimestampType::LogAppendTime => "LogAppendTime".into(),
+        },
+        Metadata::Format => unreachable!("the format appends it"),
+        Metadata::ValueText => Value::Null,
+        Metadata::HeadersText => {
+            let entries = record.headers.map(|header| {
+                (
+                    text_or_hex(header.key),
+                    header.value.map_or(Value::Null, text_or_hex),
+                )
+            });
+            Value::Map(Value::unique_entries(entries.collect()).into())
+        }
+        Metadata::Headers => {
+            let entries = record.headers.map(|header| {
+                (
+                    Value::string(String::from_utf8_lossy(header.key)),
+                    header
+                        .value
+                        .map_or(Value::Null, |value| Value::Bytes(value.into())),
+                )
+            });
+            Value::map(entries.collect())
+        }
+    }
+}

@@ -1,0 +1,542 @@
+//! Reads topics as a table.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, TryRecvError, channel};
+use std::time::{Duration, Instant};
+
+use flow_connector_api::table::{Availability, Context, Emit, PartitionOffsets, Source};
+use flow_format::{Outcome, RecordError};
+use flow_model::Row;
+use flow_state::epoch::{Epoch, Route};
+use flow_state::names::client_id;
+use flow_state::{Checkpoints, Result, clock};
+use rayon::prelude::*;
+use thalweg_client::{FetchError, Fetched, LeaderEpochs, OffsetAt, Offsets, TopicPartition};
+use thalweg_model::batch::{NewRecord, Record, StoredBatch, Unpacked};
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+
+use super::KafkaTable;
+use super::decoder::{Decoded, Entry, RecordDecoder};
+use super::old_rows::OldRowCheck;
+use super::reader::{self, Event, Reader, Split};
+use super::scan::Bound;
+use super::writer::flush;
+use crate::client::TopicWriter;
+
+/// Group offsets only serve monitoring, so not every epoch carries them.
+const GROUP_COMMIT_INTERVAL: Duration = Duration::from_secs(1);
+/// How often unchanged positions are committed again. The group offsets, transactional id and local
+/// store of an idle job would expire.
+const RENEWAL_INTERVAL_MS: u64 = 3_600_000;
+/// Fewer records are decoded faster than another thread wakes up.
+const PARALLEL_RECORDS_MIN: usize = 256;
+
+struct Partition {
+    split: Split,
+    /// Each with the leader epochs of its offsets.
+    responses: VecDeque<(Fetched, LeaderEpochs)>,
+    /// Of the first response.
+    batches_read: usize,
+    /// Where the next batch goes on, if the partition was held in the middle of it.
+    resumes_at: Option<i64>,
+    end_offset: Option<i64>,
+    /// The offset and the leader epoch of the last checkpoint.
+    checkpointed: Option<(i64, Option<i32>)>,
+}
+
+impl Partition {
+    fn new(split: Split) -> Self {
+        Self {
+            split,
+            responses: VecDeque::new(),
+            batches_read: 0,
+            resumes_at: None,
+            end_offset: None,
+            checkpointed: None,
+        }
+    }
+}
+
+/// Offsets on their way to the consumer group.
+struct GroupCommit {
+    group: String,
+    offsets: Offsets,
+    last: Instant,
+}
+
+pub(crate) struct KafkaSource {
+    partitions: Vec<Partition>,
+    events: Receiver<Event>,
+    consumed: UnboundedSender<(TopicPartition, usize)>,
+    /// One for each thread.
+    decoders: Vec<RecordDecoder>,
+    /// The rows of one turn of a partition, and those that are emitted at once.
+    turn_rows: usize,
+    chunk_rows: usize,
+    checkpoints: Checkpoints,
+    renewed_at_ms: i64,
+    route: Route,
+    group: Option<GroupCommit>,
+    dead_letter_writer: Option<TopicWriter>,
+    dead_letters: u64,
+    /// Records that were left out, and those that were read with NULL in place of a value.
+    skipped: u64,
+    incomplete: u64,
+    old_rows: Option<OldRowCheck>,
+    is_bounded: bool,
+    holds_at: Option<PartitionOffsets>,
+}
+
+impl KafkaSource {
+    pub(crate) fn open(
+        source: &flow_plan::Source,
+        context: &Context,
+        checkpoints: Checkpoints,
+    ) -> Result<Self> {
+        let table = KafkaTable::open(&source.table, context)?;
+        let (client, route) = table.connect(context)?;
+        let scan = table.scan;
+        let open_writer = |topic| table.writer.open(&context.runtime, &client, topic, &[]);
+        let dead_letter_writer = scan
+            .dead_letter_topic
+            .as_deref()
+            .map(open_writer)
+            .transpose()?;
+
+        // The startup mode applies to the first start only. A partition that appears later is read
+        // whole.
+        let start = if checkpoints.is_empty()? {
+            scan.start.clone()
+        } else {
+            Bound::At(OffsetAt::Earliest)
+        };
+        let mut reader = Reader::new(Arc::clone(&client), scan.clone(), checkpoints.all()?);
+        let from_start = scan.start == Bound::At(OffsetAt::Earliest);
+        if source.has_untracked_rows && !source.table.primary_key.is_empty() {
+            reader.recalls = from_start && !table.layout.is_upsert;
+            if !reader.recalls && !table.layout.is_upsert {
+                tracing::warn!(
+                    "the job cannot recognize a repeated change to a row of `{}` that it read before its upgrade, as the table does not start at 'earliest-offset'; --reset starts over",
+                    source.table.name
+                );
+            }
+        }
+        let splits = context.runtime.block_on(reader.discover(&start))?;
+        let (sender, events) = channel();
+        let (consumed, receiver) = unbounded_channel();
+        context.runtime.spawn(reader.run(
+            context.input_bytes,
+            sender,
+            receiver,
+            std::thread::current(),
+        ));
+
+        let group = scan.group.unwrap_or_else(|| client_id(&context.job));
+        Ok(Self {
+            partitions: splits.into_iter().map(Partition::new).collect(),
+            events,
+            consumed,
+            decoders: (0..context.threads)
+                .map(|_| RecordDecoder::new(&table.layout, &source.needs))
+                .collect(),
+            turn_rows: context.chunk_rows(),
+            chunk_rows: context.chunk_rows(),
+            checkpoints,
+            renewed_at_ms: clock::now_ms(),
+            route,
+            group: (scan.commits_offsets && context.home.is_some()).then(|| GroupCommit {
+                group,
+                offsets: Offsets::new(),
+                last: clock::now(),
+            }),
+            dead_letter_writer,
+            dead_letters: 0,
+            skipped: 0,
+            incomplete: 0,
+            old_rows: OldRowCheck::new(&table.layout, source),
+            is_bounded: scan.end.is_some(),
+            holds_at: None,
+        })
+    }
+
+    /// The offset at which a partition has to wait. One that is newer than the hold waits at once.
+    fn hold(&self, split: &Split) -> i64 {
+        let of_split = |offsets: &PartitionOffsets| offsets.get(&split.name).copied().unwrap_or(0);
+        self.holds_at.as_ref().map_or(i64::MAX, of_split)
+    }
+
+    /// Takes whole batches for about one turn, and moves the position behind them, but not beyond
+    /// `limit`. Also returns the first offset to read.
+    fn take_batches(&mut self, index: usize, limit: i64) -> (Vec<StoredBatch>, i64) {
+        let Partition {
+            split,
+            responses,
+            batches_read,
+            ..
+        } = &mut self.partitions[index];
+        let (mut batches, mut records) = (Vec::new(), 0);
+        let Some((response, leader_epochs)) = responses.front() else {
+            return (batches, 0);
+        };
+        split.position.leader_epochs.clone_from(leader_epochs);
+        let mut next_offset = response.offset;
+        while let Some(batch) = response
+            .batches
+            .get(*batches_read)
+            .filter(|_| records < self.turn_rows)
+        {
+            records += batch.header().record_count as usize;
+            next_offset = batch.header().next_offset().value();
+            batches.push(batch.clone());
+            if next_offset > limit {
+                // The rest of this batch is for the next call.
+                break;
+            }
+            *batches_read += 1;
+        }
+        let first_offset = response.offset;
+        if *batches_read == response.batches.len() {
+            next_offset = response.next_offset;
+            // If the task has ended, the next refresh says why.
+            let _ = self
+                .consumed
+                .send((split.partition.clone(), reader::size(response)));
+            responses.pop_front();
+            *batches_read = 0;
+        }
+        split.position.offset = next_offset.min(split.stop_offset);
+        (batches, first_offset)
+    }
+
+    /// Emits the next rows. With `recalls_until`, the job has processed them before.
+    fn emit_rows(
+        &mut self,
+        index: usize,
+        recalls_until: Option<i64>,
+        emit: &mut Emit<'_>,
+    ) -> Result<()> {
+        let hold = self.hold(&self.partitions[index].split);
+        let (batches, mut first_offset) = self.take_batches(index, recalls_until.unwrap_or(hold));
+        let Partition {
+            split, resumes_at, ..
+        } = &mut self.partitions[index];
+        first_offset = resumes_at.take().unwrap_or(first_offset);
+        if batches
+            .last()
+            .is_some_and(|last| last.header().next_offset().value() > hold)
+        {
+            (split.position.offset, *resumes_at) = (hold.min(split.stop_offset), Some(hold));
+        }
+        match recalls_until {
+            Some(until) => split.position.offset = split.position.offset.min(until),
+            None => first_offset = first_offset.max(split.position.recalls_until.unwrap_or(0)),
+        }
+        let wanted = first_offset..recalls_until.unwrap_or(split.stop_offset.min(hold));
+        let partition = split.partition.clone();
+        let corrupt = |batch: &StoredBatch, cause| {
+            FetchError::Corrupt(
+                partition.clone(),
+                batch.header().base_offset,
+                format!("{cause}"),
+            )
+        };
+        let unpacked = batches
+            .iter()
+            .map(|batch| batch.unpack().map_err(|cause| corrupt(batch, cause)))
+            .collect::<Result<Vec<_>, _>>()?;
+
+        let readers = batches.iter().zip(unpacked.iter().map(Unpacked::records));
+        let mut readers = readers
+            .inspect(|(batch, _)| prefetch(batch.bytes()))
+            .peekable();
+        let mut entries = Vec::with_capacity(self.chunk_rows);
+        while readers.peek().is_some() {
+            entries.clear();
+            while let Some((batch, records)) = readers.peek_mut()
+                && entries.len() < self.chunk_rows
+            {
+                match records.next() {
+                    Some(Ok(record)) if wanted.contains(&record.offset.value()) => {
+                        entries.push((record, batch.header()))
+                    }
+                    Some(Ok(_)) => {}
+                    Some(Err(cause)) => return Err(corrupt(batch, cause).into()),
+                    None => _ = readers.next(),
+                }
+            }
+            let Decoded {
+                rows,
+                offsets,
+                mut rejected,
+                mut tolerated,
+            } = self.decode(&partition, &entries)?;
+            if recalls_until.is_some() {
+                rejected.clear();
+                tolerated.clear();
+            } else {
+                self.check_old_rows(index, &entries, &rows, &offsets)?;
+            }
+            for (offset, outcome) in tolerated {
+                self.tolerate(&partition, offset, outcome);
+            }
+            for (offset, cause) in rejected {
+                let at = entries.partition_point(|(record, _)| record.offset.value() < offset);
+                self.reject(&partition, &entries[at].0, &cause)?;
+            }
+            emit(rows).map_err(|error| {
+                error.locate(|row| format!("{partition} offset {}", offsets[row]))
+            })?;
+        }
+        Ok(())
+    }
+
+    fn decode(
+        &mut self,
+        partition: &TopicPartition,
+        entries: &[Entry<'_>],
+    ) -> Result<Decoded, RecordError> {
+        let share = entries
+            .len()
+            .div_ceil(self.decoders.len())
+            .max(PARALLEL_RECORDS_MIN);
+        if entries.len() <= share {
+            return self.decoders[0].decode(partition, entries);
+        }
+        let parts = self.decoders.par_iter_mut().zip(entries.par_chunks(share));
+        parts
+            .map(|(decoder, entries)| decoder.decode(partition, entries))
+            .try_reduce(Decoded::default, |all, next| Ok(all.append(next)))
+    }
+
+    /// Counts a record that `ignore-parse-errors` has let pass. The log gets the 1st, 10th, 100th
+    /// and so on.
+    fn tolerate(&mut self, partition: &TopicPartition, offset: i64, outcome: Outcome) {
+        let (count, action, cause) = match outcome {
+            Outcome::Read => return,
+            Outcome::Skipped(cause) => (&mut self.skipped, "skipped", cause),
+            Outcome::Incomplete(cause) => (&mut self.incomplete, "read NULL in", cause),
+        };
+        *count += 1;
+        if *count == 10_u64.pow(count.ilog10()) {
+            tracing::warn!("{action} {partition} offset {offset}: {cause} ({count} so far)");
+        }
+    }
+
+    /// Judges the first old row of a topic. `offsets` has the offset of each row.
+    fn check_old_rows(
+        &mut self,
+        index: usize,
+        entries: &[Entry<'_>],
+        rows: &[Row],
+        offsets: &[i64],
+    ) -> Result<()> {
+        let split = &self.partitions[index].split;
+        let Some(check) = self
+            .old_rows
+            .as_ref()
+            .filter(|_| !split.position.has_old_rows)
+        else {
+            return Ok(());
+        };
+        let Some(row) = rows.iter().position(|row| !row.kind.adds()) else {
+            return Ok(());
+        };
+
+        let (partition, offset) = (&split.partition, offsets[row]);
+        let mut splits = self.partitions.iter().map(|other| &other.split);
+        if !splits
+            .any(|other| other.partition.topic == partition.topic && other.position.has_old_rows)
+        {
+            let at = entries.partition_point(|(record, _)| record.offset.value() < offset);
+            check
+                .check(&entries[at].0)
+                .map_err(|cause| format!("{partition} offset {offset}: {cause}"))?;
+        }
+        self.partitions[index].split.position.has_old_rows = true;
+        Ok(())
+    }
+
+    fn reject(
+        &mut self,
+        partition: &TopicPartition,
+        record: &Record<'_>,
+        cause: &str,
+    ) -> Result<()> {
+        let offset = record.offset.value().to_string();
+        let Some(writer) = &mut self.dead_letter_writer else {
+            return Err(format!("{partition} offset {offset}: {cause}. To continue past such records, set 'scan.dead-letter-topic' or the format's 'ignore-parse-errors'").into());
+        };
+        if self.holds_at.is_some() {
+            self.skipped += 1;
+            return Ok(());
+        }
+
+        let index = partition.partition.to_string();
+        let added = [
+            ("flow.error", cause),
+            ("flow.topic", &partition.topic),
+            ("flow.partition", &index),
+            ("flow.offset", &offset),
+        ];
+        let own = record.headers.map(|header| (header.key, header.value));
+        let headers: Vec<_> = own
+            .chain(added.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))))
+            .collect();
+        // With the record's own timestamp, retention could delete it at once.
+        let timestamp = thalweg_model::Timestamp(clock::now_ms());
+        writer.push_borrowed(&NewRecord {
+            timestamp,
+            key: record.key,
+            value: record.value,
+            headers: &headers,
+        });
+        self.dead_letters += 1;
+        Ok(())
+    }
+}
+
+/// Reads each cache line in turn. Going from record to record would wait for one cache miss after
+/// the other.
+fn prefetch(bytes: &[u8]) {
+    std::hint::black_box(bytes.iter().step_by(64).fold(0, |all, byte| all | byte));
+}
+
+impl Source for KafkaSource {
+    fn refresh(&mut self) -> Result<usize> {
+        loop {
+            match self.events.try_recv() {
+                Ok(Event::Discovered(splits)) => self
+                    .partitions
+                    .extend(splits.into_iter().map(Partition::new)),
+                Ok(Event::Fetched(index, fetched, leader_epochs)) => {
+                    self.partitions[index].end_offset = Some(fetched.end_offset);
+                    self.partitions[index]
+                        .responses
+                        .push_back((fetched, leader_epochs));
+                }
+                Ok(Event::Failed(error)) => return Err(error),
+                Err(TryRecvError::Empty) => return Ok(self.partitions.len()),
+                Err(TryRecvError::Disconnected) => {
+                    return Err("internal error: the fetch task ended".to_owned().into());
+                }
+            }
+        }
+    }
+
+    fn partition_name(&self, partition: usize) -> &str {
+        &self.partitions[partition].split.name
+    }
+
+    fn availability(&self, partition: usize) -> Availability {
+        let Partition {
+            split,
+            responses,
+            end_offset,
+            ..
+        } = &self.partitions[partition];
+        match split.position.offset {
+            offset if offset >= split.stop_offset => Availability::Finished,
+            offset if offset >= self.hold(split) => match end_offset {
+                Some(end) if offset >= *end => Availability::CaughtUp,
+                _ => Availability::Held,
+            },
+            _ if !responses.is_empty() => Availability::Ready,
+            offset if end_offset.is_none_or(|end| offset < end) => Availability::Loading,
+            _ => Availability::CaughtUp,
+        }
+    }
+
+    fn read(&mut self, index: usize, emit: &mut Emit<'_>) -> Result<()> {
+        self.emit_rows(index, None, emit)
+    }
+
+    fn recall(&mut self, index: usize, emit: &mut Emit<'_>) -> Result<bool> {
+        let position = &self.partitions[index].split.position;
+        match position
+            .recalls_until
+            .filter(|until| position.offset < *until)
+        {
+            Some(until) => self.emit_rows(index, Some(until), emit).map(|()| true),
+            None => Ok(false),
+        }
+    }
+
+    fn hold_at(&mut self, offsets: Option<PartitionOffsets>) {
+        self.holds_at = offsets;
+    }
+
+    fn limit_chunks(&mut self, rows: usize) {
+        self.chunk_rows = rows;
+    }
+
+    fn is_held(&self) -> bool {
+        let mut splits = self.partitions.iter().map(|partition| &partition.split);
+        splits.all(|split| split.position.offset >= self.hold(split).min(split.stop_offset))
+    }
+
+    fn checkpoint(&mut self, epoch: &mut Epoch) -> Result<()> {
+        let renews = clock::now_ms().abs_diff(self.renewed_at_ms) >= RENEWAL_INTERVAL_MS;
+        if renews {
+            self.renewed_at_ms = clock::now_ms();
+        }
+        for Partition {
+            split,
+            checkpointed,
+            ..
+        } in &mut self.partitions
+        {
+            let offset = split.position.offset;
+            let current = (offset, split.position.leader_epochs.last());
+            if checkpointed.replace(current) != Some(current) || renews {
+                epoch.checkpoint(self.checkpoints.key(&split.name), &split.position);
+                if let Some(commit) = &mut self.group {
+                    let reached = offset.max(split.position.recalls_until.unwrap_or(0));
+                    commit.offsets.insert(split.partition.clone(), reached);
+                }
+            }
+        }
+        if let Some(commit) = &mut self.group
+            && self.holds_at.is_none()
+            && !commit.offsets.is_empty()
+            && (epoch.is_last || commit.last.elapsed() >= GROUP_COMMIT_INTERVAL)
+        {
+            epoch.group_offsets.push((
+                self.route.clone(),
+                commit.group.clone(),
+                std::mem::take(&mut commit.offsets),
+            ));
+            commit.last = clock::now();
+        }
+        self.dead_letter_writer
+            .iter_mut()
+            .try_for_each(|writer| flush(writer, &self.route, epoch))
+    }
+
+    fn is_bounded(&self) -> bool {
+        self.is_bounded
+    }
+
+    fn lag(&self) -> u64 {
+        let lag = |Partition {
+                       split, end_offset, ..
+                   }: &Partition| {
+            u64::try_from((*end_offset)?.min(split.stop_offset) - split.position.offset).ok()
+        };
+        self.partitions.iter().filter_map(lag).sum()
+    }
+
+    fn dead_letters(&self) -> u64 {
+        self.dead_letters
+    }
+
+    fn skipped(&self) -> u64 {
+        self.skipped
+    }
+
+    fn buffered_bytes(&self) -> usize {
+        self.dead_letter_writer
+            .as_ref()
+            .map_or(0, TopicWriter::bytes)
+    }
+}

@@ -1,0 +1,8 @@
+//! The bulk API of Elasticsearch and OpenSearch, for connector files and the tables of SQL jobs.
+
+mod actions;
+mod client;
+mod folding;
+
+pub use actions::{Actions, Operation};
+pub use client::{Client, Settings};

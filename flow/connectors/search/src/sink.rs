@@ -1,0 +1,147 @@
+//! `elasticsearch-sink` and `opensearch-sink`: a document for each record, or for each key.
+
+use std::rc::Rc;
+
+use async_trait::async_trait;
+use flow_connector_api::sink::{Batch, Ownership, Sink, Writer};
+use flow_connector_api::values::{Span, Text};
+use flow_connector_api::{Backoff, Context, Endpoint, Error, Record, Result};
+use flow_transforms::json;
+use serde::Deserialize;
+
+use crate::bulk::{Actions, Client, Operation, Settings};
+
+/// The section `elasticsearch` or `opensearch` of a connector file.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub struct Search {
+    hosts: Vec<Text>,
+    index: String,
+    username: Option<Text>,
+    password: Option<Text>,
+    #[serde(default)]
+    id: Id,
+    backoff_min: Option<Span>,
+    backoff_max: Option<Span>,
+}
+
+/// What identifies a record's document.
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Id {
+    #[default]
+    Offset,
+    Key,
+}
+
+struct Documents<'a> {
+    section: &'a Search,
+    context: &'a Context,
+    client: Client,
+    actions: Actions,
+}
+
+impl Endpoint for Search {
+    fn guarantee(&self) -> &'static str {
+        "at least once; a repeated document overwrites itself"
+    }
+
+    fn check(&self) -> Result<(), String> {
+        let is_forbidden = |c: char| c.is_uppercase() || " \"*\\<|,>/?#:".contains(c);
+        let index = &self.index;
+        if index.is_empty() || index.starts_with(['_', '-', '+']) || index.contains(is_forbidden) {
+            return Err("`index` must be the name of an index, in lower case".to_owned());
+        } else if self.username.is_some() != self.password.is_some() {
+            return Err("set both `username` and `password`, or neither".to_owned());
+        } else if self.hosts.is_empty() {
+            return Err("`hosts` must name a host".to_owned());
+        }
+        let check = |host: &Text| host.check(|url| Settings::new(&[url], ""));
+        self.hosts.iter().try_for_each(check)
+    }
+
+    fn backoff(&self) -> Backoff {
+        Backoff::new(self.backoff_min, self.backoff_max)
+    }
+}
+
+#[async_trait(?Send)]
+impl Sink for Search {
+    async fn open<'a>(&'a self, context: &'a Context) -> Result<Box<dyn Writer + 'a>> {
+        let resolve = |text| context.resolve(text);
+        let hosts = self
+            .hosts
+            .iter()
+            .map(resolve)
+            .collect::<Result<Vec<_>, _>>()?;
+        let mut settings = Settings::new(&Vec::from_iter(hosts.iter().map(String::as_str)), "")?;
+        settings.username = self.username.as_ref().map(resolve).transpose()?;
+        settings.password = self.password.as_ref().map(resolve).transpose()?;
+        // The runtime retries too, and logs why.
+        settings.retries = 3;
+
+        Ok(Box::new(Documents {
+            section: self,
+            context,
+            client: Client::new(settings)?,
+            actions: Actions::default(),
+        }))
+    }
+}
+
+/// None for a tombstone.
+fn document(record: &Record) -> Result<Option<Vec<u8>>, String> {
+    let Some(value) = &record.value else {
+        return Ok(None);
+    };
+    match json::compact(json::parse(&json::decode(value)?)?) {
+        object if object.starts_with(b"{") => Ok(Some(object)),
+        _ => Err("the record is not a JSON object".to_owned()),
+    }
+}
+
+impl Documents<'_> {
+    fn collect(&mut self, batch: &Batch<'_>) -> Result<(), String> {
+        // A transform can make several records of one.
+        let groups = batch.records.chunk_by(|a, b| a.offset == b.offset);
+        for (number, record) in groups.flat_map(|group| group.iter().enumerate()) {
+            let document = document(record)?;
+            let id = match self.section.id {
+                Id::Offset if document.is_none() => continue,
+                Id::Offset => {
+                    let (topic, offset) =
+                        (&self.context.topic_id, record.offset.unwrap_or(batch.from));
+                    &format!("{topic}-{}-{offset}-{number}", batch.partition)
+                }
+                Id::Key => {
+                    let key = record.key.as_deref().ok_or("the record has no key")?;
+                    str::from_utf8(key).map_err(|cause| format!("the key is not text: {cause}"))?
+                }
+            };
+            let operation = document
+                .as_deref()
+                .map_or(Operation::Delete, Operation::Index);
+            self.actions
+                .push(&self.section.index, Some(id), operation)?;
+        }
+        Ok(())
+    }
+}
+
+#[async_trait(?Send)]
+impl Writer for Documents<'_> {
+    fn fence_with(&mut self, ownership: Rc<dyn Ownership>) {
+        // The document of an offset is the same whoever writes it.
+        if matches!(self.section.id, Id::Key) {
+            self.client.fence_with(ownership);
+        }
+    }
+
+    async fn write(&mut self, batch: Batch<'_>) -> Result<()> {
+        self.actions.clear();
+        self.collect(&batch).map_err(Error::Rejected)?;
+        self.client
+            .write(&self.actions, &mut |cause| Err(Error::Rejected(cause)))
+            .await
+    }
+}

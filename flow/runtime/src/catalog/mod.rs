@@ -1,0 +1,110 @@
+//! The tables of a cluster: its topics, and those that its jobs publish. Queries and jobs get their
+//! definitions from here.
+
+mod json_shape;
+mod live;
+mod pinned;
+pub mod records;
+pub mod sample;
+pub mod topic;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use flow_kafka::table::registry::OTHER_SUBJECTS;
+use flow_state::names::{job_name, topic_name};
+use flow_state::{Error, Result};
+use futures::{StreamExt, TryStreamExt, stream};
+use thalweg_client::Client;
+
+pub use live::LiveCatalog;
+pub(crate) use pinned::PinnedCatalog;
+
+use crate::state::changelog;
+use crate::state::tables::PublishedTable;
+
+/// The schema in which each topic is a table.
+pub const TOPICS_SCHEMA: &str = "topics";
+const PARALLEL_READS: usize = 16;
+
+/// Deployed scripts hold passwords, so neither the workers' topics nor the brokers' can be queried.
+pub fn is_internal(topic: &str) -> bool {
+    topic.starts_with("_flow-") || topic.starts_with("__")
+}
+
+/// What a user of the console may read, who has no login of their own at the brokers.
+pub struct Rights {
+    /// The topics that the user may read.
+    pub topics: BTreeSet<String>,
+    /// Without ACLs, schemas whose subjects are not named after a topic are readable too.
+    pub has_acls: bool,
+}
+
+impl Rights {
+    /// Whether the user may read a job's table.
+    pub fn allow(&self, table: &JobTableEntry) -> bool {
+        let topic = table.published.topic();
+        // The definition of a table that owns its topic says no more than the records do.
+        (table.published.owns_topic() || self.topics.contains(&topic_name(&table.job)))
+            && topic.is_some_and(|topic| self.topics.contains(topic))
+    }
+
+    /// The topics whose schemas may be used.
+    pub fn schemas(&self) -> BTreeSet<String> {
+        let others = (!self.has_acls).then(|| OTHER_SUBJECTS.to_owned());
+        self.topics.iter().cloned().chain(others).collect()
+    }
+}
+
+/// A table that a job has published.
+#[derive(Clone, PartialEq, Eq)]
+pub struct JobTableEntry {
+    /// The name of the job.
+    pub job: String,
+    /// The name of the table.
+    pub name: String,
+    /// The definition of the table.
+    pub published: PublishedTable,
+}
+
+/// The names of the topics that are tables, and the tables of jobs.
+pub async fn list(client: &Arc<Client>) -> Result<(Vec<String>, Vec<JobTableEntry>)> {
+    let (mut topics, mut ids, mut jobs) = (Vec::new(), BTreeSet::new(), Vec::new());
+    for topic in client.metadata(None, false).await?.topics {
+        let name = topic.name.map(String::from).unwrap_or_default();
+        if let Some(job) = job_name(&name) {
+            jobs.push(tables_of(client, job.to_owned()));
+        } else if !topic.is_internal && !is_internal(&name) {
+            ids.insert((name.clone(), topic.topic_id.to_string()));
+            topics.push(name);
+        }
+    }
+    let tables = stream::iter(jobs).buffer_unordered(PARALLEL_READS);
+    let mut tables: Vec<JobTableEntry> = tables.try_concat().await?;
+    // Such a topic exists before its table is published, so if it is missing or another one, the
+    // table's rows are gone.
+    tables.retain(|JobTableEntry { published, .. }| {
+        let own = published.topic().zip(published.own_topic_id.clone());
+        own.is_none_or(|(name, id)| ids.contains(&(name.to_owned(), id)))
+    });
+    Ok((topics, tables))
+}
+
+async fn tables_of(client: &Arc<Client>, job: String) -> Result<Vec<JobTableEntry>> {
+    let tables = match changelog::read_tables(client, &job).await {
+        // A job that was just deleted, or whose changelog these credentials may not read.
+        Err(Error::Failed(_)) => return Ok(Vec::new()),
+        tables => tables?,
+    };
+    let entry = |(name, published)| JobTableEntry {
+        job: job.clone(),
+        name,
+        published,
+    };
+    Ok(tables.into_iter().map(entry).collect())
+}
+
+/// These locks guard caches, which a panicking query leaves valid.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,104 @@
+//! The definitions that a job was planned with. It stores them, so that neither a restart nor a new
+//! schema changes its meaning.
+
+use std::sync::{Arc, Mutex};
+
+use flow_connect::iceberg;
+use flow_connect::tables::location_of;
+use flow_model::Options;
+use flow_sql::{Access, Catalog};
+
+use super::{LiveCatalog, lock};
+use crate::state::manifest::Definitions;
+
+const REGISTRY: &str = "registry";
+
+/// Gives the stored answers, and asks a cluster for the others if it has one.
+#[derive(Default)]
+pub(crate) struct PinnedCatalog {
+    stored: Definitions,
+    live: Option<Arc<LiveCatalog>>,
+    /// Whether it asks Iceberg catalogs itself, and stores nothing of that.
+    asks_iceberg: bool,
+    used: Mutex<Definitions>,
+    /// Whether there was a question that it could not pass on.
+    lacks_cluster: Mutex<bool>,
+}
+
+impl PinnedCatalog {
+    pub(crate) fn new(stored: Definitions, live: Option<Arc<LiveCatalog>>) -> Arc<Self> {
+        Arc::new(Self {
+            stored,
+            live,
+            ..Self::default()
+        })
+    }
+
+    /// For a job that has no cluster to store definitions in.
+    pub(crate) fn of_iceberg() -> Arc<Self> {
+        Arc::new(Self {
+            asks_iceberg: true,
+            ..Self::default()
+        })
+    }
+
+    /// The answers that it has given.
+    pub(crate) fn used(&self) -> Definitions {
+        lock(&self.used).clone()
+    }
+
+    pub(crate) fn lacks_cluster(&self) -> bool {
+        *lock(&self.lacks_cluster)
+    }
+
+    fn answer(
+        &self,
+        question: String,
+        ask: impl FnOnce(&LiveCatalog) -> Result<Option<String>, String>,
+    ) -> Result<Option<String>, String> {
+        let known = lock(&self.used)
+            .get(&question)
+            .or(self.stored.get(&question))
+            .cloned();
+        let answer = match (known, &self.live) {
+            (Some(known), _) => Some(known),
+            (None, Some(live)) => ask(live)?,
+            (None, None) => {
+                *lock(&self.lacks_cluster) = true;
+                None
+            }
+        };
+        lock(&self.used).extend(answer.clone().map(|answer| (question, answer)));
+        Ok(answer)
+    }
+}
+
+impl Catalog for PinnedCatalog {
+    fn table(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+        access: Access,
+    ) -> Result<Option<String>, String> {
+        let verb = if access == Access::Read {
+            "read"
+        } else {
+            "write"
+        };
+        let question = format!("{verb} {}/{name}", schema.unwrap_or_default());
+        self.answer(question, |live| live.table(schema, name, access))
+    }
+
+    fn iceberg_table(&self, options: &Options) -> Result<Option<String>, String> {
+        match self.asks_iceberg {
+            true => iceberg::declaration(options),
+            false => self.answer(location_of(options), |live| live.iceberg_table(options)),
+        }
+    }
+
+    fn registry(&self) -> Result<Option<String>, String> {
+        let ask = |live: &LiveCatalog| Ok(Some(live.registry()?.unwrap_or_default()));
+        let url = self.answer(REGISTRY.to_owned(), ask)?;
+        Ok(url.filter(|url| !url.is_empty()))
+    }
+}

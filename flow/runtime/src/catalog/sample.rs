@@ -1,0 +1,164 @@
+//! Samples the oldest and newest records of a topic, to infer the formats of its keys and values.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use flow_format::json::parse_record;
+use flow_kafka::table::CHANGES_HEADER;
+use flow_model::Field;
+use flow_state::{Error, Result};
+use futures::TryStreamExt;
+use thalweg_client::{Fetched, OffsetAt};
+
+use super::json_shape::JsonShape;
+use super::lock;
+use super::records::{Extent, Records};
+
+const PARTITIONS_MAX: usize = 8;
+/// Records that are kept as examples: of how many schemas, and how many of each.
+const SCHEMAS_MAX: usize = 32;
+const EXAMPLES_MAX: usize = 8;
+/// Only the first example of a schema may be larger.
+const EXAMPLE_BYTES_MAX: usize = 16 << 10;
+
+/// Whether the keys, or the values, start with the id of a schema.
+#[derive(Clone, Default)]
+pub(super) struct Framing {
+    with_id: usize,
+    without_id: usize,
+    /// By their id, and by the bytes that name the message if they are Protobuf.
+    examples: BTreeMap<i32, BTreeMap<Vec<u8>, Arc<[u8]>>>,
+}
+
+impl Framing {
+    fn learn(&mut self, bytes: &[u8]) {
+        let [0, a, b, c, d, payload @ ..] = bytes else {
+            self.without_id += 1;
+            return;
+        };
+        self.with_id += 1;
+        let id = i32::from_be_bytes([*a, *b, *c, *d]);
+        if self.examples.len() < SCHEMAS_MAX || self.examples.contains_key(&id) {
+            let examples = self.examples.entry(id).or_default();
+            let has_room = examples.len() < EXAMPLES_MAX && bytes.len() <= EXAMPLE_BYTES_MAX;
+            if has_room || examples.is_empty() {
+                let length = payload
+                    .first()
+                    .map_or(0, |count| 1 + usize::from(count / 2));
+                let indexes = payload[..length.min(payload.len()).min(4)].to_vec();
+                examples.entry(indexes).or_insert_with(|| bytes.into());
+            }
+        }
+    }
+
+    /// Also if nothing was seen, since the registry may then know more.
+    pub(super) fn may_have_schema(&self) -> bool {
+        self.with_id >= self.without_id
+    }
+
+    /// Records with the id of their schema, newest schema first.
+    pub(super) fn examples(&self) -> impl Iterator<Item = (i32, &[u8])> {
+        let by_id = self.examples.iter().rev();
+        by_id.flat_map(|(id, records)| records.values().map(|record| (*id, &record[..])))
+    }
+}
+
+/// What the sampled records show about the formats of a topic.
+#[derive(Default)]
+pub struct Sample {
+    shape: JsonShape,
+    pub(super) keys: Framing,
+    pub(super) values: Framing,
+    /// Whether the records are the changes of a job's table.
+    pub(super) has_changes: bool,
+    /// The topic as it was when it was last sampled.
+    extent: Option<Extent>,
+}
+
+impl Sample {
+    /// Adds about `count` of the oldest and of the newest records that were added since the last
+    /// time.
+    pub async fn update(
+        sample: &Mutex<Self>,
+        records: &Arc<Records>,
+        topic: &str,
+        count: usize,
+    ) -> Result<()> {
+        let extent = records.extent(topic, OffsetAt::Earliest).await?;
+        let earlier = lock(sample).extent.clone();
+        let is_same_topic = |earlier: &Extent| earlier.topic_id == extent.topic_id;
+        if earlier.as_ref().is_some_and(|it| !is_same_topic(it)) {
+            *lock(sample) = Self::default();
+        }
+
+        for end in ends(&extent, earlier.filter(is_same_topic), count) {
+            let mut chunks = records.read(end);
+            while let Some(chunk) = chunks.try_next().await? {
+                lock(sample).learn(&chunk)?;
+            }
+        }
+        lock(sample).extent = Some(extent);
+        Ok(())
+    }
+
+    /// Adds the records of a chunk to the sample.
+    pub fn learn(&mut self, chunk: &Fetched) -> Result<()> {
+        chunk.for_each(|record| {
+            if record.offset.value() < chunk.next_offset {
+                self.has_changes |= record
+                    .headers
+                    .into_iter()
+                    .any(|it| it.key == CHANGES_HEADER);
+                record.key.into_iter().for_each(|key| self.keys.learn(key));
+                if let Some(value) = record.value {
+                    self.values.learn(value);
+                    self.shape.learn(&parse_record(value));
+                }
+            }
+            Ok::<_, Error>(())
+        })
+    }
+
+    /// Those of the values that are JSON objects.
+    pub fn json_fields(&self) -> Vec<Field> {
+        as_columns(self.shape.fields())
+    }
+}
+
+/// The oldest and the newest of the records that `sampled` did not have.
+fn ends(extent: &Extent, sampled: Option<Extent>, count: usize) -> [Extent; 2] {
+    let added = extent.ranges.iter().map(|(index, range)| {
+        let seen = sampled
+            .as_ref()
+            .and_then(|sampled| sampled.ranges.get(index));
+        (
+            *index,
+            range.start.max(seen.map_or(0, |seen| seen.end))..range.end,
+        )
+    });
+    let added: Vec<_> = added
+        .filter(|(_, range)| !range.is_empty())
+        .take(PARTITIONS_MAX)
+        .collect();
+    let count = (count / added.len().max(1)) as i64;
+    let ends = added.into_iter().map(|(index, range)| {
+        let middle = range.end.min(range.start + count);
+        (
+            (index, range.start..middle),
+            (index, middle.max(range.end - count)..range.end),
+        )
+    });
+    let (oldest, newest) = ends.unzip();
+    [oldest, newest].map(|ranges| Extent {
+        ranges,
+        ..extent.clone()
+    })
+}
+
+/// Gives the fields of a value names that no other column has.
+pub(super) fn as_columns(mut fields: Vec<Field>) -> Vec<Field> {
+    for field in &mut fields {
+        field.name = flow_sql::column_of_field(&field.name);
+    }
+    fields
+}

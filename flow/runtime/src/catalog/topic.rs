@@ -1,0 +1,250 @@
+//! The definition of a topic as a table: the fields of its values, then its key and the metadata of
+//! its records.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+
+use flow_format::{
+    Binding, Fault, Format, RecordError, Registered, Registry, SchemaColumns, schema_columns,
+};
+use flow_kafka::table::registry::{self, SchemaRegistry};
+use flow_model::{DataType, Field, Need, Options};
+use flow_plan::{Column, Position, Table};
+use flow_sql::{KEY_COLUMN, ROW_PER_RECORD};
+use flow_state::Result;
+use flow_state::cluster::ClusterConfig;
+
+use super::lock;
+use super::sample::{Framing, Sample, as_columns};
+
+/// The column with a record's timestamp.
+pub const TIMESTAMP: &str = "_timestamp";
+/// The column with a record's partition.
+pub const PARTITION: &str = "_partition";
+/// The column with a record's offset.
+pub const OFFSET: &str = "_offset";
+/// How far the timestamps of a partition's records may be out of order, and how long it may be
+/// silent before windows close without it.
+const DELAY_SECONDS: u32 = 5;
+/// The column of a value whose schema is not a record.
+const BARE_VALUE: &str = "value";
+const PROTOBUF: &str = "protobuf-confluent";
+
+/// The table that was inferred for a topic.
+pub struct TopicDefinition {
+    /// Without servers and credentials.
+    pub table: Table,
+    /// The number of its first columns that come from the value.
+    pub value_width: usize,
+    /// Whether those were inferred from JSON, and not from a schema.
+    pub is_sampled: bool,
+    /// Why its name alone must not stand for it.
+    pub ambiguity: Option<String>,
+    /// Why a job that inserts into the topic has to declare it.
+    pub(super) unwritable: Option<&'static str>,
+}
+
+/// The registered schema of the keys or of the values.
+struct Described {
+    columns: SchemaColumns,
+    /// Whether a sink that writes with the columns' schema leaves the subject as it is.
+    is_writable: bool,
+}
+
+fn metadata_columns() -> [Column; 5] {
+    let headers = DataType::map(DataType::String, DataType::String);
+    [
+        ("_value", DataType::String, "value-text"),
+        (TIMESTAMP, DataType::TimestampLtz(3), "timestamp"),
+        (PARTITION, DataType::Int, "partition"),
+        (OFFSET, DataType::BigInt, "offset"),
+        ("_headers", headers, "headers-text"),
+    ]
+    .map(|(name, data_type, key)| Column::new(Field::new(name, data_type), Some(key.to_owned())))
+}
+
+fn fields_of(data_type: &DataType) -> Vec<Field> {
+    match data_type {
+        DataType::Row(fields) => fields.to_vec(),
+        bare => vec![Field::new(BARE_VALUE, bare.clone())],
+    }
+}
+
+impl TopicDefinition {
+    /// Blocks while it asks the registry. With `readable`, only the schemas of those topics are
+    /// used.
+    pub fn infer(
+        topic: &str,
+        sample: &Mutex<Sample>,
+        cluster: &ClusterConfig,
+        readable: Option<&BTreeSet<String>>,
+    ) -> Result<Self> {
+        let (keys, values, json_fields) = {
+            let sample = lock(sample);
+            (
+                sample.keys.clone(),
+                sample.values.clone(),
+                sample.json_fields(),
+            )
+        };
+        let registry = Arc::new(registry::of_process(cluster, readable)?);
+        let value = describe(&registry, &format!("{topic}-value"), &values)?;
+        // Few topics have only a key schema, so those without any keys are not looked up.
+        let key = match value.is_some() || keys.examples().next().is_some() {
+            true => describe(&registry, &format!("{topic}-key"), &keys)?,
+            false => None,
+        };
+        let key = key.filter(|it| !fields_of(&it.columns.data_type).is_empty());
+
+        let mut options = Options::default();
+        options.set("connector", "kafka");
+        options.set("topic", topic);
+        options.set(ROW_PER_RECORD, "true");
+        options.set("scan.startup.mode", "earliest-offset");
+        options.set("scan.watermark.idle-timeout", format!("{DELAY_SECONDS} s"));
+        options.set("key.fields", KEY_COLUMN);
+        options.set("value.fields-include", "EXCEPT_KEY");
+        let url = registry::url_of_process(&cluster.properties);
+        match &value {
+            Some(value) => value.set_format(&mut options, "value.", &url),
+            None => options.set("value.format", "json-strict"),
+        }
+        let key_type = key
+            .as_ref()
+            .map_or(DataType::String, |it| it.columns.data_type.clone());
+        match &key {
+            Some(key) => key.set_format(&mut options, "key.", &url),
+            None => {
+                options.set("key.format", "raw");
+                options.set("key.raw.escape-binary", "true");
+            }
+        }
+        if matches!(key_type, DataType::Row(_)) {
+            options.set("key.as-row", "true");
+        }
+
+        let mut fields = value.as_ref().map_or(json_fields, |it| {
+            as_columns(fields_of(&it.columns.data_type))
+        });
+        let value_width = fields.len();
+        fields.push(Field::new(KEY_COLUMN, key_type));
+        let columns = fields.into_iter().map(|field| Column::new(field, None));
+        let unwritable = match [&key, &value]
+            .into_iter()
+            .flatten()
+            .all(|it| it.is_writable)
+        {
+            _ if value_width == 0 => Some("it has neither a schema nor JSON records"),
+            true => None,
+            false => Some(
+                "only JSON and the topic's own Avro schema without references can be written by name",
+            ),
+        };
+        Ok(Self {
+            table: Table {
+                name: topic.to_owned(),
+                columns: columns.chain(metadata_columns()).collect(),
+                primary_key: Vec::new(),
+                partition_keys: Vec::new(),
+                options,
+                position: Position::default(),
+            },
+            value_width,
+            is_sampled: value.is_none(),
+            ambiguity: lock(sample).has_changes.then(|| {
+                format!(
+                    "topic '{topic}' holds the changes of a table, but its job was deleted, or you may not read that job's changelog; \
+                     topics.\"{topic}\" has a row for each change"
+                )
+            }),
+            unwritable,
+        })
+    }
+
+    pub(super) fn declaration(&self) -> String {
+        flow_sql::declaration(&self.table, Some((TIMESTAMP, DELAY_SECONDS)))
+    }
+}
+
+impl Described {
+    fn set_format(&self, options: &mut Options, scope: &str, url: &str) {
+        let format = self.columns.format;
+        options.set(format!("{scope}format"), format);
+        if flow_format::REGISTRY_FORMATS.contains(&format) {
+            options.set(format!("{scope}{format}.url"), url);
+        }
+        if format == PROTOBUF {
+            options.set(format!("{scope}{format}.lossless"), "true");
+        }
+        if let Some(schema) = &self.columns.reader_schema {
+            options.set(format!("{scope}{format}.schema"), schema);
+        }
+    }
+}
+
+/// By the latest version of the subject, or else by the schemas that the records name.
+fn describe(
+    registry: &Arc<SchemaRegistry>,
+    subject: &str,
+    framing: &Framing,
+) -> Result<Option<Described>> {
+    if !framing.may_have_schema() {
+        return Ok(None);
+    }
+    let latest = registry.latest(subject)?;
+    let needs_examples = latest
+        .as_ref()
+        .is_none_or(|it| it.schema_type == "PROTOBUF");
+    let mut written: BTreeMap<i32, Option<Registered>> = BTreeMap::new();
+    for (id, _) in framing.examples().filter(|_| needs_examples) {
+        if let std::collections::btree_map::Entry::Vacant(entry) = written.entry(id) {
+            entry.insert(unless_absent(registry.schema(id))?);
+        }
+    }
+    let schema_of = |(id, record)| Some((written.get(&id)?.as_ref()?, record));
+    let examples = Vec::from_iter(framing.examples().filter_map(schema_of));
+
+    if let Some(latest) = &latest {
+        let columns = schema_columns(&[latest], &examples).map_err(|cause| {
+            format!("cannot use the latest schema of subject '{subject}': {cause}")
+        })?;
+        let is_writable = columns.reader_schema.is_some() && latest.references.is_empty();
+        return Ok(Some(Described {
+            columns,
+            is_writable,
+        }));
+    }
+
+    // Any binary data can start with a zero byte, so all examples must fit.
+    let schemas: Option<Vec<_>> = written.values().rev().map(Option::as_ref).collect();
+    let columns = schemas.and_then(|schemas| schema_columns(&schemas, &examples).ok());
+    let described = columns.map(|columns| Described {
+        columns,
+        is_writable: false,
+    });
+    Ok(described.filter(|it| reads_all(&it.columns, registry, framing)))
+}
+
+/// None for a schema that does not exist or may not be read.
+fn unless_absent(found: Result<Registered, RecordError>) -> Result<Option<Registered>> {
+    match found {
+        Err(error) if error.fault == Fault::Outage => Err(error.into()),
+        found => Ok(found.ok()),
+    }
+}
+
+fn reads_all(columns: &SchemaColumns, registry: &Arc<SchemaRegistry>, framing: &Framing) -> bool {
+    let fields = fields_of(&columns.data_type);
+    let needs = vec![Need::All; fields.len()];
+    let binding = Binding {
+        registry: Arc::clone(registry) as Arc<dyn Registry>,
+        default_subject: None,
+    };
+    let options = Options::from_iter([("protobuf-confluent.lossless", "true")]);
+    let format = Format::with_registry(columns.format, "", &options, fields, |_| Ok(binding));
+    format.is_ok_and(|format| {
+        let decoder = format.decoder(needs);
+        let mut records = framing.examples();
+        records.all(|(_, record)| decoder.read(record, &mut Vec::new()).is_ok())
+    })
+}

@@ -1,0 +1,387 @@
+//! Runs a connector file as a job. The job provides stored positions, transactions, the handling of
+//! bad records, retries and status reports, and its changelog fences the connector.
+
+mod chain;
+mod graph;
+mod sink;
+mod source;
+mod table_host;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use flow_connect::{Connector, Direction, ErrorPolicy, iceberg};
+use flow_connector_api::source::Positions;
+use flow_connector_api::table_job::{Interruption, TICK};
+use flow_connector_api::{Context, Record, Secrets};
+use flow_kafka::client::{Start, TopicWriter, WriterOptions};
+use flow_state::epoch::{Epoch, Route};
+use flow_state::names::client_id;
+use flow_state::{Checkpoints, Error, LocalStore, Result, clock};
+use serde_json::Value;
+use thalweg_client::{Batch, Client, TopicPartition};
+use tokio::time::sleep;
+
+use crate::job::{ConnectorJob, Control, Environment, Job, Phase, SourceStatus};
+use crate::state::changelog::{self, Changelog};
+use graph::Graph;
+
+/// How long a stop waits for the other system. Giving up is as safe as a crash.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// After these, only every thousandth skipped record is logged.
+const SKIPS_LOGGED: u64 = 100;
+/// Errors can quote values.
+const CAUSE_BYTES_MAX: usize = 1000;
+
+/// A job that this process has taken over.
+pub(crate) struct Claim {
+    pub(crate) client: Arc<Client>,
+    /// Downloads SmartModules.
+    pub(crate) modules: Client,
+    pub(crate) changelog: Changelog,
+    pub(crate) store: Arc<LocalStore>,
+    /// Identifies this process as the job's owner.
+    pub(crate) token: u64,
+}
+
+struct Runtime<'a> {
+    pub(crate) file: &'a Connector,
+    context: &'a Context,
+    control: &'a Control,
+    environment: &'a Environment,
+    claim: Claim,
+    checkpoints: Checkpoints,
+    /// As of the next commit.
+    positions: Positions,
+    changed: BTreeSet<String>,
+    /// When the transaction began, if one is left open.
+    opened_at: Option<Instant>,
+    dead_letters: Option<TopicWriter>,
+    has_dead_letters: bool,
+    bad_records: u64,
+    graph: Graph,
+    rows_in: u64,
+    rows_out: u64,
+    /// When the load of the steps was last computed.
+    sampled: Instant,
+}
+
+/// Runs a connector until it ends, is stopped, or needs a new claim.
+pub(crate) async fn run(
+    job: &Job,
+    connector: &ConnectorJob,
+    environment: &Environment,
+    claim: Claim,
+    control: &Control,
+) -> Result<Phase> {
+    let ConnectorJob { file, directory } = connector;
+    let options = &environment.connectors;
+    if file.endpoint().runs_program() && !options.allow_programs {
+        let message = "the connector is a program, which a worker runs only with --allow-programs";
+        return Err(message.to_owned().into());
+    }
+    let checkpoints = Checkpoints::new(Arc::clone(&claim.store), "connector");
+    let (state, positions) = match file.direction {
+        Direction::Sink(_) if !file.meta.resumes() => {
+            (fastrand::u64(..).to_string(), Positions::new())
+        }
+        _ => (claim.changelog.generation().0, checkpoints.all()?),
+    };
+    let (log, name) = (Arc::clone(&job.operators.log), job.name.clone());
+    let context = Context {
+        name: job.name.clone(),
+        state,
+        topic: file.meta.topic().to_owned(),
+        topic_id: file.meta.create_topics(&claim.client).await?,
+        directory: directory.clone(),
+        secrets: Secrets::load(file.meta.secret_names(), options.secrets.as_deref())?,
+        continues_after_gap: file.meta.continues_after_gap(),
+        logger: Box::new(move |line| log.add(&name, "connector", line)),
+    };
+    let dead_letters = match file.meta.error_policy() {
+        ErrorPolicy::DeadLetter(topic) => {
+            Some(TopicWriter::open(&claim.client, topic, WriterOptions::default()).await?)
+        }
+        ErrorPolicy::Stop | ErrorPolicy::Skip => None,
+    };
+    let [from, to] = connector.ends();
+    let transforms = file.transforms.iter().map(|step| step.uses.clone());
+    let steps = [from].into_iter().chain(transforms).chain([to]);
+    let mut runtime = Runtime {
+        file,
+        context: &context,
+        control,
+        environment,
+        claim,
+        checkpoints,
+        positions,
+        changed: BTreeSet::new(),
+        opened_at: None,
+        dead_letters,
+        has_dead_letters: false,
+        bad_records: 0,
+        graph: Graph::new(steps.map(|name| context.secrets.redact(&name))),
+        rows_in: 0,
+        rows_out: 0,
+        sampled: clock::now(),
+    };
+    runtime.report(0);
+    let overdue = async {
+        stopped(control).await;
+        sleep(STOP_TIMEOUT).await;
+    };
+    let result = tokio::select! {
+        result = runtime.run_with_retries() => result,
+        () = overdue => Ok(Phase::Stopped),
+    };
+    runtime.claim.changelog.close().await;
+    runtime.report(0);
+    result.map_err(|error| match error {
+        Error::Failed(cause) => Error::Failed(context.secrets.redact(&cause)),
+        Error::Interrupted(cause) => Error::Interrupted(context.secrets.redact(&cause)),
+        other => other,
+    })
+}
+
+async fn stopped(control: &Control) {
+    while !control.should_stop() {
+        sleep(TICK).await;
+    }
+}
+
+impl Runtime<'_> {
+    async fn run_with_retries(&mut self) -> Result<Phase> {
+        let (file, backoff, mut pause) =
+            (self.file, self.file.endpoint().backoff(), Duration::ZERO);
+        loop {
+            let (started, rows_before) = (clock::now(), self.rows_out);
+            self.set_phase(Phase::Starting);
+            let result = match &file.direction {
+                Direction::Source(source) => source::run(self, &**source).await,
+                Direction::Sink(sink) => sink::run(self, &**sink).await,
+                Direction::Table(section) => {
+                    let (context, options) = (
+                        self.context,
+                        file.meta.reader_options_from(Start::FromBeginning(0)),
+                    );
+                    let written = Box::pin(iceberg::write_topic(self, context, section, options));
+                    written.await.map(|()| Phase::Stopped)
+                }
+            };
+            let (cause, pause_min) = match result {
+                Ok(phase) => return Ok(phase),
+                Err(Interruption::Connector(flow_connector_api::Error::Unavailable(cause))) => {
+                    (cause, Duration::ZERO)
+                }
+                Err(Interruption::Connector(flow_connector_api::Error::Throttled(
+                    cause,
+                    pause,
+                ))) => (cause, pause),
+                Err(Interruption::Connector(error)) => return Err(error.into()),
+                Err(Interruption::Job(error)) => return Err(error),
+            };
+            let has_worked = self.rows_out > rows_before || started.elapsed() > backoff.max;
+            pause = if has_worked {
+                backoff.min
+            } else {
+                (pause * 2).clamp(backoff.min, backoff.max)
+            };
+            pause = pause.max(pause_min);
+            self.context
+                .log(format_args!("warning: {cause}; retrying in {pause:?}"));
+            self.control.status.send_modify(|status| {
+                status.phase = Phase::Starting;
+                status.error = Some(self.context.secrets.redact(&cause));
+                status.restarts += 1;
+            });
+            tokio::select! {
+                () = sleep(pause) => {}
+                () = stopped(self.control) => return Ok(Phase::Stopped),
+            }
+            // Connecting again would take the other system's session away from a successor.
+            if changelog::read_owner(&self.claim.client, &self.context.name).await?
+                != Some(self.claim.token)
+            {
+                return Err(Error::Fenced);
+            }
+        }
+    }
+
+    fn set_phase(&self, phase: Phase) {
+        self.control
+            .status
+            .send_modify(|status| status.phase = phase);
+    }
+
+    /// Says that the other system is connected.
+    fn set_running(&self) {
+        if self.control.status.borrow().phase != Phase::Running {
+            self.context.log("connected");
+            self.control
+                .status
+                .send_modify(|status| (status.phase, status.error) = (Phase::Running, None));
+        }
+    }
+
+    fn report(&mut self, lag: u64) {
+        let since = self.sampled.elapsed();
+        if since >= TICK * 5 {
+            self.sampled = clock::now();
+            self.graph.sample(since);
+        }
+        self.control.status.send_modify(|status| {
+            (status.rows_in, status.rows_out) = (self.rows_in, self.rows_out);
+            let counts = [self.rows_in, self.rows_out, self.bad_records];
+            let is_source = matches!(self.file.direction, Direction::Source(_));
+            status.operators = self.graph.operators(counts, is_source);
+            status.back_pressure = status.operators[0].back_pressure;
+            status.sources = vec![SourceStatus {
+                table: self.context.topic.clone(),
+                lag,
+                is_lag_unknown: false,
+                dead_letters: self.dead_letters.as_ref().map_or(0, |_| self.bad_records),
+                skipped: self.dead_letters.as_ref().map_or(self.bad_records, |_| 0),
+                slowest_partition: None,
+            }];
+        });
+    }
+
+    /// Changes a position with the next commit; `None` deletes it.
+    fn set_position(&mut self, name: String, value: Option<Value>) {
+        if self.positions.get(&name) != value.as_ref() {
+            self.changed.insert(name.clone());
+            match value {
+                Some(value) => self.positions.insert(name, value),
+                None => self.positions.remove(&name),
+            };
+        }
+    }
+
+    /// The error with which a bad record stops the connector.
+    fn stop_at(&self, origin: &str, record: &Record, cause: &str) -> flow_connector_api::Error {
+        let (origin, cause) = self.describe(origin, record, cause);
+        format!(
+            "{origin}: {cause}; `meta.dead-letter-topic` or `meta.on-error: skip` would continue"
+        )
+        .into()
+    }
+
+    fn describe(&self, origin: &str, record: &Record, cause: &str) -> (String, String) {
+        let origin = record
+            .offset
+            .map_or(origin.to_owned(), |offset| format!("{origin} {offset}"));
+        let mut cause = self.context.secrets.redact(cause);
+        cause.truncate(cause.floor_char_boundary(CAUSE_BYTES_MAX));
+        (self.context.secrets.redact(&origin), cause)
+    }
+
+    /// Adds a bad record to the next commit's dead letters, or else logs that it is left out.
+    fn set_aside(&mut self, origin: &str, record: &Record, cause: &str) -> Result<()> {
+        let (origin, cause) = self.describe(origin, record, cause);
+        self.bad_records += 1;
+        let Some(writer) = &mut self.dead_letters else {
+            if self.bad_records <= SKIPS_LOGGED || self.bad_records.is_multiple_of(1000) {
+                let count = self.bad_records;
+                self.context.log(format_args!(
+                    "warning: skipped {origin}: {cause} ({count} so far)"
+                ));
+            }
+            return Ok(());
+        };
+        let mut letter = record.clone();
+        let headers = [("flow.error", &cause), ("flow.origin", &origin)];
+        letter
+            .headers
+            .extend(headers.map(|(name, value)| (name.into(), Some(value.clone().into()))));
+        // With its own timestamp, retention could delete it before anyone has seen it.
+        letter.timestamp = None;
+        let fits = writer.check(&letter);
+        fits.map_err(|refusal| {
+            format!("{origin}: {cause}; it cannot be a dead letter: {refusal}")
+        })?;
+        writer.push(&letter, clock::now_ms());
+        self.has_dead_letters = true;
+        Ok(())
+    }
+
+    /// Whether the dead-letter topic, if there is one, takes a record with this many more bytes.
+    fn fits_dead_letter(&self, record: &Record, header_bytes: usize) -> bool {
+        let mut letter = record.clone();
+        letter.headers.push((vec![0; header_bytes], None));
+        let mut writers = self.dead_letters.iter();
+        writers.all(|writer| writer.check(&letter).is_ok())
+    }
+
+    fn has_dead_letters(&self) -> bool {
+        self.has_dead_letters
+    }
+
+    fn take_dead_letters(&mut self) -> Result<Vec<(TopicPartition, Batch)>> {
+        self.has_dead_letters = false;
+        let batches = self.dead_letters.as_mut().map(TopicWriter::take);
+        Ok(batches.transpose()?.unwrap_or_default())
+    }
+
+    /// Writes records and dead letters, and leaves their transaction open.
+    async fn send(&mut self, mut batches: Vec<(TopicPartition, Batch)>) -> Result<()> {
+        batches.extend(self.take_dead_letters()?);
+        self.opened_at.get_or_insert_with(clock::now);
+        self.claim.changelog.send(batches).await
+    }
+
+    /// Returns to the last commit if a transaction is open.
+    async fn abort(&mut self) -> Result<()> {
+        if self.opened_at.take().is_none() {
+            return Ok(());
+        }
+        self.take_dead_letters()?;
+        self.changed.clear();
+        self.positions = self.checkpoints.all()?;
+        self.claim.changelog.abort().await
+    }
+
+    /// Commits, and gives a sink's offsets to the consumer group that shows its lag.
+    async fn commit_offsets(&mut self, offsets: &BTreeMap<i32, i64>) -> Result<()> {
+        let topic = &*self.context.topic;
+        let offsets = offsets
+            .iter()
+            .map(|(at, offset)| (TopicPartition::new(topic, *at), *offset));
+        let named = self.file.meta.group().map(str::to_owned);
+        let group = named.unwrap_or_else(|| client_id(&self.context.name));
+        let epoch = Epoch {
+            group_offsets: vec![(Route::Transaction, group, offsets.collect())],
+            ..Epoch::default()
+        };
+        self.commit(Vec::new(), epoch).await
+    }
+
+    /// Commits records, dead letters, changed positions and what `epoch` has in one transaction.
+    async fn commit(
+        &mut self,
+        mut batches: Vec<(TopicPartition, Batch)>,
+        mut epoch: Epoch,
+    ) -> Result<()> {
+        batches.extend(self.take_dead_letters()?);
+        for name in std::mem::take(&mut self.changed) {
+            let value = self
+                .positions
+                .get(&name)
+                .map(|value| value.to_string().into());
+            epoch.checkpoints.push((self.checkpoints.key(&name), value));
+        }
+        if self.opened_at.take().is_none() && batches.is_empty() && epoch.checkpoints.is_empty() {
+            // A crash may have kept the offsets of the last commit from their group.
+            self.claim.changelog.report_offsets(&epoch);
+            return Ok(());
+        }
+        let started = clock::now();
+        let position = self.claim.changelog.commit(batches, &epoch, true).await?;
+        self.claim.store.write(epoch.state(), position.as_ref())?;
+        self.control.status.send_modify(|status| {
+            status.commits += 1;
+            status.commit_seconds = started.elapsed().as_secs_f64();
+        });
+        Ok(())
+    }
+}

@@ -1,0 +1,242 @@
+//! Reads a topic into a sink. An offset is committed after the sink has everything before it.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use flow_connect::ErrorPolicy;
+use flow_connector_api::sink::{Batch, Batching, Sink, Writer};
+use flow_connector_api::source::position;
+use flow_connector_api::table_job::{Interruption, TICK, Transforms};
+use flow_connector_api::{Error, Record};
+use flow_kafka::client::{Polled, TOPIC_ID, TopicReader, epoch_position};
+use flow_state::epoch::Epoch;
+use thalweg_client::{LeaderEpochs, TopicPartition};
+use tokio::time::{Instant, timeout};
+
+use super::Runtime;
+use super::chain::Chain;
+use crate::job::Phase;
+use crate::state::owner::Owner;
+
+/// While a slow sink works through what was read, so that a crash repeats little.
+const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
+
+struct Pump<'a, 'b> {
+    runtime: &'a mut Runtime<'b>,
+    writer: Box<dyn Writer + 'a>,
+    batching: Batching,
+    chain: Chain,
+    /// For each partition, the offset before which the sink has everything.
+    offsets: BTreeMap<i32, i64>,
+    /// The leader epochs of each partition's latest response.
+    epochs: BTreeMap<i32, LeaderEpochs>,
+    committed_at: Instant,
+    lag: u64,
+}
+
+pub(super) async fn run<'a>(
+    runtime: &'a mut Runtime<'_>,
+    sink: &'a dyn Sink,
+) -> Result<Phase, Interruption> {
+    let (file, context, client) = (runtime.file, runtime.context, runtime.claim.client.clone());
+    let options = file.meta.reader_options();
+    let mut reader =
+        TopicReader::open(&client, &context.topic, &options, &runtime.positions).await?;
+    if runtime.positions.is_empty() && options.start == flow_kafka::client::Start::FromEnd(0) {
+        context.log("starts at the end of its topic; `meta.consumer.offset.start: beginning` would read earlier records too");
+    }
+    // The start is fixed before the sink is reached, which may take long.
+    runtime.set_position(TOPIC_ID.to_owned(), Some(reader.id.clone().into()));
+    for (partition, offset) in &reader.starts {
+        runtime.set_position(partition.to_string(), Some((*offset).into()));
+    }
+    runtime.commit(Vec::new(), Epoch::default()).await?;
+
+    let (mut writer, mut offsets) = (sink.open(context).await?, reader.starts.clone());
+    writer.fence_with(Rc::new(Owner {
+        client,
+        job: context.name.clone(),
+        token: runtime.claim.token,
+    }));
+    for (partition, offset) in &mut offsets {
+        *offset = writer.resume(*partition, *offset).await?;
+        runtime.set_position(partition.to_string(), Some((*offset).into()));
+        reader.seek(*partition, *offset);
+    }
+    let epochs = offsets.keys().map(|at| (*at, reader.stored_epochs(*at)));
+    let mut pump = Pump {
+        epochs: epochs.collect(),
+        chain: Chain::load(runtime, &runtime.positions).await?,
+        runtime,
+        writer,
+        batching: sink.batching(),
+        offsets,
+        committed_at: Instant::now(),
+        lag: 0,
+    };
+    pump.runtime.set_running();
+    let result = pump.run(reader).await;
+    if !matches!(result, Err(Interruption::Job(_))) {
+        pump.commit().await?;
+    }
+    result
+}
+
+impl Pump<'_, '_> {
+    async fn run(&mut self, mut reader: TopicReader) -> Result<Phase, Interruption> {
+        let (mut pending, mut bytes, mut due) = (BTreeMap::<i32, Polled>::new(), 0, None);
+        loop {
+            let is_last = self.runtime.control.should_stop();
+            let polled = timeout(TICK, reader.poll()).await;
+            for mut polled in polled.unwrap_or(Ok(Vec::new()))? {
+                bytes += polled.records.iter().map(Record::bytes).sum::<usize>();
+                due = due.or(Some(Instant::now() + self.batching.linger));
+                if let Some(mut earlier) = pending.remove(&polled.partition) {
+                    earlier.records.append(&mut polled.records);
+                    polled.records = earlier.records;
+                }
+                pending.insert(polled.partition, polled);
+            }
+            let waiting = pending.values().map(|polled| polled.records.len() as u64);
+            self.lag = reader.lag() + waiting.sum::<u64>();
+            self.runtime.report(self.lag);
+            if due
+                .is_some_and(|due| is_last || bytes >= self.batching.bytes || due <= Instant::now())
+            {
+                (bytes, due) = (0, None);
+                self.store_epochs(&pending).await?;
+                for polled in std::mem::take(&mut pending).into_values() {
+                    if !self.deliver(polled).await? {
+                        return Ok(Phase::Stopped);
+                    }
+                }
+                self.commit().await?;
+            }
+            if is_last {
+                return Ok(Phase::Stopped);
+            }
+        }
+    }
+
+    /// Commits new leader epochs before their records are written. After a crash, a sink resumes at
+    /// the offset in its destination, which is ahead of the checkpoint and has no epochs.
+    async fn store_epochs(&mut self, pending: &BTreeMap<i32, Polled>) -> Result<(), Interruption> {
+        let mut has_changed = false;
+        for (partition, polled) in pending {
+            let earlier = self.epochs.insert(*partition, polled.leader_epochs.clone());
+            has_changed |= earlier.as_ref() != Some(&polled.leader_epochs);
+        }
+        if has_changed {
+            self.commit().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns false if a stop has left some of the records unwritten.
+    async fn deliver(&mut self, polled: Polled) -> Result<bool, Interruption> {
+        let (partition, inputs) = (polled.partition, &polled.records);
+        let origin = TopicPartition::new(&*self.runtime.context.topic, partition);
+        let origin = format!("{origin} offset");
+        let stops = self.runtime.file.meta.error_policy() == ErrorPolicy::Stop;
+        // A record that a transform refuses is set aside before its offset can be committed. This
+        // position keeps a retry from doing so again.
+        let mark = format!("bad {partition}");
+        let marked: Option<i64> = position(&self.runtime.positions, &mark)?;
+
+        // The outputs of input `n` are those from `starts[n]` to `starts[n + 1]`.
+        let (mut outputs, mut starts, mut failure) = (Vec::new(), vec![0], None);
+        for input in inputs {
+            let checked = self
+                .chain
+                .apply(input, &mut self.runtime.graph.counter())?
+                .and_then(|records| {
+                    records
+                        .iter()
+                        .try_for_each(|record| self.writer.check(record))?;
+                    Ok(records)
+                });
+            match checked {
+                Ok(records) => outputs.extend(records),
+                Err(cause) if stops => {
+                    failure = Some(self.runtime.stop_at(&origin, input, &cause));
+                    break;
+                }
+                Err(cause) if input.offset > marked => {
+                    self.runtime.set_aside(&origin, input, &cause)?;
+                    self.runtime
+                        .set_position(mark.clone(), Some(input.offset.into()));
+                }
+                Err(_) => {}
+            }
+            starts.push(outputs.len());
+        }
+
+        let (count, size) = (starts.len() - 1, self.batching.records_max);
+        let firsts = (0..count.max(1)).step_by(size).rev();
+        let mut ranges: Vec<_> = firsts
+            .map(|first| first..count.min(first.saturating_add(size)))
+            .collect();
+        while let Some(range) = ranges.pop() {
+            if self.runtime.has_dead_letters() || self.committed_at.elapsed() >= COMMIT_INTERVAL {
+                self.commit().await?;
+            }
+            let to = inputs.get(range.end).and_then(|next| next.offset);
+            let to = to.unwrap_or(polled.next_offset);
+            let records = &outputs[starts[range.start]..starts[range.end]];
+            let batch = Batch {
+                partition,
+                from: self.offsets[&partition],
+                to,
+                records,
+            };
+            let started = Instant::now();
+            let written = match records {
+                [] => Ok(()),
+                _ => self.writer.write(batch).await,
+            };
+            self.runtime.graph.wrote(started.elapsed());
+            match written {
+                Ok(()) => self.runtime.rows_out += records.len() as u64,
+                Err(Error::Rejected(_)) if range.len() > 1 => {
+                    let middle = range.start.midpoint(range.end);
+                    ranges.extend([middle..range.end, range.start..middle]);
+                    continue;
+                }
+                Err(Error::Rejected(cause)) if stops => {
+                    return Err(self
+                        .runtime
+                        .stop_at(&origin, &inputs[range.start], &cause)
+                        .into());
+                }
+                Err(Error::Rejected(cause)) => {
+                    self.runtime
+                        .set_aside(&origin, &inputs[range.start], &cause)?
+                }
+                Err(error) => return Err(error.into()),
+            }
+            self.offsets.insert(partition, to);
+            self.runtime.rows_in += range.len() as u64;
+            self.lag = self.lag.saturating_sub(range.len() as u64);
+            if !ranges.is_empty() && self.runtime.control.should_stop() {
+                return Ok(false);
+            }
+        }
+        failure.map_or(Ok(true), |error| Err(error.into()))
+    }
+
+    async fn commit(&mut self) -> Result<(), Interruption> {
+        for (partition, offset) in &self.offsets {
+            self.runtime
+                .set_position(partition.to_string(), Some((*offset).into()));
+            if let Some(epochs) = self.epochs.get(partition) {
+                let (name, value) = epoch_position(*partition, *offset, epochs);
+                self.runtime.set_position(name, value);
+            }
+        }
+        self.runtime.commit_offsets(&self.offsets).await?;
+        self.runtime.report(self.lag);
+        self.committed_at = Instant::now();
+        Ok(())
+    }
+}

@@ -1,0 +1,209 @@
+//! Runs a source connector, and commits its records. The source keeps reading while a transaction
+//! is open.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use flow_connect::ErrorPolicy;
+use flow_connector_api::Record;
+use flow_connector_api::source::{Chunk, Input, Positions, Source, queue};
+use flow_connector_api::table_job::{Interruption, TICK, Transforms};
+use flow_kafka::client::TopicWriter;
+use flow_state::epoch::Epoch;
+use flow_state::{Error, clock};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::Runtime;
+use super::chain::Chain;
+use crate::job::Phase;
+
+/// It bounds the transactions per second. MQTT brokers send few messages ahead of the
+/// acknowledgements, so it is short.
+const INTERVAL_MIN: Duration = Duration::from_millis(2);
+/// After this, partial chunks are committed without the rest.
+const OPEN_MAX: Duration = Duration::from_secs(14 * 60);
+/// Room for the origin and the cause of a dead letter.
+const LETTER_HEADER_BYTES: usize = 2 << 10;
+/// What a dead letter keeps of a value that does not fit.
+const CUT_VALUE_BYTES: usize = 4 << 10;
+
+struct Pump<'a, 'b> {
+    runtime: &'a mut Runtime<'b>,
+    source: &'a dyn Source,
+    chain: Chain,
+    topic: TopicWriter,
+    stops_at_bad_record: bool,
+}
+
+pub(super) async fn run(
+    runtime: &mut Runtime<'_>,
+    source: &dyn Source,
+) -> Result<Phase, Interruption> {
+    let (file, context, client) = (runtime.file, runtime.context, &runtime.claim.client);
+    let ((output, input), positions) = (queue(), runtime.positions.clone());
+    let mut pump = Pump {
+        chain: Chain::load(runtime, &Positions::new()).await?,
+        topic: TopicWriter::open(client, &context.topic, file.meta.writer_options()).await?,
+        stops_at_bad_record: file.meta.error_policy() == ErrorPolicy::Stop
+            && !source.reports_bad_records(),
+        runtime,
+        source,
+    };
+    let failure = Cell::new(None);
+    let reading = async {
+        failure.set(source.read(context, positions, &output).await.err());
+        // The pump ends when it has committed what is queued.
+        drop(output);
+        std::future::pending().await
+    };
+    let result = tokio::select! {
+        result = pump.run(input) => result,
+        never = reading => never,
+    };
+    // A job that is interrupted aborts with its next claim.
+    if !matches!(
+        result,
+        Err(Interruption::Job(Error::Interrupted(_) | Error::Fenced))
+    ) {
+        pump.runtime.abort().await?;
+    }
+    let phase = result?;
+    match failure.take() {
+        Some(error) if phase == Phase::Finished => Err(error.into()),
+        _ => Ok(phase),
+    }
+}
+
+impl Pump<'_, '_> {
+    async fn run(&mut self, mut input: Input) -> Result<Phase, Interruption> {
+        let mut earliest = Instant::now();
+        loop {
+            let first = timeout(TICK, input.next()).await;
+            let progress = *input.progress.borrow();
+            if progress.is_connected {
+                self.runtime.set_running();
+            }
+            let is_last = self.runtime.control.should_stop();
+            match first {
+                Ok(None) => return Ok(Phase::Finished),
+                Ok(Some(first)) => {
+                    let due = earliest.max(Instant::now() + self.runtime.file.meta.linger());
+                    while !input.is_crowded()
+                        && !self.runtime.control.should_stop()
+                        && Instant::now() < due
+                    {
+                        sleep_until(due.min(Instant::now() + INTERVAL_MIN * 5)).await;
+                    }
+                    earliest = Instant::now() + INTERVAL_MIN;
+                    self.commit([first].into_iter().chain(input.drain()).collect())
+                        .await?;
+                }
+                Err(_) if self.is_overdue() => self.commit(Vec::new()).await?,
+                Err(_) => {}
+            }
+            self.runtime.report(progress.lag);
+            if is_last {
+                // The source passes the last acknowledgements on meanwhile.
+                sleep(TICK).await;
+                return Ok(Phase::Stopped);
+            }
+        }
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.runtime
+            .opened_at
+            .is_some_and(|at| at.elapsed() > OPEN_MAX)
+    }
+
+    /// The records of the topic for one of the source.
+    fn transform(&mut self, record: &Record) -> Result<Result<Vec<Record>, String>, Interruption> {
+        Ok(self
+            .chain
+            .apply(record, &mut self.runtime.graph.counter())?
+            .and_then(|records| {
+                records
+                    .iter()
+                    .try_for_each(|record| self.topic.check(record))?;
+                Ok(records)
+            }))
+    }
+
+    fn set_aside(&mut self, origin: &str, record: &Record, cause: &str) -> Result<(), Error> {
+        let Some(subject) = self.source.describe(record) else {
+            return self.runtime.set_aside(origin, record, cause);
+        };
+        let origin = format!("{subject}, in {origin}");
+        if self.runtime.fits_dead_letter(record, LETTER_HEADER_BYTES) {
+            return self.runtime.set_aside(&origin, record, cause);
+        }
+
+        let value = record.value.as_deref().unwrap_or_default();
+        let kept = &value[..value.len().min(CUT_VALUE_BYTES)];
+        let omitted = format!(
+            "the last {} of {} bytes of the value",
+            value.len() - kept.len(),
+            value.len()
+        );
+        let mut letter = record.with_value(Some(kept.to_vec()));
+        letter
+            .headers
+            .push(("flow.omitted".into(), Some(omitted.clone().into())));
+        self.runtime.context.log(format_args!(
+            "warning: the dead letter of {origin} lacks {omitted}"
+        ));
+        self.runtime.set_aside(&origin, &letter, cause)
+    }
+
+    async fn commit(&mut self, chunks: Vec<Chunk>) -> Result<(), Interruption> {
+        let (now_ms, mut acknowledgements, mut failure) = (clock::now_ms(), Vec::new(), None);
+        let mut is_partial = self.runtime.opened_at.is_some();
+        for mut chunk in chunks {
+            let (count, mut outputs) = (chunk.records.len() + chunk.bad.len(), Vec::new());
+            for record in chunk.records {
+                match self.transform(&record)? {
+                    Ok(records) => outputs.extend(records),
+                    Err(cause) => chunk.bad.push((record, cause)),
+                }
+            }
+            if let Some((record, cause)) = chunk.bad.first().filter(|_| self.stops_at_bad_record) {
+                let origin = match self.source.describe(record) {
+                    Some(subject) => format!("{subject}, in {}", chunk.origin),
+                    None => chunk.origin,
+                };
+                failure = Some(self.runtime.stop_at(&origin, record, cause));
+                break;
+            }
+            for (record, cause) in &chunk.bad {
+                self.set_aside(&chunk.origin, record, cause)?;
+            }
+            outputs
+                .iter()
+                .for_each(|record| self.topic.push(record, now_ms));
+            self.runtime.rows_in += count as u64;
+            self.runtime.rows_out += outputs.len() as u64;
+            is_partial = chunk.is_partial;
+            for (name, value) in chunk.positions {
+                self.runtime.set_position(name, value);
+            }
+            let refusal = chunk.bad.pop().filter(|_| !self.runtime.has_dead_letters());
+            let refusal = refusal.map(|(_, cause)| cause);
+            acknowledgements.extend(chunk.acknowledge.map(|call| (call, refusal)));
+        }
+        let (batches, started) = (self.topic.take()?, Instant::now());
+        if is_partial && !self.is_overdue() {
+            self.runtime.send(batches).await?;
+        } else {
+            self.runtime.commit(batches, Epoch::default()).await?;
+        }
+        self.runtime.graph.wrote(started.elapsed());
+        for (acknowledge, refusal) in acknowledgements {
+            acknowledge(refusal);
+        }
+        if let Some(error) = failure {
+            sleep(TICK).await;
+            return Err(error.into());
+        }
+        Ok(())
+    }
+}

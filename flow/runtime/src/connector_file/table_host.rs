@@ -1,0 +1,106 @@
+//! Offers the runtime to a connector that writes a table.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use flow_connect::ErrorPolicy;
+use flow_connector_api::source::Positions;
+use flow_connector_api::table::TableStatus;
+use flow_connector_api::table_job::{TableJob, Transforms};
+use flow_connector_api::{Error, Record, Result};
+use flow_state::cluster::ClusterConfig;
+use serde_json::Value;
+use thalweg_client::Client;
+
+use super::Runtime;
+use super::chain::Chain;
+
+#[async_trait(?Send)]
+impl TableJob for Runtime<'_> {
+    fn client(&self) -> &Arc<Client> {
+        &self.claim.client
+    }
+
+    fn cluster(&self) -> &ClusterConfig {
+        &self.environment.cluster
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.environment.memory.table_writer()
+    }
+
+    fn should_stop(&self) -> bool {
+        self.control.should_stop()
+    }
+
+    fn positions(&self) -> &Positions {
+        &self.positions
+    }
+
+    fn set_position(&mut self, name: String, value: Option<Value>) {
+        Runtime::set_position(self, name, value);
+    }
+
+    async fn commit_offsets(&mut self, offsets: &BTreeMap<i32, i64>) -> flow_state::Result<()> {
+        Runtime::commit_offsets(self, offsets).await
+    }
+
+    fn has_transforms(&self) -> bool {
+        !self.file.transforms.is_empty()
+    }
+
+    async fn load_transforms(&self, read: &Positions) -> Result<Box<dyn Transforms>> {
+        Ok(Box::new(Chain::load(self, read).await?))
+    }
+
+    fn transform(
+        &mut self,
+        transforms: &mut dyn Transforms,
+        record: &Record,
+    ) -> Result<Result<Vec<Record>, String>> {
+        transforms.apply(record, &mut self.graph.counter())
+    }
+
+    fn stops_at_bad_records(&self) -> bool {
+        self.file.meta.error_policy() == ErrorPolicy::Stop
+    }
+
+    fn stop_at(&self, origin: &str, record: &Record, cause: &str) -> Error {
+        Runtime::stop_at(self, origin, record, cause)
+    }
+
+    fn set_aside(&mut self, origin: &str, record: &Record, cause: &str) -> flow_state::Result<()> {
+        Runtime::set_aside(self, origin, record, cause)
+    }
+
+    fn has_dead_letters(&self) -> bool {
+        Runtime::has_dead_letters(self)
+    }
+
+    fn set_running(&self) {
+        Runtime::set_running(self);
+    }
+
+    fn count_input(&mut self) {
+        self.rows_in += 1;
+    }
+
+    fn count_output(&mut self, rows: u64, time: Duration) {
+        self.graph.wrote(time);
+        self.rows_out += rows;
+    }
+
+    fn report_table(&mut self, table: TableStatus) {
+        self.report(table.lag.unwrap_or(0));
+        self.control
+            .status
+            .send_modify(|status| status.tables = vec![table]);
+    }
+
+    fn forget_lag(&self) {
+        let status = &self.control.status;
+        status.send_modify(|status| status.tables.iter_mut().for_each(|it| it.lag = None));
+    }
+}

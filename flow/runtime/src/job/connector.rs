@@ -1,0 +1,60 @@
+//! Describes a connector file as a job.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use flow_connect::{Connector, Direction, ErrorPolicy};
+
+/// The default of the brokers' `transaction.max.timeout.ms`.
+pub(super) const LONG_TRANSACTION_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// A connector file that is run as a job.
+pub struct ConnectorJob {
+    pub(crate) file: Connector,
+    /// Programs run in it, and paths of modules start from it.
+    pub(crate) directory: PathBuf,
+}
+
+impl ConnectorJob {
+    /// What it reads and what it writes. Stored positions belong to these.
+    pub(crate) fn ends(&self) -> [String; 2] {
+        let Connector { kind, meta, .. } = &self.file;
+        let subject = self.file.endpoint().subject();
+        let other = subject.map_or((*kind).to_owned(), |subject| format!("{kind} {subject}"));
+        let topic = format!("topic '{}'", meta.topic());
+        match self.file.direction {
+            Direction::Source(_) => [other, topic],
+            Direction::Sink(_) | Direction::Table(_) => [topic, other],
+        }
+    }
+
+    /// None if that of other jobs is enough.
+    pub(crate) fn transaction_timeout(&self) -> Option<Duration> {
+        matches!(&self.file.direction, Direction::Source(source) if source.has_long_transactions())
+            .then_some(LONG_TRANSACTION_TIMEOUT)
+    }
+
+    /// What the job of this name leaves in the other system.
+    pub fn leftover(&self, job: &str) -> Option<String> {
+        self.file.endpoint().leftover(job)
+    }
+
+    /// Its steps, its handling of bad records and its guarantee.
+    pub fn explain(&self) -> String {
+        let ([from, to], meta) = (self.ends(), &self.file.meta);
+        let transforms = self.file.transforms.iter();
+        let steps: String = transforms
+            .map(|step| format!("  -> {}\n", step.uses))
+            .collect();
+        let bad_records = match meta.error_policy() {
+            ErrorPolicy::Stop => "stop the connector".to_owned(),
+            ErrorPolicy::Skip => "are skipped".to_owned(),
+            ErrorPolicy::DeadLetter(topic) => format!("go to topic '{topic}'"),
+        };
+        let guarantee = match self.file.direction {
+            Direction::Sink(_) if !meta.resumes() => "none across restarts, as no offset is kept",
+            _ => self.file.endpoint().guarantee(),
+        };
+        format!("{from}\n{steps}  -> {to}\n\nBad records {bad_records}\nDelivery: {guarantee}")
+    }
+}

@@ -1,0 +1,69 @@
+//! What a process gives each of its jobs.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use flow_dataflow::Policy;
+use flow_state::MemoryBudget;
+use flow_state::cluster::ClusterConfig;
+use tokio::runtime::Handle;
+
+/// What a process gives each of its jobs.
+#[derive(Clone)]
+pub struct Environment {
+    /// A multi-threaded runtime for the Kafka clients.
+    pub runtime: Handle,
+    /// The cluster and client properties of the command line.
+    pub cluster: ClusterConfig,
+    /// Has a subdirectory for each job.
+    pub state_directory: PathBuf,
+    /// Unless the script sets `thalweg.memory`.
+    pub memory: MemoryBudget,
+    /// Overrides the script's `parallelism.default`.
+    pub threads: Option<usize>,
+    /// What operators and functions may do. Their memory follows that of each job.
+    pub policy: flow_dataflow::Policy,
+    /// The secrets and rights of connectors.
+    pub connectors: ConnectorOptions,
+}
+
+/// What a process gives the connectors that it runs.
+#[derive(Args, Clone, Default)]
+#[command(next_help_heading = "Connectors")]
+pub struct ConnectorOptions {
+    /// Lines of NAME=value, read whenever a connector starts. Otherwise a secret is the variable
+    /// THALWEG_SECRET_NAME.
+    #[arg(long, value_name = "FILE", env = "THALWEG_FLOW_SECRETS")]
+    pub(crate) secrets: Option<PathBuf>,
+    /// Let a worker run connectors that are programs. They can do whatever this process can.
+    #[arg(long, env = "THALWEG_FLOW_ALLOW_PROGRAMS")]
+    #[doc(hidden)]
+    pub allow_programs: bool,
+}
+
+/// Holds generated crates, compiled dependencies and machine code. Deleting it costs only time.
+pub fn cache_directory() -> Option<PathBuf> {
+    let variable = |name| {
+        std::env::var_os(name)
+            .filter(|it| !it.is_empty())
+            .map(PathBuf::from)
+    };
+    let caches = variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")));
+    variable("THALWEG_FLOW_CACHE").or_else(|| Some(caches?.join("thalweg/flow")))
+}
+
+/// The JVM that Flink's own scripts would take.
+pub fn java_program() -> PathBuf {
+    let home = std::env::var_os("JAVA_HOME").filter(|home| !home.is_empty());
+    home.map_or("java".into(), |home| Path::new(&home).join("bin/java"))
+}
+
+/// For the commands that have no options for operators.
+pub fn local_policy() -> Policy {
+    let python = std::env::var_os("THALWEG_FLOW_PYTHON");
+    Policy {
+        python: Some(python.map_or("python3".into(), Into::into)),
+        java: Some(java_program()),
+        ..Policy::default()
+    }
+}

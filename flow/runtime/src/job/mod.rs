@@ -1,0 +1,140 @@
+//! A planned job, what its process gives it, and what it reports.
+
+mod connector;
+mod control;
+mod environment;
+mod name;
+mod operator_log;
+pub(crate) mod operators;
+mod status;
+pub(crate) mod takeover;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use flow_kafka::table as kafka;
+use flow_model::Row;
+use flow_plan::Plan;
+use flow_state::cluster::ClusterConfig;
+use flow_state::{MemoryBudget, Result};
+
+use crate::state::manifest::{Definitions, Manifest};
+use operators::Operators;
+use takeover::Request;
+
+pub(crate) use connector::ConnectorJob;
+pub(crate) use control::Control;
+pub use environment::{ConnectorOptions, Environment, cache_directory, java_program, local_policy};
+pub use name::{check_name, legal_name};
+pub use operator_log::{LogLine, OperatorLog};
+pub use operators::Bundle;
+pub use status::{JobStatus, OperatorStatus, Phase, SourceStatus};
+
+/// A planned script.
+#[derive(Clone)]
+pub struct Job {
+    /// Identifies the job's state in its cluster.
+    pub name: String,
+    /// What it computes.
+    pub plan: Arc<Plan>,
+    #[doc(hidden)]
+    pub memory: Option<MemoryBudget>,
+    pub(crate) epoch_max: Duration,
+    #[doc(hidden)]
+    pub operators: Operators,
+    #[doc(hidden)]
+    pub takeover: Request,
+    /// How many jobs Flink makes of the script.
+    pub(crate) flink_jobs: usize,
+    /// Runs in place of the plan, which is then empty.
+    #[doc(hidden)]
+    pub connector: Option<Arc<ConnectorJob>>,
+    /// Receives the rows in place of the sinks.
+    #[doc(hidden)]
+    pub results: Option<tokio::sync::mpsc::Sender<Vec<Row>>>,
+}
+
+impl Job {
+    /// Describes the sources, sinks and states that the job would store.
+    #[doc(hidden)]
+    pub fn manifest(&self) -> Manifest {
+        let ends = self.connector.as_ref().map(|connector| connector.ends());
+        Manifest::of_job(&self.plan, self.definitions(), ends)
+    }
+
+    /// Fails if workers cannot run the job, or its script must not be stored.
+    #[doc(hidden)]
+    pub fn check_deployable(&self, file: &str) -> Result<(), String> {
+        if self.plan.sinks.iter().any(|sink| sink.is_query) {
+            return Err(format!(
+                "{file}: a deployed job has no terminal for a SELECT beside other outputs; use CREATE TABLE … AS or INSERT INTO, or `run`"
+            ));
+        }
+        let sources = self.plan.sources.iter().map(|source| &source.table);
+        for table in sources.chain(self.plan.sinks.iter().map(|sink| &sink.table)) {
+            if let Some(key) = kafka::registry::secret_option(&table.options) {
+                return Err(format!(
+                    "{file}: table `{}`: option '{key}' holds a secret, and deployed scripts are stored in a topic; give the workers \
+                     schema.registry.url and the registry's credentials with --command-config instead",
+                    table.name
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// The cluster that holds the job's state: the one on the command line, else that of its first
+    /// Kafka sink or source.
+    pub fn home(&self, command_line: &ClusterConfig) -> Option<ClusterConfig> {
+        let is_script = !self.plan.is_dataflow() && self.connector.is_none();
+        if is_script && self.plan.sinks.iter().all(|sink| sink.is_query) {
+            return None;
+        }
+        let tables = self
+            .plan
+            .sinks
+            .iter()
+            .map(|sink| &sink.table)
+            .chain(self.plan.sources.iter().map(|source| &source.table));
+        let is_named = !command_line.bootstrap.is_empty();
+        let mut clusters = tables.filter_map(|table| kafka::cluster_config(&table.options).ok());
+        match clusters.find(|cluster| !is_named || cluster.overlaps(command_line)) {
+            Some(cluster) => Some(cluster.with_defaults(command_line)),
+            None => is_named.then(|| command_line.clone()),
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn definitions(&self) -> &Definitions {
+        &self.operators.bundle.tables
+    }
+
+    /// Whether it has topics for which it names no servers, as dataflows and connectors never do.
+    #[doc(hidden)]
+    pub fn lacks_servers(&self) -> bool {
+        let sources = self.plan.sources.iter().map(|source| &source.table);
+        let mut tables = sources.chain(self.plan.sinks.iter().map(|sink| &sink.table));
+        self.plan.is_dataflow()
+            || self.connector.is_some()
+            || tables.any(|table| kafka::lacks_servers(&table.options))
+    }
+
+    /// Gives the topics for which it names no servers those of `cluster`.
+    #[doc(hidden)]
+    pub fn in_cluster(mut self, cluster: &ClusterConfig) -> Self {
+        let is_dataflow = self.operators.dataflow.is_some();
+        let mut next = Some(Arc::make_mut(&mut self.plan));
+        while let Some(plan) = next {
+            let sources = plan.sources.iter_mut().map(|source| &mut source.table);
+            for table in sources.chain(plan.sinks.iter_mut().map(|sink| &mut sink.table)) {
+                if is_dataflow {
+                    kafka::set_servers(&mut table.options, cluster);
+                } else {
+                    kafka::default_to(&mut table.options, cluster);
+                }
+            }
+            next = plan.earlier.as_deref_mut();
+        }
+        self
+    }
+}

@@ -1,0 +1,14 @@
+//! Plans and runs jobs: their changelogs, the catalog, connector files and the handover with Flink.
+//!
+//! This crate is internal to the worker, and its interface can change in any release.
+
+pub mod catalog;
+mod connector_file;
+pub mod continuation;
+pub mod handover;
+pub mod job;
+pub mod log;
+pub mod result_topics;
+pub mod runner;
+pub mod script;
+pub mod state;

@@ -1,0 +1,247 @@
+//! The topics of `CREATE TABLE … AS`. Each holds the rows of one query and nothing else.
+
+use std::sync::Arc;
+
+use flow_kafka::table as kafka;
+use flow_plan::Table;
+use flow_state::Result;
+use flow_state::cluster::ClusterConfig;
+use thalweg_client::{Client, NewTopic, OffsetAt, Topic};
+use thalweg_wire::messages::DescribeConfigsRequest;
+use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
+
+use crate::job::Job;
+use crate::state::changelog;
+use crate::state::tables::{PublishedTable, PublishedTables};
+
+const RESOURCE_TYPE_TOPIC: i8 = 2;
+/// The source of a config that was set for the topic itself.
+const DYNAMIC_TOPIC_CONFIG: i8 = 1;
+
+fn result_tables(job: &Job) -> impl Iterator<Item = &Table> {
+    let tables = job.plan.sinks.iter().map(|sink| &sink.table);
+    tables.filter(|table| kafka::owns_topic(table) && kafka::lacks_servers(&table.options))
+}
+
+/// The table as which an earlier run of the job has stored its result in `topic`.
+async fn earlier_result(
+    client: &Arc<Client>,
+    job: &Job,
+    topic: &str,
+) -> Result<Option<PublishedTable>> {
+    let mut own = changelog::read_tables(client, &job.name)
+        .await?
+        .into_values();
+    Ok(own.find(|it| it.owns_topic() && it.topic() == Some(topic)))
+}
+
+/// False for a topic that has taken the name of the table's.
+fn is_its_topic(table: &PublishedTable, topic: &Topic) -> bool {
+    table.own_topic_id == Some(topic.id.to_string())
+}
+
+/// Refuses to store a result among other records, or under a name that would hide other rows.
+///
+/// A topic that is empty may have been created for the result, with the partitions that it should
+/// have.
+pub(crate) async fn check_new(
+    client: &Arc<Client>,
+    cluster: &ClusterConfig,
+    job: &Job,
+) -> Result<()> {
+    for table in result_tables(job) {
+        let (name, topic) = (&table.name, table.options.required("topic")?);
+        let refuse = |why: String| Err(format!("table `{name}`: {why}").into());
+        if crate::catalog::is_internal(topic) {
+            return refuse(format!(
+                "the name '{topic}' is reserved for internal topics"
+            ));
+        }
+        // A later statement of the script may read the table itself.
+        let mut sources = job.plan.sources.iter().map(|source| &source.table);
+        if sources.any(|source| !kafka::owns_topic(source) && kafka::reads(source, cluster, topic))
+        {
+            return refuse(format!(
+                "the job reads topic '{topic}' too; choose another name"
+            ));
+        }
+        let (topics, tables) = crate::catalog::list(client).await?;
+        let (own, others): (Vec<_>, Vec<_>) = tables.iter().partition(|it| it.job == job.name);
+        if let Some(other) = others.iter().find(|it| it.published.topic() == Some(topic)) {
+            let job = &other.job;
+            return refuse(format!(
+                "job '{job}' writes topic '{topic}'; choose another name"
+            ));
+        }
+        if !own.iter().any(|it| it.name == *name) {
+            if let Some(other) = others.iter().find(|it| it.name == *name) {
+                let job = &other.job;
+                return refuse(format!(
+                    "job '{job}' has a table of this name; choose another name"
+                ));
+            } else if name != topic && topics.contains(name) {
+                return refuse(format!("it would hide topic '{name}'; choose another name"));
+            }
+        }
+        let Some(found) = client.find_topic(topic).await? else {
+            continue;
+        };
+        let earlier = earlier_result(client, job, topic).await?;
+        if earlier.is_some_and(|it| is_its_topic(&it, &found)) {
+            continue;
+        }
+
+        let partitions = Vec::from_iter(found.partitions.iter().map(|it| it.index));
+        let ends = client
+            .list_offsets(topic, &partitions, OffsetAt::Latest)
+            .await?;
+        if ends.values().any(|end| *end != Some(0)) {
+            return refuse(format!(
+                "topic '{topic}' exists and has records; choose another name, or delete the topic"
+            ));
+        }
+        let configs = client.topic_configs(topic).await?;
+        let mut needed = kafka::configs_for(table)?.iter();
+        if let Some((key, value)) =
+            needed.find(|(key, value)| configs.get(*key).is_none_or(|it| it != value))
+        {
+            return refuse(format!(
+                "topic '{topic}' needs {key}={value}, or it would lose rows"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Creates the topics for a job that starts, and records their ids in the tables that it is about
+/// to publish.
+///
+/// A job that `has_results` continues only in the topics that hold them, since it would not write
+/// its earlier rows again.
+pub(crate) async fn open(
+    client: &Arc<Client>,
+    job: &Job,
+    tables: &mut PublishedTables,
+    has_results: bool,
+) -> Result<()> {
+    let sinks = job.plan.sinks.iter().map(|sink| &sink.table);
+    for table in sinks.filter(|table| kafka::owns_topic(table)) {
+        let Some(published) = tables.get_mut(&table.name) else {
+            continue;
+        };
+        let name = table.options.required("topic")?;
+        if has_results && let Some(earlier) = earlier_result(client, job, name).await? {
+            let found = client.find_topic(name).await?;
+            if !found.is_some_and(|it| is_its_topic(&earlier, &it)) {
+                return Err(format!(
+                    "table `{}`: topic '{name}' was deleted with the rows that the job has written; --reset computes them again",
+                    table.name
+                )
+                .into());
+            }
+        }
+
+        let wanted = NewTopic {
+            name,
+            partitions: None,
+            replication_factor: None,
+            configs: kafka::configs_for(table)?,
+        };
+        published.own_topic_id = Some(client.ensure_topic(&wanted).await?.id.to_string());
+    }
+    Ok(())
+}
+
+/// A topic with the rows of an earlier run. A job that starts over would repeat some of them, and
+/// leave others outdated.
+pub struct EarlierResult {
+    /// The name of the topic.
+    pub topic: String,
+    partitions: Option<usize>,
+    replicas: Option<usize>,
+    configs: Vec<(String, String)>,
+    has_subjects: bool,
+}
+
+impl EarlierResult {
+    /// Those of the topics that the job is about to write again. Its changelog must still exist.
+    pub async fn find(client: &Arc<Client>, job: &Job) -> Result<Vec<Self>> {
+        let mut results = Vec::new();
+        for table in result_tables(job) {
+            let topic = table.options.required("topic")?;
+            let Some(earlier) = earlier_result(client, job, topic).await? else {
+                continue;
+            };
+            let found = client.find_topic(topic).await?;
+            if found.as_ref().is_some_and(|it| !is_its_topic(&earlier, it)) {
+                continue;
+            }
+            let partitions = found.as_ref().map(|it| &it.partitions);
+            let mut configs = match found {
+                Some(_) => own_configs(client, topic).await?,
+                None => Vec::new(),
+            };
+
+            // The new query may need another cleanup policy than the old one.
+            let needed = kafka::configs_for(table)?;
+            configs.retain(|(key, _)| {
+                key != "cleanup.policy" && !needed.iter().any(|(other, _)| other == key)
+            });
+            configs.extend(needed.iter().map(|it| (it.0.to_owned(), it.1.to_owned())));
+            results.push(Self {
+                topic: topic.to_owned(),
+                partitions: partitions.map(|all| all.len()),
+                replicas: partitions.and_then(|all| all.iter().map(|it| it.replicas.len()).min()),
+                configs,
+                has_subjects: earlier.has_default_subjects(),
+            });
+        }
+        Ok(results)
+    }
+
+    /// Deletes the topic and creates it again, because the records of a compacted topic cannot be
+    /// deleted. Its subjects go too, since the new columns need not be compatible with the old
+    /// ones. The job must have been fenced.
+    pub async fn clear(&self, client: &Client, cluster: &ClusterConfig) -> Result<()> {
+        changelog::delete_topic(client, &self.topic).await?;
+        let configs = self.configs.iter();
+        let configs = Vec::from_iter(configs.map(|(key, value)| (key.as_str(), value.as_str())));
+        let empty = NewTopic {
+            name: &self.topic,
+            partitions: self.partitions.and_then(|it| i32::try_from(it).ok()),
+            replication_factor: self.replicas.and_then(|it| i16::try_from(it).ok()),
+            configs: &configs,
+        };
+        client.ensure_topic(&empty).await?;
+
+        if self.has_subjects {
+            let registry = kafka::registry::of_process(cluster, None)?;
+            for part in ["key", "value"] {
+                let subject = format!("{}-{part}", self.topic);
+                tokio::task::block_in_place(|| registry.delete(&subject))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The configs that were set for the topic, without the defaults of its brokers.
+async fn own_configs(client: &Client, topic: &str) -> Result<Vec<(String, String)>> {
+    let request = DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: RESOURCE_TYPE_TOPIC,
+            resource_name: topic.into(),
+            configuration_keys: None,
+        }],
+        ..DescribeConfigsRequest::default()
+    };
+    let mut configs = Vec::new();
+    for result in client.send(&request).await?.results {
+        let subject = format!("cannot read the configuration of topic '{topic}'");
+        thalweg_client::check_text(result.error_code, result.error_message.as_ref(), &subject)?;
+        let entries = result.configs.into_iter();
+        let own = entries.filter(|entry| entry.config_source == DYNAMIC_TOPIC_CONFIG);
+        configs.extend(own.filter_map(|entry| Some((entry.name.into(), entry.value?.into()))));
+    }
+    Ok(configs)
+}

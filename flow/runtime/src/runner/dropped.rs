@@ -1,0 +1,69 @@
+//! Warns in the log of rows that a job leaves out of its results, or cannot retract from them.
+
+use std::time::{Duration, Instant};
+
+use flow_state::clock;
+
+use crate::job::JobStatus;
+
+/// The shortest time between two warnings.
+const INTERVAL: Duration = Duration::from_secs(60);
+
+pub(super) struct DroppedRows {
+    job: String,
+    /// The counts of the last warning, and its time.
+    reported: Vec<(u64, &'static str)>,
+    reported_at: Option<Instant>,
+    has_reported_expiry: bool,
+}
+
+impl DroppedRows {
+    pub(super) fn new(job: &str) -> Self {
+        Self {
+            job: job.to_owned(),
+            reported: Vec::new(),
+            reported_at: None,
+            has_reported_expiry: false,
+        }
+    }
+
+    /// Warns if the counts have grown. The last report of a run does not wait for the interval.
+    pub(super) fn report(&mut self, status: &JobStatus, is_last: bool) {
+        self.report_expiry(status);
+
+        let counts = status.dropped();
+        let is_due = is_last
+            || self
+                .reported_at
+                .is_none_or(|time| time.elapsed() >= INTERVAL);
+        if counts == self.reported || !is_due {
+            return;
+        }
+
+        let parts: Vec<_> = counts
+            .iter()
+            .map(|(count, what)| format!("{count} {what}"))
+            .collect();
+        tracing::warn!(
+            "job '{}' has left out rows since its start: {}",
+            self.job,
+            parts.join(", ")
+        );
+        (self.reported, self.reported_at) = (counts, Some(clock::now()));
+    }
+
+    /// Warns once if a time to live may have changed the results.
+    fn report_expiry(&mut self, status: &JobStatus) {
+        let mut operators = status.operators.iter();
+        if let Some(operator) = operators.find(|operator| operator.unmatched_retractions > 0)
+            && !std::mem::replace(&mut self.has_reported_expiry, true)
+        {
+            tracing::warn!(
+                "job '{}' got an update or a deletion for a row that is not in the state of its {}. \
+                 If that row has expired, the results may still have it; raise table.exec.state.ttl",
+                self.job,
+                operator.name
+            );
+        }
+    }
+}

@@ -1,0 +1,375 @@
+//! A job's sources: which partition to read next, and which ones are idle or finished.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use flow_connect::tables as connectors;
+use flow_connector_api::table::{Availability, Context, PartitionOffsets, Source};
+use flow_engine::{Activity, Engine};
+use flow_plan::Plan;
+use flow_state::epoch::Epoch;
+use flow_state::{LocalStore, Result, clock};
+
+use crate::job::SourceStatus;
+
+/// How long the other partitions wait for the records of the one with the lowest watermark.
+const ALIGNMENT_TIMEOUT: Duration = Duration::from_secs(1);
+/// So many rows stay in the processor's cache from one operator to the next.
+const CACHED_CHUNK_ROWS: usize = 128;
+const ENDED: &str = "ended";
+
+/// What the job can do now.
+pub(super) enum Next {
+    /// Read this partition of this source.
+    Read(usize, usize),
+    /// Emit more of the results that the watermark has passed.
+    Release,
+    /// Records are on their way.
+    Behind,
+    CaughtUp,
+    Finished,
+}
+
+struct Partition {
+    activity: Activity,
+    watermark: Option<i64>,
+    last_read: Instant,
+    /// It does not become idle before this.
+    active_until: Instant,
+}
+
+impl Partition {
+    /// When an idle source `resumes`, all its partitions count again for a moment. Otherwise the
+    /// first one fetched would advance the watermark alone, and make the others' records late.
+    fn next_activity(
+        &mut self,
+        availability: Availability,
+        resumes: bool,
+        idle_timeout: Option<Duration>,
+        now: Instant,
+    ) -> Activity {
+        if resumes {
+            self.active_until = now + ALIGNMENT_TIMEOUT;
+        }
+        match availability {
+            Availability::Finished => Activity::Finished,
+            Availability::Ready | Availability::Held => Activity::Active,
+            _ if now < self.active_until => Activity::Active,
+            // A partition that is behind does not become idle, however long its broker takes.
+            Availability::CaughtUp
+                if idle_timeout.is_some_and(|timeout| now - self.last_read >= timeout) =>
+            {
+                Activity::Idle
+            }
+            _ => self.activity,
+        }
+    }
+}
+
+struct Input {
+    table: String,
+    /// None if it ended for good in an earlier run.
+    source: Option<Box<dyn Source>>,
+    partitions: Vec<Partition>,
+    has_watermark: bool,
+    idle_timeout: Option<Duration>,
+    is_finished: bool,
+    /// Where to record the end, if it closes windows, so that later records cannot be added to the
+    /// results.
+    end_key: Option<Vec<u8>>,
+}
+
+pub(super) struct Inputs(Vec<Input>);
+
+impl Inputs {
+    pub(super) fn open(plan: &Plan, context: &Context, store: &Arc<LocalStore>) -> Result<Self> {
+        let has_state = !plan.states().is_empty();
+        let mut inputs = Vec::new();
+        for (planned, checkpoints) in plan
+            .sources
+            .iter()
+            .zip(connectors::source_checkpoints(plan, store))
+        {
+            let table = &planned.table;
+            let is_end_final = has_state && (planned.has_watermark || plan.settings.batch);
+            let end_key = is_end_final.then(|| checkpoints.key(ENDED));
+            let source = if checkpoints.get(ENDED)? == Some(true) {
+                tracing::info!(
+                    "table `{}` was read to its end in an earlier run, and its results are final; --reset starts over",
+                    table.name
+                );
+                None
+            } else {
+                let mut source = connectors::open_source(planned, context, checkpoints)
+                    .map_err(|error| error.in_table(&table.name))?;
+                if context.threads == 1 && !plan.calls_for_each_batch() {
+                    source.limit_chunks(CACHED_CHUNK_ROWS);
+                }
+                Some(source)
+            };
+            let job_timeout = plan
+                .settings
+                .idle_timeout_ms
+                .map(|ms| Duration::from_millis(ms as u64));
+            let idle_timeout = connectors::idle_timeout(&table.options)?
+                .or(job_timeout)
+                .filter(|timeout| !timeout.is_zero());
+            inputs.push(Input {
+                table: table.name.clone(),
+                source,
+                partitions: Vec::new(),
+                has_watermark: planned.has_watermark,
+                idle_timeout,
+                is_finished: false,
+                end_key,
+            });
+        }
+        Ok(Self(inputs))
+    }
+
+    /// Partitions with watermarks are read in event-time order, so that a backfill keeps few
+    /// windows open. The rest take turns.
+    pub(super) fn next(&mut self, engine: &mut Engine) -> Result<Next> {
+        if engine.is_releasing() {
+            return Ok(Next::Release);
+        }
+        let now = clock::now();
+        for (index, input) in self.0.iter_mut().enumerate() {
+            input
+                .refresh(index, engine, now)
+                .map_err(|error| error.in_table(&input.table))?;
+        }
+        let candidates = |has_watermark| {
+            let inputs = self
+                .0
+                .iter()
+                .enumerate()
+                .filter(move |(_, input)| input.has_watermark == has_watermark);
+            inputs.flat_map(move |(source, input)| {
+                input
+                    .partitions
+                    .iter()
+                    .enumerate()
+                    .filter_map(move |(index, partition)| {
+                        let is_loading = match input.source.as_ref()?.availability(index) {
+                            Availability::Ready => false,
+                            Availability::Loading
+                                if now - partition.last_read < ALIGNMENT_TIMEOUT =>
+                            {
+                                true
+                            }
+                            _ => return None,
+                        };
+                        Some((
+                            partition.watermark,
+                            (is_loading, partition.last_read, source, index),
+                        ))
+                    })
+            })
+        };
+        Ok(
+            match candidates(false)
+                .chain(candidates(true).min())
+                .map(|(_, turn)| turn)
+                .min()
+            {
+                Some((false, _, source, partition)) => Next::Read(source, partition),
+                Some(_) => Next::Behind,
+                None if self.0.iter().all(|input| input.is_finished) => Next::Finished,
+                None => Next::CaughtUp,
+            },
+        )
+    }
+
+    /// Pushes a partition's next rows into the engine, and calls `pushed` with the size of each
+    /// chunk. Returns the time spent in the connector.
+    pub(super) fn read(
+        &mut self,
+        (index, partition): (usize, usize),
+        engine: &mut Engine,
+        mut pushed: impl FnMut(&mut Engine, usize) -> Result<()>,
+    ) -> Result<Duration> {
+        let input = &mut self.0[index];
+        let Some(source) = &mut input.source else {
+            return Ok(Duration::ZERO);
+        };
+        let name = source.partition_name(partition).to_owned();
+        let state = &mut input.partitions[partition];
+        let (started, mut downstream) = (clock::now(), Duration::ZERO);
+        let is_recalling = source.recall(partition, &mut |rows| {
+            engine.recall(index, &rows, clock::now_ms())?;
+            pushed(engine, rows.len())
+        })?;
+        if is_recalling {
+            state.last_read = clock::now();
+            return Ok(state.last_read - started);
+        }
+
+        source.read(partition, &mut |rows| {
+            let count = rows.len();
+            if count == 0 {
+                return Ok(());
+            }
+            state.activity = Activity::Active;
+            let decoded = clock::now();
+            engine.push(index, &name, rows, clock::now_ms())?;
+            pushed(engine, count)?;
+            downstream += decoded.elapsed();
+            Ok(())
+        })?;
+        state.watermark = engine.partition_watermark(index, &name);
+        state.last_read = clock::now();
+        Ok((state.last_read - started).saturating_sub(downstream))
+    }
+
+    /// Makes each source wait at its offsets. Those for which there are none go on.
+    pub(super) fn hold_at(&mut self, offsets: Vec<PartitionOffsets>) {
+        let mut offsets = offsets.into_iter();
+        for input in &mut self.0 {
+            if let (Some(source), own) = (&mut input.source, offsets.next()) {
+                source.hold_at(own);
+            }
+        }
+    }
+
+    /// Whether all open sources have reached those offsets, and the engine knows their partitions.
+    pub(super) fn are_held(&self) -> bool {
+        let mut sources = self.0.iter().flat_map(|input| &input.source).peekable();
+        sources.peek().is_some()
+            && sources.all(|source| source.is_held())
+            && self.0.iter().any(|input| !input.partitions.is_empty())
+    }
+
+    /// Ends all sources where they are.
+    pub(super) fn close(&mut self) {
+        for input in &mut self.0 {
+            (input.source, input.partitions) = (None, Vec::new());
+        }
+    }
+
+    pub(super) fn buffered_bytes(&self) -> usize {
+        self.0
+            .iter()
+            .flat_map(|input| &input.source)
+            .map(|source| source.buffered_bytes())
+            .sum()
+    }
+
+    pub(super) fn checkpoint(&mut self, epoch: &mut Epoch) -> Result<()> {
+        for input in &mut self.0 {
+            if let Some(source) = &mut input.source {
+                source.checkpoint(epoch)?;
+            }
+            if let Some(key) = input.end_key.take_if(|_| input.is_finished) {
+                epoch.checkpoint(key, &true);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn status(&self) -> Vec<SourceStatus> {
+        let status = |input: &Input| {
+            let source = input.source.as_ref()?;
+            let active = input
+                .partitions
+                .iter()
+                .enumerate()
+                .filter(|(_, partition)| {
+                    input.has_watermark && partition.activity == Activity::Active
+                });
+            let slowest_partition = active
+                .min_by_key(|(_, partition)| partition.watermark)
+                .map(|(index, _)| source.partition_name(index).to_owned());
+            let is_loading = |at| matches!(source.availability(at), Availability::Loading);
+            let count = input.partitions.len();
+            let is_waiting = (count == 0 && !input.is_finished) || (0..count).any(is_loading);
+            Some(SourceStatus {
+                table: input.table.clone(),
+                lag: source.lag(),
+                is_lag_unknown: is_waiting && source.lag() == 0,
+                dead_letters: source.dead_letters(),
+                skipped: source.skipped(),
+                slowest_partition,
+            })
+        };
+        self.0.iter().filter_map(status).collect()
+    }
+}
+
+impl Input {
+    /// Tells the engine about new, idle and finished partitions.
+    fn refresh(&mut self, index: usize, engine: &mut Engine, now: Instant) -> Result<()> {
+        if self.is_finished {
+            return Ok(());
+        }
+        if let Some(source) = &mut self.source {
+            for new in self.partitions.len()..source.refresh()? {
+                let name = source.partition_name(new);
+                engine.set_partition(index, name, Activity::Active);
+                self.partitions.push(Partition {
+                    activity: Activity::Active,
+                    watermark: engine.partition_watermark(index, name),
+                    last_read: now,
+                    active_until: now,
+                });
+            }
+            let resumes = self
+                .partitions
+                .iter()
+                .all(|partition| partition.activity != Activity::Active)
+                && (0..self.partitions.len())
+                    .any(|number| matches!(source.availability(number), Availability::Ready));
+            for (number, partition) in self.partitions.iter_mut().enumerate() {
+                let activity = partition.next_activity(
+                    source.availability(number),
+                    resumes,
+                    self.idle_timeout,
+                    now,
+                );
+                if std::mem::replace(&mut partition.activity, activity) != activity {
+                    engine.set_partition(index, source.partition_name(number), activity);
+                }
+            }
+        }
+        self.is_finished = self
+            .source
+            .as_ref()
+            .is_none_or(|source| source.is_bounded())
+            && self
+                .partitions
+                .iter()
+                .all(|partition| partition.activity == Activity::Finished);
+        if self.is_finished {
+            engine.finish_source(index);
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_idle_partition_holds_the_watermark_when_it_has_records_or_its_source_resumes() {
+        let start = clock::now();
+        let mut partition = Partition {
+            activity: Activity::Active,
+            watermark: None,
+            last_read: start,
+            active_until: start,
+        };
+        for (ms, availability, resumes, expected) in [
+            (5_000, Availability::CaughtUp, false, Activity::Idle),
+            (6_000, Availability::CaughtUp, true, Activity::Active),
+            (6_999, Availability::CaughtUp, false, Activity::Active),
+            (7_000, Availability::CaughtUp, false, Activity::Idle),
+            (8_000, Availability::Ready, false, Activity::Active),
+        ] {
+            let now = start + Duration::from_millis(ms);
+            partition.activity =
+                partition.next_activity(availability, resumes, Some(Duration::from_secs(5)), now);
+            assert_eq!(partition.activity, expected, "at {ms} ms");
+        }
+    }
+}

@@ -1,0 +1,396 @@
+//! The loop that moves rows from sources through the engine to sinks, and cuts them into epochs.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use flow_connect::tables as connectors;
+use flow_connector_api::table::{Context, Sink};
+use flow_engine::Engine;
+use flow_state::epoch::Epoch;
+use flow_state::{Checkpoints, LocalStore, MemoryBudget, Result, clock};
+
+use super::allocators;
+use super::committer::Committer;
+use super::dropped::DroppedRows;
+use super::inputs::{Inputs, Next};
+use super::load::Load;
+use crate::handover::replay::Replay;
+use crate::handover::stored;
+use crate::job::{Control, Job, JobStatus, Phase};
+use crate::state::owner::Owner;
+
+/// The shortest epoch of a job that is caught up. It bounds the transactions per second.
+const EPOCH_MIN: Duration = Duration::from_millis(10);
+/// How often timers fire without input, and the first epoch of a job that falls behind. Each
+/// further one is twice as long.
+const TICK: Duration = Duration::from_millis(40);
+const STATUS_INTERVAL: Duration = Duration::from_millis(500);
+
+struct Outputs {
+    /// Each with the name of its table.
+    sinks: Vec<(String, Box<dyn Sink>)>,
+    rows: u64,
+    replay: Option<Replay>,
+}
+
+impl Outputs {
+    fn drain(&mut self, engine: &mut Engine, load: &mut Load) -> Result<()> {
+        for (index, (table, sink)) in self.sinks.iter_mut().enumerate() {
+            let mut rows = engine.take_output(index);
+            if let Some(replay) = &mut self.replay {
+                replay
+                    .mute(index, &mut rows)
+                    .map_err(|error| error.in_table(table))?;
+            }
+            if !rows.is_empty() {
+                self.rows += rows.len() as u64;
+                let started = clock::now();
+                sink.write(rows).map_err(|error| error.in_table(table))?;
+                load.sinks[index] += started.elapsed();
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) struct Pipeline {
+    engine: Engine,
+    _functions: flow_dataflow::FunctionProcesses,
+    inputs: Inputs,
+    outputs: Outputs,
+    load: Load,
+    dropped: DroppedRows,
+    committer: Committer,
+    store: Arc<LocalStore>,
+    memory: MemoryBudget,
+    epoch_max: Duration,
+    epoch_started: Instant,
+    cache_bytes_at_start: usize,
+    rows_in: u64,
+    reported: Instant,
+    /// The value of [`stored::RELEASING`].
+    was_releasing: bool,
+}
+
+impl Pipeline {
+    pub(super) fn open(
+        job: &Job,
+        context: &Context,
+        store: Arc<LocalStore>,
+        committer: Committer,
+        memory: MemoryBudget,
+    ) -> Result<Self> {
+        // Sinks come first, since they create their topics and a script may read what it writes.
+        let mut sinks = Vec::new();
+        for (planned, id) in job.plan.sinks.iter().zip(connectors::sink_ids(&job.plan)) {
+            let name = &planned.table.name;
+            if let Some(results) = &job.results {
+                sinks.push((name.clone(), Box::new(results.clone()) as Box<dyn Sink>));
+                continue;
+            }
+            let checkpoints = Checkpoints::new(Arc::clone(&store), &format!("sink {id}"));
+            sinks.push((
+                name.clone(),
+                connectors::open_sink(planned, context, &checkpoints)
+                    .map_err(|error| error.in_table(name))?,
+            ));
+        }
+        for (table, sink) in &sinks {
+            sink.remove_uncommitted()
+                .map_err(|error| error.in_table(table))?;
+        }
+        let mut engine = Engine::new(
+            Arc::clone(&job.plan),
+            store.clone(),
+            context.threads,
+            fastrand::u64(..),
+        )?;
+        let functions = job.operators.start(&mut engine, &job.plan, store.clone())?;
+        for (node, lookup) in job.plan.lookups() {
+            let table = connectors::open_lookup(lookup, context);
+            let table = table.map_err(|error| error.in_table(&lookup.table.name))?;
+            engine.attach_lookup(node, table);
+        }
+        let inputs = Inputs::open(&job.plan, context, &store)?;
+        if job.plan.is_dataflow() {
+            // By default a new dataflow skips the records from before this moment.
+            tracing::info!("job '{}' is reading its topics", job.name);
+        }
+        Ok(Self {
+            engine,
+            _functions: functions,
+            inputs,
+            outputs: Outputs {
+                sinks,
+                rows: 0,
+                replay: None,
+            },
+            load: Load::new(&job.plan),
+            dropped: DroppedRows::new(&job.name),
+            was_releasing: stored::checkpoints(&store).get(stored::RELEASING)? == Some(true),
+            committer,
+            store,
+            memory,
+            epoch_max: job.epoch_max.max(EPOCH_MIN),
+            epoch_started: clock::now(),
+            cache_bytes_at_start: 0,
+            rows_in: 0,
+            reported: clock::now(),
+        })
+    }
+
+    /// Keeps the sinks from writing over the results of a successor.
+    pub(super) fn owned_by(mut self, owner: Option<Owner>) -> Result<Self> {
+        if let Some(owner) = owner.map(Rc::new) {
+            for (_, sink) in &mut self.outputs.sinks {
+                sink.fence_with(owner.clone())?;
+            }
+        }
+        Ok(self)
+    }
+
+    /// Mutes the results that Flink has written.
+    pub(super) fn with_replay(mut self, replay: Option<Replay>) -> Result<Self> {
+        if let Some(replay) = replay.as_ref().filter(|replay| replay.is_running()) {
+            self.inputs.hold_at(replay.ends()?);
+        }
+        self.outputs.replay = replay;
+        Ok(self)
+    }
+
+    pub(super) fn run(mut self, context: &Context, control: &Control) -> Result<Phase> {
+        self.engine.measure_with(clock::now);
+        self.engine.release_in_slices(self.memory.output());
+        self.engine.filter_keys_in(self.memory.key_filter());
+        self.engine.preload(self.memory.state_cache() / 2)?;
+        self.report(control);
+        let (mut epoch_length, mut has_input) = (TICK, false);
+        let phase = loop {
+            if self.is_replaying() && self.inputs.are_held() && !self.engine.is_releasing() {
+                self.end_replay(context)?;
+            }
+
+            let next = self.inputs.next(&mut self.engine)?;
+            match next {
+                Next::Finished => {
+                    self.release()?;
+                    if !self.engine.is_releasing() {
+                        break Phase::Finished;
+                    }
+                }
+                _ if control.should_stop() => break Phase::Stopped,
+                Next::Release => {
+                    has_input = true;
+                    self.release()?;
+                }
+                Next::Read(source, partition) => {
+                    if !std::mem::replace(&mut has_input, true) {
+                        // Time spent idle does not count as being behind.
+                        self.epoch_started = self.epoch_started.max(clock::now() - EPOCH_MIN);
+                    }
+                    let busy = self.inputs.read(
+                        (source, partition),
+                        &mut self.engine,
+                        |engine, rows| {
+                            self.rows_in += rows as u64;
+                            self.outputs.drain(engine, &mut self.load)
+                        },
+                    )?;
+                    self.load.sources[source] += busy;
+                }
+                Next::Behind => {}
+                Next::CaughtUp => epoch_length = TICK,
+            }
+            let length = if has_input && matches!(next, Next::CaughtUp) {
+                EPOCH_MIN
+            } else {
+                epoch_length.min(self.epoch_max)
+            };
+            let remaining = length.saturating_sub(self.epoch_started.elapsed());
+            if (self.committer.is_idle()? && remaining.is_zero()) || self.is_full() {
+                self.committer.is_behind = !matches!(next, Next::CaughtUp);
+                self.end_epoch(false)?;
+                if !self.committer.is_behind && self.committer.is_idle()? {
+                    // The epoch was empty, so no commit writes those that wait.
+                    self.store.catch_up()?;
+                }
+                epoch_length = if has_input {
+                    length.max(TICK / 2) * 2
+                } else {
+                    TICK
+                };
+                has_input = false;
+            } else if matches!(next, Next::Behind | Next::CaughtUp) && !self.engine.is_releasing() {
+                // New records, the end of a commit and a stop all unpark this thread.
+                std::thread::park_timeout(if remaining.is_zero() {
+                    TICK
+                } else {
+                    remaining.min(TICK)
+                });
+            }
+            if self.reported.elapsed() >= STATUS_INTERVAL {
+                if self.memory.is_tight() {
+                    allocators::trim();
+                }
+                self.report(control);
+            }
+        };
+        self.end_epoch(true)?;
+        // Sinks publish their last files and record that, so that users may move them away.
+        self.committer.wait()?;
+        self.submit(Epoch {
+            is_last: true,
+            ..Epoch::default()
+        })?;
+        self.committer.wait()?;
+        self.store.catch_up()?;
+        for (table, sink) in &mut self.outputs.sinks {
+            sink.finish().map_err(|error| error.in_table(table))?;
+        }
+        self.report(control);
+        self.dropped.report(&control.status.borrow(), true);
+        free_in_background(self.engine.into_caches());
+        Ok(phase)
+    }
+
+    fn release(&mut self) -> Result<()> {
+        self.engine.resume(clock::now_ms())?;
+        self.outputs.drain(&mut self.engine, &mut self.load)
+    }
+
+    fn is_replaying(&self) -> bool {
+        self.outputs.replay.as_ref().is_some_and(Replay::is_running)
+    }
+
+    /// Lets the sources go on, unless the input before the cut still has results to release.
+    fn end_replay(&mut self, context: &Context) -> Result<()> {
+        self.engine.end_watermark_periods();
+        self.end_epoch(false)?;
+        let Some(replay) = self
+            .outputs
+            .replay
+            .as_mut()
+            .filter(|_| !self.engine.is_releasing())
+        else {
+            return Ok(());
+        };
+
+        if replay.comparison.is_some() {
+            // This closes all windows, since Flink's watermark may have been ahead.
+            self.inputs.close();
+        } else {
+            replay.finish(context)?;
+            self.inputs.hold_at(Vec::new());
+            self.end_epoch(false)?;
+        }
+        Ok(())
+    }
+
+    fn is_full(&self) -> bool {
+        let output: usize = self
+            .outputs
+            .sinks
+            .iter()
+            .map(|(_, sink)| sink.buffered_bytes())
+            .sum();
+        output + self.inputs.buffered_bytes() > self.memory.output()
+            || self.committer.has_enough(self.rows_in + self.outputs.rows)
+            || self.engine.cache_bytes() > self.cache_bytes_at_start + self.memory.state_growth()
+    }
+
+    fn end_epoch(&mut self, is_last: bool) -> Result<()> {
+        let changes = self.engine.finish_epoch(clock::now_ms())?;
+        self.outputs.drain(&mut self.engine, &mut self.load)?;
+        for (index, (_, sink)) in self.outputs.sinks.iter_mut().enumerate() {
+            let watermark = self.engine.sink_watermark(index);
+            sink.advance(watermark);
+            if let Some(replay) = &mut self.outputs.replay {
+                replay.advance(index, watermark);
+            }
+        }
+        let mut epoch = Epoch {
+            changes: Some(changes),
+            is_last,
+            ..Epoch::default()
+        };
+        self.inputs.checkpoint(&mut epoch)?;
+        self.checkpoint_handover(&mut epoch);
+        self.submit(epoch)?;
+        if self.engine.cache_bytes() > self.memory.state_cache() {
+            // The engine may forget only what the store has.
+            self.committer.wait()?;
+            self.store.catch_up()?;
+            free_in_background(self.engine.evict(self.memory.state_cache() / 2));
+        }
+        self.cache_bytes_at_start = self.engine.cache_bytes();
+        self.epoch_started = clock::now();
+        Ok(())
+    }
+
+    fn checkpoint_handover(&mut self, epoch: &mut Epoch) {
+        if let Some(replay) = &mut self.outputs.replay {
+            replay.checkpoint(epoch);
+        }
+
+        let is_releasing = self.engine.is_releasing();
+        if std::mem::replace(&mut self.was_releasing, is_releasing) != is_releasing {
+            epoch.checkpoint(
+                stored::checkpoints(&self.store).key(stored::RELEASING),
+                &is_releasing,
+            );
+        }
+    }
+
+    fn submit(&mut self, mut epoch: Epoch) -> Result<()> {
+        for ((table, sink), busy) in self.outputs.sinks.iter_mut().zip(&mut self.load.sinks) {
+            let started = clock::now();
+            sink.flush(&mut epoch)
+                .map_err(|error| error.in_table(table))?;
+            *busy += started.elapsed();
+        }
+        self.committer
+            .submit(epoch, self.rows_in + self.outputs.rows)
+    }
+
+    fn report(&mut self, control: &Control) {
+        let interval = std::mem::replace(&mut self.reported, clock::now())
+            .elapsed()
+            .max(EPOCH_MIN);
+        let back_pressure = std::mem::take(&mut self.committer.waited).div_duration_f64(interval);
+        let operators = self
+            .load
+            .report(self.engine.operators(), interval, back_pressure);
+        control.status.send_modify(|status| {
+            *status = JobStatus {
+                phase: Phase::Running,
+                error: None,
+                restarts: status.restarts,
+                restore_remaining: 0,
+                is_replaying: self.is_replaying(),
+                rows_in: self.rows_in,
+                rows_out: self.outputs.rows,
+                rows_per_second: 0.0,
+                commits: self.committer.commits,
+                commit_seconds: self.committer.last_duration.as_secs_f64(),
+                back_pressure,
+                state_bytes: self.store.bytes(),
+                sources: self.inputs.status(),
+                operators,
+                tables: self
+                    .outputs
+                    .sinks
+                    .iter()
+                    .filter_map(|(_, sink)| sink.table_status())
+                    .collect(),
+            };
+        });
+        self.dropped.report(&control.status.borrow(), false);
+    }
+}
+
+/// Freeing a full cache would delay results, or a stop, by a tenth of a second. If no thread can
+/// start, it is freed here.
+fn free_in_background(caches: impl Send + 'static) {
+    let _ = std::thread::Builder::new().spawn(|| drop(caches));
+}

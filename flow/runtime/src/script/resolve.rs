@@ -1,0 +1,132 @@
+//! Plans a script that uses tables of its cluster, and stores their definitions with it.
+
+use std::sync::Arc;
+
+use flow_connector_api::table::wait;
+use flow_dataflow::Inspection;
+use flow_state::Result;
+use flow_state::names::JOBS_TOPIC;
+use serde::Deserialize;
+use thalweg_client::{Client, TopicPartition};
+
+use super::Script;
+use crate::catalog::{LiveCatalog, PinnedCatalog};
+use crate::job::Job;
+use crate::result_topics;
+use crate::state::changelog;
+use crate::state::compacted::CompactedMap;
+use crate::state::manifest::Definitions;
+
+/// Among the definitions, the table that stores the result of a script's only `SELECT`.
+pub(super) const RESULT_TABLE: &str = "result";
+
+/// What is done with a script.
+#[derive(Clone, Copy)]
+pub struct Purpose {
+    /// Whether workers will run it. They have no terminal, so a `SELECT` becomes a table of the
+    /// job's name.
+    pub is_deployed: bool,
+    /// Whether the job starts over, and so takes its tables as they are now.
+    pub is_reset: bool,
+    /// Whether the user has named a cluster. An Iceberg table is no reason to guess one.
+    pub names_cluster: bool,
+}
+
+impl Purpose {
+    /// The script runs in the foreground.
+    pub const RUN: Self = Self {
+        is_deployed: false,
+        is_reset: false,
+        names_cluster: true,
+    };
+    /// The script is stored for workers.
+    pub const DEPLOY: Self = Self {
+        is_deployed: true,
+        is_reset: false,
+        names_cluster: true,
+    };
+
+    /// Sets whether the job starts over.
+    pub fn resetting(self, is_reset: bool) -> Self {
+        Self { is_reset, ..self }
+    }
+}
+
+impl Script {
+    /// As [`Self::plan`]. It connects to the cluster only if the script has a table that it does
+    /// not declare.
+    ///
+    /// A job keeps the definitions that it had, unless the script has changed so that it needs the
+    /// current ones. Without `inspection`, none of the script's code runs.
+    #[doc(hidden)]
+    pub fn resolve(
+        &mut self,
+        name: Option<&str>,
+        purpose: Purpose,
+        inspection: Option<&Inspection>,
+        cluster: impl FnOnce() -> Result<Arc<LiveCatalog>>,
+    ) -> Result<Job> {
+        let outline = flow_sql::outline(&self.text);
+        let job_name = self.job_name(name, outline.pipeline_name.as_deref());
+        let result_table =
+            (purpose.is_deployed && outline.is_one_query).then_some(job_name.as_str());
+        let offline = match purpose.names_cluster || purpose.is_deployed {
+            true => PinnedCatalog::new(Definitions::new(), None),
+            false => PinnedCatalog::of_iceberg(),
+        };
+        let planned = self.plan_quietly(name, &offline, result_table, inspection);
+        if !offline.lacks_cluster() {
+            return planned.map(|job| self.with_warnings(job));
+        }
+
+        let live = &cluster()?;
+        // The planner says best which name needs the cluster.
+        let stored = match wait(live.client()) {
+            Ok(client) if !purpose.is_reset => {
+                wait(stored_definitions(client, &job_name, purpose))?
+            }
+            Ok(_) | Err(_) => Definitions::new(),
+        };
+        let plan_with = |stored| {
+            let catalog = PinnedCatalog::new(stored, Some(Arc::clone(live)));
+            let planned = self.plan_quietly(name, &catalog, result_table, inspection);
+            planned.map(|job| (job, catalog.used()))
+        };
+        let is_known = !stored.is_empty();
+        let (mut job, mut definitions) = match plan_with(stored) {
+            Err(_) if is_known => plan_with(Definitions::new())?,
+            planned => planned?,
+        };
+        definitions.extend(result_table.map(|name| (RESULT_TABLE.to_owned(), name.to_owned())));
+        self.bundle.tables = definitions;
+        job.operators.bundle = self.bundle.clone();
+
+        let client = wait(live.client())?;
+        wait(result_topics::check_new(client, &live.cluster, &job))?;
+        Ok(self.with_warnings(job))
+    }
+}
+
+/// The part of a record in [`JOBS_TOPIC`] that planning needs.
+#[derive(Deserialize)]
+struct Deployed {
+    script: Script,
+}
+
+async fn stored_definitions(
+    client: &Arc<Client>,
+    job: &str,
+    purpose: Purpose,
+) -> Result<Definitions> {
+    if crate::job::check_name(job).is_err() {
+        return Ok(Definitions::new());
+    }
+    if purpose.is_deployed {
+        let jobs = CompactedMap::read(client, TopicPartition::new(JOBS_TOPIC, 0)).await?;
+        if let Some(deployed) = jobs.get::<Deployed>(job)? {
+            return Ok(deployed.script.bundle.tables);
+        }
+    }
+    let manifest = changelog::read_manifest(client, job).await?;
+    Ok(manifest.map(|it| it.tables).unwrap_or_default())
+}

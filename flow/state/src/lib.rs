@@ -1,0 +1,30 @@
+//! A job's local state store, its epochs and its errors.
+//!
+//! This crate is internal to the worker, and its interface can change in any release.
+
+mod backlog;
+mod claims;
+pub mod clock;
+pub mod cluster;
+pub mod directory;
+pub mod epoch;
+mod error;
+mod json;
+pub mod log;
+mod memory;
+pub mod names;
+#[cfg(shared_rocksdb)]
+mod older_rocksdb;
+mod position;
+mod rocksdb_options;
+pub mod size;
+mod sorting;
+mod store;
+
+pub use claims::Claims;
+pub use error::{Error, Result};
+pub use json::{from_json, to_json};
+pub use memory::MemoryBudget;
+pub use position::Position;
+pub use rocksdb_options::raise_open_files_limit;
+pub use store::{Checkpoints, LocalStore};

@@ -1,0 +1,448 @@
+//! The local copy of a job's state, in RocksDB.
+//!
+//! There is no write-ahead log. Each write carries its changelog offset, so after a crash the
+//! changelog supplies the rest.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use flow_engine::{Store, StoreError};
+use rocksdb::{
+    DB, ErrorKind, IngestExternalFileOptions, Options, ReadOptions, SstFileWriter, WriteBatch,
+};
+use serde::de::DeserializeOwned;
+
+use crate::backlog::Backlog;
+use crate::directory::Directory;
+use crate::epoch::Epoch;
+use crate::rocksdb_options::{for_new_files, options};
+use crate::sorting::{Change, latest};
+use crate::{Error, MemoryBudget, Position, Result, from_json, to_json};
+
+/// Keys that start with 0xFF are the worker's; all others are the engine's.
+const POSITION_KEY: &[u8] = b"\xffp";
+const CHECKPOINT_PREFIX: &[u8] = b"\xffc";
+/// A store with this file is rebuilt when it is opened next.
+const DAMAGED_FILE: &str = "damaged";
+
+/// So many changes become a table file of their own, which costs a fraction of their way through
+/// the memtable.
+const INGESTED_CHANGES_MIN: usize = 20_000;
+/// So do changes of this size.
+const INGESTED_BYTES_MIN: usize = 4 << 20;
+
+/// An open RocksDB database.
+pub struct LocalStore {
+    db: DB,
+    /// Locked while a table file is written.
+    options: Mutex<Options>,
+    /// Locked while it is written. The engine's reads do not see it, since its caches have the same.
+    backlog: Mutex<Backlog>,
+    backlog_bytes: AtomicUsize,
+    budget: MemoryBudget,
+    directory: Directory,
+}
+
+impl LocalStore {
+    /// Opens the store under `directory`. It starts empty if it is damaged or `is_usable` rejects
+    /// its position.
+    #[doc(hidden)]
+    pub fn open(
+        directory: &Path,
+        budget: MemoryBudget,
+        is_usable: impl Fn(&Position) -> bool,
+    ) -> Result<Self> {
+        let (directory, options) = (Directory::slot(directory)?, options(budget));
+        let path = &directory.path;
+        let kept = (path.exists() && !path.join(DAMAGED_FILE).exists())
+            .then(|| DB::open(&options, path).ok())
+            .flatten()
+            .filter(|db| position(db).is_some_and(|position| is_usable(&position)));
+        let db = match kept {
+            Some(db) => db,
+            None => {
+                directory.clear()?;
+                DB::open(&options, path)?
+            }
+        };
+        Ok(Self::new(db, options, budget, directory))
+    }
+
+    /// An empty store that is deleted when it is dropped.
+    pub fn temporary(budget: MemoryBudget) -> Result<Self> {
+        let (directory, options) = (Directory::scratch()?, options(budget));
+        let db = DB::open(&options, &directory.path)?;
+        Ok(Self::new(db, options, budget, directory))
+    }
+
+    fn new(db: DB, options: Options, budget: MemoryBudget, directory: Directory) -> Self {
+        Self {
+            db,
+            options: for_new_files(options).into(),
+            backlog: Mutex::default(),
+            backlog_bytes: AtomicUsize::new(0),
+            budget,
+            directory,
+        }
+    }
+
+    /// RocksDB finds most damage only when it reads the block. The job then restarts with a new
+    /// store.
+    fn checked<T>(&self, result: Result<T, rocksdb::Error>) -> Result<T> {
+        result.map_err(|error| {
+            if error.kind() == ErrorKind::Corruption && self.discard().is_ok() {
+                Error::Interrupted(format!("the local state is damaged: {error}"))
+            } else {
+                error.into()
+            }
+        })
+    }
+
+    /// Has the store rebuilt before it is used again.
+    #[doc(hidden)]
+    pub fn discard(&self) -> Result<()> {
+        let path = self.directory.path.join(DAMAGED_FILE);
+        fs::write(&path, "").map_err(Error::file("create", &path))
+    }
+
+    /// Whether [`Self::open`] would keep it.
+    #[doc(hidden)]
+    pub fn is_usable(&self, accepts: impl Fn(&Position) -> bool) -> bool {
+        !self.is_damaged() && self.position().is_some_and(|position| accepts(&position))
+    }
+
+    /// Whether a read or a write has found damage.
+    #[doc(hidden)]
+    pub fn is_damaged(&self) -> bool {
+        self.directory.path.join(DAMAGED_FILE).exists()
+    }
+
+    #[doc(hidden)]
+    pub fn position(&self) -> Option<Position> {
+        position(&self.db)
+    }
+
+    /// Takes the state out of a committed epoch. If it `may_wait`, the engine finds it in the store
+    /// only after [`Self::catch_up`].
+    #[doc(hidden)]
+    pub fn write_epoch(
+        &self,
+        epoch: &mut Epoch,
+        position: Option<Position>,
+        may_wait: bool,
+    ) -> Result<()> {
+        let state = Epoch {
+            changes: epoch.changes.take(),
+            checkpoints: std::mem::take(&mut epoch.checkpoints),
+            ..Epoch::default()
+        };
+        let mut backlog = self.backlog.lock().unwrap_or_else(PoisonError::into_inner);
+        backlog.push(state, position);
+        self.backlog_bytes.store(backlog.bytes, Relaxed);
+        if may_wait && !backlog.is_due(self.budget.backlog()) {
+            return Ok(());
+        }
+        drop(backlog);
+        self.catch_up()
+    }
+
+    /// Writes the epochs that wait. They stay after an error, so that no later write leaves a gap.
+    #[doc(hidden)]
+    pub fn catch_up(&self) -> Result<()> {
+        let mut backlog = self.backlog.lock().unwrap_or_else(PoisonError::into_inner);
+        if !backlog.is_empty() {
+            self.apply(backlog.changes(), backlog.position.as_ref())?;
+            *backlog = Backlog::default();
+            self.backlog_bytes.store(0, Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Applies changes atomically; of equal keys the last wins.
+    #[doc(hidden)]
+    pub fn write<'a>(
+        &self,
+        changes: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+        position: Option<&Position>,
+    ) -> Result<()> {
+        self.catch_up()?;
+        self.apply(changes.collect(), position)
+    }
+
+    fn apply(&self, changes: Vec<Change<'_>>, position: Option<&Position>) -> Result<()> {
+        let position = position.map(to_json);
+        // The new binding may borrow for a shorter time.
+        let mut changes = changes;
+        changes.extend(position.as_deref().map(|json| (POSITION_KEY, Some(json))));
+        let latest = latest(&changes);
+        let sizes = changes
+            .iter()
+            .map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len));
+        if changes.len() >= INGESTED_CHANGES_MIN || sizes.sum::<usize>() >= INGESTED_BYTES_MIN {
+            return self.ingest(latest);
+        }
+        let mut batch = WriteBatch::default();
+        for change in latest {
+            match change {
+                (key, Some(value)) => batch.put(key, value),
+                (key, None) => batch.delete(key),
+            }
+        }
+        self.checked(self.db.write_without_wal(batch))
+    }
+
+    /// The file overlaps the memtable in the position, so RocksDB flushes earlier epochs first and
+    /// a crash leaves no gap.
+    fn ingest<'a>(&self, sorted: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>) -> Result<()> {
+        let options = self.options.lock().unwrap_or_else(PoisonError::into_inner);
+        let path = self.db.path().join("incoming");
+        // After a crash this may be a second link to a live file, which must not be overwritten.
+        if path.exists() {
+            fs::remove_file(&path).map_err(Error::file("remove", &path))?;
+        }
+        let mut writer = SstFileWriter::create(&options);
+        writer.open(&path)?;
+        for change in sorted {
+            match change {
+                (key, Some(value)) => writer.put(key, value)?,
+                (key, None) => writer.delete(key)?,
+            }
+        }
+        writer.finish()?;
+        let mut ingestion = IngestExternalFileOptions::default();
+        ingestion.set_move_files(true);
+        self.checked(self.db.ingest_external_file_opts(&ingestion, vec![path]))
+    }
+
+    /// Up to `limit` keys that start with `prefix`, from `from` on.
+    #[doc(hidden)]
+    pub fn keys(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Vec<u8>>> {
+        self.catch_up()?;
+        let mut iterator = self.db.raw_iterator();
+        iterator.seek(from);
+        let mut keys = Vec::new();
+        while let Some(key) = iterator
+            .key()
+            .filter(|key| key.starts_with(prefix) && keys.len() < limit)
+        {
+            keys.push(key.to_vec());
+            iterator.next();
+        }
+        self.checked(iterator.status())?;
+        Ok(keys)
+    }
+
+    /// Bytes in files, memtables and waiting epochs.
+    pub fn bytes(&self) -> u64 {
+        let properties = [
+            "rocksdb.live-sst-files-size",
+            "rocksdb.cur-size-all-mem-tables",
+        ];
+        properties
+            .into_iter()
+            .filter_map(|name| self.db.property_int_value(name).ok()?)
+            .sum::<u64>()
+            + self.backlog_bytes.load(Relaxed) as u64
+    }
+}
+
+impl Store for LocalStore {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        self.checked(self.db.get(key))
+            .map_err(|error| StoreError(error.to_string()))
+    }
+
+    fn scan(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), StoreError> {
+        let mut options = ReadOptions::default();
+        options.set_iterate_upper_bound(to);
+        let mut iterator = self.db.raw_iterator_opt(options);
+        iterator.seek(from);
+        while iterator
+            .item()
+            .is_some_and(|(key, value)| visit(key, value))
+        {
+            iterator.next();
+        }
+        self.checked(iterator.status())
+            .map_err(|error| StoreError(error.to_string()))
+    }
+
+    fn scan_back(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), StoreError> {
+        let mut options = ReadOptions::default();
+        options.set_iterate_lower_bound(from);
+        options.set_iterate_upper_bound(to);
+        let mut iterator = self.db.raw_iterator_opt(options);
+        iterator.seek_to_last();
+        while iterator
+            .item()
+            .is_some_and(|(key, value)| visit(key, value))
+        {
+            iterator.prev();
+        }
+        self.checked(iterator.status())
+            .map_err(|error| StoreError(error.to_string()))
+    }
+}
+
+/// The committed state of one source or sink.
+#[derive(Clone)]
+pub struct Checkpoints {
+    store: Arc<LocalStore>,
+    prefix: Vec<u8>,
+}
+
+impl Checkpoints {
+    /// `owner` identifies the connector across restarts and upgrades.
+    pub fn new(store: Arc<LocalStore>, owner: &str) -> Self {
+        Self {
+            store,
+            prefix: [CHECKPOINT_PREFIX, owner.as_bytes(), b"\0"].concat(),
+        }
+    }
+
+    /// The state key of an entry.
+    pub fn key(&self, name: &str) -> Vec<u8> {
+        [&self.prefix, name.as_bytes()].concat()
+    }
+
+    /// The committed value of an entry.
+    pub fn get<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
+        self.bytes(name)?
+            .map(|bytes| from_json("a connector's checkpoint", &bytes))
+            .transpose()
+    }
+
+    /// The same for an entry that is not JSON.
+    #[doc(hidden)]
+    pub fn bytes(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        self.store.catch_up()?;
+        self.store.checked(self.store.db.get(self.key(name)))
+    }
+
+    /// The committed values of all entries, by name.
+    pub fn all<T: DeserializeOwned>(&self) -> Result<BTreeMap<String, T>> {
+        let mut entries = BTreeMap::new();
+        for key in self.store.keys(&self.prefix, &self.prefix, usize::MAX)? {
+            let name = String::from_utf8_lossy(&key[self.prefix.len()..]).into_owned();
+            entries.extend(self.get(&name)?.map(|value| (name, value)));
+        }
+        Ok(entries)
+    }
+
+    /// Whether the connector has never committed.
+    pub fn is_empty(&self) -> Result<bool> {
+        Ok(self.store.keys(&self.prefix, &self.prefix, 1)?.is_empty())
+    }
+}
+
+fn position(db: &DB) -> Option<Position> {
+    serde_json::from_slice(&db.get(POSITION_KEY).ok()??).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use tempfile::TempDir;
+
+    use super::*;
+
+    #[test]
+    fn waiting_epochs_are_written_in_order_with_their_position_before_a_checkpoint_is_read() {
+        let store = Arc::new(LocalStore::temporary("1GB".parse().unwrap()).unwrap());
+        let checkpoints = Checkpoints::new(Arc::clone(&store), "source");
+        let commit = |offset: i64, may_wait| {
+            let mut epoch = Epoch::default();
+            epoch.checkpoint(checkpoints.key("offset"), &offset);
+            store
+                .write_epoch(&mut epoch, Some(Position::new(0, offset)), may_wait)
+                .unwrap();
+        };
+        let written = || store.position().map(|position| position.next_offset);
+
+        (1..=3).for_each(|offset| commit(offset, true));
+        assert_eq!(
+            (written(), store.get(&checkpoints.key("offset"))),
+            (None, Ok(None))
+        );
+        assert_eq!(
+            (checkpoints.get("offset").unwrap(), written()),
+            (Some(3), Some(3))
+        );
+
+        commit(4, true);
+        commit(5, false);
+        assert_eq!(
+            (written(), checkpoints.get("offset").unwrap()),
+            (Some(5), Some(5))
+        );
+    }
+
+    #[test]
+    fn a_backward_scan_stays_within_its_bounds_and_skips_deletions() {
+        let store = LocalStore::temporary("16MB".parse().unwrap()).unwrap();
+        let keys = ["a", "b", "c", "d", "e"].map(str::as_bytes);
+        let written = keys.map(|key| (key, Some(key)));
+        store.write(written.into_iter(), None).unwrap();
+        store.write([(keys[2], None)].into_iter(), None).unwrap();
+
+        let mut seen = Vec::new();
+        let mut visit = |key: &[u8], _: &[u8]| {
+            seen.extend_from_slice(key);
+            true
+        };
+        store.scan_back(b"b", b"e", &mut visit).unwrap();
+        assert_eq!(seen, b"db");
+    }
+
+    #[test]
+    fn a_crash_after_a_large_write_keeps_the_small_one_before_it() {
+        let budget = "16MB".parse().unwrap();
+        let (store, crashed) = (
+            LocalStore::temporary(budget).unwrap(),
+            TempDir::new().unwrap(),
+        );
+        let at = |next_offset| Position::new(0, next_offset);
+        let change = |key: &'static str, value: Option<&'static str>| {
+            (key.as_bytes(), value.map(str::as_bytes))
+        };
+        store
+            .write([change("a", Some("kept"))].into_iter(), Some(&at(1)))
+            .unwrap();
+        let large =
+            [change("b", Some("old")), change("c", Some("old"))].repeat(INGESTED_CHANGES_MIN);
+        store
+            .write(
+                large
+                    .into_iter()
+                    .chain([change("b", None), change("c", Some("new"))]),
+                Some(&at(2)),
+            )
+            .unwrap();
+
+        // The files of an open store are what a crash leaves.
+        let copy = crashed.path().join("0.db");
+        fs::create_dir(&copy).unwrap();
+        for file in fs::read_dir(store.db.path()).unwrap().flatten() {
+            fs::copy(file.path(), copy.join(file.file_name())).unwrap();
+        }
+        let store =
+            LocalStore::open(crashed.path(), budget, |position| position.next_offset == 2).unwrap();
+        assert_eq!(
+            [b"a", b"b", b"c"].map(|key| store.get(key).unwrap()),
+            [Some("kept".into()), None, Some("new".into())]
+        );
+    }
+}

@@ -1,0 +1,162 @@
+//! The commands and their arguments.
+
+use std::time::Duration;
+
+use clap::{Args, Parser, Subcommand};
+use flow_runtime::handover::TakeoverFlags;
+use flow_runtime::job::check_name;
+
+use super::arguments::{Connection, OutputFormat, Resources, ScriptFile, duration, variable};
+use super::new::Template;
+use super::submit::SubmitOptions;
+use super::test::TestOptions;
+#[cfg(feature = "query")]
+use crate::query::{listeners::Listeners, shell::ShellOptions};
+
+/// Runs Flink SQL jobs, dataflows and connectors against Thalweg or Apache Kafka.
+#[derive(Parser)]
+#[command(name = "thalweg-flow", version)]
+pub(super) struct Cli {
+    #[command(flatten)]
+    pub(super) connection: Connection,
+    #[command(subcommand)]
+    pub(super) command: Command,
+}
+
+#[derive(Subcommand)]
+pub(super) enum Command {
+    /// Run a script in this process, or resume it from its last commit.
+    Run {
+        #[command(flatten)]
+        script: ScriptFile,
+        /// Discard the job's state and start over. Earlier output stays.
+        #[arg(long)]
+        reset: bool,
+        /// Restart the job whenever its file or a package changes. With --reset, each restart
+        /// starts over.
+        #[arg(long)]
+        watch: bool,
+        #[command(flatten)]
+        resources: Resources,
+        #[command(flatten)]
+        takeover: TakeoverFlags,
+    },
+    /// Create a directory to start from.
+    #[command(subcommand)]
+    New(Template),
+    /// Check a script and compile its Rust, as `run` and `deploy` do.
+    Build {
+        #[command(flatten)]
+        script: ScriptFile,
+    },
+    /// Run a dataflow over the lines of files, and print its output and state. Needs no broker.
+    Test(TestOptions),
+    /// Report everything in a script that is wrong or unsupported. What needs a server or a jar
+    /// that is absent is a warning.
+    Check {
+        #[command(flatten)]
+        script: ScriptFile,
+    },
+    /// Show the operators, state and delivery guarantees of a script, or of the deployed job of
+    /// that name.
+    Explain {
+        #[command(flatten)]
+        script: ScriptFile,
+    },
+    /// Run deployed jobs, sharing them with the cluster's other workers.
+    Worker {
+        /// The name that `list` shows [default: HOSTNAME-PID].
+        #[arg(long)]
+        id: Option<String>,
+        /// How long this worker may be silent before others take over its jobs.
+        #[arg(long, value_name = "DURATION", default_value = "6s", value_parser = duration)]
+        session_timeout: Duration,
+        /// Keep copies of the state of other workers' jobs, to take them over without a restore.
+        #[arg(long, env = "THALWEG_FLOW_STANDBY")]
+        standby: bool,
+        /// Run Python operators and functions. They can do whatever this process can.
+        #[arg(long, env = "THALWEG_FLOW_ALLOW_PYTHON")]
+        allow_python: bool,
+        /// Run functions from jars. They can do whatever this process can.
+        #[arg(long, env = "THALWEG_FLOW_ALLOW_JAVA")]
+        allow_java: bool,
+        #[command(flatten)]
+        resources: Resources,
+    },
+    /// Query topics, the tables of jobs, and tables declared in Flink SQL.
+    #[cfg(feature = "query")]
+    Sql(ShellOptions),
+    /// Serve queries over the PostgreSQL protocol and as Arrow, without running jobs.
+    #[cfg(feature = "query")]
+    Serve(Listeners),
+    /// Hand a script to the workers, or upgrade the job of its name.
+    Deploy {
+        #[command(flatten)]
+        script: ScriptFile,
+        /// Only show which state would be kept, rebuilt and dropped.
+        #[arg(long)]
+        dry_run: bool,
+        /// A variable for the job's operators. It is stored with the job; give secrets to the
+        /// worker instead.
+        #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = variable)]
+        env: Vec<(String, String)>,
+        /// Discard the job's state and start over. Earlier output stays.
+        #[arg(long)]
+        reset: bool,
+        #[command(flatten)]
+        takeover: TakeoverFlags,
+    },
+    /// List the deployed jobs.
+    List {
+        /// The output format.
+        #[arg(short, long, default_value = "table")]
+        output: OutputFormat,
+    },
+    /// Show a deployed job's status, sources and operators.
+    Describe {
+        #[command(flatten)]
+        job: JobName,
+        /// The output format.
+        #[arg(short, long, default_value = "table")]
+        output: OutputFormat,
+    },
+    /// Show what a deployed job's operators have printed lately, and its error.
+    Logs {
+        #[command(flatten)]
+        job: JobName,
+        /// Keep printing new lines.
+        #[arg(short, long)]
+        follow: bool,
+    },
+    /// Stop a deployed job after a last commit.
+    Pause {
+        #[command(flatten)]
+        job: JobName,
+    },
+    /// Continue a paused job, or restart a failed one.
+    Resume {
+        #[command(flatten)]
+        job: JobName,
+    },
+    /// Stop a job and delete its state. Its output stays.
+    Delete {
+        #[command(flatten)]
+        job: JobName,
+        /// Keep the state, so that a job of this name can resume.
+        #[arg(long)]
+        keep_state: bool,
+        /// Do not ask on a terminal.
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Start a script on an Apache Flink cluster. A job that has run here stops, and continues
+    /// there.
+    Submit(SubmitOptions),
+}
+
+#[derive(Args)]
+pub(super) struct JobName {
+    /// The job's name.
+    #[arg(value_parser = check_name)]
+    pub(super) name: String,
+}

@@ -1,0 +1,144 @@
+//! A topic as a queryable table, with its inferred definition.
+
+mod scan;
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex};
+
+use flow_kafka::table::{TableFormat, registry};
+use flow_model::{DataType, Field, Need, Value};
+use flow_plan::Column;
+use flow_query::{Rows, Scan, Table};
+use flow_runtime::catalog::records::Records;
+use flow_runtime::catalog::sample::Sample;
+use flow_runtime::catalog::topic::{TIMESTAMP, TopicDefinition};
+use flow_runtime::catalog::{Rights, lock};
+use flow_sql::KEY_COLUMN;
+use flow_state::cluster::ClusterConfig;
+use flow_state::{Error, Result};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryFutureExt};
+use thalweg_client::Fetched;
+use thalweg_model::batch::Record;
+
+use scan::TopicScan;
+
+/// Types are inferred from about this many records at each end of a topic.
+const SAMPLE_RECORDS: usize = 1000;
+const ADVICE: &str = "or repeat the query in this session, which now infers one";
+
+pub(super) struct TopicTable {
+    pub(super) records: Arc<Records>,
+    pub(super) topic: String,
+    /// What queries have learned about the topic.
+    sample: Arc<Mutex<Sample>>,
+    format: TableFormat,
+    fields: Vec<Field>,
+    ambiguity: Option<String>,
+    /// The number of the first fields that were inferred from JSON values.
+    sampled_width: usize,
+}
+
+impl TopicTable {
+    pub(super) async fn open(
+        records: Arc<Records>,
+        cluster: &ClusterConfig,
+        topic: &str,
+        sample: Arc<Mutex<Sample>>,
+        rights: Option<&Rights>,
+    ) -> Result<Self> {
+        Sample::update(&sample, &records, topic, SAMPLE_RECORDS).await?;
+        let schemas = rights.map(Rights::schemas);
+        let infer = || TopicDefinition::infer(topic, &sample, cluster, schemas.as_ref());
+        let definition = tokio::task::block_in_place(infer)?;
+        let table = registry::with_own_registry(&definition.table, cluster, schemas.as_ref());
+        Ok(Self {
+            records,
+            topic: topic.to_owned(),
+            sample,
+            format: TableFormat::parse(&table)?,
+            fields: table.columns.iter().map(Column::field).collect(),
+            ambiguity: definition.ambiguity,
+            sampled_width: if definition.is_sampled {
+                definition.value_width
+            } else {
+                0
+            },
+        })
+    }
+
+    pub(super) fn column(&self, name: &str) -> usize {
+        let found = self.fields.iter().rposition(|field| field.name == name);
+        found.expect("every topic has the key and the metadata")
+    }
+
+    /// The only keys that a query needs, if it lists them and records hold them as plain text.
+    pub(super) fn listed_keys(&self, scan: &Scan) -> Option<HashSet<String>> {
+        let key = self.column(KEY_COLUMN);
+        let is_text = self.format.has_raw_key() && self.fields[key].data_type == DataType::String;
+        let listed = scan.values(key).filter(|_| is_text)?;
+        Some(listed.iter().map(|it| it.as_str().to_owned()).collect())
+    }
+
+    /// The rows of the wanted records. Only `columns` are sure to have their values.
+    pub(super) fn decode(
+        &self,
+        chunk: &Fetched,
+        columns: &[usize],
+        is_wanted: impl FnMut(&Record<'_>) -> bool,
+    ) -> Result<Rows> {
+        let mut needs = vec![Need::Nothing; self.fields.len()];
+        columns.iter().for_each(|at| needs[*at] = Need::All);
+        let rows = self.format.decode_where(chunk, &needs, is_wanted)?;
+
+        let timestamp = self.column(TIMESTAMP);
+        let values = rows.into_iter().map(|mut row| {
+            // The oldest message format has no timestamps.
+            if row.values[timestamp].as_timestamp().millis < 0 {
+                row.values[timestamp] = Value::Null;
+            }
+            row.values
+        });
+        Ok(values.collect())
+    }
+
+    /// What a query reports if it cannot decode a chunk.
+    pub(super) fn failure(&self, chunk: &Fetched, error: Error) -> flow_query::Error {
+        match self.widens(chunk) {
+            true => flow_query::Error::outdated(format!("{error}, {ADVICE}")),
+            false => error.into(),
+        }
+    }
+
+    /// Whether a column has another type once the sample includes these records.
+    fn widens(&self, chunk: &Fetched) -> bool {
+        let mut sample = lock(&self.sample);
+        if self.sampled_width == 0 || sample.learn(chunk).is_err() {
+            return false;
+        }
+        let current = sample.json_fields();
+        self.fields[..self.sampled_width]
+            .iter()
+            .any(|it| !current.contains(it))
+    }
+}
+
+impl Table for TopicTable {
+    fn fields(&self) -> &[Field] {
+        &self.fields
+    }
+
+    fn ambiguity(&self) -> Option<&str> {
+        self.ambiguity.as_deref()
+    }
+
+    fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, flow_query::Result<Rows>> {
+        let chunks = |scan: TopicScan| {
+            stream::try_unfold(scan, |mut scan| async {
+                Ok(scan.next().await?.map(|rows| (rows, scan)))
+            })
+        };
+        let open = TopicScan::start(self, scan).map_ok(chunks);
+        open.try_flatten_stream().boxed()
+    }
+}
