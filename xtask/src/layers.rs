@@ -413,3 +413,13 @@ pub(crate) const BROKER_LAYERS: &[&[&str]] = &[
 
 /// The modules of `broker/src` that may borrow the shard.
 pub(crate) const SHARD_USERS: &[&str] = &["partition", "cluster"];
+
+/// The folders whose crates may have no cycle between their modules.
+pub(crate) const WITHOUT_CYCLES: &[&str] = &[
+    "flow/state/",
+    "flow/connector-api/",
+    "flow/connectors/",
+    "flow/connect/",
+    "flow/runtime/",
+    "flow/worker/",
+];

@@ -4,6 +4,7 @@
 
 mod api_headers;
 mod broker_layers;
+mod cycles;
 mod dependencies;
 mod invariants;
 mod lexer;
@@ -60,6 +61,7 @@ fn findings() -> Result<Vec<Finding>> {
     let files = Tracked::load()?;
     let mut findings = dependencies::check()?;
     findings.extend(broker_layers::check(&files));
+    findings.extend(cycles::check(&files));
     findings.extend(purity::check(&files));
     findings.extend(names::check(&files));
     findings.extend(invariants::check(&files));
