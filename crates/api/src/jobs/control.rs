@@ -192,7 +192,7 @@ async fn remove(
     Ok(())
 }
 
-/// The steps of `delete` in `flow/worker/src/state/changelog.rs`.
+/// The steps of `delete` in `flow/runtime/src/state/changelog.rs`.
 async fn delete_state(
     caller: &Caller,
     client: &Arc<Client>,
