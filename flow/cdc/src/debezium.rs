@@ -88,6 +88,7 @@ pub struct Schema {
     fields: Vec<Schema>,
 }
 
+/// The parameters of a logical type in a Kafka Connect schema.
 #[derive(Debug, Deserialize)]
 struct Parameters {
     scale: Option<String>,

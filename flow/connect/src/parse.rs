@@ -77,6 +77,7 @@ struct Head {
     webhook: Option<IgnoredAny>,
 }
 
+/// The keys of `meta` that identify a connector file.
 #[derive(Default, Deserialize)]
 struct HeadMeta {
     r#type: Option<Spanned<String>>,

@@ -19,6 +19,7 @@ pub fn unverified() -> Result<ClientConfig, String> {
     Ok(config.with_no_client_auth())
 }
 
+/// A verifier that checks the handshake's signatures, but not who owns the certificate.
 #[derive(Debug)]
 struct AnyCertificate(Arc<CryptoProvider>);
 

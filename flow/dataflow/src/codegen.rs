@@ -109,6 +109,7 @@ fn converters(codec: &Codec) -> [String; 2] {
     [decode, encode].map(|name| format!("::sdfg::driver::{name}"))
 }
 
+/// The generated code of one service.
 struct ServiceCode<'a> {
     service: &'a Service,
     text: String,

@@ -13,6 +13,7 @@ use crate::flink_functions::{Binder, FlinkFunctions, Inspection, PinnedFunctions
 use crate::source::{Source, result_of};
 use crate::{Runtime, Toolchain, check_syntax, describe};
 
+/// Serves the calls of a function's guest, and receives its result.
 struct FunctionHost {
     name: String,
     runtime: Runtime,
@@ -33,6 +34,7 @@ impl Host for FunctionHost {
 
 type Instance = (Box<dyn Guest>, Arc<Mutex<FunctionHost>>);
 
+/// A declared function, with its running instance.
 struct Function {
     name: String,
     language: Language,

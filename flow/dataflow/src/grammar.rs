@@ -243,6 +243,7 @@ mappings! {
     }
 }
 
+/// How a topic's keys or values are encoded.
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Converter {
@@ -250,6 +251,7 @@ pub(crate) enum Converter {
     Raw,
 }
 
+/// The point of a topic from which a start offset counts.
 #[derive(Clone, Copy, Deserialize)]
 pub(crate) enum Anchor {
     Beginning,
@@ -257,6 +259,7 @@ pub(crate) enum Anchor {
     Offset,
 }
 
+/// How JSON tells the variants of an enum apart.
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Tagging {
@@ -264,6 +267,7 @@ pub(crate) enum Tagging {
     Untagged,
 }
 
+/// Whether a parameter receives a record's key or its value.
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum ParameterKind {
@@ -271,6 +275,7 @@ pub(crate) enum ParameterKind {
     Value,
 }
 
+/// The type of a service's source or sink.
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum PortKind {

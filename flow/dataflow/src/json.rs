@@ -12,6 +12,7 @@ use crate::schema::{Definition, Definitions, Member, Type};
 
 const DEPTH_MAX: usize = 128;
 
+/// The name of a member in a JSON object.
 #[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
 struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
 

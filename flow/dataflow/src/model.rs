@@ -53,6 +53,7 @@ impl Codec {
     }
 }
 
+/// A declared topic, with the codecs of its keys and values.
 pub(crate) struct Topic {
     pub(crate) id: String,
     pub(crate) name: String,
@@ -63,6 +64,7 @@ pub(crate) struct Topic {
     pub(crate) compression: Option<String>,
 }
 
+/// A source of a service.
 pub(crate) enum Input {
     Topic(usize),
     Schedule { name: String, cron: String },
@@ -78,6 +80,7 @@ pub(crate) struct Window {
     pub(crate) idleness: Option<i64>,
 }
 
+/// A validated service, with its program, inputs and outputs.
 pub(crate) struct Service {
     pub(crate) name: String,
     pub(crate) language: Language,
@@ -92,6 +95,7 @@ pub(crate) struct Service {
     pub(crate) window: Option<Window>,
 }
 
+/// A keyed state that a service owns.
 pub(crate) struct State {
     /// The service that writes it.
     pub(crate) service: usize,

@@ -81,6 +81,7 @@ pub(crate) struct Member {
     pub(crate) data_type: Type,
 }
 
+/// What a named type stands for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Definition {
     Alias(Type),

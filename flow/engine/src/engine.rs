@@ -69,6 +69,7 @@ pub struct OperatorStats {
     pub busy: Duration,
 }
 
+/// The running state, watermarks and counters of one node of the plan.
 struct Stage {
     keyed: Option<KeyedOperator>,
     projection: Option<Projection>,

@@ -2,6 +2,7 @@
 
 use flow_model::Row;
 
+/// A row or a watermark, with the input row that caused it and the input on which it arrives.
 #[derive(Debug, Clone)]
 pub(crate) struct Event {
     /// The index of the source row that caused it. Inputs are merged in this order, as if rows had
@@ -12,6 +13,7 @@ pub(crate) struct Event {
     pub(crate) body: Body,
 }
 
+/// The content of an event.
 #[derive(Debug, Clone)]
 pub(crate) enum Body {
     Row(Row),

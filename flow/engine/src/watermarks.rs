@@ -23,11 +23,13 @@ pub enum Activity {
     Finished,
 }
 
+/// The activity and the watermark of one partition.
 pub(crate) struct Partition {
     pub(crate) activity: Activity,
     pub(crate) watermark: i64,
 }
 
+/// Combines the watermarks of a source's partitions, and stores them.
 pub(crate) struct SourceWatermark {
     pub(crate) partitions: BTreeMap<String, Partition>,
     pub(crate) current: i64,

@@ -73,6 +73,7 @@ struct Site {
     arguments: Vec<Value>,
 }
 
+/// The calls and results that the repeated evaluations of one batch share.
 #[derive(Default)]
 struct Replay {
     sites: Vec<Site>,

@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 
 use crate::Result;
 
+/// One selector of a path.
 enum Step {
     Member(String),
     Indexes(Vec<isize>),
@@ -144,6 +145,7 @@ fn children(node: &str) -> Vec<&str> {
     all
 }
 
+/// A parsed path, in lax or strict mode.
 pub(crate) struct JsonPath {
     lax: bool,
     steps: Vec<Step>,

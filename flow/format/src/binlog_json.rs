@@ -17,6 +17,7 @@ pub(crate) enum Tool {
     Maxwell,
 }
 
+/// A metadata column, with the member that it is read from.
 #[derive(Debug, Clone)]
 pub(crate) struct Metadata {
     member: Field,
@@ -58,6 +59,7 @@ impl Metadata {
     }
 }
 
+/// The options of `canal-json` or `maxwell-json`.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) tool: Tool,
@@ -96,6 +98,7 @@ impl Settings {
     }
 }
 
+/// Decodes the records of Canal or Maxwell as changes.
 #[derive(Debug)]
 pub(crate) struct Reader {
     settings: Settings,

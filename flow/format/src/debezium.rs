@@ -4,6 +4,7 @@ use flow_model::{DataType, Field, Kind, Need, Options, Row, Value};
 
 use crate::{Decode, Encode, RecordError, Remark, json};
 
+/// A metadata column of `debezium-json`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Metadata {
     Schema,
@@ -65,6 +66,7 @@ impl Metadata {
     }
 }
 
+/// The options of `debezium-json`.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) json: json::Settings,
@@ -82,6 +84,7 @@ impl Settings {
     }
 }
 
+/// Decodes envelopes as changes.
 #[derive(Debug)]
 pub(crate) struct Reader {
     json: json::Reader,
@@ -252,6 +255,7 @@ fn missing_old_row() -> RecordError {
     RecordError::new("it is null; a PostgreSQL table needs REPLICA IDENTITY FULL, unless the job declares its PRIMARY KEY").within("before")
 }
 
+/// Encodes each change as the envelope of a creation or a deletion.
 #[derive(Debug)]
 pub(crate) struct Writer(pub(crate) json::Writer);
 

@@ -105,6 +105,7 @@ pub struct Format {
     primary_key: Vec<String>,
 }
 
+/// A format with its parsed options.
 #[derive(Debug, Clone)]
 enum Syntax {
     Json(json::Settings),
@@ -405,6 +406,7 @@ impl Format {
     }
 }
 
+/// Turns the bytes of a record into rows.
 trait Decode: Send + Sync + std::fmt::Debug {
     fn decode(&self, record: &[u8], rows: &mut Vec<Row>) -> Result<(), RecordError>;
 
@@ -414,6 +416,7 @@ trait Decode: Send + Sync + std::fmt::Debug {
     }
 }
 
+/// Turns a row into the bytes of a record.
 trait Encode: Send + Sync + std::fmt::Debug {
     fn encode(&self, kind: Kind, values: &[Value], out: &mut Vec<u8>) -> Result<(), RecordError>;
 

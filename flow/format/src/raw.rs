@@ -10,6 +10,7 @@ use crate::{Decode, Encode, RecordError};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Charset(Table);
 
+/// How a character set maps bytes to characters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Table {
     /// Each byte up to this one is the code point of the same number.
@@ -85,6 +86,7 @@ impl Charset {
     }
 }
 
+/// The `raw` format, bound to its column and options.
 #[derive(Debug, Clone)]
 pub(crate) struct Raw {
     field: Field,

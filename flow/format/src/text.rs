@@ -37,6 +37,7 @@ pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
 #[derive(Debug)]
 pub struct TextDecoder(Form);
 
+/// How the bytes of a key or a value become text.
 #[derive(Debug)]
 enum Form {
     Plain,

@@ -10,6 +10,7 @@ use serde_json::Value;
 use crate::driver::{from_json, to_json};
 use crate::host::{self, SQL};
 
+/// The columns and rows of a query's result.
 #[derive(Deserialize)]
 struct Table {
     columns: Vec<String>,

@@ -40,6 +40,7 @@ impl std::ops::Deref for ByteResponse {
     }
 }
 
+/// The status and the headers of a response.
 #[derive(serde::Deserialize)]
 struct Head {
     status: u16,

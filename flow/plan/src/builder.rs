@@ -6,6 +6,7 @@ use flow_expr::Expr;
 
 use crate::{Attribute, Keyed, Node, Operator, Plan};
 
+/// The nodes of the plan that a rewrite is building.
 #[derive(Default)]
 pub(crate) struct Builder {
     pub(crate) nodes: Vec<Node>,

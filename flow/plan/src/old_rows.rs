@@ -29,6 +29,7 @@ struct Demand {
     is_stateful: bool,
 }
 
+/// The state of the pass that inserts `OldRows` operators.
 struct Rewrite<'a> {
     plan: &'a Plan,
     builder: Builder,

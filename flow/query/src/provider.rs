@@ -78,6 +78,7 @@ impl SchemaProvider for Namespace {
     }
 }
 
+/// A table as DataFusion plans it.
 #[derive(Clone, Debug)]
 pub(crate) struct Provider {
     table: Arc<dyn Table>,
@@ -170,6 +171,7 @@ impl TableProvider for Provider {
     }
 }
 
+/// A scan of a table as DataFusion executes it.
 #[derive(Debug)]
 struct Reader {
     table: Arc<dyn Table>,

@@ -55,6 +55,7 @@ pub(crate) fn rewrite(statement: &mut Statement) -> Result<()> {
         .map_or(Ok(()), Err)
 }
 
+/// The visitor that replaces what DataFusion cannot plan.
 struct Rewriter;
 
 impl VisitorMut for Rewriter {

@@ -107,6 +107,7 @@ fn parse_as(dialect: &dyn Dialect, sql: &str) -> Result<Vec<Statement>> {
     Ok(statements)
 }
 
+/// The visitor that limits the nesting of a statement.
 struct Depth(usize);
 
 impl VisitorMut for Depth {

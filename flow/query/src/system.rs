@@ -404,6 +404,7 @@ fn object_id(name: &impl Hash) -> Value {
     Value::Int((hasher.finish() as u32).into())
 }
 
+/// A table whose rows describe the catalog.
 pub(crate) struct SystemTable {
     catalog: Arc<dyn Catalog>,
     subject: Subject,

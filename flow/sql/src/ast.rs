@@ -7,6 +7,7 @@ use flow_plan::{Frame, JoinKind, Position, Quantifier};
 /// With an operator appended, the name of a call around the left side of `x > ANY (query)`.
 pub(crate) const ANY: &str = "ANY ";
 
+/// An identifier with its qualifiers and its position.
 #[derive(Clone)]
 pub(crate) struct Name {
     pub(crate) text: String,
@@ -15,6 +16,7 @@ pub(crate) struct Name {
     pub(crate) position: Position,
 }
 
+/// One statement of a script.
 pub(crate) enum Statement {
     Create {
         name: Name,
@@ -73,6 +75,7 @@ pub(crate) enum FunctionKind {
     Catalog,
 }
 
+/// What a statement does to a Java or PyFlink function.
 pub(crate) enum FunctionAction {
     Create(crate::FlinkFunction),
     Replace(crate::FlinkFunction),
@@ -80,6 +83,7 @@ pub(crate) enum FunctionAction {
     Drop,
 }
 
+/// What an `ALTER` statement does to a table or a view.
 pub(crate) enum Change {
     Rename(Name),
     RenameColumn(Name, Name),
@@ -94,18 +98,21 @@ pub(crate) enum Change {
     DropPrimaryKey,
 }
 
+/// Whether a statement is about a catalog or a database.
 #[derive(Clone, Copy)]
 pub(crate) enum Namespace {
     Catalog,
     Database,
 }
 
+/// What a statement does to a catalog or a database.
 pub(crate) enum NamespaceAction {
     Create { if_missing: bool, options: Options },
     Drop { if_exists: bool, cascade: bool },
     Use,
 }
 
+/// The table or view that a `CREATE` statement defines.
 pub(crate) enum Object {
     Table {
         definition: Box<TableDefinition>,
@@ -121,6 +128,7 @@ pub(crate) struct Like(
     pub(crate) Vec<(&'static str, &'static str)>,
 );
 
+/// The columns, constraints and options of a declared table.
 #[derive(Clone, Default)]
 pub(crate) struct TableDefinition {
     pub(crate) columns: Vec<(Name, ColumnDefinition)>,
@@ -138,6 +146,7 @@ pub(crate) struct TableDefinition {
     pub(crate) rules: crate::planner::Rules,
 }
 
+/// A stored or a computed column.
 #[derive(Clone)]
 pub(crate) enum ColumnDefinition {
     Stored {
@@ -161,6 +170,7 @@ pub(crate) struct Declared {
     pub(crate) summary: String,
 }
 
+/// A query with its `WITH`, `ORDER BY` and `LIMIT` clauses.
 #[derive(Clone)]
 pub(crate) struct Query {
     pub(crate) with: Vec<(Name, Vec<Name>, Query)>,
@@ -171,6 +181,7 @@ pub(crate) struct Query {
     pub(crate) position: Position,
 }
 
+/// The part of a query that produces its rows.
 #[derive(Clone)]
 pub(crate) enum Body {
     Select(Box<Select>),
@@ -182,6 +193,7 @@ pub(crate) enum Body {
     Nested(Box<Query>),
 }
 
+/// The clauses of one `SELECT`.
 #[derive(Clone, Default)]
 pub(crate) struct Select {
     pub(crate) distinct: bool,
@@ -210,6 +222,7 @@ pub(crate) struct Joined {
     pub(crate) position: Position,
 }
 
+/// An item of a `FROM` clause.
 #[derive(Clone)]
 pub(crate) enum TableRef {
     Named(Name, Options),
@@ -245,6 +258,7 @@ pub(crate) struct Recognize {
     pub(crate) position: Position,
 }
 
+/// The clause `AFTER MATCH SKIP`.
 #[derive(Clone)]
 pub(crate) enum AfterMatch {
     PastLastRow,
@@ -253,6 +267,7 @@ pub(crate) enum AfterMatch {
     ToLast(Name),
 }
 
+/// One key of an `ORDER BY` clause.
 #[derive(Clone)]
 pub(crate) struct Order {
     pub(crate) term: Term,
@@ -260,6 +275,7 @@ pub(crate) struct Order {
     pub(crate) nulls_first: bool,
 }
 
+/// The window of an `OVER` clause.
 #[derive(Clone)]
 pub(crate) enum Window {
     Named(Name),
@@ -278,6 +294,7 @@ pub(crate) struct Term {
     pub(crate) position: Position,
 }
 
+/// The kind of an expression whose names are not resolved yet.
 #[derive(Clone)]
 pub(crate) enum TermKind {
     Name(String),
@@ -294,6 +311,7 @@ pub(crate) enum TermKind {
     Exists(Box<Query>),
 }
 
+/// The name and the modifiers of a function call.
 #[derive(Clone, Default)]
 pub(crate) struct Call {
     pub(crate) name: String,

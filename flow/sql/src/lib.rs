@@ -41,6 +41,7 @@ fn fail<T>(position: Position, message: impl Into<String>) -> Result<T> {
     })
 }
 
+/// Adds a position in the script to an error.
 trait At<T> {
     /// Gives a message its position.
     fn at(self, position: Position) -> Result<T>;

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use flow_plan::Position;
 
+/// A script with the byte offset of each line.
 pub(crate) struct Lines<'a> {
     script: &'a str,
     /// The offset of each line.

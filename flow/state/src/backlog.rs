@@ -14,6 +14,7 @@ const CHANGE_BYTES: usize = 64;
 /// This bounds what a restart after a crash reads again.
 const AGE_MAX: Duration = Duration::from_secs(30);
 
+/// The committed epochs that wait to be written to the local store together.
 #[derive(Default)]
 pub(crate) struct Backlog {
     epochs: Vec<Epoch>,

@@ -14,6 +14,7 @@ const DELIMITERS: [u8; 4] = *b",;\t|";
 /// part of that field.
 const END: &str = "\0";
 
+/// The parameters of `csv-json`.
 pub(crate) struct Dialect {
     /// Taken from the document if none.
     delimiter: Option<u8>,

@@ -28,6 +28,7 @@ const TYPES: [(&str, &[&str]); 15] = [
     ("Json", &["json", "jsonb"]),
 ];
 
+/// The parameter `mapping`, as it is written.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(crate) struct MappingSpec {
@@ -39,6 +40,7 @@ pub(crate) struct MappingSpec {
     map_columns: Map<String, Value>,
 }
 
+/// The kind of record that a mapping produces.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Operation {
@@ -47,6 +49,7 @@ enum Operation {
     Upsert,
 }
 
+/// One entry of `map-columns`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct ColumnSpec {
@@ -54,6 +57,7 @@ struct ColumnSpec {
     value: ValueSpec,
 }
 
+/// The type and the default of a mapped column.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ValueSpec {
@@ -63,6 +67,7 @@ struct ValueSpec {
     required: bool,
 }
 
+/// A mapped column, with the fixed part of its output prepared.
 struct Column {
     /// Empty for the whole record.
     path: Vec<String>,
@@ -73,6 +78,7 @@ struct Column {
     default: Option<String>,
 }
 
+/// A validated mapping, with the fixed part of its output prepared.
 pub(crate) struct Mapping {
     /// The output up to the first column.
     head: String,

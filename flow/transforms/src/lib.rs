@@ -19,6 +19,7 @@ pub type Parameters = BTreeMap<String, String>;
 /// A transform with its parameters.
 pub struct Transform(Kind);
 
+/// A built-in transform with its parsed parameters.
 enum Kind {
     Jolt(fluvio_jolt::TransformSpec),
     JsonSql(json_sql::Mapping),

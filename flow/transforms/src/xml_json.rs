@@ -13,6 +13,7 @@ const DEPTH_MAX: usize = 60;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
+/// An XML element whose end tag is not read yet.
 #[derive(Default)]
 struct Element {
     name: String,

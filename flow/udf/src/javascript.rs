@@ -15,6 +15,7 @@ const DRIVER: &str = include_str!("driver.js");
 /// Below the 2 MiB of a thread.
 const STACK_BYTES_MAX: usize = 1 << 20;
 
+/// The record and step that a guest is at, with its time limit.
 struct Progress {
     record: Option<usize>,
     step: usize,

@@ -61,6 +61,7 @@ impl Module {
     }
 }
 
+/// The host's state for one WebAssembly instance.
 pub(crate) struct Data {
     pub(crate) host: SharedHost,
     pub(crate) memory: Option<Memory>,

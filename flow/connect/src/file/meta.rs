@@ -42,6 +42,7 @@ pub struct Meta {
     dead_letter_topic: Option<String>,
 }
 
+/// The value of `meta.on-gap`.
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum OnGap {
@@ -60,6 +61,7 @@ pub enum ErrorPolicy<'a> {
     DeadLetter(&'a str),
 }
 
+/// The value of `meta.on-error`.
 #[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum OnError {
@@ -67,12 +69,14 @@ enum OnError {
     Skip,
 }
 
+/// A mapping that has only a name, as for a secret or a topic.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Named {
     name: String,
 }
 
+/// The value of `meta.topic`, with the settings for creating the topic.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Topic {
@@ -86,6 +90,7 @@ struct Topic {
     compression: Option<TopicCompression>,
 }
 
+/// The value of `meta.topic.partition`.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct TopicPartitions {
@@ -96,6 +101,7 @@ struct TopicPartitions {
     _ignore_racks: Option<bool>,
 }
 
+/// The value of `meta.topic.retention`.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct Retention {
@@ -103,12 +109,14 @@ struct Retention {
     segment_size: Option<Size>,
 }
 
+/// The value of `meta.topic.compression`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct TopicCompression {
     r#type: Codec,
 }
 
+/// A compression codec, parsed from its name.
 #[derive(Clone, Copy, Deserialize)]
 #[serde(try_from = "String")]
 struct Codec(Compression);
@@ -121,6 +129,7 @@ impl TryFrom<String> for Codec {
     }
 }
 
+/// The value of `meta.producer`, which says how a source writes its topic.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct Producer {
@@ -132,6 +141,7 @@ struct Producer {
     _max_request_size: Option<Size>,
 }
 
+/// The value of `meta.consumer`, which says how a sink reads its topic.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct Consumer {
@@ -144,6 +154,7 @@ struct Consumer {
     offset: Offset,
 }
 
+/// The value of `meta.consumer.offset`.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Offset {
@@ -153,6 +164,7 @@ struct Offset {
     _flush_period: Option<Span>,
 }
 
+/// Whether a sink keeps its offsets; `manual` and `auto` both do.
 #[derive(PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Strategy {

@@ -92,6 +92,7 @@ impl TransformSpec {
     }
 }
 
+/// The accepted values of `apiVersion`.
 #[derive(Deserialize)]
 pub(crate) enum ApiVersion {
     #[serde(rename = "0.1.0", alias = "0.2.0")]

@@ -29,6 +29,7 @@ struct Draw {
 
 type Generator = Box<dyn Fn(&mut Draw) -> Value>;
 
+/// The validated options of a `datagen` or `faker` table.
 pub(super) struct Datagen {
     columns: Vec<Generator>,
     /// Makes the rows in place of `columns`.
@@ -278,6 +279,7 @@ fn range<T: PartialOrd>(
     Ok((min, max))
 }
 
+/// The source that generates rows at the table's rate.
 pub(super) struct DatagenSource {
     datagen: Datagen,
     draw: Draw,

@@ -12,6 +12,7 @@ use flow_state::{Checkpoints, Error, Result};
 
 const WRITE_ONLY: &str = "the connectors 'print' and 'blackhole' cannot be read";
 
+/// The sink that prints each change on a line.
 struct Print {
     prefix: String,
     to_stderr: bool,
@@ -56,6 +57,7 @@ impl Sink for Print {
     }
 }
 
+/// The sink that discards all rows.
 struct Blackhole;
 
 impl Sink for Blackhole {

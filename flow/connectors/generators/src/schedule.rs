@@ -11,6 +11,7 @@ use flow_state::{Checkpoints, Result, clock};
 
 const PARTITION: &str = "schedule";
 
+/// The source that emits a record whenever its schedule is due.
 pub(super) struct ScheduleSource {
     schedule: Schedule,
     next_ms: Option<i64>,

@@ -30,6 +30,7 @@ pub struct Kafka {
     security: Option<Tls>,
 }
 
+/// The writer that sends each batch and its offset in one transaction.
 struct Transactions {
     client: Arc<Client>,
     id: String,

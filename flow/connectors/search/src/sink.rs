@@ -34,6 +34,7 @@ enum Id {
     Key,
 }
 
+/// The writer that sends each batch as bulk requests.
 struct Documents<'a> {
     section: &'a Search,
     context: &'a Context,

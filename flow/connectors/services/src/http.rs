@@ -17,6 +17,7 @@ pub(crate) enum OutputParts {
     Full,
 }
 
+/// Whether a record is plain text or a JSON object.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum OutputType {
@@ -25,6 +26,7 @@ pub(crate) enum OutputType {
     Json,
 }
 
+/// An HTTP method, which a file may write in any case.
 #[derive(Clone, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) struct Verb(pub(crate) Method);

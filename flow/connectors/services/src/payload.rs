@@ -4,6 +4,7 @@ use flow_transforms::json;
 use serde::Deserialize;
 use serde_json::Value;
 
+/// Whether a payload is embedded as bytes or as JSON.
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum PayloadType {

@@ -50,6 +50,7 @@ struct Outcome {
     rejected: Option<String>,
 }
 
+/// The running program, with its pipes.
 struct Process<'a> {
     context: &'a Context,
     child: Child,

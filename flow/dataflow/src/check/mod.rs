@@ -37,6 +37,7 @@ fn all<T>(results: impl Iterator<Item = Result<T, Error>>) -> Result<Vec<T>, Vec
     }
 }
 
+/// The state of the validation of one document.
 struct Checker<'a> {
     origin: Origin<'a>,
     document: &'a Document,

@@ -29,6 +29,7 @@ struct Shape {
     giver: String,
 }
 
+/// Builds a service while its operators are validated.
 struct Builder<'a, 'b> {
     checker: &'a mut Checker<'b>,
     service: Service,

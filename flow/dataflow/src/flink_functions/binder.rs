@@ -22,6 +22,7 @@ pub struct Inspection {
     pub allows_missing: bool,
 }
 
+/// Resolves the types of calls to Java and PyFlink functions.
 #[derive(Default)]
 pub(crate) struct Binder {
     inspection: Option<Inspection>,

@@ -35,6 +35,7 @@ pub(super) struct Outcome {
     bytes: usize,
 }
 
+/// Gives one instance of a service its states, and collects what it emits.
 pub(super) struct ServiceHost {
     dataflow: Arc<Dataflow>,
     index: usize,

@@ -13,6 +13,7 @@ use crate::json::put;
 
 const RESPONSE_BYTES_MAX: u64 = 16 << 20;
 
+/// The URL, method and headers of an operator's request.
 #[derive(Deserialize)]
 struct Head {
     url: String,
@@ -20,6 +21,7 @@ struct Head {
     headers: Vec<(String, String)>,
 }
 
+/// The HTTP client of operators, with the hosts that they may reach.
 pub(crate) struct Http {
     agent: Agent,
     hosts: Vec<String>,

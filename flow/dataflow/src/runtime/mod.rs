@@ -18,6 +18,7 @@ use crate::{Dataflow, Runtime};
 use service::Running;
 use states::States;
 
+/// Passes the engine's calls to the services of a dataflow.
 struct Dispatcher {
     services: Vec<Running>,
     states: Arc<Mutex<States>>,

@@ -35,6 +35,7 @@ pub(super) struct Visible {
 /// Returns the rows of the state with this index, or only that of one key.
 pub(super) type Read<'a> = dyn FnMut(usize, Option<&str>) -> Result<Vec<Vec<Value>>, String> + 'a;
 
+/// A piece of a query's text: a name, a string, or anything else.
 #[derive(Clone, PartialEq)]
 enum Part {
     /// A state, a column or any quoted name.
@@ -58,6 +59,7 @@ impl Part {
     }
 }
 
+/// The connectors of a query whose tables are states in memory.
 struct InMemory;
 
 impl flow_sql::Connectors for InMemory {

@@ -26,6 +26,7 @@ const TIMESTAMP: usize = 2;
 const PARTITION: usize = 3;
 const OFFSET: usize = 4;
 
+/// One guest with its host.
 struct Instance {
     guest: Box<dyn Guest>,
     host: Arc<Mutex<ServiceHost>>,
@@ -58,6 +59,7 @@ impl Instance {
     }
 }
 
+/// A started service, with its instances and counters.
 pub(super) struct Running {
     dataflow: Arc<Dataflow>,
     index: usize,

@@ -19,6 +19,7 @@ pub(super) const NO_WINDOW: i64 = i64::MIN;
 const SWEEP_INTERVAL_MS_MIN: i64 = 1000;
 const ROW_BYTES_MAX: usize = 16 << 20;
 
+/// The state tables of all services of a dataflow.
 pub(super) struct States {
     dataflow: Arc<Dataflow>,
     pub(super) tables: Vec<Table>,

@@ -14,6 +14,7 @@ const KEY: &[u8] = &[0];
 /// What JavaScript's numbers hold exactly.
 const TIME_MAX: u64 = 1 << 53;
 
+/// Tracks which windows of a service are open.
 pub(super) struct Windows {
     shape: Window,
     table: Table,

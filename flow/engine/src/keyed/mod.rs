@@ -22,6 +22,7 @@ const INDEX_TABLE: u8 = 7;
 /// The key of the state's size in that table.
 const SIZE_KEY: &[u8] = b"size";
 
+/// A stateful operator, with its keys divided among shards.
 pub(crate) struct KeyedOperator {
     shared: Shared,
     shards: Vec<Shard>,
@@ -35,6 +36,7 @@ pub(crate) struct KeyedOperator {
     pub(crate) is_releasing: bool,
 }
 
+/// The logic and the settings that all shards of an operator use.
 struct Shared {
     logic: Box<dyn Logic>,
     keys: Vec<Vec<usize>>,
@@ -43,6 +45,7 @@ struct Shared {
     shard_count: usize,
 }
 
+/// The state and the timers of the keys that one thread processes.
 struct Shard {
     index: usize,
     scope: Scope,

@@ -11,11 +11,13 @@ use crate::state::{decode, decode_int, ints};
 const DISTINCT: i64 = 0;
 const VALUES: i64 = 1;
 
+/// Updates the state of an operator's aggregate calls, and computes their results.
 pub(super) struct Accumulators {
     calls: Vec<Call>,
     width: usize,
 }
 
+/// One aggregate call, with the places of its state.
 struct Call {
     aggregate: Aggregate,
     retracts: bool,

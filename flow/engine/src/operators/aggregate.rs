@@ -9,6 +9,7 @@ use flow_plan::Time;
 use super::{Accumulators, Logic, Result, Scope, held, windows};
 use crate::state::{decode, decode_into};
 
+/// The operator of `GROUP BY`.
 pub(super) struct GroupBy {
     pub(super) accumulators: Accumulators,
     pub(super) window: Option<Time>,

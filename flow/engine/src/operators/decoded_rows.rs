@@ -14,6 +14,7 @@ const ROW_BYTES_MAX: usize = 2 << 10;
 /// So many bytes of a row choose its place, together with its length.
 const HASHED_BYTES: usize = 32;
 
+/// One slot of the cache, with a row in both forms.
 #[derive(Default)]
 struct Place {
     /// The hash of the last row that was not found here. A row is kept when it comes again.
@@ -22,6 +23,7 @@ struct Place {
     values: Vec<Value>,
 }
 
+/// A small cache of decoded rows.
 #[derive(Default)]
 pub(crate) struct DecodedRows(Vec<Place>);
 

@@ -9,6 +9,7 @@ use flow_plan::{Clock, Time};
 use super::{Accumulators, Logic, Result, Scope, windows};
 use crate::state::decode;
 
+/// The operator of a group window that fires early.
 pub(super) struct EarlyAggregate {
     pub(super) accumulators: Accumulators,
     pub(super) window: Time,

@@ -8,6 +8,7 @@ use crate::state::{Bytes, Place, Slots};
 /// Memory of a key beyond its bytes.
 const KEY_BYTES: usize = 96;
 
+/// The folded updates of an operator, by key.
 #[derive(Default)]
 pub(crate) struct Held {
     /// In the order in which the keys have come.

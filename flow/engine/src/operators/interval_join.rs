@@ -8,6 +8,7 @@ use super::scope::{entry, time_of};
 use super::{Logic, Result, Scope, windows};
 use crate::state::ints;
 
+/// The operator of interval joins and window joins.
 pub(super) struct IntervalJoin {
     pub(super) join: Join,
     pub(super) times: [Time; 2],

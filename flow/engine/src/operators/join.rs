@@ -74,6 +74,7 @@ pub(super) fn has_null_key(scope: &Scope) -> bool {
     std::iter::from_fn(|| codec::take_encoded(&mut key)).any(codec::is_null)
 }
 
+/// The operator of a join without time bounds.
 pub(super) struct RegularJoin {
     pub(super) join: Join,
     /// For each input.

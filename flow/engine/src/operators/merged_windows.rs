@@ -21,6 +21,7 @@ pub(super) fn create(plan: MergedWindows) -> Box<dyn Logic> {
     }
 }
 
+/// The time column and the aggregates that all kinds of merged window have.
 struct Grouping {
     time: Time,
     bounds: Vec<Option<usize>>,

@@ -11,6 +11,7 @@ use super::{Logic, Result, Scope};
 /// Where unknown retractions pass, a deletion that is repeated within this time does not.
 const DELETION_MEMORY_MS: i64 = 24 * 3_600_000;
 
+/// The operator that remembers the row of each unique key.
 pub(super) struct OneRow {
     pub(super) unknown: UnknownRows,
     /// Under a time to live, an unchanged row is emitted again to keep it alive downstream.
@@ -75,6 +76,7 @@ impl Logic for OneRow {
     }
 }
 
+/// The operator that remembers all rows of a key that is not unique.
 pub(super) struct ManyRows {
     pub(super) unknown: UnknownRows,
 }

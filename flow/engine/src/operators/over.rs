@@ -12,6 +12,7 @@ use crate::state::ints;
 const PENDING: i64 = -1;
 const FRAME: i64 = -2;
 
+/// The operator of `OVER` aggregates that are ordered by time.
 pub(super) struct Over {
     pub(super) time: Time,
     pub(super) frame: Frame,

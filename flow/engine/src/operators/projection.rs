@@ -21,6 +21,7 @@ enum Step {
     Optional(Expr),
 }
 
+/// The prepared steps that turn an input row into an output row.
 pub(crate) struct Projection {
     steps: Vec<Step>,
     /// If most columns stay where they are, the column that each step replaces. Otherwise the steps

@@ -18,6 +18,7 @@ use super::sort::{compare, sort_key, sort_key_of_encoded};
 use super::{Logic, Result, Scope, held, windows};
 use crate::state::{Bytes, decode, decode_into};
 
+/// The operator of top-N and deduplication.
 pub(super) struct TopN {
     pub(super) rank: Rank,
     pub(super) retracts: bool,

@@ -7,6 +7,7 @@ use flow_plan::{Clock, Time};
 use super::{DecodedRows, Held, Packer, Result};
 use crate::state::{Bytes, Cells, Sorted, Timers, decode, decode_int};
 
+/// An operator's access to the state, timers and output of the current key.
 pub(crate) struct Scope {
     pub(crate) key: Vec<u8>,
     pub(crate) cells: Cells,

@@ -59,6 +59,7 @@ pub(super) fn sort_key_of_encoded(mut out: Vec<u8>, order: &[SortKey], row: &[u8
     out
 }
 
+/// The operator of `ORDER BY`.
 pub(super) struct Sort {
     pub(super) time: Option<Time>,
     pub(super) order: Vec<SortKey>,

@@ -40,6 +40,7 @@ enum Resume {
     Never,
 }
 
+/// The operator of `OVER` aggregates in any order.
 pub(super) struct Partitions {
     over: SortedOver,
     identity: Option<Identity>,

@@ -18,6 +18,7 @@ const PROBES: i64 = 0;
 const VERSIONS: i64 = 1;
 const PARTNERS: i64 = 2;
 
+/// The operator that joins each row with the version of a table at its time.
 pub(super) struct TemporalJoin {
     pub(super) join: Join,
     pub(super) times: [Time; 2],

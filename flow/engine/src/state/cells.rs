@@ -6,6 +6,7 @@ use flow_model::{Value, codec};
 
 use super::{Backing, Bytes, Changes, ENTRY_BYTES, Garbage, KeyFilter, Place, Slots};
 
+/// The cached value of one key.
 #[derive(Default)]
 struct Cell {
     /// Empty unless the cell `exists`.
@@ -27,6 +28,7 @@ impl Cell {
     }
 }
 
+/// A state table with one value for each key, cached over the store.
 pub(crate) struct Cells {
     backing: Backing,
     /// Dirty cells are marked.

@@ -15,6 +15,7 @@ pub(super) enum Entries {
     Branch(Vec<Child>),
 }
 
+/// A subtree, with the lower bound of its names.
 pub(super) struct Child {
     /// Lower names belong to earlier children. That of the first child has no meaning.
     lowest: Name,

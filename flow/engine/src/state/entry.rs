@@ -4,6 +4,7 @@ use smallvec::SmallVec;
 
 use super::name::{HEAD_BYTES, Named, Probe};
 
+/// The name and the value of a cached entry, and whether the store has them.
 pub(super) struct Entry {
     /// The first bytes of the name, and then zeros.
     head: [u8; HEAD_BYTES],

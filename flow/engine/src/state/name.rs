@@ -7,6 +7,7 @@ use std::ops::Deref;
 pub(super) const HEAD_BYTES: usize = 16;
 const INLINE_BYTES: usize = 23;
 
+/// A byte string whose first bytes are stored inline.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Name {
     /// The first bytes, and then zeros.

@@ -19,6 +19,7 @@ struct EntryId {
     generation: u64,
 }
 
+/// A cache of entries that are known to exist.
 #[derive(Default)]
 pub(super) struct Present {
     slots: Vec<Option<EntryId>>,

@@ -20,6 +20,7 @@ const LARGE_KEYS_MIN: usize = 1 << 16;
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Place(u32);
 
+/// One place of the map, with its key and value.
 struct Slot<T> {
     key: Bytes,
     /// The default unless the slot `is_used`.
@@ -29,6 +30,7 @@ struct Slot<T> {
     is_marked: bool,
 }
 
+/// A hash map from byte strings to values that never move.
 #[derive(Default)]
 pub(crate) struct Slots<T> {
     /// Each with the hash of its key, so that growing reads no key.

@@ -24,12 +24,14 @@ const READ_AHEAD: usize = 8;
 /// The name and the value of an entry.
 type Named<'a> = (&'a [u8], &'a [u8]);
 
+/// The cached entries of one key, and the ranges in which they are complete.
 #[derive(Default)]
 struct Group {
     entries: Entries,
     covered: Coverage,
 }
 
+/// A state table with an ordered map for each key, cached over the store.
 pub(crate) struct Sorted {
     backing: Backing,
     /// Groups with dirty entries are marked.

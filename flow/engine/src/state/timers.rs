@@ -14,6 +14,7 @@ const TIMER_BYTES: usize = 88;
 /// A time and a key.
 type Timer = (i64, Name);
 
+/// A queue of timers, which reads the stored ones page by page.
 pub(crate) struct Timers {
     backing: Backing,
     /// Set in this epoch. The store has none of them below `unread`.

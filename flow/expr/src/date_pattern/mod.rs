@@ -35,6 +35,7 @@ const WEEKDAYS: [&str; 7] = [
     "Sunday",
 ];
 
+/// One part of a pattern: a literal, a repeated letter, or an optional section.
 #[derive(Debug)]
 enum Item {
     Literal(char),

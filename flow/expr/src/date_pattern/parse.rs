@@ -31,6 +31,7 @@ const ZONE_NAMES: [(&str, i64); 19] = [
     ("KST", 540),
 ];
 
+/// The calendar fields that were read from a text.
 #[derive(Clone, Default)]
 struct Fields {
     year: Option<i64>,

@@ -9,6 +9,7 @@ use super::{DatePattern, Item};
 /// An operator with more patterns formats each row with the others.
 const PATTERNS_MAX: usize = 8;
 
+/// The last text of a pattern, with the time and zone for which it holds.
 #[derive(Debug, Clone)]
 struct Formatted {
     pattern: Arc<DatePattern>,
@@ -17,6 +18,7 @@ struct Formatted {
     text: Value,
 }
 
+/// A cache of the last formatted time of each pattern.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RecentTimes(Vec<Formatted>);
 

@@ -36,6 +36,7 @@ pub(super) const FUNCTIONS: Family = &[
 
 const WEEK_MS: i64 = 7 * DAY_MS;
 
+/// A unit of time, as a number of months or of milliseconds.
 #[derive(Clone, Copy)]
 enum Unit {
     Months(i64),

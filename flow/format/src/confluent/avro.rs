@@ -58,6 +58,7 @@ impl Parsed {
     }
 }
 
+/// An Avro format that is bound to a registry and to a table's columns.
 #[derive(Debug)]
 pub(crate) struct ConfluentAvro {
     framing: Framing<Resolution>,

@@ -29,6 +29,7 @@ enum Mapping {
     Mismatch(RecordError),
 }
 
+/// Where a column's value comes from: a field of the writer, or a default.
 #[derive(Debug)]
 enum Origin {
     /// The writer's field at this index.
@@ -37,6 +38,7 @@ enum Origin {
     Default(Value),
 }
 
+/// How the records of one writer's schema become rows.
 #[derive(Debug)]
 pub(super) struct Resolution {
     writer: Parsed,
@@ -116,6 +118,7 @@ impl Resolution {
     }
 }
 
+/// Matches a writer's schema to a table's columns.
 struct Resolver<'a> {
     writer: &'a Parsed,
     reader: Option<&'a Parsed>,

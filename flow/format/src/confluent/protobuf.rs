@@ -11,6 +11,7 @@ use super::{Binding, Framing, registry_option, setup_error};
 use crate::protobuf::{Conversion, schema};
 use crate::{Decode, Encode, RecordError};
 
+/// The Protobuf format that is bound to a registry and to a table's columns.
 #[derive(Debug)]
 pub(crate) struct ConfluentProtobuf {
     framing: Framing<(FileDescriptor, MessageIndexes)>,

@@ -34,6 +34,7 @@ pub struct CsvFile {
     has_names: bool,
 }
 
+/// Which cell of a file's records holds each column.
 #[derive(Debug)]
 struct Layout {
     /// The header row.
@@ -43,6 +44,7 @@ struct Layout {
     cells: Vec<usize>,
 }
 
+/// The cells that a header row assigns to the columns.
 struct Header {
     /// The cell of each column.
     cells: Vec<usize>,

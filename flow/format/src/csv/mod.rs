@@ -283,6 +283,7 @@ fn push(out: &mut Vec<u8>, c: char) {
     }
 }
 
+/// The state of the lexer between two characters.
 #[derive(Clone, Copy)]
 enum Lexer {
     Start,
@@ -296,6 +297,7 @@ enum Lexer {
     },
 }
 
+/// What one character means to the record.
 enum Step {
     Text(char),
     Syntax,

@@ -33,6 +33,7 @@ pub struct Settings {
     null_keys: NullKeys,
 }
 
+/// What the writer does with a map entry whose key is NULL.
 #[derive(Debug, Clone, Default)]
 enum NullKeys {
     #[default]

@@ -24,6 +24,7 @@ enum Shape {
     Row(Members),
 }
 
+/// The expected members of an object, in order and by name.
 #[derive(Debug)]
 struct Members {
     list: Vec<Member>,
@@ -32,6 +33,7 @@ struct Members {
     expects_all: bool,
 }
 
+/// How one member of an object is recognized and converted.
 #[derive(Debug)]
 struct Member {
     name: String,
@@ -86,6 +88,7 @@ impl Shape {
     }
 }
 
+/// Decodes JSON records as rows.
 #[derive(Debug)]
 pub(crate) struct Reader {
     settings: Settings,

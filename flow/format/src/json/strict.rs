@@ -12,12 +12,14 @@ use crate::{Decode, RecordError};
 /// Up to here, a double holds every integer.
 const EXACT_INTEGER_MAX: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
 
+/// The settings of `json-strict` or `json-confluent`.
 #[derive(Debug, Clone)]
 pub(crate) struct StrictJson {
     /// Whether the id of a JSON Schema precedes the text.
     pub(crate) has_schema_id: bool,
 }
 
+/// Decodes JSON records, and refuses values that do not have their column's type.
 #[derive(Debug)]
 pub(crate) struct StrictReader {
     /// Reads the usual records, and fails at anything that would need a conversion.

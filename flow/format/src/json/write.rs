@@ -9,6 +9,7 @@ use super::{NullKeys, Settings};
 use crate::simd::plain_length;
 use crate::{Encode, RecordError, scalar};
 
+/// Encodes rows as JSON objects.
 #[derive(Debug)]
 pub(crate) struct Writer {
     settings: Settings,

@@ -26,6 +26,7 @@ struct Node {
     shape: Shape,
 }
 
+/// How a field is assembled from the columns below it.
 enum Shape {
     Leaf,
     /// None for a member that is not read.
@@ -41,6 +42,7 @@ enum Shape {
     },
 }
 
+/// The definition and repetition levels of a field in a file's schema.
 #[derive(Clone, Copy, Default)]
 struct Levels {
     definition: i16,

@@ -42,6 +42,7 @@ impl Conversion {
     }
 }
 
+/// The `protobuf` format, bound to its message type.
 #[derive(Debug, Clone)]
 pub(crate) struct Protobuf {
     message: MessageDescriptor,

@@ -54,6 +54,7 @@ pub(super) fn in_own_order(name: &str) -> Option<Arc<AggregateUDF>> {
     known.map(function)
 }
 
+/// One of PostgreSQL's aggregate functions, as DataFusion calls it.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Aggregate {
     name: String,
@@ -198,6 +199,7 @@ fn list_of(values: ArrayRef) -> Vec<ScalarValue> {
     vec![SingleRowListArrayBuilder::new(values).build_list_scalar()]
 }
 
+/// The accumulator of a sum or a statistical aggregate.
 #[derive(Debug)]
 struct Statistic {
     name: &'static str,
@@ -266,6 +268,7 @@ impl Accumulator for Statistic {
     }
 }
 
+/// The accumulator of `min` or `max`.
 #[derive(Debug)]
 struct Extreme {
     wanted: Ordering,

@@ -52,6 +52,7 @@ pub(super) fn has_distance(frame: &WindowFrame) -> bool {
         && bounds.any(|it| matches!(it, Preceding(by) | Following(by) if !by.is_null()))
 }
 
+/// The rule that corrects a plan after DataFusion has coerced its types.
 #[derive(Debug)]
 pub(super) struct AfterCoercion;
 

@@ -20,6 +20,7 @@ use super::duplicates::match_copies;
 use super::planner::{Purpose, cast, common_type, convert, literal_text, unify, unify_operands};
 use super::type_rules::Class;
 
+/// The rule that applies PostgreSQL's common types.
 #[derive(Debug)]
 pub(super) struct CommonTypes;
 

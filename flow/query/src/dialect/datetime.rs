@@ -23,6 +23,7 @@ pub(super) const MINUTE_MICROS: i64 = 60 * SECOND_MICROS;
 pub(super) const HOUR_MICROS: i64 = 60 * MINUTE_MICROS;
 pub(super) const DAY_MICROS: i64 = 24 * HOUR_MICROS;
 
+/// An interval as PostgreSQL keeps it, with separate months, days and microseconds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Interval {
     pub(super) months: i64,

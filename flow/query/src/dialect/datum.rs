@@ -28,6 +28,7 @@ use crate::Result;
 use crate::postgres::data_type::{postgres_type, sql_name};
 use crate::postgres::encode::text_form;
 
+/// One value of any supported type.
 #[derive(Clone, Debug)]
 pub(crate) enum Datum {
     Null,

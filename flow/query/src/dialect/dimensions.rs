@@ -29,6 +29,7 @@ const HARMLESS: [&str; 7] = [
     "flatten",
 ];
 
+/// The rule that refuses access to the elements of multidimensional arrays.
 #[derive(Debug)]
 pub(super) struct Dimensions;
 

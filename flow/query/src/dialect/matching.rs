@@ -44,6 +44,7 @@ pub(super) const OVERLOADS: &[Overload] = &[
     overload("regexp_instr", &[Text, Text, Int, Int, Text, Int], INT, position_of_start),
 ];
 
+/// A compiled regular expression, with the pattern and flags that it was made from.
 struct Compiled {
     pattern: String,
     flags: String,

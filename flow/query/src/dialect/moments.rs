@@ -17,6 +17,7 @@ struct Floats {
     xy: f64,
 }
 
+/// The count, the sum and the sum of squares of some values.
 #[derive(Clone, Debug)]
 pub(super) struct Moments {
     /// Whether `sum` and `squares` are used, or else `floats`.

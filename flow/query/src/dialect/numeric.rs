@@ -25,6 +25,7 @@ pub(crate) struct Numeric {
     pub(super) scale: i64,
 }
 
+/// The direction in which dropped digits are rounded.
 #[derive(Clone, Copy)]
 pub(super) enum Rounding {
     HalfAway,

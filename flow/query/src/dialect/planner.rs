@@ -46,6 +46,7 @@ const OF_ELEMENTS: &str = "
     array_append array_prepend array_position array_positions array_has array_has_all array_has_any
     array_except array_intersect array_union array_remove_all array_remove_n";
 
+/// Plans operators and calls by PostgreSQL's rules.
 #[derive(Debug)]
 pub(super) struct Planner;
 

@@ -28,6 +28,7 @@ pub(super) fn representative(expr: Expr) -> Expr {
     ScalarUDF::new_from_impl(function).call(vec![expr])
 }
 
+/// The function that maps equal values to the first of them.
 #[derive(Debug)]
 struct Representative {
     signature: Signature,

@@ -122,6 +122,7 @@ fn array(arguments: &[Datum], element: DataType) -> crate::Result<Datum> {
     Datum::list(values, &DataType::new_list(element, true))
 }
 
+/// Plans the calls of `generate_series`.
 #[derive(Debug)]
 pub(super) struct SeriesPlanner;
 
@@ -235,6 +236,7 @@ impl TableProvider for SeriesTable {
     }
 }
 
+/// Produces the rows of a series.
 #[derive(Debug)]
 struct Reader {
     schema: SchemaRef,

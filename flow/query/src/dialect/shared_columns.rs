@@ -46,6 +46,7 @@ pub(super) fn shows_right(
     right && !left && sides[0].get_type(schema).is_ok_and(|it| !it.is_floating())
 }
 
+/// Plans the joins whose common columns are merged.
 #[derive(Debug)]
 pub(super) struct MergePlanner;
 

@@ -10,6 +10,7 @@ use datafusion::arrow::datatypes::{DataType, Field, Fields, UInt32Type};
 
 use crate::Result;
 
+/// A text type of PostgreSQL that Arrow lacks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TextType {
     Padded,

@@ -23,6 +23,7 @@ const REFUSED: [&str; 14] = [
     "J",
 ];
 
+/// What one pattern of a format prints.
 enum Field {
     /// With its width.
     Number(u32, usize),

@@ -15,6 +15,7 @@ const MONTHS: [&str; 12] = [
     "October", "November", "December",
 ];
 
+/// The calendar field that a pattern reads.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Field {
     Year,
@@ -32,6 +33,7 @@ enum Field {
     Era,
 }
 
+/// Whether a field is written in digits or as a name.
 #[derive(Clone, Copy)]
 enum Form {
     /// With their usual number.
@@ -67,6 +69,7 @@ const PATTERNS: [(&str, Field, Form); 21] = [
 /// Patterns of PostgreSQL that would be taken for shorter ones.
 const REFUSED: [&str; 4] = ["DDD", "SSSS", "Y,YYY", "TM"];
 
+/// One part of a parsed format.
 enum Node {
     /// An entry of [`PATTERNS`], and whether it has the prefix `FM`.
     Pattern((&'static str, Field, Form), bool),

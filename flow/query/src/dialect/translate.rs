@@ -40,6 +40,7 @@ pub(crate) fn translate(statement: &mut Statement) -> Result<()> {
         .map_or(Ok(()), Err)
 }
 
+/// The visitor that replaces syntax by calls.
 struct Translator {
     /// Those of the columns that the statement mentions.
     names: BTreeSet<String>,

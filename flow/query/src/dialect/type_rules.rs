@@ -27,6 +27,7 @@ pub(super) const SUMMAND: DataType = DataType::Decimal128(19, 0);
 pub(super) const TIME: DataType = DataType::Time64(TimeUnit::Nanosecond);
 pub(super) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 
+/// A group of types that operators treat alike.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Class {
     Null,

@@ -62,6 +62,7 @@ fn passes_on(expr: &Expr) -> bool {
     keeps_type && has_cast(expr, Target::is_varchar)
 }
 
+/// The visitor that looks for such comparisons.
 struct Search {
     /// The number of queries around the current expression.
     depth: usize,

@@ -21,6 +21,7 @@ use crate::{Error, Result, syntax};
 /// The signature, no flags and no extension.
 const BINARY_HEADER: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
 
+/// The output format of `COPY`.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Kind {
     #[default]
@@ -29,6 +30,7 @@ enum Kind {
     Binary,
 }
 
+/// The options of a `COPY` statement.
 #[derive(Default)]
 struct Options {
     kind: Kind,
@@ -37,6 +39,7 @@ struct Options {
     has_header: bool,
 }
 
+/// A parsed `COPY … TO STDOUT`.
 pub(super) struct CopyOut {
     pub(super) query: Statement,
     options: Options,

@@ -16,9 +16,11 @@ use crate::{Error, Result};
 
 const CURSORS_MAX: usize = 16;
 
+/// The open cursors of a connection, by name.
 #[derive(Default)]
 pub(super) struct Cursors(BTreeMap<String, Cursor>);
 
+/// An open cursor.
 struct Cursor {
     schema: SchemaRef,
     /// Whether it outlives its transaction.
@@ -26,6 +28,7 @@ struct Cursor {
     rest: Arc<Mutex<Rest>>,
 }
 
+/// The rows of a cursor that are not fetched yet.
 struct Rest {
     /// What the last fetch has left of a batch.
     started: Option<RecordBatch>,

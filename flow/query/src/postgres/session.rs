@@ -33,6 +33,7 @@ use super::settings::{Settings, check_isolation};
 use crate::error::code;
 use crate::{Engine, Error, Result, syntax, text_batch};
 
+/// The state of one client connection.
 #[derive(Clone)]
 pub(super) struct Session {
     pub(super) engine: Arc<Engine>,

@@ -56,6 +56,7 @@ const VARIABLE: &[(&str, &str)] = &[
 
 type Values = BTreeMap<&'static str, String>;
 
+/// The current and the initial values of a connection's settings.
 #[derive(Default)]
 struct State {
     /// Those that the client has set.
@@ -66,6 +67,7 @@ struct State {
     outcomes: Option<(Values, Values)>,
 }
 
+/// The settings of one connection.
 #[derive(Default)]
 pub(crate) struct Settings(Mutex<State>);
 
@@ -258,6 +260,7 @@ impl Settings {
     }
 }
 
+/// The visitor that puts the values of settings into a statement.
 struct Substitution<'a>(&'a Settings);
 
 impl Substitution<'_> {

@@ -16,6 +16,7 @@ use super::settings::Settings;
 use crate::error::code;
 use crate::{Access, Error};
 
+/// Handles the startup messages and the authentication of a connection.
 pub(super) struct Startup {
     requires_tls: bool,
     scram: Option<SASLAuthStartupHandler<Settings>>,

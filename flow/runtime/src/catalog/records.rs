@@ -34,6 +34,7 @@ pub struct Extent {
 /// The id of a topic, a partition of it, and the offset from which it was fetched.
 type CacheKey = (String, TopicPartition, i64);
 
+/// Recent fetch responses, limited by size and age.
 #[derive(Default)]
 struct Cache {
     entries: BTreeMap<CacheKey, Arc<Fetched>>,

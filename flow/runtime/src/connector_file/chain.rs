@@ -25,6 +25,7 @@ use crate::job::cache_directory;
 /// The most records that a module is shown of each partition.
 const LOOKBACK_MAX: u64 = 100_000;
 
+/// One loaded transform.
 enum Step {
     BuiltIn(Transform),
     Hosted(Session),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::job::OperatorStatus;
 
+/// The counts and the load of each step of a connector.
 pub(super) struct Graph {
     /// Each with the time spent in it since the last sample.
     steps: Vec<(OperatorStatus, Duration)>,

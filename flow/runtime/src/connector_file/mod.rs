@@ -45,6 +45,7 @@ pub(crate) struct Claim {
     pub(crate) token: u64,
 }
 
+/// The state that a connector's job keeps while the connector is opened again and again.
 struct Runtime<'a> {
     pub(crate) file: &'a Connector,
     context: &'a Context,

@@ -22,6 +22,7 @@ use crate::state::owner::Owner;
 /// While a slow sink works through what was read, so that a crash repeats little.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The state of the loop that moves records from the topic to a sink.
 struct Pump<'a, 'b> {
     runtime: &'a mut Runtime<'b>,
     writer: Box<dyn Writer + 'a>,

@@ -27,6 +27,7 @@ const LETTER_HEADER_BYTES: usize = 2 << 10;
 /// What a dead letter keeps of a value that does not fit.
 const CUT_VALUE_BYTES: usize = 4 << 10;
 
+/// The state of the loop that moves records from a source to the topic.
 struct Pump<'a, 'b> {
     runtime: &'a mut Runtime<'b>,
     source: &'a dyn Source,

@@ -13,6 +13,7 @@ use crate::script::Script;
 /// A time that a script is unlikely to have.
 const TRIAL_END: i64 = 123_456_789;
 
+/// Rewrites a script for one of its sinks.
 pub(super) struct Rewriter<'a> {
     pub(super) script: &'a Script,
     pub(crate) job: &'a Job,

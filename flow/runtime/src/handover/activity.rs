@@ -20,6 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Assumed of a Flink job whose script sets no checkpoint interval.
 const ASSUMED_INTERVAL: Duration = Duration::from_secs(10);
 
+/// A consumer group of the Flink job, with the offsets that were marked in it.
 pub(crate) struct Group {
     pub(crate) name: String,
     history: History,

@@ -19,6 +19,7 @@ const EXAMPLE_CHARS_MAX: usize = 300;
 /// Floating-point sums depend on the order of their terms, so about ten digits are compared.
 const IGNORED_MANTISSA_BITS: u32 = 20;
 
+/// The engine that produced a row.
 #[derive(Clone, Copy)]
 enum Side {
     Replay,
@@ -34,6 +35,7 @@ struct Compared {
     is_csv: bool,
 }
 
+/// Collects the rows of both engines in a temporary store, to find those that differ.
 pub(crate) struct Comparison {
     plan: Arc<Plan>,
     sinks: Vec<Option<Compared>>,

@@ -14,6 +14,7 @@ use super::comparison::Comparison;
 use super::cut::{Cut, Mute};
 use super::stored;
 
+/// Mutes the sinks of a job until it has passed the point at which Flink stopped.
 pub(crate) struct Replay {
     plan: Arc<Plan>,
     sink_ids: Vec<String>,

@@ -17,6 +17,7 @@ const EPOCH_ROWS_MIN: u64 = 512;
 /// The limit until a transaction shows how many bytes a row takes.
 const EPOCH_ROWS_FIRST: u64 = 1 << 16;
 
+/// An epoch on its way to the committing thread.
 struct Submitted {
     epoch: Epoch,
     has_results: bool,
@@ -30,6 +31,7 @@ struct Committed {
     bytes: Option<(usize, usize)>,
 }
 
+/// The job's handle of the thread that commits its epochs.
 pub(super) struct Committer {
     epochs: Sender<Submitted>,
     results: Receiver<Result<Committed>>,
@@ -167,6 +169,7 @@ fn rows_max(limit: u64, rows: u64, bytes: usize, allowance: usize) -> u64 {
     }
 }
 
+/// The state of the committing thread.
 struct Writer<'a> {
     store: &'a LocalStore,
     changelog: Option<Changelog>,

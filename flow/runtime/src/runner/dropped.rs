@@ -9,6 +9,7 @@ use crate::job::JobStatus;
 /// The shortest time between two warnings.
 const INTERVAL: Duration = Duration::from_secs(60);
 
+/// Remembers what the log has said about dropped rows, to limit its warnings.
 pub(super) struct DroppedRows {
     job: String,
     /// The counts of the last warning, and its time.

@@ -30,6 +30,7 @@ pub(super) enum Next {
     Finished,
 }
 
+/// The watermark and the activity of one partition of a source.
 struct Partition {
     activity: Activity,
     watermark: Option<i64>,
@@ -66,6 +67,7 @@ impl Partition {
     }
 }
 
+/// An open source, with the state of its partitions.
 struct Input {
     table: String,
     /// None if it ended for good in an earlier run.
@@ -79,6 +81,7 @@ struct Input {
     end_key: Option<Vec<u8>>,
 }
 
+/// The sources of a job, in the order of its plan.
 pub(super) struct Inputs(Vec<Input>);
 
 impl Inputs {

@@ -11,6 +11,7 @@ use flow_plan::{Operator, Plan};
 
 use crate::job::OperatorStatus;
 
+/// Turns the time spent in operators and connectors into shares of each interval.
 pub(super) struct Load {
     plan: Arc<Plan>,
     /// The time spent in each source's and each sink's connector since the start.

@@ -130,6 +130,7 @@ impl RunningJob {
     }
 }
 
+/// The state that a job's thread keeps across restarts.
 struct Runner {
     job: Job,
     environment: Environment,

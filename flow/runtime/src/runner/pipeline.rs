@@ -27,6 +27,7 @@ const EPOCH_MIN: Duration = Duration::from_millis(10);
 const TICK: Duration = Duration::from_millis(40);
 const STATUS_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The open sinks of a job.
 struct Outputs {
     /// Each with the name of its table.
     sinks: Vec<(String, Box<dyn Sink>)>,
@@ -54,6 +55,7 @@ impl Outputs {
     }
 }
 
+/// One run of a job: its sources, engine, sinks and current epoch.
 pub(super) struct Pipeline {
     engine: Engine,
     _functions: flow_dataflow::FunctionProcesses,

@@ -9,12 +9,14 @@ use crate::job::{JobStatus, Phase};
 const WINDOW: Duration = Duration::from_secs(10);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The figures of a job at one time.
 struct Sample {
     at: Instant,
     /// The job's, then each operator's.
     figures: Vec<Figures>,
 }
 
+/// A row count and two shares of time, of a job or an operator.
 #[derive(Clone, Copy)]
 struct Figures {
     rows: u64,

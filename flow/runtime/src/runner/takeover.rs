@@ -23,6 +23,7 @@ use crate::job::{Control, Job};
 use crate::script::INTERVAL_SETTING;
 use crate::state::changelog::Changelog;
 
+/// Prepares the state of a job that continues a Flink job.
 pub(super) struct Takeover<'a> {
     pub(crate) job: &'a Job,
     pub(super) context: &'a Context,

@@ -17,6 +17,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(10).saturating_add(TAKEOVER_
 #[derive(Clone, Default)]
 pub struct ForeignGroups(watch::Sender<BTreeMap<String, OtherUsers>>);
 
+/// A consumer group, with the latest offsets to report to it.
 struct Group {
     client: Arc<Client>,
     name: String,

@@ -47,6 +47,7 @@ pub struct Manifest {
     is_earlier: bool,
 }
 
+/// The name, schema and key prefix of one operator's state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct State {
     name: String,

@@ -22,6 +22,7 @@ pub struct PublishedTable {
     pub(crate) own_topic_id: Option<String>,
 }
 
+/// The stored form of a published table's column.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct PublishedColumn {
     name: String,

@@ -16,6 +16,7 @@ const DEPTH_MAX: usize = 200;
 const RESERVED: &str = "SELECT FROM WHERE GROUP HAVING WINDOW QUALIFY ORDER LIMIT OFFSET FETCH UNION INTERSECT EXCEPT JOIN INNER LEFT RIGHT FULL \
     CROSS NATURAL ON USING AS AND OR WHEN THEN ELSE END FOR WITH MATCH_RECOGNIZE";
 
+/// The lexical rules of Flink SQL, for the tokenizer of `sqlparser`.
 #[derive(Debug)]
 struct Flink;
 
@@ -46,6 +47,7 @@ impl Dialect for Flink {
     }
 }
 
+/// The kind of a token.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Class {
     Word,
@@ -57,6 +59,7 @@ pub(super) enum Class {
     Hint,
 }
 
+/// A token with its position in the script.
 #[derive(Clone)]
 pub(super) struct Token {
     class: Class,
@@ -64,6 +67,7 @@ pub(super) struct Token {
     position: Position,
 }
 
+/// A recursive-descent parser over the tokens of one statement.
 #[derive(Default)]
 pub(crate) struct Parser {
     tokens: Vec<Token>,

@@ -18,6 +18,7 @@ pub(super) const UNGROUPED: usize = 1 << 30;
 /// In a subquery, the columns of the enclosing query are numbered from here.
 pub(super) const OUTER: usize = 1 << 29;
 
+/// A column name that is in scope, with the expression that it stands for.
 #[derive(Clone)]
 pub(super) struct Binding {
     pub(super) table: Option<String>,
@@ -27,6 +28,7 @@ pub(super) struct Binding {
     pub(super) qualified_only: bool,
 }
 
+/// The names that an expression can use.
 #[derive(Default)]
 pub(super) struct Scope {
     /// The rows that expressions see. `OVER` and subqueries append columns to them; without rows

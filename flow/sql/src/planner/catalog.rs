@@ -10,6 +10,7 @@ use super::views::View;
 use crate::ast::{ColumnDefinition, Declared, Like, Name, Object, TableDefinition};
 use crate::{Access, At, DERIVED_KEY, Outcome, Result, fail};
 
+/// What a name in the script's catalog stands for.
 #[derive(Clone)]
 pub(super) enum Entry {
     Table(Box<TableDefinition>),

@@ -18,6 +18,7 @@ use crate::{Argument, At, FlinkCall, FlinkFunction, Result, fail};
 /// Operators have these names here, which are free for functions in Flink.
 const OPERATOR_NAMES: [&str; 2] = ["NEGATE", "ITEM"];
 
+/// The Java and PyFlink functions that a script has declared, with its jars.
 #[derive(Clone, Default)]
 pub(super) struct FlinkFunctions {
     /// By their kinds and their full names in upper case.

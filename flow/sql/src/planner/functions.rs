@@ -7,6 +7,7 @@ use super::Planner;
 use crate::ast::Name;
 use crate::{At, FunctionBody, FunctionDefinition, Result, fail};
 
+/// The signature and the body of a function that a script has declared.
 #[derive(Clone)]
 pub(super) struct Declared {
     parameters: Vec<DataType>,

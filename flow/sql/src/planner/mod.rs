@@ -44,6 +44,7 @@ use crate::{Access, At, Connectors, KEY_COLUMN, Result, fail};
 pub(crate) use cluster::Rules;
 use result_table::Star;
 
+/// The catalog, the settings and the plan that a script's statements build up.
 #[derive(Clone)]
 pub(crate) struct Planner<'a> {
     connectors: &'a dyn Connectors,

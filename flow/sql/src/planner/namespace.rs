@@ -42,6 +42,7 @@ impl std::fmt::Display for Path {
     }
 }
 
+/// The catalogs and databases of a script, and the current one.
 #[derive(Clone)]
 pub(super) struct Namespaces {
     /// The default database of each catalog.

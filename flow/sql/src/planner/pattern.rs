@@ -29,6 +29,7 @@ struct Resolver<'a> {
     clause: Clause,
 }
 
+/// The clause of `MATCH_RECOGNIZE` in which an expression stands.
 #[derive(Clone, Copy, PartialEq)]
 enum Clause {
     /// Its columns are this many keys, the time of the match, and the references.

@@ -15,6 +15,7 @@ use crate::{At, Result, fail};
 
 const TOTAL: &str = "a correlated subquery that aggregates without GROUP BY must be scalar or LATERAL, and have no HAVING";
 
+/// A planned subquery, with the conditions that relate it to the enclosing query.
 pub(super) struct Subquery {
     pub(super) node: usize,
     /// The number of its result columns. Those that only `correlation` reads follow them.

@@ -8,6 +8,7 @@ use super::select::UNBOUNDED_SORT;
 use crate::ast::{Name, Query};
 use crate::{Result, fail};
 
+/// A declared view, with its latest plan.
 #[derive(Clone)]
 pub(super) struct View {
     columns: Vec<Name>,

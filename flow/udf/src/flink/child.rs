@@ -38,6 +38,7 @@ const CAUSE_LINE_CHARS_MAX: usize = 500;
 /// Takes a line that a driver has printed.
 pub type Output = Arc<dyn Fn(&str) + Send + Sync>;
 
+/// A running driver process.
 pub(super) struct Child {
     platform: Platform,
     process: std::process::Child,

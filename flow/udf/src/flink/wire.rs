@@ -19,6 +19,7 @@ use std::borrow::Cow;
 use flow_model::time::DAY_MS;
 use flow_model::{DataType as T, Timestamp, Value, decimal};
 
+/// Builds a message for a driver.
 #[derive(Clone, Default)]
 pub(super) struct Writer(pub(super) Vec<u8>);
 

@@ -24,12 +24,14 @@ use crate::query::listeners::Listeners;
 
 const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 
+/// How a command prints its result.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum OutputFormat {
     Table,
     Json,
 }
 
+/// The arguments that name a script and its job.
 #[derive(Args, Clone)]
 pub(super) struct ScriptFile {
     /// A Flink SQL script, a YAML file, or - for standard input.
@@ -95,6 +97,7 @@ impl ScriptFile {
     }
 }
 
+/// The flags that say what the user's code may do.
 #[derive(Args)]
 #[command(next_help_heading = "Operators")]
 pub(super) struct OperatorOptions {
@@ -136,6 +139,7 @@ impl OperatorOptions {
     }
 }
 
+/// The flags that a process applies to all of its jobs.
 #[derive(Args)]
 pub(super) struct Resources {
     /// Holds the local copies of state. Deleting it costs a restore, never results.
@@ -190,6 +194,7 @@ impl Resources {
     }
 }
 
+/// The flags that name the cluster and its client properties.
 #[derive(Args, Clone)]
 #[command(next_help_heading = "Connection")]
 pub(super) struct Connection {

@@ -23,6 +23,7 @@ pub(super) struct Cli {
     pub(super) command: Command,
 }
 
+/// The subcommands of `thalweg-flow`.
 #[derive(Subcommand)]
 pub(super) enum Command {
     /// Run a script in this process, or resume it from its last commit.
@@ -154,6 +155,7 @@ pub(super) enum Command {
     Submit(SubmitOptions),
 }
 
+/// The argument of a command that acts on one job.
 #[derive(Args)]
 pub(super) struct JobName {
     /// The job's name.

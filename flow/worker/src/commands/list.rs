@@ -23,6 +23,7 @@ use crate::fleet::registry::{
 /// Deployed, and not running on any worker.
 const PENDING: &str = "pending";
 
+/// A job as `list` and `describe` show it.
 #[derive(Serialize)]
 struct JobView {
     name: String,

@@ -8,6 +8,7 @@ use flow_state::{Error, Result};
 
 use super::print;
 
+/// The kinds of project that `new` creates.
 #[derive(Subcommand)]
 pub(super) enum Template {
     /// A dataflow that sums orders by customer, with sample input.
@@ -28,6 +29,7 @@ pub(super) enum Template {
     },
 }
 
+/// The language of a new dataflow's operators.
 #[derive(Clone, Copy, ValueEnum)]
 pub(super) enum Language {
     Rust,

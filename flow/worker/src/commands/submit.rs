@@ -31,6 +31,7 @@ use crate::flink_gateway::Session;
 const CHECKPOINT_INTERVAL: &str = "10 s";
 const AS_WRITTEN: &str = "--as-written sends the script without continuing a job";
 
+/// The arguments of `submit`.
 #[derive(Args)]
 pub(super) struct SubmitOptions {
     #[command(flatten)]
@@ -279,6 +280,7 @@ fn execute(
     Ok(last)
 }
 
+/// Stops a job here, and starts the Flink jobs that continue it.
 struct Handover<'a> {
     options: &'a SubmitOptions,
     script: Script,

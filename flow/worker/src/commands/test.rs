@@ -15,6 +15,7 @@ use flow_state::{Error, MemoryBudget, Result, clock};
 use super::arguments::{OperatorOptions, ScriptFile};
 use super::print;
 
+/// The arguments of `test`.
 #[derive(Args)]
 pub(super) struct TestOptions {
     #[command(flatten)]
@@ -63,6 +64,7 @@ fn matches(expected: &Record, found: &Record) -> bool {
         && (expected[1] == found[1] || json(expected).is_some_and(|it| Some(it) == json(found)))
 }
 
+/// Runs a dataflow in memory, and collects what it writes.
 struct Simulation {
     plan: Arc<Plan>,
     engine: Engine,

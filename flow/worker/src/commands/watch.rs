@@ -10,6 +10,7 @@ use super::arguments::{Connection, ScriptFile};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
+/// Remembers the contents of a script's files, to notice when they change.
 pub(super) struct Watch {
     file: ScriptFile,
     connection: Connection,

@@ -52,6 +52,7 @@ impl Role {
     }
 }
 
+/// What one worker has told the group about its jobs and its copies of state.
 #[derive(Default, Serialize, Deserialize)]
 struct Member {
     runnable: Runnable,
@@ -95,6 +96,7 @@ impl Assignment {
     }
 }
 
+/// The assignment strategy of the workers' group.
 #[derive(Clone)]
 pub(super) struct Assignor {
     pub(super) runnable: watch::Receiver<Runnable>,
@@ -183,6 +185,7 @@ fn balance(shares: &mut [Assignment], members: &[Member]) {
     }
 }
 
+/// A planned reassignment of a job from one worker to another.
 struct Move {
     job: String,
     from: usize,

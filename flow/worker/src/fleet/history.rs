@@ -30,6 +30,7 @@ pub(crate) struct Event {
     pub(crate) repeats: Option<Repeats>,
 }
 
+/// How often an event has recurred, and when it last did.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Repeats {
     pub(crate) count: u64,

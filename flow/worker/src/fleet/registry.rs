@@ -127,6 +127,7 @@ impl StandbyReport {
     }
 }
 
+/// Reads and writes the topics of deployments and reports.
 pub(crate) struct Registry {
     pub(crate) client: Arc<Client>,
     producer: Option<Producer>,

@@ -13,6 +13,7 @@ use super::registry::{Registry, Report, STATUS_TOPIC, StandbyReport, history_key
 /// After this time the topic is read anew, because compaction may have removed tombstones.
 const COPY_AGE_MAX: Duration = Duration::from_secs(600);
 
+/// A report that waits to be written.
 pub(super) enum Update {
     /// A job's name, its report, and the event if that shows a change.
     Job(String, Box<Report>, Option<Event>),
@@ -20,6 +21,7 @@ pub(super) enum Update {
     Standby(String, Option<StandbyReport>),
 }
 
+/// The state of the task that writes a worker's reports.
 struct Reporter {
     registry: Registry,
     /// The status topic, and when it was read from its start.

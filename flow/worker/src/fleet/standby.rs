@@ -22,6 +22,7 @@ const WARM_AGE_MAX: Duration = ROUND_MAX.saturating_mul(2);
 const OUTAGE_PAUSE: Duration = Duration::from_secs(1);
 const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 
+/// What a standby's thread shares with its worker.
 #[derive(Default)]
 struct Progress {
     status: StandbyStatus,

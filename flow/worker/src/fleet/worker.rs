@@ -35,6 +35,7 @@ const REPORTS_MAX: usize = 256;
 
 type Deployments = BTreeMap<String, Deployment>;
 
+/// The settings of a worker.
 pub(crate) struct WorkerConfig {
     pub(crate) id: String,
     pub(crate) session_timeout: Duration,
@@ -57,6 +58,7 @@ struct Task {
     leftover: Option<String>,
 }
 
+/// The deployments that a worker knows, and the jobs and standbys that it runs.
 struct Worker {
     config: WorkerConfig,
     deployments: watch::Receiver<Deployments>,

@@ -21,12 +21,14 @@ use super::topic_table::TopicTable;
 /// How long queries may miss that a job has changed its tables.
 const LISTING_AGE_MAX: Duration = Duration::from_secs(1);
 
+/// A topic or a job's table, with what queries have cached of it.
 #[derive(Clone)]
 enum Entry {
     Topic(Arc<Mutex<Sample>>),
     Job(JobTableEntry, Arc<OnceCell<Arc<JobTable>>>),
 }
 
+/// The cached list of a cluster's tables.
 #[derive(Default)]
 struct Listing {
     entries: BTreeMap<TableName, Entry>,

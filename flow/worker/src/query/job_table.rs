@@ -48,6 +48,7 @@ impl LocalCopy {
     }
 }
 
+/// A job's sink table as queries read it.
 pub(super) struct JobTable {
     records: Arc<Records>,
     store: Arc<RowStore>,

@@ -49,6 +49,7 @@ impl FromStr for Addresses {
     }
 }
 
+/// The flags that open query listeners.
 #[derive(Args)]
 #[command(next_help_heading = "Queries")]
 pub(crate) struct Listeners {

@@ -27,6 +27,7 @@ use catalog::ClusterCatalog;
 const MEMORY_MIN: usize = 16 << 20;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The flag that limits the memory of queries.
 #[derive(Args, Clone, Copy)]
 pub(crate) struct QueryMemory {
     /// The memory limit that all queries of this process share.

@@ -42,6 +42,7 @@ const SECRET_MARKS: [&str; 7] = [
 /// How long the rows of a streaming query wait for others to be aligned with.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
 
+/// How the shell prints results.
 #[derive(Clone, Copy, ValueEnum)]
 enum OutputFormat {
     Table,
@@ -49,6 +50,7 @@ enum OutputFormat {
     Csv,
 }
 
+/// The arguments of `sql`.
 #[derive(Args)]
 pub(crate) struct ShellOptions {
     /// Run these statements and exit. May be repeated, and runs after --file.
@@ -118,6 +120,7 @@ pub(crate) async fn run(
         .map_err(|cause| format!("internal error: {cause}"))?
 }
 
+/// The state of one shell session.
 struct Shell {
     engine: Arc<Engine>,
     session: Session<'static>,

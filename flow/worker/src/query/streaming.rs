@@ -8,6 +8,7 @@ use flow_runtime::runner::RunningJob;
 use flow_state::{Error, Result};
 use tokio::sync::mpsc;
 
+/// A running query, with the channel on which its rows arrive.
 pub(super) struct StreamingQuery {
     job: RunningJob,
     results: mpsc::Receiver<Vec<Row>>,

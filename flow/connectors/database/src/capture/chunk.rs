@@ -10,6 +10,7 @@ const BYTES_MAX: usize = 16 << 20;
 /// A table without a key has no order to resume in, so it is one chunk.
 const KEYLESS_BYTES_MAX: usize = 128 << 20;
 
+/// The rows of one snapshot query, with the keys that the log has changed since.
 pub(crate) struct Chunk {
     layout: Arc<Layout>,
     has_key: bool,

@@ -19,6 +19,7 @@ pub(super) enum Cursor {
     All,
 }
 
+/// The stored snapshot progress of one table.
 #[derive(Serialize, Deserialize)]
 struct Table {
     names: Names,
@@ -54,6 +55,7 @@ pub(crate) enum Notice {
     Undecodable(String),
 }
 
+/// Tracks the snapshot progress of all captured tables.
 pub(crate) struct Progress<'a> {
     request: &'a Request,
     context: &'a Context,

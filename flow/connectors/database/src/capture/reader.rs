@@ -111,6 +111,7 @@ pub(crate) async fn read(
     }
 }
 
+/// Alternates between snapshot chunks and the log, and passes both to the consumer.
 struct Reader<'a> {
     database: &'a mut dyn Database,
     consumer: &'a dyn Consumer,

@@ -103,6 +103,7 @@ pub enum Truncation {
 /// Chooses tables by their names.
 pub struct TableFilter(Choice);
 
+/// How the captured tables are selected: by patterns, or by name.
 enum Choice {
     Patterns(Box<[Regex; 2]>),
     Listed(Vec<Names>),

@@ -18,6 +18,7 @@ use options::CdcTable;
 const MYSQL: &str = "mysql-cdc";
 const POSTGRES: &str = "postgres-cdc";
 
+/// The kind of server that a CDC table reads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Database {
     MySql,
@@ -42,6 +43,7 @@ impl Database {
     }
 }
 
+/// A metadata column of a CDC table.
 #[derive(Clone, Copy)]
 pub(super) enum Metadata {
     /// PostgreSQL's database.

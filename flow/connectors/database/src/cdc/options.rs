@@ -65,6 +65,7 @@ const SIGNIFICANT: [&str; 19] = [
     "transforms",
 ];
 
+/// The settings of the reader for one kind of server.
 pub(super) enum Capture {
     MySql(Box<MySqlCapture>),
     Postgres(Box<PostgresCapture>),

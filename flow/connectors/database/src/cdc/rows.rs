@@ -13,6 +13,7 @@ use crate::capture::{Change, Image, Layout, Origin};
 const FULL_IDENTITY: &str =
     "set REPLICA IDENTITY FULL on it and its partitions, and start over with --reset";
 
+/// Converts captured changes to rows with the declared columns.
 pub(super) struct RowMaker {
     source: Source,
     /// The indexes of the physical columns that the job needs.

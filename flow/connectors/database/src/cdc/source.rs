@@ -27,6 +27,7 @@ struct Delivery {
     batch: Batch,
 }
 
+/// The job's side of a CDC table, which receives rows and positions from the reader's thread.
 pub(crate) struct CdcSource {
     table: String,
     deliveries: Receiver<flow_connector_api::Result<Delivery>>,
@@ -161,6 +162,7 @@ impl Drop for CdcSource {
     }
 }
 
+/// The state of the thread that reads the database for a CDC table.
 struct Reader {
     job: String,
     state: String,

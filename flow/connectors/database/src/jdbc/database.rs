@@ -64,6 +64,7 @@ pub(super) struct Scan {
     pub(super) after: Vec<String>,
 }
 
+/// A row of a scan, with its primary key as text.
 pub(super) struct Scanned {
     pub(super) values: Vec<Value>,
     pub(super) key: Vec<String>,

@@ -15,12 +15,14 @@ use super::database::{Finder, Key};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+/// The cached rows of one key, with the times that decide when they expire.
 struct Cached {
     rows: Matches,
     written: Instant,
     accessed: Instant,
 }
 
+/// The table of a lookup join, with its connection and cache.
 pub(crate) struct JdbcLookup {
     runtime: Handle,
     jdbc: JdbcTable,

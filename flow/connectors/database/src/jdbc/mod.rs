@@ -31,6 +31,7 @@ pub(super) struct JdbcTable {
     cache: Option<Cache>,
 }
 
+/// The size and expiry settings of the lookup cache.
 #[derive(Clone, Copy)]
 struct Cache {
     rows_max: usize,

@@ -20,6 +20,7 @@ const SETTINGS: &str = "SET time_zone = @@global.time_zone, net_write_timeout = 
 /// The keys in one query of a lookup.
 const KEYS_MAX: usize = 64;
 
+/// A `jdbc` table in MySQL or MariaDB.
 pub(super) struct MySql {
     server: Server,
     name: String,
@@ -27,6 +28,7 @@ pub(super) struct MySql {
     conversion: std::cell::Cell<Conversion>,
 }
 
+/// The settings by which dates and times are converted.
 #[derive(Clone, Copy)]
 struct Conversion {
     /// The driver takes timestamps to be in this zone,

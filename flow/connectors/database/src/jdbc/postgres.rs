@@ -22,6 +22,7 @@ const PRIMARY_KEY: &str =
 const SCAN_SETTINGS: &str =
     "SET synchronize_seqscans = off; SET max_parallel_workers_per_gather = 0";
 
+/// A `jdbc` table in PostgreSQL.
 pub(super) struct Postgres {
     server: Server,
     name: String,

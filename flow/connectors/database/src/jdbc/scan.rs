@@ -21,6 +21,7 @@ const POSITION: &str = "position";
 const CHUNK_BYTES: usize = 1 << 20;
 const CHANGED: &str = "the rows have changed since the job read a part of them, and there is no primary key to continue from; --reset starts over";
 
+/// The checkpoint of a scan.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Position {
     /// That of the last row. If it is empty, the number of rows and their CRC count.
@@ -30,11 +31,13 @@ struct Position {
     is_complete: bool,
 }
 
+/// Rows from the scan's thread, with the position after them.
 struct Chunk {
     rows: Vec<Row>,
     end: Position,
 }
 
+/// The bounded source that reads a `jdbc` table.
 pub(crate) struct JdbcScan {
     name: String,
     chunks: Receiver<Result<Chunk>>,

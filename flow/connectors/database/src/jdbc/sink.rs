@@ -18,6 +18,7 @@ use crate::change::{Action, Change, ChangeWriter, Children, Shape, overwritten_d
 /// What a value takes in memory beside its text.
 const CELL_BYTES: usize = 48;
 
+/// Buffers the changes of an epoch, and writes them to a `jdbc` table.
 pub(crate) struct JdbcSink {
     runtime: Handle,
     database: Box<dyn Database>,

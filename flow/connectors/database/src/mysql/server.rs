@@ -25,6 +25,7 @@ const SIGNIFICANT: [&str; 8] = [
     "initsql",
 ];
 
+/// Whether a connection uses TLS, and whether it verifies the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum SslMode {
     Disabled,

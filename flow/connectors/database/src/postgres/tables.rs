@@ -34,6 +34,7 @@ pub struct TableWriter {
     pub(crate) diverting: BTreeSet<String>,
 }
 
+/// The statements that apply one shape of change to a table.
 #[derive(Clone)]
 struct Prepared<S = Statement> {
     /// Runs first, with the same parameters.

@@ -19,6 +19,7 @@ const EXPECTED: &str =
 /// The shapes of the latest records are shared instead of built again.
 const SHAPES_MAX: usize = 8;
 
+/// The top-level members of a record, in any of the accepted formats.
 #[derive(Deserialize)]
 struct Message<'a> {
     #[serde(borrow, rename = "Insert")]
@@ -42,6 +43,7 @@ struct Message<'a> {
     payload: Option<&'a RawValue>,
 }
 
+/// The body of Fluvio's `Insert` or `Upsert`.
 #[derive(Deserialize)]
 struct Operation<'a> {
     #[serde(borrow)]
@@ -52,6 +54,7 @@ struct Operation<'a> {
     uniq_idx: Cow<'a, str>,
 }
 
+/// One column's value in an operation, with its declared type.
 #[derive(Deserialize)]
 struct Typed<'a> {
     #[serde(borrow)]
@@ -61,6 +64,7 @@ struct Typed<'a> {
     r#type: Type,
 }
 
+/// The column types of Fluvio's SQL model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 enum Type {
     Bool,
@@ -80,6 +84,7 @@ enum Type {
     Json,
 }
 
+/// Converts the records of a topic to changes of tables.
 pub(super) struct Decoder<'a> {
     dialect: Dialect,
     /// Replaces the table that a record names.

@@ -12,6 +12,7 @@ use super::Database;
 /// ALTER TABLE can change the types.
 const LIFETIME: Duration = Duration::from_millis(250);
 
+/// What the sink needs to know of a destination column.
 pub(super) struct Column {
     pub(super) name: String,
     pub(super) base_type: Type,
@@ -21,6 +22,7 @@ pub(super) struct Column {
     pub(super) rounds_to_integer: bool,
 }
 
+/// The cached columns of a destination table.
 struct Table {
     columns: Vec<Column>,
     loaded_at: Instant,

@@ -102,6 +102,7 @@ unsafe fn error(text: *const c_char) -> Error {
     }
 }
 
+/// An open DuckDB database with one connection.
 pub(super) struct DuckDb {
     api: &'static Api,
     database: Handle,

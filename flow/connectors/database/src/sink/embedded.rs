@@ -46,6 +46,7 @@ pub(super) trait Connection: Sized {
     fn integer(&mut self, sql: &str, parameters: &[Parameter<'_>]) -> Result<i64>;
 }
 
+/// A database file, with its connection while it is open.
 pub(super) struct Embedded<C> {
     path: String,
     connection: Option<C>,

@@ -51,6 +51,7 @@ impl Origin<'_> {
     }
 }
 
+/// A change event whose values are not converted yet.
 pub(super) struct Envelope<'a> {
     pub(super) op: Cow<'a, str>,
     pub(super) origin: Origin<'a>,
@@ -115,6 +116,7 @@ impl Hints<'_> {
     }
 }
 
+/// Converts change events to changes, and caches their schemas.
 pub(super) struct EnvelopeReader<'a> {
     dialect: Dialect,
     hints: Hints<'a>,

@@ -73,6 +73,7 @@ pub struct DuckDb {
     source_types: BTreeMap<String, String>,
 }
 
+/// The kind of database that the sink writes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Dialect {
     Postgres,
@@ -81,6 +82,7 @@ enum Dialect {
     DuckDb,
 }
 
+/// A destination that stores changes and their offset in one transaction.
 #[async_trait(?Send)]
 trait Database {
     /// Runs [`READ_OFFSET`].
@@ -110,6 +112,7 @@ fn check_moved(rows: u64) -> Result<()> {
         .ok_or_else(|| Error::Unavailable(message.to_owned()))
 }
 
+/// The writer that decodes each batch and applies it to a database.
 struct Rows<'a, D> {
     context: &'a Context,
     decoder: Decoder<'a>,

@@ -8,6 +8,7 @@ use rusqlite::{OpenFlags, ToSql, params_from_iter};
 use super::destination::Column;
 use super::embedded::{Connection, Parameter};
 
+/// A connection to an SQLite file.
 pub(super) struct Sqlite(rusqlite::Connection);
 
 /// The file of `sqlite:FILE` or `sqlite://FILE`.

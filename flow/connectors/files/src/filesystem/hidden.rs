@@ -78,6 +78,7 @@ impl HiddenNames {
     }
 }
 
+/// The local part files of a sink that are not published yet.
 pub(super) struct HiddenFiles {
     directory: PathBuf,
     names: HiddenNames,

@@ -7,12 +7,14 @@ use std::time::UNIX_EPOCH;
 use flow_state::{Error, Result};
 use walkdir::WalkDir;
 
+/// The size and modification time of a file.
 #[derive(Clone, Copy)]
 pub(super) struct Attributes {
     pub(super) bytes: u64,
     pub(super) modified_ms: Option<i64>,
 }
 
+/// A file that a listing has found.
 pub(super) struct Listed {
     pub(super) path: PathBuf,
     /// Those of an object. A local file is asked for its present ones.

@@ -35,6 +35,7 @@ use s3::{S3Directory, S3Path};
 pub(crate) const UPDATE_ADVICE: &str =
     "use 'filesystem' with the format 'debezium-json', or batch mode";
 
+/// A metadata column of a `filesystem` table.
 #[derive(Clone, Copy)]
 pub(super) enum Metadata {
     Path,

@@ -11,6 +11,7 @@ use percent_encoding::{percent_decode_str, percent_encode_byte};
 /// What Hive and Flink escape, besides control characters.
 const ESCAPED: &str = "\"#%'*/:=?\\{}[]^";
 
+/// Maps the partition columns of a table to and from directory names.
 pub(super) struct Partitioning {
     /// Column, name and type.
     keys: Vec<(usize, String, DataType)>,

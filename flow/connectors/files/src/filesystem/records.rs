@@ -57,6 +57,7 @@ impl Framing {
 
 type Input = BufReader<Box<dyn Read>>;
 
+/// Reads the records of one file, in the way that its format delimits them.
 pub(super) enum Records {
     Lines(Lines, Box<Framing>),
     Avro {
@@ -192,6 +193,7 @@ impl Records {
     }
 }
 
+/// Reads a file line by line.
 pub(super) struct Lines {
     input: Input,
     binary_kind: Option<&'static str>,

@@ -31,6 +31,7 @@ struct Bucket {
     written: Instant,
 }
 
+/// The sink of a `filesystem` table.
 pub(crate) struct FileSink {
     table: FileTable,
     encoder: Encoder,

@@ -34,6 +34,7 @@ struct Position {
     is_complete: bool,
 }
 
+/// The file that is being read, with the position in it.
 struct OpenFile {
     path: PathBuf,
     name: String,
@@ -47,6 +48,7 @@ struct OpenFile {
     constants: Vec<(usize, Value)>,
 }
 
+/// The source of a `filesystem` table.
 pub(crate) struct FileSource {
     table: FileTable,
     s3: Option<S3Directory>,

@@ -37,6 +37,7 @@ struct Segments {
     numbers: Range<u64>,
 }
 
+/// A complete part file that waits to be published.
 #[derive(Serialize, Deserialize)]
 struct Closed {
     name: String,
@@ -79,6 +80,7 @@ fn segment_name(file: u64, number: u64) -> String {
     format!("segment {file} {number}")
 }
 
+/// The part files of a sink whose records are still in the job's state.
 pub(super) struct StagedFiles {
     checkpoints: Checkpoints,
     ledger: Ledger,

@@ -13,6 +13,7 @@ use super::LegacyCsv;
 const PARTITION: &str = "file";
 const CHUNK_ROWS: usize = 512;
 
+/// The checkpoint of a scan: the file's checksum, and the number of rows read.
 #[derive(Serialize, Deserialize)]
 struct Progress {
     /// The CRC of the whole file.
@@ -20,6 +21,7 @@ struct Progress {
     rows: usize,
 }
 
+/// The bounded source that reads a legacy CSV table.
 pub(crate) struct CsvScan {
     name: String,
     unread: std::iter::Skip<std::vec::IntoIter<Vec<Value>>>,

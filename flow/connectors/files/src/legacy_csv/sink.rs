@@ -39,6 +39,7 @@ pub(crate) fn check_parallelism(plan: &Plan, file: &str) -> Result<(), String> {
     }
 }
 
+/// The sink that writes a legacy CSV table.
 pub(crate) struct CsvSink {
     path: PathBuf,
     file: File,

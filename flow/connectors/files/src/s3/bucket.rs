@@ -20,6 +20,7 @@ const QUERY: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'~');
 const PATH: &AsciiSet = &QUERY.remove(b'/');
 
+/// A client that signs its own requests to one bucket.
 pub(crate) struct Bucket {
     pub(super) client: Client,
     /// Without a slash at its end.
@@ -43,6 +44,7 @@ pub struct Object {
     pub last_modified: String,
 }
 
+/// One response of `ListObjectsV2`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Page {

@@ -56,6 +56,7 @@ macro_rules! s3_section {
 }
 pub(crate) use s3_section;
 
+/// The keys of an `s3` section that name a bucket and its credentials.
 pub(crate) struct Location<'a> {
     pub(crate) bucket: &'a Text,
     pub(crate) prefix: &'a str,
@@ -65,6 +66,7 @@ pub(crate) struct Location<'a> {
     pub(crate) session_token: Option<&'a Text>,
 }
 
+/// Makes `object_store` use an HTTP client that is already configured.
 #[derive(Debug)]
 struct Prebuilt(reqwest::Client);
 

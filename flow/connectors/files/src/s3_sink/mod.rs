@@ -36,6 +36,7 @@ s3_section!(S3 {
     columns: BTreeMap<String, Kind>,
 });
 
+/// The format of the objects that the sink writes.
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Format {
@@ -45,6 +46,7 @@ enum Format {
     Parquet,
 }
 
+/// The writer that uploads each batch as one object.
 struct Objects<'a> {
     context: &'a Context,
     bucket: Bucket,

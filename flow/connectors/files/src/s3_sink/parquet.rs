@@ -21,6 +21,7 @@ const COLUMNS_MAX: usize = 2_000;
 
 type Failure = Box<dyn std::error::Error>;
 
+/// The type of a column.
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Kind {
@@ -31,6 +32,7 @@ pub(super) enum Kind {
     Text,
 }
 
+/// The values of one member in a batch, each with the index of its row.
 struct Column<'a> {
     name: &'a str,
     kind: Kind,

@@ -26,6 +26,7 @@ s3_section!(S3 {
     interval: Option<Span>,
 });
 
+/// Whether each line or each whole object becomes a record.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Format {
@@ -141,6 +142,7 @@ fn forget_gone(context: &Context, positions: &mut Positions, objects: &[Object])
     Ok(chunk)
 }
 
+/// The outcome of a request for an object.
 enum Opened {
     Body(Response),
     /// The listed version no longer exists.

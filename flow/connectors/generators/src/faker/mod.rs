@@ -54,6 +54,7 @@ impl Scalar {
     }
 }
 
+/// Generates the values of one column.
 struct Column {
     data_type: DataType,
     /// The value itself, an element, a key and a value, or the fields of a row.

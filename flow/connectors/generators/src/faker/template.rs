@@ -3,6 +3,7 @@
 use super::Draw;
 use super::providers::{self, Provider};
 
+/// A parsed expression, as the providers of its parts.
 pub(super) struct Template {
     parts: Vec<Provider>,
     /// The directives that give numbered words in place of Datafaker's.

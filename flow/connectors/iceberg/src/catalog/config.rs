@@ -39,6 +39,7 @@ const FILE_IOS: [&str; 3] = [
     "org.apache.iceberg.hadoop.HadoopFileIO",
 ];
 
+/// The value of `catalog-type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Rest,

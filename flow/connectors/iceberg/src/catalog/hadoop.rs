@@ -11,6 +11,7 @@ use crate::storage::Storage;
 const SUFFIXES: [&str; 2] = [".metadata.json", ".gz.metadata.json"];
 const CODEC: &str = "write.metadata.compression-codec";
 
+/// A catalog that keeps each table's versions as numbered files in a warehouse.
 pub(super) struct Hadoop {
     warehouse: String,
     storage: Storage,
@@ -102,6 +103,7 @@ fn check_codec(draft: &Draft) -> Result<()> {
     }
 }
 
+/// The number and location of a metadata file.
 struct Version {
     number: u64,
     location: String,

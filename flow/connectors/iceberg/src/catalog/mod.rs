@@ -69,6 +69,7 @@ pub enum Outcome {
 #[derive(Clone)]
 pub struct Catalog(Backend);
 
+/// The implementation of a catalog.
 #[derive(Clone)]
 enum Backend {
     Rest(Arc<Rest>),
@@ -166,6 +167,7 @@ impl Catalog {
     }
 }
 
+/// The updates of one commit, with the requirements under which they apply.
 struct Change {
     /// The metadata file for which it was made.
     seen_location: String,

@@ -26,6 +26,7 @@ const PAUSE_MS_MAX: u64 = 2000;
 const DRAFT_AGE_MS_MAX: i64 = 86_400_000;
 const ROW_GROUP_BYTES_MAX: usize = 64 << 20;
 
+/// Commits the snapshots of one writer, and keeps its view of the table current.
 pub(crate) struct Committer {
     pub(crate) catalog: Catalog,
     /// As it was last seen.

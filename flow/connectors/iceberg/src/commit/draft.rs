@@ -18,6 +18,7 @@ use crate::catalog::Table;
 use crate::files::{WrittenFile, now_ms};
 use crate::storage::failure;
 
+/// The files that a new snapshot adds and removes.
 #[derive(Clone)]
 pub(crate) struct Draft {
     /// The same in all attempts, so that one with an unknown outcome is recognized.

@@ -28,6 +28,7 @@ impl LiveFile {
     }
 }
 
+/// A cache of the manifests and live files of a table's current snapshot.
 #[derive(Default)]
 pub(crate) struct Inventory {
     snapshot_id: Option<i64>,

@@ -8,6 +8,7 @@ use parquet::basic::Compression;
 const MAINTENANCE: &str = "thalweg.maintenance.enabled";
 const CODEC: &str = "write.parquet.compression-codec";
 
+/// The parsed table properties that control writing and maintenance.
 pub(crate) struct Properties {
     pub(crate) compression: Compression,
     pub(crate) file_bytes: usize,

@@ -18,6 +18,7 @@ use super::column::{Column, Summary};
 /// A column with more distinct values is cheaper to write without a dictionary.
 const DICTIONARY_BYTES_MAX: usize = 128 << 10;
 
+/// Encodes column chunks, and reuses one compressor for all of them.
 pub(super) struct ChunkEncoder {
     compression: Compression,
     zstd: Option<Compressor<'static>>,
@@ -81,6 +82,7 @@ impl ChunkEncoder {
     }
 }
 
+/// A page writer that compresses each page with a borrowed Zstandard context.
 struct ZstdPages<'a> {
     zstd: &'a mut Compressor<'static>,
     pages: SerializedPageWriter<'a, Vec<u8>>,

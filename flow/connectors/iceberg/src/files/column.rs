@@ -61,6 +61,7 @@ pub(super) struct Node {
     children: Vec<Node>,
 }
 
+/// The definition and repetition levels at one place in a nested value.
 #[derive(Clone, Copy, Default)]
 struct Levels {
     definition: i16,

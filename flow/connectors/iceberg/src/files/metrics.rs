@@ -9,6 +9,7 @@ const OF_COLUMN: &str = "write.metadata.metrics.column.";
 /// Iceberg's default for the number of columns with metrics, which keeps manifests small.
 pub(super) const COLUMNS_MAX: usize = 100;
 
+/// Which metrics a column has; bounds are truncated to the given length.
 #[derive(Clone, Copy)]
 pub(super) enum Mode {
     None,
@@ -44,6 +45,7 @@ impl Mode {
     }
 }
 
+/// The metrics mode of each column.
 #[derive(Default)]
 pub(crate) struct Metrics {
     default: Mode,

@@ -12,6 +12,7 @@ const WORD: u8 = 1;
 const BYTES: u8 = 2;
 const GROUP: u8 = 3;
 
+/// One value of a packed row, or the number of items in a nested value.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Item<'a> {
     Null,

@@ -56,6 +56,7 @@ pub(crate) struct RollingWriter<'a> {
     written: Vec<WrittenFile>,
 }
 
+/// The Parquet file that is being written.
 struct OpenFile {
     path: String,
     output: Box<dyn FileWrite>,

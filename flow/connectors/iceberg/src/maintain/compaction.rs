@@ -23,6 +23,7 @@ struct Group<'a> {
     deletes: Vec<&'a LiveFile>,
 }
 
+/// The state of one compaction, which ends in one commit.
 struct Round<'a> {
     committer: &'a mut Committer,
     draft: Draft,

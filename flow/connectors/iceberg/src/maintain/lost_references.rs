@@ -28,6 +28,7 @@ const UNLIMITED_VERSIONS: &str = "1000000000";
 /// Iceberg's limit for a table without the property.
 const DEFAULT_VERSIONS_MAX: &str = "100";
 
+/// A removed tag or branch, with the snapshot that it named.
 struct Lost {
     name: String,
     retention: SnapshotRetention,

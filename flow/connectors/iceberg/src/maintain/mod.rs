@@ -14,6 +14,7 @@ use garbage::Collector;
 
 const ORPHAN_INTERVAL_MS: i64 = 86_400_000;
 
+/// The state that the maintenance of a table keeps between commits.
 #[derive(Default)]
 pub(crate) struct Maintenance {
     collector: Collector,

@@ -15,6 +15,7 @@ const ENTRY_BYTES: usize = 64;
 /// For each deleted key, the sequence number before which its rows are gone.
 type Keys = HashMap<Box<[u8]>, i64>;
 
+/// The position deletes and equality deletes that a scan applies.
 #[derive(Default)]
 pub(super) struct Deletes {
     positions: Positions,

@@ -5,6 +5,7 @@ use iceberg::spec::{NestedFieldRef, Schema};
 
 use super::sql_types;
 
+/// The columns that a scan reads, with their conversions to the declared types.
 pub(super) struct Projection {
     /// The table's column for each declared field.
     pub(super) columns: Vec<NestedFieldRef>,
@@ -82,6 +83,7 @@ impl Member {
     }
 }
 
+/// How a stored value becomes a value of the declared type.
 enum Conversion {
     Unchanged,
     /// To an integer with so many bits.

@@ -60,6 +60,7 @@ pub(super) struct Cursor {
     rows: u64,
 }
 
+/// Reads the live rows of one snapshot, file by file.
 pub(super) struct Scan {
     files: Vec<ScannedFile>,
     deletes: Deletes,

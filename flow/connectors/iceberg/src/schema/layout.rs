@@ -8,11 +8,13 @@ use super::member;
 /// Where the columns of a table are in the rows of an input. It stays valid as the table grows.
 pub struct Layout(Vec<Option<Origin>>);
 
+/// The field of a SQL row that fills a column.
 struct Origin {
     index: usize,
     shape: Shape,
 }
 
+/// How the parts of a nested value are reordered.
 enum Shape {
     /// It holds no struct, so it is taken as it is.
     Plain,

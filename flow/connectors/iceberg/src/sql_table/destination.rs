@@ -15,6 +15,7 @@ use crate::write::{Settings, TableWriter};
 /// again.
 const REPLACED_BY: &str = "thalweg.replaced-by";
 
+/// The identity of a sink's table, and the settings for writing it.
 pub(super) struct Destination {
     catalog: Catalog,
     pub(super) ident: TableIdent,

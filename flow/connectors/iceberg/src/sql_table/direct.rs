@@ -12,6 +12,7 @@ use super::destination::Destination;
 use crate::schema::Layout;
 use crate::write::TableWriter;
 
+/// The sink that commits rows straight to the table.
 pub(super) struct DirectSink {
     runtime: Handle,
     destination: Destination,

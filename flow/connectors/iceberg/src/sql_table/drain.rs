@@ -17,6 +17,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// How often the table is tried while the job waits to end.
 const LAST_ATTEMPTS: u32 = 3;
 
+/// The background task that copies committed rows from the outbox to the table.
 pub(super) struct Drain {
     pub(super) destination: Destination,
     pub(super) outbox: Outbox,

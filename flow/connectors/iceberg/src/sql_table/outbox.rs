@@ -61,6 +61,7 @@ pub(super) fn take_row(value: &mut &[u8], width: usize) -> Result<Row> {
     Ok(Row { kind, values })
 }
 
+/// The outbox topic of one sink.
 #[derive(Clone)]
 pub(super) struct Outbox {
     client: Arc<Client>,

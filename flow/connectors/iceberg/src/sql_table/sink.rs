@@ -60,6 +60,7 @@ pub(crate) fn open_sink(
     })
 }
 
+/// The sink that adds rows to the job's transaction, and owns the task that drains them.
 struct OutboxSink {
     runtime: Handle,
     outbox: Outbox,

@@ -16,6 +16,7 @@ use crate::read::{Position, Request, TableReader};
 
 const POSITION: &str = "position";
 
+/// Rows from the reader's thread, with the position after them.
 struct Chunk {
     rows: Vec<Vec<Value>>,
     end: Position,
@@ -23,6 +24,7 @@ struct Chunk {
     availability: Availability,
 }
 
+/// The side of a source that reads the table on its own thread.
 struct Producer {
     chunks: Sender<Chunk>,
     job: Thread,
@@ -69,6 +71,7 @@ impl Producer {
     }
 }
 
+/// The job's side of a source, which receives chunks and checkpoints their positions.
 struct IcebergSource {
     name: String,
     task: Task,

@@ -44,6 +44,7 @@ const TUNING: [&str; 14] = [
     "uid-suffix",
 ];
 
+/// The validated options of an Iceberg table.
 pub(super) struct IcebergTable {
     pub(super) config: Config,
     pub(super) ident: TableIdent,

@@ -54,6 +54,7 @@ impl Storage {
     }
 }
 
+/// Implements the storage traits of the `iceberg` crate.
 #[derive(Clone, Debug)]
 struct Adapter(Storage);
 
@@ -133,6 +134,7 @@ impl io::Storage for Adapter {
     }
 }
 
+/// Reads byte ranges of one file for the `iceberg` crate.
 struct Reader {
     storage: Storage,
     location: String,

@@ -13,6 +13,7 @@ use walkdir::WalkDir;
 
 use super::Listed;
 
+/// The path of a local file.
 pub(super) struct File(pub(super) PathBuf);
 
 fn parent(path: &Path) -> &Path {

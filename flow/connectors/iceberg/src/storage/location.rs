@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+/// A parsed location: a local path, or a bucket and a key.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Location<'a> {
     Local(&'a Path),

@@ -33,6 +33,7 @@ pub struct Listed {
     pub modified_ms: i64,
 }
 
+/// The local file or S3 object that a location names.
 enum Target {
     Local(local::File),
     S3(s3::Object),

@@ -32,6 +32,7 @@ pub(crate) struct Grant {
     scopes: Vec<Scope>,
 }
 
+/// The credentials and clients for the locations under one prefix.
 struct Scope {
     prefix: String,
     settings: Settings,
@@ -84,6 +85,7 @@ impl Grant {
     }
 }
 
+/// Provides S3 clients, and renews their credentials.
 pub(super) struct Buckets {
     grant: Mutex<Grant>,
     renewal: Option<Renewal>,
@@ -126,6 +128,7 @@ fn if_found<T>(result: object_store::Result<T>) -> Result<Option<T>> {
     }
 }
 
+/// An object's path, with the client of its bucket.
 pub(super) struct Object {
     store: AmazonS3,
     path: Path,

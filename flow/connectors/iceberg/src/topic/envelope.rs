@@ -22,6 +22,7 @@ const NEW_KEY: &[u8] = b"__debezium.newkey";
 const LACKS_VALUES: &str = "an update lacks large values that they may have changed; set REPLICA \
                             IDENTITY FULL on the source table";
 
+/// A change event whose values are not matched to columns yet.
 struct Envelope<'a> {
     op: &'a str,
     /// With its schema or database.
@@ -59,6 +60,7 @@ impl Source {
     }
 }
 
+/// Reads the change events of a topic, and caches their latest schema.
 pub(super) struct EnvelopeReader<'a> {
     section: &'a TableSink,
     gaps: Gaps<'a>,

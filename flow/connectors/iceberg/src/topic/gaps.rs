@@ -9,6 +9,7 @@ use super::Origin;
 pub(super) const OTHER_KEY: &str =
     "the records' key does not identify the rows that they have changed";
 
+/// Reports the gaps that single records reveal, without repeating its warnings.
 pub(super) struct Gaps<'a> {
     context: &'a Context,
     has_warned: Cell<bool>,

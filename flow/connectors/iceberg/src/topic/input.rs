@@ -12,11 +12,13 @@ use super::json::{Encoding, read_column};
 use super::registered::Decoded;
 use crate::schema::Layout;
 
+/// A row or a key, as JSON or as decoded values.
 pub(super) enum Input<'a> {
     Json(JsonRow<'a>),
     Typed(TypedRow<'a>),
 }
 
+/// The members of a JSON object, with the encoding of their values.
 pub(super) struct JsonRow<'a> {
     pub(super) members: Members<'a>,
     pub(super) encoding: Encoding<'a>,
@@ -24,6 +26,7 @@ pub(super) struct JsonRow<'a> {
     pub(super) described: &'a [NestedFieldRef],
 }
 
+/// The values of a record that was decoded with its schema.
 #[derive(Clone, Copy)]
 pub(super) struct TypedRow<'a> {
     pub(super) fields: &'a [Field],

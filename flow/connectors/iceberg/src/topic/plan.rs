@@ -12,6 +12,7 @@ use crate::commit::Properties;
 use crate::schema::{new_schema, optional, parse_type};
 use crate::write::Partitioning;
 
+/// The validated settings from which the connector creates its table.
 pub(super) struct Plan {
     pub(super) ident: TableIdent,
     pub(super) declared: Vec<NestedFieldRef>,

@@ -27,11 +27,13 @@ pub(super) struct Shape {
     decoder: Decoder,
 }
 
+/// The values of a record, with the shape of its schema.
 pub(super) struct Decoded {
     pub(super) shape: Rc<Shape>,
     pub(super) values: Vec<Value>,
 }
 
+/// A cache of the registry's schemas and their decoders.
 pub(super) struct Schemas {
     registry: Arc<dyn Registry>,
     by_id: HashMap<i32, Registered>,

@@ -28,6 +28,7 @@ const METADATA_COLUMNS: [&str; 7] = [
 /// So many later records are asked whether a new number can have a fraction.
 const LOOKAHEAD_MAX: usize = 1000;
 
+/// Creates the connector's table, evolves its schema, and stages rows in it.
 pub(super) struct Target {
     catalog: Catalog,
     plan: Plan,

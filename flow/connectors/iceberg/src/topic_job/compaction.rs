@@ -79,6 +79,7 @@ impl History {
     }
 }
 
+/// Watches a topic for compacted records that the connector has not read.
 pub(super) struct CompactionWatch<'a> {
     client: Arc<Client>,
     context: &'a Context,

@@ -57,6 +57,7 @@ fn time_of(record: &Record) -> i64 {
     record.timestamp.unwrap_or(i64::MIN)
 }
 
+/// Queues the records of each partition, and releases them in timestamp order.
 pub(super) struct Merge {
     queues: BTreeMap<i32, Queue>,
     /// The time of each queue's next record, and its partition.

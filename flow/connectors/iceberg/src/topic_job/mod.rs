@@ -61,6 +61,7 @@ struct Runtime<'a> {
     reader_options: ReaderOptions,
 }
 
+/// The state of the loop that stages a topic's records and commits them to the table.
 struct Drain<'a, 'b> {
     runtime: &'a mut Runtime<'b>,
     section: &'a TableSink,

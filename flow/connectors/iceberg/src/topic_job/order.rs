@@ -16,6 +16,7 @@ use super::recall::recall_keys;
 use crate::commit::Offsets;
 use crate::topic::TopicSink;
 
+/// Divides the merge of partitions into rounds, and tracks where each round starts.
 pub(super) struct Order {
     pub(super) merge: Merge,
     /// Where the current or the next round starts.

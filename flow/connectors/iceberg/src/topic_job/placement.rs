@@ -60,6 +60,7 @@ fn is_binary(key: &[u8]) -> bool {
         }
 }
 
+/// What the records so far show about the partitioning and the encoding of their keys.
 pub(super) struct Placement {
     partitions: u64,
     format: RecordFormat,

@@ -16,6 +16,7 @@ use crate::catalog::Table;
 use crate::commit::{Committer, LiveFile};
 use crate::files::Positions;
 
+/// Maps each key to the files and positions of its rows.
 pub(super) struct KeyIndex {
     database: Connection,
     /// The version of the table that it describes.

@@ -95,6 +95,7 @@ pub(super) struct Partitioner {
     fields: Vec<PartitionField>,
 }
 
+/// Computes one partition value from its source column.
 struct PartitionField {
     /// The index of the source column, and of its member in each struct on the way.
     path: Vec<usize>,

@@ -27,6 +27,7 @@ const RUN_BYTES: usize = 256 << 10;
 /// Each becomes a file.
 const PARTITIONS_MAX: usize = 10_000;
 
+/// Buffers packed rows by partition, and spills them to a temporary file.
 #[derive(Default)]
 pub(super) struct Spool {
     /// The index in `partitions`, by encoded partition values.

@@ -18,6 +18,7 @@ const ENTRY_BYTES: usize = 128;
 const MISSING_ROW: &str = "the row is missing, and the update lacks large values that it did not \
                            change; set REPLICA IDENTITY FULL on the source table";
 
+/// Buffers the last change of each key until the next commit.
 pub(super) struct Upserts {
     /// The indexes of the key columns.
     key: Vec<usize>,
@@ -29,6 +30,7 @@ pub(super) struct Upserts {
     pub(super) times: KeyTimes,
 }
 
+/// The staged row of a key, with the columns that it inherits from an earlier row.
 struct NewRow {
     encoded: Box<[u8]>,
     inherited: Option<Box<Inherited>>,

@@ -62,6 +62,7 @@ pub struct TableWriter {
     pub(crate) arrival: Option<Arrival>,
 }
 
+/// The schema and partition spec of the table on which staged changes are based.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Basis {
     schema_id: i32,

@@ -15,6 +15,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Client properties, under the names of librdkafka or of the Java client.
 pub(crate) type ClientOptions = BTreeMap<String, Text>;
 
+/// The key `security` of a `kafka` section.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Tls {
@@ -24,6 +25,7 @@ pub(crate) struct Tls {
     ssl_ca: Option<Pem>,
 }
 
+/// A certificate or a key, as a file name or as text.
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Pem {

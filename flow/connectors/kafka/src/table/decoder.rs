@@ -11,6 +11,7 @@ use super::layout::{Layout, Metadata, Part};
 /// A record and the header of its batch.
 pub(super) type Entry<'a> = (Record<'a>, &'a BatchHeader);
 
+/// The rows of some records with their offsets, and the records that could not be decoded.
 #[derive(Default)]
 pub(super) struct Decoded {
     pub(super) rows: Vec<Row>,
@@ -32,6 +33,7 @@ impl Decoded {
     }
 }
 
+/// Builds rows from the keys, values and metadata of records.
 pub(super) struct RecordDecoder {
     key: Option<Decoder>,
     /// The column of each key field, and whether the value holds it too.

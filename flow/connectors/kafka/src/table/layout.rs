@@ -8,6 +8,7 @@ use flow_sql::{DERIVED_KEY, ROW_PER_RECORD};
 
 use super::registry;
 
+/// A metadata column of a Kafka table.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Metadata {
     Topic,
@@ -96,6 +97,7 @@ pub(super) struct Part {
     pub(super) is_row: bool,
 }
 
+/// Assigns the columns of a table to the key, the value and the metadata of its records.
 pub(super) struct Layout {
     pub(super) key: Option<Part>,
     pub(super) value: Part,

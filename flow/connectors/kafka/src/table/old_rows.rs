@@ -16,6 +16,7 @@ const CONNECTOR: &[u8] = b"postgresql";
 /// How the changes of `postgres-source` start their `source`. They list the columns that they have.
 const OWN_SOURCE: &[u8] = br#""source":{"connector":"postgresql","name":"#;
 
+/// Detects delete events whose old row lacks columns that the job uses.
 pub(super) struct OldRowCheck {
     value: Decoder,
     key: Decoder,

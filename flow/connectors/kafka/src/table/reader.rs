@@ -41,6 +41,7 @@ pub(super) enum Event {
     Failed(Error),
 }
 
+/// How far one partition has been fetched ahead of the job.
 struct Window {
     number: usize,
     /// Fetched and not yet read by the job.
@@ -50,6 +51,7 @@ struct Window {
     stop_offset: i64,
 }
 
+/// The state of the task that fetches records for a source.
 pub(super) struct Reader {
     client: Arc<Client>,
     scan: Scan,

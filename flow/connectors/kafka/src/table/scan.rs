@@ -15,6 +15,7 @@ use super::{list, topic_name};
 
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(30);
 
+/// The option `topic` or `topic-pattern`.
 #[derive(Clone)]
 pub(super) enum Topics {
     List(Vec<String>),
@@ -135,6 +136,7 @@ impl Bound {
     }
 }
 
+/// The validated options for reading a table.
 #[derive(Clone)]
 pub(super) struct Scan {
     pub(super) topics: Topics,

@@ -64,6 +64,7 @@ impl PartEncoder {
     }
 }
 
+/// Encodes rows as the keys and values of records.
 struct RecordEncoder {
     key: Option<PartEncoder>,
     value: PartEncoder,
@@ -155,6 +156,7 @@ impl Destinations {
     }
 }
 
+/// The sink of a `kafka` or `upsert-kafka` table.
 pub(crate) struct KafkaSink {
     /// One for each thread.
     encoders: Vec<RecordEncoder>,

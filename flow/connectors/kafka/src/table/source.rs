@@ -32,6 +32,7 @@ const RENEWAL_INTERVAL_MS: u64 = 3_600_000;
 /// Fewer records are decoded faster than another thread wakes up.
 const PARALLEL_RECORDS_MIN: usize = 256;
 
+/// The fetched records and the read position of one partition.
 struct Partition {
     split: Split,
     /// Each with the leader epochs of its offsets.
@@ -65,6 +66,7 @@ struct GroupCommit {
     last: Instant,
 }
 
+/// The source of a `kafka` or `upsert-kafka` table.
 pub(crate) struct KafkaSource {
     partitions: Vec<Partition>,
     events: Receiver<Event>,

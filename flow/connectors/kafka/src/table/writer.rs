@@ -11,6 +11,7 @@ use tokio::runtime::Handle;
 
 use crate::client::{self as kafka, Spread, TopicWriter};
 
+/// The validated options for writing a table.
 #[derive(Clone, Copy)]
 pub(super) struct WriterOptions {
     topic: kafka::WriterOptions,

@@ -25,6 +25,7 @@ pub(super) enum Verb {
     Delete,
 }
 
+/// Where the parts of one action are in the buffer of all actions.
 struct Spans {
     lines: Range<usize>,
     target: Range<usize>,
@@ -40,6 +41,7 @@ pub struct Actions {
     spans: Vec<Spans>,
 }
 
+/// One action of a bulk request, borrowed from its buffer.
 #[derive(Clone, Copy)]
 pub(super) struct Action<'a> {
     pub(super) lines: &'a [u8],

@@ -11,6 +11,7 @@ use flow_state::Result;
 
 use crate::bulk::Operation;
 
+/// Encodes rows as JSON documents.
 pub(super) struct Documents {
     encoder: Encoder,
     is_version_8: bool,

@@ -15,6 +15,7 @@ use super::document::Documents;
 use super::naming::{DocumentId, IndexName};
 use crate::bulk::{Actions, Client};
 
+/// The sink of an Elasticsearch or OpenSearch table.
 pub(crate) struct SearchSink {
     name: String,
     runtime: Handle,

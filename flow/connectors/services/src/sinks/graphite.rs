@@ -23,6 +23,7 @@ pub struct Graphite {
     metric_path: String,
 }
 
+/// The writer that sends lines over a connection to carbon.
 struct Carbon<'a> {
     socket: TcpStream,
     name: String,

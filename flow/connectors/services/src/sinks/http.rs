@@ -34,6 +34,7 @@ pub struct Http {
     _interval: Option<Span>,
 }
 
+/// The writer that sends each record as a request.
 struct Requests<'a> {
     context: &'a Context,
     client: Client,

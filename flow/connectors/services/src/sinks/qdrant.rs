@@ -24,6 +24,7 @@ pub struct Qdrant {
     api_key: Option<Text>,
 }
 
+/// The JSON form of a point in a record.
 #[derive(Deserialize)]
 struct Point {
     collection_name: String,
@@ -32,6 +33,7 @@ struct Point {
     payload: Option<Map<String, Value>>,
 }
 
+/// The id of a point.
 #[derive(Deserialize)]
 #[serde(untagged, expecting = "`id` must be an unsigned integer or a UUID")]
 enum Id {
@@ -39,6 +41,7 @@ enum Id {
     Uuid(String),
 }
 
+/// The vector of a point, or its named vectors.
 #[derive(Deserialize)]
 #[serde(
     untagged,

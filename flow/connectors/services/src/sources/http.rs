@@ -51,6 +51,7 @@ pub struct Http {
     websocket_config: WebSocket,
 }
 
+/// The key `websocket_config` of an `http` section.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct WebSocket {

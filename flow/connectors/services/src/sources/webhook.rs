@@ -51,6 +51,7 @@ pub struct Webhook {
     output_uri: OutputUri,
 }
 
+/// Which part of the request's URI a record includes.
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum OutputUri {

@@ -19,6 +19,7 @@ use slots::Slot;
 
 const PENDING: i64 = -1;
 
+/// The operator of `MATCH_RECOGNIZE`.
 pub(super) struct Matcher {
     pattern: Pattern,
     /// For each reference.

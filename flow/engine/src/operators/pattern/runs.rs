@@ -97,6 +97,7 @@ fn bytes(value: &Value) -> usize {
     size_of::<Value>() + value.as_bytes().len() + elements.chain(entries).sum::<usize>()
 }
 
+/// The partial and the complete matches of one key.
 #[derive(Default)]
 pub(super) struct Runs {
     pub(super) next_number: i64,

@@ -13,6 +13,7 @@ use flow_plan::{Reference, Summary};
 
 use crate::operators::{Accumulators, Result, Scope};
 
+/// Maintains the value of one reference while a match grows.
 pub(super) struct Slot {
     reference: Reference,
     accumulators: Accumulators,

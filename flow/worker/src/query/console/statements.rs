@@ -45,6 +45,7 @@ impl From<flow_state::Error> for Stop {
     }
 }
 
+/// The state of one console request, with the rows and bytes that count against its limits.
 struct Run<'a> {
     console: &'a Console,
     engine: Engine,

@@ -27,6 +27,7 @@ use scan::TopicScan;
 const SAMPLE_RECORDS: usize = 1000;
 const ADVICE: &str = "or repeat the query in this session, which now infers one";
 
+/// A topic as queries read it.
 pub(super) struct TopicTable {
     pub(super) records: Arc<Records>,
     pub(super) topic: String,

@@ -18,6 +18,7 @@ use crate::query::spans::{Narrowing, Rounds, Span};
 /// Each lower bound on time costs a request to each leader. Only the earliest ones are looked up.
 const TIME_LOOKUPS_MAX: usize = 8;
 
+/// The state of one query's scan of a topic.
 pub(super) struct TopicScan {
     table: Arc<TopicTable>,
     columns: Vec<usize>,

@@ -31,6 +31,7 @@ pub(super) struct Alteration<'a> {
     pub(super) is_unknown: bool,
 }
 
+/// One change of a column in an `ALTER TABLE` statement.
 enum Edit<'a> {
     Add(Words<'a>),
     Drop(&'a str),

@@ -14,6 +14,7 @@ pub(super) struct Cascade {
     trigger: Trigger,
 }
 
+/// The change of a parent row that sets off a foreign key's action.
 #[derive(Clone, Copy)]
 enum Trigger {
     Delete,

@@ -25,6 +25,7 @@ const SYSTEM_DATABASES: [&str; 4] = ["mysql", "sys", "information_schema", "perf
 const TABLES: &str = "SELECT table_schema, table_name FROM information_schema.tables \
     WHERE table_type IN ('BASE TABLE', 'SYSTEM VERSIONED')";
 
+/// The stored definition of a captured table.
 #[derive(Default, Serialize, Deserialize)]
 struct Table {
     names: Names,
@@ -38,6 +39,7 @@ struct Table {
     ancestry: Ancestry,
 }
 
+/// Keeps the definitions of the captured tables in step with the log.
 pub(super) struct Catalog<'a> {
     pub(super) session: Session,
     pub(super) request: &'a Request,

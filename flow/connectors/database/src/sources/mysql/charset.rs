@@ -24,6 +24,7 @@ const EUC_TRIPLE: Form = &[0x8f..=0x8f, 0xa1..=0xfe, 0xa1..=0xfe];
 /// Those of the Basic Multilingual Plane. The other planes follow a formula.
 const GB18030_QUADRUPLE: Form = &[0x81..=0x84, 0x30..=0x39, 0x81..=0xfe, 0x30..=0x39];
 
+/// How the bytes of a text column are decoded.
 #[derive(Default)]
 pub(super) enum Charset {
     Binary,
@@ -35,6 +36,7 @@ pub(super) enum Charset {
     Listed(Characters),
 }
 
+/// The server's mapping from the codes of a character set to Unicode.
 pub(super) struct Characters {
     /// By their bytes as a big-endian number.
     by_code: BTreeMap<u32, char>,

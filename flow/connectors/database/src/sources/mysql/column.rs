@@ -9,6 +9,7 @@ pub(super) const BINARY: &str = "binary";
 /// Those of an ENUM or SET. One is none while it is unknown, see `Session::find_labels`.
 pub(super) type Labels = Vec<Option<String>>;
 
+/// A column's SQL type, with the parameters that affect its values.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Type {
@@ -54,6 +55,7 @@ pub(super) enum Filling {
     Expression,
 }
 
+/// The definition of one column.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Column {
     pub(super) name: String,

@@ -116,6 +116,7 @@ impl MySqlCapture {
     }
 }
 
+/// The connections and the decoder through which a capture reads MySQL or MariaDB.
 struct MySql<'a> {
     stream: Stream,
     decoder: Decoder<'a>,

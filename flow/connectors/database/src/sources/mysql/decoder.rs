@@ -22,6 +22,7 @@ use crate::capture::{Change, Demand, Notice, Origin, Progress};
 /// A table gets a new number each time that the server opens it.
 const TABLES_MAX: usize = 4096;
 
+/// The transaction whose events are being decoded.
 struct Transaction {
     gtid: Option<Gtid>,
     scope: Scope,
@@ -46,6 +47,7 @@ struct Mapped {
     projection: Option<Projection>,
 }
 
+/// Converts binary log events to changes, and advances the position.
 pub(super) struct Decoder<'a> {
     pub(super) catalog: Catalog<'a>,
     pub(super) position: Position,

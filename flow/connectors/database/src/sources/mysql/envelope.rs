@@ -43,6 +43,7 @@ pub(super) fn records(connector: &str, changes: &[Change]) -> Vec<Record> {
     records
 }
 
+/// Writes the changes of one table as JSON envelopes.
 struct Encoder<'a> {
     layout: &'a Arc<Layout>,
     /// The name of each column as JSON with a colon, and its kind.

@@ -48,6 +48,7 @@ pub(super) enum Scope {
     Prepared,
 }
 
+/// A logged statement, with the session settings that are needed to parse it.
 pub(super) struct Query<'a> {
     pub(super) database: Cow<'a, str>,
     pub(super) text: &'a [u8],
@@ -56,6 +57,7 @@ pub(super) struct Query<'a> {
     pub(super) collation: u64,
 }
 
+/// A binary log event, reduced to what the decoder needs.
 pub(super) enum Event<'a> {
     /// The log goes on at this place.
     Rotate(Place),

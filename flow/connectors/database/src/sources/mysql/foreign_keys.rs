@@ -13,6 +13,7 @@ use super::statement::Effect;
 use super::tokens::Words;
 use crate::capture::Names;
 
+/// What a foreign key does to the child rows of a changed parent.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Action {
@@ -20,6 +21,7 @@ pub(super) enum Action {
     Set,
 }
 
+/// The definition of one foreign key.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct ForeignKey {
     /// None if a statement has left it to the server.
@@ -61,6 +63,7 @@ impl ForeignKey {
     }
 }
 
+/// The foreign keys and columns of a table, as far as the user may see them.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Definition {
     pub(super) keys: Vec<ForeignKey>,
@@ -94,6 +97,7 @@ impl Definition {
     }
 }
 
+/// One of the tables from which a cascade can reach a captured table.
 #[derive(Serialize, Deserialize)]
 struct Member {
     names: Names,

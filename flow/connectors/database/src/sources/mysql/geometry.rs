@@ -14,6 +14,7 @@ const TYPES: [&str; 7] = [
     "GeometryCollection",
 ];
 
+/// A decoded geometry, as the parts of its GeoJSON object.
 struct Shape {
     name: &'static str,
     /// The name of the member that holds `content`.

@@ -44,6 +44,7 @@ pub(super) fn text(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(writer.out)
 }
 
+/// Builds the text of a JSON value, up to a size limit.
 struct Writer {
     out: Vec<u8>,
     bytes_max: usize,

@@ -124,6 +124,7 @@ impl Source for MySql {
     }
 }
 
+/// The consumer that sends captured changes to the connector's topic.
 struct Topic<'a> {
     connector: &'a str,
     has_several_tables: bool,

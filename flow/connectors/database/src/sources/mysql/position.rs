@@ -94,6 +94,7 @@ pub(super) struct Partial {
     pub(super) rows: u64,
 }
 
+/// The stored position of a reader in the binary log.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Position {
     /// The server that `place` refers to.

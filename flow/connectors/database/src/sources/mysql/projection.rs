@@ -12,6 +12,7 @@ use super::session::Session;
 use super::value::{Raw, kind};
 use crate::capture::{self, Demand, Image, Layout, Names, Request};
 
+/// Selects and decodes the columns that the consumer has requested.
 pub(super) struct Projection {
     pub(super) layout: Arc<Layout>,
     pub(super) columns: Vec<Column>,

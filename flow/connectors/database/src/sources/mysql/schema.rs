@@ -24,6 +24,7 @@ pub(super) const CONSTRAINTS: [&str; 12] = [
     "VECTOR INDEX",
 ];
 
+/// The columns and the key of a table.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Schema {
     pub(super) columns: Vec<Column>,

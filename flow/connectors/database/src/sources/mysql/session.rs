@@ -40,6 +40,7 @@ pub(super) fn sql_name(names: &Names) -> String {
     names.each_ref().map(|name| quote(name)).join(".")
 }
 
+/// A query connection, with the server's variables and character sets.
 pub(super) struct Session {
     pub(super) connection: Conn,
     pub(super) dialect: Dialect,

@@ -65,6 +65,7 @@ pub(super) async fn free_server_id(
     Ok(None)
 }
 
+/// The events of a replication connection, with a timeout for a silent server.
 pub(super) struct Stream {
     events: BinlogStream,
     silence: Duration,

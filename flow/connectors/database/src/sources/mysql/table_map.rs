@@ -37,6 +37,7 @@ pub(super) mod code {
     pub(crate) const GEOMETRY: u8 = 255;
 }
 
+/// The length of a logged value: fixed, or given by a prefix of so many bytes.
 #[derive(Clone, Copy, PartialEq)]
 enum Size {
     Fixed(usize),
@@ -156,6 +157,7 @@ impl TableMap {
     }
 }
 
+/// The kind of change in a rows event.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Operation {
     Insert,

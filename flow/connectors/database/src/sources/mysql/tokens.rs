@@ -11,6 +11,7 @@ use crate::capture::Names;
 /// What lies in deeper parentheses is left out.
 const DEPTH_MAX: usize = 16;
 
+/// A token of a statement, or a parenthesized group of tokens.
 #[derive(Debug, PartialEq)]
 pub(super) enum Token {
     /// A keyword, a name or a number.

@@ -55,6 +55,7 @@ pub(super) struct Key {
     pub(super) columns: Vec<String>,
 }
 
+/// A column as the catalog describes it.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Column {
     pub(super) number: i16,
@@ -82,6 +83,7 @@ pub(super) struct Column {
     pub(super) is_respelled: bool,
 }
 
+/// A table that stores rows of a published table, as the catalog describes it.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Partition {
     pub(super) name: String,

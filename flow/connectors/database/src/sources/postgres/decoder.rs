@@ -19,6 +19,7 @@ use super::typed_rows::{RowMessage, TypedRows};
 /// From 1970 to PostgreSQL's epoch.
 const EPOCH_MS: i64 = 946_684_800_000;
 
+/// The transaction whose messages are being decoded.
 struct Transaction {
     id: u32,
     commit_lsn: u64,
@@ -42,6 +43,7 @@ struct Table {
     is_replaced: bool,
 }
 
+/// Converts replication messages to records, and advances the position.
 pub(super) struct Decoder<'a> {
     session: &'a Session<'a>,
     /// The types that are not built in.

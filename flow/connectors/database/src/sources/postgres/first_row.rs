@@ -24,6 +24,7 @@ pub(super) struct FirstRow {
     pending: Option<(Verdict, u64)>,
 }
 
+/// Whether a new partition is known to have kept its first row.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Verdict {

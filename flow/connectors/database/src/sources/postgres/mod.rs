@@ -49,6 +49,7 @@ pub struct Postgres {
     on_unsent_change: Option<Policy>,
 }
 
+/// The stored position of a reader in the write-ahead log.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 struct Position {
     /// All transactions that committed before this LSN are in the topic.

@@ -45,6 +45,7 @@ struct Publication {
     names: BTreeSet<Names>,
 }
 
+/// Watches the catalog for changes of tables that replication does not send.
 pub(super) struct Monitor<'a> {
     session: &'a Session<'a>,
     pub(super) reader: CatalogReader<'a>,

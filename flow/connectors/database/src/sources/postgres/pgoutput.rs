@@ -11,6 +11,7 @@ pub(super) enum Datum<'a> {
 
 pub(super) type Tuple<'a> = Vec<Datum<'a>>;
 
+/// A column in a `Relation` message.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Attribute {
     pub(super) name: String,
@@ -32,6 +33,7 @@ pub(super) struct Relation {
     pub(super) columns: Vec<Attribute>,
 }
 
+/// A decoded `pgoutput` message.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Message<'a> {
     Relation(Relation),
@@ -55,6 +57,7 @@ pub(super) enum Message<'a> {
     Other,
 }
 
+/// The unread bytes of a message.
 struct Cursor<'a>(&'a [u8]);
 
 impl<'a> Cursor<'a> {

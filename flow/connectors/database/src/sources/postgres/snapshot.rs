@@ -132,6 +132,7 @@ async fn lock(session: &Session<'_>, table: &Description) -> Result<()> {
     row.get::<_, bool>(0).then_some(()).ok_or_else(outdated)
 }
 
+/// What all tables of one snapshot share.
 struct Reading<'a> {
     session: &'a Session<'a>,
     position: Position,

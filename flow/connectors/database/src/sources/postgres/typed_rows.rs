@@ -284,6 +284,7 @@ impl<'a> TypedRows<'a> {
     }
 }
 
+/// A primary key column, by which a snapshot is divided into chunks.
 pub(super) struct KeyColumn {
     pub(super) name: String,
     pub(super) is_integer: bool,

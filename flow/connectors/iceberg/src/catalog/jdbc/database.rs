@@ -19,6 +19,7 @@ fn sqlite_path(properties: &Options) -> Option<PathBuf> {
     Some(name.trim_start_matches("file:").split('?').next()?.into())
 }
 
+/// The address of the database that holds a catalog.
 pub(super) enum Database {
     Postgres(Box<postgres::Server>),
     MySql(mysql::Server),
@@ -71,6 +72,7 @@ impl Database {
     }
 }
 
+/// An open connection to the database of a catalog.
 pub(super) enum Connection {
     Postgres(tokio_postgres::Client),
     MySql(mysql_async::Conn),

@@ -25,6 +25,7 @@ const INSERT: &str = "INSERT INTO iceberg_tables
     (metadata_location, catalog_name, table_namespace, table_name) VALUES (?, ?, ?, ?)";
 const IS_TABLE: &str = "catalog_name = ? AND table_namespace = ? AND table_name = ?";
 
+/// A catalog that keeps the location of each table's metadata in a database.
 pub(super) struct Jdbc {
     name: String,
     database: Database,

@@ -21,6 +21,7 @@ use crate::storage::{Grant, Renewal, Storage};
 
 type Properties = BTreeMap<String, String>;
 
+/// The response of the `config` endpoint.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct ServerConfig {
@@ -28,6 +29,7 @@ struct ServerConfig {
     overrides: Properties,
 }
 
+/// The response that describes a table.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
 struct Loaded {
@@ -37,12 +39,14 @@ struct Loaded {
     storage_credentials: Option<Vec<Credential>>,
 }
 
+/// Storage credentials that the catalog issues for the locations under a prefix.
 #[derive(Deserialize)]
 struct Credential {
     prefix: String,
     config: Properties,
 }
 
+/// The client of a REST catalog.
 pub(super) struct Rest {
     uri: Url,
     own_properties: Options,

@@ -35,6 +35,7 @@ fn new_client(url: &Url) -> Result<Client> {
     client.map_err(Error::unavailable("cannot create an HTTP client"))
 }
 
+/// An HTTP response of the catalog.
 pub(super) struct Reply {
     pub(super) status: u16,
     /// Who has sent it, for messages.
@@ -108,6 +109,7 @@ impl Reply {
     }
 }
 
+/// A bearer token, with the time at which it is renewed.
 struct Token {
     value: String,
     renew_at: Option<Instant>,
@@ -165,6 +167,7 @@ impl Login {
     }
 }
 
+/// Sends authenticated requests to a catalog.
 pub(super) struct Session {
     client: OnceCell<Client>,
     headers: HeaderMap,

@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+/// A position in JSON text.
 pub(super) struct Cursor<'a> {
     text: &'a str,
     at: usize,

@@ -22,6 +22,7 @@ use crate::files::packed::{put_bytes, put_group, put_value};
 use crate::schema::{conform, conform_primitive};
 use cursor::{Cursor, Label};
 
+/// The fast path from JSON records to packed rows of one schema.
 #[derive(Default)]
 pub(super) struct Shortcut {
     /// What `row` and `origin` were made for.
@@ -42,12 +43,14 @@ struct Object {
     successors: Vec<usize>,
 }
 
+/// Packs the JSON value of one field.
 struct Reader {
     field: NestedFieldRef,
     label: Label,
     shape: Shape,
 }
 
+/// The type of a field, as far as the fast path supports it.
 enum Shape {
     Primitive(PrimitiveType),
     Struct(Object),

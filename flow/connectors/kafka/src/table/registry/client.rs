@@ -29,6 +29,7 @@ pub(super) enum Endpoint {
     Cluster(ClusterConfig),
 }
 
+/// How the registry is reached: over HTTP, or through the brokers.
 enum Connection {
     Http(RegistryClient),
     Cluster(Client),

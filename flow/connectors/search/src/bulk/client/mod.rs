@@ -80,6 +80,7 @@ impl Settings {
     }
 }
 
+/// The body of a bulk response.
 #[derive(Default, Deserialize)]
 struct Response {
     #[serde(default)]
@@ -87,12 +88,14 @@ struct Response {
     error: Option<Cause>,
 }
 
+/// The entry of one action in a bulk response.
 #[derive(Deserialize)]
 struct Item {
     #[serde(rename = "index", alias = "create", alias = "update", alias = "delete")]
     outcome: Outcome,
 }
 
+/// The status of one action, with the document's new version.
 #[derive(Deserialize)]
 pub(super) struct Outcome {
     pub(super) status: u16,
@@ -103,6 +106,7 @@ pub(super) struct Outcome {
     error: Option<Cause>,
 }
 
+/// An error as the cluster reports it.
 #[derive(Default, Deserialize)]
 struct Cause {
     r#type: String,

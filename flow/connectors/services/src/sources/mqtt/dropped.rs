@@ -22,6 +22,7 @@ pub(super) enum OnDropped {
     Ignore,
 }
 
+/// Watches the broker's count of dropped messages.
 pub(super) struct DroppedCount {
     policy: OnDropped,
     last: Option<u64>,

@@ -34,11 +34,13 @@ impl Sequences {
     }
 }
 
+/// The response to a request for stream information.
 #[derive(Deserialize)]
 struct Response {
     state: State,
 }
 
+/// The first sequence number of a stream, and the deleted ones after it.
 #[derive(Default, Deserialize)]
 struct State {
     first_seq: u64,
@@ -49,6 +51,7 @@ struct State {
     deleted: Vec<u64>,
 }
 
+/// Fetches and caches the deleted sequence numbers of a stream.
 pub(super) struct Deletions {
     context: jetstream::Context,
     subject: String,

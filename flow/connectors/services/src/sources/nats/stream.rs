@@ -31,6 +31,7 @@ const OVERDUE_INTERVALS: u32 = 10;
 /// The messages that share one check for gaps.
 const BATCH_MESSAGES: usize = 500;
 
+/// The stored position of the connector in its stream.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 struct Position {
     /// When the stream was created, in Unix seconds.
@@ -68,6 +69,7 @@ impl Position {
     }
 }
 
+/// Reads a stream from the stored position, and reports gaps.
 pub(super) struct StreamReader<'a> {
     section: &'a Nats,
     context: &'a Context,

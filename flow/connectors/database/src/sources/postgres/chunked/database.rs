@@ -47,6 +47,7 @@ pub(super) struct Committed {
     pub(super) is_finished: AtomicBool,
 }
 
+/// The connections and the decoder through which a capture reads PostgreSQL.
 pub(super) struct Postgres<'a> {
     session: &'a Session<'a>,
     request: &'a Request,

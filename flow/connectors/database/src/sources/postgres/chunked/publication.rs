@@ -16,6 +16,7 @@ const TABLES: &str = "SELECT c.oid, nspname::text, relname::text, pg_has_role(re
     FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = relnamespace
     WHERE relkind IN ('r', 'p') AND relpersistence <> 't' AND c.oid >= 16384 ORDER BY c.oid";
 
+/// A table that may belong in the publication.
 struct Table {
     oid: u32,
     names: Names,

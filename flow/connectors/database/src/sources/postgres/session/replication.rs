@@ -22,6 +22,7 @@ const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 const DEFAULT_PORT: u16 = 5432;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// A replication client, with its TLS tunnel if the connection is encrypted.
 pub(crate) struct Replication {
     /// Takes commands until it is started.
     pub(crate) client: ReplicationClient,
