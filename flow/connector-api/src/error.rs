@@ -12,7 +12,8 @@ pub enum Error {
     /// The runtime opens the connector again after a pause.
     #[error("{0}")]
     Unavailable(String),
-    /// The same, and the other system has asked for a pause of at least this length.
+    /// The runtime opens the connector again, after at least the pause that the other system has
+    /// requested.
     #[error("{0}")]
     Throttled(String, std::time::Duration),
     /// The destination refuses a record of the batch. The runtime finds out which.
@@ -24,7 +25,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// For `map_err` on an operation that may succeed later.
+    /// Returns a function for `map_err` on an operation that may succeed later.
     pub fn unavailable<E: std::error::Error + 'static>(
         what: impl std::fmt::Display,
     ) -> impl FnOnce(E) -> Self {

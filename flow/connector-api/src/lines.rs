@@ -9,7 +9,7 @@ pub type Line = Result<Vec<u8>, String>;
 
 /// Splits chunks of bytes into lines, and keeps the incomplete last line.
 pub struct Lines {
-    /// None for any line end: LF, CRLF or CR.
+    /// The finder of the delimiter, or `None` for any line end: LF, CRLF or CR.
     delimiter: Option<Finder<'static>>,
     buffer: Vec<u8>,
     /// No delimiter starts before this byte of the buffer.

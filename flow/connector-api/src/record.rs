@@ -8,7 +8,7 @@ pub const RECORD_BYTES_MAX: usize = 16 << 20;
 pub struct Record {
     /// Its key.
     pub key: Option<Vec<u8>>,
-    /// None in a tombstone.
+    /// The record's value, or `None` in a tombstone.
     pub value: Option<Vec<u8>>,
     /// Names may repeat.
     pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
@@ -27,7 +27,7 @@ impl Record {
         }
     }
 
-    /// The same record with another value.
+    /// Returns a copy of the record with another value.
     pub fn with_value(&self, value: Option<Vec<u8>>) -> Self {
         Self {
             key: self.key.clone(),

@@ -32,7 +32,7 @@ impl Batching {
 
 /// The transformed records of a range of offsets.
 pub struct Batch<'a> {
-    /// Their partition.
+    /// The partition of the records.
     pub partition: i32,
     /// Where the previous batch of the partition ended.
     pub from: i64,

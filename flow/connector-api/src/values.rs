@@ -87,7 +87,7 @@ impl TryFrom<Value> for Size {
 }
 
 impl Size {
-    /// As the size of a fetch.
+    /// Converts an optional size to the byte limit of a fetch.
     pub fn fetch_bytes(size: Option<Self>) -> i32 {
         size.map_or(1 << 20, |size| size.0.clamp(1, 64 << 20) as i32)
     }

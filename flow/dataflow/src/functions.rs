@@ -44,7 +44,7 @@ struct Function {
     is_fallible: bool,
     arguments: Encoder,
     result: Decoder,
-    /// None until the job starts, and after a fault.
+    /// The running instance; `None` until the job starts, and after a fault.
     instance: Mutex<Option<Instance>>,
 }
 
@@ -105,7 +105,7 @@ pub struct Declarations<'a> {
 }
 
 impl<'a> Declarations<'a> {
-    /// For the script with this name and text.
+    /// Starts to collect the functions of the script with this name and text.
     pub fn new(file: &'a str, text: &'a str) -> Self {
         Self {
             file,
@@ -126,7 +126,7 @@ impl<'a> Declarations<'a> {
         self
     }
 
-    /// Those that it has called.
+    /// Returns the Java and PyFlink functions that the script has called.
     pub fn flink_functions(&self) -> FlinkFunctions {
         self.binder.borrow().functions.clone()
     }

@@ -16,7 +16,7 @@ const DEPTH_MAX: usize = 16;
 /// A file, by its path from the dataflow's directory.
 #[derive(Clone, Copy)]
 pub(crate) struct Origin<'a> {
-    /// As messages show it.
+    /// The file's name, as messages show it.
     pub(crate) file: &'a str,
     pub(crate) directory: &'a Path,
     pub(crate) text: &'a str,
@@ -31,7 +31,7 @@ pub(crate) struct Code {
     pub(crate) source: Source,
     /// The function's name, if the source has several that could be meant.
     pub(crate) name: Option<String>,
-    /// As its package declares it.
+    /// The kind of operator, as its package declares it.
     pub(crate) operator: Option<String>,
     pub(crate) dependencies: Dependencies,
 }

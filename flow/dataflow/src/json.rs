@@ -62,7 +62,7 @@ fn has_lone_surrogate(text: &str) -> bool {
 /// Converts between records and the JSON that operators get and return.
 pub(crate) struct Converter<'a> {
     pub(crate) definitions: &'a Definitions,
-    /// From a record to an operator.
+    /// Whether values go from a record to an operator.
     pub(crate) reads: bool,
 }
 

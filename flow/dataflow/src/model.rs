@@ -57,7 +57,7 @@ impl Codec {
 pub(crate) struct Topic {
     pub(crate) id: String,
     pub(crate) name: String,
-    /// Without one, records are written without keys.
+    /// The codec of keys; without one, records are written without keys.
     pub(crate) key: Option<Codec>,
     pub(crate) value: Codec,
     pub(crate) start: Option<Start>,
@@ -70,7 +70,7 @@ pub(crate) enum Input {
     Schedule { name: String, cron: String },
 }
 
-/// In milliseconds.
+/// The window of a service, with all times in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Window {
     pub(crate) size: i64,
@@ -85,7 +85,7 @@ pub(crate) struct Service {
     pub(crate) name: String,
     pub(crate) language: Language,
     pub(crate) program: Program,
-    /// In Rust, one for each step.
+    /// The Rust signature of each step.
     pub(crate) signatures: Vec<Signature>,
     pub(crate) inputs: Vec<Input>,
     /// The topic of each of the program's sinks; none for `no-target`.
@@ -99,7 +99,7 @@ pub(crate) struct Service {
 pub(crate) struct State {
     /// The service that writes it.
     pub(crate) service: usize,
-    /// As it is declared.
+    /// The state's name, as it is declared.
     pub(crate) name: String,
     /// Its name in queries from outside, which is unique in the dataflow.
     pub(crate) table: String,

@@ -15,7 +15,7 @@ pub(crate) const NUMBERS: [&str; 10] = [
 const RESERVED: [&str; 6] = ["String", "Vec", "Option", "Result", "Self", "Bytes"];
 const ALIAS_DEPTH_MAX: usize = 64;
 
-/// It displays as Rust.
+/// A type of a dataflow, which displays as Rust.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Type {
     Null,
@@ -72,9 +72,9 @@ impl fmt::Display for Type {
 /// A property of an object, or a variant of an enum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Member {
-    /// In operators.
+    /// The member's name in operators.
     pub(crate) name: String,
-    /// In the JSON that is written.
+    /// The member's name in the JSON that is written.
     pub(crate) written: String,
     /// The names under which it is read.
     pub(crate) read: Vec<String>,
@@ -85,7 +85,7 @@ pub(crate) struct Member {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Definition {
     Alias(Type),
-    /// In the order of their names, which is that of SDF's output.
+    /// The members of an object, in the order of their names, which is that of SDF's output.
     Object(Vec<Member>),
     Enum {
         variants: Vec<Member>,
@@ -93,7 +93,7 @@ pub(crate) enum Definition {
     },
 }
 
-/// By their names in Rust.
+/// The named types, by their names in Rust.
 pub(crate) type Definitions = BTreeMap<String, Definition>;
 
 /// The name of a field, a column or a state in operators and in SQL.
@@ -144,7 +144,7 @@ pub(crate) struct Resolver<'a> {
     pub(crate) file: &'a str,
     /// The file's `types`.
     pub(crate) declared: &'a [(Text, TypeDefinition)],
-    /// Those of its imports, to which its own are added.
+    /// The definitions of the document's imports, to which its own are added.
     pub(crate) definitions: &'a mut Definitions,
 }
 

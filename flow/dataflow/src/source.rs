@@ -19,7 +19,7 @@ pub(crate) struct Source {
 #[derive(Clone, Debug)]
 pub(crate) struct Signature {
     pub(crate) parameters: Vec<Type>,
-    /// Without its `Result`.
+    /// The result's type, without its `Result`.
     pub(crate) result: Type,
     /// The key among the parameters, without its `Option`.
     pub(crate) key: Option<Type>,
@@ -114,7 +114,7 @@ impl Source {
         Ok((step(name, line, self.text.clone()), None))
     }
 
-    /// Also returns the text without SDF's attribute.
+    /// Returns the signature of a Rust function, and the text without SDF's attribute.
     fn rust_function(&self, wanted: Option<&str>) -> Result<(syn::Signature, String), Error> {
         let file = syn::parse_file(&self.text).map_err(|cause| {
             if !self.text.contains("fn ") {

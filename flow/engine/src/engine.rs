@@ -76,7 +76,7 @@ struct Stage {
     lookup: Option<Box<dyn LookupTable>>,
     context: Context,
     input_watermarks: Vec<i64>,
-    /// For each input.
+    /// How each input treats ties with its watermark.
     ties: Vec<Ties>,
     /// For each input, the column in which NULL makes a row a bad record.
     skipped_null_times: Vec<Option<usize>>,
@@ -96,10 +96,10 @@ struct Stage {
 /// A running job.
 pub struct Engine {
     plan: Arc<Plan>,
-    /// Those of the plan, [as they run](Plan::fused_nodes).
+    /// The nodes of the plan, [as they run](Plan::fused_nodes).
     nodes: Vec<Node>,
     stages: Vec<Stage>,
-    /// Those of a dataflow, whose stages only count.
+    /// The services of a dataflow, whose stages only count.
     services: Option<Attached>,
     sources: Vec<SourceWatermark>,
     outputs: Vec<Vec<Row>>,

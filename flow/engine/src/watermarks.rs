@@ -15,11 +15,11 @@ const PERIOD_ROWS_MAX: usize = 20_000;
 /// Whether a partition holds the watermark back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Activity {
-    /// It does.
+    /// The partition holds the watermark back.
     Active,
-    /// Not until its next row.
+    /// The partition is ignored until its next row.
     Idle,
-    /// It has no more rows.
+    /// The partition has no more rows.
     Finished,
 }
 

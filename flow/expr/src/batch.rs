@@ -66,10 +66,10 @@ pub struct BatchRow<'a> {
 /// A call in an expression whose results are remembered.
 struct Site {
     function: Option<Arc<dyn BatchFunction>>,
-    /// By row.
+    /// The results of the call, by row.
     results: Vec<Option<Value>>,
     waiting: Vec<usize>,
-    /// Those of the waiting rows.
+    /// The arguments of the waiting rows.
     arguments: Vec<Value>,
 }
 

@@ -134,7 +134,7 @@ impl Call {
         self.unify_by(common_type, selected)
     }
 
-    /// As [`Self::unify`], with another rule for the common type.
+    /// Unifies arguments like [`Self::unify`], with another rule for the common type.
     pub(crate) fn unify_by(
         &mut self,
         common_type: fn(&DataType, &DataType) -> Option<DataType>,
@@ -193,7 +193,7 @@ impl Call {
         })
     }
 
-    /// As [`Self::binary`], with three operands.
+    /// Binds a function like [`Self::binary`], with three operands.
     pub(crate) fn ternary(
         self,
         data_type: DataType,

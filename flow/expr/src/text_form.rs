@@ -29,7 +29,7 @@ pub(crate) fn to_legacy_text(value: &Value, data_type: &T, zone: Zone) -> Value 
 /// What Flink 1.15 changed in the text of a value.
 struct Style {
     null: &'static [u8],
-    /// False and true.
+    /// The texts of false and true.
     booleans: [&'static [u8]; 2],
     field_separator: &'static [u8],
 }

@@ -140,7 +140,7 @@ impl Reader {
         }
     }
 
-    /// None if the record does not change the rows of this table.
+    /// Returns the kind of change, or `None` if the record does not change the rows of this table.
     fn kind(&self, header: &[Value]) -> Result<Option<Kind>, RecordError> {
         for (member, pattern) in &self.settings.included {
             if !pattern

@@ -159,7 +159,8 @@ impl Format {
         })
     }
 
-    /// As [`Self::new`], and also for the [`REGISTRY_FORMATS`]. For those, `bind` gets the whole prefix of the format's options.
+    /// Creates a format like [`Self::new`], and also accepts the [`REGISTRY_FORMATS`]. For those,
+    /// `bind` gets the whole prefix of the format's options.
     pub fn with_registry(
         name: &str,
         prefix: &str,
@@ -366,7 +367,7 @@ impl Format {
         }
     }
 
-    /// As [`Self::decoder`], for fields that are those of one ROW.
+    /// Returns a decoder like [`Self::decoder`], for fields that are those of one ROW.
     pub fn decoder_of_row(&self, need: &Need) -> Decoder {
         self.decoder(
             (0..self.fields.len())
@@ -440,7 +441,7 @@ pub enum Outcome {
     Read,
     /// Its row has NULL in place of something unreadable, or of a column that a change lacks.
     Incomplete(RecordError),
-    /// It has no row.
+    /// The record gives no row.
     Skipped(RecordError),
 }
 
@@ -455,7 +456,7 @@ impl Decoder {
         self.read(record, rows).map(drop)
     }
 
-    /// As [`Self::decode`], and tells why a record was skipped.
+    /// Decodes a record like [`Self::decode`], and tells why it was skipped.
     #[inline]
     pub fn read(&self, record: &[u8], rows: &mut Vec<Row>) -> Result<Outcome, RecordError> {
         let before = rows.len();

@@ -46,7 +46,7 @@ enum Form {
 }
 
 impl TextDecoder {
-    /// For the records of this format.
+    /// Creates a decoder for the records of this format.
     pub fn new(format: &Format) -> Self {
         let row_type = DataType::Row(format.fields[..].into());
         Self(match &format.syntax {

@@ -214,7 +214,7 @@ pub fn take(input: &mut &[u8]) -> Option<Value> {
     })
 }
 
-/// As [`take`], but leaves the value encoded.
+/// Removes the first value like [`take`], but leaves it encoded.
 #[inline]
 pub fn take_encoded<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
     let all = *input;

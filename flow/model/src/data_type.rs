@@ -57,7 +57,7 @@ pub struct Field {
     pub name: String,
     /// Its type.
     pub data_type: DataType,
-    /// False if declared `NOT NULL`.
+    /// Whether the field can be NULL.
     pub nullable: bool,
     /// Bit `n` says that the elements or map values `n` collections below the first are declared
     /// `NOT NULL`.

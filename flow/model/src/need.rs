@@ -3,7 +3,7 @@
 /// How much of a column is used. What is not used may be left NULL.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Need {
-    /// None of it.
+    /// No part of the value is needed.
     #[default]
     Nothing,
     /// Some fields of a ROW, by position. Fields beyond the list are not used.

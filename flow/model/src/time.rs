@@ -23,7 +23,7 @@ impl Timestamp {
         Self { millis, nanos: 0 }
     }
 
-    /// From calendar fields.
+    /// Creates a timestamp from calendar fields.
     pub fn from_civil(civil: NaiveDateTime) -> Self {
         let utc = civil.and_utc();
         Self {
@@ -132,7 +132,7 @@ pub fn parse_date(text: &[u8]) -> Option<i64> {
     )
 }
 
-/// As [`parse_date`], with one or two digits for month and day.
+/// Parses a date like [`parse_date`], with one or two digits for month and day.
 pub fn parse_short_date(text: &str) -> Option<i64> {
     parse_date(text.as_bytes()).or_else(|| {
         let fields: Vec<_> = text
@@ -209,7 +209,7 @@ pub fn parse_millis(text: &[u8; 23], separator: u8) -> Option<i64> {
     Some(days * DAY_MS + i64::from(millis))
 }
 
-/// As [`parse_time`], with one or two digits for each field.
+/// Parses a time like [`parse_time`], with one or two digits for each field.
 pub fn parse_short_time(text: &str) -> Option<Timestamp> {
     let (whole, fraction) = text.split_at(text.find('.').unwrap_or(text.len()));
     let fields: Vec<_> = whole

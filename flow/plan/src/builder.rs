@@ -84,7 +84,7 @@ pub(crate) struct Readers {
 }
 
 impl Plan {
-    /// For each node.
+    /// Returns the readers of each node.
     pub(crate) fn readers(&self) -> Vec<Readers> {
         let mut all = vec![Readers::default(); self.nodes.len()];
         for (index, node) in self.nodes.iter().enumerate().rev() {

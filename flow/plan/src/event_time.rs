@@ -14,7 +14,7 @@ pub enum Ties {
 }
 
 impl Plan {
-    /// For each node and each of its inputs.
+    /// Returns how each input of each node treats ties with its watermark.
     pub fn ties(&self) -> Vec<Vec<Ties>> {
         // Whether the watermark behind each node can equal the time of its next ordered row.
         let mut is_tight: Vec<bool> = Vec::new();

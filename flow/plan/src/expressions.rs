@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use flow_expr::{Expr, ExprKind, VOLATILE_UDF};
 use flow_model::Value;
 
-/// Their results depend on when they are called.
+/// The functions whose results depend on when they are called.
 const VOLATILE: &[&str] = &[
     "CURRENT_DATE",
     "CURRENT_ROW_TIMESTAMP",
@@ -32,7 +32,7 @@ const COMPARISONS: &[&str] = &[
 /// The name under which the functions of a script are called.
 const DECLARED: &str = "CALL";
 
-/// That of the function which it calls, or nothing.
+/// Returns the name of the function that an expression calls, or an empty string.
 pub(crate) fn name(expr: &Expr) -> &str {
     match &expr.kind {
         ExprKind::Call(function, _) => function.name(),

@@ -10,7 +10,7 @@ use crate::{Keyed, OldRows, Operator, Plan, UnknownRows};
 /// The columns in which a change agrees with the row that it replaces or retracts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// In ascending order.
+    /// The identifying columns, in ascending order.
     pub columns: Vec<usize>,
     /// Whether at most one row has each combination, so that a new row replaces the stored one.
     pub is_unique: bool,

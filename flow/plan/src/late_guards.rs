@@ -153,7 +153,7 @@ impl Plan {
     }
 }
 
-/// The same expression over other columns, if each of its own has a place among them.
+/// Rewrites an expression over other columns, if each of its own has a place among them.
 fn renumber(expr: &Expr, place: &dyn Fn(usize) -> Option<usize>) -> Option<Expr> {
     let moved = |part: &Expr| match part.kind {
         ExprKind::Column(column) => Some(Expr::column(place(column)?, part.data_type.clone())),

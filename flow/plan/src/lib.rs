@@ -132,7 +132,7 @@ impl Plan {
 }
 
 impl Settings {
-    /// Those of a job that sets nothing.
+    /// Returns the settings of a job that sets nothing.
     pub fn new(zone: Zone) -> Self {
         Self {
             name: None,
@@ -159,7 +159,7 @@ impl Settings {
 /// The values inside which a sink checks `NOT NULL`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NestedConstraints {
-    /// None.
+    /// No nested constraint is checked.
     Ignore,
     /// Rows, unless they are in a collection.
     Rows,

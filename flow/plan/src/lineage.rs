@@ -47,7 +47,7 @@ pub(crate) fn of_columns(plan: &Plan) -> Vec<Vec<String>> {
     all
 }
 
-/// The same for an expression over columns whose lineage is `input`.
+/// Returns the lineage of an expression over columns whose lineage is `input`.
 pub(crate) fn of_expr(expr: &Expr, input: &[String]) -> String {
     match &expr.kind {
         ExprKind::Column(index) => input[*index].clone(),

@@ -127,7 +127,7 @@ pub struct Lookup {
     pub table: Table,
     /// Expressions over the input, each with the column of the table that equals it.
     pub keys: Vec<(Expr, usize)>,
-    /// Over the input's and then the table's columns.
+    /// The join's condition, over the input's and then the table's columns.
     pub condition: Option<Expr>,
     /// Whether a row without a match is kept.
     pub is_outer: bool,
@@ -342,17 +342,17 @@ pub struct Join {
 /// Which unmatched rows a join keeps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JoinKind {
-    /// None.
+    /// No unmatched rows are kept.
     Inner,
-    /// Those on the left.
+    /// The unmatched rows on the left are kept.
     Left,
-    /// Those on the right.
+    /// The unmatched rows on the right are kept.
     Right,
     /// All.
     Full,
-    /// None. Emits each matched left row once, with NULL for the right one.
+    /// No unmatched rows are kept. Emits each matched left row once, with NULL for the right one.
     Semi,
-    /// Those on the left, and no matched rows.
+    /// The unmatched rows on the left are kept, and no matched rows.
     Anti,
 }
 

@@ -15,7 +15,7 @@ pub struct Pattern {
     pub time: Time,
     /// Orders rows of the same time. Further ties go by arrival.
     pub order: Vec<SortKey>,
-    /// In the order of `PATTERN`.
+    /// The variables, in the order of `PATTERN`.
     pub variables: Vec<Variable>,
     /// What `MEASURES` and `DEFINE` read of a match.
     pub references: Vec<Reference>,
@@ -59,7 +59,7 @@ pub struct Quantifier {
 pub struct Reference {
     /// The variable whose rows count. Without one, all rows do.
     pub variable: Option<usize>,
-    /// Over an input row.
+    /// The arguments, as expressions over an input row.
     pub arguments: Vec<Expr>,
     /// How the value follows from the arguments.
     pub summary: Summary,

@@ -25,7 +25,7 @@ pub enum ReleaseTime {
 pub struct Derivation {
     /// The sources that they come from.
     pub sources: BTreeSet<usize>,
-    /// Those of the sources whose rows go into state.
+    /// The sources whose rows go into state.
     pub stored_sources: BTreeSet<usize>,
     /// What the state depends on besides the input.
     pub influences: BTreeSet<&'static str>,
@@ -60,7 +60,7 @@ pub struct WindowedInput {
 const VOLATILE: &str = "the current time or random values";
 
 impl Plan {
-    /// For each sink.
+    /// Returns the derivation of each sink.
     pub fn derivations(&self) -> Vec<Derivation> {
         let mut all: Vec<Derivation> = Vec::new();
         for node in &self.nodes {

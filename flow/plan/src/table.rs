@@ -9,7 +9,7 @@ use flow_model::{Changelog, DataType, Field, Need, Options};
 pub struct Position {
     /// Counted from 1.
     pub line: usize,
-    /// In characters, counted from 1.
+    /// The column in characters, counted from 1.
     pub column: usize,
 }
 
@@ -35,11 +35,11 @@ pub struct Table {
 pub struct Column {
     /// Its name.
     pub name: String,
-    /// For metadata, the connector's type; the plan casts.
+    /// The column's type; for metadata it is the connector's, and the plan casts.
     pub data_type: DataType,
-    /// False for `NOT NULL` and for the primary key.
+    /// Whether the column can be NULL, which `NOT NULL` and the primary key forbid.
     pub nullable: bool,
-    /// As in [`Field`].
+    /// The value of [`Field::required_elements`] for this column.
     pub required_elements: u32,
     /// The metadata key, unless the column is physical.
     pub metadata: Option<String>,

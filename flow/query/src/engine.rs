@@ -66,7 +66,7 @@ impl Engine {
         self.query_in(sql, Zone::UTC).await
     }
 
-    /// The same in a time zone.
+    /// Runs a query in a time zone.
     pub async fn query_in(&self, sql: &str, zone: Zone) -> Result<SendableRecordBatchStream> {
         let mut statement = syntax::parse_one(sql)?;
         Settings::default().substitute(&mut statement)?;

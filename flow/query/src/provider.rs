@@ -83,12 +83,12 @@ impl SchemaProvider for Namespace {
 pub(crate) struct Provider {
     table: Arc<dyn Table>,
     schema: SchemaRef,
-    /// With the filters that the rows pass before they are counted.
+    /// The limit that was pushed down, with the filters that rows pass before they are counted.
     top: Option<(Top, Vec<Expr>)>,
 }
 
 impl Provider {
-    /// None if it is restricted already.
+    /// Restricts the table to its top rows. Returns `None` if it is restricted already.
     pub(crate) fn with_top(&self, top: Top, filters: Vec<Expr>) -> Option<Self> {
         self.top.is_none().then(|| Self {
             top: Some((top, filters)),
@@ -177,7 +177,7 @@ struct Reader {
     table: Arc<dyn Table>,
     schema: SchemaRef,
     scan: Scan,
-    /// Those of the schema.
+    /// The table's columns that the schema has.
     columns: Vec<usize>,
 }
 

@@ -39,7 +39,8 @@ fn is_repeatable(filter: &Expr) -> bool {
 }
 
 impl RowFilter {
-    /// None without filters, or if one of them can only be applied by the query itself.
+    /// Prepares filters. Returns `None` without any, or if one can only be applied by the query
+    /// itself.
     pub(crate) fn new(filters: &[Expr], schema: &Schema, session: &dyn Session) -> Option<Self> {
         let filter = conjunction(filters.iter().cloned()).filter(is_repeatable)?;
         let used = filter.column_refs().into_iter();

@@ -10,7 +10,8 @@ use tokio::task::JoinSet;
 
 use crate::{Access, Engine, http, postgres};
 
-/// For each listener. Further connections are closed, which leaves file descriptors to jobs.
+/// The connection limit of each listener. Further connections are closed, which leaves file
+/// descriptors to jobs.
 const CONNECTIONS_MAX: usize = 128;
 /// Without probes, each client whose machine disappears would keep one of those connections for
 /// good.

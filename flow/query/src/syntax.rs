@@ -15,7 +15,7 @@ use crate::{Error, Result};
 
 /// The largest request of either protocol.
 pub(crate) const REQUEST_BYTES_MAX: usize = 1 << 20;
-/// Without literals and commas, so that long lists pass.
+/// The most tokens in a statement, without literals and commas so that long lists pass.
 const TOKENS_MAX: usize = 10_000;
 const DEPTH_MAX: usize = 200;
 

@@ -63,7 +63,7 @@ enum Fact {
     NullNumber,
     NullList,
     Modifier,
-    /// In bits, or for a decimal in digits.
+    /// The precision in bits, or for a decimal in digits.
     Precision,
     Scale,
     NotNull,

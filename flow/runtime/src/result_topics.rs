@@ -35,7 +35,7 @@ async fn earlier_result(
     Ok(own.find(|it| it.owns_topic() && it.topic() == Some(topic)))
 }
 
-/// False for a topic that has taken the name of the table's.
+/// Whether a topic is the table's own, and not another that has taken its name.
 fn is_its_topic(table: &PublishedTable, topic: &Topic) -> bool {
     table.own_topic_id == Some(topic.id.to_string())
 }
@@ -164,7 +164,8 @@ pub struct EarlierResult {
 }
 
 impl EarlierResult {
-    /// Those of the topics that the job is about to write again. Its changelog must still exist.
+    /// Returns the earlier results in the topics that the job is about to write again. Its
+    /// changelog must still exist.
     pub async fn find(client: &Arc<Client>, job: &Job) -> Result<Vec<Self>> {
         let mut results = Vec::new();
         for table in result_tables(job) {

@@ -91,7 +91,7 @@ pub(crate) enum Change {
     Query(Box<Query>),
     Set(Options),
     Reset(Vec<String>),
-    /// With the flag, `MODIFY` and not `ADD`.
+    /// `ADD`, or `MODIFY` if the flag is set.
     Define(Box<TableDefinition>, bool),
     DropColumns(Vec<Name>),
     DropWatermark,
@@ -133,7 +133,7 @@ pub(crate) struct Like(
 pub(crate) struct TableDefinition {
     pub(crate) columns: Vec<(Name, ColumnDefinition)>,
     pub(crate) comment: Option<String>,
-    /// By the names of their columns.
+    /// The comments of columns, by column name.
     pub(crate) column_comments: Vec<(String, String)>,
     pub(crate) watermark: Option<(Name, Term)>,
     pub(crate) primary_key: Vec<Name>,
@@ -142,7 +142,7 @@ pub(crate) struct TableDefinition {
     pub(crate) placements: Vec<(Name, Option<Name>)>,
     pub(crate) options: Options,
     pub(crate) position: Position,
-    /// Those of the statements that read it.
+    /// The rules of the statements that read the table.
     pub(crate) rules: crate::planner::Rules,
 }
 
@@ -164,7 +164,7 @@ pub(crate) struct Declared {
     /// The length of a string type, and whether it is fixed.
     pub(crate) length: Option<(usize, bool)>,
     pub(crate) nullable: bool,
-    /// As in [`Field`].
+    /// The value of [`Field::required_elements`] for this type.
     pub(crate) required_elements: u32,
     /// The type as Flink prints it, with all lengths and without its own `NOT NULL`.
     pub(crate) summary: String,
@@ -186,7 +186,7 @@ pub(crate) struct Query {
 pub(crate) enum Body {
     Select(Box<Select>),
     Values(Vec<Vec<Term>>),
-    /// With the flag, `ALL`.
+    /// `UNION`, or `UNION ALL` if the flag is set.
     Union(Vec<Body>, bool),
     /// `INTERSECT` or `EXCEPT`. With the flag, `ALL`.
     Compare(&'static str, Box<[Body; 2]>, bool),
@@ -230,7 +230,7 @@ pub(crate) enum TableRef {
     Lateral(Box<Query>),
     /// Joins in parentheses.
     Joins(Vec<Joined>),
-    /// With the flag, `WITH ORDINALITY`.
+    /// `UNNEST`, with `WITH ORDINALITY` if the flag is set.
     Unnest(Term, bool),
     /// A call of a table function.
     Function(Term),
@@ -304,7 +304,7 @@ pub(crate) enum TermKind {
     Star,
     Literal(Box<Expr>),
     Call(Box<Call>),
-    /// With the flag, `TRY_CAST`.
+    /// `CAST`, or `TRY_CAST` if the flag is set.
     Cast(Box<Declared>, bool),
     /// A scalar subquery, or with an argument `x IN (…)`.
     Query(Box<Query>),

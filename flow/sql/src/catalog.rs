@@ -42,9 +42,9 @@ pub fn field_of_column(column: &str) -> &str {
 /// What a statement does with a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Access {
-    /// It reads it.
+    /// The statement reads the table.
     Read,
-    /// It inserts into it.
+    /// The statement inserts into the table.
     Write,
 }
 

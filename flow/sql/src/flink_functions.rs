@@ -12,7 +12,7 @@ use crate::parse;
 /// What `CREATE FUNCTION name AS 'identifier'` says.
 #[derive(Clone)]
 pub struct FlinkFunction {
-    /// As it is written.
+    /// The function's name, as it is written.
     pub name: String,
     /// A class, or a module and a name in it.
     pub identifier: String,
@@ -24,7 +24,8 @@ pub struct FlinkFunction {
 pub struct Argument {
     /// Its type.
     pub data_type: DataType,
-    /// That type in Flink's words, with its length and `NOT NULL` as far as they are known.
+    /// The argument's type in Flink's words, with its length and `NOT NULL` as far as they are
+    /// known.
     pub sql_type: String,
     /// Its value, if it is a constant.
     pub literal: Option<Value>,
@@ -52,7 +53,7 @@ pub struct FunctionType {
 }
 
 impl FunctionType {
-    /// Also reads the types that no column can have.
+    /// Parses a type, including those that no column can have.
     pub fn parse(text: &str) -> Result<Self, String> {
         let special = [
             DataType::Null,
@@ -86,7 +87,7 @@ impl FunctionType {
 pub struct BoundFunction {
     /// What each argument is converted to.
     pub parameters: Vec<FunctionType>,
-    /// For a table function, an array of its rows.
+    /// The result's type, which for a table function is an array of its rows.
     pub result: DataType,
     /// Whether it belongs in `FROM`.
     pub is_table: bool,

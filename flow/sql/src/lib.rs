@@ -119,13 +119,13 @@ pub trait Connectors {
 
 /// What `CREATE FUNCTION` says.
 pub struct FunctionDefinition {
-    /// As it is written.
+    /// The function's name, as it is written.
     pub name: String,
     /// The types of its arguments.
     pub parameters: Vec<DataType>,
     /// The type of its result.
     pub result: DataType,
-    /// As it is written.
+    /// The function's language, as it is written.
     pub language: String,
     /// The line of the script on which `code` starts.
     pub line: usize,
@@ -153,7 +153,7 @@ pub fn plan(script: &str, zone: Zone, connectors: &dyn Connectors) -> Result<Pla
     plan_with_functions(script, zone, connectors, None)
 }
 
-/// As [`plan`]. With `functions`, the script may declare some.
+/// Plans a script like [`plan`]. With `functions`, the script may declare some.
 pub fn plan_with_functions(
     script: &str,
     zone: Zone,
@@ -165,14 +165,15 @@ pub fn plan_with_functions(
 
 /// What a script needs to use the tables of a cluster.
 pub struct InCluster<'a> {
-    /// Those tables.
+    /// The catalog of the tables that the script does not declare.
     pub catalog: Arc<dyn Catalog>,
     /// The table that stores the result of a script whose only output is a `SELECT`. Without one,
     /// that is printed.
     pub result_table: Option<&'a str>,
 }
 
-/// As [`plan_with_functions`]. With `cluster`, the script may use tables that it does not declare.
+/// Plans a script like [`plan_with_functions`]. With `cluster`, the script may use tables that it
+/// does not declare.
 pub fn plan_in_cluster(
     script: &str,
     zone: Zone,

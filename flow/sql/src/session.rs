@@ -22,7 +22,7 @@ pub struct Session<'a> {
 
 /// What a statement asks for.
 pub enum Outcome {
-    /// It changed the session.
+    /// The statement changed the session.
     Done,
     /// `SHOW TABLES`: the declared tables and views.
     Tables(Vec<String>),

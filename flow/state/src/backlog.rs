@@ -18,7 +18,7 @@ const AGE_MAX: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(crate) struct Backlog {
     epochs: Vec<Epoch>,
-    /// Behind the last of them.
+    /// The changelog position after the last epoch in the backlog.
     pub(crate) position: Option<Position>,
     /// The size of their keys and values.
     pub(crate) bytes: usize,
@@ -48,7 +48,7 @@ impl Backlog {
             || self.since.is_some_and(|since| since.elapsed() > AGE_MAX)
     }
 
-    /// In the order to apply them.
+    /// Returns the changes of all waiting epochs, in the order in which to apply them.
     pub(crate) fn changes(&self) -> Vec<(&[u8], Option<&[u8]>)> {
         // The position is appended.
         let mut all = Vec::with_capacity(self.changes + 1);

@@ -7,14 +7,14 @@ use thalweg_client::{Address, Client, Security};
 
 use crate::Result;
 
-/// For one request, and for the retries of one operation. After it a job restarts from its last
-/// commit.
+/// The timeout for one request, and for the retries of one operation. After it a job restarts from
+/// its last commit.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Bootstrap servers and Kafka client properties.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ClusterConfig {
-    /// Empty if the command line names no cluster.
+    /// The bootstrap servers; empty if the command line names no cluster.
     pub bootstrap: Vec<Address>,
     /// Later entries win.
     pub properties: Vec<(String, String)>,

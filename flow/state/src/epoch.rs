@@ -13,7 +13,7 @@ use crate::{Error, Result, to_json};
 /// How records and offsets reach their cluster.
 #[derive(Clone)]
 pub enum Route {
-    /// In the job's transaction: exactly once.
+    /// Records are sent in the job's transaction: exactly once.
     Transaction,
     /// Outside it: at least once.
     Direct(Arc<Client>),

@@ -49,7 +49,7 @@ impl Error {
         }
     }
 
-    /// For `map_err` on a file operation.
+    /// Returns a function for `map_err` that names a failed file operation.
     #[doc(hidden)]
     pub fn file<E: std::fmt::Display>(operation: &str, path: &Path) -> impl FnOnce(E) -> Self {
         move |cause| Self::Failed(format!("cannot {operation} {}: {cause}", path.display()))

@@ -15,7 +15,7 @@ const TIGHT_MAX: usize = 256 << 20;
 pub struct MemoryBudget(usize);
 
 impl MemoryBudget {
-    /// For a temporary store beside that of a job.
+    /// The budget of a temporary store beside that of a job.
     #[doc(hidden)]
     pub const SCRATCH: Self = Self(64 << 20);
 

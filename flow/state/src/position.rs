@@ -14,13 +14,14 @@ pub struct Position {
     pub next_offset: i64,
     /// The store lacks no tombstone that was written before this time.
     pub synced_at_ms: i64,
-    /// Those of the fetched records. They show whether the changelog was truncated since.
+    /// The leader epochs of the fetched records. They show whether the changelog was truncated
+    /// since.
     #[serde(default, skip_serializing_if = "LeaderEpochs::is_empty")]
     pub epochs: LeaderEpochs,
 }
 
 impl Position {
-    /// For a store that lacks no tombstone now.
+    /// Creates the position of a store that lacks no tombstone now.
     pub fn new(claim: u64, next_offset: i64) -> Self {
         Self {
             claim,

@@ -32,7 +32,7 @@ const DAMAGED_FILE: &str = "damaged";
 /// So many changes become a table file of their own, which costs a fraction of their way through
 /// the memtable.
 const INGESTED_CHANGES_MIN: usize = 20_000;
-/// So do changes of this size.
+/// Changes of this total size also become a table file of their own.
 const INGESTED_BYTES_MIN: usize = 4 << 20;
 
 /// An open RocksDB database.
@@ -326,7 +326,7 @@ impl Checkpoints {
             .transpose()
     }
 
-    /// The same for an entry that is not JSON.
+    /// Returns the committed value of an entry that is not JSON.
     #[doc(hidden)]
     pub fn bytes(&self, name: &str) -> Result<Option<Vec<u8>>> {
         self.store.catch_up()?;

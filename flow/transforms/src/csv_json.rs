@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::{Parameters, text};
 
-/// In order of preference.
+/// The delimiters that are detected, in order of preference.
 const DELIMITERS: [u8; 4] = *b",;\t|";
 /// Appended as a last row. The parser accepts a quote that is never closed, and this row is then
 /// part of that field.

@@ -69,7 +69,7 @@ struct ValueSpec {
 
 /// A mapped column, with the fixed part of its output prepared.
 struct Column {
-    /// Empty for the whole record.
+    /// The path of the value; empty for the whole record.
     path: Vec<String>,
     /// The output up to the value.
     head: String,

@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-/// As it is written in JSON: a NUL, and a word.
+/// The prefix of a large integer as it is written in JSON: a NUL, and a word.
 const MARK: &str = r"\u0000thalweg-bigint:";
 const SAFE_MAX: u64 = (1 << 53) - 1;
 /// The digits of [`SAFE_MAX`].

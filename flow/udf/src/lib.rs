@@ -28,9 +28,9 @@ pub use wasm::{Module, Wasm};
 /// What the process allows the operators of a job.
 #[derive(Clone, Debug)]
 pub struct Policy {
-    /// For one record, with its HTTP calls.
+    /// The time limit for one record, with its HTTP calls.
     pub timeout: Duration,
-    /// For one instance of a guest.
+    /// The memory limit for one instance of a guest.
     pub memory_bytes: usize,
     /// The only environment variables that operators see.
     pub variables: Vec<(String, String)>,

@@ -21,21 +21,21 @@ pub enum Language {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// It replaces the value.
+    /// The result replaces the value.
     Map,
-    /// It says whether the record goes on.
+    /// The result says whether the record goes on.
     Filter,
-    /// It replaces the value, if there is one.
+    /// The result replaces the value, if there is one.
     FilterMap,
     /// Each of its elements goes on.
     FlatMap,
-    /// It is the event time. The record goes on once for each of its open windows.
+    /// The result is the event time. The record goes on once for each of its open windows.
     AssignTimestamp,
-    /// It is the key of the state rows.
+    /// The result is the key of the state rows.
     AssignKey,
     /// There is none.
     UpdateState,
-    /// It is the value of a closed window.
+    /// The result is the value of a closed window.
     Flush,
     /// It is the result of a SQL function, whose arguments are the fields `0`, `1` and so on of the
     /// value.

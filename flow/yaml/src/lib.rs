@@ -20,9 +20,9 @@ const ALIAS_EVENTS_MAX: usize = 200_000;
 pub struct Error {
     /// The file's name.
     pub file: String,
-    /// From 1.
+    /// The line, counted from 1.
     pub line: usize,
-    /// From 1.
+    /// The column, counted from 1.
     pub column: usize,
     /// What is wrong.
     pub message: String,

@@ -55,9 +55,9 @@ enum OnGap {
 pub enum ErrorPolicy<'a> {
     /// The connector fails.
     Stop,
-    /// It is logged and left out.
+    /// The record is logged and left out.
     Skip,
-    /// It is written to this topic.
+    /// The record is written to this topic.
     DeadLetter(&'a str),
 }
 
@@ -262,7 +262,7 @@ impl Meta {
         self.reader_options_from(Start::FromEnd(0))
     }
 
-    /// The same for a sink with another default start.
+    /// Returns how a sink reads the topic, with `start` as its default start.
     pub fn reader_options_from(&self, start: Start) -> ReaderOptions {
         ReaderOptions {
             partitions: self.consumer.partition.clone(),

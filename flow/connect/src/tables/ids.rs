@@ -13,7 +13,7 @@ pub fn source_ids(plan: &Plan) -> Vec<String> {
     unique_names(plan.sources.iter().map(|source| source.table.name.clone()))
 }
 
-/// For each source.
+/// Returns the checkpoints of each source.
 pub fn source_checkpoints(plan: &Plan, store: &Arc<LocalStore>) -> Vec<Checkpoints> {
     let sources = plan.sources.iter().zip(source_ids(plan));
     let owners = sources.map(|(source, id)| format!("source {id} {}", location(&source.table)));

@@ -37,7 +37,7 @@ pub enum Output {
     Stored,
     /// The process prints them.
     Printed,
-    /// They are dropped.
+    /// The rows are dropped.
     Discarded,
     /// The table cannot be written.
     Refused,

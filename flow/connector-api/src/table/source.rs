@@ -9,15 +9,15 @@ use flow_state::epoch::Epoch;
 /// Whether a partition has rows to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Availability {
-    /// It has.
+    /// The partition has rows to read.
     Ready,
-    /// They exist and are being fetched.
+    /// Rows exist and are being fetched.
     Loading,
     /// There are none at present.
     CaughtUp,
-    /// It may have, but [waits at an offset](Source::hold_at).
+    /// The partition may have rows, but [waits at an offset](Source::hold_at).
     Held,
-    /// It has reached its bound.
+    /// The partition has reached its bound.
     Finished,
 }
 

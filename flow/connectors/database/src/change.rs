@@ -23,7 +23,7 @@ pub enum Action {
     Upsert,
     /// Sets some columns of the row with this key, which must exist.
     Update,
-    /// As [`Self::Update`], but a missing row is no fault.
+    /// Updates a row like [`Self::Update`], but tolerates a missing row.
     UpdateIfPresent,
     /// Changes the key of a row. The columns are those of the old key, and the same again for the
     /// new one.
@@ -35,11 +35,11 @@ pub enum Action {
 /// Whether a change is also about the rows of the tables that inherit from its table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Children {
-    /// It is, as in SQL.
+    /// The change also applies to inheriting tables, as in SQL.
     Included,
     /// It is if a trigger or rule writes the table's rows to them, which makes them partitions.
     IfRouted,
-    /// It is not, as they have changes of their own.
+    /// The change leaves out inheriting tables, which have changes of their own.
     Excluded,
 }
 
@@ -147,14 +147,15 @@ impl Shape {
 }
 
 impl Change<'_> {
-    /// None without a key or with NULL in it, as such rows never conflict.
+    /// Returns the key's values, or `None` without a key or with NULL in it, as such rows never
+    /// conflict.
     fn key(&self) -> Option<Vec<&str>> {
         let key = self.shape.key.iter().map(|at| self.values[*at].as_deref());
         key.collect::<Option<Vec<_>>>()
             .filter(|key| !key.is_empty())
     }
 
-    /// The same change, without a copy of its values.
+    /// Returns a change that borrows this one's values.
     pub fn borrowed(&self) -> Change<'_> {
         let values = self
             .values

@@ -90,7 +90,7 @@ impl Sink for Search {
     }
 }
 
-/// None for a tombstone.
+/// Returns the document of a record, or `None` for a tombstone.
 fn document(record: &Record) -> Result<Option<Vec<u8>>, String> {
     let Some(value) = &record.value else {
         return Ok(None);

@@ -22,7 +22,7 @@ pub use binder::Inspection;
 /// What a job stores about its functions.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinnedFunctions {
-    /// By the SHA-256 of their questions.
+    /// The signatures of calls, by the SHA-256 of their requests.
     signatures: BTreeMap<String, Signature>,
     /// The SHA-256 of each jar and Python file, by its path.
     files: BTreeMap<String, String>,
@@ -84,7 +84,7 @@ impl BatchFunction for Site {
     }
 }
 
-/// Those of one script.
+/// The Java and PyFlink functions of one script.
 #[derive(Clone, Default)]
 pub struct FlinkFunctions {
     /// The plan owns them, so those of unused views and columns are gone.

@@ -21,7 +21,7 @@ pub(super) struct Emitted {
     pub(super) record: usize,
     /// The plan's sink.
     pub(super) sink: usize,
-    /// None for the key of the input.
+    /// The record's key, or `None` for the key of the input.
     pub(super) key: Option<Value>,
     pub(super) value: Value,
 }

@@ -16,7 +16,7 @@ use crate::json::Converter;
 use crate::model::{Codec, Input, Service};
 use crate::{Dataflow, Runtime, describe};
 
-/// For the guest and for the planner of `sql()`.
+/// The stack size for the guest and for the planner of `sql()`.
 const STACK_BYTES: usize = 32 << 20;
 
 /// The columns of a source's rows.

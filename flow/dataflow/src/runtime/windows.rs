@@ -22,7 +22,7 @@ pub(super) struct Windows {
     pub(super) watermark: i64,
     pub(super) closed: Option<i64>,
     open: BTreeSet<i64>,
-    /// That of the current batch.
+    /// The progress of the current batch.
     pub(super) progress: Progress,
     pub(super) late_rows: u64,
     /// The wall clock at the last input; none just after one.

@@ -28,7 +28,7 @@ struct Place {
 pub(crate) struct DecodedRows(Vec<Place>);
 
 impl DecodedRows {
-    /// As [`decode_into`].
+    /// Decodes a row like [`decode_into`], from the cache if possible.
     pub(super) fn append(&mut self, values: &mut Vec<Value>, row: &[u8]) {
         if self.0.is_empty() {
             self.0.resize_with(ROWS, Place::default);

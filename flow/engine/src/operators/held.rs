@@ -11,7 +11,7 @@ const KEY_BYTES: usize = 96;
 /// The folded updates of an operator, by key.
 #[derive(Default)]
 pub(crate) struct Held {
-    /// In the order in which the keys have come.
+    /// The held values, in the order in which their keys arrived.
     items: Slots<Vec<Value>>,
     /// About the memory of the values, or of the rows that they stand for.
     pub(crate) bytes: usize,

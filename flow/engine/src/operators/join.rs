@@ -77,7 +77,7 @@ pub(super) fn has_null_key(scope: &Scope) -> bool {
 /// The operator of a join without time bounds.
 pub(super) struct RegularJoin {
     pub(super) join: Join,
-    /// For each input.
+    /// The time to live of each input.
     pub(super) ttl_ms: [Option<i64>; 2],
     pub(super) identities: [Option<Identity>; 2],
     /// Whether the rows of an input are only ever read by [`Self::pair`].
@@ -152,7 +152,8 @@ impl RegularJoin {
             && (self.ttl_ms[1].is_none() || !self.right_retracts)
     }
 
-    /// As [`Self::probe`], but a positive number may be too low. `name` is the row's entry.
+    /// Counts matches like [`Self::probe`], but a positive number may be too low. `name` is the
+    /// row's entry.
     fn matches(&self, scope: &mut Scope, side: usize, name: &[u8], row: &Row) -> Result<i64> {
         if self.asks_for_existence() {
             let right = ints(&[1]);

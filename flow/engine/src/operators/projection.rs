@@ -17,7 +17,7 @@ enum Step {
     /// A column and its field.
     Field(usize, usize),
     Compute(Expr),
-    /// In a retraction for which it fails, this is NULL.
+    /// An expression that gives NULL in a retraction for which it fails.
     Optional(Expr),
 }
 
@@ -28,7 +28,7 @@ pub(crate) struct Projection {
     /// make a whole row.
     replaced: Option<Vec<usize>>,
     width: usize,
-    /// With room for the columns that the next operator appends.
+    /// The capacity of an output row, with room for the columns that the next operator appends.
     capacity: usize,
 }
 

@@ -19,7 +19,7 @@ const UNINDEXED_MAX: usize = 32;
 /// Where an entry has its row.
 #[derive(Clone, Copy)]
 pub(super) enum RowIn {
-    /// After the number of the list.
+    /// The row is in the entry's name, after the number of the list.
     Name,
     Value,
 }

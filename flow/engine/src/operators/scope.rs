@@ -16,7 +16,7 @@ pub(crate) struct Scope {
     /// from them.
     pub(crate) index: Sorted,
     pub(crate) held: Held,
-    /// For each input of a regular join.
+    /// The packer of each input of a regular join.
     pub(crate) packers: [Packer; 2],
     pub(crate) decoded: DecodedRows,
     pub(crate) event_timers: Timers,

@@ -9,7 +9,7 @@ use crate::event::{Body, Event, Failure};
 /// Orders the changes of statements that update the same table. A row can move from one statement
 /// to another, and its deletion by the first must not overtake its upsert by the second.
 pub(crate) struct SharedTables {
-    /// For each sink of such a table, the first sink of that table.
+    /// The first sink of the same table, for each sink that shares its table.
     first_sinks: Vec<Option<usize>>,
     /// The first sink, the origin and the row of each change in the current batch.
     held: Vec<(usize, usize, Row)>,

@@ -46,7 +46,7 @@ pub(super) fn compare(order: &[SortKey], a: &[Value], b: &[Value]) -> Ordering {
     Ordering::Equal
 }
 
-/// As [`sort_key`], for a row that is encoded.
+/// Builds the [`sort_key`] of an encoded row.
 pub(super) fn sort_key_of_encoded(mut out: Vec<u8>, order: &[SortKey], row: &[u8]) -> Vec<u8> {
     for key in order {
         let mut rest = row;

@@ -9,7 +9,7 @@ use super::{Backing, Bytes, Changes, ENTRY_BYTES, Garbage, KeyFilter, Place, Slo
 /// The cached value of one key.
 #[derive(Default)]
 struct Cell {
-    /// Empty unless the cell `exists`.
+    /// The encoded value; empty unless the cell `exists`.
     value: Bytes,
     exists: bool,
     dirty: bool,

@@ -50,7 +50,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Vec<Value> {
     codec::from_bytes(bytes).expect("state is checksummed and in this release's encoding")
 }
 
-/// As [`decode`], at the end of `values`.
+/// Appends the result of [`decode`] to `values`.
 pub(crate) fn decode_into(values: &mut Vec<Value>, bytes: &[u8]) {
     codec::take_all(bytes, values).expect("state is checksummed and in this release's encoding");
 }

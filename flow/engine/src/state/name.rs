@@ -53,7 +53,8 @@ impl<'a> Probe<'a> {
         Self { head, bytes }
     }
 
-    /// As a binary search among ascending items. It branches only where heads are equal.
+    /// Finds the name among ascending items, with the result of a binary search. It branches only
+    /// where heads are equal.
     #[inline(always)]
     pub(super) fn search<T: Named>(self, items: &[T]) -> Result<usize, usize> {
         let first = items.partition_point(|item| item.head() < self.head);
@@ -101,7 +102,7 @@ impl Named for Name {
     }
 }
 
-/// For names with equal heads.
+/// Compares two names whose heads are equal.
 #[inline]
 fn compare_rest(a: &[u8], b: &[u8]) -> Ordering {
     if a.len().min(b.len()) <= HEAD_BYTES {

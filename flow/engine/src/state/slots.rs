@@ -26,7 +26,8 @@ struct Slot<T> {
     /// The default unless the slot `is_used`.
     value: T,
     is_used: bool,
-    /// It outlasts a removal, so that no place is listed twice.
+    /// Whether the place is listed as marked, which outlasts a removal so that no place is listed
+    /// twice.
     is_marked: bool,
 }
 
@@ -47,7 +48,7 @@ fn spread(hash: u32) -> u64 {
     u64::from(hash).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// For keys of the usual sizes, this spares a call.
+/// Compares two keys, without a call if they have one of the usual sizes.
 #[inline(always)]
 fn are_equal(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len()

@@ -27,7 +27,8 @@ pub trait Store: Send + Sync {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), StoreError>;
 
-    /// As [`Self::scan`], in descending order. This default reads the whole range first.
+    /// Visits entries like [`Self::scan`], in descending order. This default reads the whole range
+    /// first.
     fn scan_back(
         &self,
         from: &[u8],

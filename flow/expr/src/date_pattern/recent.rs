@@ -31,7 +31,7 @@ fn shows_fraction(item: &Item) -> bool {
 }
 
 impl RecentTimes {
-    /// As [`DatePattern::format`].
+    /// Formats a time like [`DatePattern::format`], from the cache if possible.
     #[inline]
     pub(crate) fn format(
         &mut self,

@@ -41,7 +41,7 @@ pub(super) const FUNCTIONS: Family = &[
 /// How deeply the result of JSON_QUERY may nest.
 const DEPTH_MAX: usize = 128;
 
-/// Also escapes the slash and everything beyond ASCII.
+/// Quotes a string, and also escapes the slash and everything beyond ASCII.
 fn quote(text: &str) -> Value {
     let mut out = String::new();
     for unit in Json::from(text).to_string().encode_utf16() {

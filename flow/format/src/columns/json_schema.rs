@@ -36,7 +36,7 @@ fn either(a: &DataType, b: &DataType) -> DataType {
 }
 
 impl Documents {
-    /// None if the schema, which is a part of `document`, allows only null.
+    /// Returns the type of a schema that is a part of `document`, or `None` if it allows only null.
     fn type_of(&self, schema: &Json, document: &str, walk: &mut Walk) -> Option<DataType> {
         if let Some(reference) = schema["$ref"].as_str() {
             return Some(self.referred(reference, document, walk));

@@ -12,7 +12,8 @@ use crate::Registered;
 
 /// Deeper values are JSON text, as are those of a recursive type.
 const DEPTH_MAX: usize = 16;
-/// Over all levels. A small schema can describe exponentially many, by using a named type again and again.
+/// The most fields that a schema may have, counted over all levels. A small schema can describe
+/// exponentially many, by using a named type again and again.
 const FIELDS_MAX: usize = 10_000;
 
 /// How to read the keys or the values of a topic.

@@ -38,7 +38,8 @@ impl Parsed {
         parse().map_err(|cause: apache_avro::Error| cause.to_string())
     }
 
-    /// Only what decoding needs. With `has_raw_strings`, strings are bytes.
+    /// Parses as much of a writer's schema as decoding needs. With `has_raw_strings`, strings are
+    /// bytes.
     pub(crate) fn of_writer(
         registered: &Registered,
         has_raw_strings: bool,

@@ -16,7 +16,7 @@ use crate::RecordError;
 /// How the data of one writer's schema becomes values of one type.
 #[derive(Debug)]
 enum Mapping {
-    /// With the writer's scale, if it is a decimal.
+    /// A scalar of this type, with the writer's scale if it is a decimal.
     Scalar(DataType, u8),
     /// One for each branch.
     Union(Vec<Mapping>),
@@ -42,7 +42,8 @@ enum Origin {
 #[derive(Debug)]
 pub(super) struct Resolution {
     writer: Parsed,
-    /// The same with bytes for strings. Java reads a string that is not UTF-8, with replacements.
+    /// The writer's schema with bytes in place of strings. Java reads a string that is not UTF-8,
+    /// with replacements.
     raw_writer: Parsed,
     mapping: Mapping,
     /// Whether the whole value is the one column.

@@ -48,7 +48,7 @@ struct Layout {
 struct Header {
     /// The cell of each column.
     cells: Vec<usize>,
-    /// False if the columns are taken in order.
+    /// Whether columns are matched by name, and not taken in order.
     has_names: bool,
 }
 
@@ -203,7 +203,7 @@ impl CsvFile {
         }
     }
 
-    /// None unless `cells` are the header. Fails if it does not fit the table.
+    /// Returns the header, if `cells` are one. Fails if it does not fit the table.
     fn find_header(&self, cells: &[String], is_first: bool) -> Result<Option<Header>, RecordError> {
         let (fields, names) = (
             &self.csv.fields,

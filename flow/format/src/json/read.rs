@@ -42,7 +42,7 @@ struct Member {
     /// The label behind its brace or comma: without spaces, and with those of Python's `json`.
     openings: [Label; 2],
     shape: Shape,
-    /// Only tests leave it out.
+    /// The member's fast path, which only tests leave out.
     shortcut: Option<Shortcut>,
 }
 

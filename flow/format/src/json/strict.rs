@@ -71,7 +71,7 @@ pub fn parse_record(record: &[u8]) -> Json {
     serde_json::from_slice(text).unwrap_or_default()
 }
 
-/// None for an integer whose digits a double would change.
+/// Converts a number to a double. Returns `None` for an integer whose digits that would change.
 pub fn as_double(json: &Json) -> Option<f64> {
     let number = json.as_f64()?;
     let is_exact = json.is_f64() || number.abs() < EXACT_INTEGER_MAX;

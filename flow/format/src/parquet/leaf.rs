@@ -285,7 +285,7 @@ impl Leaf {
     }
 }
 
-/// Since 1970. Before then, Flink writes a negative time of day.
+/// Converts an INT96 to nanoseconds since 1970. Before then, Flink writes a negative time of day.
 fn int96_nanoseconds(value: &Int96) -> i128 {
     let words = value.data();
     let of_day = i64::from(words[1]) << 32 | i64::from(words[0]);

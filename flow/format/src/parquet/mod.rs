@@ -34,7 +34,7 @@ pub struct Parquet {
     properties: WriterPropertiesPtr,
     /// Files hold timestamps as the instants that they are in this zone.
     zone: Zone,
-    /// That of the timestamps that are written; none for INT96.
+    /// The unit of the timestamps that are written; `None` for INT96.
     unit: Option<TimeUnit>,
     row_group_bytes: usize,
 }

@@ -29,7 +29,7 @@ struct Node {
 /// How a field is assembled from the columns below it.
 enum Shape {
     Leaf,
-    /// None for a member that is not read.
+    /// The members of a row, with `None` for one that is not read.
     Row(Vec<Option<Node>>),
     List {
         items: Levels,
@@ -54,7 +54,7 @@ struct Levels {
 struct Place<'a> {
     node: &'a Type,
     first_column: usize,
-    /// Those of its values.
+    /// The levels of the field's values.
     levels: Levels,
 }
 
@@ -200,7 +200,7 @@ impl Binder<'_> {
 }
 
 impl Node {
-    /// None if the levels contradict each other.
+    /// Assembles the next value. Returns `None` if the levels contradict each other.
     fn read(&self, leaves: &mut [Leaf]) -> Option<Value> {
         if self.skips_below(self.defined, leaves)? {
             return Some(Value::Null);

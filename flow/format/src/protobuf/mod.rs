@@ -20,7 +20,8 @@ pub(crate) struct Conversion {
     pub(crate) ignores_errors: bool,
     /// Whether an absent field is its default instead of NULL.
     reads_defaults: bool,
-    /// The same for numbers, strings and enums only, even if they are `optional`. Flink reads proto3 so.
+    /// Whether missing numbers, strings and enums are read as their defaults, even if they are
+    /// `optional`. Flink reads proto3 so.
     reads_scalar_defaults: bool,
     /// For columns that were inferred: a STRING holds any value, and an empty list or map is not NULL.
     is_lossless: bool,

@@ -6,7 +6,7 @@ use prost_reflect::{Kind, MessageDescriptor, Syntax};
 /// The decoder's own limit.
 const NESTING_MAX: usize = 100;
 
-/// The same message with valid strings, or none if it is damaged in another way.
+/// Returns the message with valid strings, or `None` if it is damaged in another way.
 pub(super) fn repair_strings(
     message: &MessageDescriptor,
     mut input: &[u8],

@@ -27,7 +27,7 @@ pub(super) fn date(message: &DynamicMessage) -> Option<Value> {
     time::parse_date(text.as_bytes()).map(Value::from)
 }
 
-/// None if the type cannot hold all its digits.
+/// Converts a decimal message. Returns `None` if the type cannot hold all its digits.
 pub(super) fn decimal(message: &DynamicMessage, to: &DataType) -> Option<Value> {
     let digits = BigInt::from_signed_bytes_be(message.get_field_by_name("value")?.as_bytes()?);
     let scale = u8::try_from(message.get_field_by_name("scale")?.as_i32()?).ok()?;
@@ -46,7 +46,7 @@ pub(super) fn decimal(message: &DynamicMessage, to: &DataType) -> Option<Value> 
     }
 }
 
-/// In Protobuf's JSON mapping, with the fields' own names.
+/// Converts a message by Protobuf's JSON mapping, with the fields' own names.
 pub(super) fn json(message: &DynamicMessage) -> serde_json::Result<serde_json::Value> {
     let options = SerializeOptions::new().use_proto_field_name(true);
     let mut json = message.serialize_with_options(serde_json::value::Serializer, &options)?;
@@ -54,7 +54,7 @@ pub(super) fn json(message: &DynamicMessage) -> serde_json::Result<serde_json::V
     Ok(json)
 }
 
-/// The same as text, without quotes around a string.
+/// Returns the JSON of a message as text, without quotes around a string.
 pub(super) fn json_text(message: &DynamicMessage) -> serde_json::Result<Value> {
     let json = json(message)?;
     Ok(json

@@ -272,7 +272,8 @@ impl Accumulator for Statistic {
 #[derive(Debug)]
 struct Extreme {
     wanted: Ordering,
-    /// Those of a moving frame, or else only the best. The latest is first, and wins a tie.
+    /// The values of a moving frame, or else only the best one. The latest is first, and wins a
+    /// tie.
     values: Vec<Datum>,
     slides: bool,
     result: DataType,

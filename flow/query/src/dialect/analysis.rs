@@ -104,7 +104,7 @@ impl Types<'_> {
         }
     }
 
-    /// For an operand of which only equality matters.
+    /// Corrects an operand of which only equality matters.
     fn equate(self, expr: &mut Expr) -> Result<()> {
         if self.has_forms(expr)? {
             wrap("dialect_comparable", expr);
@@ -112,7 +112,7 @@ impl Types<'_> {
         Ok(())
     }
 
-    /// For an operand of which only the order matters.
+    /// Corrects an operand of which only the order matters.
     fn order(self, expr: &mut Expr) -> Result<()> {
         self.equate(expr)?;
         match self.of(expr) {
@@ -122,14 +122,15 @@ impl Types<'_> {
         Ok(())
     }
 
-    /// For a key of a sort, which would put -0 before 0.
+    /// Corrects a sort key, which would put -0 before 0.
     fn unsign_zeros(self, key: &mut Expr) {
         if self.of(key).is_floating() {
             wrap("dialect_comparable", key);
         }
     }
 
-    /// For an operand that keeps its value. It fails at values whose order DataFusion gets wrong.
+    /// Corrects an operand that keeps its value. It fails at values whose order DataFusion gets
+    /// wrong.
     fn rank(self, expr: &mut Expr) {
         match self.of(expr) {
             DataType::List(_) => wrap("dialect_ordered_array", expr),
@@ -138,7 +139,7 @@ impl Types<'_> {
         }
     }
 
-    /// For a key of a group, which keeps its name.
+    /// Corrects a group key, which keeps its name.
     fn group(self, key: &mut Expr) -> Result<()> {
         match key {
             Expr::GroupingSet(GroupingSet::Rollup(keys) | GroupingSet::Cube(keys)) => {

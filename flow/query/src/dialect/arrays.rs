@@ -166,7 +166,7 @@ pub(super) fn comparable(array: &Datum) -> Result<Datum> {
     Datum::list(trimmed.collect(), row.data_type())
 }
 
-/// As in `[1:2][1:3]`. An empty array has none.
+/// Describes the dimensions of an array, as in `[1:2][1:3]`. An empty array has none.
 fn dimensions(arguments: &[Datum]) -> Result<Datum> {
     let (mut text, mut elements) = (String::new(), arguments[0].elements()?);
     while let Some(first) = elements.first() {

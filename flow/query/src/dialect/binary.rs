@@ -14,7 +14,7 @@ use super::{invalid, unsupported};
 use crate::Result;
 
 const BYTES: Returns = |_| DataType::Binary;
-/// It also reads text without padding, which DataFusion writes.
+/// A Base64 codec that also reads text without padding, which DataFusion writes.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &base64::alphabet::STANDARD,
     GeneralPurposeConfig::new()

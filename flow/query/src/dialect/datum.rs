@@ -360,7 +360,7 @@ impl Datum {
         }
     }
 
-    /// Since 1970, or for a time since midnight.
+    /// Returns the microseconds since 1970, or for a time since midnight.
     pub(super) fn micros(&self) -> Result<i64> {
         match self {
             Self::Date(days) => days
@@ -388,7 +388,7 @@ impl Datum {
         }
     }
 
-    /// As PostgreSQL sends it. NULL is empty.
+    /// Returns the text that PostgreSQL sends for the value. NULL is empty.
     pub(crate) fn to_text(&self) -> Result<String> {
         let dated = |rest: &str| {
             let date = civil(self.local_micros()?)?;

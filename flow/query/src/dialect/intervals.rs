@@ -78,7 +78,7 @@ pub(super) fn value_of(literal: &ast::Interval) -> Result<Option<Interval>> {
     value.map(Some)
 }
 
-/// Without what is smaller than the unit.
+/// Returns an interval without what is smaller than the unit.
 fn truncated(value: Interval, unit: &DateTimeField) -> Interval {
     let (months, days, micros) = (value.months, value.days, value.micros);
     let (months, days, micros) = match unit {

@@ -113,7 +113,7 @@ fn least_common_multiple(arguments: &[Datum]) -> Result<Datum> {
     Ok(((a * b).abs() / gcd(a, b).max(1)).into())
 }
 
-/// It has the larger of the two scales.
+/// Returns the greatest common divisor, with the larger of the two scales.
 fn numeric_gcd(arguments: &[Datum]) -> Result<numeric::Numeric> {
     let (mut a, mut b) = (arguments[0].numeric()?, arguments[1].numeric()?);
     let scale = a.scale.max(b.scale);

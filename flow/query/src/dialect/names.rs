@@ -66,7 +66,7 @@ fn input_column(name: &Ident, otherwise: Expr) -> Expr {
 
 /// A join with `USING` or `NATURAL`.
 struct SharingJoin {
-    /// None for `NATURAL`.
+    /// The columns of `USING`, or `None` for `NATURAL`.
     names: Option<Vec<String>>,
     /// The side that has the value of a shared column: `l`, `r`, or `f` for the first that is
     /// there.

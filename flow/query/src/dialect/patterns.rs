@@ -9,7 +9,7 @@ use crate::Result;
 /// What the flags of a function and a prefix such as `(?i)` select. Later ones win.
 #[derive(Default)]
 struct Options {
-    /// Without it, the operator decides.
+    /// Whether case is ignored; with `None`, the operator decides.
     ignores_case: Option<bool>,
     /// Whether `.` and `[^a]` refuse a line break.
     stays_in_line: bool,

@@ -94,7 +94,7 @@ pub(super) fn convert(expr: Expr, to: DataType) -> Expr {
     cast_call(expr, to.into())
 }
 
-/// As [`convert`], but a `char(n)` keeps its blanks.
+/// Converts like [`convert`], but a `char(n)` keeps its blanks.
 pub(crate) fn as_shown(expr: Expr, to: DataType) -> Expr {
     cast_call(expr, Target::shown_as(to))
 }

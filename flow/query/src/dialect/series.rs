@@ -44,7 +44,7 @@ const INTEGERS: Returns = |it| DataType::new_list(common_integer(it.types), true
 const NUMERICS: Returns = |_| DataType::new_list(UNCONSTRAINED, true);
 const TIMESTAMPS: Returns = |it| DataType::new_list(timestamp(it.types.iter().any(has_zone)), true);
 
-/// They see NULL, which gives no rows.
+/// The overloads, which are also called with NULL, for which they give no rows.
 #[rustfmt::skip]
 pub(super) const OVERLOADS: &[Overload] = &[
     overload(SERIES, &[Int], INTEGERS, |a| array(a, DataType::Int64)).variadic(),

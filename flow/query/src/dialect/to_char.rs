@@ -25,7 +25,7 @@ const REFUSED: [&str; 14] = [
 
 /// What one pattern of a format prints.
 enum Field {
-    /// With its width.
+    /// A number with its width.
     Number(u32, usize),
     /// Its case follows the pattern's.
     Name(&'static str, usize),

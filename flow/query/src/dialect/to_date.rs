@@ -36,7 +36,7 @@ enum Field {
 /// Whether a field is written in digits or as a name.
 #[derive(Clone, Copy)]
 enum Form {
-    /// With their usual number.
+    /// Digits, with their usual count.
     Digits(usize),
     /// Counted from 1, and cut to this length.
     Names(&'static [&'static str], usize),

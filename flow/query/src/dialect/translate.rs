@@ -42,7 +42,7 @@ pub(crate) fn translate(statement: &mut Statement) -> Result<()> {
 
 /// The visitor that replaces syntax by calls.
 struct Translator {
-    /// Those of the columns that the statement mentions.
+    /// The names of the columns that the statement mentions.
     names: BTreeSet<String>,
 }
 

@@ -79,7 +79,7 @@ pub(super) fn zone_of(options: &ConfigOptions) -> Tz {
         .unwrap_or(Tz::UTC)
 }
 
-/// The same day in a year that the table has, and whose calendar is the same.
+/// Returns the same day in a year that the table has, and whose calendar is the same.
 fn within_table(time: NaiveDateTime) -> NaiveDateTime {
     if time.year() <= LAST_YEAR {
         return time;
@@ -105,7 +105,7 @@ pub(super) fn instant_of(local_micros: i64, zone: Tz) -> Result<i64> {
     Ok(local_micros - i64::from(offset.fix().local_minus_utc()) * SECOND_MICROS)
 }
 
-/// As in `+05:30`.
+/// Formats an offset, as in `+05:30`.
 pub(super) fn offset_text(seconds: i64) -> String {
     let (sign, size) = (if seconds < 0 { '-' } else { '+' }, seconds.abs());
     let (hours, minutes, seconds) = (size / 3600, size / 60 % 60, size % 60);
@@ -126,7 +126,7 @@ pub(crate) fn type_in_zone(data_type: &DataType, zone: Tz) -> DataType {
     }
 }
 
-/// The same values, of which the instants are shown in `zone`.
+/// Returns a column whose instants are shown in `zone`.
 pub(crate) fn column_in_zone(column: &ArrayRef, zone: Tz) -> Result<ArrayRef> {
     match type_in_zone(column.data_type(), zone) {
         same if same == *column.data_type() => Ok(Arc::clone(column)),

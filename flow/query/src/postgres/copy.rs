@@ -53,7 +53,7 @@ fn unsupported(option: impl std::fmt::Display) -> Error {
 }
 
 impl CopyOut {
-    /// None for any other statement, including a `COPY` that would write.
+    /// Recognizes the statement. Returns `None` for any other, including a `COPY` that would write.
     pub(super) fn of(statement: &Statement) -> Result<Option<Self>> {
         let Statement::Copy {
             source,

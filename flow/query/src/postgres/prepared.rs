@@ -26,7 +26,7 @@ use crate::error::code;
 use crate::text::text;
 use crate::{Error, Result, syntax};
 
-/// It is planned again for each execution, since tables change.
+/// A prepared statement, which is planned again for each execution because tables change.
 pub(super) struct Prepared {
     pub(super) statement: Statement,
     /// What it runs: itself, or the query of a `COPY` or a cursor.

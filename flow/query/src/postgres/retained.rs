@@ -17,7 +17,7 @@ const PORTALS_MAX: usize = 16;
 /// Includes all names in the connection's store, which cannot list them.
 #[derive(Default)]
 pub(super) struct Retained {
-    /// With the size of their text.
+    /// The size of each prepared statement's text, by name.
     statements: BTreeMap<String, usize>,
     portals: BTreeSet<String>,
 }

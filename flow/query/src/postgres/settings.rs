@@ -59,9 +59,9 @@ type Values = BTreeMap<&'static str, String>;
 /// The current and the initial values of a connection's settings.
 #[derive(Default)]
 struct State {
-    /// Those that the client has set.
+    /// The values that the client has set.
     current: Values,
-    /// Those of the startup message, to which `RESET` returns.
+    /// The values of the startup message, to which `RESET` returns.
     initial: Values,
     /// Within a transaction, what `ROLLBACK` and what `COMMIT` leave.
     outcomes: Option<(Values, Values)>,

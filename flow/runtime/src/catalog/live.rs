@@ -17,7 +17,8 @@ use super::sample::Sample;
 use super::topic::TopicDefinition;
 use super::{JobTableEntry, Rights, TOPICS_SCHEMA, is_internal, list};
 
-/// At each end of a topic. A job cannot widen a type later, so it looks at more than a query does.
+/// The number of records that are sampled at each end of a topic. A job cannot widen a type later,
+/// so it looks at more than a query does.
 const SAMPLE_RECORDS: usize = 50_000;
 
 /// Connects at its first use.
@@ -32,7 +33,7 @@ impl LiveCatalog {
     /// What it says about each table if the cluster does not respond.
     pub const UNREACHABLE: &str = "it is not declared, and the cluster's topics cannot be listed";
 
-    /// With `rights`, it has only the tables that they allow.
+    /// Creates a catalog, which with `rights` has only the tables that they allow.
     pub fn new(cluster: ClusterConfig, rights: Option<Arc<Rights>>) -> Arc<Self> {
         Arc::new(Self {
             cluster,

@@ -34,7 +34,7 @@ impl PinnedCatalog {
         })
     }
 
-    /// For a job that has no cluster to store definitions in.
+    /// Creates the catalog of a job that has no cluster to store definitions in.
     pub(crate) fn of_iceberg() -> Arc<Self> {
         Arc::new(Self {
             asks_iceberg: true,

@@ -38,7 +38,7 @@ type CacheKey = (String, TopicPartition, i64);
 #[derive(Default)]
 struct Cache {
     entries: BTreeMap<CacheKey, Arc<Fetched>>,
-    /// Oldest first, with their sizes.
+    /// The keys of the entries with their times and sizes, oldest first.
     order: VecDeque<(CacheKey, Instant, usize)>,
     bytes: usize,
 }
@@ -97,7 +97,8 @@ impl Records {
         })
     }
 
-    /// From `start` to the last stable offsets. A topic that does not exist has no partitions.
+    /// Returns the ranges from `start` to the last stable offsets. A topic that does not exist has
+    /// no partitions.
     pub async fn extent(&self, topic: &str, start: OffsetAt) -> Result<Extent> {
         let mut extent = Extent {
             topic: topic.into(),

@@ -18,7 +18,7 @@ const PARTITIONS_MAX: usize = 8;
 /// Records that are kept as examples: of how many schemas, and how many of each.
 const SCHEMAS_MAX: usize = 32;
 const EXAMPLES_MAX: usize = 8;
-/// Only the first example of a schema may be larger.
+/// The size limit of an example record, which only the first example of a schema may exceed.
 const EXAMPLE_BYTES_MAX: usize = 16 << 10;
 
 /// Whether the keys, or the values, start with the id of a schema.
@@ -119,7 +119,7 @@ impl Sample {
         })
     }
 
-    /// Those of the values that are JSON objects.
+    /// Returns the fields of the values that are JSON objects.
     pub fn json_fields(&self) -> Vec<Field> {
         as_columns(self.shape.fields())
     }

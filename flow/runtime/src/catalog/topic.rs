@@ -32,7 +32,7 @@ const PROTOBUF: &str = "protobuf-confluent";
 
 /// The table that was inferred for a topic.
 pub struct TopicDefinition {
-    /// Without servers and credentials.
+    /// The inferred table, without servers and credentials.
     pub table: Table,
     /// The number of its first columns that come from the value.
     pub value_width: usize,
@@ -225,7 +225,7 @@ fn describe(
     Ok(described.filter(|it| reads_all(&it.columns, registry, framing)))
 }
 
-/// None for a schema that does not exist or may not be read.
+/// Turns the error for a schema that does not exist or may not be read into `None`.
 fn unless_absent(found: Result<Registered, RecordError>) -> Result<Option<Registered>> {
     match found {
         Err(error) if error.fault == Fault::Outage => Err(error.into()),

@@ -29,7 +29,7 @@ use graph::Graph;
 
 /// How long a stop waits for the other system. Giving up is as safe as a crash.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
-/// After these, only every thousandth skipped record is logged.
+/// The number of skipped records after which only every thousandth is logged.
 const SKIPS_LOGGED: u64 = 100;
 /// Errors can quote values.
 const CAUSE_BYTES_MAX: usize = 1000;
@@ -53,7 +53,7 @@ struct Runtime<'a> {
     environment: &'a Environment,
     claim: Claim,
     checkpoints: Checkpoints,
-    /// As of the next commit.
+    /// The connector's positions as of the next commit.
     positions: Positions,
     changed: BTreeSet<String>,
     /// When the transaction began, if one is left open.

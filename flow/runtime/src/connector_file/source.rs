@@ -17,10 +17,10 @@ use super::Runtime;
 use super::chain::Chain;
 use crate::job::Phase;
 
-/// It bounds the transactions per second. MQTT brokers send few messages ahead of the
+/// The shortest time between two transactions. MQTT brokers send few messages ahead of the
 /// acknowledgements, so it is short.
 const INTERVAL_MIN: Duration = Duration::from_millis(2);
-/// After this, partial chunks are committed without the rest.
+/// The age of a transaction at which partial chunks are committed without the rest.
 const OPEN_MAX: Duration = Duration::from_secs(14 * 60);
 /// Room for the origin and the cause of a dead letter.
 const LETTER_HEADER_BYTES: usize = 2 << 10;

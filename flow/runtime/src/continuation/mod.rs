@@ -38,7 +38,7 @@ enum Method {
     Offsets,
     /// It reads the open windows again, and leaves out the earlier ones.
     Windows(Box<WindowedInput>),
-    /// It reads all input again.
+    /// Flink reads all input again.
     Replay,
 }
 

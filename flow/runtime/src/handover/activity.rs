@@ -34,7 +34,8 @@ pub(crate) struct Activity<'a> {
     /// Between Flink's checkpoints, if the script says.
     interval: Option<Duration>,
     pub(crate) groups: Vec<Group>,
-    /// With their ends. Others may write them too, so they count only if the groups prove nothing.
+    /// The watched sinks, each with the sum of its end offsets. Others may write them too, so they
+    /// count only if the groups prove nothing.
     sinks: Vec<(&'a Sink, i64)>,
 }
 

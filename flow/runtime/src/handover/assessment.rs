@@ -13,18 +13,18 @@ use crate::job::Job;
 /// Which results of a sink Flink has written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Boundary {
-    /// Those of the records before its offsets.
+    /// Flink has written the results of the records before its offsets.
     Offsets,
-    /// Those up to the latest time in this column of the sink. Offsets would not tell, because
-    /// Flink's watermark follows them on a timer.
+    /// Flink has written the results up to the latest time in this column of the sink. Offsets
+    /// would not tell, because Flink's watermark follows them on a timer.
     Time(usize, ReleaseTime),
-    /// That is unknown, and the sink has a key, so all are written again.
+    /// The boundary is unknown, and the sink has a key, so all results are written again.
     Unknown,
 }
 
 /// How the results that Flink has written are recognized in each sink of a job.
 pub struct Assessment {
-    /// For each sink.
+    /// The derivation of each sink.
     pub(super) derivations: Vec<Derivation>,
     pub(super) boundaries: Vec<Boundary>,
     pub(super) doubts: Doubts,

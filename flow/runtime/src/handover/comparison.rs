@@ -249,7 +249,7 @@ impl Compared {
     }
 }
 
-/// Without bytes, neither side has the row.
+/// Decodes a stored entry; an empty one means that neither side has the row.
 fn decode(mut entry: &[u8]) -> [[Value; 2]; 2] {
     [(); 2]
         .map(|()| [Value::Int(0), Value::Null].map(|none| codec::take(&mut entry).unwrap_or(none)))

@@ -22,18 +22,18 @@ use crate::job::{Control, Job};
 /// It is committed before the first row is read, so that each restart mutes the same results.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Cut {
-    /// By source, Flink's next offsets. Empty once the replay has reached them.
+    /// Flink's next offsets, by source. Empty once the replay has reached them.
     pub(super) offsets: BTreeMap<String, PartitionOffsets>,
-    /// By sink. One that is missing is not muted.
+    /// The rows to withhold, by sink. One that is missing is not muted.
     pub(super) mutes: BTreeMap<String, Mute>,
 }
 
 /// Which rows a sink does not get.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Mute {
-    /// Those of the replay.
+    /// The sink gets no rows of the replay.
     Replay,
-    /// Those with at most this time in a column.
+    /// The sink gets no rows with at most this time in a column.
     Until {
         column: String,
         millis: i64,
@@ -290,7 +290,7 @@ impl Cut {
     }
 }
 
-/// Those that a savepoint has, or else those of the table's group.
+/// Returns the offsets that a savepoint has, or else those of the table's group.
 async fn flink_offsets(
     table: &Table,
     history: &History,

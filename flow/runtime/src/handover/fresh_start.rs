@@ -18,13 +18,13 @@ const STARTUP_MODE: &str = "scan.startup.mode";
 /// What a script does to the output of the earlier job.
 #[derive(PartialEq, Eq)]
 pub enum Effect {
-    /// It writes elsewhere.
+    /// The script writes to other sinks.
     Separate,
     /// It continues the output from its groups' offsets, provided that the job has stopped.
     Resumes,
-    /// It computes the same table, on that condition too.
+    /// The script computes the same table, provided that the job has stopped.
     Recomputes,
-    /// It may repeat or lose results.
+    /// The script may repeat or lose results.
     Harmful,
 }
 

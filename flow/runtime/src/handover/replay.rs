@@ -28,7 +28,7 @@ pub(crate) struct Replay {
 }
 
 impl Replay {
-    /// None unless the job was taken over and still mutes something.
+    /// Restores the replay of a job that was taken over, if it still mutes something.
     pub(crate) fn restore(plan: &Arc<Plan>, store: &Arc<LocalStore>) -> Result<Option<Self>> {
         let checkpoints = stored::checkpoints(store);
         let cut: Option<Cut> = checkpoints.get(stored::CUT)?;

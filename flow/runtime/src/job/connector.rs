@@ -28,7 +28,8 @@ impl ConnectorJob {
         }
     }
 
-    /// None if that of other jobs is enough.
+    /// Returns the transaction timeout that the connector needs, or `None` if the usual one is
+    /// enough.
     pub(crate) fn transaction_timeout(&self) -> Option<Duration> {
         matches!(&self.file.direction, Direction::Source(source) if source.has_long_transactions())
             .then_some(LONG_TRANSACTION_TIMEOUT)

@@ -17,7 +17,7 @@ pub struct Environment {
     pub cluster: ClusterConfig,
     /// Has a subdirectory for each job.
     pub state_directory: PathBuf,
-    /// Unless the script sets `thalweg.memory`.
+    /// The memory limit of a job whose script does not set `thalweg.memory`.
     pub memory: MemoryBudget,
     /// Overrides the script's `parallelism.default`.
     pub threads: Option<usize>,
@@ -58,7 +58,7 @@ pub fn java_program() -> PathBuf {
     home.map_or("java".into(), |home| Path::new(&home).join("bin/java"))
 }
 
-/// For the commands that have no options for operators.
+/// Returns the policy of the commands that have no options for operators.
 pub fn local_policy() -> Policy {
     let python = std::env::var_os("THALWEG_FLOW_PYTHON");
     Policy {

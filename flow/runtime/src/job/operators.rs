@@ -52,7 +52,7 @@ pub struct Operators {
     pub(crate) bundle: Bundle,
     /// The lines that the code has printed.
     pub log: Arc<OperatorLog>,
-    /// None until it is loaded.
+    /// The runtime of the user's code; `None` until it is loaded.
     runtime: Option<Runtime>,
 }
 

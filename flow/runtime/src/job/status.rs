@@ -56,9 +56,9 @@ pub struct JobStatus {
     pub back_pressure: f64,
     /// The size of the local store.
     pub state_bytes: u64,
-    /// In the order of the plan.
+    /// The status of each source, in the order of the plan.
     pub sources: Vec<SourceStatus>,
-    /// In the order of the plan.
+    /// The status of each operator, in the order of the plan.
     pub operators: Vec<OperatorStatus>,
     /// The Iceberg tables that it writes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -136,7 +136,7 @@ pub struct SourceStatus {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct OperatorStatus {
-    /// As `explain` shows it.
+    /// The operator's name, as `explain` shows it.
     pub name: String,
     /// The table of a source or a sink.
     #[serde(skip_serializing_if = "Option::is_none")]

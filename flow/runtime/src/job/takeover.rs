@@ -19,7 +19,7 @@ pub struct Request {
     pub(crate) verify: bool,
     /// Whether the job goes on although its results may be inexact.
     pub allow_inexact: bool,
-    /// Those of Flink's savepoints.
+    /// The offsets in Flink's savepoints.
     pub(crate) offsets: Option<PartitionOffsets>,
 }
 

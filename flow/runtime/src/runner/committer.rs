@@ -173,7 +173,7 @@ fn rows_max(limit: u64, rows: u64, bytes: usize, allowance: usize) -> u64 {
 struct Writer<'a> {
     store: &'a LocalStore,
     changelog: Option<Changelog>,
-    /// For the sinks outside the transaction.
+    /// The producers of the sinks outside the transaction.
     producers: Vec<(Arc<Client>, Producer)>,
 }
 

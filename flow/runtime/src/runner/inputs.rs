@@ -35,7 +35,7 @@ struct Partition {
     activity: Activity,
     watermark: Option<i64>,
     last_read: Instant,
-    /// It does not become idle before this.
+    /// The time before which the partition does not become idle.
     active_until: Instant,
 }
 
@@ -70,7 +70,7 @@ impl Partition {
 /// An open source, with the state of its partitions.
 struct Input {
     table: String,
-    /// None if it ended for good in an earlier run.
+    /// The open source, or `None` if it ended for good in an earlier run.
     source: Option<Box<dyn Source>>,
     partitions: Vec<Partition>,
     has_watermark: bool,

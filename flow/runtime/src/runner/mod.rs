@@ -65,7 +65,7 @@ impl RunningJob {
         Self::start_from(None, job, environment)
     }
 
-    /// The same with the store of the job's standby, if this process has one.
+    /// Starts or resumes a job with the store of its standby, if this process has one.
     #[doc(hidden)]
     pub fn start_from(
         standby: Option<LocalStore>,
@@ -134,7 +134,8 @@ impl RunningJob {
 struct Runner {
     job: Job,
     environment: Environment,
-    /// Until the first restore. It is closed before `control` shows that the job has ended.
+    /// The store of the job's standby, until the first restore. It is closed before `control` shows
+    /// that the job has ended.
     standby: Option<LocalStore>,
     control: Control,
     token: u64,

@@ -11,7 +11,7 @@ use super::Script;
 use crate::job::{ConnectorJob, Job, legal_name};
 
 impl Script {
-    /// None unless it is a connector file.
+    /// Plans the script as a connector file. Returns `None` if it is not one.
     #[doc(hidden)]
     pub fn plan_connector(&self, name: Option<&str>) -> Result<Option<Job>> {
         let parsed = Connector::parse(&self.file, &self.text);

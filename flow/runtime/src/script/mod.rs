@@ -84,7 +84,7 @@ impl Script {
         Ok(Self::new(&file, text.into_owned()).with_packages())
     }
 
-    /// With the time zone of this machine.
+    /// Creates a script with the time zone of this machine.
     #[doc(hidden)]
     pub fn new(file: &str, text: String) -> Self {
         let zones = [

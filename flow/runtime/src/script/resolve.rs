@@ -53,8 +53,8 @@ impl Purpose {
 }
 
 impl Script {
-    /// As [`Self::plan`]. It connects to the cluster only if the script has a table that it does
-    /// not declare.
+    /// Plans the script like [`Self::plan`]. It connects to the cluster only if the script has a
+    /// table that it does not declare.
     ///
     /// A job keeps the definitions that it had, unless the script has changed so that it needs the
     /// current ones. Without `inspection`, none of the script's code runs.

@@ -39,7 +39,7 @@ pub struct Manifest {
     /// The `OldRows` states of the plan.
     #[serde(skip)]
     old_rows: BTreeMap<[u8; 4], UnknownRows>,
-    /// That of [`Plan::earlier`].
+    /// The manifest of [`Plan::earlier`].
     #[serde(skip)]
     earlier: Option<Box<Manifest>>,
     /// Whether the job continues with [`Plan::earlier`].

@@ -26,14 +26,14 @@ pub struct PublishedTable {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct PublishedColumn {
     name: String,
-    /// In SQL.
+    /// The column's type, in SQL.
     #[serde(rename = "type")]
     data_type: String,
     nullable: bool,
     metadata: Option<String>,
 }
 
-/// By name.
+/// The published tables of a job, by name.
 pub type PublishedTables = BTreeMap<String, PublishedTable>;
 
 /// The sinks of a plan that queries of `home` can read.

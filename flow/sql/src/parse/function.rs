@@ -5,7 +5,7 @@ use crate::ast::{FunctionAction, FunctionKind, FunctionStatement, Statement};
 use crate::{FlinkFunction, Result};
 
 impl Parser {
-    /// One of them, if it comes next.
+    /// Parses a statement about a function, if one comes next.
     pub(super) fn function_statement(&mut self) -> Result<Option<Statement>> {
         let start = self.at;
         let verb = self.eat_any(&["CREATE OR REPLACE", "CREATE", "ALTER", "DROP"]);

@@ -23,7 +23,7 @@ pub(crate) enum Rules {
     Query,
     /// The same with event time, which its windows need.
     Stream,
-    /// It reads a declared table.
+    /// The statement reads a declared table.
     #[default]
     Flink,
 }
@@ -36,7 +36,7 @@ pub(crate) struct Cluster {
     pub(super) imported: std::collections::BTreeMap<super::namespace::Path, Box<TableDefinition>>,
     /// Names whose declaration has failed, and that are not looked up.
     pub(crate) undeclarable: Vec<String>,
-    /// Those of the current statement.
+    /// The rules of the current statement.
     pub(crate) rules: Rules,
     /// Whether a shell runs the statement, and waits for its end.
     pub(crate) is_interactive: bool,

@@ -21,7 +21,7 @@ const OPERATOR_NAMES: [&str; 2] = ["NEGATE", "ITEM"];
 /// The Java and PyFlink functions that a script has declared, with its jars.
 #[derive(Clone, Default)]
 pub(super) struct FlinkFunctions {
-    /// By their kinds and their full names in upper case.
+    /// The declared functions, by their kinds and their full names in upper case.
     declared: BTreeMap<(FunctionKind, String), FlinkFunction>,
     /// As in Flink, each jar serves all functions.
     pub(super) jars: Vec<String>,

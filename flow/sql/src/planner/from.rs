@@ -17,7 +17,7 @@ struct Input {
     node: usize,
     /// Whether `node` has the columns of the items before it too.
     is_joined: bool,
-    /// Over the join.
+    /// The input's columns, as expressions over the join.
     columns: Vec<Binding>,
     conditions: Vec<Expr>,
 }

@@ -50,11 +50,11 @@ pub(crate) struct Planner<'a> {
     connectors: &'a dyn Connectors,
     /// What runs the script's functions, if it may declare any.
     pub(crate) runner: Option<&'a dyn crate::Functions>,
-    /// By their names in upper case.
+    /// The declared functions, by their names in upper case.
     functions: BTreeMap<String, functions::Declared>,
     flink_functions: flink_functions::FlinkFunctions,
     pub(crate) cluster: cluster::Cluster,
-    /// For the next query, which is the outermost of its statement.
+    /// What `*` means in the next query, which is the outermost of its statement.
     star: Star,
     /// Whether result columns without an alias need names that a schema can have.
     names_columns: bool,

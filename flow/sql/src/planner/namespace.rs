@@ -31,7 +31,7 @@ impl Path {
     }
 }
 
-/// Without the default catalog and its default database. Part of the names of state.
+/// Shows the path without the default catalog and its default database. Part of the names of state.
 impl std::fmt::Display for Path {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let parts = self.0.iter().zip(DEFAULT);

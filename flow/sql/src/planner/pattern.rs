@@ -21,7 +21,7 @@ use crate::{At, Result, fail};
 struct Resolver<'a> {
     input: usize,
     time: Time,
-    /// Those of `PATTERN`, and then those that are only defined, which never have rows.
+    /// The variables of `PATTERN`, followed by those that are only defined, which never have rows.
     variables: Vec<&'a str>,
     references: Vec<Reference>,
     /// One for each reference.

@@ -72,7 +72,7 @@ impl Planner<'_> {
         ))
     }
 
-    /// For a value by which rows are sorted.
+    /// Checks the type of a value by which rows are sorted.
     pub(super) fn check_order_of(&self, data_type: &DataType) -> Result<(), String> {
         if standard::has_same_order(data_type) {
             return Ok(());

@@ -32,7 +32,7 @@ impl Planner<'_> {
         ttl_ms.filter(|_| !self.plan.settings.batch)
     }
 
-    /// The same query with the current time to live in each operator that has no hint.
+    /// Returns the query with the current time to live in each operator that has no hint.
     pub(super) fn expiring(&mut self, root: usize) -> usize {
         let Some(ttl) = self.hinted(self.plan.settings.state_ttl_ms) else {
             return root;

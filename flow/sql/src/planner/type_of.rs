@@ -11,7 +11,7 @@ use super::rewrite::as_column;
 use crate::Result;
 use crate::ast::{Term, TermKind};
 
-/// Their result is NULL only if an operand is.
+/// The operators whose result is NULL only if an operand is.
 pub(super) const OPERATORS: &[&str] = &[
     "+", "-", "*", "NEGATE", "=", "<>", "<", "<=", ">", ">=", "AND", "OR", "NOT",
 ];

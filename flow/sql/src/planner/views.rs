@@ -13,7 +13,7 @@ use crate::{Result, fail};
 pub(super) struct View {
     columns: Vec<Name>,
     query: std::sync::Arc<Query>,
-    /// In which its names are resolved.
+    /// The namespaces in which the view's names are resolved.
     namespaces: Namespaces,
     pub(super) rules: Rules,
     pub(super) divides: bool,

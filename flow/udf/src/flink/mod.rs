@@ -99,7 +99,7 @@ impl Question {
 pub struct Types {
     /// One for each argument.
     pub parameters: Vec<DataType>,
-    /// For a table function, an array.
+    /// The result's type, which for a table function is an array.
     pub result: DataType,
 }
 

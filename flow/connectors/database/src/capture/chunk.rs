@@ -86,7 +86,7 @@ impl Chunk {
         self.changed.insert(row.key, None);
     }
 
-    /// The same for the new row.
+    /// Applies the new row of a logged change to the chunk.
     pub(super) fn put(&mut self, layout: &Arc<Layout>, mut row: Image) {
         self.changed_bytes += row.bytes();
         let key = std::mem::take(&mut row.key);

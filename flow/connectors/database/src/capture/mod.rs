@@ -28,7 +28,7 @@ pub type PositionChanges = Vec<(String, Option<serde_json::Value>)>;
 /// What must be committed together.
 #[derive(Default)]
 pub struct Batch {
-    /// In their order.
+    /// The changes, in the order in which they happened.
     pub changes: Vec<Change>,
     /// The tables that lose all their rows after those changes.
     pub emptied: Vec<Emptied>,
@@ -40,7 +40,8 @@ pub struct Batch {
     pub is_behind: bool,
     /// Whether the request's extent ends with it.
     pub is_last: bool,
-    /// To be called once it is committed. It also stands for those of earlier batches.
+    /// The function to call once the batch is committed. It also stands for those of earlier
+    /// batches.
     pub acknowledge: Option<Box<dyn FnOnce() + Send + Sync>>,
 }
 

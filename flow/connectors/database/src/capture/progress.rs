@@ -39,7 +39,7 @@ pub(crate) enum Demand {
 /// Something other than a change of a row that has happened to a table.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Notice {
-    /// It is new, or has taken the name of another.
+    /// The table is new, or has taken the name of another.
     Appeared,
     /// Its definition has changed, and its rows have not.
     Altered,
@@ -49,7 +49,8 @@ pub(crate) enum Notice {
     Dropped,
     /// Its rows may have changed. The text continues a sentence that starts with its name.
     Unsent(String),
-    /// The same for DML, which also matters to a consumer of changes that has had none yet.
+    /// DML has changed rows without sending them, which also matters to a consumer of changes that
+    /// has had none yet.
     UnsentWrite(String),
     /// A change cannot be decoded, for this reason.
     Undecodable(String),

@@ -33,7 +33,7 @@ const RETRIES_UNTIL_WARNING: u32 = 10;
 #[derive(Default)]
 pub(crate) struct Events {
     pub(crate) changes: Vec<Change>,
-    /// They follow the changes.
+    /// The notices about tables, which apply after the changes.
     pub(crate) notices: Vec<(Names, Notice)>,
     /// Its size in the log.
     pub(crate) bytes: usize,
@@ -67,7 +67,7 @@ pub(crate) trait Database {
     /// Reads the rows that follow a key, in the order of the keys.
     async fn select(&mut self, table: &Names, after: Option<&Key>, rows: usize) -> Result<Chunk>;
 
-    /// Which of the keys are at or below `bound` in that order.
+    /// Returns for each key whether it is at or below `bound` in the database's order.
     async fn compare(&mut self, table: &Names, keys: &[&Key], bound: &Key) -> Result<Vec<bool>>;
 
     /// Adds its changed positions, its lag and its acknowledgement.
@@ -152,7 +152,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// None if it has to be read again.
+    /// Reads the next chunk of a table. Returns `None` if the chunk has to be read again.
     async fn read_chunk(&mut self, table: &Names, rows: usize) -> Result<Option<Chunk>> {
         self.await_visibility().await?;
         let after = match self.progress.cursor(table) {

@@ -14,8 +14,8 @@ pub struct Request {
     /// For each of a table's names, whether the consumer keeps apart the rows of tables that differ
     /// in it.
     pub tells_apart: [bool; 2],
-    /// For each value of a row, the column that it is from, if any. None stands for all columns,
-    /// and for a consumer that tells rows apart by their table's key.
+    /// The source column of each value of a row, if it has one. None stands for all columns, and
+    /// for a consumer that tells rows apart by their table's key.
     pub columns: Option<Vec<Option<String>>>,
     /// The columns that the consumer reads as numbers, so that 1.5 and 1.50 are the same to it.
     pub numeric_columns: Vec<String>,
@@ -67,7 +67,7 @@ pub enum Extent {
     Everything,
     /// Its rows, and its changes until the last row is read.
     Snapshot,
-    /// Only its changes.
+    /// Only the changes of a table are read.
     Log,
 }
 
@@ -92,11 +92,11 @@ impl Policy {
 /// What a consumer makes of a TRUNCATE.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Truncation {
-    /// It passes it on.
+    /// The consumer passes the truncation on.
     Sent,
-    /// It keeps the rows.
+    /// The consumer keeps the rows.
     Skipped,
-    /// It would need each deleted row, so the [`Policy`] decides.
+    /// The consumer would need each deleted row, so the [`Policy`] decides.
     Unsent,
 }
 

@@ -56,9 +56,9 @@ pub struct Layout {
 pub(crate) enum KeyPart {
     /// Sorts as it does in the database.
     Signed(i64),
-    /// The same.
+    /// An unsigned integer, which sorts by its value.
     Unsigned(u64),
-    /// Only the database knows how it sorts.
+    /// A value whose order only the database knows.
     Text(String),
 }
 
@@ -66,11 +66,11 @@ pub(crate) type Key = Vec<KeyPart>;
 
 /// A row at one moment.
 pub struct Image {
-    /// As in [`Layout::columns`].
+    /// The values, in the order of [`Layout::columns`].
     pub values: Vec<Value>,
     /// The indexes of the values that are NULL because the log lacks them.
     pub unknown: Vec<usize>,
-    /// Empty once the table's snapshot is complete.
+    /// The row's key; empty once the table's snapshot is complete.
     pub(crate) key: Key,
 }
 
@@ -99,9 +99,9 @@ pub enum Origin {
 pub struct Change {
     /// Its table.
     pub layout: Arc<Layout>,
-    /// None for an insert.
+    /// The old row, or `None` for an insert.
     pub before: Option<Image>,
-    /// None for a delete.
+    /// The new row, or `None` for a delete.
     pub after: Option<Image>,
     /// Where it is from.
     pub origin: Origin,

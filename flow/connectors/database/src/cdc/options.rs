@@ -16,7 +16,7 @@ use crate::{mysql, postgres};
 
 const STARTUP_MODE: &str = "scan.startup.mode";
 const INCREMENTAL: &str = "scan.incremental.snapshot.enabled";
-/// They tune how Flink reads, and change no result.
+/// The options that tune how Flink reads, and change no result.
 const TUNING: [&str; 22] = [
     "chunk-key.even-distribution.factor.lower-bound",
     "chunk-key.even-distribution.factor.upper-bound",
@@ -74,7 +74,7 @@ pub(super) enum Capture {
 /// The validated options of a table.
 pub(crate) struct CdcTable {
     pub(super) capture: Capture,
-    /// Without its id and its columns.
+    /// The capture request, still without its id and its columns.
     pub(super) request: Request,
     /// `server-time-zone`.
     pub(super) zone: Option<Zone>,

@@ -37,7 +37,7 @@ pub(crate) struct CdcSource {
     idle: Availability,
     lag: u64,
     checkpoints: Checkpoints,
-    /// Of the batches since the last epoch.
+    /// The changed positions of the batches since the last epoch.
     positions: BTreeMap<String, Option<serde_json::Value>>,
     acknowledge: Option<Box<dyn FnOnce() + Send + Sync>>,
 }

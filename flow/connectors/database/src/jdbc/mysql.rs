@@ -24,7 +24,7 @@ const KEYS_MAX: usize = 64;
 pub(super) struct MySql {
     server: Server,
     name: String,
-    /// With `connectionTimeZone=SERVER`, each connection updates it.
+    /// The current conversion, which each connection updates under `connectionTimeZone=SERVER`.
     conversion: std::cell::Cell<Conversion>,
 }
 
@@ -315,7 +315,7 @@ impl Selection {
 }
 
 impl Conversion {
-    /// None if the type cannot hold the value.
+    /// Converts a cell to the declared type. Returns `None` if the type cannot hold the value.
     fn read(self, cell: &Cell, kind: Kind, data_type: &DataType) -> Option<Value> {
         match (cell, data_type) {
             (Cell::NULL, _) => Some(Value::Null),

@@ -24,7 +24,7 @@ const CHANGED: &str = "the rows have changed since the job read a part of them, 
 /// The checkpoint of a scan.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Position {
-    /// That of the last row. If it is empty, the number of rows and their CRC count.
+    /// The primary key of the last row. If it is empty, the number of rows and their CRC count.
     key: Vec<String>,
     rows: u64,
     checksum: u32,

@@ -19,7 +19,7 @@ pub(super) fn is_supported(data_type: &DataType) -> bool {
     }
 }
 
-/// None for NULL.
+/// Returns the text of a value, or `None` for NULL.
 pub(super) fn write(value: &Value, data_type: &DataType) -> Option<String> {
     let (mut out, fraction) = (Vec::new(), Fraction::Groups);
     match (value, data_type) {
@@ -52,7 +52,7 @@ pub(super) fn write(value: &Value, data_type: &DataType) -> Option<String> {
     Some(String::from_utf8_lossy(&out).into_owned())
 }
 
-/// None if the text is not a value of this type, which is no array.
+/// Parses a value of a type that is not an array. Returns `None` if the text is invalid.
 pub(super) fn read(text: &str, data_type: &DataType) -> Option<Value> {
     Some(match data_type {
         DataType::Boolean => Value::Bool(text.parse().ok()?),

@@ -130,7 +130,7 @@ pub struct Table {
     pub sql_name: String,
     /// The names of the columns of its primary key.
     pub primary_key: Vec<String>,
-    /// The same for each unique index.
+    /// The column names of each unique index.
     pub(crate) unique_keys: Vec<Vec<String>>,
     pub(crate) columns: Vec<Column>,
     pub(crate) has_transactions: bool,

@@ -9,7 +9,7 @@ use mysql_async::{Conn, DriverError, OptsBuilder, SslOpts};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const KEEPALIVE: Duration = Duration::from_secs(30);
-/// The same meaning of a statement, whatever the server's defaults.
+/// The session settings that give a statement the same meaning, whatever the server's defaults.
 const SETTINGS: &str = "SET NAMES utf8mb4, time_zone = '+00:00', autocommit = 1, \
     sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION'";
 /// Parts of the names of parameters that are refused if they are unknown, because ignoring them
@@ -197,7 +197,7 @@ impl Server {
         self.connect_with(|options| options).await
     }
 
-    /// The same, with further options of the client.
+    /// Connects with further options of the client.
     pub async fn connect_with(&self, adjust: fn(OptsBuilder) -> OptsBuilder) -> Result<Conn> {
         let mode = self.ssl_mode();
         let connecting = async {

@@ -24,9 +24,9 @@ pub struct Column {
 pub(crate) enum OnInsert {
     /// There are none.
     Nothing,
-    /// They show no write to another table.
+    /// The triggers show no write to another table.
     Unknown,
-    /// They write to other tables after the row is in this one.
+    /// The triggers write to other tables after the row is in this one.
     Writes,
     /// They can write the row to another table instead, or move it there.
     Routes,

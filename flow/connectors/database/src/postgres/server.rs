@@ -14,7 +14,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How soon a server that has vanished is noticed.
 const NETWORK_TIMEOUT: Duration = Duration::from_secs(60);
-/// The same text for a value, whatever the server's defaults.
+/// The session settings that give a value the same text, whatever the server's defaults.
 const SETTINGS: [(&str, &str); 5] = [
     ("TimeZone", "UTC"),
     ("DateStyle", "ISO"),
@@ -116,7 +116,7 @@ impl Server {
         commands.concat()
     }
 
-    /// None if TLS is disabled.
+    /// Returns the TLS configuration, or `None` if TLS is disabled.
     pub(crate) fn tls(&self) -> Result<Option<Arc<ClientConfig>>> {
         if self.config.get_ssl_mode() == SslMode::Disable {
             return Ok(None);

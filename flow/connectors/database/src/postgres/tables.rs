@@ -26,7 +26,7 @@ const OUT_OF_REACH: &str = "the deletion cannot reach the rows that a trigger wr
 
 /// A connection with its prepared statements.
 pub struct TableWriter {
-    /// For statements of other kinds.
+    /// The connection, which callers may use for statements of other kinds.
     pub client: Client,
     prepared: HashMap<Shape, Prepared>,
     cleared_at: Instant,

@@ -122,7 +122,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// None for a record that changes nothing, such as a tombstone.
+    /// Decodes a record. Returns `None` if it changes nothing, as a tombstone does.
     pub(super) async fn decode<'r>(
         &mut self,
         record: &'r Record,

@@ -75,7 +75,7 @@ impl Destination {
         Ok(self.columns(table))
     }
 
-    /// Empty for a table that was not loaded.
+    /// Returns the columns of a table; none if it was not loaded.
     pub(super) fn columns(&self, table: &str) -> &[Column] {
         self.0.get(table).map_or(&[], |table| &table.columns)
     }

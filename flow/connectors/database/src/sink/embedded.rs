@@ -33,7 +33,7 @@ pub(super) trait Connection: Sized {
 
     fn open(path: &str) -> Result<Self>;
 
-    /// Empty if the table does not exist.
+    /// Returns the columns of a table; none if it does not exist.
     fn columns(&mut self, schema: Option<&str>, table: &str) -> Result<Vec<Column>>;
 
     /// The expression for a value in PostgreSQL's text, whose parameters it appends.

@@ -123,7 +123,7 @@ pub(super) struct EnvelopeReader<'a> {
     schemas: Vec<(String, Rc<Schema>)>,
     /// The text columns of each table that have had a value which may be an encoded one.
     doubtful: BTreeMap<String, BTreeSet<String>>,
-    /// Yet to be logged.
+    /// The warnings that are not logged yet.
     pub(super) warnings: Vec<String>,
 }
 

@@ -29,7 +29,7 @@ struct PartFile {
 
 /// Names that tell which run of which job has made a hidden file.
 pub(super) struct HiddenNames {
-    /// They start with this, followed by the generation.
+    /// The start of each hidden name, which the generation follows.
     prefix: String,
     generation: i64,
 }
@@ -85,7 +85,7 @@ pub(super) struct HiddenFiles {
     is_durable: bool,
     key: Vec<u8>,
     open: BTreeMap<String, PartFile>,
-    /// Those of this epoch.
+    /// The files that were closed in this epoch.
     closed: Vec<PartFile>,
     /// Whether files have grown or been published since the last checkpoint.
     is_checkpoint_stale: bool,

@@ -17,7 +17,8 @@ pub(super) struct Attributes {
 /// A file that a listing has found.
 pub(super) struct Listed {
     pub(super) path: PathBuf,
-    /// Those of an object. A local file is asked for its present ones.
+    /// The attributes that the listing gives for an S3 object. A local file is asked for its
+    /// present ones.
     pub(super) attributes: Option<Attributes>,
 }
 

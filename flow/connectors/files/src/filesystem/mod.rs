@@ -176,7 +176,7 @@ impl FileTable {
         })
     }
 
-    /// None for local files.
+    /// Opens the table's directory in S3. Returns `None` for local files.
     fn open_s3(&self, runtime: &Handle) -> flow_state::Result<Option<S3Directory>> {
         self.s3.as_ref().map(|s3| s3.open(runtime)).transpose()
     }

@@ -11,6 +11,6 @@ pub(super) trait Parts {
     fn close(&mut self, name: &str) -> Result<()>;
     /// Ends the epoch.
     fn checkpoint(&mut self, epoch: &mut Epoch) -> Result<()>;
-    /// As in [`Sink`].
+    /// Cleans up after earlier runs, once all sinks of the job have recovered.
     fn remove_uncommitted(&self) -> Result<()>;
 }

@@ -19,13 +19,13 @@ fn is_path(key: &str) -> bool {
 /// The `path` of a table, with the settings `s3.*`.
 pub(super) struct S3Path {
     bucket: String,
-    /// Without a slash at either end.
+    /// The directory's key, without a slash at either end.
     key: String,
     settings: Settings,
 }
 
 impl S3Path {
-    /// None for a path of another kind.
+    /// Parses the option `path`. Returns `None` if it is not in S3.
     pub(super) fn parse(options: &Options) -> Result<Option<Self>, String> {
         let Some(("s3" | "s3a" | "s3p", rest)) = options.required("path")?.split_once("://") else {
             return Ok(None);

@@ -20,7 +20,7 @@ use super::{FileTable, Metadata};
 
 /// A chunk ends early once its records have this size.
 const CHUNK_BYTES: usize = 1 << 20;
-/// After these, only every thousandth warning is logged.
+/// The number of warnings after which only every thousandth is logged.
 const WARNINGS_MAX: u64 = 100;
 
 /// The checkpoint of a file.

@@ -22,7 +22,7 @@ use super::parts::Parts;
 use super::s3::S3Directory;
 
 const LEDGER: &str = "staged files";
-/// Before compression. A segment is one record of the changelog.
+/// The size of a stored segment before compression. A segment is one record of the changelog.
 const SEGMENT_BYTES: usize = 256 << 10;
 /// The segments that one epoch deletes. A slow stream leaves one for each epoch and open file.
 const DELETIONS_MAX: usize = 10_000;

@@ -23,7 +23,7 @@ const PATH: &AsciiSet = &QUERY.remove(b'/');
 /// A client that signs its own requests to one bucket.
 pub(crate) struct Bucket {
     pub(super) client: Client,
-    /// Without a slash at its end.
+    /// The bucket's URL, without a slash at its end.
     pub(super) url: String,
     pub(super) region: String,
     pub(super) credential: Option<AwsCredential>,
@@ -35,11 +35,11 @@ pub(crate) struct Bucket {
 pub struct Object {
     /// Its whole key.
     pub key: String,
-    /// In bytes.
+    /// The object's size in bytes.
     pub size: u64,
     #[serde(rename = "ETag")]
     pub(crate) etag: Option<String>,
-    /// In ISO 8601, which sorts by time.
+    /// The time of the last change in ISO 8601, which sorts by time.
     #[serde(default)]
     pub last_modified: String,
 }

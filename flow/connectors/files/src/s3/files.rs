@@ -38,7 +38,7 @@ fn of_file(cause: std::io::Error) -> Error {
 }
 
 impl Files {
-    /// It connects with its first request.
+    /// Creates a client, which connects with its first request.
     pub fn open(access: &Access) -> Result<Self> {
         access.open().map(Self)
     }

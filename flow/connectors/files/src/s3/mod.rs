@@ -120,15 +120,15 @@ impl Location<'_> {
 pub struct Access {
     /// Its name.
     pub bucket: String,
-    /// By default `us-east-1`.
+    /// The bucket's region; by default `us-east-1`.
     pub region: Option<String>,
-    /// By default that of AWS in the region.
+    /// The server's URL; by default that of AWS in the region.
     pub endpoint: Option<String>,
     /// The id of the key.
     pub access_key: Option<String>,
     /// Its secret.
     pub secret_key: Option<String>,
-    /// For temporary credentials.
+    /// The token that belongs to temporary credentials.
     pub session_token: Option<String>,
 }
 

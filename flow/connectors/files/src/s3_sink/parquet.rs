@@ -55,7 +55,7 @@ fn integer(text: &str) -> Option<i64> {
 }
 
 impl Kind {
-    /// In the order in which a new column tries them.
+    /// All types, in the order in which a new column tries them.
     const ALL: [Self; 4] = [Self::Boolean, Self::Integer, Self::Double, Self::Text];
 
     fn name(self) -> &'static str {

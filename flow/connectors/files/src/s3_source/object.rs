@@ -10,7 +10,7 @@ use super::Format;
 /// Lines are converted to UTF-8 if there is a byte order mark.
 pub(super) struct ObjectReader {
     decompressor: Decompressor,
-    /// None for a whole object.
+    /// The splitter of lines, or `None` if the whole object is one record.
     lines: Option<Lines>,
     /// The whole object, or the start of the text until there is enough to tell what it is.
     pending: Vec<u8>,

@@ -23,7 +23,7 @@ const KEYS: [&str; 14] = [
     "client.region",
 ];
 const PREFIXES: [&str; 3] = ["header.", "jdbc.", "rest."];
-/// These tune Java's clients and change no result.
+/// The properties that tune Java's clients and change no result.
 const TUNING: [&str; 7] = [
     "property-version",
     "clients",

@@ -37,7 +37,8 @@ impl Draft {
         Self::build(TableMetadataBuilder::from_table_creation(creation).map_err(failure)?)
     }
 
-    /// None if `current` does not meet the requirements.
+    /// Applies a change to a table's metadata. Returns `None` if `current` does not meet the
+    /// requirements.
     pub(super) fn after(current: &Table, change: Change) -> Result<Option<Self>> {
         let metadata = &*current.metadata;
         if change

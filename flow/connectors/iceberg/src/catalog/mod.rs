@@ -33,7 +33,7 @@ pub struct Table {
     pub metadata_location: String,
     /// Its files, for the `iceberg` crate.
     pub io: FileIO,
-    /// The same files, for listings.
+    /// The table's storage, which can also list files.
     pub storage: Storage,
 }
 
@@ -57,9 +57,9 @@ impl Table {
 /// What has become of a commit.
 #[derive(Debug)]
 pub enum Outcome {
-    /// It was applied, and this is the table after it.
+    /// The change was applied, and this is the table after it.
     Committed(Table),
-    /// It was not applied, because the table has changed.
+    /// The change was not applied, because the table has changed.
     Conflict,
     /// It may have been applied, or may still be, so its files must stay.
     Unknown(Error),

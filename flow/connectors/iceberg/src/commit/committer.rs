@@ -29,7 +29,7 @@ const ROW_GROUP_BYTES_MAX: usize = 64 << 20;
 /// Commits the snapshots of one writer, and keeps its view of the table current.
 pub(crate) struct Committer {
     pub(crate) catalog: Catalog,
-    /// As it was last seen.
+    /// The table as it was last seen.
     pub(crate) table: Table,
     pub(crate) inventory: Inventory,
     /// What the next snapshot continues.
@@ -129,7 +129,7 @@ impl Committer {
         references(&self.table.metadata)
     }
 
-    /// Also renews the credentials that came with the table.
+    /// Loads the table again, which also renews the credentials that came with it.
     pub(crate) async fn reload(&mut self) -> Result<()> {
         let loaded = self.catalog.load(&self.table.ident).await?;
         let same = loaded.filter(|it| it.metadata.uuid() == self.table.metadata.uuid());

@@ -21,7 +21,8 @@ use crate::storage::failure;
 /// The files that a new snapshot adds and removes.
 #[derive(Clone)]
 pub(crate) struct Draft {
-    /// The same in all attempts, so that one with an unknown outcome is recognized.
+    /// The snapshot's id, which all attempts share so that one with an unknown outcome is
+    /// recognized.
     pub(super) snapshot_id: i64,
     pub(super) started_ms: i64,
     /// Whether the table keeps the same rows.

@@ -35,14 +35,14 @@ pub(crate) struct Inventory {
     /// Partition values have the types of this schema.
     schema_id: i32,
     manifests: Vec<ManifestFile>,
-    /// By the path of their manifest.
+    /// The live files, by the path of their manifest.
     files: HashMap<String, Vec<Arc<LiveFile>>>,
-    /// By the path of their delete file.
+    /// The deleted positions, by the path of their delete file.
     deletes: HashMap<Arc<str>, Positions>,
 }
 
 impl Inventory {
-    /// Those that have any file.
+    /// Returns the current snapshot's manifests that list at least one live file.
     pub(super) async fn manifests(&mut self, table: &Table) -> Result<Vec<ManifestFile>> {
         if self.schema_id != table.metadata.current_schema_id() {
             self.schema_id = table.metadata.current_schema_id();

@@ -139,7 +139,7 @@ impl ManifestKind {
 struct BoundSpec {
     /// The library takes the names of its fields as they are, so they are their Avro names.
     spec: PartitionSpec,
-    /// Those of the Avro names that differ from the table's.
+    /// The Avro names that differ from the table's.
     escaped_names: Vec<String>,
     schema: SchemaRef,
     types: StructType,

@@ -104,7 +104,7 @@ impl Progress {
         format!("{KEY_PREFIX}{writer_id}")
     }
 
-    /// As a table property, or a property of a snapshot.
+    /// Returns the progress as a property of a table or of a snapshot.
     pub(super) fn entry(&self, key: &str) -> (String, String) {
         (key.to_owned(), serde_json::json!(self).to_string())
     }
@@ -147,8 +147,9 @@ impl Progress {
         }
     }
 
-    /// None if the current snapshot has nothing of this writer. Unless the result
-    /// [is in the history](Self::is_in_history), a rollback may have undone it.
+    /// Reads a writer's progress. Returns `None` if the current snapshot has nothing of this
+    /// writer. Unless the result [is in the history](Self::is_in_history), a rollback may have
+    /// undone it.
     pub(super) fn read(metadata: &TableMetadata, key: &str) -> Result<Option<Self>, String> {
         let parse = |text: &String| {
             serde_json::from_str::<Self>(text)

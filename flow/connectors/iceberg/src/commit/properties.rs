@@ -13,7 +13,7 @@ pub(crate) struct Properties {
     pub(crate) compression: Compression,
     pub(crate) file_bytes: usize,
     pub(crate) is_maintained: bool,
-    /// False if other tables may share the files.
+    /// Whether the files belong to this table alone.
     pub(crate) owns_files: bool,
     /// Snapshots are kept while they are younger than this,
     pub(crate) snapshot_age_ms: i64,

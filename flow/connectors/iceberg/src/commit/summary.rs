@@ -41,7 +41,7 @@ impl Counts {
         self.bytes += file.file_size_in_bytes();
     }
 
-    /// In the order of [`NAMES`].
+    /// Returns the counts in the order of [`NAMES`].
     fn all(self) -> [u64; 6] {
         [
             self.data_files,

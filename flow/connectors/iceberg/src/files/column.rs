@@ -22,7 +22,7 @@ use super::packed::{Item, double, take};
 const BATCH_LEVELS: usize = 1024;
 /// Decimals with more digits are stored as bytes.
 const LONG_DIGITS: u32 = 18;
-/// So many values tell whether a column needs a dictionary.
+/// The number of values that are sampled to decide whether a column needs a dictionary.
 const SAMPLE_VALUES: usize = 256;
 /// A column reserves at most so much before its values arrive.
 const RESERVED_BYTES_MAX: usize = 64 << 10;
@@ -34,13 +34,13 @@ pub(super) struct Column {
     pub(super) id: i32,
     pub(super) primitive: PrimitiveType,
     is_wide_decimal: bool,
-    /// Over the row groups that were written.
+    /// The bounds of the row groups that were written.
     pub(super) bounds: Bounds,
     /// For each value that is not NULL: the integer, the bits of the double, or its end in `bytes`.
     words: Vec<i64>,
     bytes: Vec<u8>,
     definitions: Vec<i16>,
-    /// It ends with the last level that is not zero.
+    /// The repetition levels, up to the last one that is not zero.
     repetitions: Vec<i16>,
 }
 
@@ -49,7 +49,8 @@ pub(super) enum Summary {
     Exact(Statistics),
     /// The library has to find the extremes again, and shorten them.
     TooLong,
-    /// Those of floats would leave out NaN, and readers would skip the rows that have it.
+    /// Floats get no statistics, which would leave out NaN and make readers skip the rows that have
+    /// it.
     Omitted,
 }
 

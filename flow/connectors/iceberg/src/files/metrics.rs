@@ -69,7 +69,7 @@ impl Metrics {
         Ok(metrics)
     }
 
-    /// That of a column, which is at this index among those that can have bounds.
+    /// Returns the mode of a column, which is at this index among those that can have bounds.
     pub(super) fn mode(&self, field_id: i32, index: usize) -> Mode {
         match self.by_field_id.get(&field_id) {
             Some(mode) => *mode,

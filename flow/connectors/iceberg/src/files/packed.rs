@@ -20,7 +20,7 @@ pub(super) enum Item<'a> {
     Word(i64),
     /// Text, binary data, or the digits of a large decimal in 16 bytes, big-endian.
     Bytes(&'a [u8]),
-    /// So many members, elements, or keys and values follow.
+    /// The number of members, elements, or keys and values that follow.
     Group(usize),
 }
 

@@ -122,7 +122,8 @@ impl RowReader {
     }
 }
 
-/// None, here and below, if the array does not have the type.
+/// Converts an array of structs to rows. Like the functions below, it returns `None` if the array
+/// has another type.
 fn rows(
     array: &StructArray,
     fields: &[NestedFieldRef],

@@ -34,7 +34,7 @@ pub(crate) struct Destination {
     pub(crate) names: FileNames,
     pub(crate) compression: Compression,
     pub(crate) metrics: Metrics,
-    /// Before it is encoded.
+    /// The size of a row group before it is encoded.
     pub(crate) row_group_bytes: usize,
     pub(crate) file_bytes: usize,
 }
@@ -104,7 +104,7 @@ impl<'a> RollingWriter<'a> {
         Ok(())
     }
 
-    /// The same for any number of rows from [`pack`].
+    /// Adds any number of rows from [`pack`], which must conform to the fields.
     pub(crate) async fn push_packed(&mut self, mut rows: &[u8]) -> Result<()> {
         while !rows.is_empty() {
             Node::split_row(&self.nodes, &mut rows, &mut self.columns)

@@ -113,7 +113,7 @@ pub(super) struct ScannedFile {
     pub(super) path: String,
     pub(super) bytes: u64,
     pub(super) content: DataContentType,
-    /// None if the table was not partitioned.
+    /// The file's partition, or `None` if the table was not partitioned.
     pub(super) partition: Option<Partition>,
     pub(super) sequence_number: i64,
     pub(super) equality_ids: Vec<i32>,

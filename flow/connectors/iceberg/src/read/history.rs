@@ -8,7 +8,7 @@ use crate::commit::ancestors;
 /// The snapshots of one branch.
 pub(super) struct History<'a> {
     metadata: &'a TableMetadata,
-    /// None in a table without snapshots.
+    /// The id of the latest snapshot, or `None` in a table without snapshots.
     pub(super) head: Option<i64>,
 }
 
@@ -31,7 +31,8 @@ impl<'a> History<'a> {
         Ok(Self { metadata, head })
     }
 
-    /// None stands for the empty table before the first snapshot.
+    /// Returns the snapshot at a point; `None` stands for the empty table before the first
+    /// snapshot.
     pub(super) fn find(&self, point: &Point) -> Result<Option<i64>, String> {
         let all = ancestors(self.metadata, self.head);
         Ok(match point {

@@ -86,10 +86,10 @@ impl Member {
 /// How a stored value becomes a value of the declared type.
 enum Conversion {
     Unchanged,
-    /// To an integer with so many bits.
+    /// Narrows to an integer with this many bits.
     Narrow(u32),
     Time,
-    /// To this precision.
+    /// Truncates a timestamp to this precision.
     Timestamp(u8),
     Array(Box<Self>),
     Map(Box<[Self; 2]>),

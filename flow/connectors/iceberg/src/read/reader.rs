@@ -17,7 +17,7 @@ use crate::catalog::{Catalog, Table};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Position {
     table_uuid: String,
-    /// None before the first one.
+    /// The id of the snapshot, or `None` before the first one.
     snapshot: Option<i64>,
     /// What is left of it.
     part: Part,
@@ -61,7 +61,7 @@ async fn load(catalog: &Catalog, ident: &TableIdent, position: Option<&Position>
 }
 
 impl TableReader {
-    /// Without a position, it starts where the request says.
+    /// Opens a table at a position, or without one where the request says.
     pub async fn open(
         catalog: Catalog,
         request: Request,
@@ -131,7 +131,7 @@ impl TableReader {
         }
     }
 
-    /// None if the snapshot of the position has nothing to read.
+    /// Plans the scan of the position's snapshot. Returns `None` if that has nothing to read.
     async fn plan(&self) -> Result<Option<Scan>> {
         let part = self.position.part;
         let Some(id) = self.position.snapshot.filter(|_| part != Part::Nothing) else {

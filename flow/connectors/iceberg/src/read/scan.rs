@@ -56,7 +56,7 @@ async fn list_files(table: &Table, snapshot: &Snapshot, part: Part) -> Result<Ve
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Cursor {
     files: usize,
-    /// Of the next file, with the deleted ones.
+    /// The number of rows that were read of the next file, including deleted ones.
     rows: u64,
 }
 
@@ -65,7 +65,7 @@ pub(super) struct Scan {
     files: Vec<ScannedFile>,
     deletes: Deletes,
     projection: Projection,
-    /// Those of the projection, and then those that only deletes need.
+    /// The columns of the projection, followed by those that only deletes need.
     columns: Vec<NestedFieldRef>,
     reader: Option<RowReader>,
     /// The rows that `reader` has given.

@@ -7,7 +7,7 @@ use crate::catalog::Table;
 
 /// What `CREATE TABLE` would say about a table.
 pub struct Columns {
-    /// In the order of the table.
+    /// The columns, in the order of the table.
     pub fields: Vec<Field>,
     /// The indexes of the identifier fields.
     pub key: Vec<usize>,

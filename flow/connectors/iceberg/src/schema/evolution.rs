@@ -7,7 +7,8 @@ use iceberg::spec::{
     ListType, MapType, NestedField, NestedFieldRef, PrimitiveType, Schema, StructType, Type,
 };
 
-/// Over all levels. JSON objects that are used as maps never stop having new members.
+/// The most fields that a schema may have, counted over all levels. JSON objects that are used as
+/// maps never stop having new members.
 pub(crate) const FIELDS_MAX: usize = 2000;
 
 /// A schema that also holds the `wanted` columns, which are matched by name.

@@ -16,7 +16,7 @@ struct Origin {
 
 /// How the parts of a nested value are reordered.
 enum Shape {
-    /// It holds no struct, so it is taken as it is.
+    /// The value holds no struct, so it is taken as it is.
     Plain,
     Struct(Layout),
     List(Box<Shape>),

@@ -53,7 +53,7 @@ fn conform_members(fields: &[NestedFieldRef], values: &mut [Value]) -> Result<()
         .try_for_each(|(at, field)| conform(field, values.get_mut(at).unwrap_or(&mut Value::Null)))
 }
 
-/// As [`conform`], for a value that is not NULL.
+/// Does what [`conform`] does, for a primitive value that is not NULL.
 #[inline(always)]
 pub(crate) fn conform_primitive(column: &PrimitiveType, value: &mut Value) -> bool {
     use {PrimitiveType as P, Value as V};

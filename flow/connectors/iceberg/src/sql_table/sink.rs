@@ -67,7 +67,7 @@ struct OutboxSink {
     writer: TopicWriter,
     /// Its value has the rows that `writer` lacks.
     record: Record,
-    /// None once it is part of an epoch.
+    /// The identity to store; `None` once it is part of an epoch.
     identity: Option<Identity>,
     checkpoint_key: Vec<u8>,
     drain: Task,

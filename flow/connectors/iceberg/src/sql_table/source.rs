@@ -20,7 +20,7 @@ const POSITION: &str = "position";
 struct Chunk {
     rows: Vec<Vec<Value>>,
     end: Position,
-    /// That of the source after these rows.
+    /// The availability of the source after these rows.
     availability: Availability,
 }
 
@@ -28,7 +28,7 @@ struct Chunk {
 struct Producer {
     chunks: Sender<Chunk>,
     job: Thread,
-    /// None for a bounded read.
+    /// How often to check for new snapshots; `None` for a bounded read.
     monitor_interval: Option<Duration>,
 }
 

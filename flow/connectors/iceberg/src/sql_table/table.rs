@@ -26,7 +26,7 @@ const PROPERTY_PREFIXES: [&str; 8] = [
     "compatibility.",
     "thalweg.maintenance.",
 ];
-/// These tune Flink's runtime and change no result.
+/// The options that tune Flink's runtime and change no result.
 const TUNING: [&str; 14] = [
     "split-size",
     "split-lookback",
@@ -52,7 +52,8 @@ pub(super) struct IcebergTable {
     pub(super) selection: Selection,
     pub(super) monitor_interval: Duration,
     pub(super) commit_interval: Duration,
-    /// None leaves it to the properties of the stored table.
+    /// Whether the options enable upserts; `None` leaves that to the properties of the stored
+    /// table.
     pub(super) wants_upserts: Option<bool>,
     /// Whether a job that starts anew drops the table first.
     pub(super) is_replaced: bool,

@@ -27,7 +27,7 @@ pub struct Storage {
 /// A file in a listing.
 #[derive(Clone, Debug)]
 pub struct Listed {
-    /// It starts with the directory as that was given.
+    /// The file's location, which starts with the directory as that was given.
     pub location: String,
     /// When it was written, in milliseconds since 1970.
     pub modified_ms: i64,

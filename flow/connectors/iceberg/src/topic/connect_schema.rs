@@ -12,7 +12,7 @@ use crate::schema::{list_of, optional};
 pub(super) struct ConnectSchema {
     pub(super) text: String,
     pub(super) envelope: Schema,
-    /// Those of its rows.
+    /// The columns of the rows that the schema describes.
     pub(super) columns: Vec<NestedFieldRef>,
 }
 

@@ -25,7 +25,7 @@ const LACKS_VALUES: &str = "an update lacks large values that they may have chan
 /// A change event whose values are not matched to columns yet.
 struct Envelope<'a> {
     op: &'a str,
-    /// With its schema or database.
+    /// The source table's name, with its schema or database.
     table: String,
     key: Option<Input<'a>>,
     new_key: Option<Input<'a>>,
@@ -64,7 +64,7 @@ impl Source {
 pub(super) struct EnvelopeReader<'a> {
     section: &'a TableSink,
     gaps: Gaps<'a>,
-    /// That of the latest record.
+    /// The schema of the latest record.
     schema: Option<ConnectSchema>,
 }
 

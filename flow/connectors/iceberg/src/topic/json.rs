@@ -14,7 +14,7 @@ const QUOTED_BYTES_MAX: usize = 60;
 /// How values that JSON has no type for are written.
 #[derive(Clone, Copy)]
 pub(super) enum Encoding<'a> {
-    /// As text.
+    /// Values are written as text.
     Plain,
     /// As Debezium does, with the schema of the row if the record has one.
     Debezium(Modes, Option<&'a debezium::Schema>),
@@ -123,7 +123,7 @@ fn convert(value: SourceValue<'_>, column: &Type) -> Result<Value, String> {
     }
 }
 
-/// None for the types that Debezium writes as plain JSON.
+/// Returns the source type that a column implies, or `None` if Debezium writes it as plain JSON.
 fn source_type(column: &Type) -> Option<SourceType> {
     use PrimitiveType as P;
 

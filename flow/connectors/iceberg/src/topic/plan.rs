@@ -16,7 +16,7 @@ use crate::write::Partitioning;
 pub(super) struct Plan {
     pub(super) ident: TableIdent,
     pub(super) declared: Vec<NestedFieldRef>,
-    /// None for the default.
+    /// The declared partition fields, or `None` for the default.
     pub(super) partitioning: Option<Vec<Partitioning>>,
     pub(super) properties: HashMap<String, String>,
     /// Whether records are Debezium's changes. The table then has only the source's columns.

@@ -22,7 +22,7 @@ const PREFIX_BYTES: usize = 5;
 /// A schema, or one message of a Protobuf schema.
 pub(super) struct Shape {
     pub(super) fields: Vec<Field>,
-    /// Of its rows, once the table has their columns.
+    /// The layout of the schema's rows, once the table has their columns.
     pub(super) layout: OnceCell<Layout>,
     decoder: Decoder,
 }
@@ -37,7 +37,7 @@ pub(super) struct Decoded {
 pub(super) struct Schemas {
     registry: Arc<dyn Registry>,
     by_id: HashMap<i32, Registered>,
-    /// By the bytes with which their records start.
+    /// The known shapes, by the bytes with which their records start.
     shapes: HashMap<Vec<u8>, Rc<Shape>>,
 }
 

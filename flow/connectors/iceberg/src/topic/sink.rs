@@ -74,7 +74,7 @@ impl<'a> TopicSink<'a> {
         })
     }
 
-    /// None until the table exists.
+    /// Returns the table's writer, or `None` until the table exists.
     pub fn writer(&mut self) -> Option<&mut TableWriter> {
         self.target.writer.as_mut()
     }

@@ -33,9 +33,9 @@ pub(super) struct Target {
     catalog: Catalog,
     plan: Plan,
     pub(super) settings: Settings,
-    /// None while the table does not exist.
+    /// The table's writer, or `None` while the table does not exist.
     pub(super) writer: Option<TableWriter>,
-    /// That of the record which is being staged.
+    /// The arrival of the record that is being staged.
     arrival: Option<Arrival>,
 }
 
@@ -80,7 +80,7 @@ impl Target {
         }
     }
 
-    /// For use after [`Self::row`].
+    /// Returns the writer, after [`Self::row`] has created the table.
     pub(super) fn created(&mut self) -> &mut TableWriter {
         self.writer
             .as_mut()
@@ -142,7 +142,7 @@ impl Target {
         read(self.created().schema())
     }
 
-    /// Those of the table, or the declared ones while it does not exist.
+    /// Returns the table's columns, or the declared ones while it does not exist.
     fn columns(&self) -> &[NestedFieldRef] {
         self.writer.as_ref().map_or(&self.plan.declared[..], |it| {
             it.schema().as_struct().fields()

@@ -70,7 +70,7 @@ impl Holes {
 }
 
 impl History {
-    /// Without a checkpoint, only what the table stores is known.
+    /// Creates the history of a job without a checkpoint, from what its table stores.
     pub(super) fn after_reset(holes: Holes) -> Self {
         Self {
             holes,

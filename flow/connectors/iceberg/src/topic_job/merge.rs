@@ -85,8 +85,9 @@ impl Merge {
         }
     }
 
-    /// Both are end offsets. Leaders report them at different moments, so `known` is requested
-    /// after `due` has arrived, and thus has all that was written before a due record.
+    /// Begins a round; `due` and `known` are both end offsets. Leaders report them at different
+    /// moments, so `known` is requested after `due` has arrived, and thus has all that was written
+    /// before a due record.
     pub(super) fn begin_round(&mut self, due: &Offsets, known: &Offsets) {
         self.heads.clear();
         self.awaited.clear();

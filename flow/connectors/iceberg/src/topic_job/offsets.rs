@@ -21,7 +21,7 @@ pub(super) async fn list_offsets(
         .ok_or_else(|| Error::Unavailable(format!("a partition of topic '{topic}' has no offset")))
 }
 
-/// The same offsets, named as in a checkpoint.
+/// Names each offset as a checkpoint does.
 pub(super) fn as_positions(offsets: &Offsets) -> Positions {
     let named = offsets
         .iter()

@@ -21,7 +21,7 @@ pub(super) struct Order {
     pub(super) merge: Merge,
     /// Where the current or the next round starts.
     round_start: Offsets,
-    /// The same as of the table's last commit, for the checkpoint.
+    /// The start of the round at the table's last commit, for the checkpoint.
     pub(super) committed_round_start: Offsets,
     is_in_round: bool,
     next_round_at: Instant,

@@ -74,7 +74,7 @@ pub(super) struct Placement {
 }
 
 impl Placement {
-    /// For a topic that now has this many partitions.
+    /// Starts to observe a topic that now has this many partitions.
     pub(super) fn new(partitions: usize, format: RecordFormat) -> Self {
         Self {
             partitions: partitions as u64,

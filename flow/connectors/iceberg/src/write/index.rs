@@ -21,7 +21,7 @@ pub(super) struct KeyIndex {
     database: Connection,
     /// The version of the table that it describes.
     seen: Option<Arc<TableMetadata>>,
-    /// By a number that is not used again. Entries of other files are ignored.
+    /// The indexed files, by a number that is never used again. Entries of other files are ignored.
     files: HashMap<i64, Arc<LiveFile>>,
     last_number: i64,
     /// The rows that were deleted when their file was read, and so have no entry.
@@ -189,7 +189,7 @@ impl KeyIndex {
         Ok(count)
     }
 
-    /// For a key whose rows were deleted. It must come before the index follows that commit.
+    /// Removes a key whose rows were deleted. It must come before the index follows that commit.
     pub(super) fn forget(&mut self, key: &[u8]) -> Result<()> {
         let delete = self
             .database

@@ -148,7 +148,7 @@ impl Partitioner {
         Ok(())
     }
 
-    /// The same for a packed row.
+    /// Computes the partition key of a packed row.
     pub(super) fn key_of_packed(&self, row: &[u8], key: &mut Vec<u8>) -> Result<(), String> {
         key.clear();
         for field in &self.fields {
@@ -214,7 +214,8 @@ impl PartitionField {
         })
     }
 
-    /// None if rounding down leaves the range of the type.
+    /// Applies the transform `truncate`. Returns `None` if rounding down leaves the range of the
+    /// type.
     fn truncate(&self, value: &Value, width: u32) -> Option<Value> {
         match (value, &self.result) {
             (Value::Int(number), result) => {

@@ -84,7 +84,7 @@ fn random_primitive(column: &PrimitiveType, random: &mut Rng) -> Value {
     }
 }
 
-/// With NULL for the members that were added later.
+/// Returns the values with NULL for the members that were added later.
 fn padded(values: &[Value], fields: &[NestedFieldRef]) -> Vec<Value> {
     fn pad(value: &Value, field: &NestedField) -> Value {
         match (value, &*field.field_type) {

@@ -22,7 +22,7 @@ const MISSING_ROW: &str = "the row is missing, and the update lacks large values
 pub(super) struct Upserts {
     /// The indexes of the key columns.
     key: Vec<usize>,
-    /// By encoded key; none for a deletion.
+    /// The staged rows by encoded key; `None` is a deletion.
     changes: BTreeMap<Vec<u8>, Option<NewRow>>,
     bytes: usize,
     bytes_max: usize,
@@ -112,7 +112,7 @@ impl Upserts {
         self.index.count(|key| Ok(!self.times.has(key)?))
     }
 
-    /// Without a row, the key is deleted.
+    /// Stages the row of a key, or without a row its deletion.
     pub(super) fn set(&mut self, key: Vec<u8>, row: Option<&[Value]>) {
         self.insert(
             key,
@@ -179,7 +179,8 @@ impl Upserts {
         self.index.follow(committer, &key).await
     }
 
-    /// As [`Self::follow`], between commits. Files and credentials may have expired since.
+    /// Does what [`Self::follow`] does, between commits. Files and credentials may have expired
+    /// since.
     pub(super) async fn refresh(
         &mut self,
         committer: &mut Committer,

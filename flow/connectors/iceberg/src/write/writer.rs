@@ -25,7 +25,7 @@ const NEEDS_KEY: &str = "an update or a deletion needs a table with a key";
 pub struct Settings {
     /// Names the writer's offsets in the table. It must change when the topic does.
     pub writer_id: String,
-    /// For staged rows, row groups and the index of keys.
+    /// The memory for staged rows, row groups and the index of keys.
     pub memory_bytes: usize,
     /// The columns by which rows replace each other. Without any, rows are appended.
     pub key: Vec<String>,
@@ -48,7 +48,7 @@ pub struct TableWriter {
     memory_bytes: usize,
     /// What the table must still have for the staged rows to be committed.
     basis: Basis,
-    /// That of the basis, with the columns that staged rows add or widen.
+    /// The schema of the basis, with the columns that staged rows add or widen.
     schema: SchemaRef,
     partitioner: Partitioner,
     /// The partition of the latest row.
@@ -58,7 +58,7 @@ pub struct TableWriter {
     /// Whether the next commit removes all stored rows.
     is_truncated: bool,
     properties: HashMap<String, String>,
-    /// That of the next changes, if the topic's partitions are merged by their timestamps.
+    /// The arrival of the next changes, if the topic's partitions are merged by their timestamps.
     pub(crate) arrival: Option<Arrival>,
 }
 
@@ -81,7 +81,7 @@ impl Basis {
 }
 
 impl TableWriter {
-    /// None if the table does not exist.
+    /// Opens a table for writing. Returns `None` if it does not exist.
     pub async fn open(
         catalog: Catalog,
         ident: TableIdent,
@@ -142,12 +142,12 @@ impl TableWriter {
         self.committer.table.metadata.uuid().to_string()
     }
 
-    /// Those of the last commit.
+    /// Returns the offsets of the last commit.
     pub fn offsets(&self) -> &Offsets {
         self.committer.offsets()
     }
 
-    /// Also if an earlier process has made it.
+    /// Returns the writer's last commit, even if an earlier process has made it.
     pub fn last_commit(&self) -> Option<Committed> {
         self.committer.progress.as_ref().map(|progress| Committed {
             snapshot_id: progress.snapshot_id,
@@ -173,7 +173,7 @@ impl TableWriter {
         self.upserts.as_ref().map_or(&[], Upserts::key_columns)
     }
 
-    /// None if the table has no key, or the row no valid one.
+    /// Encodes the key of a row. Returns `None` if the table has no key, or the row no valid one.
     pub(crate) fn encoded_key(&self, row: &[Value]) -> Option<Vec<u8>> {
         let columns = self.schema.as_struct().fields();
         self.upserts.as_ref()?.key_of(columns, row).ok()
@@ -288,7 +288,7 @@ impl TableWriter {
         }
     }
 
-    /// Only the key of the row matters.
+    /// Stages the deletion of a row, of which only the key matters.
     pub(crate) fn delete(&mut self, row: &[Value]) -> Result<()> {
         let upserts = self
             .upserts

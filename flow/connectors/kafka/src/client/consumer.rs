@@ -18,7 +18,8 @@ pub struct Position {
     pub topic_id: String,
     /// The next offset to read.
     pub offset: i64,
-    /// They reveal a truncation of the log before the offset. Older checkpoints have none.
+    /// The leader epochs, which reveal a truncation of the log before the offset. Older checkpoints
+    /// have none.
     #[serde(default, skip_serializing_if = "LeaderEpochs::is_empty")]
     pub leader_epochs: LeaderEpochs,
     /// Whether a job has accepted the old row of a change before the offset.
@@ -113,7 +114,7 @@ impl Consumer {
         self.fetcher.set_paused(partition, is_paused);
     }
 
-    /// As [`Fetcher::holes_end`].
+    /// Returns [`Fetcher::holes_end`] for a partition.
     pub fn holes_end(&self, partition: &TopicPartition) -> i64 {
         self.fetcher.holes_end(partition)
     }

@@ -7,7 +7,7 @@ use thalweg_model::ErrorCode;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// It bounds the commits per second.
+/// The pause between offset commits, which bounds their rate.
 const PAUSE: Duration = Duration::from_millis(100);
 /// How long the offsets that others have committed must stay the same before a job replaces them.
 /// Consumers commit every five seconds by default.

@@ -42,7 +42,7 @@ impl TryFrom<Value> for Partitions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Value")]
 pub enum Start {
-    /// At this offset.
+    /// Reading starts at this offset.
     Absolute(i64),
     /// This far behind the first offset.
     FromBeginning(i64),
@@ -69,9 +69,9 @@ impl TryFrom<Value> for Start {
 /// What to read of a topic.
 #[derive(Clone)]
 pub struct ReaderOptions {
-    /// Which partitions.
+    /// The partitions to read.
     pub partitions: Partitions,
-    /// From where.
+    /// Where a partition without a stored offset starts.
     pub start: Start,
     /// Bytes for each partition in a response.
     pub fetch_bytes: i32,
@@ -85,7 +85,7 @@ pub struct Polled {
     pub records: Vec<Record>,
     /// The offset behind them.
     pub next_offset: i64,
-    /// For [`epoch_position`], with any offset up to the next one.
+    /// The leader epochs that [`epoch_position`] needs, for any offset up to the next one.
     pub leader_epochs: LeaderEpochs,
 }
 

@@ -24,9 +24,9 @@ pub enum Spread {
     /// With each [`TopicWriter::take`], so that the records of one write stay in order.
     #[default]
     PerWrite,
-    /// After 64 KiB.
+    /// The partition changes after 64 KiB.
     Sticky,
-    /// With each record.
+    /// The partition changes with each record.
     RoundRobin,
 }
 
@@ -103,7 +103,7 @@ impl TopicWriter {
         Self::new(client, shared, &topic, options).await
     }
 
-    /// For a topic that was just looked up or created.
+    /// Opens a topic that was just looked up or created.
     pub async fn for_topic(
         client: &Arc<Client>,
         topic: &Topic,

@@ -19,7 +19,7 @@ pub(super) struct Decoded {
     pub(super) offsets: Vec<i64>,
     /// The offsets of the records that could not be decoded, with the cause.
     pub(super) rejected: Vec<(i64, String)>,
-    /// The same for those that were skipped, or read with NULL in place of a value.
+    /// The offsets of the records that were skipped, or read with NULL in place of a value.
     pub(super) tolerated: Vec<(i64, Outcome)>,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct RecordDecoder {
     key_columns: Vec<(usize, bool)>,
     has_key_row: bool,
     keys: Vec<Row>,
-    /// None if each record is a row, and no column needs the value.
+    /// The decoder of values; `None` if each record is a row, and no column needs the value.
     value: Option<Decoder>,
     has_row_per_record: bool,
     text: Option<TextDecoder>,

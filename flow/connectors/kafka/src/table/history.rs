@@ -117,7 +117,7 @@ impl History {
         Ok(offsets)
     }
 
-    /// Those of the committed offsets that a job of the worker has [marked](MARK).
+    /// Returns the committed offsets that a job of the worker has [marked](MARK).
     pub async fn marked(&self, group: &str) -> Result<Offsets> {
         let mut commits = self.client.commits(group).await?;
         commits.retain(|at, (_, metadata)| {

@@ -90,7 +90,7 @@ impl KafkaTable {
         })
     }
 
-    /// With the process's settings for the table's schema registry.
+    /// Parses a table with the process's settings for its schema registry.
     fn open(table: &Table, context: &Context) -> Result<Self, String> {
         Self::parse(&registry::with_defaults(table, &context.defaults))
     }
@@ -176,7 +176,7 @@ pub fn cluster_config(options: &Options) -> Result<ClusterConfig, String> {
     any_cluster_config(options)
 }
 
-/// Without servers if the table names none.
+/// Returns the cluster settings of a table, without servers if it names none.
 fn any_cluster_config(options: &Options) -> Result<ClusterConfig, String> {
     let property = |(key, _): (&str, _)| {
         Some((

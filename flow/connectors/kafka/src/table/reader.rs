@@ -33,10 +33,11 @@ pub(super) struct Split {
     pub(super) stop_offset: i64,
 }
 
-/// From the task to the source. Partitions are numbered in the order of their discovery.
+/// A message from the fetching task to the source. Partitions are numbered in the order of their
+/// discovery.
 pub(super) enum Event {
     Discovered(Vec<Split>),
-    /// With the leader epochs of its offsets.
+    /// A response for a partition, with the leader epochs of its offsets.
     Fetched(usize, Fetched, LeaderEpochs),
     Failed(Error),
 }

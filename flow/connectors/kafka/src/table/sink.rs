@@ -31,7 +31,7 @@ type Span = Option<Range<usize>>;
 /// Encodes some columns of rows.
 struct PartEncoder {
     encoder: Encoder,
-    /// None if they are the whole row.
+    /// The columns to encode, or `None` for the whole row.
     columns: Option<Vec<usize>>,
     /// Whether the one column is a ROW of the format's fields.
     is_row: bool,
@@ -122,7 +122,7 @@ struct Destinations {
     runtime: Handle,
     client: Arc<Client>,
     allowed: Topics,
-    /// For those that do not exist yet.
+    /// The configs of the topics that do not exist yet.
     configs: &'static [(&'static str, &'static str)],
     options: WriterOptions,
     writers: Vec<TopicWriter>,

@@ -37,7 +37,7 @@ struct Partition {
     split: Split,
     /// Each with the leader epochs of its offsets.
     responses: VecDeque<(Fetched, LeaderEpochs)>,
-    /// Of the first response.
+    /// The number of batches that were read of the first response.
     batches_read: usize,
     /// Where the next batch goes on, if the partition was held in the middle of it.
     resumes_at: Option<i64>,

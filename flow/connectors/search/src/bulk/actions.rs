@@ -9,11 +9,11 @@ const ID_BYTES_MAX: usize = 512;
 /// What happens to a document. The bytes are a JSON object without a line break.
 #[derive(Clone, Copy)]
 pub enum Operation<'a> {
-    /// It is created or replaced.
+    /// The document is created or replaced.
     Index(&'a [u8]),
-    /// It is created, or gets these fields and keeps its others.
+    /// The document is created, or gets these fields and keeps its others.
     Merge(&'a [u8]),
-    /// It is deleted if it exists.
+    /// The document is deleted if it exists.
     Delete,
 }
 
@@ -48,7 +48,7 @@ pub(super) struct Action<'a> {
     /// The JSON object with its index and id.
     pub(super) target: &'a [u8],
     pub(super) verb: Verb,
-    /// Empty for a deletion.
+    /// The document's JSON; empty for a deletion.
     pub(super) document: &'a [u8],
     pub(super) has_id: bool,
 }

@@ -20,7 +20,7 @@ use naming::{DocumentId, IndexName};
 pub(super) struct SearchTable {
     settings: Settings,
     index: IndexName,
-    /// None without a primary key.
+    /// How document ids are made; `None` without a primary key.
     id: Option<DocumentId>,
     documents: Documents,
     ignores_failures: bool,

@@ -63,7 +63,7 @@ impl Sink for Graphite {
     }
 }
 
-/// None for a tombstone.
+/// Returns the number in a record, or `None` for a tombstone.
 fn number(record: &Record) -> Result<Option<f64>, String> {
     let parse = |bytes: &Vec<u8>| {
         let number = str::from_utf8(bytes)

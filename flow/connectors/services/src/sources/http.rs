@@ -24,7 +24,7 @@ use url::Url;
 
 use crate::http::{self, OutputParts, OutputType, Verb};
 
-/// For connecting, and for a whole poll.
+/// The timeout for connecting, and for a whole poll.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const REDIRECTS_MAX: usize = 5;
 

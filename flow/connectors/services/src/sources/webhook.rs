@@ -31,10 +31,10 @@ use tokio::time::{sleep, timeout};
 use crate::http::{self, OutputParts, OutputType};
 
 const DEFAULT_PORT: u16 = 8088;
-/// With the body limit, at most 1 GiB of requests is in memory.
+/// The connection limit, which with the body limit keeps at most 1 GiB of requests in memory.
 const CONNECTIONS_MAX: usize = 512;
 const BODY_BYTES_MAX: usize = 2 << 20;
-/// For the head of a request, and again for its body.
+/// The timeout for the head of a request, and again for its body.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The section `webhook` of a connector file.

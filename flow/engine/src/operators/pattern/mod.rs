@@ -22,9 +22,9 @@ const PENDING: i64 = -1;
 /// The operator of `MATCH_RECOGNIZE`.
 pub(super) struct Matcher {
     pattern: Pattern,
-    /// For each reference.
+    /// The slot of each reference.
     slots: Vec<Slot>,
-    /// For each variable, the references of its condition.
+    /// The references in the condition of each variable.
     reads: Vec<BTreeSet<usize>>,
     /// Whether a row with the time of the watermark is in order.
     accepts_ties: bool,

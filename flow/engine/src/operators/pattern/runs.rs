@@ -101,7 +101,7 @@ fn bytes(value: &Value) -> usize {
 #[derive(Default)]
 pub(super) struct Runs {
     pub(super) next_number: i64,
-    /// By their starts.
+    /// The partial matches, ordered by their starts.
     pub(super) partial: Vec<Run>,
     /// Matches that wait for a partial one with an earlier start, as a binary heap by start. Flink
     /// emits the one of equal starts that its heap yields, so this one moves its items in that way.

@@ -9,7 +9,7 @@ const HARMLESS: &str = "ALGORITHM,ALTER,AUTO_INCREMENT,AVG_ROW_LENGTH,CHARACTER 
     CHECKSUM,COLLATE,COMMENT,COMPRESSION,DEFAULT,DISABLE KEYS,ENABLE KEYS,ENCRYPTION,ENGINE,FORCE,\
     KEY_BLOCK_SIZE,LOCK,MAX_ROWS,MIN_ROWS,ROW_FORMAT,STATS_AUTO_RECALC,STATS_PERSISTENT,\
     STATS_SAMPLE_PAGES,TABLESPACE,WITH VALIDATION,WITHOUT VALIDATION,DROP CHECK";
-/// The same for those that end a statement, and can have commas of their own.
+/// The harmless clauses that end a statement, and can have commas of their own.
 const HARMLESS_ENDS: &str = "ADD PARTITION,ANALYZE,CHECK PARTITION,COALESCE,OPTIMIZE,ORDER BY,\
     PARTITION BY,REBUILD,REMOVE PARTITIONING,REORGANIZE";
 const REPLACE_ROWS: &str = "DROP PARTITION,TRUNCATE,EXCHANGE,DISCARD,IMPORT,REPAIR,\
@@ -21,7 +21,7 @@ pub(super) struct Alteration<'a> {
     edits: Vec<Edit<'a>>,
     constraints: Vec<Words<'a>>,
     pub(super) dropped_indexes: Vec<&'a str>,
-    /// Those that may be foreign keys.
+    /// The names of dropped constraints that may be foreign keys.
     pub(super) dropped_constraints: Vec<&'a str>,
     renamed_indexes: Vec<[&'a str; 2]>,
     default_charset: Option<String>,
@@ -45,7 +45,7 @@ pub(super) struct Altered {
     pub(super) schema: Schema,
     /// The columns in which the present rows may have new values.
     pub(super) refilled: Vec<String>,
-    /// Those of them whose numbers have only gained zeros after the point.
+    /// The changed columns whose numbers have only gained zeros after the point.
     pub(super) rescaled: Vec<String>,
     /// The columns that no longer exist under these names.
     pub(super) removed: Vec<String>,
@@ -129,7 +129,7 @@ impl<'a> Alteration<'a> {
         Some(())
     }
 
-    /// Those of the columns and the constraints that it adds or changes.
+    /// Returns the definitions of the columns and constraints that the statement adds or changes.
     pub(super) fn definitions(&self) -> impl Iterator<Item = Words<'a>> {
         let columns = self.edits.iter().filter_map(|edit| match edit {
             Edit::Add(words) | Edit::Redefine(_, words) => Some(*words),
@@ -142,7 +142,7 @@ impl<'a> Alteration<'a> {
         !self.edits.is_empty() || self.converted_charset.is_some()
     }
 
-    /// None if the result is not certain.
+    /// Applies the statement to a schema. Returns `None` if the result is not certain.
     pub(super) fn apply(&self, old: &Schema, dialect: Dialect) -> Option<Altered> {
         let charset = self
             .default_charset

@@ -17,7 +17,7 @@ pub(super) fn little_endian(bytes: &[u8]) -> u64 {
         .rfold(0, |sum, byte| sum << 8 | u64::from(*byte))
 }
 
-/// Of one to eight bytes.
+/// Decodes a signed integer of one to eight bytes.
 pub(super) fn signed(bytes: &[u8]) -> i64 {
     let unused = 64 - 8 * bytes.len();
     (little_endian(bytes) << unused).cast_signed() >> unused

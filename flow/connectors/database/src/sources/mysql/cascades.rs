@@ -18,7 +18,7 @@ pub(super) struct Cascade {
 #[derive(Clone, Copy)]
 enum Trigger {
     Delete,
-    /// Of the column with this index, or of any if that is unknown.
+    /// An update of the column with this index, or of any column if the index is unknown.
     Update(Option<usize>),
 }
 
@@ -26,7 +26,7 @@ enum Trigger {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
     Delete,
-    /// Of any column if that is unknown.
+    /// An update of the named column, or of any column if the name is unknown.
     Update(Option<String>),
 }
 

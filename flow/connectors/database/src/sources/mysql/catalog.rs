@@ -29,11 +29,11 @@ const TABLES: &str = "SELECT table_schema, table_name FROM information_schema.ta
 #[derive(Default, Serialize, Deserialize)]
 struct Table {
     names: Names,
-    /// None until it is needed, and after DDL that was not understood.
+    /// The table's schema; `None` until it is needed, and after DDL that was not understood.
     schema: Option<Schema>,
     /// Set while the schema is from a query, and may include DDL that lies ahead, up to this place.
     described_at: Option<Place>,
-    /// They keep the order in which its snapshot began.
+    /// The placeholders for key values, which keep the order in which the table's snapshot began.
     placeholders: Placeholders,
     #[serde(default)]
     ancestry: Ancestry,

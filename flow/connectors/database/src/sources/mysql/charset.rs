@@ -21,7 +21,7 @@ type Form = &'static [RangeInclusive<u8>];
 const SINGLE: Form = &[0..=0xff];
 const DOUBLE: Form = &[0x81..=0xfe, 0x40..=0xfe];
 const EUC_TRIPLE: Form = &[0x8f..=0x8f, 0xa1..=0xfe, 0xa1..=0xfe];
-/// Those of the Basic Multilingual Plane. The other planes follow a formula.
+/// The four-byte codes of the Basic Multilingual Plane. The other planes follow a formula.
 const GB18030_QUADRUPLE: Form = &[0x81..=0x84, 0x30..=0x39, 0x81..=0xfe, 0x30..=0x39];
 
 /// How the bytes of a text column are decoded.
@@ -38,7 +38,7 @@ pub(super) enum Charset {
 
 /// The server's mapping from the codes of a character set to Unicode.
 pub(super) struct Characters {
-    /// By their bytes as a big-endian number.
+    /// The characters, by their bytes as a big-endian number.
     by_code: BTreeMap<u32, char>,
     extends_ascii: bool,
     bytes_max: usize,
@@ -57,7 +57,7 @@ impl Charset {
         })
     }
 
-    /// None if the bytes are not text in this character set.
+    /// Decodes text. Returns `None` if the bytes are invalid in this character set.
     pub(super) fn decode<'a>(&self, bytes: &'a [u8]) -> Option<Cow<'a, str>> {
         let character = |bytes: &[u8]| char::from_u32(big_endian(bytes) as u32);
         match self {

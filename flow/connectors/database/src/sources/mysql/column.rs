@@ -6,7 +6,7 @@ use super::tokens::{Token, Words};
 
 pub(super) const BINARY: &str = "binary";
 
-/// Those of an ENUM or SET. One is none while it is unknown, see `Session::find_labels`.
+/// The labels of an ENUM or SET. One is none while it is unknown, see `Session::find_labels`.
 pub(super) type Labels = Vec<Option<String>>;
 
 /// A column's SQL type, with the parameters that affect its values.
@@ -143,7 +143,7 @@ impl Column {
         self.name.to_lowercase() == name.to_lowercase()
     }
 
-    /// That of a decimal.
+    /// Returns the scale of a decimal column.
     pub(super) fn scale(&self) -> Option<u8> {
         match self.data_type {
             Type::Decimal { scale, .. } => Some(scale),
@@ -214,7 +214,7 @@ impl Column {
     }
 }
 
-/// Also returns the character set that the type's name implies.
+/// Parses a type, and also returns the character set that its name implies.
 fn parse_type(words: &mut Words<'_>, dialect: Dialect) -> Option<(Type, Option<&'static str>)> {
     let is_national = words.eat("NATIONAL") || words.starts_with(&["NCHAR", "NVARCHAR"]);
     let name = match words.eat("LONG VARBINARY") {

@@ -121,9 +121,10 @@ struct MySql<'a> {
     stream: Stream,
     decoder: Decoder<'a>,
     stored: Option<Position>,
-    /// None once it is reached.
+    /// The place in the log that the reader waits for; `None` once it is reached.
     mark: Option<Place>,
-    /// Those of the table that is being read, from before the last events, which may drop it.
+    /// The key placeholders of the table that is being read, from before the last events, which may
+    /// drop it.
     placeholders: Placeholders,
     lag: u64,
     lag_due: Instant,

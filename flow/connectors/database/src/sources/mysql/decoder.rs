@@ -237,7 +237,7 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    /// Only now does the transaction's GTID count as read.
+    /// Ends the transaction, whose GTID counts as read only from now on.
     fn commit(&mut self) {
         if let Some(Transaction { gtid, offset, .. }) = self.transaction.take() {
             (self.position.place.offset, self.position.partial) = (offset, None);

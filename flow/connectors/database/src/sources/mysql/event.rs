@@ -76,7 +76,8 @@ pub(super) enum Event<'a> {
     Other,
 }
 
-/// None if it is malformed or unknown, or if it is an incident, which reports lost events.
+/// Parses an event. Returns `None` if it is malformed or unknown, or if it is an incident, which
+/// reports lost events.
 pub(super) fn parse(raw: &RawEvent) -> Option<Event<'_>> {
     let (header, data) = (raw.header(), raw.data());
     let (code, mut cursor) = (header.event_type_raw(), Cursor(data));

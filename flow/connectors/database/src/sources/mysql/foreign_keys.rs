@@ -24,12 +24,12 @@ pub(super) enum Action {
 /// The definition of one foreign key.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct ForeignKey {
-    /// None if a statement has left it to the server.
+    /// The constraint's name, or `None` if a statement has left it to the server.
     name: Option<String>,
-    /// In lower case, like `referenced`.
+    /// The child's columns, in lower case like `referenced`.
     pub(super) columns: Vec<String>,
     pub(super) parent: Names,
-    /// Empty for the parent's primary key.
+    /// The parent's columns; empty for its primary key.
     pub(super) referenced: Vec<String>,
     pub(super) on_delete: Option<Action>,
     pub(super) on_update: Option<Action>,
@@ -67,7 +67,8 @@ impl ForeignKey {
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Definition {
     pub(super) keys: Vec<ForeignKey>,
-    /// None if it is unknown, or not needed as no key refers to the table.
+    /// The table's schema; `None` if it is unknown, or not needed because no key refers to the
+    /// table.
     pub(super) schema: Option<Schema>,
     #[serde(skip)]
     is_denied: bool,
@@ -85,7 +86,8 @@ impl Definition {
         }
     }
 
-    /// Empty for a table that is gone or that the user may not see.
+    /// Reads a definition from the server. It is empty for a table that is gone or that the user
+    /// may not see.
     async fn read(table: &Names, session: &mut Session) -> Result<Self> {
         match session.definition(table).await {
             Err(Error::Failed(_)) => Ok(Self {

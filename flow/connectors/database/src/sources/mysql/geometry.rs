@@ -3,7 +3,7 @@
 use super::binary::Cursor;
 
 const DEPTH_MAX: usize = 64;
-/// By their numbers in the well-known binary format, from 1.
+/// The names of geometry types, by their numbers in the well-known binary format, from 1.
 const TYPES: [&str; 7] = [
     "Point",
     "LineString",

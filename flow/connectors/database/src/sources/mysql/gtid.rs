@@ -27,12 +27,12 @@ pub(super) struct Source {
     pub(super) tag: String,
 }
 
-/// It is stored as the server's text.
+/// A set of transaction ids, which is stored as the server's text.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub(super) struct GtidSet {
-    /// For MySQL, the first and last numbers of ascending ranges. The gaps between them are
-    /// transactions that may still come.
+    /// The first and last numbers of MySQL's ascending ranges, for each source. The gaps between
+    /// them are transactions that may still come.
     ranges: BTreeMap<Source, Vec<[u64; 2]>>,
     /// For MariaDB, the server and the number of the last transaction of each domain.
     domains: BTreeMap<u32, (u32, u64)>,

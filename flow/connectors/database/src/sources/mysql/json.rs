@@ -32,7 +32,7 @@ const DOUBLE: u8 = 11;
 const STRING: u8 = 12;
 const OPAQUE: u8 = 15;
 
-/// None if the document is malformed.
+/// Returns the text of a binary document, or `None` if it is malformed.
 pub(super) fn text(bytes: &[u8]) -> Option<Vec<u8>> {
     // A NOT NULL column that was given no value is empty.
     let (tag, data) = bytes.split_first().unwrap_or((&LITERAL, &[0]));

@@ -16,15 +16,15 @@ pub(super) const FIRST_OFFSET: u64 = 4;
 /// Where a reader without stored positions starts in the log.
 #[derive(Clone, PartialEq, Eq)]
 pub enum MySqlStart {
-    /// At its end.
+    /// The end of the log.
     Latest,
-    /// At its start.
+    /// The start of the log.
     Earliest,
     /// At the first transaction from this time on, in milliseconds since 1970.
     Timestamp(i64),
-    /// In this file, at this offset.
+    /// A file of the log, and an offset in it.
     Offset(String, u32),
-    /// After this set of GTIDs.
+    /// The place after this set of GTIDs.
     Gtids(String),
 }
 
@@ -99,7 +99,7 @@ pub(super) struct Partial {
 pub(super) struct Position {
     /// The server that `place` refers to.
     pub(super) server: String,
-    /// After the last whole transaction.
+    /// The place after the last whole transaction.
     pub(super) place: Place,
     /// When that file was begun. After a reset of the log, another file takes its name.
     pub(super) file_time: Option<u32>,

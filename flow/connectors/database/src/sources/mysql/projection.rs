@@ -18,9 +18,9 @@ pub(super) struct Projection {
     pub(super) columns: Vec<Column>,
     /// Indexes into `columns`.
     pub(super) key: Vec<usize>,
-    /// For each value of a row, an index into `columns`.
+    /// The index into `columns` of each value of a row.
     sources: Vec<Option<usize>>,
-    /// For each of `columns`. It is UTF-8 for those that are not read as strings.
+    /// The character set of each of `columns`. It is UTF-8 for those that are not read as strings.
     charsets: Vec<Arc<Charset>>,
 }
 

@@ -32,7 +32,7 @@ pub(super) struct Schema {
     pub(super) key: Vec<String>,
     /// The name of that index.
     pub(super) key_name: String,
-    /// For new columns.
+    /// The default character set of new columns.
     pub(super) charset: String,
     /// The names that columns have had. A copy can still have them, with their old values.
     pub(super) former_columns: BTreeSet<String>,

@@ -82,7 +82,7 @@ impl Session {
         Ok(())
     }
 
-    /// Empty if the server has no such variable.
+    /// Returns a server variable; empty if the server lacks it.
     pub(super) fn variable(&self, name: &str) -> &str {
         self.variables.get(name).map_or("", String::as_str)
     }

@@ -65,7 +65,7 @@ fn parameter(part: &KeyPart) -> Value {
     }
 }
 
-/// The same for a comparison with the column itself.
+/// Converts a part of a key to a parameter that is compared with the column itself.
 fn column_parameter(part: &KeyPart, column: &Column) -> Value {
     match (part, &column.data_type) {
         (KeyPart::Signed(packed), Type::Date) => Packed(*packed).date_text().into(),
@@ -134,7 +134,7 @@ fn query(table: &Projection, placeholders: &[String], after: Option<&Key>) -> (S
     (query + " LIMIT ?", parameters)
 }
 
-/// Which of the keys are at or below `bound`.
+/// Returns for each key whether it is at or below `bound`.
 pub(super) async fn compare(
     session: &mut Session,
     placeholders: &[String],

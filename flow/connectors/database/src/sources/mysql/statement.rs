@@ -6,7 +6,7 @@ use crate::capture::Names;
 
 /// What a statement does to one table.
 pub(super) enum Effect<'a> {
-    /// With what follows the name.
+    /// The table is created; the words are those after its name.
     Create(Words<'a>),
     /// MySQL also logs it if it has had no effect.
     CreateIfMissing,
@@ -14,7 +14,7 @@ pub(super) enum Effect<'a> {
     Rename(Names),
     Truncate,
     Drop,
-    /// Only the first of the names is set.
+    /// A database is dropped, so only the first of the names is set.
     DropDatabase,
 }
 

@@ -112,7 +112,7 @@ impl Stream {
         })
     }
 
-    /// None if no event arrives in time.
+    /// Returns the next event, or `None` if none arrives in time.
     pub(super) async fn next(&mut self, wait: Duration) -> Result<Option<Event>> {
         let mut next = self.events.next().now_or_never();
         if next.is_none() && !wait.is_zero() {

@@ -129,7 +129,7 @@ impl Stored {
 /// The event that gives a table a number for the rows that follow.
 pub(super) struct TableMap {
     pub(super) names: Names,
-    /// None if one has an unknown type.
+    /// How each column is stored; `None` if one has an unknown type.
     pub(super) columns: Option<Vec<Stored>>,
 }
 

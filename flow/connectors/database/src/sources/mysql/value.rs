@@ -20,7 +20,7 @@ pub(super) enum Raw<'a> {
     Null,
     /// Also a [`Packed`] date, and the microseconds of a TIME or a TIMESTAMP.
     Signed(i64),
-    /// Also bits, the number of a label, and a set of labels.
+    /// An unsigned integer, bits, the number of a label, or a set of labels.
     Unsigned(u64),
     Float(f64),
     Decimal(decimal::Scaled),

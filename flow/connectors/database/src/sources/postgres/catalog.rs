@@ -41,7 +41,7 @@ pub(super) struct Description {
     pub(super) created_in: Vec<u32>,
     pub(super) key: Option<Key>,
     pub(super) columns: Vec<Column>,
-    /// On all levels.
+    /// The table's partitions on all levels, by OID.
     pub(super) partitions: BTreeMap<u32, Partition>,
     /// The tables that inherit from it.
     #[serde(default, skip_serializing)]
@@ -114,7 +114,7 @@ impl Description {
         self.names.each_ref().map(|name| quote(name)).join(".")
     }
 
-    /// One of its partitions, or the table itself if it is unlisted.
+    /// Returns the partition with this OID, or the table itself if it is unlisted.
     pub(super) fn holder(&self, oid: u32) -> Option<&Partition> {
         let own = self.unlisted.as_ref().filter(|_| oid == self.oid);
         own.or_else(|| self.partitions.get(&oid))
@@ -161,7 +161,7 @@ impl Description {
 /// What the rows of a table or partition say about the replacement of its file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rewrite {
-    /// It has kept an earlier row, as VACUUM FULL and CLUSTER do.
+    /// The rewrite has kept an earlier row, as VACUUM FULL and CLUSTER do.
     Harmless,
     /// It may have rows that the same transaction wrote, as ALTER TABLE does with all of them.
     Refilled,
@@ -255,7 +255,7 @@ impl<'a> CatalogReader<'a> {
         Ok(row.map(|row| row.get(0)))
     }
 
-    /// Those of the partitions that can have rows.
+    /// Returns the given partitions that can have rows.
     pub(super) async fn nonempty(&self, partitions: Vec<u32>) -> Result<BTreeSet<u32>> {
         if partitions.is_empty() {
             return Ok(BTreeSet::new());

@@ -16,7 +16,7 @@ use super::session::Session;
 use super::tracked::{Finding, Tracked};
 use super::typed_rows::{RowMessage, TypedRows};
 
-/// From 1970 to PostgreSQL's epoch.
+/// The milliseconds from 1970 to PostgreSQL's epoch.
 const EPOCH_MS: i64 = 946_684_800_000;
 
 /// The transaction whose messages are being decoded.
@@ -32,7 +32,7 @@ struct Transaction {
 /// A table that changes are published as.
 struct Table {
     relation: Relation,
-    /// Those of its partitions that the stream has described.
+    /// The table's partitions that the stream has described.
     partitions: BTreeMap<u32, Relation>,
     /// The indexes of the key's columns.
     key: Vec<usize>,
@@ -51,7 +51,8 @@ pub(super) struct Decoder<'a> {
     /// The descriptions since the last change. They are of the tables of the next one, and of the
     /// partition that holds its row.
     announced: Vec<Relation>,
-    /// That partition, if the change is its first and this transaction may have created it.
+    /// The announced partition, if the change is its first and this transaction may have created
+    /// it.
     new_partition: Option<u32>,
     tables: BTreeMap<u32, Table>,
     transaction: Option<Transaction>,

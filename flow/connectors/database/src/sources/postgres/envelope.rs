@@ -65,7 +65,7 @@ pub(crate) fn describe(record: &Record) -> Option<String> {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Origin {
     pub(super) lsn: u64,
-    /// None in a snapshot.
+    /// The transaction's id, or `None` in a snapshot.
     pub(super) transaction: Option<u32>,
     pub(super) timestamp_ms: i64,
 }

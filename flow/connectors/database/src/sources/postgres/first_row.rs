@@ -18,7 +18,7 @@ pub(super) struct FirstRow {
     pub(super) transaction: u32,
     /// The names of the key's columns, or of all without a key.
     pub(super) columns: Vec<String>,
-    /// Their text, which is empty for NULL.
+    /// The text of each column, which is empty for NULL.
     pub(super) values: Vec<String>,
     /// What a look at the table has shown. It holds once the stream has reached this LSN.
     pending: Option<(Verdict, u64)>,
@@ -52,7 +52,8 @@ fn start_of(datum: Datum<'_>) -> &str {
 }
 
 impl FirstRow {
-    /// None unless the change is an insert. `key` has the indexes of the key's columns.
+    /// Remembers the row of an insert, and returns `None` for any other change. `key` has the
+    /// indexes of the key's columns.
     pub(super) fn new(change: &RowChange<'_>, key: &[usize]) -> Option<Self> {
         let row = change.after.filter(|_| change.before.is_none())?;
         let kept = (0..row.len()).filter(|at| key.is_empty() || key.contains(at));

@@ -1,6 +1,6 @@
 //! A point in the server's history, at which the catalog was read.
 
-/// Which transactions a reading of the catalog has seen.
+/// The set of transactions that a reading of the catalog has seen.
 #[derive(Clone, Default)]
 pub(super) struct Moment {
     /// All transactions before this one had ended.

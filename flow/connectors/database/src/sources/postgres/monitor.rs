@@ -39,7 +39,7 @@ const BEGIN: &str =
 /// The stored state that is not of one table.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Publication {
-    /// As in [`Catalog::memberships`].
+    /// The stored copy of [`Catalog::memberships`].
     memberships: BTreeSet<u32>,
     /// The tables that records in the topic may name.
     names: BTreeSet<Names>,
@@ -52,7 +52,8 @@ pub(super) struct Monitor<'a> {
     tables: BTreeMap<u32, Tracked>,
     changed: BTreeSet<u32>,
     publication: Publication,
-    /// None until the first check of a new connector, or of one from an earlier release.
+    /// The publication in the checkpoint; `None` until the first check of a new connector, or of
+    /// one from an earlier release.
     stored_publication: Option<Publication>,
     /// No transaction before this one has truncated a partition since it was last compared.
     horizon: i64,
@@ -325,7 +326,7 @@ impl<'a> Monitor<'a> {
         }
     }
 
-    /// For a loss that reading the table again would not end.
+    /// Reports a loss that reading the table again would not end.
     fn refuse(&mut self, message: String) -> Result<()> {
         if self.session.policy != Policy::Warn {
             return Err(format!("{message}; `on-unsent-change: warn` goes on without them").into());
@@ -343,7 +344,7 @@ impl<'a> Monitor<'a> {
         }
     }
 
-    /// None if DDL is in the way.
+    /// Reads the catalog and probes the tables. Returns `None` if DDL is in the way.
     async fn try_observe(&mut self) -> Result<Option<(Catalog, Probes)>> {
         self.session.client.batch_execute(BEGIN).await?;
         let observation = self.read_catalog().await;
@@ -461,7 +462,7 @@ impl<'a> Monitor<'a> {
         )
     }
 
-    /// For a table that was not published at the last check.
+    /// Starts to track a table that was not published at the last check.
     fn admit(
         &self,
         table: Description,

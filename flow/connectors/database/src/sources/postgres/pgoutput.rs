@@ -40,7 +40,7 @@ pub(super) enum Message<'a> {
     /// A type that is not built in. For a domain, the names are those of its base type.
     Type {
         oid: u32,
-        /// Empty for `pg_catalog`.
+        /// The type's schema; empty for `pg_catalog`.
         schema: &'a str,
         name: &'a str,
     },
@@ -106,7 +106,7 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// None if the message is malformed.
+/// Parses a message. Returns `None` if it is malformed.
 pub(super) fn parse(bytes: &[u8]) -> Option<Message<'_>> {
     let mut cursor = Cursor(bytes);
     Some(match cursor.byte()? {

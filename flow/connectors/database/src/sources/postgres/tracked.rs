@@ -38,9 +38,9 @@ impl Finding {
 /// What is known of the rows in the partitions that have changed.
 #[derive(Default)]
 pub(super) struct Probes {
-    /// Those that can have rows.
+    /// The probed partitions that can have rows.
     pub(super) nonempty: BTreeSet<u32>,
-    /// Those whose file has been replaced, and such tables that can be made unlogged.
+    /// The partitions whose file has been replaced, and such tables that can be made unlogged.
     pub(super) rewrites: BTreeMap<u32, Rewrite>,
     /// Whether those with a [`FirstRow`] still have it.
     pub(super) first_rows: BTreeMap<u32, bool>,
@@ -49,7 +49,7 @@ pub(super) struct Probes {
 /// A table's stored state. It is committed with the position of the stream.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Tracked {
-    /// As of the last comparison, which can be ahead of the stream.
+    /// The table's description at the last comparison, which can be ahead of the stream.
     pub(super) table: Description,
     pub(super) unread: Option<Unread>,
     /// Set once it is no longer published. The stream can have its changes up to this LSN.
@@ -405,7 +405,8 @@ impl Tracked {
     }
 }
 
-/// None if no column has changed. Updates need the same rows and keys as before.
+/// Returns the finding for columns with new values, or `None` if no column has changed. Updates
+/// need the same rows and keys as before.
 fn new_values(table: &Description, changed: &[&Column], keeps_rows: bool) -> Option<Finding> {
     let cause = format!("may have new values in column {:?}", changed.first()?.name);
     let keeps_keys = table.key.is_some() && !changed.iter().any(|it| table.is_key(&it.name));

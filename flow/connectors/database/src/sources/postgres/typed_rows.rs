@@ -83,7 +83,7 @@ fn interval_micros(text: &str) -> Option<Value> {
 pub(super) struct Projection {
     pub(super) layout: Arc<Layout>,
     pub(super) names: Vec<String>,
-    /// For each value of a row, the index of its column.
+    /// The column index and the parser of each value of a row.
     sources: Vec<Option<(usize, Parser)>>,
 }
 

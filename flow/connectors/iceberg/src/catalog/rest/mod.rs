@@ -50,7 +50,7 @@ struct Credential {
 pub(super) struct Rest {
     uri: Url,
     own_properties: Options,
-    /// With the defaults and overrides of the server.
+    /// The catalog's properties, with the defaults and overrides of the server.
     properties: OnceCell<Options>,
     session: Session,
 }

@@ -20,12 +20,12 @@ const REFERENCES_MAX: usize = 1_000;
 /// How a registry is reached.
 pub(super) enum Endpoint {
     Http {
-        /// Without credentials, and separated by commas.
+        /// The registry's URLs, without credentials and separated by commas.
         urls: String,
-        /// Those of TLS, and the credentials.
+        /// The TLS properties and the credentials.
         properties: Vec<(String, String)>,
     },
-    /// That of a cluster, through its Kafka listener.
+    /// The registry of a cluster, which is reached through its Kafka listener.
     Cluster(ClusterConfig),
 }
 
@@ -244,7 +244,7 @@ impl SchemaRegistry {
         })
     }
 
-    /// False for the registry of brokers that have none.
+    /// Whether the registry exists, which it does not on brokers that have none.
     pub fn exists(&self) -> Result<bool, RecordError> {
         self.wait("reach the schema registry", async |client| {
             match client

@@ -22,7 +22,7 @@ const PROPERTY_PREFIX: &str = "schema.registry.";
 const URL_PROPERTY: &str = "schema.registry.url";
 const USER_INFO: &str = "basic.auth.user.info";
 const TOKEN: &str = "bearer.auth.token";
-/// In place of a URL: the registry of the table's brokers.
+/// The value that stands in place of a URL for the registry of the table's brokers.
 pub const OF_CLUSTER: &str = "cluster";
 /// Among the topics whose schemas may be used: all subjects that are not named as a key or a value.
 pub const OTHER_SUBJECTS: &str = "*";
@@ -210,8 +210,8 @@ pub fn with_url_of_process(table: &Table, properties: &[(String, String)]) -> Ta
     own
 }
 
-/// The same with the process's credentials. Those could read all schemas, so `readable` names the
-/// topics whose schemas the table may use.
+/// Returns the table with the process's own registry and credentials. Those could read all schemas,
+/// so `readable` names the topics whose schemas the table may use.
 pub fn with_own_registry(
     table: &Table,
     process: &ClusterConfig,
@@ -239,7 +239,7 @@ fn parse_urls(text: &str) -> Result<Vec<Url>, String> {
     text.split(',').map(parse).collect()
 }
 
-/// Without credentials.
+/// Returns a URL without its credentials.
 fn address(url: &Url) -> String {
     url.origin().ascii_serialization() + url.path().trim_end_matches('/')
 }

@@ -157,7 +157,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// It connects with its first request.
+    /// Creates a client, which connects with its first request.
     pub fn new(settings: Settings) -> Result<Self> {
         let secure = settings.urls.iter().find(|url| url.scheme() == "https");
         let builder = match settings.verifies {

@@ -46,7 +46,7 @@ struct State {
     first_seq: u64,
     #[serde(default)]
     num_deleted: u64,
-    /// Those after `first_seq`, if they were asked for.
+    /// The deleted sequence numbers after `first_seq`, if they were requested.
     #[serde(default)]
     deleted: Vec<u64>,
 }

@@ -47,8 +47,8 @@ struct Position {
     /// How many matching messages were known to follow `sequence`.
     #[serde(default)]
     pending: u64,
-    /// False for a connector that an earlier release began. It only warns of a stream whose losses
-    /// it could miss.
+    /// Whether hidden gaps are refused; false for a connector that an earlier release began. It
+    /// only warns of a stream whose losses it could miss.
     #[serde(default)]
     refuses_hidden_gaps: bool,
 }

@@ -60,7 +60,7 @@ pub(super) struct Postgres<'a> {
     sent: Option<Position>,
     /// The transactions that the next chunk has to see, and may not see yet.
     unseen: Vec<i64>,
-    /// None once it is reached.
+    /// The LSN that the reader waits for; `None` once it is reached.
     mark: Option<u64>,
     end_lsn: u64,
     due: Instant,
@@ -156,7 +156,7 @@ impl<'a> Postgres<'a> {
         Ok(())
     }
 
-    /// None if no event arrives in time.
+    /// Returns the next event, or `None` if none arrives in time.
     async fn next(&mut self, wait: Duration) -> Result<Option<ReplicationEvent>> {
         let next = match wait.is_zero() {
             true => self.replication.client.recv().now_or_never(),

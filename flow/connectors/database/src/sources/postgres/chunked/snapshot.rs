@@ -108,7 +108,7 @@ pub(super) async fn select(
     Ok(chunk)
 }
 
-/// Which of the keys are at or below `bound`.
+/// Returns for each key whether it is at or below `bound`.
 pub(super) async fn compare(
     client: &Client,
     key: &[KeyColumn],

@@ -35,12 +35,12 @@ pub(crate) struct Session<'a> {
     pub(super) names: [String; 2],
     pub(super) slot: String,
     pub(super) publication: String,
-    /// Empty for a publication of the user's.
+    /// The tables to publish; empty if the user has created the publication.
     pub(super) tables: &'a [String],
     /// Set for the table of a SQL job, which has neither `tables` nor a use for `output`.
     pub(super) request: Option<&'a Request>,
     pub(super) policy: Policy,
-    /// As in the stored position.
+    /// A copy of the flag of this name in the stored position.
     pub(super) resolves_domains_in_keys: bool,
 }
 

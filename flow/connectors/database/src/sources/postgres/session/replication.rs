@@ -64,7 +64,7 @@ impl Replication {
     }
 }
 
-/// None if the connection is not to be encrypted.
+/// Opens the TLS tunnel. Returns `None` if the connection is not to be encrypted.
 async fn tunnel(server: &Server, host: &str, port: u16) -> Result<Option<(TempDir, JoinSet<()>)>> {
     let Some(tls) = server.tls()? else {
         return Ok(None);
