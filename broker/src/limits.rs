@@ -236,9 +236,9 @@ pub(crate) const HTTP_STALL_MAX: Duration = Duration::from_secs(30);
 /// That is at most ten small writes a second, and none while nothing is produced.
 pub(crate) const EMPTY_BLOCK_DELAY: Duration = Duration::from_millis(100);
 
-/// Descriptors besides connections and segment files: the journal's 64 chunks, the manifest,
-/// sockets that listen, jobs that sync 256 partitions' files.
-pub(crate) const OTHER_DESCRIPTORS: usize = 512;
+/// The least and the most descriptors for everything but accepted connections and the logs' files:
+/// listeners, outgoing connections, locks, and directories that are being synced.
+pub(crate) const OTHER_DESCRIPTORS: std::ops::RangeInclusive<usize> = 48..=512;
 
 /// How often to check that the data directory still exists.
 pub(crate) const DIRECTORY_CHECK: Duration = Duration::from_secs(1);

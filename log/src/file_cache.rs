@@ -54,6 +54,9 @@ struct OpenFile<F> {
     dirty: bool,
 }
 
+/// The cache does not shrink below the files that one operation uses in turn.
+const CACHED_FILES_MIN: usize = 4;
+
 /// Eviction searches this many files for a clean one before it syncs dirty ones.
 const EVICTION_CANDIDATES: usize = 64;
 
@@ -172,7 +175,11 @@ impl<F: DiskFile> Inner<F> {
         dirty: bool,
         disk: &impl Disk<File = F>,
     ) -> io::Result<()> {
-        while self.files.len() >= self.capacity {
+        // The cache shrinks while responses and jobs hold many of the files that it has evicted.
+        while self.files.len() >= self.capacity
+            || self.files.len() > CACHED_FILES_MIN
+                && disk.open_files() > disk.thresholds().files_max
+        {
             self.evict_one(disk)?;
         }
         self.use_counter += 1;

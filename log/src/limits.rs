@@ -22,9 +22,13 @@ pub const HUGE_FROM_BYTES: usize = 512 << 10;
 /// The huge page size of processors with 4 KiB pages.
 pub const HUGE_PAGE_BYTES: usize = 2 << 20;
 
-/// Segment files that a shard keeps open. A container often allows 20,000 descriptors; with 4,096
-/// a machine of four shards leaves 3,600 to connections.
+/// The most segment files in a shard's cache. A low `ulimit -n` allows fewer.
 pub const OPEN_FILES_MAX: usize = 4096;
+
+/// The most bytes of a partition, beyond one batch, that a read copies into memory when it cannot
+/// keep the file open. The shard waits for the disk about as long as for a batch header.
+#[doc(hidden)]
+pub const COPIED_READ_BYTES_MAX: u64 = 64 << 10;
 
 /// Bytes that a partition buffers before writing to its segment. One direct write of 512 KiB costs
 /// a third less than two of 256 KiB. 1 MiB would be slightly cheaper still, but would delay journal

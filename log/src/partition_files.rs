@@ -98,12 +98,10 @@ impl<D: Disk> PartitionFiles<D> {
         self.open(segment, FileKind::Log, OpenMode::Direct)
     }
 
-    /// A file that its caller is going to sync.
-    pub(crate) fn file_to_sync(&self, segment: SegmentId, kind: FileKind) -> io::Result<D::File> {
-        let file = self.open(segment, kind, OpenMode::Read)?;
+    /// Lets the cache close a file without syncing it.
+    pub(crate) fn mark_clean(&self, segment: SegmentId, kind: FileKind) {
         self.cache
             .mark_clean(self.key(segment, kind, IoMode::Cached));
-        Ok(file)
     }
 
     /// Reads a small file without keeping it open. A missing file counts as empty.

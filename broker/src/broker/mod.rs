@@ -36,6 +36,7 @@ pub(crate) fn start(options: &StartOptions) -> ExitCode {
     let clock = Clock::start();
     crate::logging::start();
     disable_implicit_huge_pages();
+    crate::net::descriptors::raise_limit();
     match run(options, clock) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

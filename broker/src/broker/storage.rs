@@ -1,7 +1,7 @@
 //! Opens the log directories and the shard at a start.
 
 use anyhow::{Context, Result, anyhow, ensure};
-use thalweg_log::disk::RealDisk;
+use thalweg_log::disk::{Disk, RealDisk};
 use thalweg_log::journal::JournalOptions;
 use thalweg_log::limits::MANIFEST_BYTES_MIN;
 use thalweg_model::Uuid;
@@ -37,10 +37,7 @@ pub(super) fn open(
         dir: data.path.clone(),
         directory: data.id,
         seed: u64::from_be_bytes(*random_bytes()?.first_chunk().expect("16 bytes hold 8")),
-        journal: JournalOptions {
-            bulk_bytes_min: config.resources().bulk_bytes_min,
-            ..JournalOptions::default()
-        },
+        journal: journal_options(config, &disk),
         manifest_bytes_min: MANIFEST_BYTES_MIN,
     };
 
@@ -70,6 +67,17 @@ pub(super) fn open(
     tracing::error!("{error:#}");
     set_aside::request(&data)?;
     Err(exec_again()).context("the node cannot restart itself")
+}
+
+fn journal_options(config: &BrokerConfig, disk: &RealDisk) -> JournalOptions {
+    let default = JournalOptions::default();
+    let chunks_max = disk.thresholds().journal_chunks_max() as u64;
+    JournalOptions {
+        bulk_bytes_min: config.resources().bulk_bytes_min,
+        ring_bytes_max: (default.ring_bytes_max)
+            .min(chunks_max.saturating_mul(default.chunk_bytes)),
+        ..default
+    }
 }
 
 fn check_repair(config: &BrokerConfig, data: &DataDir) -> Result<()> {

@@ -1,7 +1,7 @@
 //! Divides the file descriptor limit between connections, files and network threads.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use thalweg_replica::limits::OPEN_FILES_MAX;
+use thalweg_log::disk::Thresholds;
 
 use crate::limits::OTHER_DESCRIPTORS;
 
@@ -9,7 +9,7 @@ use crate::limits::OTHER_DESCRIPTORS;
 const THREAD_DESCRIPTORS: usize = 4;
 
 /// Raises the process's soft limit to its hard limit.
-pub(super) fn raise_limit() {
+pub(crate) fn raise_limit() {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
         current: limit.maximum,
@@ -30,13 +30,10 @@ pub(super) fn threads_max() -> usize {
     limit() / 4 / THREAD_DESCRIPTORS
 }
 
-/// Connections get the descriptors that network threads and files do not need, but at least half of
-/// those that the threads leave.
+/// Connections get the descriptors that files, network threads and the rest of the node leave.
 pub(super) fn connections_max(threads: usize) -> usize {
-    let available = limit().saturating_sub(threads * THREAD_DESCRIPTORS);
-    let for_files = OPEN_FILES_MAX + OTHER_DESCRIPTORS;
-    available
-        .saturating_sub(for_files)
-        .max(available / 2)
-        .min(tokio::sync::Semaphore::MAX_PERMITS)
+    let other = (limit() / 8).clamp(*OTHER_DESCRIPTORS.start(), *OTHER_DESCRIPTORS.end());
+    let taken = Thresholds::of_process().files_max + threads * THREAD_DESCRIPTORS + other;
+    let left = limit().saturating_sub(taken).max(limit() / 8);
+    left.min(tokio::sync::Semaphore::MAX_PERMITS)
 }

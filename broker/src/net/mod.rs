@@ -11,7 +11,7 @@ pub(crate) mod charge;
 pub(crate) mod close_reason;
 mod cold_read;
 mod connection;
-mod descriptors;
+pub(crate) mod descriptors;
 pub(crate) mod drain;
 mod exchange;
 pub(crate) mod input;

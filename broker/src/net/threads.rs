@@ -13,7 +13,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::LocalSet;
 
 use super::charge::{Charge, Total};
-use super::descriptors::{raise_limit, threads_max};
+use super::descriptors::threads_max;
 use crate::limits::{COLD_READERS_MAX, NETWORK_THREADS_DEFAULT_MAX};
 use crate::metrics::Transfers;
 use crate::metrics::process::thread_cpu;
@@ -51,7 +51,6 @@ impl Threads {
     /// Starts `count` threads, or by default as many as suit the CPU affinity and cgroup quota of
     /// the process.
     pub(crate) fn start(count: Option<usize>) -> io::Result<Self> {
-        raise_limit();
         let cores = || thread::available_parallelism().map_or(1, usize::from);
         let limit = threads_max();
         let count = count.unwrap_or_else(|| default_count(cores()).min(limit));

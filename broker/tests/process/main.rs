@@ -25,6 +25,7 @@ mod damage;
 mod dashboards;
 mod debug;
 mod deployments;
+mod descriptors;
 mod device;
 mod directories;
 mod disasters;

@@ -322,6 +322,9 @@ impl<D: Disk> Shard<D> {
                 dir: replica.dir.clone(),
                 state: checkpoint.state,
             });
+            if part.files.len() >= self.disk.thresholds().checkpoint_files_max() {
+                break;
+            }
         }
 
         part

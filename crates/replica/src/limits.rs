@@ -72,8 +72,8 @@ pub const COMPACTION_CHECKPOINT_MS: u64 = 60 * 1000;
 /// needs its space for other work.
 pub const COMPACTION_RETRY_MS: u64 = 10 * 60 * 1000;
 
-/// Segment files kept open: a container often allows 20,000 descriptors, and connections need most.
-pub const OPEN_FILES_MAX: usize = 4096;
+/// The most segment files in a shard's cache. A low `ulimit -n` allows fewer.
+pub const OPEN_FILES_MAX: usize = thalweg_log::limits::OPEN_FILES_MAX;
 
 /// Concurrent bulk jobs: one copies while the device works for the other.
 pub const BULK_JOBS_MAX: usize = 2;

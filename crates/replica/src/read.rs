@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use thalweg_consensus::Role as RaftRole;
-use thalweg_log::disk::Disk;
+use thalweg_log::disk::{Disk, DiskFile};
+use thalweg_log::limits::COPIED_READ_BYTES_MAX;
 use thalweg_log::partition::{Extent, ReadError as LogReadError, TimestampedOffset};
 use thalweg_log::producers::ProducerStates;
 use thalweg_log::{AbortedTxn, GroupId, PartitionLog};
@@ -203,6 +204,7 @@ impl<D: Disk> Shard<D> {
     /// `sendfile` then copies none of them. The bytes stay the same, and nothing is written.
     pub fn prefer_extents(&mut self, request: &ReadRequest, read: &mut Read<D>, bytes_min: u64) {
         if let Some(replica) = self.replicas.get_mut(&request.group)
+            && !self.disk.is_short_of_files()
             && let Some((batches, extents)) =
                 replica.cached_extents(request.from, &read.pieces, bytes_min)
         {
@@ -468,10 +470,35 @@ impl<D: Disk> Replica<D> {
         {
             return Ok((pieces.into_iter().map(Piece::Bytes).collect(), next));
         }
-        let bytes_max = u64::try_from(request.bytes_max).expect("a size in memory fits");
+
+        // An extent keeps its file open until the client has received it.
+        let must_copy = self.log.is_short_of_files();
+        let mut bytes_max = u64::try_from(request.bytes_max).expect("a size in memory fits");
+        if must_copy {
+            if request.from_files && !at_least_one {
+                return Ok((Vec::new(), from)); // Memory is short too.
+            }
+            bytes_max = bytes_max.min(COPIED_READ_BYTES_MAX);
+        }
+
         let read = self.log.read(from, bytes_max, up_to, at_least_one)?;
         let waiting = read.waiting.into_iter().map(Piece::Bytes);
-        let extents = read.extents.into_iter().map(Piece::Extent);
-        Ok((waiting.chain(extents).collect(), read.next))
+        let stored = read.extents.into_iter().map(|extent| {
+            let copy = must_copy.then(|| copy_of(&extent)).flatten();
+            copy.map_or(Piece::Extent(extent), Piece::Bytes)
+        });
+        Ok((waiting.chain(stored).collect(), read.next))
     }
+}
+
+/// Verifies and reads an extent. After a failure the caller gets the extent, and reports its damage
+/// as usual.
+fn copy_of(extent: &Extent<impl DiskFile>) -> Option<Bytes> {
+    extent.verify().ok()?;
+    let mut bytes = vec![0; usize::try_from(extent.length).ok()?];
+    extent
+        .file
+        .read_exact_at(&mut bytes, extent.position)
+        .ok()?;
+    Some(bytes.into())
 }

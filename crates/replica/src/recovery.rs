@@ -19,7 +19,7 @@ use crate::damaged::{
 };
 use crate::directories::RemovedLog;
 use crate::group_commit::journal_hard_state;
-use crate::limits::{BLOCKS_IN_FLIGHT_MAX, OPEN_FILES_MAX, WRITE_BEHIND_BYTES_MAX};
+use crate::limits::{BLOCKS_IN_FLIGHT_MAX, WRITE_BEHIND_BYTES_MAX};
 use crate::mirror::apply_mirror_note;
 use crate::partition::Replica;
 use crate::saved_entries::ReplayInput;
@@ -120,7 +120,7 @@ impl<D: Disk> Shard<D> {
         let checkpoints = (state.checkpoint, manifest.settled_checkpoint());
         let (mut journal, replay) =
             Journal::load(&disk, &journal_dir, shard, checkpoints, options)?;
-        let files = FileCache::new(OPEN_FILES_MAX);
+        let files = FileCache::new(disk.thresholds().cached_files_max());
 
         let mut recovery = Recovery {
             disk: &disk,
@@ -381,7 +381,8 @@ impl<D: Disk> Recovery<'_, D> {
                         entry.index
                     ))),
                 };
-                let bytes_max = u64::try_from(WRITE_BEHIND_BYTES_MAX).expect("a small constant");
+                let divisor = self.disk.thresholds().write_behind_divisor;
+                let bytes_max = (WRITE_BEHIND_BYTES_MAX / divisor) as u64;
                 let bytes_before = partition.log.waiting_bytes();
                 if let Err(cause) = partition.log.recover_append(&recovered, now, fetch) {
                     // An entry that cannot be read cannot be saved either, so only another voter

@@ -98,12 +98,14 @@ impl<D: Disk> Shard<D> {
     /// Writes the oldest entries to their segments. Long ranges go to an I/O thread; short ones,
     /// and those that the thread is late with, are written synchronously.
     pub(crate) fn write_oldest(&mut self) -> io::Result<()> {
-        while self.write_behind.entries.bytes > WRITE_BEHIND_BYTES_MAX
+        let divisor = self.disk.thresholds().write_behind_divisor;
+        let range_bytes_min = self.range_bytes_min();
+        while self.write_behind.entries.bytes > WRITE_BEHIND_BYTES_MAX / divisor
             && let Some(&oldest) = self.write_behind.entries.queue.front()
         {
             if self.is_unwritten(oldest) {
                 let log = &mut self.replicas.get_mut(&oldest.group).expect("found").log;
-                if log.is_range_write_in_flight() || log.waiting_bytes() >= RANGE_BYTES_MIN {
+                if log.is_range_write_in_flight() || log.waiting_bytes() >= range_bytes_min {
                     self.write_behind.ready.insert(oldest.group);
                     self.write_behind.overdue.push(oldest);
                 } else {
@@ -115,7 +117,7 @@ impl<D: Disk> Shard<D> {
 
         while let Some(&oldest) = self.write_behind.overdue.queue.front() {
             if self.is_unwritten(oldest) {
-                if self.write_behind.overdue.bytes <= WRITE_BEHIND_LATE_BYTES_MAX {
+                if self.write_behind.overdue.bytes <= WRITE_BEHIND_LATE_BYTES_MAX / divisor {
                     break;
                 }
                 self.replicas
@@ -128,6 +130,10 @@ impl<D: Disk> Shard<D> {
         }
 
         Ok(())
+    }
+
+    fn range_bytes_min(&self) -> u64 {
+        RANGE_BYTES_MIN.div_ceil(self.disk.thresholds().write_behind_divisor as u64)
     }
 
     fn is_unwritten(&self, entry: Entry) -> bool {
@@ -150,7 +156,8 @@ impl<D: Disk> Shard<D> {
     pub(crate) fn sweep_for_checkpoint(&mut self) -> bool {
         if self.write_behind.sweeps < SWEEPS_MAX && !self.write_behind.in_flight {
             self.write_behind.sweeps += 1;
-            let has_enough = |replica: &&Replica<D>| replica.log.waiting_bytes() >= RANGE_BYTES_MIN;
+            let bytes_min = self.range_bytes_min();
+            let has_enough = |replica: &&Replica<D>| replica.log.waiting_bytes() >= bytes_min;
             let groups = self
                 .replicas
                 .values()

@@ -7,14 +7,19 @@ mod log_dirs;
 mod real;
 pub mod sim;
 mod sync_pool;
+mod thresholds;
 
 use std::fmt::Debug;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 pub use log_dirs::LogDirs;
 pub use real::{RealDisk, RealFile};
 pub use sim::{SimDisk, SimFile};
+#[doc(hidden)]
+pub use thresholds::Thresholds;
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +40,31 @@ pub enum OpenMode {
     /// missing. Positions, lengths and buffer addresses are multiples of [`DIRECT_ALIGNMENT`]. The
     /// guarantee also holds on file systems without `O_DIRECT`.
     DirectSync,
+}
+
+/// Counts a disk's open files; clones share the count.
+#[derive(Clone, Debug, Default)]
+struct FileCount(Arc<AtomicUsize>);
+
+/// One file in a [`FileCount`], until it is dropped.
+#[derive(Debug)]
+struct CountedFile(FileCount);
+
+impl FileCount {
+    fn get(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    fn add(&self) -> Arc<CountedFile> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        Arc::new(CountedFile(self.clone()))
+    }
+}
+
+impl Drop for CountedFile {
+    fn drop(&mut self) {
+        self.0.0.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 /// Alignment required for direct I/O, in bytes.
@@ -134,6 +164,25 @@ pub trait Disk: Clone + Debug {
     fn sync_all(&self, files: &[Self::File], dirs: &[PathBuf]) -> io::Result<()> {
         files.iter().try_for_each(DiskFile::sync_data)?;
         dirs.iter().try_for_each(|dir| self.sync_dir(dir))
+    }
+
+    /// The thresholds of the logs on this disk.
+    #[doc(hidden)]
+    fn thresholds(&self) -> &Thresholds {
+        &Thresholds::DEFAULT
+    }
+
+    /// The number of files that are open, in the file cache or anywhere else.
+    #[doc(hidden)]
+    fn open_files(&self) -> usize {
+        0
+    }
+
+    /// Whether reads and writes must not keep further files open until another thread or a client
+    /// is done with them. The last quarter of the descriptors is for checkpoints and appends.
+    #[doc(hidden)]
+    fn is_short_of_files(&self) -> bool {
+        self.open_files() >= self.thresholds().files_max / 4 * 3
     }
 }
 

@@ -12,14 +12,29 @@ use rustix::fs::{Advice, Mode, OFlags, fadvise, fdatasync};
 use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev, pwritev2, retry_on_intr};
 
 use super::sync_pool::SyncPool;
-use super::{DIRECT_ALIGNMENT, Disk, DiskFile, LogDirs, OpenMode};
+use super::{
+    CountedFile, DIRECT_ALIGNMENT, Disk, DiskFile, FileCount, LogDirs, OpenMode, Thresholds,
+};
 use crate::limits::WRITE_PIECES_MAX;
 
 /// The operating system's files.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct RealDisk {
     log_dirs: Option<Arc<LogDirs>>,
     sync_pool: Arc<SyncPool>,
+    thresholds: Arc<Thresholds>,
+    open_files: FileCount,
+}
+
+impl Default for RealDisk {
+    fn default() -> Self {
+        Self {
+            log_dirs: None,
+            sync_pool: Arc::default(),
+            thresholds: Arc::new(Thresholds::of_process()),
+            open_files: FileCount::default(),
+        }
+    }
 }
 
 impl RealDisk {
@@ -28,7 +43,7 @@ impl RealDisk {
     pub fn with_log_dirs(log_dirs: LogDirs) -> Self {
         Self {
             log_dirs: Some(Arc::new(log_dirs)),
-            sync_pool: Arc::default(),
+            ..Self::default()
         }
     }
 
@@ -46,6 +61,7 @@ pub struct RealFile {
     /// The first sync error. The kernel reports it only once, to one of the threads that sync the
     /// descriptor.
     failed_sync: Arc<Mutex<Option<Errno>>>,
+    _counted: Arc<CountedFile>,
 }
 
 /// When a write is on stable storage.
@@ -78,6 +94,7 @@ impl Disk for RealDisk {
             file: Arc::new(file),
             durability,
             failed_sync: Arc::default(),
+            _counted: self.open_files.add(),
         })
     }
 
@@ -136,6 +153,14 @@ impl Disk for RealDisk {
     fn sync_all(&self, files: &[RealFile], dirs: &[PathBuf]) -> io::Result<()> {
         self.sync_pool.for_each(files, DiskFile::sync_data)?;
         self.sync_pool.for_each(dirs, |dir| sync_dir(dir))
+    }
+
+    fn thresholds(&self) -> &Thresholds {
+        &self.thresholds
+    }
+
+    fn open_files(&self) -> usize {
+        self.open_files.get()
     }
 }
 

@@ -141,9 +141,12 @@ impl<D: Disk> PartitionLog<D> {
 
     /// Prepares a write that makes all current entries durable; pass its result to
     /// [`Self::bulk_written`]. It supersedes any range write in flight. `None` unless the log
-    /// [accepts bulk writes](Self::takes_bulk) and its file can be opened.
+    /// [accepts bulk writes](Self::takes_bulk) and its file can be kept open.
     pub fn bulk_write(&mut self, caching: Caching) -> Option<BulkWrite<D>> {
         let active = self.segments.last().filter(|_| self.takes_bulk())?;
+        if self.files.disk().is_short_of_files() {
+            return None;
+        }
         let file = self.files.file_to_write(active.id(), FileKind::Log).ok()?;
         // Short direct writes are no cheaper, and each would wait for the device in turn.
         let is_long = self.write_behind.bytes >= u64::from(self.config.write_behind_bytes / 2);

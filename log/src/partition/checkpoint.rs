@@ -9,10 +9,7 @@ use thalweg_model::Now;
 
 use super::log::DirSync;
 use super::{AppendError, LogState, ObsoleteFile, PartitionLog, ProducerBase};
-use crate::disk::Disk;
-use crate::limits::{
-    INLINE_PRODUCERS_MAX, SNAPSHOT_INTERVAL_BYTES, UNSAVED_ENTRIES_MAX, UNSAVED_INDEX_ENTRIES_MAX,
-};
+use crate::disk::{Disk, DiskFile};
 use crate::segment::{FileKind, Segment, SegmentId};
 
 /// A log's state and the syncs that it depends on. Commit it to the manifest only after every file
@@ -92,6 +89,7 @@ impl<D: Disk> PartitionLog<D> {
                     }
                 }
                 ObsoleteFile::Snapshot(at) => {
+                    self.files.close(SegmentId::plain(at), FileKind::Snapshot);
                     paths.push(self.files.path(SegmentId::plain(at), FileKind::Snapshot));
                 }
             }
@@ -118,7 +116,7 @@ impl<D: Disk> PartitionLog<D> {
         self.save_producers(depth)?;
 
         let last = self.segments.len().saturating_sub(1);
-        let mut files = Vec::new();
+        let mut written = Vec::new();
         let mut has_new_files = false;
         for (at, segment) in self.segments.iter_mut().enumerate() {
             if at == last {
@@ -128,24 +126,18 @@ impl<D: Disk> PartitionLog<D> {
                 segment.save_aborted(&self.files)?;
             }
             has_new_files |= std::mem::take(&mut segment.has_new_files);
-            for kind in unsynced(segment) {
-                files.push(self.files.file_to_sync(segment.id(), kind)?);
-            }
+            let id = segment.id();
+            written.extend(unsynced(segment).into_iter().map(|kind| (id, kind)));
         }
         if has_new_files {
             self.mark_dir_dirty();
         }
 
-        for &at in &self.unsynced_snapshots {
-            let id = SegmentId::plain(at);
-            match self.files.file_to_sync(id, FileKind::Snapshot) {
-                Ok(file) => files.push(file),
-                // It was replaced and removed meanwhile.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
-            }
-            self.files.close(id, FileKind::Snapshot);
-        }
+        // A snapshot may have been replaced and removed meanwhile.
+        let snapshots = self.unsynced_snapshots.iter();
+        let snapshots = snapshots.filter(|&&at| self.needs_snapshot(at));
+        written.extend(snapshots.map(|&at| (SegmentId::plain(at), FileKind::Snapshot)));
+        let files = self.files_to_sync(&written)?;
         if depth == Depth::Complete && self.dir_sync != DirSync::NoDirectory {
             self.write_epochs()?;
         }
@@ -160,6 +152,31 @@ impl<D: Disk> PartitionLog<D> {
             dirs: self.dirs_to_sync(taken),
             state: self.state(),
         })
+    }
+
+    /// Opens the written files for the caller to sync. If they need too many descriptors, the rest
+    /// are synced here.
+    fn files_to_sync(&self, written: &[(SegmentId, FileKind)]) -> io::Result<Vec<D::File>> {
+        let files_max = self.files.disk().thresholds().checkpoint_files_max();
+        let mut files = Vec::new();
+        for &(id, kind) in written {
+            let file = if kind == FileKind::Log {
+                self.files.file(id, kind)?
+            } else {
+                // A derived file that was deleted must not block checkpoints.
+                self.files.file_to_write(id, kind)?
+            };
+            if files.len() < files_max {
+                files.push(file);
+            } else {
+                file.sync_data()?;
+            }
+            self.files.mark_clean(id, kind);
+            if kind == FileKind::Snapshot {
+                self.files.close(id, kind);
+            }
+        }
+        Ok(files)
     }
 
     /// Takes the pending directory syncs, which the caller must then perform.
@@ -210,18 +227,18 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     fn save_producers(&mut self, depth: Depth) -> io::Result<()> {
-        let at = self.next_offset;
+        let (at, thresholds) = (self.next_offset, *self.files.disk().thresholds());
         if !self.producers.take_changed() && self.producer_base.at == at {
             return Ok(());
         }
         if self.producers.is_empty() {
             let inline = Some(Bytes::new());
             self.rebase_producers(ProducerBase { at, inline });
-        } else if self.producers.len() <= INLINE_PRODUCERS_MAX {
+        } else if self.producers.len() <= thresholds.inline_producers_max {
             let inline = Some(Bytes::from(self.producers.to_snapshot()));
             self.rebase_producers(ProducerBase { at, inline });
         } else if depth == Depth::Complete
-            || self.bytes_since_snapshot()? >= SNAPSHOT_INTERVAL_BYTES
+            || self.bytes_since_snapshot()? >= thresholds.snapshot_interval_bytes
         {
             self.write_snapshot(at)?;
             self.rebase_producers(ProducerBase { at, inline: None });
@@ -248,10 +265,11 @@ fn save<D: Disk>(
     if depth == Depth::Complete {
         return active.seal(files);
     }
-    if active.entries.unsaved().len() > UNSAVED_ENTRIES_MAX {
+    let thresholds = files.disk().thresholds();
+    if active.entries.unsaved().len() > thresholds.unsaved_entries_max {
         active.save_entries(files)?;
     }
-    if active.offsets.unsaved().len() > UNSAVED_INDEX_ENTRIES_MAX {
+    if active.offsets.unsaved().len() > thresholds.unsaved_index_entries_max {
         active.save_indexes(files)?;
     }
     active.save_aborted(files)

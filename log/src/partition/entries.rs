@@ -9,6 +9,7 @@ use super::{PartitionLog, ReadError};
 use crate::checksum::crc32c;
 use crate::disk::{Disk, DiskFile};
 use crate::index::{EntryRecord, FixedEntry};
+use crate::limits::COPIED_READ_BYTES_MAX;
 use crate::segment::{FileKind, SegmentId};
 
 /// Where an entry is.
@@ -41,6 +42,16 @@ pub struct EntriesRead<D: Disk>(Vec<EntrySource<D>>);
 enum EntrySource<D: Disk> {
     InMemory(StoredEntry),
     InFile(EntryRecord, D::File),
+}
+
+impl<D: Disk> EntrySource<D> {
+    /// Reads the entry now, so that its file can be closed. The later read reports any failure.
+    fn copied(self) -> Self {
+        match &self {
+            Self::InFile(record, file) => read_stored(record, file).map_or(self, Self::InMemory),
+            Self::InMemory(_) => self,
+        }
+    }
 }
 
 impl<D: Disk> EntriesRead<D> {
@@ -155,10 +166,13 @@ impl<D: Disk> PartitionLog<D> {
                     return Err(wrong_record(next).into());
                 }
                 bytes += u64::from(record.length);
-                if bytes > bytes_max && !entries.is_empty() {
+                let must_copy = self.files.disk().is_short_of_files();
+                let is_full = bytes > bytes_max || must_copy && bytes > COPIED_READ_BYTES_MAX;
+                if is_full && !entries.is_empty() {
                     return Ok(EntriesRead(entries));
                 }
-                entries.push(self.source_of(&record)?);
+                let source = self.source_of(&record)?;
+                entries.push(if must_copy { source.copied() } else { source });
                 next = next.next();
             }
         }

@@ -193,6 +193,13 @@ impl<D: Disk> PartitionLog<D> {
         self.files()
     }
 
+    /// See [`Disk::is_short_of_files`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_short_of_files(&self) -> bool {
+        self.files.disk().is_short_of_files()
+    }
+
     /// Producers and transactions.
     #[must_use]
     pub fn producers(&self) -> &ProducerStates {

@@ -183,10 +183,11 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// Prepares a write of the buffered bytes up to a block boundary; pass its result to
-    /// [`Self::range_written`]. `None` if there is nothing to write or a write is in flight.
+    /// [`Self::range_written`]. `None` if there is nothing to write or a write is in flight. If file
+    /// descriptors are short, this call writes the bytes itself.
     ///
     /// # Errors
-    /// The segment's file cannot be opened.
+    /// The segment's file cannot be opened or written.
     pub fn range_write(&mut self, caching: Caching) -> io::Result<Option<RangeWrite<D>>> {
         let start = self.active_bytes() - self.write_behind.bytes;
         let target_bytes = u64::from(self.config.write_behind_bytes);
@@ -200,6 +201,12 @@ impl<D: Disk> PartitionLog<D> {
         let end = self.active_bytes() / step * step;
         if self.waiting_bytes() == 0 || end <= start {
             return Ok(None);
+        }
+
+        if self.files.disk().is_short_of_files() {
+            let written = self.write_out();
+            self.write_behind.failed = written.is_err();
+            return written.map(|()| None);
         }
 
         let Some(id) = self.segments.last().map(Segment::id) else {

@@ -58,7 +58,8 @@ impl<D: Disk> PartitionLog<D> {
     /// Reads whole batches from the one that contains `from`, up to `max_bytes` and below `up_to`,
     /// which is a batch boundary or the log end. With `at_least_one`, the first batch is returned
     /// even if it exceeds `max_bytes` (KIP-74). A read that starts in the file stops at its end,
-    /// leaving buffered batches for the next read.
+    /// leaving buffered batches for the next read. It also stops at the end of a segment if file
+    /// descriptors are short.
     ///
     /// # Errors
     /// `from` is outside the log, or the disk failed.
@@ -103,7 +104,7 @@ impl<D: Disk> PartitionLog<D> {
         while at < self.segments.len() && self.segments[at].base < up_to {
             let remaining = max_bytes - read.bytes.min(max_bytes);
             let is_complete = self.read_segment(at, remaining, up_to, at_least_one, &mut read)?;
-            if !is_complete {
+            if !is_complete || read.bytes > 0 && self.files.disk().is_short_of_files() {
                 break;
             }
             at += 1;

@@ -101,6 +101,8 @@ impl<D: Disk> PartitionLog<D> {
             let file = self.files.file_to_write(id, FileKind::Log)?;
             if file.len()? > 0 {
                 file.set_len(0)?;
+            } else {
+                self.files.mark_clean(id, FileKind::Log); // Nothing was written.
             }
         }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::SimDisk;
 use super::machine::BootId;
 use super::tree::NodeId;
-use crate::disk::{DIRECT_ALIGNMENT, DiskFile, OpenMode};
+use crate::disk::{CountedFile, DIRECT_ALIGNMENT, DiskFile, OpenMode};
 
 /// An open file of a [`SimDisk`]. It becomes invalid when the disk restarts.
 #[derive(Clone)]
@@ -19,6 +19,7 @@ pub struct SimFile {
     boot: BootId,
     /// Keeps an unlinked file alive while it is open.
     _ref_token: Arc<()>,
+    _counted: Arc<CountedFile>,
 }
 
 impl SimFile {
@@ -30,6 +31,7 @@ impl SimFile {
             mode,
             boot,
             _ref_token: ref_token,
+            _counted: disk.open_files.add(),
         })
     }
 

@@ -19,7 +19,7 @@ pub use faults::Fault;
 pub use file::SimFile;
 use machine::{CrashPoint, Machine};
 
-use super::{Disk, OpenMode};
+use super::{Disk, FileCount, OpenMode, Thresholds};
 
 /// The unit of atomic writes, in bytes.
 pub const SECTOR_BYTES: usize = 512;
@@ -43,9 +43,7 @@ impl DiskCrashPoint {
     /// The disk as it restarts after a power cut during the change.
     #[must_use]
     pub fn cut(&self, cut: PowerCut, seed: u64) -> SimDisk {
-        SimDisk {
-            machine: Arc::new(Mutex::new(self.0.cut(cut, seed))),
-        }
+        SimDisk::of(self.0.cut(cut, seed))
     }
 }
 
@@ -53,23 +51,40 @@ impl DiskCrashPoint {
 #[derive(Clone)]
 pub struct SimDisk {
     machine: Arc<Mutex<Machine>>,
+    thresholds: Arc<Thresholds>,
+    open_files: FileCount,
 }
 
 impl SimDisk {
     /// An empty disk; `seed` decides every fault to come.
     #[must_use]
     pub fn new(seed: u64) -> Self {
+        Self::of(Machine::new(seed))
+    }
+
+    fn of(machine: Machine) -> Self {
         Self {
-            machine: Arc::new(Mutex::new(Machine::new(seed))),
+            machine: Arc::new(Mutex::new(machine)),
+            thresholds: Arc::new(Thresholds::DEFAULT),
+            open_files: FileCount::default(),
+        }
+    }
+
+    /// Returns the same disk as a new process with these thresholds sees it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_thresholds(&self, thresholds: Thresholds) -> Self {
+        Self {
+            machine: Arc::clone(&self.machine),
+            thresholds: Arc::new(thresholds),
+            open_files: FileCount::default(),
         }
     }
 
     /// Returns an independent copy.
     #[must_use]
     pub fn fork(&self) -> Self {
-        Self {
-            machine: Arc::new(Mutex::new(self.machine().clone())),
-        }
+        Self::of(self.machine().clone())
     }
 
     /// Cuts the power and restarts. Open files become invalid.
@@ -226,6 +241,14 @@ impl Disk for SimDisk {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         self.machine().change_namespace(|tree| tree.sync_dir(path))
+    }
+
+    fn thresholds(&self) -> &Thresholds {
+        &self.thresholds
+    }
+
+    fn open_files(&self) -> usize {
+        self.open_files.get()
     }
 }
 
