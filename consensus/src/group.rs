@@ -289,6 +289,13 @@ impl Group {
         self.node.raft.raft_log.match_term(index.0, term.0)
     }
 
+    /// The term of an entry from [`Self::known_from`] up to the last one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn term_at(&self, index: LogIndex) -> Term {
+        Term(self.node.raft.raft_log.term(index.0).unwrap_or_default())
+    }
+
     #[doc(hidden)]
     pub fn has(&self, index: LogIndex, term: Term) -> bool {
         self.has_entry(index, term)

@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use crate::damage_reports::DamageReports;
 use crate::disk::{Disk, DiskFile, OpenMode, is_out_of_descriptors};
 use crate::segment::{FileKind, SegmentId};
 
@@ -27,6 +28,8 @@ pub(crate) enum IoMode {
     Cached,
     /// `O_DIRECT`, in aligned blocks.
     Direct,
+    /// The file with the checksums of its entries, through the page cache.
+    Checksums,
 }
 
 /// An LRU cache of open files; clones share it.
@@ -36,6 +39,7 @@ pub(crate) enum IoMode {
 #[derive(Clone, Debug)]
 pub struct FileCache<D: Disk> {
     inner: Arc<Mutex<Inner<D::File>>>,
+    damage: DamageReports,
 }
 
 #[derive(Debug)]
@@ -76,7 +80,15 @@ impl<D: Disk> FileCache<D> {
                 logs: 0,
                 capacity: capacity.max(1),
             })),
+            damage: DamageReports::default(),
         }
+    }
+
+    /// The damaged derived files of the logs that share this cache.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn damage(&self) -> &DamageReports {
+        &self.damage
     }
 
     /// The number of open files.

@@ -4,6 +4,7 @@ pub mod adopted;
 pub mod aligned;
 mod checksum;
 pub mod config;
+mod damage_reports;
 pub mod disk;
 pub mod epochs;
 mod fields;
@@ -21,6 +22,8 @@ mod segment;
 
 pub use checksum::crc32c;
 pub use config::{CompactionConfig, LogConfig, TieringConfig};
+#[doc(hidden)]
+pub use damage_reports::{DamageReports, DamagedFiles};
 pub use file_cache::FileCache;
 pub use group::GroupId;
 pub use index::{AbortedTxn, EntryRecord};

@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 
 use thalweg_model::Uuid;
 
+use crate::damage_reports::DamagedFiles;
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::file_cache::{FileCache, FileKey, IoMode, LogNumber};
+use crate::index::{checksums_path, is_absent};
 use crate::segment::{FileKind, SegmentId};
 
 /// The new content of a file until it is renamed. The next replacement reuses what a crash left.
@@ -98,6 +100,63 @@ impl<D: Disk> PartitionFiles<D> {
         self.open(segment, FileKind::Log, OpenMode::Direct)
     }
 
+    /// Opens the checksums of a segment's aborted transactions. That file is never synced.
+    pub(crate) fn checksums(&self, segment: SegmentId, mode: OpenMode) -> io::Result<D::File> {
+        let key = self.key(segment, FileKind::Aborted, IoMode::Checksums);
+        let path = || checksums_path(&self.dir, segment).into_boxed_path();
+        let file = self.cache.get(key, mode, &self.disk, path)?;
+        self.cache.mark_clean(key);
+        Ok(file)
+    }
+
+    /// Requests that a derived file be rebuilt. Returns the error for a caller that needs it.
+    pub(crate) fn report_damage(&self, segment: SegmentId, kind: FileKind) -> io::Error {
+        self.cache.damage().add((self.number, segment, kind));
+        let message = format!("{} is damaged", self.path(segment, kind).display());
+        io::Error::new(io::ErrorKind::InvalidData, message)
+    }
+
+    /// Reports a derived file if this read of it shows that it is missing, short or corrupt.
+    pub(crate) fn check_read<T>(
+        &self,
+        segment: SegmentId,
+        kind: FileKind,
+        read: io::Result<T>,
+    ) -> io::Result<T> {
+        if read.as_ref().is_err_and(is_absent) {
+            self.report_damage(segment, kind);
+        }
+        read
+    }
+
+    /// Whether a file was reported and is not rebuilt yet.
+    pub(crate) fn is_reported(&self, segment: SegmentId, kind: FileKind) -> bool {
+        self.cache.damage().contains((self.number, segment, kind))
+    }
+
+    /// Takes the report about a file, for a caller that rebuilds it.
+    pub(crate) fn take_report(&self, segment: SegmentId, kind: FileKind) -> bool {
+        self.cache.damage().remove((self.number, segment, kind))
+    }
+
+    /// The damaged files that belong to this partition, oldest first.
+    pub(crate) fn own(&self, damaged: &DamagedFiles) -> Vec<(SegmentId, FileKind)> {
+        damaged.of(self.number).collect()
+    }
+
+    /// Records the result of rebuilding a file, for the operator.
+    pub(crate) fn report_rebuild(
+        &self,
+        segment: SegmentId,
+        kind: FileKind,
+        result: io::Result<()>,
+    ) {
+        let file = (self.number, segment, kind);
+        self.cache
+            .damage()
+            .add_outcome(file, self.path(segment, kind), result);
+    }
+
     /// Lets the cache close a file without syncing it.
     pub(crate) fn mark_clean(&self, segment: SegmentId, kind: FileKind) {
         self.cache
@@ -139,6 +198,9 @@ impl<D: Disk> PartitionFiles<D> {
     /// Closes and removes a file. A missing file is not an error.
     pub(crate) fn remove(&self, segment: SegmentId, kind: FileKind) -> io::Result<()> {
         self.close(segment, kind);
+        if kind == FileKind::Aborted {
+            let _absent = self.disk.remove_file(&checksums_path(&self.dir, segment));
+        }
         match self.disk.remove_file(&self.path(segment, kind)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),
@@ -146,7 +208,7 @@ impl<D: Disk> PartitionFiles<D> {
     }
 
     pub(crate) fn close(&self, segment: SegmentId, kind: FileKind) {
-        for io_mode in [IoMode::Cached, IoMode::Direct] {
+        for io_mode in [IoMode::Cached, IoMode::Direct, IoMode::Checksums] {
             self.cache.close(self.key(segment, kind, io_mode));
         }
     }

@@ -32,10 +32,25 @@ pub(super) async fn scrub(partitions: Rc<Partitions>) {
         let groups: Vec<_> =
             partitions.with_shard(|shard| shard.partitions().map(|(group, _)| group).collect());
         for group in groups {
+            check_derived_files(&partitions, group, rate).await;
             let mut pass = Pass::begin(&partitions, group, rate);
             while pass.next_damage().await.is_some() {}
         }
         pause = (started.elapsed() * SCRUB_PAUSE_FACTOR).clamp(SCRUB_DELAY, SCRUB_PAUSE_MAX);
+    }
+}
+
+/// Checks the indexes and producer snapshots of a replica, and has the damaged ones rebuilt.
+async fn check_derived_files(partitions: &Partitions, group: GroupId, bytes_per_second: u64) {
+    let mut from = Offset::ZERO;
+    while let Some(check) = partitions.with_shard(|shard| shard.check_derived_files(group, from)) {
+        from = check.next();
+        let bytes = spawn_blocking(move || check.perform()).await.unwrap_or(0);
+        let started = Instant::now();
+        partitions.run_effects();
+        // Clients have waited for any rebuild, so they get most of the shard's time.
+        let reading = Duration::from_micros(bytes * 1_000_000 / bytes_per_second);
+        sleep(reading + started.elapsed() * SCRUB_PAUSE_FACTOR).await;
     }
 }
 

@@ -25,6 +25,7 @@ mod damage;
 mod dashboards;
 mod debug;
 mod deployments;
+mod derived_files;
 mod descriptors;
 mod device;
 mod directories;

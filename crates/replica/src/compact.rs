@@ -164,12 +164,14 @@ impl<D: Disk> Shard<D> {
                 self.on_pass_complete(group, job.pass.counts(), now);
                 return;
             }
-            Err(CompactionError::Gone) if !replica.log.has_sources_of(&job.pass) => {
+            Err(_) if !replica.log.has_sources_of(&job.pass) => {
                 self.end_pass(now); // Retention removed the segments first.
                 return;
             }
             Err(error) => {
-                self.on_compaction_failed(group, &error.to_string(), now);
+                if !self.rebuild_files_of(group) {
+                    self.on_compaction_failed(group, &error.to_string(), now);
+                }
                 self.end_pass(now);
                 return;
             }

@@ -13,7 +13,8 @@ use thalweg_log::{EntryRecord, GroupId};
 use thalweg_model::{LogIndex, Now, Offset, ReplicaId, Tick};
 
 use crate::damaged::is_damage;
-use crate::limits::{CORRUPT_LEADER_MS_MAX, CORRUPT_LEADER_MS_MIN};
+use crate::limits::{CORRUPT_LEADER_MS_MAX, CORRUPT_LEADER_MS_MIN, REBUILDS_PER_READ_MAX};
+use crate::partition::Replica;
 use crate::{Effect, Shard};
 
 /// Damage in a replica's files.
@@ -156,11 +157,9 @@ impl<D: Disk> Shard<D> {
         from: Offset,
         bytes_max: u64,
     ) -> Result<Option<Scrub<D::File>>, ReadError> {
-        let Some(replica) = self.replicas.get(&group) else {
-            return Ok(None);
-        };
-        let step = replica.log.scrub(from, bytes_max, replica.high_watermark);
-        self.check_read(group, step)
+        self.checked_read(group, |replica| {
+            replica.log.scrub(from, bytes_max, replica.high_watermark)
+        })
     }
 
     /// Checks a part of a replica's index of aborted transactions. Returns whether more is left.
@@ -168,12 +167,25 @@ impl<D: Disk> Shard<D> {
     /// # Errors
     /// As [`Self::scrub`].
     pub fn check_aborted(&mut self, group: GroupId) -> Result<bool, ReadError> {
-        let replica = self.replicas.get(&group);
-        let checked = replica.map_or(Ok(false), |replica| replica.log.check_aborted());
-        self.check_read(group, checked)
+        self.checked_read(group, |replica| replica.log.check_aborted())
     }
 
-    fn check_read<T>(&mut self, group: GroupId, read: io::Result<T>) -> Result<T, ReadError> {
+    /// Reads from a replica, if it exists. Marks it for damage that a rebuild does not remove.
+    fn checked_read<T: Default>(
+        &mut self,
+        group: GroupId,
+        read: impl Fn(&Replica<D>) -> io::Result<T>,
+    ) -> Result<T, ReadError> {
+        let mut retries = 0..REBUILDS_PER_READ_MAX;
+        let read = loop {
+            let read = self
+                .replicas
+                .get(&group)
+                .map_or_else(|| Ok(T::default()), &read);
+            if read.is_ok() || retries.next().is_none() || !self.rebuild_files_of(group) {
+                break read;
+            }
+        };
         read.map_err(ReadError::from).inspect_err(|error| {
             self.note_read_error(group, error);
         })

@@ -40,6 +40,7 @@ mod progress;
 mod quiesce;
 mod read;
 mod readers;
+mod rebuild;
 mod recovery;
 mod replace_log;
 mod retention_hold;

@@ -206,6 +206,12 @@ pub const SLOW_FOR_MS: u64 = 15_000;
 /// How long a disk counts as failing after a write has failed.
 pub const FAILING_FOR_MS: u64 = 3_000;
 
+/// The pause before another attempt to rebuild a derived file, which scans its segment.
+pub(crate) const REBUILD_RETRY_MS: u64 = 60_000;
+
+/// How often one read is repeated after a rebuild: once for each of the segments that it may span.
+pub(crate) const REBUILDS_PER_READ_MAX: usize = 10_000;
+
 /// The pause after a failed checkpoint.
 pub const CHECKPOINT_RETRY_MS: u64 = 500;
 

@@ -13,6 +13,7 @@ use thalweg_model::defect::{self, Defect};
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 
 use crate::Shard;
+use crate::limits::REBUILDS_PER_READ_MAX;
 use crate::partition::Replica;
 
 /// The isolation level of a read.
@@ -192,7 +193,15 @@ impl<D: Disk> Shard<D> {
         let replica = replica.ok_or(AccessError::UnknownPartition)?;
 
         replica.readers.on_read();
-        let read = replica.read_committed(request);
+        let mut read = replica.read_committed(request);
+        let mut retries = 0..REBUILDS_PER_READ_MAX;
+        while retries.next().is_some()
+            && self.rebuild_files_of(request.group)
+            && matches!(read, Err(AccessError::Log(_)))
+            && let Some(replica) = self.replicas.get_mut(&request.group)
+        {
+            read = replica.read_committed(request);
+        }
         if let Err(AccessError::Log(error)) = &read {
             self.note_read_error(request.group, error);
         }

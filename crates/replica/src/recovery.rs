@@ -181,7 +181,7 @@ impl<D: Disk> Shard<D> {
             dir,
             members,
             hard_state,
-            log,
+            mut log,
             old_dirs,
         } = recovering;
 
@@ -195,6 +195,9 @@ impl<D: Disk> Shard<D> {
             });
         }
 
+        if is_only_replica(&spec, members.as_ref(), &log) {
+            log.rebuild_entries_read_at_start();
+        }
         let state = group_state(&spec, members, hard_state, &log)
             .map_err(|error| log_error(&dir, &error))?;
         let raft = Group::new(self.group_config(group, &spec), state);
@@ -544,6 +547,24 @@ fn find_superseded(entries: &[ReplayedEntry]) -> Vec<bool> {
         };
     }
     superseded
+}
+
+/// Whether the group has no other member, and its log has no later change of members.
+fn is_only_replica<D: Disk>(
+    spec: &PartitionSpec,
+    members: Option<&(LogIndex, Membership)>,
+    log: &PartitionLog<D>,
+) -> bool {
+    let alone = Membership {
+        voters: vec![spec.replica],
+        ..Membership::default()
+    };
+    let initial = spec.voters.iter().map(|&(replica, _)| replica);
+    let mut later = log.internal_after(members.map_or(LogIndex(0), |(index, _)| *index));
+    members.map_or_else(
+        || initial.eq([spec.replica]),
+        |(_, members)| *members == alone,
+    ) && later.all(|(_, payload)| RaftKind::of_stored(payload) != RaftKind::Membership)
 }
 
 /// The high watermark that corresponds to a commit index.

@@ -72,6 +72,8 @@ pub struct Shard<D: Disk> {
     pub(crate) holds: Holds,
     /// Replicas in which damage was found.
     pub(crate) corrupt: BTreeSet<GroupId>,
+    /// When the derived files that could not be rebuilt are tried again.
+    pub(crate) rebuild_retry_at: Tick,
     pub(crate) health: DiskHealth,
     pub(crate) catch_up_limiter: CatchUpLimiter,
     pub(crate) throttle: ReassignmentThrottle<D>,
@@ -114,6 +116,7 @@ impl<D: Disk> Shard<D> {
             change_lease: ChangeLease::default(),
             holds: Holds::default(),
             corrupt: BTreeSet::new(),
+            rebuild_retry_at: Tick(0),
             health: DiskHealth::default(),
             catch_up_limiter: CatchUpLimiter::default(),
             throttle: ReassignmentThrottle::default(),
@@ -137,6 +140,8 @@ impl<D: Disk> Shard<D> {
     /// Takes the effects for the shell to perform, in order.
     #[must_use]
     pub fn take_effects(&mut self) -> Vec<Effect<D>> {
+        // Any call since the last one may have met a damaged index.
+        self.rebuild_files();
         std::mem::take(&mut self.effects)
     }
 

@@ -102,11 +102,7 @@ impl<E: FixedEntry> EntryFile<E> {
         if self.unsaved.is_empty() {
             return Ok(());
         }
-        let mut bytes = Vec::new();
-        for entry in &self.unsaved {
-            entry.encode(&mut bytes);
-        }
-        file.write_all_at(&bytes, Self::bytes_of(self.saved))?;
+        file.write_all_at(&encode_all(&self.unsaved), Self::bytes_of(self.saved))?;
         self.saved += self.unsaved_count();
         // Free the capacity too, so that an idle partition holds no memory.
         self.unsaved = Vec::new();
@@ -137,6 +133,16 @@ impl<E: FixedEntry> EntryFile<E> {
         file: &impl Fn() -> io::Result<F>,
         is_before: impl Fn(&E) -> bool,
     ) -> io::Result<u32> {
+        self.search(file, is_before, || {})
+    }
+
+    /// Like [`Self::partition_point`], and calls `on_absent` for each missing or corrupt entry.
+    pub(crate) fn search<F: DiskFile>(
+        &self,
+        file: &impl Fn() -> io::Result<F>,
+        is_before: impl Fn(&E) -> bool,
+        on_absent: impl Fn(),
+    ) -> io::Result<u32> {
         if self.saved == 0 || self.unsaved.first().is_some_and(&is_before) {
             let within = self.unsaved.partition_point(&is_before);
             return Ok(self.saved + u32::try_from(within).expect("a part of a 32-bit count"));
@@ -144,7 +150,10 @@ impl<E: FixedEntry> EntryFile<E> {
 
         let file = match file() {
             Ok(file) => file,
-            Err(error) if is_absent(&error) => return Ok(0),
+            Err(error) if is_absent(&error) => {
+                on_absent();
+                return Ok(0);
+            }
             Err(error) => return Err(error),
         };
 
@@ -155,23 +164,14 @@ impl<E: FixedEntry> EntryFile<E> {
             match window.entry(&file, middle, low..high) {
                 Ok(entry) if is_before(&entry) => low = middle + 1,
                 Ok(_) => high = middle,
-                Err(error) if is_absent(&error) => high = middle,
+                Err(error) if is_absent(&error) => {
+                    on_absent();
+                    high = middle;
+                }
                 Err(error) => return Err(error),
             }
         }
         Ok(low)
-    }
-
-    /// The last entry that satisfies `predicate`, which must hold for a prefix of the entries.
-    pub(crate) fn last_where<F: DiskFile>(
-        &self,
-        file: &impl Fn() -> io::Result<F>,
-        predicate: impl Fn(&E) -> bool,
-    ) -> io::Result<Option<E>> {
-        match self.partition_point(file, predicate)? {
-            0 => Ok(None),
-            count => self.get(count - 1, file).map(Some),
-        }
     }
 
     /// The entries from `from` up to `to`, in one read.
@@ -198,6 +198,15 @@ impl<E: FixedEntry> EntryFile<E> {
         }
         Ok(entries)
     }
+}
+
+/// The bytes of consecutive entries.
+pub(crate) fn encode_all(entries: &[impl FixedEntry]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for entry in entries {
+        entry.encode(&mut bytes);
+    }
+    bytes
 }
 
 /// Caches the final range of a binary search, so that one read replaces up to nine.

@@ -1,7 +1,8 @@
 //! Aborted transactions, for readers of committed data.
 //!
 //! Their index has Kafka's format, which has no checksum, and a wrong entry would show aborted
-//! records as committed. So each stored entry is compared once with the batches that it names.
+//! records as committed. So each stored entry is compared with its checksum in another file, or
+//! else once with the batches that it names.
 
 use std::io;
 
@@ -11,9 +12,12 @@ use thalweg_model::defect::{self, Defect};
 
 use super::PartitionLog;
 use crate::disk::Disk;
-use crate::index::AbortedTxn;
+use crate::index::{AbortedTxn, Checked};
 use crate::limits::ABORTED_CHECKS_MAX;
 use crate::segment::{FileKind, Order, Segment};
+
+/// Entries read at a time: 128 x 34 bytes are about a page.
+const ENTRIES_PER_READ: u32 = 128;
 
 impl<D: Disk> PartitionLog<D> {
     /// The aborted transactions that have a record from `from` up to but not including `up_to`, in
@@ -27,27 +31,35 @@ impl<D: Disk> PartitionLog<D> {
             return Ok(aborted);
         };
 
-        let mut checks = ABORTED_CHECKS_MAX;
         for segment in &self.segments[first..] {
+            if self.files.is_reported(segment.id(), FileKind::Aborted) {
+                return Err(self.files.report_damage(segment.id(), FileKind::Aborted));
+            }
             let index = || self.files.file(segment.id(), FileKind::Aborted);
             // Markers come in the order of their offsets. If a damaged entry misleads the search,
             // it is one of the two between which the search ends.
             let low = segment
                 .aborted
                 .partition_point(&index, |txn| txn.last < from)?;
-            if let Some(before) = low.checked_sub(1) {
-                self.check_aborted_entry(segment, before, &mut checks)?;
-            }
 
-            for (at, txn) in (low..).zip(segment.aborted.range(low, u32::MAX, &index)?) {
-                self.check_aborted_entry(segment, at, &mut checks)?;
-                if txn.first < up_to && !defect::is_on(Defect::AbortedNotTold) {
-                    aborted.push(txn);
-                }
-                // Later markers belong to transactions that start at or after this last stable
-                // offset.
-                if txn.last_stable >= up_to {
-                    return Ok(aborted);
+            let mut at = low.saturating_sub(1);
+            while at < segment.aborted.count() {
+                for (txn, checked) in
+                    segment.read_aborted(&self.files, at, at + ENTRIES_PER_READ)?
+                {
+                    self.check_aborted_entry(segment, at, &txn, checked)?;
+                    at += 1;
+                    if at <= low {
+                        continue;
+                    }
+                    if txn.first < up_to && !defect::is_on(Defect::AbortedNotTold) {
+                        aborted.push(txn);
+                    }
+                    // Later markers belong to transactions that start at or after this last stable
+                    // offset.
+                    if txn.last_stable >= up_to {
+                        return Ok(aborted);
+                    }
                 }
             }
         }
@@ -60,53 +72,55 @@ impl<D: Disk> PartitionLog<D> {
     /// # Errors
     /// The disk failed, or the index is damaged.
     pub fn check_aborted(&self) -> io::Result<bool> {
-        let mut checks = ABORTED_CHECKS_MAX;
         for segment in &self.segments {
             let first = u32::try_from(segment.aborted_verified.leading()).unwrap_or(u32::MAX);
-            for at in first..segment.aborted.saved_count() {
-                self.check_aborted_entry(segment, at, &mut checks)?;
-                if checks == 0 {
-                    return Ok(true);
+            let end = segment
+                .aborted
+                .saved_count()
+                .min(first.saturating_add(ENTRIES_PER_READ));
+            if first >= end {
+                continue;
+            }
+
+            let mut lookups = 0;
+            for (at, (txn, checked)) in
+                (first..).zip(segment.read_aborted(&self.files, first, end)?)
+            {
+                self.check_aborted_entry(segment, at, &txn, checked)?;
+                segment.aborted_verified.add(0, u64::from(at) + 1);
+                lookups += u32::from(checked == Checked::Unknown);
+                if lookups == ABORTED_CHECKS_MAX {
+                    break;
                 }
             }
+            return Ok(true);
         }
         Ok(false)
     }
 
-    /// Checks a stored entry, unless that was done before or no `checks` are left.
-    fn check_aborted_entry(&self, segment: &Segment, at: u32, checks: &mut u32) -> io::Result<()> {
+    /// Reports the index unless its entry number `at` is right.
+    fn check_aborted_entry(
+        &self,
+        segment: &Segment,
+        at: u32,
+        txn: &AbortedTxn,
+        checked: Checked,
+    ) -> io::Result<()> {
         let (start, end) = (u64::from(at), u64::from(at) + 1);
-        if at >= segment.aborted.saved_count()
-            || *checks == 0
-            || segment.aborted_verified.covers(start, end)
-        {
-            return Ok(());
+        match checked {
+            Checked::Intact => {}
+            Checked::Unknown if segment.aborted_verified.covers(start, end) => {}
+            Checked::Unknown if self.matches_batches(txn)? => {
+                segment.aborted_verified.add(start, end)
+            }
+            Checked::Unknown | Checked::Damaged => {
+                return Err(self.files.report_damage(segment.id(), FileKind::Aborted));
+            }
         }
-        *checks -= 1;
-
-        let index = || self.files.file(segment.id(), FileKind::Aborted);
-        if self.matches_batches(segment, &segment.aborted.get(at, &index)?)? {
-            segment.aborted_verified.add(start, end);
-            return Ok(());
-        }
-
-        let path = self.files.path(segment.id(), FileKind::Aborted);
-        let message = format!(
-            "{} is damaged: entry {at} names no aborted transaction",
-            path.display()
-        );
-        Err(io::Error::new(io::ErrorKind::InvalidData, message))
+        Ok(())
     }
 
-    fn matches_batches(&self, segment: &Segment, txn: &AbortedTxn) -> io::Result<bool> {
-        let is_inside = (segment.base..segment.next_offset).contains(&txn.last);
-        if txn.first > txn.last
-            || txn.last_stable.value() - 1 > txn.last.value()
-            || !is_inside && segment.order() == Order::Gapless
-        {
-            return Ok(false);
-        }
-
+    fn matches_batches(&self, txn: &AbortedTxn) -> io::Result<bool> {
         let is_own = |header: &BatchHeader| header.producer_id == txn.producer.0;
         let is_marker = |header: &BatchHeader| is_own(header) && header.attributes.is_control();
         let is_first =

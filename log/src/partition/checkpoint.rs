@@ -10,6 +10,7 @@ use thalweg_model::Now;
 use super::log::DirSync;
 use super::{AppendError, LogState, ObsoleteFile, PartitionLog, ProducerBase};
 use crate::disk::{Disk, DiskFile};
+use crate::index::checksums_path;
 use crate::segment::{FileKind, Segment, SegmentId};
 
 /// A log's state and the syncs that it depends on. Commit it to the manifest only after every file
@@ -74,6 +75,15 @@ impl<D: Disk> PartitionLog<D> {
     /// can now remove. Some may not exist.
     pub fn checkpointed(&mut self, state: &LogState) -> Vec<PathBuf> {
         self.checkpoint_dir_sync = DirSync::Synced;
+        for segment in &mut self.segments {
+            if let Ok(at) = state
+                .segments
+                .binary_search_by_key(&segment.base, |stored| stored.base)
+            {
+                segment.checkpointed_entries = state.segments[at].entries;
+            }
+        }
+
         let mut paths = Vec::new();
         for &obsolete in &state.doomed {
             let Some(at) = self.obsolete.iter().position(|&other| other == obsolete) else {
@@ -87,6 +97,7 @@ impl<D: Disk> PartitionLog<D> {
                         self.files.close(id, kind);
                         paths.push(self.files.path(id, kind));
                     }
+                    paths.push(checksums_path(self.files.dir(), id));
                 }
                 ObsoleteFile::Snapshot(at) => {
                     self.files.close(SegmentId::plain(at), FileKind::Snapshot);

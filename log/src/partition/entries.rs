@@ -249,6 +249,7 @@ impl<D: Disk> PartitionLog<D> {
         };
 
         let read = entries.range(from, to, &|| self.files.file(id, FileKind::Entries));
+        let read = self.files.check_read(id, FileKind::Entries, read);
         read.map_err(|error| {
             let is_damage = [ErrorKind::UnexpectedEof, ErrorKind::InvalidData];
             if !is_damage.contains(&error.kind()) {

@@ -10,6 +10,7 @@ mod buffered_read;
 mod bulk;
 mod checkpoint;
 mod compact;
+mod derived_check;
 mod entries;
 mod error;
 mod file_check;
@@ -19,7 +20,9 @@ mod open;
 mod portable;
 mod range_write;
 mod read;
+mod rebuild;
 mod recover;
+mod regroup;
 mod reload;
 mod removal;
 mod replay_filter;
@@ -42,6 +45,8 @@ pub use checkpoint::Checkpoint;
 pub use compact::{
     Compaction, CompactionBounds, CompactionCounts, CompactionError, CompactionNeed, Rewritten,
 };
+#[doc(hidden)]
+pub use derived_check::DerivedFileCheck;
 pub use entries::{EntriesRead, EntryMeta, StoredEntry};
 pub use error::{AppendError, OpenError, ReadError, RecoverError};
 pub use log::{PartitionLog, SegmentInfo};
@@ -49,6 +54,8 @@ pub use mirror::{Mirroring, Promotion};
 pub use range_write::{Caching, RangeWrite, RangeWritten};
 pub use read::{Extent, LogRead};
 pub use recover::{Recovered, RecoveredEntry};
+#[doc(hidden)]
+pub use regroup::TermsAt;
 pub use removal::{LogRemoval, is_marked_for_deletion};
 pub use replay_filter::ReplayFilter;
 pub use retention::Removed;

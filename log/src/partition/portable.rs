@@ -6,7 +6,7 @@ use std::io;
 use bytes::Bytes;
 use thalweg_model::LogIndex;
 
-use super::{EntryId, LogState, PartitionLog, ProducerBase, TierState};
+use super::{DerivedFileCheck, EntryId, LogState, PartitionLog, ProducerBase, TierState};
 use crate::disk::{Disk, DiskFile};
 use crate::producers::ProducerStates;
 use crate::segment::{FileKind, Segment, SegmentState, Snapshot};
@@ -174,6 +174,8 @@ impl<D: Disk> PartitionLog<D> {
         if !found.is_some_and(|found| found.is_saved() && found.state() == *wanted) {
             return Ok(None);
         }
+        // The receiver validates only the batches and their entries.
+        DerivedFileCheck::new(&self.files, *wanted).check_before_copy(kind)?;
         let file = self.files.file(wanted.id(), kind)?;
         let bytes = match wanted.file_bytes(kind) {
             Some(bytes) => bytes,

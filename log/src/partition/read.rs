@@ -211,7 +211,14 @@ impl<D: Disk> PartitionLog<D> {
         let records = &segment.entries;
         let first = records.partition_point(&entry_index, |range| range.end() <= from)?;
         let end = records.partition_point(&entry_index, |range| u64::from(range.position) < to)?;
-        records.range(first, end, &entry_index).map(Some)
+        let ranges = records.range(first, end, &entry_index);
+        let ranges = self
+            .files
+            .check_read(segment.id(), FileKind::Entries, ranges)?;
+        if ranges.last().is_none_or(|last| last.end() < to) {
+            return Err(self.files.report_damage(segment.id(), FileKind::Entries));
+        }
+        Ok(Some(ranges))
     }
 
     /// The boundary after a batch.

@@ -9,7 +9,7 @@ use thalweg_model::defect::{self, Defect};
 use super::{OpenError, PartitionLog, ProducerBase};
 use crate::disk::Disk;
 use crate::producers::{CompletedTxn, Marker, ProducerStates};
-use crate::segment::{FileKind, ScannedBatch, Segment, Snapshot, TruncationPoint};
+use crate::segment::{FileKind, ScannedBatch, Segment, SegmentId, Snapshot, TruncationPoint};
 
 impl<D: Disk> PartitionLog<D> {
     /// Ends the recovery that [`Self::open`] started, so that the log accepts appends.
@@ -27,6 +27,7 @@ impl<D: Disk> PartitionLog<D> {
         self.remove_truncated_segments()?;
         if self.producers_current {
             self.recompute_max_timestamps()?;
+            self.rebuild_reported_aborted();
         } else {
             self.write_out()?; // The rebuild reads from the files.
             self.rebuild_derived_state()?;
@@ -86,7 +87,9 @@ impl<D: Disk> PartitionLog<D> {
 
     pub(super) fn rebuild_derived_state(&mut self) -> Result<(), OpenError> {
         self.recompute_max_timestamps()?;
-        self.reload_producers()
+        self.reload_producers()?;
+        self.rebuild_reported_aborted();
+        Ok(())
     }
 
     fn recompute_max_timestamps(&mut self) -> io::Result<()> {
@@ -192,6 +195,8 @@ impl<D: Disk> PartitionLog<D> {
         } else {
             self.producers = self.derive_producers(base.at, |_| {})?;
             self.write_snapshot(base.at)?;
+            self.files
+                .report_rebuild(SegmentId::plain(base.at), FileKind::Snapshot, Ok(()));
             self.changed = true;
         }
 
@@ -252,6 +257,10 @@ impl<D: Disk> PartitionLog<D> {
             .partition_point(&index, |known| known.last < aborted.last)?;
         if before == segment.aborted.count() {
             self.segments[at].aborted.push(aborted);
+        } else if !(segment.aborted.get(before, &index))
+            .is_ok_and(|known| known.last == aborted.last)
+        {
+            self.files.report_damage(segment.id(), FileKind::Aborted);
         }
         Ok(())
     }

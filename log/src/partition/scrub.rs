@@ -259,15 +259,14 @@ impl<D: Disk> PartitionLog<D> {
                 .entries
                 .range(first, first.saturating_add(count), &entry_index)
         };
-        range(SCRUB_ENTRIES_MAX)
-            .or_else(|_| range(1))
-            .map_err(|error| {
-                if error.raw_os_error().is_some() {
-                    return error;
-                }
-                let path = self.files.path(segment.id(), FileKind::Entries);
-                let message = format!("{} is damaged: {error}", path.display());
-                io::Error::new(error.kind(), message)
-            })
+        let read = range(SCRUB_ENTRIES_MAX).or_else(|_| range(1));
+        (self.files.check_read(segment.id(), FileKind::Entries, read)).map_err(|error| {
+            if error.raw_os_error().is_some() {
+                return error;
+            }
+            let path = self.files.path(segment.id(), FileKind::Entries);
+            let message = format!("{} is damaged: {error}", path.display());
+            io::Error::new(error.kind(), message)
+        })
     }
 }

@@ -74,7 +74,11 @@ impl<D: Disk> PartitionLog<D> {
     pub(super) fn producers_before(&self, at: Offset) -> io::Result<ProducerStates> {
         match self.read_snapshot(at)? {
             Some(states) => Ok(states),
-            None => self.derive_producers(at, |_| {}),
+            None => {
+                self.files
+                    .report_damage(SegmentId::plain(at), FileKind::Snapshot);
+                self.derive_producers(at, |_| {})
+            }
         }
     }
 
@@ -137,7 +141,7 @@ impl<D: Disk> PartitionLog<D> {
     }
 }
 
-fn into_io(error: OpenError) -> io::Error {
+pub(super) fn into_io(error: OpenError) -> io::Error {
     if let OpenError::Io(cause) = error {
         return cause;
     }

@@ -6,7 +6,7 @@ use thalweg_model::{LogIndex, Term};
 use super::bulk::Anchor;
 use super::{EntryId, ObsoleteFile, OpenError, PartitionLog};
 use crate::disk::{Disk, DiskFile};
-use crate::segment::{FileKind, TruncationPoint};
+use crate::segment::{FileKind, SegmentId, TruncationPoint};
 
 impl<D: Disk> PartitionLog<D> {
     /// Removes every entry after `index`.
@@ -39,7 +39,7 @@ impl<D: Disk> PartitionLog<D> {
         for segment in self.segments.split_off(kept) {
             base_is_gone |= segment.base == self.producer_base.at;
             if truncates_files {
-                self.remove_now(ObsoleteFile::Segment(segment.id()))?;
+                self.remove_truncated(segment.id())?;
             } else {
                 self.truncated_segments.push(segment.id());
             }
@@ -82,9 +82,24 @@ impl<D: Disk> PartitionLog<D> {
     pub(super) fn remove_truncated_segments(&mut self) -> Result<(), OpenError> {
         for id in std::mem::take(&mut self.truncated_segments) {
             if self.segments.iter().all(|segment| segment.id() != id) {
-                self.remove_now(ObsoleteFile::Segment(id))?;
+                self.remove_truncated(id)?;
             }
         }
+        Ok(())
+    }
+
+    /// Deletes the files of a segment. Its producer snapshot waits for a checkpoint, because the
+    /// manifest may have it as the producer base of a log that ends there.
+    fn remove_truncated(&mut self, id: SegmentId) -> Result<(), OpenError> {
+        for kind in FileKind::OF_SEGMENT {
+            if kind != FileKind::Snapshot {
+                self.files.remove(id, kind)?;
+            }
+        }
+        if !self.needs_snapshot(id.base) {
+            self.obsolete.push(ObsoleteFile::Snapshot(id.base));
+        }
+        self.mark_dir_dirty();
         Ok(())
     }
 

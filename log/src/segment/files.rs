@@ -4,9 +4,11 @@ use std::io;
 
 use thalweg_model::{LogIndex, Offset, Timestamp};
 
-use super::{FileKind, MaxTimestamp, ScannedBatch, Segment, SegmentId};
-use crate::disk::{Disk, DiskFile};
-use crate::index::{EntryFile, FixedEntry};
+use super::{FileKind, ScannedBatch, Segment, SegmentId, VerifiedRanges};
+use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::index::{
+    AbortedTxn, Checked, EntryFile, FixedEntry, check_aborted, is_absent, write_checksums,
+};
 use crate::partition_files::PartitionFiles;
 
 /// The end of a segment after a truncation.
@@ -41,8 +43,43 @@ impl Segment {
     /// Writes the aborted transactions that are only in memory.
     pub(crate) fn save_aborted<D: Disk>(&mut self, files: &PartitionFiles<D>) -> io::Result<()> {
         let id = self.id();
+        if !self.aborted.unsaved().is_empty() {
+            let checksums = files.checksums(id, OpenMode::Create)?;
+            write_checksums(
+                &checksums,
+                self.aborted.saved_count(),
+                self.aborted.unsaved(),
+            )?;
+        }
         self.has_new_files |= save(&mut self.aborted, files, id, FileKind::Aborted)?;
         Ok(())
+    }
+
+    /// Reads and checks the aborted transactions with the numbers `from..to`. Reports an index that
+    /// cannot be read.
+    pub(crate) fn read_aborted<D: Disk>(
+        &self,
+        files: &PartitionFiles<D>,
+        from: u32,
+        to: u32,
+    ) -> io::Result<Vec<(AbortedTxn, Checked)>> {
+        let (id, kind) = (self.id(), FileKind::Aborted);
+        let entries = match self.aborted.range(from, to, &|| files.file(id, kind)) {
+            Err(error) if is_absent(&error) => return Err(files.report_damage(id, kind)),
+            read => read?,
+        };
+
+        let stored = self.aborted.saved_count().min(to).saturating_sub(from) as usize;
+        let mut checked = Vec::new();
+        if stored > 0 {
+            let (checksums, offsets) = (
+                files.checksums(id, OpenMode::Read),
+                self.base..self.next_offset,
+            );
+            checked = check_aborted(checksums, from, &entries[..stored], &offsets)?;
+        }
+        checked.resize(entries.len(), Checked::Intact);
+        Ok(entries.into_iter().zip(checked).collect())
     }
 
     /// Completes the files: nothing will be appended for now.
@@ -85,7 +122,7 @@ impl Segment {
         trim_file(files, self.id(), FileKind::Offsets, offsets)?;
         let times = EntryFile::<crate::index::TimeEntry>::bytes_of(self.times.saved_count());
         trim_file(files, self.id(), FileKind::Times, times)?;
-        let aborted = EntryFile::<crate::index::AbortedTxn>::bytes_of(self.aborted.saved_count());
+        let aborted = EntryFile::<AbortedTxn>::bytes_of(self.aborted.saved_count());
         trim_file(files, self.id(), FileKind::Aborted, aborted)?;
         self.needs_trim = false;
         Ok(())
@@ -122,7 +159,15 @@ impl Segment {
             .partition_point(&|| files.file(id, FileKind::Aborted), |aborted| {
                 aborted.last < point.next_offset
             })?;
+        // Damage may have misled the search, and no reader would miss a dropped entry.
+        let first_dropped = self.read_aborted(files, kept, kept + 1);
+        if !first_dropped
+            .is_ok_and(|read| read.iter().all(|&(_, checked)| checked == Checked::Intact))
+        {
+            files.report_damage(id, FileKind::Aborted);
+        }
         self.aborted.truncate(kept);
+        self.aborted_verified = VerifiedRanges::default();
 
         let entries = point.index.0 + 1 - self.first_index.0;
         self.entries
@@ -150,19 +195,7 @@ impl Segment {
             return Ok(());
         }
 
-        let mut latest = MaxTimestamp {
-            timestamp: Timestamp::NONE,
-            offset: self.base,
-        };
-        let mut from = 0;
-        if let Some(last) = self.times.count().checked_sub(1) {
-            let times = || files.file(self.id(), FileKind::Times);
-            let entry = self.times.get(last, &times)?;
-            latest.timestamp = entry.timestamp;
-            latest.offset = self.absolute(entry.relative);
-            from = self.find(files, latest.offset)?.position;
-        }
-
+        let (mut latest, from) = self.indexed_time(files, |_| true)?;
         if self.bytes > from {
             let mut scan = self.scan(files, from)?;
             while let Some(ScannedBatch { header, .. }) = scan.next()? {
@@ -182,12 +215,8 @@ impl Segment {
         end: Offset,
     ) -> io::Result<Offset> {
         let target = self.relative(end);
-        let times = || files.file(self.id(), FileKind::Times);
-        let kept = (self.times).partition_point(&times, |entry| entry.relative < target)?;
-        match kept.checked_sub(1) {
-            Some(last) => Ok(self.absolute(self.times.get(last, &times)?.relative)),
-            None => Ok(self.base),
-        }
+        let (latest, _) = self.indexed_time(files, |entry| entry.relative < target)?;
+        Ok(latest.offset)
     }
 
     /// Marks all existing files as needing a sync.

@@ -7,7 +7,7 @@ use thalweg_model::{Offset, Timestamp};
 
 use super::{FileKind, HeaderScan, MaxTimestamp, ScannedBatch, Segment};
 use crate::disk::Disk;
-use crate::index::OffsetEntry;
+use crate::index::{EntryFile, FixedEntry, OffsetEntry, TimeEntry, is_absent};
 use crate::partition_files::PartitionFiles;
 
 /// A boundary between batches.
@@ -72,10 +72,8 @@ impl Segment {
         if defect::is_on(Defect::IndexLooksTooFar) {
             target += 3;
         }
-        let index = || files.file(self.id(), FileKind::Offsets);
-        let entry = self
-            .offsets
-            .last_where(&index, |entry| entry.relative <= target)?;
+        let is_before = |entry: &OffsetEntry| entry.relative <= target;
+        let entry = self.search(files, &self.offsets, FileKind::Offsets, is_before)?;
         if let Some(entry) = entry
             && let Some((first, scan)) = self.scan_from_entry(files, entry)?
         {
@@ -83,6 +81,55 @@ impl Segment {
         }
         let scan = self.scan(files, 0)?;
         self.first_reaching(offset, None, scan)
+    }
+
+    /// The last entry of a sparse index that satisfies `is_before`. Reports a file that is missing
+    /// or short.
+    fn search<D: Disk, E: FixedEntry>(
+        &self,
+        files: &PartitionFiles<D>,
+        index: &EntryFile<E>,
+        kind: FileKind,
+        is_before: impl Fn(&E) -> bool,
+    ) -> io::Result<Option<E>> {
+        let file = || files.file(self.id(), kind);
+        let on_absent = || drop(files.report_damage(self.id(), kind));
+        let count = index.search(&file, is_before, on_absent)?;
+        count
+            .checked_sub(1)
+            .map(|last| index.get(last, &file))
+            .transpose()
+    }
+
+    /// The last entry of the time index that satisfies `is_before`, and the position of its batch.
+    /// If there is none, or it does not match that batch, the caller scans from the start.
+    pub(super) fn indexed_time<D: Disk>(
+        &self,
+        files: &PartitionFiles<D>,
+        is_before: impl Fn(&TimeEntry) -> bool,
+    ) -> io::Result<(MaxTimestamp, u64)> {
+        let mut latest = MaxTimestamp {
+            timestamp: Timestamp::NONE,
+            offset: self.base,
+        };
+        let Some(entry) = self.search(files, &self.times, FileKind::Times, is_before)? else {
+            return Ok((latest, 0));
+        };
+
+        let offset = self.absolute(entry.relative);
+        let position = self.find(files, offset)?.position;
+        let is_right = match self.scan(files, position)?.next()? {
+            Some(ScannedBatch { header, .. }) => {
+                (header.last_offset(), header.max_timestamp) == (offset, entry.timestamp)
+            }
+            None => self.times.unsaved().contains(&entry), // The batch is still buffered.
+        };
+        if !is_right {
+            files.report_damage(self.id(), FileKind::Times);
+            return Ok((latest, 0));
+        }
+        latest.observe(entry.timestamp, offset);
+        Ok((latest, position))
     }
 
     /// Starts a scan at the batch that an index entry points to. `None` if the entry does not match
@@ -97,7 +144,13 @@ impl Segment {
             Ok(Some(first)) if first.header.last_offset() == self.absolute(entry.relative) => {
                 Ok(Some((first, scan)))
             }
-            Ok(_) | Err(_) => Ok(None),
+            Err(error) if !is_absent(&error) => Ok(None),
+            // The batch of an entry that is only in memory may still be buffered.
+            _ if self.offsets.unsaved().contains(&entry) => Ok(None),
+            Ok(_) | Err(_) => {
+                files.report_damage(self.id(), FileKind::Offsets);
+                Ok(None)
+            }
         }
     }
 
@@ -127,10 +180,8 @@ impl Segment {
         from: BatchBoundary,
         limit: u64,
     ) -> io::Result<BatchBoundary> {
-        let index = || files.file(self.id(), FileKind::Offsets);
-        let entry = self
-            .offsets
-            .last_where(&index, |entry| u64::from(entry.position) <= limit)?;
+        let is_before = |entry: &OffsetEntry| u64::from(entry.position) <= limit;
+        let entry = self.search(files, &self.offsets, FileKind::Offsets, is_before)?;
         let later = entry.filter(|entry| u64::from(entry.position) > from.position);
         let indexed = match later {
             Some(entry) => self.scan_from_entry(files, entry)?,
@@ -161,14 +212,8 @@ impl Segment {
         files: &PartitionFiles<D>,
         timestamp: Timestamp,
     ) -> io::Result<u64> {
-        let times = || files.file(self.id(), FileKind::Times);
-        let entry = self
-            .times
-            .last_where(&times, |entry| entry.timestamp < timestamp)?;
-        match entry {
-            Some(entry) => Ok(self.find(files, self.absolute(entry.relative))?.position),
-            None => Ok(0),
-        }
+        let (_, position) = self.indexed_time(files, |entry| entry.timestamp < timestamp)?;
+        Ok(position)
     }
 
     /// The highest timestamp among the batches that end before `up_to`.
@@ -181,28 +226,15 @@ impl Segment {
             return Ok(self.latest);
         }
 
-        let mut latest = MaxTimestamp {
-            timestamp: Timestamp::NONE,
-            offset: self.base,
-        };
         if up_to <= self.base {
-            return Ok(latest);
+            return Ok(MaxTimestamp {
+                timestamp: Timestamp::NONE,
+                offset: self.base,
+            });
         }
 
         let target = self.relative(up_to);
-        let times = || files.file(self.id(), FileKind::Times);
-        let entry = self
-            .times
-            .last_where(&times, |entry| entry.relative < target)?;
-        let mut from = 0;
-        if let Some(entry) = entry {
-            latest = MaxTimestamp {
-                timestamp: entry.timestamp,
-                offset: self.absolute(entry.relative),
-            };
-            from = self.find(files, latest.offset)?.position;
-        }
-
+        let (mut latest, from) = self.indexed_time(files, |entry| entry.relative < target)?;
         let mut scan = self.scan(files, from)?;
         while let Some(ScannedBatch { header, .. }) = scan.next()? {
             if header.last_offset() >= up_to {

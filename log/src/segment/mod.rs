@@ -60,6 +60,8 @@ pub(crate) struct Segment {
     pub(crate) offsets: EntryFile<OffsetEntry>,
     pub(crate) times: EntryFile<TimeEntry>,
     pub(crate) entries: EntryFile<EntryRecord>,
+    /// How many records of `entries` the manifest counts as being in their file.
+    pub(crate) checkpointed_entries: u32,
     pub(crate) aborted: EntryFile<AbortedTxn>,
     /// Highest timestamp of the segment.
     pub(crate) latest: MaxTimestamp,
@@ -73,7 +75,7 @@ pub(crate) struct Segment {
     /// The producer snapshot at the base offset.
     pub(crate) snapshot: Snapshot,
     /// Timestamp of the last entry in the time index's file.
-    saved_time: Timestamp,
+    pub(crate) saved_time: Timestamp,
     /// Bytes since the last index entry.
     since_index: u64,
     /// The log file was written since it was last handed out for a sync.
@@ -110,6 +112,7 @@ impl Segment {
             offsets: EntryFile::default(),
             times: EntryFile::default(),
             entries: EntryFile::default(),
+            checkpointed_entries: 0,
             aborted: EntryFile::default(),
             latest: MaxTimestamp {
                 timestamp: Timestamp::NONE,

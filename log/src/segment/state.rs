@@ -114,6 +114,7 @@ impl Segment {
             offsets: EntryFile::saved(state.offsets),
             times: EntryFile::saved(state.times),
             entries: EntryFile::saved(state.entries),
+            checkpointed_entries: state.entries,
             aborted: EntryFile::saved(state.aborted),
             latest: MaxTimestamp {
                 timestamp: state.max_timestamp,

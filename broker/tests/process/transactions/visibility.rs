@@ -1,12 +1,11 @@
 //! Which records a transaction accepts, and which of them consumers see.
 
 use thalweg_model::ErrorCode;
-use thalweg_wire::messages::FetchRequest;
 
 use super::producer::{Producer, TXN_V1, TXN_V2};
 use super::reader::{read_committed, read_uncommitted};
 use crate::commands::run_ok;
-use crate::harness::{Broker, eventually, fetch_request};
+use crate::harness::{Broker, eventually};
 
 #[test]
 fn partition_outside_the_transaction_rejects_records() {
@@ -86,13 +85,14 @@ fn a_damaged_index_shows_no_aborted_record_as_committed() {
         std::fs::write(&index, bytes).unwrap();
 
         let broker = Broker::start(dir.path());
-        let request = FetchRequest {
-            isolation_level: 1,
-            ..fetch_request("t", 0, 0)
-        };
-        let response = broker.connect().call(&request, 11).unwrap();
-        let code = response.responses[0].partitions[0].error_code;
-        assert_eq!(code, ErrorCode::KafkaStorageError.code(), "{position}");
-        assert!(eventually(|| broker.log().contains(".txnindex is damaged")));
+        assert_eq!(
+            read_committed(&mut broker.connect(), "t", 0),
+            ["a", "c"],
+            "{position}"
+        );
+        assert!(eventually(|| broker
+            .log()
+            .contains(".txnindex was damaged")));
+        assert_eq!(std::fs::read(&index).unwrap(), intact);
     }
 }

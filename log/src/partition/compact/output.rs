@@ -9,7 +9,7 @@ use thalweg_model::defect::{self, Defect};
 
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskFile, OpenMode};
-use crate::index::AbortedTxn;
+use crate::index::{AbortedTxn, checksums_path, write_checksums};
 use crate::limits::{SEGMENT_BYTES_MAX, SEGMENT_OFFSETS_MAX};
 use crate::segment::{Compacted, FileKind, RangeChecksums, Segment, SegmentState, folder_path};
 
@@ -115,6 +115,14 @@ impl<'a, D: Disk> SegmentWriter<'a, D> {
 
         let id = self.segment.id();
         let (disk, dir) = (self.disk, self.dir);
+        let aborted = self.segment.aborted.unsaved();
+        if !aborted.is_empty() {
+            write_checksums(
+                &disk.open(&checksums_path(dir, id), OpenMode::Create)?,
+                0,
+                aborted,
+            )?;
+        }
         let files = self.segment.write_indexes(|kind| {
             let file = disk.open(&id.path(dir, kind), OpenMode::Create)?;
             file.set_len(0)?;

@@ -18,7 +18,7 @@ use crate::disk::Disk;
 use crate::epochs::LeaderEpochs;
 use crate::index::AbortedTxn;
 use crate::limits::COMPACTION_READ_BYTES;
-use crate::partition::Mirroring;
+use crate::partition::{DerivedFileCheck, Mirroring};
 use crate::producers::Marker;
 use crate::segment::{Segment, SegmentId, SegmentState, folder_number};
 
@@ -80,6 +80,8 @@ pub struct Compaction<D: Disk> {
     pub(super) tombstone_horizon: Offset,
     /// The transaction indexes that cover the dirty range and everything after it.
     pub(super) aborted_indexes: Vec<AbortedIndex>,
+    /// The checks that come first: a wrong index would remove committed records for good.
+    pub(super) checks: Vec<DerivedFileCheck<D>>,
     pub(super) key_bytes_max: usize,
     /// Set once the dirty range has been scanned.
     pub(super) scan: Option<DirtyScan>,
@@ -130,6 +132,7 @@ impl<D: Disk> Compaction<D> {
             Some(scan) => scan,
             None => {
                 self.remove_leftovers()?;
+                self.check_derived_files()?;
                 self.scan_dirty(throttle)?
             }
         };
@@ -142,6 +145,15 @@ impl<D: Disk> Compaction<D> {
     #[must_use]
     pub fn counts(&self) -> CompactionCounts {
         self.counts
+    }
+
+    /// Runs every check, so that all damaged files are rebuilt before the next pass.
+    fn check_derived_files(&mut self) -> Result<(), CompactionError> {
+        let mut result = Ok(());
+        for check in self.checks.drain(..) {
+            result = result.and(check.check_before_compaction());
+        }
+        result.map_err(CompactionError::Io)
     }
 
     /// Removes the files of interrupted passes, and folders that the log no longer uses.

@@ -9,7 +9,7 @@ use super::buffer_pool::BufferPool;
 use super::pass::{Compaction, CompactionCounts};
 use crate::config::CompactionConfig;
 use crate::disk::Disk;
-use crate::partition::{AppendError, ObsoleteFile, PartitionLog, Pass};
+use crate::partition::{AppendError, DerivedFileCheck, ObsoleteFile, PartitionLog, Pass};
 use crate::segment::{Segment, SegmentId, Snapshot, folder_path};
 
 /// Upper bounds for a compaction pass.
@@ -195,6 +195,9 @@ impl<D: Disk> PartitionLog<D> {
             aborted_indexes: self.segments[dirty.saturating_sub(1)..]
                 .iter()
                 .map(AbortedIndex::of)
+                .collect(),
+            checks: (self.segments.iter())
+                .map(|segment| DerivedFileCheck::new(&self.files, segment.state()))
                 .collect(),
             key_bytes_max,
             scan: None,

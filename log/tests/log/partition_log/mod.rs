@@ -11,6 +11,7 @@ mod mirror;
 mod power_cuts;
 mod producer_rules;
 mod range_writes;
+mod rebuilds;
 mod recovery;
 mod retention;
 mod segment_transfer;

@@ -11,7 +11,7 @@ use thalweg_model::{LeaderEpoch, LogIndex, ProducerEpoch, ProducerId, Timestamp}
 
 use super::fixture::{Fixture, at, batch, idempotent, offset, small_segments, stamp};
 
-fn marker(producer: i64, epoch: i16, outcome: Outcome) -> CheckedBatch {
+pub(super) fn marker(producer: i64, epoch: i16, outcome: Outcome) -> CheckedBatch {
     let (key, value) = Marker {
         outcome,
         coordinator_epoch: 3,
