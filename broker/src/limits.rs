@@ -243,6 +243,9 @@ pub(crate) const OTHER_DESCRIPTORS: std::ops::RangeInclusive<usize> = 48..=512;
 /// How often to check that the data directory still exists.
 pub(crate) const DIRECTORY_CHECK: Duration = Duration::from_secs(1);
 
+/// Partitions whose active segment each of those checks looks for: about a millisecond of work.
+pub(crate) const DIRECTORY_CHECK_PARTITIONS: usize = 512;
+
 /// Bytes of records and file chunks queued for one peer: half a second of a 1 Gbit/s link. Further
 /// messages are dropped, which replicas notice, rather than buffered for thousands of replicas.
 pub(crate) const PEER_BULK_BYTES_MAX: usize = 64 << 20;

@@ -197,7 +197,7 @@ async fn serve(
     };
 
     if let Some(reason) = failure {
-        anyhow::bail!("{reason}; all acknowledged records are on disk");
+        anyhow::bail!("{reason}");
     }
     tracing::info!("stopped");
     Ok(())

@@ -51,7 +51,10 @@ pub(super) fn open(
         })
     };
     let (error, is_damage) = match opened {
-        Ok(shard) => return Ok((data, extra_dirs, shard)),
+        Ok(shard) => {
+            extra_dirs.report_missing(&shard);
+            return Ok((data, extra_dirs, shard));
+        }
         Err(failure) => failure,
     };
 

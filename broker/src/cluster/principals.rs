@@ -4,7 +4,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -148,11 +148,9 @@ fn read(path: &Path) -> io::Result<ByNode> {
 
 /// A crash leaves the old file or the new one.
 fn write(path: &Path, bound: &ByNode) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    let mut file = File::create(&temporary)?;
+    let mut text = Vec::new();
     for (node, principal) in bound {
-        writeln!(file, "{node}={principal}")?;
+        writeln!(text, "{node}={principal}")?;
     }
-    file.sync_all()?;
-    fs::rename(temporary, path)
+    crate::storage::small_file::replace(path, &text)
 }

@@ -7,12 +7,14 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use thalweg_link::edge::progress::Saved;
 use thalweg_model::Offset;
 use tokio::task::spawn_blocking;
+
+use crate::storage::small_file;
 
 use super::outbox::Key;
 
@@ -44,14 +46,7 @@ impl ProgressFile {
     /// Replaces the contents atomically.
     pub(super) async fn save(&mut self, progress: SavedProgress) -> io::Result<()> {
         let (path, text) = (self.path.clone(), text(&progress));
-        let write = move || {
-            let new = path.with_extension("new");
-            let mut file = fs::File::create(&new)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(new, path)
-        };
-        spawn_blocking(write).await??;
+        spawn_blocking(move || small_file::replace(&path, text.as_bytes())).await??;
         self.progress = progress;
         Ok(())
     }

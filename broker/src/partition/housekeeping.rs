@@ -1,10 +1,14 @@
 //! Background work on partitions: retention, checkpoints and the check of the data directory.
 
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
+use thalweg_log::GroupId;
+
 use super::Partitions;
-use crate::limits::DIRECTORY_CHECK;
+use crate::limits::{DIRECTORY_CHECK, DIRECTORY_CHECK_PARTITIONS};
 use crate::storage::data_dir::DataDir;
 
 /// Applies retention at Kafka's interval, `log.retention.check.interval.ms`.
@@ -38,36 +42,64 @@ pub(crate) async fn final_checkpoint(partitions: &Rc<Partitions>) {
 }
 
 /// Takes a checkpoint, which also persists the state that is not in the journal, such as log start
-/// offsets.
-pub(crate) async fn checkpoint(partitions: &Partitions) {
-    let mut started = false;
+/// offsets. Returns whether it succeeded.
+pub(crate) async fn checkpoint(partitions: &Partitions) -> bool {
+    let mut completed_before = None;
     loop {
         let io_completed = partitions.io_completed.notified();
-        if !partitions.with_shard(|shard| shard.is_checkpointing()) {
-            if started {
-                return;
-            }
-            partitions.with_shard(|shard| shard.start_checkpoint());
-            partitions.run_effects();
-            started = true;
-            // A checkpoint that fails on its first partition ends at once.
-            if !partitions.with_shard(|shard| shard.is_checkpointing()) {
-                return;
+        let (is_running, completed) = partitions
+            .with_shard(|shard| (shard.is_checkpointing(), shard.completed_checkpoints()));
+        match completed_before {
+            Some(before) if completed > before => return true,
+            _ if is_running => io_completed.await,
+            Some(_) => return false,
+            None => {
+                completed_before = Some(completed);
+                partitions.with_shard(|shard| shard.start_checkpoint());
+                partitions.run_effects();
             }
         }
-        io_completed.await;
     }
 }
 
-/// Stops the node if its data directory is removed, because records acknowledged afterwards would
-/// be lost.
+/// Stops the node if its data directory or a file that no replica can replace is removed, because
+/// records acknowledged afterwards would be lost.
 pub(crate) async fn watch_data_dir(partitions: Rc<Partitions>, data: Rc<DataDir>) {
-    loop {
+    let vital = data.vital_files(partitions.config.extra_data_dirs());
+    // A new node has no manifest before its first checkpoint.
+    let mut seen = BTreeSet::new();
+    let mut next = GroupId(0);
+    let removed = loop {
+        seen.extend(vital.iter().filter(|path| path.exists()));
         tokio::time::sleep(DIRECTORY_CHECK).await;
         if data.is_removed() {
-            let path = data.path.display();
-            partitions.on_storage_failed(&format!("the data directory {path} was removed"));
-            return;
+            break format!("the data directory {}", data.path.display());
         }
-    }
+
+        let segments = next_sole_copies(&partitions, &mut next);
+        if let Some(path) = seen
+            .iter()
+            .copied()
+            .chain(&segments)
+            .find(|path| is_missing(path))
+        {
+            break path.display().to_string();
+        }
+    };
+    partitions.on_storage_failed(&format!("{removed} was removed"));
+}
+
+/// The active segments of the partitions without another replica, a few at a time.
+fn next_sole_copies(partitions: &Partitions, next: &mut GroupId) -> Vec<PathBuf> {
+    partitions.with_shard(|shard| {
+        let mut replicas = shard.sole_copies(*next);
+        let some = replicas.by_ref().take(DIRECTORY_CHECK_PARTITIONS);
+        let paths = some.filter_map(|(_, path)| path).collect();
+        *next = replicas.next().map_or(GroupId(0), |(group, _)| group);
+        paths
+    })
+}
+
+fn is_missing(path: &Path) -> bool {
+    matches!(path.try_exists(), Ok(false))
 }

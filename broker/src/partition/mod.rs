@@ -191,6 +191,7 @@ impl Partitions {
     fn on_storage_failed(&self, why: &str) {
         tracing::error!(
             why,
+            data = %self.config.data().display(),
             "stable storage failed; no further writes are acknowledged"
         );
         self.lifecycle.fail(why);

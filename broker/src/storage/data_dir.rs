@@ -2,13 +2,13 @@
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use thalweg_model::{BrokerId, Uuid};
 
-use super::{extra_dirs, foreign, staging};
+use super::{extra_dirs, foreign, small_file, staging};
 
 /// Kafka's name for the file with the directory's identity.
 pub(super) const META: &str = "meta.properties";
@@ -87,15 +87,6 @@ pub(crate) enum DataDirError {
         "{0} holds partitions of a node with another primary data directory: list that one first in log.dirs, or use another directory"
     )]
     OtherPrimary(String),
-    #[error(
-        "{count} partitions of {path} are missing from their other log directories, {} among them: check that the volume is mounted and listed in log.dirs. If it is lost, remove the symbolic links to it, such as {link}: the partitions are then restored from other replicas, and topics without one must be deleted", lay.display()
-    )]
-    Lost {
-        path: String,
-        count: usize,
-        link: String,
-        lay: PathBuf,
-    },
     #[error("{path} is damaged: {detail}; restore the file, the data is untouched")]
     Damaged { path: String, detail: &'static str },
 }
@@ -128,6 +119,13 @@ impl DataDir {
     /// lost.
     pub(crate) fn is_removed(&self) -> bool {
         self.lock.metadata().is_ok_and(|lock| lock.nlink() == 0)
+    }
+
+    /// The files without which the records in this directory and in `extra_dirs` cannot be opened.
+    pub(crate) fn vital_files(&self, extra_dirs: &[PathBuf]) -> Vec<PathBuf> {
+        let own = [META, "manifest", "journal"].map(|name| self.path.join(name));
+        let extra = extra_dirs.iter().map(|dir| dir.join(META));
+        own.into_iter().chain(extra).collect()
     }
 
     /// Makes the directory if need be, locks it and reads or writes its identity.
@@ -344,13 +342,7 @@ pub(crate) fn predates_class_check(dir: &Path) -> bool {
 
 /// Replaces `meta.properties`.
 pub(super) fn write_meta(dir: &Path, text: &str) -> io::Result<()> {
-    // Write and rename, so that a crash never leaves a partial file.
-    let temporary = dir.join("meta.properties.tmp");
-    let mut file = File::create(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&temporary, dir.join(META))?;
-    File::open(dir)?.sync_all()
+    small_file::replace(&dir.join(META), text.as_bytes())
 }
 
 /// Locks the directory of whichever node it belongs to, and returns that node's id.

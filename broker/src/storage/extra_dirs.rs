@@ -1,7 +1,8 @@
 //! The additional directories of `log.dirs`. They hold only partitions, each with a symbolic link
 //! in the primary directory, which holds everything else.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::symlink;
@@ -11,6 +12,7 @@ use thalweg_cluster::metadata_log::METADATA_TOPIC;
 use thalweg_log::disk::{LogDirs, RealDisk};
 use thalweg_log::partition::is_marked_for_deletion;
 use thalweg_model::Uuid;
+use thalweg_replica::Shard;
 
 use super::data_dir::{
     DataDir, DataDirError, META, failure, holds_data, lock, restrict_permissions, value, write_meta,
@@ -25,6 +27,37 @@ pub(crate) struct ExtraDirs {
     _locks: Vec<File>,
     /// Warnings for the operator.
     pub(crate) notices: Vec<String>,
+    /// Symbolic links to partitions whose directory is lost or not mounted.
+    dangling: Vec<PathBuf>,
+}
+
+impl ExtraDirs {
+    /// Explains why the replicas with a dangling link are offline. Their links stay, in case the
+    /// volume returns.
+    pub(crate) fn report_missing(&self, shard: &Shard<RealDisk>) {
+        let offline: BTreeSet<_> = shard
+            .damaged()
+            .map(|replica| OsStr::new(&replica.directory))
+            .collect();
+        let mut missing = BTreeMap::<PathBuf, usize>::new();
+        for link in &self.dangling {
+            let (name, target) = (
+                link.file_name().unwrap_or_default(),
+                fs::read_link(link).unwrap_or_default(),
+            );
+            if offline.contains(name) {
+                *missing.entry(target.with_file_name("")).or_default() += 1;
+            }
+        }
+
+        for (dir, count) in missing {
+            tracing::error!(
+                "{count} partitions are missing from the log directory {}. Those with other replicas are copied again. For \
+                 the others, check that the volume is mounted and listed in log.dirs, and restart; if it is lost, delete their topics",
+                dir.display()
+            );
+        }
+    }
 }
 
 /// Whether this is an additional directory of any node.
@@ -42,7 +75,7 @@ pub(super) fn belongs_to(path: &Path, data: &DataDir) -> bool {
 /// Opens and locks the additional directories.
 ///
 /// # Errors
-/// A directory cannot be used, or partitions are missing from it.
+/// A directory cannot be used.
 pub(crate) fn open(
     data: &DataDir,
     configured: &[PathBuf],
@@ -59,15 +92,6 @@ pub(crate) fn open(
     }
 
     let found = partitions(&data.path, &dirs).map_err(|cause| failure(&data.path, cause))?;
-    if let Some(first) = found.missing.first() {
-        return Err(DataDirError::Lost {
-            path: data.path.display().to_string(),
-            count: found.missing.len(),
-            link: first.display().to_string(),
-            lay: fs::read_link(first).unwrap_or_default(),
-        });
-    }
-
     let unlisted = found.in_other_dirs.iter();
     let unlisted = unlisted.filter(|(dir, _)| !dirs.contains(dir));
     let notices = unlisted.map(|(dir, count)| {
@@ -90,6 +114,7 @@ pub(crate) fn open(
         ExtraDirs {
             _locks: locks,
             notices,
+            dangling: found.missing,
         },
     ))
 }
@@ -122,7 +147,10 @@ fn partitions(root: &Path, dirs: &[PathBuf]) -> io::Result<PartitionLocations> {
                     relink(&link, &new_target)?;
                     target = new_target;
                 }
-                None => found.missing.push(link),
+                None => {
+                    found.missing.push(link);
+                    continue;
+                }
             }
         }
         let dir = target.parent().unwrap_or(&target).to_path_buf();

@@ -1,10 +1,11 @@
 //! Files in the data directory that tell the next start about a recovery (ADR 0036).
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use super::data_dir::{DataDirError, failure};
+use super::small_file;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Marker {
@@ -38,13 +39,7 @@ impl Marker {
     }
 
     pub(crate) fn write(self, dir: &Path, text: &str) -> Result<(), DataDirError> {
-        let write = || {
-            let mut file = File::create(self.path(dir))?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            File::open(dir)?.sync_all()
-        };
-        write().map_err(|cause| failure(dir, cause))
+        small_file::replace(&self.path(dir), text.as_bytes()).map_err(|cause| failure(dir, cause))
     }
 
     pub(crate) fn remove(self, dir: &Path) -> Result<(), DataDirError> {

@@ -8,5 +8,6 @@ pub(crate) mod history;
 pub(crate) mod marker;
 pub(crate) mod privileges;
 pub(crate) mod set_aside;
+pub(crate) mod small_file;
 pub(crate) mod staging;
 pub(crate) mod volume;

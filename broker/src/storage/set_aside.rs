@@ -12,7 +12,7 @@ use thalweg_replica::OpenError;
 
 use super::data_dir::{DataDir, DataDirError, META, failure, lock};
 use super::marker::Marker;
-use super::{extra_dirs, foreign};
+use super::{extra_dirs, foreign, small_file};
 
 /// The entries of the primary directory that all partitions share.
 const SHARED: [&str; 4] = ["journal", "journal.saved", "manifest", "incoming"];
@@ -84,7 +84,7 @@ pub(crate) fn resume(
 fn move_files(dir: &Path, folder: &str) -> io::Result<()> {
     let target = dir.join(folder);
     fs::create_dir_all(&target)?;
-    fs::copy(dir.join(META), target.join(META))?;
+    small_file::replace(&target.join(META), &fs::read(dir.join(META))?)?;
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name();

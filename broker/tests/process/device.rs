@@ -9,8 +9,11 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+use thalweg_wire::messages::DeleteRecordsRequest;
+use thalweg_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 
 use crate::commands::run_ok;
+use crate::faults::KAFKA_STORAGE_ERROR;
 use crate::harness::{Broker, Client, batch, eventually};
 use crate::http::get;
 use crate::member::Member;
@@ -168,6 +171,65 @@ fn removing_the_data_directory_stops_the_node() {
     let path = dir.path().display().to_string();
     assert!(log.contains("stable storage failed"), "{log}");
     assert!(log.contains(&path), "{log}");
+}
+
+#[test]
+fn removing_files_that_hold_the_only_copy_stops_the_node() {
+    for name in ["journal", "meta.properties", "t-0"] {
+        let (dir, mut broker) = start(&[]);
+        let mut client = broker.connect();
+        let mut acked = Records::new();
+        produce(&mut client, &mut acked, 10);
+        let path = dir.path().join(name);
+        fs::remove_dir_all(&path)
+            .or_else(|_| fs::remove_file(&path))
+            .unwrap();
+        if name == "journal" {
+            produce(&mut client, &mut acked, 10);
+            assert_eq!(acked.len(), 10, "a write to a deleted file is not durable");
+        }
+
+        let code = broker.wait_for_exit();
+        let log = broker.log();
+        assert_eq!(code, Some(1), "{name}: {log}");
+        assert!(
+            log.contains("was removed") || log.contains("was deleted"),
+            "{log}"
+        );
+        assert!(!log.contains("are on disk"), "{log}");
+    }
+}
+
+#[test]
+fn delete_records_fails_unless_the_new_log_start_is_durable() {
+    let (dir, broker) = start(&[]);
+    let mut client = broker.connect();
+    // So many entries that a checkpoint has to write their index, which a directory prevents.
+    produce(&mut client, &mut Records::new(), 200);
+    let obstacle = dir.path().join("t-0/00000000000000000000.raft");
+    fs::create_dir(&obstacle).unwrap();
+    let request = DeleteRecordsRequest {
+        topics: vec![DeleteRecordsTopic {
+            name: "t".into(),
+            partitions: vec![DeleteRecordsPartition {
+                partition_index: 0,
+                offset: 150,
+            }],
+        }],
+        timeout_ms: 100,
+    };
+    let mut delete = || {
+        let response = client.call(&request, 2).unwrap();
+        let result = &response.topics[0].partitions[0];
+        (result.error_code, result.low_watermark)
+    };
+
+    assert_eq!(delete(), (KAFKA_STORAGE_ERROR, -1));
+    fs::remove_dir(obstacle).unwrap();
+    assert_eq!(delete(), (0, 150));
+    let broker = Broker::start(&broker.kill().0);
+    assert!(broker.connect().read_from("t", 0, 149).is_err());
+    assert_eq!(broker.connect().read_from("t", 0, 150).unwrap().len(), 50);
 }
 
 #[test]

@@ -15,33 +15,38 @@ use thalweg_wire::messages::{
 };
 
 use crate::harness::{Broker, Client, batch, eventually, next_port};
+use crate::moves::{TrackedProducer, await_ready_with_isr, create_on};
+use crate::trio::{COMBINED, TestCluster};
 
 const TOPICS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
 /// Starts a node with these log directories. If it exits instead, the error is its log output.
 fn start(folders: &[&Path]) -> Result<Broker, String> {
     loop {
-        let port = next_port();
-        let plain = Broker::command(Path::new("data"), port, &[]);
-        let mut command = Command::new(plain.get_program());
-        command.envs([crate::harness::METRICS_DEFAULT]);
-        let arguments: Vec<_> = plain.get_args().collect();
-        let named = arguments.iter().position(|argument| *argument == "--data");
-        let (before, after) = arguments.split_at(named.unwrap());
-        command.args(before).args(&after[2..]);
-        let folders: Vec<_> = folders
-            .iter()
-            .map(|path| path.display().to_string())
-            .collect();
-        command
-            .arg("--override")
-            .arg(format!("log.dirs={}", folders.join(",")));
-        command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        match Broker::await_ready(command, Path::new(&folders[0]), port) {
+        match start_on(folders, next_port(), &[]) {
             Err(log) if log.contains("Address already in use") => {}
             outcome => return outcome,
         }
     }
+}
+
+fn start_on(folders: &[&Path], port: u16, settings: &[&str]) -> Result<Broker, String> {
+    let plain = Broker::command(Path::new("data"), port, settings);
+    let mut command = Command::new(plain.get_program());
+    command.envs([crate::harness::METRICS_DEFAULT]);
+    let arguments: Vec<_> = plain.get_args().collect();
+    let named = arguments.iter().position(|argument| *argument == "--data");
+    let (before, after) = arguments.split_at(named.unwrap());
+    command.args(before).args(&after[2..]);
+    let folders: Vec<_> = folders
+        .iter()
+        .map(|path| path.display().to_string())
+        .collect();
+    command
+        .arg("--override")
+        .arg(format!("log.dirs={}", folders.join(",")));
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    Broker::await_ready(command, Path::new(&folders[0]), port)
 }
 
 /// The single-partition topics in each log directory, according to DescribeLogDirs.
@@ -167,7 +172,9 @@ fn changed_log_dirs_are_found_or_reported() {
 
     // A directory has moved to another path.
     fs::rename(&second, &third).unwrap();
-    let log = start(&[&first]).err().unwrap();
+    let mut broker = start(&[&first]).unwrap();
+    assert!(broker.terminate().success());
+    let log = broker.log();
     assert!(log.contains("the volume is mounted"), "{log}");
     assert!(log.contains(&second.display().to_string()), "{log}");
     let broker = start(&[&first, &third]).unwrap();
@@ -180,13 +187,6 @@ fn changed_log_dirs_are_found_or_reported() {
     // A directory is lost permanently.
     let lost_topics = names(&third);
     fs::remove_dir_all(&third).unwrap();
-    assert!(start(&[&first]).is_err());
-    for entry in fs::read_dir(&first).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_symlink() {
-            fs::remove_file(path).unwrap();
-        }
-    }
     let broker = start(&[&first]).unwrap();
     let mut client = broker.connect();
     let (lost, kept): (Vec<_>, Vec<_>) =
@@ -202,4 +202,32 @@ fn changed_log_dirs_are_found_or_reported() {
         assert_eq!(client.produce(topic, 0, records).unwrap(), (0, 0));
     }
     assert_all_readable(&mut client);
+}
+
+#[test]
+fn the_partitions_of_a_replaced_second_disk_are_copied_again() {
+    let mut cluster = TestCluster::start_roles(&[COMBINED; 3]);
+    let (first, port, settings) = cluster.settings[2].clone();
+    let settings: Vec<_> = settings.iter().map(String::as_str).collect();
+    let second = first.with_extension("second");
+    let stop = |cluster: &mut TestCluster| {
+        assert!(cluster.running[2].take().unwrap().terminate().success())
+    };
+    stop(&mut cluster);
+    cluster.running[2] = Some(start_on(&[&first, &second], port, &settings).unwrap());
+    create_on(&cluster, "t", &[1, 2, 3]);
+    let mut written = TrackedProducer::new(&cluster);
+    written.write(&cluster, 5);
+    assert!(eventually(|| names(&second).contains("t")));
+
+    stop(&mut cluster);
+    fs::remove_dir_all(&second).unwrap();
+    cluster.running[2] = Some(start_on(&[&first, &second], port, &settings).unwrap());
+    assert!(eventually(
+        || cluster.any_logged("partitions are missing from the log directory")
+    ));
+    await_ready_with_isr(&cluster, 3);
+    cluster.kill(0);
+    written.write(&cluster, 5);
+    assert_eq!(cluster.records(), written.values);
 }

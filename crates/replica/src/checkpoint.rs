@@ -30,6 +30,8 @@ pub(crate) struct Checkpoints {
     has_failed: bool,
     /// After a failed checkpoint, none starts automatically before this time.
     retry_from: Tick,
+    /// How many checkpoints of all partitions have reached the manifest.
+    completed: u64,
 }
 
 impl Checkpoints {
@@ -51,6 +53,8 @@ struct CheckpointProgress {
     removed: usize,
     /// A partition could not be checkpointed, so nothing is released.
     is_aborted: bool,
+    /// It only makes the state found at recovery durable, and captures no partition.
+    only_settles: bool,
     /// Replicas that accept bulk writes once the journal is released.
     anchoring: Vec<GroupId>,
     /// Bytes of bulk writes that the journal had referenced when the checkpoint started.
@@ -172,6 +176,7 @@ impl<D: Disk> Shard<D> {
             remaining: VecDeque::new(),
             removed: 0,
             is_aborted: false,
+            only_settles: true,
             anchoring: Vec::new(),
             referenced_bytes: self.bulk.checkpointed_bytes,
         });
@@ -216,6 +221,7 @@ impl<D: Disk> Shard<D> {
             remaining,
             removed,
             is_aborted: self.damaged.values().any(|replica| replica.holds_journal),
+            only_settles: false,
             anchoring,
             referenced_bytes: self.bulk.referenced_bytes,
         });
@@ -247,6 +253,13 @@ impl<D: Disk> Shard<D> {
     #[must_use]
     pub fn is_checkpointing(&self) -> bool {
         self.checkpoints.progress.is_some()
+    }
+
+    /// How many checkpoints have succeeded since the shard was opened.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn completed_checkpoints(&self) -> u64 {
+        self.checkpoints.completed
     }
 
     fn checkpoint_part(&mut self) {
@@ -438,6 +451,7 @@ impl<D: Disk> Shard<D> {
             progress.remaining.is_empty() && !self.manifest.is_writing(),
             "journal blocks and files are freed only after the manifest has every part"
         );
+        self.checkpoints.completed += u64::from(!progress.only_settles);
         self.journal.release(progress.up_to);
         self.bulk.on_checkpoint_end(progress.referenced_bytes);
         for group in &progress.anchoring {

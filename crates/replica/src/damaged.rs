@@ -6,6 +6,7 @@
 
 use std::error::Error;
 use std::io;
+use std::path::PathBuf;
 
 use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
@@ -107,6 +108,19 @@ impl<D: Disk> Shard<D> {
     /// The replicas that [`Self::open_around_damage`] left out, and that are not forgotten.
     pub fn damaged(&self) -> impl Iterator<Item = &DamagedReplica> {
         self.damaged.values()
+    }
+
+    /// For each replica from `from` on: the path that its latest appends depend on, if it has any
+    /// since the last checkpoint and no other voter has them.
+    #[doc(hidden)]
+    pub fn sole_copies(&self, from: GroupId) -> impl Iterator<Item = (GroupId, Option<PathBuf>)> {
+        self.replicas.range(from..).map(|(&group, replica)| {
+            let is_at_risk = replica.log.is_changed() && replica.group.is_alone();
+            (
+                group,
+                is_at_risk.then(|| replica.log.active_path()).flatten(),
+            )
+        })
     }
 
     /// Whether this replica was left out as damaged.

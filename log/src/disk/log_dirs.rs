@@ -43,10 +43,6 @@ impl LogDirs {
         if path.exists() {
             return Ok(());
         }
-        if path.is_symlink() {
-            // The symlink's target is gone.
-            fs::remove_file(path)?;
-        }
 
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let candidate_count = if name.starts_with(self.pinned_prefix) {

@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use rustix::fs::{Advice, Mode, OFlags, fadvise, fdatasync};
+use rustix::fs::{Advice, AtFlags, Mode, OFlags, StatxFlags, fadvise, fdatasync, statx};
 use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev, pwritev2, retry_on_intr};
 
 use super::sync_pool::SyncPool;
@@ -107,6 +107,9 @@ impl Disk for RealDisk {
     }
 
     fn create_log_dir(&self, path: &Path) -> io::Result<()> {
+        if path.is_symlink() && !path.exists() {
+            fs::remove_file(path)?; // Its target was in a log directory that is lost.
+        }
         match &self.log_dirs {
             Some(log_dirs) => log_dirs.create_partition_dir(path),
             None => fs::create_dir_all(path),
@@ -213,7 +216,22 @@ impl RealFile {
         if written == 0 {
             return Err(io::ErrorKind::WriteZero.into());
         }
+        if self.durability == Durability::OnWrite && self.is_deleted() {
+            return Err(io::Error::new(
+                io::ErrorKind::NotFound,
+                "its file was deleted",
+            ));
+        }
         Ok(written)
+    }
+
+    /// Whether the file has no name left, so that nothing written to it is durable. Requesting its
+    /// timestamps too would make the kernel update them on every write.
+    fn is_deleted(&self) -> bool {
+        let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
+        statx(&*self.file, "", flags, StatxFlags::NLINK).is_ok_and(|found| {
+            found.stx_mask & StatxFlags::NLINK.bits() != 0 && found.stx_nlink == 0
+        })
     }
 }
 

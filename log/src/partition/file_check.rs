@@ -19,8 +19,23 @@ impl<D: Disk> PartitionLog<D> {
             Some(active) if active.bytes > self.write_behind.bytes => {
                 self.files.file(active.id(), FileKind::Log).map(drop)
             }
-            Some(_) | None => Ok(()),
+            // The next write creates the file, but not its directory.
+            Some(_) => self.files.disk().list(self.files.dir()).map(drop),
+            None => Ok(()),
         }
+    }
+
+    /// The path that must exist for the log to keep its latest appends.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn active_path(&self) -> Option<PathBuf> {
+        let active = self.segments.last().filter(|active| active.bytes > 0)?;
+        // A segment whose batches are all buffered may have no file yet.
+        Some(if active.bytes > self.write_behind.bytes {
+            self.files.path(active.id(), FileKind::Log)
+        } else {
+            self.files.dir().to_path_buf()
+        })
     }
 
     /// Checks that every segment has its file, and that the newest is not too short. Reads no
@@ -47,7 +62,7 @@ impl<D: Disk> PartitionLog<D> {
         });
         let written: Vec<_> = written.collect();
         let Some(&(newest, bytes)) = written.first() else {
-            return Ok(None);
+            return self.check_active_file().map(|()| None);
         };
         // Compacted segments are in folders of their own.
         let paths = written

@@ -136,7 +136,9 @@ fn write(dir: &Path, node: &str, cluster: &str, users: &str) -> std::io::Result<
     let text = format!("version=1\nnode.id={node}\ndirectory.id={id}\ncluster.id={cluster}\n");
     let temporary = dir.join("meta.properties.tmp");
     fs::write(&temporary, text)?;
-    fs::rename(temporary, dir.join(META))
+    fs::File::open(&temporary)?.sync_all()?;
+    fs::rename(temporary, dir.join(META))?;
+    fs::File::open(dir)?.sync_all()
 }
 
 fn info(words: &[String]) -> Result<String, String> {

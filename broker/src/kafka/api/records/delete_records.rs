@@ -5,19 +5,21 @@
 //! majority of the replicas. Fetches waiting below it get `OFFSET_OUT_OF_RANGE`. Records above it
 //! remain until retention removes them on its own schedule. A topic without `delete` in its
 //! `cleanup.policy` gets `POLICY_VIOLATION`, and the mirror topic of a link
-//! `INVALID_TOPIC_EXCEPTION`.
+//! `INVALID_TOPIC_EXCEPTION`. An only replica that cannot store the offset returns
+//! `KAFKA_STORAGE_ERROR`.
 //! Not done: nothing.
 
 use std::time::Duration;
 
 use thalweg_model::{ErrorCode, Offset};
+use thalweg_replica::limits::CHECKPOINT_RETRY_MS;
 use thalweg_wire::ApiKey;
 use thalweg_wire::messages::delete_records_request::DeleteRecordsPartition;
 use thalweg_wire::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use thalweg_wire::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::errors;
 use crate::kafka::api::Api;
@@ -41,6 +43,23 @@ async fn serve(request: DeleteRecordsRequest, caller: Caller) -> DeleteRecordsRe
     }
 
     let deadline = Instant::now() + timeout;
+    // The log start of a partition without other replicas is stored only in the manifest.
+    let is_local = |deletion: &Deletion| matches!(deletion, Ok(Ok(_)));
+    let needs_checkpoint = started.iter().flatten().any(is_local);
+    if needs_checkpoint && !checkpoint_until(&caller, deadline).await {
+        for deletion in started
+            .iter_mut()
+            .flatten()
+            .filter(|deletion| is_local(deletion))
+        {
+            *deletion = Err(ErrorCode::KafkaStorageError);
+        }
+    }
+
+    let is_any_replicated = started
+        .iter()
+        .flatten()
+        .any(|deletion| matches!(deletion, Ok(Err(_))));
     let mut topics = Vec::new();
     for (topic, started) in request.topics.iter().zip(started) {
         let mut partitions = Vec::new();
@@ -53,11 +72,8 @@ async fn serve(request: DeleteRecordsRequest, caller: Caller) -> DeleteRecordsRe
         });
     }
 
-    let any_deleted = topics
-        .iter()
-        .flat_map(|topic| &topic.partitions)
-        .any(|p| p.error_code == 0);
-    if any_deleted {
+    // A checkpoint frees the space of the replicated deletions too.
+    if is_any_replicated {
         housekeeping::checkpoint(&caller.kafka.partitions).await;
     }
 
@@ -65,6 +81,19 @@ async fn serve(request: DeleteRecordsRequest, caller: Caller) -> DeleteRecordsRe
         topics,
         ..DeleteRecordsResponse::default()
     }
+}
+
+/// Takes a checkpoint, and returns whether it succeeded. It is retried, because a node with a full
+/// disk first has to release its reserve.
+async fn checkpoint_until(caller: &Caller, deadline: Instant) -> bool {
+    let pause = Duration::from_millis(CHECKPOINT_RETRY_MS);
+    while !housekeeping::checkpoint(&caller.kafka.partitions).await {
+        if Instant::now() + pause >= deadline {
+            return false;
+        }
+        sleep(pause).await;
+    }
+    true
 }
 
 /// A deletion that is complete, or still being replicated.
