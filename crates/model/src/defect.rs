@@ -5,14 +5,14 @@
 //! broker refuses to be built with it.
 
 macro_rules! defects {
-    ($($(#[doc = $about:literal])+ $name:ident,)+) => {
-        /// One bug.
+    ($(#[$attribute:meta])+ enum $set:ident; $($(#[doc = $about:literal])+ $name:ident,)+) => {
+        $(#[$attribute])+
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum Defect {
+        pub enum $set {
             $($(#[doc = $about])+ $name,)+
         }
 
-        impl Defect {
+        impl $set {
             /// All of them.
             pub const ALL: &[Self] = &[$(Self::$name,)+];
 
@@ -36,6 +36,9 @@ macro_rules! defects {
 }
 
 defects! {
+    /// One bug. The set is released, so further bugs belong in `LaterDefect`.
+    enum Defect;
+
     /// An append counts as durable when its journal block is planned.
     AckBeforeJournal,
     /// A duplicate batch is acknowledged before the original is committed.
@@ -183,6 +186,25 @@ defects! {
     RestoredReplicaVotes,
 }
 
+defects! {
+    /// One bug that was added after 0.4.0.
+    #[doc(hidden)]
+    enum LaterDefect;
+
+    /// A producer snapshot that the manifest refers to is truncated and written again.
+    SnapshotRewrittenInPlace,
+}
+
+#[cfg(not(feature = "defects"))]
+impl LaterDefect {
+    /// Whether the bug is on.
+    #[must_use]
+    #[inline(always)]
+    pub const fn is_on(self) -> bool {
+        false
+    }
+}
+
 /// Whether this build has the switches.
 pub const COMPILED_IN: bool = cfg!(feature = "defects");
 
@@ -198,10 +220,26 @@ pub const fn is_on(_defect: Defect) -> bool {
 mod switch {
     use std::cell::Cell;
 
-    use super::Defect;
+    use super::{Defect, LaterDefect};
 
     thread_local! {
         static ON: Cell<Option<Defect>> = const { Cell::new(None) };
+        static LATER_ON: Cell<Option<LaterDefect>> = const { Cell::new(None) };
+    }
+
+    impl LaterDefect {
+        /// Whether the bug is on, on this thread.
+        #[must_use]
+        pub fn is_on(self) -> bool {
+            LATER_ON.get() == Some(self)
+        }
+
+        /// Switches the bug on, on this thread.
+        #[must_use]
+        pub fn switch_on(self) -> Switched {
+            LATER_ON.set(Some(self));
+            Switched(())
+        }
     }
 
     /// Whether a bug is on, on this thread.
@@ -224,6 +262,7 @@ mod switch {
     impl Drop for Switched {
         fn drop(&mut self) {
             ON.set(None);
+            LATER_ON.set(None);
         }
     }
 }

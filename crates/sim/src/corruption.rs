@@ -138,3 +138,13 @@ impl World {
         }
     }
 }
+
+/// A node rebuilds damaged derived files, which would hide that a crash has damaged one. So a
+/// warning about such a file is a violation, unless the damage was injected.
+pub(crate) fn check_warning(warning: &str) -> Result<(), Violation> {
+    if warning.contains("damaged or missing") {
+        let rule = "a crash damages no file that the manifest refers to";
+        return Err(Violation::new(rule, warning.to_owned()));
+    }
+    Ok(())
+}

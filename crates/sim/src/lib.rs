@@ -38,6 +38,7 @@ mod schedule;
 mod sequential_node;
 mod single_node;
 mod swarm;
+mod thresholds;
 mod trace;
 mod unclean;
 mod violation;

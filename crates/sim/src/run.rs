@@ -78,6 +78,7 @@ pub struct Outcome {
 pub fn run(plan: Plan) -> Outcome {
     let mut random = Random::new(plan.seed);
     let mut swarm = Swarm::draw(&mut random.split(), plan.nodes, plan.workload);
+    swarm.vary_thresholds(plan.seed);
     swarm.work_us = swarm.work_us.min(plan.seconds_max * 1_000_000);
     let mut world = World::new(swarm, random, Trace::new(plan.traced));
     populate(&mut world);

@@ -145,8 +145,8 @@ impl SequentialNode {
                     reason,
                 ));
             }
-            Effect::Wake(_) | Effect::LeaderChanged(_) | Effect::Notice(_) | Effect::Warning(_) => {
-            }
+            Effect::Warning(warning) => crate::corruption::check_warning(&warning)?,
+            Effect::Wake(_) | Effect::LeaderChanged(_) | Effect::Notice(_) => {}
             Effect::Send { .. } | Effect::Beat { .. } | Effect::InSyncChanged(_) => {}
         }
 
@@ -191,6 +191,19 @@ impl SequentialNode {
     ) -> Result<Offset, Violation> {
         let result = self.try_append(partition, validate_batch(bytes), Origin::CLIENT)?;
         result.map_err(|error| Violation::new("a healthy node takes a batch", error.to_string()))
+    }
+
+    /// Checks the derived files of a partition, as the scrub does.
+    pub(crate) fn check_derived_files(
+        &mut self,
+        partition: TopicPartition,
+    ) -> Result<(), Violation> {
+        let mut from = Offset::ZERO;
+        while let Some(check) = self.shard.check_derived_files(self.group(partition), from) {
+            let _bytes = check.perform();
+            from = check.next();
+        }
+        self.settle()
     }
 
     /// Compacts the logs and deletes the replaced segments.

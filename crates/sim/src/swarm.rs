@@ -4,14 +4,17 @@
 
 use std::time::Duration;
 
+use thalweg_log::disk::Thresholds;
 use thalweg_log::journal::JournalOptions;
 use thalweg_log::{CompactionConfig, LogConfig, TieringConfig};
 use thalweg_metadata::record::Role;
 use thalweg_model::BrokerId;
+use thalweg_replica::limits::TAIL_BYTES_MAX;
 
 use crate::Random;
 use crate::network::Network;
 use crate::node::TierSettings;
+use crate::thresholds;
 use crate::workload::Workload;
 
 /// The parameters of one run.
@@ -115,6 +118,9 @@ pub(crate) struct Swarm {
     pub(crate) bucket_faults_percent: u64,
     pub(crate) log: LogConfig,
     pub(crate) journal: JournalOptions,
+    pub(crate) thresholds: Thresholds,
+    /// The size of the tail cache.
+    pub(crate) tail_bytes_max: usize,
 }
 
 impl Swarm {
@@ -136,6 +142,17 @@ impl Swarm {
             },
             Workload::Bulk => Self::bulk(random, nodes),
             Workload::Large => Self::bulk(random, nodes).with_large_entries(random),
+        }
+    }
+
+    /// Lowers thresholds in every third seed above 1,000. The seeds that tests and the bug bank
+    /// name keep their runs.
+    pub(crate) fn vary_thresholds(&mut self, seed: u64) {
+        if seed > 1_000 && seed.is_multiple_of(3) {
+            let random = &mut Random::new(!seed);
+            self.thresholds = thresholds::draw_storage(random);
+            self.log = thresholds::draw_log(random, self.log.clone());
+            self.tail_bytes_max >>= random.below(16);
         }
     }
 
@@ -238,6 +255,8 @@ impl Swarm {
                 ..LogConfig::default()
             },
             journal: journal(random),
+            thresholds: Thresholds::DEFAULT,
+            tail_bytes_max: TAIL_BYTES_MAX,
         }
     }
 

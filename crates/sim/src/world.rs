@@ -734,7 +734,12 @@ impl World {
                     self.trace.note(now, || format!("{id} restarts itself"));
                     dies = true;
                 }
-                Output::Notice(text) => self.trace.note(now, || format!("{id} notes: {text}")),
+                Output::Notice(text) => {
+                    self.trace.note(now, || format!("{id} notes: {text}"));
+                    if !self.node(id).has_injected_damage() {
+                        crate::corruption::check_warning(&text)?;
+                    }
+                }
                 Output::Response {
                     client,
                     call,

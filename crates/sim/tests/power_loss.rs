@@ -50,3 +50,17 @@ fn outcome_is_independent_of_the_thread_count() {
     assert_eq!(outcomes[0], outcomes[1]);
     assert_eq!(outcomes[0], outcomes[2]);
 }
+
+/// Regression: a roll truncated the producer snapshot that the last checkpoint had written at the
+/// same offset. These seeds have many producers, low thresholds and segments that roll by time.
+#[test]
+fn files_of_the_manifest_survive_on_both_sides_of_each_threshold() {
+    for seed in [3, 6, 9] {
+        assert_recovers(PowerLoss {
+            seed,
+            operations: 80,
+            images: 3,
+            threads: 1,
+        });
+    }
+}

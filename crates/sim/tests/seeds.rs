@@ -65,6 +65,23 @@ fn records_that_are_synced_in_their_segments_survive_power_cuts() {
     assert!(bulk_bytes > 100_000, "only {bulk_bytes} bytes");
 }
 
+#[test]
+fn cluster_survives_with_low_thresholds_and_few_file_descriptors() {
+    let workloads = [
+        Workload::Mixed,
+        Workload::Contest,
+        Workload::Compaction,
+        Workload::Bulk,
+    ];
+    for (seed, workload) in (1_002..).step_by(3).zip(workloads) {
+        let outcome = assert_passes(Plan {
+            workload,
+            ..plan(seed, 3)
+        });
+        assert!(outcome.acknowledged > 0, "seed {seed}");
+    }
+}
+
 fn with_large_entries(seed: u64) -> Outcome {
     assert_passes(Plan {
         workload: Workload::Large,

@@ -3,6 +3,7 @@
 use std::io;
 
 use thalweg_model::Offset;
+use thalweg_model::defect::LaterDefect;
 
 use super::{ObsoleteFile, OpenError, PartitionLog, ProducerBase};
 use crate::disk::{Disk, DiskFile};
@@ -34,6 +35,9 @@ impl<D: Disk> PartitionLog<D> {
     pub(super) fn write_snapshot_bytes(&mut self, at: Offset, bytes: &[u8]) -> io::Result<()> {
         let id = SegmentId::plain(at);
         let file = self.files.file_to_write(id, FileKind::Snapshot)?;
+        if LaterDefect::SnapshotRewrittenInPlace.is_on() {
+            file.set_len(0)?;
+        }
         if file.len()? == 0 {
             file.write_all_at(bytes, 0)?;
         } else if self.files.read_all(id, FileKind::Snapshot)? != bytes {

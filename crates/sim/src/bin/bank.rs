@@ -8,8 +8,7 @@
 use std::io::Write as _;
 use std::process::ExitCode;
 
-use thalweg_model::defect::Defect;
-use thalweg_sim::bank::{Search, is_known, search};
+use thalweg_sim::bank::{Bug, Search, search_bug};
 
 const USAGE: &str = "usage: thalweg-bank [--known] [--seeds N] [DEFECT...]";
 
@@ -32,21 +31,21 @@ fn main() -> ExitCode {
                 Some(number) => options.seeds_max = number,
                 None => return usage(),
             },
-            name => match Defect::ALL.iter().find(|defect| defect.name() == name) {
-                Some(&defect) => defects.push(defect),
+            name => match Bug::all().find(|defect| defect.name() == name) {
+                Some(defect) => defects.push(defect),
                 None => return usage(),
             },
         }
     }
 
     if defects.is_empty() {
-        defects = Defect::ALL.to_vec();
-        defects.retain(|&defect| !options.known_first || is_known(defect));
+        defects = Bug::all().collect();
+        defects.retain(|&defect| !options.known_first || defect.is_known());
     }
 
     let mut all_found = true;
     for defect in defects {
-        match search(defect, options) {
+        match search_bug(defect, options) {
             Some(found) => println!(
                 "{}\t{}\t{}\t{}\t{}\t{}",
                 defect.name(),

@@ -129,7 +129,7 @@ impl SimNode {
         disk.restart(PowerCut::LosesUnsynced);
         disk.cancel_power_cut();
         disk.set_free_bytes(None);
-        let mut shard = self.open(disk, 0, self.clock(Tick(0))).ok()?;
+        let mut shard = self.open(&disk, 0, self.clock(Tick(0))).ok()?;
         if self.flipped.contains_key(&(partition, id)) || shard.is_damaged(partition, id) {
             return None;
         }

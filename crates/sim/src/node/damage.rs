@@ -145,6 +145,11 @@ impl SimNode {
             || !self.damaged().is_empty()
     }
 
+    /// Whether files of this node were damaged on purpose.
+    pub(crate) fn has_injected_damage(&self) -> bool {
+        self.may_start_damaged || !self.flipped.is_empty()
+    }
+
     pub(crate) fn mark_corrupt(&mut self, partition: TopicPartition, cause: &str) {
         if let Some(running) = &mut self.running
             && let Some((group, _)) = running.shard.local_replica(partition)
@@ -197,6 +202,11 @@ impl SimNode {
             return (damage, false);
         };
 
+        let mut segment = Offset::ZERO;
+        while let Some(check) = shard.check_derived_files(group, segment) {
+            let _bytes = check.perform();
+            segment = check.next();
+        }
         loop {
             let step = match shard.scrub(group, from, SCRUB_STEP_BYTES) {
                 Ok(Some(step)) => step,

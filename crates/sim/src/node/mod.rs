@@ -17,7 +17,7 @@ use std::path::Path;
 
 use thalweg_cluster::metadata_log;
 use thalweg_log::disk::sim::PowerCut;
-use thalweg_log::disk::{Disk, SimDisk};
+use thalweg_log::disk::{Disk, SimDisk, Thresholds};
 use thalweg_log::journal::JournalOptions;
 use thalweg_log::{GroupId, LogConfig};
 use thalweg_metadata::record::Role;
@@ -133,6 +133,8 @@ pub(crate) struct SimNode {
     last_replica_states: ReplicaStates,
     random: Random,
     journal: JournalOptions,
+    thresholds: Thresholds,
+    tail_bytes_max: usize,
     /// The skew of its wall clock. The next field is the speed of its clocks, in thousandths.
     clock_offset_ms: i64,
     clock_per_mille: u64,
@@ -212,6 +214,8 @@ impl SimNode {
             disk: SimDisk::new(random.roll()),
             random,
             journal: swarm.journal,
+            thresholds: swarm.thresholds,
+            tail_bytes_max: swarm.tail_bytes_max,
             bulk_bytes_before: 0,
             running: None,
         }
@@ -246,7 +250,7 @@ impl SimNode {
 
         let now = self.clock(at);
         let seed = self.random.roll();
-        let opened = self.open(self.disk.clone(), seed, now);
+        let opened = self.open(&self.disk, seed, now);
         let shard = match opened {
             Ok(shard) => shard,
             Err(_) if self.disk.is_off() || self.disk.may_be_full() => {
@@ -304,7 +308,7 @@ impl SimNode {
         Ok(Start::Up)
     }
 
-    fn open(&self, disk: SimDisk, seed: u64, now: Now) -> Result<Shard<SimDisk>, OpenError> {
+    fn open(&self, disk: &SimDisk, seed: u64, now: Now) -> Result<Shard<SimDisk>, OpenError> {
         let config = ShardConfig {
             dir: "/data".into(),
             directory: self.directory().unwrap_or(DIRECTORY),
@@ -312,7 +316,10 @@ impl SimNode {
             journal: self.journal,
             manifest_bytes_min: 100_000,
         };
-        thalweg_cluster::damage::open(disk, config, now)
+        let disk = disk.with_thresholds(self.thresholds);
+        let mut shard = thalweg_cluster::damage::open(disk, config, now)?;
+        shard.limit_tail(self.tail_bytes_max);
+        Ok(shard)
     }
 
     /// Adds and removes local replicas to match `specs`, in clusters without a metadata log.

@@ -1,9 +1,12 @@
 //! Generates the random operations of a power loss run, and applies them to a node.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use thalweg_log::LogConfig;
 use thalweg_log::disk::SimDisk;
 use thalweg_log::journal::JournalOptions;
+use thalweg_log::limits::INLINE_PRODUCERS_MAX;
 use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord, ProducerStamp};
 use thalweg_model::{
     LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, ReplicaId, Timestamp, Uuid,
@@ -12,7 +15,8 @@ use thalweg_replica::PartitionSpec;
 
 use super::expected::{Expected, InFlight, Sent};
 use crate::Random;
-use crate::sequential_node::SequentialNode;
+use crate::sequential_node::{NOW, SequentialNode};
+use crate::thresholds;
 use crate::violation::Violation;
 
 const PARTITIONS: usize = 3;
@@ -23,6 +27,9 @@ const LARGE_VALUE_BYTES: u64 = (1 << 20) + 1_000;
 
 /// In every other seed, about half of the batches count as bulk.
 const BULK_BYTES_MIN: usize = 350;
+
+/// More than `segment.ms`.
+const QUIET_MS: i64 = 8 * 86_400_000;
 
 /// The node under test, its operation generator, and its expected contents.
 pub(super) struct Driver {
@@ -38,15 +45,34 @@ pub(super) struct Driver {
     large_per_mille: u64,
     pub(super) specs: Vec<PartitionSpec>,
     pub(super) expected: Vec<Expected>,
-    sequences: Vec<i32>,
+    /// The next sequence number of each producer in each partition.
+    sequences: Vec<BTreeMap<i64, i32>>,
+    /// The generator for the choices of the seeds that vary thresholds.
+    varied_random: Random,
+    producers: u64,
+    /// The share of batches that follow so long a pause that segments roll by time.
+    quiet_percent: u64,
+    timestamp: Timestamp,
     incarnations: u64,
 }
 
 impl Driver {
     pub(super) fn new(seed: u64) -> Result<Self, Violation> {
         let mut random = Random::new(seed);
-        let disk = SimDisk::new(random.roll());
-        let specs: Vec<_> = (0..PARTITIONS).map(|index| spec(index, 0)).collect();
+        let mut disk = SimDisk::new(random.roll());
+        let mut specs: Vec<_> = (0..PARTITIONS).map(|index| spec(index, 0)).collect();
+        let mut varied_random = Random::new(seed.rotate_left(32));
+        let (mut producers, mut quiet_percent) = (1, 0);
+        if seed.is_multiple_of(3) {
+            let random = &mut varied_random;
+            disk = disk.with_thresholds(thresholds::draw_storage(random));
+            for spec in &mut specs {
+                spec.config = thresholds::draw_log(random, spec.config.clone());
+            }
+            producers = random.between(1, 4 * INLINE_PRODUCERS_MAX as u64);
+            quiet_percent = random.below(20);
+        }
+
         let mut journal = journal_options();
         if seed.is_multiple_of(2) {
             journal.bulk_bytes_min = Some(BULK_BYTES_MIN);
@@ -72,7 +98,11 @@ impl Driver {
             extra_random,
             specs,
             expected: vec![Expected::EMPTY; PARTITIONS],
-            sequences: vec![0; PARTITIONS],
+            sequences: vec![BTreeMap::new(); PARTITIONS],
+            varied_random,
+            producers,
+            quiet_percent,
+            timestamp: NOW.wall,
             incarnations: 0,
         })
     }
@@ -125,9 +155,9 @@ impl Driver {
             }
             _ => {
                 self.incarnations += 1;
-                self.specs[index] = spec(index, self.incarnations);
+                self.specs[index].topic = spec(index, self.incarnations).topic;
                 self.expected[index] = Expected::EMPTY;
-                self.sequences[index] = 0;
+                self.sequences[index].clear();
                 self.node.replace(partition, &self.specs[index])?;
                 InFlight::Remove(index)
             }
@@ -141,12 +171,18 @@ impl Driver {
             length = LARGE_VALUE_BYTES;
         }
 
+        if self.varied_random.percent(self.quiet_percent) {
+            self.timestamp.0 += QUIET_MS;
+        }
+        let producer = 7 + i64::try_from(self.varied_random.below(self.producers)).unwrap_or(0);
+        let sequence = self.sequences[index].entry(producer).or_default();
+
         let length = usize::try_from(length).unwrap_or(1);
         let mut builder = BatchBuilder::new(BatchOptions {
             producer: Some(ProducerStamp {
-                id: ProducerId(7),
+                id: ProducerId(producer),
                 epoch: ProducerEpoch(0),
-                base_sequence: self.sequences[index],
+                base_sequence: *sequence,
             }),
             ..BatchOptions::default()
         });
@@ -154,14 +190,14 @@ impl Driver {
         let value = vec![u8::try_from(self.random.below(256)).unwrap_or(0); length];
         for _ in 0..records {
             builder.push(&NewRecord {
-                timestamp: Timestamp(1_700_000_000_000),
+                timestamp: self.timestamp,
                 key: None,
                 value: Some(&value),
                 headers: &[],
             });
         }
 
-        self.sequences[index] += i32::try_from(records).unwrap_or(0);
+        *sequence += i32::try_from(records).unwrap_or(0);
         let batch = builder
             .finish()
             .expect("an uncompressed batch needs no codec");

@@ -100,6 +100,14 @@ pub(super) fn recover_and_check(
             return Err(Violation::new("only what was deleted goes", detail));
         }
         compare_batches(partition, start, expected, unacknowledged, &batches)?;
+        node.check_derived_files(partition)?;
+        if let Some((&base, last)) = expected.batches.last_key_value() {
+            let retried = node.append(partition, &last.bytes)?;
+            if retried.value() != base {
+                let detail = format!("{partition}: the batch at {base} is also at {retried}");
+                return Err(Violation::new("nothing is there twice", detail));
+            }
+        }
         batches_read += u64::try_from(batches.len()).unwrap_or(u64::MAX);
     }
 

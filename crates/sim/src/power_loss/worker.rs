@@ -3,6 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use thalweg_log::disk::Disk;
 use thalweg_log::disk::sim::PowerCut;
 
 use super::driver::Driver;
@@ -97,7 +98,9 @@ fn check_operation(
                 1 => PowerCut::KeepsUnsynced,
                 _ => PowerCut::Random,
             };
-            let disk = crash_point.cut(cut, random.roll());
+            let disk = crash_point
+                .cut(cut, random.roll())
+                .with_thresholds(*driver.disk.thresholds());
             let read = catch_panic(|| recover_and_check(&disk, &driver.specs, &before, &in_flight));
             let context = format_args!("{in_flight:?}, moment {number}, image {image}");
             outcome.batches += read.map_err(|violation| violation.at(context))?;
