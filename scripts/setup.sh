@@ -95,7 +95,7 @@ add_groups() {
             armv7) need arm-linux-gnueabihf-gcc:gcc-arm-linux-gnueabihf /usr/arm-linux-gnueabihf/include/stdio.h:libc6-dev-armhf-cross ;;
             test)
                 add_groups flow flow-test postgres mqtt
-                need curl:curl kcat:kcat strace:strace mkfs.ext4:e2fsprogs ps:procps sqlite3:sqlite3 nats-server:nats-server
+                need curl:curl kcat:kcat strace:strace mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs ps:procps sqlite3:sqlite3 nats-server:nats-server
                 ;;
             connectors)
                 add_groups postgres mysql mqtt

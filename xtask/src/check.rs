@@ -139,6 +139,7 @@ const CAMPAIGNS: &[(&str, &str)] = &[
     ("THALWEG_KILL_ROUNDS", "20"),
     ("THALWEG_MONEY_ROUNDS", "12"),
     ("THALWEG_RECOVERIES", "248"),
+    ("THALWEG_POWER_CUTS", "300"),
     ("THALWEG_REGISTRY_KILLS", "12"),
     ("FLOW_CDC_HISTORIES", "500"),
     ("FLOW_CHARACTER_STEP", "1"),

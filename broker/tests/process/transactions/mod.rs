@@ -4,7 +4,7 @@ mod chained;
 mod growth;
 mod money;
 pub(crate) mod producer;
-mod reader;
+pub(crate) mod reader;
 mod reconnect;
 mod rescue;
 mod restarts;

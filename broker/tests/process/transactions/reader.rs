@@ -17,7 +17,7 @@ pub(super) fn read_committed(client: &mut Client, topic: &str, partition: i32) -
 }
 
 /// Like [`read_committed`], but returns an error, for example if this node is not the leader.
-pub(super) fn try_read_committed(
+pub(crate) fn try_read_committed(
     client: &mut Client,
     topic: &str,
     partition: i32,
@@ -43,7 +43,7 @@ pub(super) fn committed_offset(
 }
 
 /// Sends OffsetFetch. Returns the group's error code, the partition's error code and the offset.
-pub(super) fn try_committed_offset(
+pub(crate) fn try_committed_offset(
     client: &mut Client,
     group: &str,
     topic: &str,
