@@ -110,3 +110,68 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
 pub fn leftover(script: &str, job: &str) -> Option<String> {
     TABLES.iter().find_map(|it| it.leftover(script, job))
 }
+
+#[cfg(test)]
+mod tests {
+    use flow_connector_api::table::declare;
+
+    use super::*;
+
+    #[test]
+    fn locations_keep_the_text_of_stored_keys() {
+        for (options, expected) in [
+            ("connector=kafka topic=a;b", "topic 'a;b'"),
+            (
+                "connector=upsert-kafka topic-pattern=a.*",
+                "topic-pattern 'a.*'",
+            ),
+            ("connector=filesystem path=/a", "path '/a'"),
+            (
+                "connector.type=filesystem connector.path=/a",
+                "connector.path '/a'",
+            ),
+            ("connector=jdbc table-name=a", "table-name 'a'"),
+            (
+                "connector=mysql-cdc database-name=d table-name=a",
+                "mysql-cdc 'd.a'",
+            ),
+            (
+                "connector=postgres-cdc database-name=d schema-name=s table-name=a",
+                "postgres-cdc 'd.s.a'",
+            ),
+            (
+                "connector=iceberg catalog-name=c catalog-database=d catalog-table=a",
+                "Iceberg table 'c.d.a'",
+            ),
+            ("connector=opensearch index=a", "index 'a'"),
+            ("connector=faker", "connector 'faker'"),
+            ("connector=schedule", "connector 'schedule'"),
+        ] {
+            let options = options.split(' ').filter_map(|it| it.split_once('='));
+            assert_eq!(location_of(&options.collect()), expected);
+        }
+    }
+
+    #[test]
+    fn each_name_selects_one_connector() {
+        for name in TABLES.iter().flat_map(|it| it.names()) {
+            let options = Options::from_iter([("connector", *name)]);
+            let all = TABLES.iter().chain(DATAFLOW_TABLES);
+            assert_eq!(all.filter(|it| it.serves(&options)).count(), 1, "{name}");
+        }
+    }
+
+    #[test]
+    fn the_console_may_declare_only_topics_and_datagen() {
+        let is_allowed = |name: &&str| {
+            let table = declare(&[], &[("connector", name)]);
+            capabilities(&table).unwrap().console
+                != flow_connector_api::table::ConsoleAccess::Refused
+        };
+        let names = TABLES.iter().flat_map(|it| it.names()).copied();
+        assert_eq!(
+            Vec::from_iter(names.filter(is_allowed)),
+            ["kafka", "upsert-kafka", "datagen"]
+        );
+    }
+}

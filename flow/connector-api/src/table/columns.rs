@@ -1,7 +1,7 @@
 //! Maps the columns that a format stores to those of a table.
 
-use flow_model::Row;
-use flow_plan::Table;
+use flow_model::{DataType, Field, Row};
+use flow_plan::{Column, Position, Table};
 use flow_state::Result;
 
 /// The indexes of the columns that are not metadata.
@@ -44,5 +44,20 @@ pub fn gather(row: &mut Row, columns: &[usize]) {
             .enumerate()
             .for_each(|(to, &from)| row.values.swap(from, to));
         row.values.truncate(columns.len());
+    }
+}
+
+/// Builds a table without the planner, as the tests of connectors do.
+pub fn declare(columns: &[(&str, DataType)], options: &[(&str, &str)]) -> Table {
+    let column = |(name, data_type): &(&str, DataType)| {
+        Column::new(Field::new(*name, data_type.clone()), None)
+    };
+    Table {
+        name: "t".to_owned(),
+        columns: columns.iter().map(column).collect(),
+        primary_key: Vec::new(),
+        partition_keys: Vec::new(),
+        options: options.iter().copied().collect(),
+        position: Position::default(),
     }
 }

@@ -10,7 +10,7 @@ mod sink;
 mod source;
 
 pub use catalog::{CATALOG_UNREACHABLE, catalog_location, wait};
-pub use columns::{gather, metadata_columns, physical_columns, spread};
+pub use columns::{declare, gather, metadata_columns, physical_columns, spread};
 pub use connector::{Capabilities, ConsoleAccess, Output, TableConnector, default_location};
 pub use context::Context;
 pub use options::{CHECKPOINT_INTERVAL, MACHINE_ZONE, TypedOptions, machine_zone};

@@ -405,3 +405,49 @@ impl TableConnector for DatagenConnector {
         missing_word_lists(plan).into_iter().map(warning).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use flow_connector_api::table::declare;
+
+    use super::*;
+
+    fn table(more: &[(&str, &str)]) -> Table {
+        let columns = [("id", DataType::Int), ("name", DataType::String)];
+        let options = [("connector", "datagen")];
+        declare(&columns, &[&options, more].concat())
+    }
+
+    #[test]
+    fn wrong_options_are_refused_with_their_cause() {
+        for (key, value, cause) in [
+            ("rows-per-second", "0", "allowed range"),
+            ("number-of-rows", "-1", "allowed range"),
+            ("fields.id.kind", "sequence", "fields.id.start"),
+        ] {
+            let error = DatagenConnector
+                .check_source(&table(&[(key, value)]))
+                .unwrap_err();
+            assert!(error.contains(cause), "{key}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_sequence_bounds_the_table_and_strings_have_their_length() {
+        let table = table(&[
+            ("fields.id.kind", "sequence"),
+            ("fields.id.start", "5"),
+            ("fields.id.end", "7"),
+            ("fields.name.length", "4"),
+        ]);
+        let datagen = Datagen::parse(&table, Zone::UTC).unwrap();
+        let mut draw = Draw {
+            rng: Rng::with_seed(1),
+            row: 2,
+            now: Timestamp::from_millis(0),
+        };
+        assert_eq!(datagen.rows, 3);
+        assert_eq!(datagen.columns[0](&mut draw), Value::Int(7));
+        assert_eq!(datagen.columns[1](&mut draw).as_str().len(), 4);
+    }
+}

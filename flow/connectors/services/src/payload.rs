@@ -37,3 +37,27 @@ impl PayloadType {
         Ok(record)
     }
 }
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn a_payload_is_embedded_as_bytes_or_as_exact_json() {
+        let wrap = |kind: PayloadType, payload| kind.wrap(&[("t", "a".into())], "p", payload);
+        assert_eq!(
+            wrap(PayloadType::Binary, b"hi").unwrap(),
+            br#"{"t":"a","p":[104,105]}"#
+        );
+        assert_eq!(
+            wrap(PayloadType::Json, b"[ 1.10 ]").unwrap(),
+            br#"{"t":"a","p":[1.10]}"#
+        );
+        assert_eq!(
+            wrap(PayloadType::Json, b"").unwrap(),
+            br#"{"t":"a","p":null}"#
+        );
+        assert!(wrap(PayloadType::Json, b"hi").is_err());
+    }
+}

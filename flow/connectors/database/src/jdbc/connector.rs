@@ -82,3 +82,44 @@ impl TableConnector for JdbcConnector {
             .all(|key| source.options.get(key) == sink.options.get(key))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use flow_connector_api::table::declare;
+    use flow_model::DataType;
+
+    use super::*;
+
+    fn table(more: &[(&str, &str)]) -> Table {
+        let columns = [("id", DataType::Int), ("name", DataType::String)];
+        let options = [
+            ("connector", "jdbc"),
+            ("url", "jdbc:postgresql://db/shop"),
+            ("table-name", "orders"),
+        ];
+        declare(&columns, &[&options, more].concat())
+    }
+
+    #[test]
+    fn a_primary_key_makes_a_sink_take_upserts() {
+        let mut table = table(&[]);
+        assert_eq!(JdbcConnector.check_sink(&table), Ok(Changelog::Append));
+        table.primary_key = vec![0];
+        table.columns[0].nullable = false;
+        assert_eq!(JdbcConnector.check_sink(&table), Ok(Changelog::Upsert));
+    }
+
+    #[test]
+    fn wrong_options_are_refused_with_their_cause() {
+        for (key, value, cause) in [
+            ("url", "jdbc:oracle://db", "not supported"),
+            ("lookup.cache", "FULL", "NONE or PARTIAL"),
+            ("scan.partition.column", "id", "scan.partition.num"),
+        ] {
+            let error = JdbcConnector
+                .check_source(&table(&[(key, value)]))
+                .unwrap_err();
+            assert!(error.contains(cause), "{key}: {error}");
+        }
+    }
+}

@@ -75,3 +75,26 @@ pub(super) fn read(text: &str, data_type: &DataType) -> Option<Value> {
         _ => Value::Int(number::parse_int(text, data_type)?),
     })
 }
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn values_have_the_text_of_postgres() {
+        for (value, data_type, text) in [
+            (Value::Int(-1), DataType::Date, "1969-12-31"),
+            (Value::Decimal(-5), DataType::Decimal(6, 2), "-0.05"),
+            (Value::Bytes([0, 255].into()), DataType::Bytes, r"\x00ff"),
+            (
+                Value::millis(1500),
+                DataType::Timestamp(3),
+                "1970-01-01 00:00:01.500",
+            ),
+        ] {
+            assert_eq!(write(&value, &data_type).as_deref(), Some(text));
+            assert_eq!(read(text, &data_type), Some(value));
+        }
+    }
+}

@@ -85,3 +85,43 @@ impl TableConnector for FilesystemConnector {
             }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use flow_connector_api::table::declare;
+
+    use super::*;
+
+    fn table(more: &[(&str, &str)]) -> Table {
+        let columns = [("id", DataType::Int), ("name", DataType::String)];
+        let options = [
+            ("connector", "filesystem"),
+            ("path", "/data"),
+            ("format", "csv"),
+        ];
+        declare(&columns, &[&options, more].concat())
+    }
+
+    #[test]
+    fn wrong_options_are_refused_with_their_cause() {
+        for (key, value, cause) in [
+            ("path", "hdfs://a/b", "not hdfs://"),
+            ("format", "protobuf", "end of a record"),
+            ("sink.rolling-policy.file-size", "big", "not a size"),
+        ] {
+            let error = FilesystemConnector
+                .check_sink(&table(&[(key, value)]))
+                .unwrap_err();
+            assert!(error.contains(cause), "{key}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_bounded_read_misses_what_is_written_below_its_path() {
+        let sink = table(&[("path", "/data/day=1")]);
+        let misses = |more| FilesystemConnector.misses_writes(&table(more), &sink);
+        assert!(misses(&[]));
+        assert!(!misses(&[("path", "/database")]));
+        assert!(!misses(&[("source.monitor-interval", "1 s")]));
+    }
+}

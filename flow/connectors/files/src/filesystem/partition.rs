@@ -127,3 +127,27 @@ fn escape(text: &str, out: &mut String) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use flow_connector_api::table::declare;
+
+    use super::*;
+
+    #[test]
+    fn values_return_from_their_directories() {
+        let mut table = declare(&[("day", DataType::Date), ("city", DataType::String)], &[]);
+        table.partition_keys = vec![0, 1];
+        let partitioning = Partitioning::parse(&table).unwrap();
+        for (city, expected) in [
+            ("a/b".into(), "day=1970-01-02/city=a%2Fb/"),
+            (Value::Null, "day=1970-01-02/city=__DEFAULT_PARTITION__/"),
+        ] {
+            let (row, mut directory) = (Row::insert(vec![Value::Int(1), city]), String::new());
+            partitioning.write_directory(&row, &mut directory);
+            assert_eq!(directory, expected);
+            let read = partitioning.values(&Path::new(expected).join("part-0"));
+            assert_eq!(read, Ok(row.values.into_iter().enumerate().collect()));
+        }
+    }
+}

@@ -118,3 +118,47 @@ fn streams_without_start(plan: &Plan) -> impl Iterator<Item = &Table> {
             && !options.iter().any(|(key, _)| key.starts_with("start"))
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use flow_connector_api::table::declare;
+    use flow_model::DataType;
+
+    use super::*;
+
+    fn table(more: &[(&str, &str)]) -> Table {
+        let columns = [("id", DataType::Int), ("name", DataType::String)];
+        let options = [
+            ("connector", "iceberg"),
+            ("catalog-name", "lake"),
+            ("catalog-type", "hadoop"),
+            ("warehouse", "/lake"),
+            ("catalog-database", "shop"),
+            ("catalog-table", "orders"),
+        ];
+        declare(&columns, &[&options, more].concat())
+    }
+
+    #[test]
+    fn a_primary_key_makes_a_sink_take_upserts() {
+        let mut table = table(&[]);
+        assert_eq!(IcebergConnector.check_sink(&table), Ok(Changelog::Append));
+        table.primary_key = vec![0];
+        table.columns[0].nullable = false;
+        assert_eq!(IcebergConnector.check_sink(&table), Ok(Changelog::Upsert));
+    }
+
+    #[test]
+    fn wrong_options_are_refused_with_their_cause() {
+        for (key, value, cause) in [
+            ("upsert-enabled", "true", "PRIMARY KEY"),
+            ("write-format", "orc", "parquet"),
+            ("branch", "audit", "main"),
+        ] {
+            let error = IcebergConnector
+                .check_sink(&table(&[(key, value)]))
+                .unwrap_err();
+            assert!(error.contains(cause), "{key}: {error}");
+        }
+    }
+}

@@ -74,3 +74,55 @@ impl TableConnector for KafkaConnector {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use flow_connector_api::table::declare;
+
+    use super::*;
+
+    fn table(more: &[(&str, &str)]) -> Table {
+        let columns = [("id", DataType::Int), ("name", DataType::String)];
+        let options = [
+            ("connector", "kafka"),
+            ("topic", "orders"),
+            ("format", "json"),
+            ("properties.bootstrap.servers", "a:9092"),
+        ];
+        declare(&columns, &[&options, more].concat())
+    }
+
+    #[test]
+    fn wrong_options_are_refused_with_their_cause() {
+        for (key, value, cause) in [
+            ("topic", "a;b", "a single"),
+            ("topic", "a b", "not a topic name"),
+            ("sink.semantic", "twice", "exactly-once"),
+            ("properties.partitioner.class", "X", "Java class"),
+        ] {
+            let error = KafkaConnector
+                .check_sink(&table(&[(key, value)]))
+                .unwrap_err();
+            assert!(error.contains(cause), "{key}: {error}");
+        }
+    }
+
+    #[test]
+    fn the_format_decides_the_kinds_of_change() {
+        for (format, changelog) in [
+            ("json", Changelog::Append),
+            ("debezium-json", Changelog::Retract),
+        ] {
+            let table = table(&[("format", format), ("properties.group.id", "g")]);
+            assert_eq!(KafkaConnector.check_source(&table), Ok(changelog));
+        }
+    }
+
+    #[test]
+    fn only_the_cluster_of_the_state_is_written_exactly_once() {
+        let home = crate::table::cluster_config(&table(&[]).options).unwrap();
+        let guarantee = |more| KafkaConnector.guarantee(&table(more), &home).unwrap();
+        assert_eq!(guarantee(&[]), "exactly once");
+        assert!(guarantee(&[("properties.bootstrap.servers", "b:9092")]).starts_with("at least"));
+    }
+}

@@ -73,3 +73,54 @@ impl TableFormat {
         Ok(rows)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use flow_connector_api::table::declare;
+    use flow_model::{DataType, Kind, Value};
+    use thalweg_client::TopicPartition;
+    use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord};
+    use thalweg_model::{LeaderEpoch, Offset};
+
+    use super::*;
+
+    #[test]
+    fn keys_and_values_become_rows_and_tombstones_deletions() {
+        let columns = [("id", DataType::String), ("n", DataType::Int)];
+        let mut table = declare(
+            &columns,
+            &[
+                ("connector", "upsert-kafka"),
+                ("key.format", "raw"),
+                ("value.format", "json"),
+                ("value.fields-include", "EXCEPT_KEY"),
+            ],
+        );
+        table.primary_key = vec![0];
+        let mut writer = BatchBuilder::new(BatchOptions::default());
+        for value in [Some(&br#"{"n":7}"#[..]), None] {
+            writer.push(&NewRecord {
+                timestamp: thalweg_model::Timestamp(0),
+                key: Some(b"a"),
+                value,
+                headers: &[],
+            });
+        }
+        let batch = writer.finish().unwrap();
+        let fetched = Fetched {
+            partition: TopicPartition::new("t", 0),
+            batches: vec![batch.assign(Offset::new(0), LeaderEpoch::ZERO)],
+            offset: 0,
+            next_offset: 2,
+            end_offset: 2,
+        };
+
+        let format = TableFormat::parse(&table).unwrap();
+        let rows = format.decode(&fetched, &[Need::All, Need::All]).unwrap();
+        assert_eq!(rows.len(), 2);
+        assert!(rows[0].kind.adds());
+        assert_eq!(rows[0].values, ["a".into(), Value::Int(7)]);
+        assert_eq!(rows[1].kind, Kind::Delete);
+        assert_eq!(rows[1].values, ["a".into(), Value::Null]);
+    }
+}

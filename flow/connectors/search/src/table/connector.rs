@@ -64,3 +64,44 @@ impl TableConnector for SearchConnector {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use flow_connector_api::table::declare;
+    use flow_model::DataType;
+
+    use super::*;
+
+    fn table(more: &[(&str, &str)]) -> Table {
+        let columns = [("id", DataType::Int), ("name", DataType::String)];
+        let options = [
+            ("connector", "opensearch"),
+            ("hosts", "http://search:9200"),
+            ("index", "orders"),
+        ];
+        declare(&columns, &[&options, more].concat())
+    }
+
+    #[test]
+    fn a_primary_key_makes_a_sink_take_upserts() {
+        let mut table = table(&[]);
+        assert_eq!(SearchConnector.check_sink(&table), Ok(Changelog::Append));
+        table.primary_key = vec![0];
+        table.columns[0].nullable = false;
+        assert_eq!(SearchConnector.check_sink(&table), Ok(Changelog::Upsert));
+    }
+
+    #[test]
+    fn wrong_options_are_refused_with_their_cause() {
+        for (key, value, cause) in [
+            ("username", "ann", "needs 'password'"),
+            ("index", "a-{day}", "no column `day`"),
+            ("sink.delivery-guarantee", "exactly-once", "PRIMARY KEY"),
+        ] {
+            let error = SearchConnector
+                .check_sink(&table(&[(key, value)]))
+                .unwrap_err();
+            assert!(error.contains(cause), "{key}: {error}");
+        }
+    }
+}

@@ -190,3 +190,27 @@ fn date_pattern(text: &str, data_type: &DataType) -> Result<DatePattern, String>
     };
     DatePattern::new(if text.is_empty() { default } else { text })
 }
+
+#[cfg(test)]
+mod tests {
+    use flow_connector_api::table::declare;
+
+    use super::*;
+
+    #[test]
+    fn a_row_names_its_index_and_its_document() {
+        let columns = [("id", DataType::Int), ("day", DataType::Date)];
+        let mut table = declare(&columns, &[("index", "sales-{day|yyyy.MM}")]);
+        table.primary_key = vec![0, 1];
+        let (row, mut index, mut id) = ([Value::Int(7), Value::Int(31)], Vec::new(), Vec::new());
+        IndexName::parse(&table)
+            .unwrap()
+            .write(&mut index, &row, Zone::UTC);
+        DocumentId::parse(&table)
+            .unwrap()
+            .unwrap()
+            .write(&mut id, &row);
+        assert_eq!(index, b"sales-1970.02");
+        assert_eq!(id, b"7_1970-02-01");
+    }
+}

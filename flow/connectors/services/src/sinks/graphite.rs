@@ -105,3 +105,28 @@ impl Writer for Carbon<'_> {
         written.map_err(Error::unavailable(&self.name))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_address_and_the_path_are_checked() {
+        let check = |addr, path| {
+            let section = json!({ "addr": addr, "metric-path": path });
+            Graphite::deserialize(section).unwrap().check()
+        };
+        assert_eq!(check("carbon:2003", "a.b"), Ok(()));
+        assert!(check("carbon", "a.b").unwrap_err().contains("host:port"));
+        assert!(check("carbon:2003", "a b").unwrap_err().contains("spaces"));
+    }
+
+    #[test]
+    fn only_finite_numbers_are_values() {
+        assert_eq!(number(&Record::new(" 1.5 ")), Ok(Some(1.5)));
+        assert_eq!(number(&Record::default()), Ok(None));
+        assert!(number(&Record::new("NaN")).is_err());
+    }
+}
