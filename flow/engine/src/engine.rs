@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use flow_expr::Context;
-use flow_model::{Kind, Row};
+use flow_model::{Changelog, Kind, Row};
 use flow_plan::{Keyed, Node, Operator, Plan, Ties, UnknownRows};
 
 use crate::event::{Body, Event, Failure};
@@ -118,6 +118,13 @@ fn count_rows(events: &[Event]) -> u64 {
         .iter()
         .filter(|event| matches!(event.body, Body::Row(_)))
         .count() as u64
+}
+
+fn watermarks(events: &[Event]) -> impl Iterator<Item = i64> {
+    events.iter().filter_map(|event| match event.body {
+        Body::Watermark(time) => Some(time),
+        Body::Row(_) => None,
+    })
 }
 
 impl Engine {
@@ -616,6 +623,10 @@ impl Engine {
             }
             origin = index + 1;
         }
+        assert!(
+            stage.watermark >= source.current,
+            "the watermark of a source never goes back"
+        );
         source.current = stage.watermark;
         Ok(())
     }
@@ -637,6 +648,14 @@ impl Engine {
                 let mut origins = self.shared_tables.shares(index).then(Vec::new);
                 sink::write(sink, node.updates, events, output, origins.as_mut())?;
                 stage.rows_out += (output.len() - queued) as u64;
+                assert!(stage.rows_out <= stage.rows_in, "a sink adds no rows");
+                debug_assert!(
+                    sink.changelog != Changelog::Upsert
+                        || output[queued..]
+                            .iter()
+                            .all(|row| row.kind != Kind::UpdateBefore),
+                    "an upsert sink never gets the old row of an update"
+                );
                 if let Some(origins) = origins {
                     self.shared_tables
                         .hold(index, origins.into_iter().zip(output.drain(queued..)));
@@ -670,6 +689,10 @@ impl Engine {
                 };
                 stage.rows_out += count_rows(&stage.output);
             }
+            debug_assert!(
+                watermarks(&stage.output).all(|time| time <= stage.watermark),
+                "an operator's output watermark is at most that of its input"
+            );
             // Rows that are still to come must hold back the watermark of a later union or join.
             let has_rows = stage
                 .output

@@ -327,6 +327,11 @@ impl KeyedOperator {
             }
             events.extend(watermark.map(|time| Event::new(*origin, Body::Watermark(time))));
         }
+        assert!(runs.next().is_none(), "each run belongs to a step");
+        assert!(
+            outputs.iter().all(|rows| rows.len() == 0),
+            "each emitted row belongs to a run"
+        );
         events
     }
 
@@ -374,6 +379,14 @@ impl KeyedOperator {
             [&mut scope.event_timers, &mut scope.clock_timers, expiries]
                 .into_iter()
                 .for_each(|timers| timers.drain(changes));
+            assert!(
+                scope.output.is_empty(),
+                "an epoch has the rows of all its state changes"
+            );
+            assert_eq!(
+                scope.held.bytes, 0,
+                "folded updates are settled before an epoch ends"
+            );
             scope.sorted.drain(changes);
             scope.index.drain(changes);
             growth +=

@@ -63,7 +63,11 @@ impl KeyedOperator {
 
             let shard = &mut self.shards[index];
             let (cached, emitted) = (shard.scope.cache_bytes(), output.len());
-            let (_, key) = shard.scope.event_timers.pop_peeked();
+            let (fired, key) = shard.scope.event_timers.pop_peeked();
+            assert!(
+                fired <= shard.scope.context.watermark,
+                "a timer fires only when the watermark has reached it"
+            );
             key[..].clone_into(&mut shard.scope.key);
             self.shared.logic.on_timer(&mut shard.scope, time)?;
             shard.take_output(origin, output);

@@ -43,6 +43,10 @@ impl GroupBy {
         }
         self.accumulators
             .apply(scope, values, &row.values, row.kind.weight())?;
+        assert!(
+            values[0].as_int() >= 0,
+            "a group never has more retractions than rows"
+        );
         let exists = values[0].as_int() > 0;
         if self.window.is_none() {
             let middle = values.len();
@@ -95,6 +99,7 @@ impl GroupBy {
         }
         self.accumulators
             .apply(scope, &mut values, &row.values, row.kind.weight())?;
+        assert!(values[0].as_int() > 0, "only a group with rows is held");
         scope.held.put(place, values);
         Ok(true)
     }
