@@ -5,6 +5,8 @@
 
 mod column_type;
 pub mod debezium;
+#[doc(hidden)]
+pub mod envelope;
 mod value;
 
 pub use column_type::Type;

@@ -1,5 +1,6 @@
 //! The `debezium-json` format: a change as `before`, `after` and `op`.
 
+use flow_cdc::envelope::Operation;
 use flow_model::{DataType, Field, Kind, Need, Options, Row, Value};
 
 use crate::{Decode, Encode, RecordError, Remark, json};
@@ -202,14 +203,12 @@ pub(crate) fn push_change(
     metadata: &[Value],
     rows: &mut Vec<Row>,
 ) -> Result<(), RecordError> {
-    let kinds: &[Kind] = match op {
-        "c" | "r" => &[Kind::Insert],
-        "u" => &[Kind::UpdateBefore, Kind::UpdateAfter],
-        "d" => &[Kind::Delete],
-        other => {
-            return Err(
-                RecordError::new(format!("{other:?} is none of c, r, u and d")).within("op"),
-            );
+    let kinds: &[Kind] = match Operation::parse(op) {
+        Some(Operation::Create) => &[Kind::Insert],
+        Some(Operation::Update) => &[Kind::UpdateBefore, Kind::UpdateAfter],
+        Some(Operation::Delete) => &[Kind::Delete],
+        Some(Operation::Truncate) | None => {
+            return Err(RecordError::new(format!("{op:?} is none of c, r, u and d")).within("op"));
         }
     };
     for &kind in kinds {

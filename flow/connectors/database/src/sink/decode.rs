@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::rc::Rc;
 
+use flow_cdc::envelope::Source;
 use flow_connector_api::{Error, Record, Result};
 use flow_transforms::json::{Members, Str};
 use serde::Deserialize;
@@ -10,7 +11,7 @@ use serde_json::value::RawValue;
 
 use super::destination::Destination;
 use super::draft::{Draft, boolean, utf8};
-use super::envelope::{Envelope, EnvelopeReader, Hints, Origin};
+use super::envelope::{Envelope, EnvelopeReader, Hints};
 use super::{Database, Dialect, OFFSETS_TABLE};
 use crate::change::{Action, Change, Children, Shape};
 
@@ -31,7 +32,7 @@ struct Message<'a> {
     #[serde(borrow)]
     after: Option<Members<'a>>,
     #[serde(borrow)]
-    source: Option<Origin<'a>>,
+    source: Option<Source<'a>>,
     #[serde(default)]
     has_other_tables: bool,
     #[serde(default)]
@@ -152,8 +153,14 @@ impl<'a> Decoder<'a> {
                 schema,
                 ..
             } => {
+                let Some(source_table) = origin.table.clone() else {
+                    return Err(Error::Rejected(format!(
+                        "{EXPECTED}: missing field `table`"
+                    )));
+                };
                 let envelope = Envelope {
                     op,
+                    source_table,
                     origin,
                     after,
                     schema,

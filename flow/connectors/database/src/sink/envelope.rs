@@ -6,55 +6,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use flow_cdc::debezium::{self, DecimalMode, Modes, Schema};
+use flow_cdc::envelope::Operation::{self, Create, Delete, Truncate, Update};
+use flow_cdc::envelope::{NEW_KEY, OLD_KEY, Source, unwrap_payload};
 use flow_cdc::{Type, Value};
 use flow_connector_api::Record;
-use flow_transforms::json::{self, Members, Str};
-use serde::Deserialize;
-use serde::de::IgnoredAny;
+use flow_transforms::json::{self, Members};
 use serde_json::value::RawValue;
 
 use super::Dialect;
 use super::destination::{Column, find};
 use super::draft::{Draft, boolean, utf8};
 use crate::change::{Action, Cell, quote};
-use crate::sources::postgres::{NEW_KEY, OLD_KEY};
 
 /// The schemas of the latest records are not parsed again.
 const SCHEMAS_MAX: usize = 8;
 /// What a double keeps of any decimal.
 const DOUBLE_DIGITS: usize = 15;
 
-/// The member `source`.
-#[derive(Deserialize)]
-pub(super) struct Origin<'a> {
-    #[serde(borrow)]
-    schema: Option<Str<'a>>,
-    #[serde(borrow)]
-    table: Str<'a>,
-    #[serde(borrow)]
-    connector: Option<Str<'a>>,
-    lsn: Option<IgnoredAny>,
-    version: Option<IgnoredAny>,
-    /// Set by `mysql-source`, which writes values as `postgres-source` does.
-    #[serde(default)]
-    has_plain_values: bool,
-    /// Whether tables inherit from it in the source, and so have records of their own.
-    #[serde(default)]
-    pub(super) has_children: bool,
-}
-
-impl Origin<'_> {
-    /// Debezium always states its version, which `postgres-source` never has.
-    fn is_postgres_source(&self) -> bool {
-        let connector = self.connector.as_ref().map(|name| &*name.0);
-        connector == Some("postgresql") && self.lsn.is_some() && self.version.is_none()
-    }
-}
-
 /// A change event whose values are not converted yet.
 pub(super) struct Envelope<'a> {
     pub(super) op: Cow<'a, str>,
-    pub(super) origin: Origin<'a>,
+    pub(super) origin: Source<'a>,
+    /// The name of the table in `origin`, which the sink requires.
+    pub(super) source_table: Cow<'a, str>,
     pub(super) after: Option<Members<'a>>,
     /// The schema that it was wrapped with.
     pub(super) schema: Option<&'a RawValue>,
@@ -69,11 +43,11 @@ pub(super) struct Envelope<'a> {
 impl Envelope<'_> {
     /// The name in SQL of the table that it is from.
     pub(super) fn table(&self, dialect: Dialect) -> String {
-        let Origin { schema, table, .. } = &self.origin;
+        let (schema, table) = (&self.origin.schema, &self.source_table);
         match schema.as_ref().filter(|_| dialect == Dialect::Postgres) {
-            Some(schema) => format!("{}.{}", quote(&schema.0), quote(&table.0)),
-            None if dialect == Dialect::MySql => crate::mysql::quote(&table.0),
-            None => quote(&table.0),
+            Some(schema) => format!("{}.{}", quote(schema), quote(table)),
+            None if dialect == Dialect::MySql => crate::mysql::quote(table),
+            None => quote(table),
         }
     }
 
@@ -86,16 +60,7 @@ impl Envelope<'_> {
 /// The columns of a record's key, which can have a wrapper too.
 fn key_members(bytes: &[u8]) -> Result<Members<'_>, String> {
     let members: Members<'_> = json::parse(utf8(bytes)?)?;
-    match (
-        members.0.len(),
-        members.get("schema"),
-        members.get("payload"),
-    ) {
-        (2, Some(schema), Some(payload)) if schema.get().starts_with(['{', 'n']) => {
-            Ok(json::parse::<Option<_>>(payload.get())?.unwrap_or_default())
-        }
-        _ => Ok(members),
-    }
+    Ok(unwrap_payload(&members.0)?.unwrap_or(members))
 }
 
 /// What a connector file says about Debezium's records that lack their schema.
@@ -155,23 +120,24 @@ impl<'a> EnvelopeReader<'a> {
 
         let table = Cow::Owned(table.to_owned());
         let op = &*envelope.op;
-        let (action, row) = match (op, &envelope.after) {
-            ("t", _) if !envelope.is_ordered => {
+        let operation = Operation::parse(op);
+        let (action, row) = match (operation, &envelope.after) {
+            (Some(Truncate), _) if !envelope.is_ordered => {
                 return Err("a TRUNCATE needs a topic with one partition, as it could otherwise delete later rows".into());
             }
-            ("t", _) if envelope.shares_table => {
+            (Some(Truncate), _) if envelope.shares_table => {
                 return Err(format!(
                     "a TRUNCATE of {} would also delete the rows of the topic's other tables, as `table` is set",
-                    envelope.origin.table.0
+                    envelope.source_table
                 ));
             }
-            ("t", _) => return Ok(Draft::new(Action::Delete, table, 0)),
-            ("c" | "r", Some(row)) if key.0.is_empty() => (Action::Insert, row),
-            ("u" | "d", _) if key.0.is_empty() => {
+            (Some(Truncate), _) => return Ok(Draft::new(Action::Delete, table, 0)),
+            (Some(Create), Some(row)) if key.0.is_empty() => (Action::Insert, row),
+            (Some(Update | Delete), _) if key.0.is_empty() => {
                 return Err("an update or delete needs the row's key as the record's key".into());
             }
-            ("c" | "r" | "u", Some(row)) => (Action::Upsert, row),
-            ("d", _) => (Action::Delete, &key),
+            (Some(Create | Update), Some(row)) => (Action::Upsert, row),
+            (Some(Delete), _) => (Action::Delete, &key),
             _ => {
                 return Err(format!(
                     "the envelope has no `after`, or the unknown op {op:?}"
@@ -182,14 +148,13 @@ impl<'a> EnvelopeReader<'a> {
         let schema = envelope.schema.map(|json| self.schema(json)).transpose()?;
         let row_schema = schema.as_ref().and_then(|schema| schema.field("after"));
         let mut cell = |name: &str, json: &'r RawValue, column: Option<&Column>| {
-            let value =
-                match envelope.origin.is_postgres_source() || envelope.origin.has_plain_values {
-                    true => debezium::read_plain(json),
-                    false => {
-                        let schema = row_schema.and_then(|row| row.field(name));
-                        self.debezium_value(&envelope.origin.table.0, name, json, schema, column)
-                    }
-                };
+            let value = match envelope.origin.has_plain_values() {
+                true => debezium::read_plain(json),
+                false => {
+                    let schema = row_schema.and_then(|row| row.field(name));
+                    self.debezium_value(&envelope.source_table, name, json, schema, column)
+                }
+            };
             let cell = value.and_then(|value| self.cell(value, column));
             cell.map_err(|cause| format!("column {name:?}: {cause}"))
         };
@@ -203,7 +168,7 @@ impl<'a> EnvelopeReader<'a> {
             if !debezium::is_unavailable(json) {
                 draft.values.push(cell(name, json, column)?);
                 draft.columns.push(name.clone());
-            } else if op == "u" || header(OLD_KEY).is_some() {
+            } else if operation == Some(Update) || header(OLD_KEY).is_some() {
                 draft.action = if envelope.is_of_unread_table {
                     Action::UpdateIfPresent
                 } else {

@@ -1,11 +1,12 @@
 //! Debezium's envelopes, in JSON or Avro, as the changes of one table.
 
 use flow_cdc::debezium;
+use flow_cdc::envelope::Operation::{self, Create, Delete, Truncate, Update};
+use flow_cdc::envelope::{NEW_KEY, Source};
 use flow_connector_api::table_sink::TableSink;
 use flow_connector_api::{Context, Error, Record, Result};
 use flow_transforms::json::{self, Members};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use super::Origin;
 use super::connect_schema::ConnectSchema;
@@ -17,8 +18,6 @@ use super::target::{Target, key_row};
 
 /// The table property that keeps the rows of a topic's other tables out.
 const SOURCE_TABLE: &str = "thalweg.source-table";
-/// A deletion has this header if it is half of a change of key.
-const NEW_KEY: &[u8] = b"__debezium.newkey";
 const LACKS_VALUES: &str = "an update lacks large values that they may have changed; set REPLICA \
                             IDENTITY FULL on the source table";
 
@@ -31,33 +30,6 @@ struct Envelope<'a> {
     new_key: Option<Input<'a>>,
     before: Option<Input<'a>>,
     after: Option<Input<'a>>,
-}
-
-/// The member `source`.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Source {
-    db: Option<String>,
-    schema: Option<String>,
-    table: Option<String>,
-    lsn: Option<IgnoredAny>,
-    version: Option<IgnoredAny>,
-    has_plain_values: bool,
-}
-
-impl Source {
-    fn table(&self) -> String {
-        let parts = [
-            self.schema.as_deref().or(self.db.as_deref()),
-            self.table.as_deref(),
-        ];
-        Vec::from_iter(parts.into_iter().flatten()).join(".")
-    }
-
-    /// `postgres-source` and `mysql-source` write values as text. Debezium states its version.
-    fn is_plain(&self) -> bool {
-        self.has_plain_values || (self.lsn.is_some() && self.version.is_none())
-    }
 }
 
 /// Reads the change events of a topic, and caches their latest schema.
@@ -112,8 +84,8 @@ impl<'a> EnvelopeReader<'a> {
             .map(|it| it.get())
             .filter(|it| *it != "null");
         let members = unwrapped(outer).or_else(rejected)?;
-        let source: Source = member(&members, "source")?.unwrap_or_default();
-        let table = source.table();
+        let source: Source<'_> = member(&members, "source")?.unwrap_or_default();
+        let table = source.qualified_table();
         if members.0.is_empty() || !self.wants(&table) {
             return Ok(false);
         }
@@ -125,7 +97,7 @@ impl<'a> EnvelopeReader<'a> {
                 .or_else(rejected)?;
         }
         let schema = self.schema.as_ref();
-        let encoding = match source.is_plain() {
+        let encoding = match source.has_plain_values() {
             true => Encoding::Plain,
             false => Encoding::Debezium(
                 self.section.modes(),
@@ -145,7 +117,10 @@ impl<'a> EnvelopeReader<'a> {
         let key = key
             .filter(|it| it.is_ok() || self.section.key.is_empty())
             .transpose();
-        let header = record.headers.iter().find(|(name, _)| name == NEW_KEY);
+        let header = record
+            .headers
+            .iter()
+            .find(|(name, _)| name == NEW_KEY.as_bytes());
         let new_key = header.and_then(|(_, it)| unwrapped(parse_json(it.as_ref()?).ok()?).ok());
         let envelope = Envelope {
             op: member(&members, "op")?.unwrap_or_default(),
@@ -181,17 +156,11 @@ impl<'a> EnvelopeReader<'a> {
             return self.stage_tombstone(target, key, origin);
         };
         let members = TypedRow::of(&value);
-        let [db, schema, table] = ["db", "schema", "table"].map(|name| {
+        let names = ["db", "schema", "table"].map(|name| {
             let value = members.inner("source")?.get(name);
-            (!value.is_null()).then(|| value.as_str().to_owned())
+            (!value.is_null()).then(|| value.as_str().to_owned().into())
         });
-        let table = Source {
-            db,
-            schema,
-            table,
-            ..Source::default()
-        }
-        .table();
+        let table = Source::named(names).qualified_table();
         if !self.wants(&table) {
             return Ok(false);
         }
@@ -272,22 +241,23 @@ impl<'a> EnvelopeReader<'a> {
         if origin.may_replace_unread && !self.is_table_key(envelope.key.as_ref()) {
             self.gaps.needs_all_changes(origin, OTHER_KEY)?;
         }
-        match (envelope.op, envelope.after.take()) {
-            ("t", _) if !origin.is_only_partition => rejected(
+        let op = envelope.op;
+        match (Operation::parse(op), envelope.after.take()) {
+            (Some(Truncate), _) if !origin.is_only_partition => rejected(
                 "a TRUNCATE needs a topic with one partition, as it could otherwise delete later rows",
             ),
-            ("t", _) => {
+            (Some(Truncate), _) => {
                 target
                     .writer
                     .iter_mut()
                     .for_each(|writer| writer.truncate());
                 Ok(())
             }
-            ("d", _) => {
+            (Some(Delete), _) => {
                 self.check_key(target, envelope.key.as_ref())?;
                 delete(target, &envelope, origin).await
             }
-            ("c" | "r" | "u", Some(mut after)) => {
+            (Some(Create | Update), Some(mut after)) => {
                 self.check_key(target, envelope.key.as_ref())?;
                 let unchanged = after.take_unchanged();
                 if !unchanged.is_empty() {
@@ -296,7 +266,7 @@ impl<'a> EnvelopeReader<'a> {
                 write(target, &envelope, &after, &unchanged, origin).await?;
                 self.check_table(target, &envelope.table)
             }
-            (op, _) => rejected(format!(
+            (Some(Create | Update) | None, _) => rejected(format!(
                 "the envelope has no `after`, or the unknown op {op:?}"
             )),
         }
@@ -356,7 +326,7 @@ async fn write(
 ) -> Result<()> {
     let row = target.row(after, origin.later).await?;
     let writer = target.created();
-    if envelope.op != "u" && unchanged.is_empty() {
+    if Operation::parse(envelope.op) != Some(Update) && unchanged.is_empty() {
         return writer.put(row);
     }
 

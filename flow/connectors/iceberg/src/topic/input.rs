@@ -2,6 +2,7 @@
 
 use std::cell::OnceCell;
 
+use flow_cdc::envelope::unwrap_payload;
 use flow_cdc::{UNAVAILABLE_VALUE, debezium};
 use flow_model::{DataType, Field, Value};
 use flow_transforms::json::{self, Members};
@@ -46,16 +47,7 @@ pub(super) fn parse_json<'a, T: Deserialize<'a>>(record: &'a [u8]) -> Result<T, 
 
 /// The members of an object, or those of its `payload` if Kafka Connect has wrapped it.
 pub(super) fn unwrapped(members: Members<'_>) -> Result<Members<'_>, String> {
-    match (
-        members.0.len(),
-        members.get("schema"),
-        members.get("payload"),
-    ) {
-        (2, Some(schema), Some(payload)) if schema.get().starts_with(['{', 'n']) => {
-            Ok(json::parse::<Option<_>>(payload.get())?.unwrap_or_default())
-        }
-        _ => Ok(members),
-    }
+    Ok(unwrap_payload(&members.0)?.unwrap_or(members))
 }
 
 impl<'a> TypedRow<'a> {

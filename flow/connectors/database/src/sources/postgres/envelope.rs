@@ -3,6 +3,7 @@
 
 use std::io::Write;
 
+use flow_cdc::envelope::{NEW_KEY, OLD_KEY};
 use flow_cdc::{Type, UNAVAILABLE_VALUE, Value};
 use flow_connector_api::Record;
 use serde::Deserialize;
@@ -13,11 +14,6 @@ use super::pgoutput::Datum;
 use super::session::Session;
 use crate::capture::Names;
 use crate::change::join;
-
-/// Debezium's headers for the deletion and the creation that a change of key becomes. They are set
-/// only if the creation lacks a value.
-pub(crate) const NEW_KEY: &str = "__debezium.newkey";
-pub(crate) const OLD_KEY: &str = "__debezium.oldkey";
 
 /// A key can be large, and a message is cut.
 const KEY_BYTES_SHOWN: usize = 200;

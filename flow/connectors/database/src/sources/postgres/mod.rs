@@ -22,7 +22,6 @@ use serde::{Deserialize, Serialize};
 
 pub use chunked::PostgresCapture;
 pub(super) use envelope::describe;
-pub(crate) use envelope::{NEW_KEY, OLD_KEY};
 
 use crate::capture::Policy;
 use crate::postgres::Server;
