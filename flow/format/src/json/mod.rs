@@ -4,7 +4,8 @@
 mod compact;
 mod postgres_text;
 mod read;
-mod scan;
+#[doc(hidden)]
+pub mod scan;
 mod shortcut;
 mod strict;
 mod write;

@@ -2,13 +2,16 @@
 
 use std::borrow::Cow;
 
+use serde_json::value::RawValue;
+
 use super::write::write_label;
 use crate::simd::plain_length;
 
 /// The deepest nesting of arrays and objects, as in Flink.
 pub(super) const DEPTH_MAX: usize = 1_000;
 
-pub(super) struct Scanner<'a> {
+/// A cursor that reads the tokens of JSON text.
+pub struct Scanner<'a> {
     pub(super) text: &'a str,
     pub(super) at: usize,
     /// Whether a string may have control characters that are not escaped, as it may in Flink.
@@ -17,14 +20,15 @@ pub(super) struct Scanner<'a> {
 
 /// `"name":`, prepared so that a short one is recognized with one comparison.
 #[derive(Debug)]
-pub(super) struct Label {
+pub struct Label {
     text: Vec<u8>,
     head: u128,
     mask: u128,
 }
 
 impl Label {
-    pub(super) fn of(name: &str) -> Self {
+    /// Prepares the label of a member.
+    pub fn of(name: &str) -> Self {
         Self::between("", name, "")
     }
 
@@ -118,6 +122,48 @@ pub(super) fn plain_string(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 impl<'a> Scanner<'a> {
+    /// Starts at the beginning of text that must be standard JSON.
+    #[inline]
+    pub fn strict(text: &'a str) -> Self {
+        Self {
+            text,
+            at: 0,
+            allows_controls: false,
+        }
+    }
+
+    /// Reads a bare value, or the content of a string without escapes. At anything else, the cursor
+    /// stays where it is.
+    #[inline(always)]
+    pub fn plain_scalar(&mut self) -> Option<&'a str> {
+        let start = self.at;
+        if self.skip_plain_string() {
+            return self.text.get(start + 1..self.at - 1);
+        }
+        let value = self.bare();
+        if value.is_none() {
+            self.at = start;
+        }
+        value
+    }
+
+    /// Reads a member's name and its colon, unless the name has escapes.
+    pub fn plain_name(&mut self) -> Option<&'a str> {
+        match self.name()? {
+            Cow::Borrowed(name) => Some(name),
+            Cow::Owned(_) => None,
+        }
+    }
+
+    /// Leaves the next value to `serde_json`, and returns its text.
+    pub fn raw_value(&mut self) -> Option<&'a RawValue> {
+        self.peek()?;
+        let parser = serde_json::Deserializer::from_str(&self.text[self.at..]);
+        let value: &RawValue = parser.into_iter().next()?.ok()?;
+        self.at += value.get().len();
+        Some(value)
+    }
+
     /// Moves the cursor to where `rest`, the end of the text, starts.
     #[inline]
     pub(super) fn move_to(&mut self, rest: &[u8]) {
@@ -131,7 +177,7 @@ impl<'a> Scanner<'a> {
 
     /// The next byte after white space.
     #[inline]
-    pub(super) fn peek(&mut self) -> Option<u8> {
+    pub fn peek(&mut self) -> Option<u8> {
         loop {
             match *self.text.as_bytes().get(self.at)? {
                 b' ' | b'\t' | b'\r' | b'\n' => self.at += 1,
@@ -145,8 +191,9 @@ impl<'a> Scanner<'a> {
         (self.peek()? == byte).then(|| self.at += 1)
     }
 
+    /// Moves past these bytes, if they come next.
     #[inline(always)]
-    pub(super) fn literal(&mut self, bytes: &[u8]) -> Option<()> {
+    pub fn literal(&mut self, bytes: &[u8]) -> Option<()> {
         self.rest()
             .starts_with(bytes)
             .then(|| self.at += bytes.len())
@@ -154,7 +201,7 @@ impl<'a> Scanner<'a> {
 
     /// Calls `item` at each member of the array or object that starts at the cursor.
     #[inline]
-    pub(super) fn members(
+    pub fn members(
         &mut self,
         close: u8,
         mut item: impl FnMut(&mut Self) -> Option<()>,
@@ -240,8 +287,9 @@ impl<'a> Scanner<'a> {
         (count > 0).then(|| self.at += count)
     }
 
+    /// Moves past this label, if it comes next.
     #[inline(always)]
-    pub(super) fn label(&mut self, label: &Label) -> Option<()> {
+    pub fn label(&mut self, label: &Label) -> Option<()> {
         label.strip(self.rest()).map(|rest| self.move_to(rest))
     }
 

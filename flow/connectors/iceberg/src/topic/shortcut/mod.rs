@@ -3,7 +3,6 @@
 //! It yields the row that [`super::json`] would, or nothing. That reader then takes the record, and
 //! adds columns or says what is wrong.
 
-mod cursor;
 #[cfg(test)]
 mod tests;
 
@@ -11,6 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use flow_connector_api::Record;
+use flow_format::json::scan::{Label, Scanner};
 use flow_model::Value;
 use iceberg::spec::{NestedFieldRef, PrimitiveType, SchemaRef, Type};
 
@@ -20,7 +20,6 @@ use super::target::ORIGIN;
 use super::{inference, origin, scalar};
 use crate::files::packed::{put_bytes, put_group, put_value};
 use crate::schema::{conform, conform_primitive};
-use cursor::{Cursor, Label};
 
 /// The fast path from JSON records to packed rows of one schema.
 #[derive(Default)]
@@ -69,7 +68,8 @@ impl Shortcut {
         if !matches!(&self.schema, Some(known) if Arc::ptr_eq(known, schema)) {
             self.prepare(schema);
         }
-        let mut json = Cursor::new(json_text(record.value.as_ref()?)?);
+        let mut json = Scanner::strict(json_text(record.value.as_ref()?)?);
+        json.peek().filter(|first| *first == b'{')?;
         let out = &mut self.packed;
         out.clear();
         let start = self.row.read(&mut json, out)?;
@@ -109,22 +109,23 @@ impl Object {
     }
 
     /// Appends the values in the order of the text, and returns where they start.
-    fn read(&mut self, json: &mut Cursor<'_>, out: &mut Vec<u8>) -> Option<usize> {
+    fn read(&mut self, json: &mut Scanner<'_>, out: &mut Vec<u8>) -> Option<usize> {
         put_group(out, self.members.len());
         self.places.fill(0..0);
         let (first, mut previous) = (out.len(), 0);
-        json.items(*b"{}", |json| {
+        json.members(b'}', |json| {
+            json.peek()?;
             let likely = self.successors[previous];
             let at = if let Some(member) = self.members.get(likely)
                 && json.label(&member.label).is_some()
             {
                 likely
             } else {
-                let name = json.name()?;
+                let name = json.plain_name()?;
                 let mut all = (previous..self.members.len()).chain(0..previous);
                 match all.find(|at| self.members[*at].field.name == name) {
                     Some(at) => at,
-                    None => return (!inference::has_type(json.any()?)).then_some(()),
+                    None => return (!inference::has_type(json.raw_value()?)).then_some(()),
                 }
             };
             self.successors[previous] = at;
@@ -169,19 +170,19 @@ impl Reader {
         };
         Self {
             field: Arc::clone(field),
-            label: Label::new(&field.name),
+            label: Label::of(&field.name),
             shape,
         }
     }
 
     #[inline(always)]
-    fn read(&mut self, json: &mut Cursor<'_>, out: &mut Vec<u8>) -> Option<()> {
+    fn read(&mut self, json: &mut Scanner<'_>, out: &mut Vec<u8>) -> Option<()> {
         match (&mut self.shape, json.peek()?) {
             (_, b'n') => {
-                json.literal("null")?;
+                json.literal(b"null")?;
                 self.put_null(out)
             }
-            (Shape::Primitive(column), _) => match (json.scalar(), &*column) {
+            (Shape::Primitive(column), _) => match (json.plain_scalar(), &*column) {
                 (Some(text), PrimitiveType::String) => {
                     put_bytes(out, text.as_bytes());
                     Some(())
@@ -201,9 +202,9 @@ impl Reader {
         }
     }
 
-    fn read_elements(&mut self, json: &mut Cursor<'_>, out: &mut Vec<u8>) -> Option<()> {
+    fn read_elements(&mut self, json: &mut Scanner<'_>, out: &mut Vec<u8>) -> Option<()> {
         let (start, mut count) = (out.len(), 0);
-        json.items(*b"[]", |json| {
+        json.members(b']', |json| {
             count += 1;
             self.read(json, out)
         })?;
@@ -215,8 +216,8 @@ impl Reader {
 
     /// Leaves one value to the general reader, such as a map or a string with escapes.
     #[inline(never)]
-    fn read_any(&self, json: &mut Cursor<'_>, out: &mut Vec<u8>) -> Option<()> {
-        let mut value = read_column(json.any()?, &self.field, Encoding::Plain).ok()?;
+    fn read_any(&self, json: &mut Scanner<'_>, out: &mut Vec<u8>) -> Option<()> {
+        let mut value = read_column(json.raw_value()?, &self.field, Encoding::Plain).ok()?;
         conform(&self.field, &mut value).ok()?;
         put_value(out, &value);
         Some(())
