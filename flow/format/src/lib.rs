@@ -4,6 +4,8 @@
 mod avro;
 mod avro_header;
 mod binlog_json;
+#[doc(hidden)]
+pub mod columnar;
 mod columns;
 mod confluent;
 mod csv;

@@ -6,12 +6,13 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use flow_format::columnar;
+use flow_format::columnar::packed::Item;
 use flow_transforms::json::{self, Members};
 use parquet::basic::{Compression, ConvertedType, Repetition, Type as Physical};
-use parquet::data_type::{BoolType, ByteArrayType, DataType, DoubleType, Int64Type};
 use parquet::file::metadata::ParquetMetaDataReader;
 use parquet::file::properties::WriterProperties;
-use parquet::file::writer::{SerializedColumnWriter, SerializedFileWriter};
+use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::Type;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -224,23 +225,15 @@ fn write_columns(out: &mut Vec<u8>, columns: &[Column<'_>], rows: usize) -> Resu
         let field = field.with_repetition(Repetition::OPTIONAL);
         field.with_converted_type(converted).build().map(Arc::new)
     });
-    let schema = Type::group_type_builder("record").with_fields(fields.collect::<Result<_, _>>()?);
+    let fields = fields.collect::<Result<Vec<_>, _>>()?;
+    let schema = Type::group_type_builder("record").with_fields(fields.clone());
     let properties = WriterProperties::builder().set_compression(Compression::SNAPPY);
     let mut file =
         SerializedFileWriter::new(out, schema.build()?.into(), properties.build().into())?;
     let mut group = file.next_row_group()?;
-    for column in columns {
-        let writer = group.next_column()?.ok_or("a column is missing")?;
-        match column.kind {
-            Kind::Boolean => column.write::<BoolType>(writer, rows, |v| Ok(v.get() == "true")),
-            Kind::Integer => column.write::<Int64Type>(writer, rows, |v| {
-                Ok(integer(v.get()).ok_or("not an integer")?)
-            }),
-            Kind::Double => column.write::<DoubleType>(writer, rows, |v| Ok(v.get().parse()?)),
-            Kind::Text => column.write::<ByteArrayType>(writer, rows, |value| {
-                Ok(json::scalar(value)?.as_deref().unwrap_or_default().into())
-            }),
-        }?;
+    // Rows can be sparse, so only one column is buffered at a time.
+    for (column, field) in columns.iter().zip(&fields) {
+        column.buffer(field, rows)?.write_to(&mut group)?;
     }
     group.close()?;
     file.close()?;
@@ -248,20 +241,26 @@ fn write_columns(out: &mut Vec<u8>, columns: &[Column<'_>], rows: usize) -> Resu
 }
 
 impl Column<'_> {
-    fn write<T: DataType>(
-        &self,
-        mut writer: SerializedColumnWriter<'_>,
-        rows: usize,
-        convert: fn(&RawValue) -> Result<T::T, Failure>,
-    ) -> Result<(), Failure> {
-        let (mut levels, mut values) = (vec![0; rows], Vec::new());
-        for (row, value) in &self.values {
-            levels[*row] = 1;
-            values.push(convert(value)?);
+    /// Converts the values, with NULL in each of the `rows` that has none.
+    fn buffer(&self, field: &Type, rows: usize) -> Result<columnar::Column, Failure> {
+        let (mut buffer, mut values) =
+            (columnar::Column::new(field), self.values.iter().peekable());
+        for row in 0..rows {
+            let Some((_, value)) = values.next_if(|(at, _)| *at == row) else {
+                buffer.push_optional(Item::Null);
+                continue;
+            };
+            let text;
+            buffer.push_optional(match self.kind {
+                Kind::Boolean => Item::Word((value.get() == "true").into()),
+                Kind::Integer => Item::Word(integer(value.get()).ok_or("not an integer")?),
+                Kind::Double => Item::Word(value.get().parse::<f64>()?.to_bits().cast_signed()),
+                Kind::Text => {
+                    text = json::scalar(value)?.unwrap_or_default();
+                    Item::Bytes(text.as_bytes())
+                }
+            });
         }
-        writer
-            .typed::<T>()
-            .write_batch(&values, Some(&levels), None)?;
-        Ok(writer.close()?)
+        Ok(buffer)
     }
 }

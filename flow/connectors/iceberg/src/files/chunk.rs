@@ -4,6 +4,7 @@
 //! compressing a small one. So it writes plain pages, and they are compressed here.
 
 use bytes::Bytes;
+use flow_format::columnar;
 use parquet::basic::Compression;
 use parquet::column::page::{CompressedPage, Page, PageWriteSpec, PageWriter};
 use parquet::column::writer::{ColumnCloseResult, get_column_writer};
@@ -13,7 +14,7 @@ use parquet::file::writer::{SerializedPageWriter, TrackedWrite};
 use parquet::schema::types::ColumnDescPtr;
 use zstd::bulk::Compressor;
 
-use super::column::{Column, Summary};
+use super::column::{Column, Summary, Values};
 
 /// A column with more distinct values is cheaper to write without a dictionary.
 const DICTIONARY_BYTES_MAX: usize = 128 << 10;
@@ -56,11 +57,13 @@ impl ChunkEncoder {
     /// Takes the column's values. Returns their pages, and what the footer says about those.
     pub(super) fn encode(
         &mut self,
+        buffer: &mut columnar::Column,
         column: &mut Column,
         descriptor: &ColumnDescPtr,
     ) -> Result<(Bytes, ColumnCloseResult)> {
-        let summary = column.summarize(descriptor);
-        let properties = &self.properties[usize::from(column.wants_dictionary())];
+        let values = Values::of(buffer, &column.primitive);
+        let summary = values.summarize(descriptor, &mut column.bounds);
+        let properties = &self.properties[usize::from(values.wants_dictionary())];
         let properties = &properties[usize::from(matches!(summary, Summary::TooLong))];
 
         let mut output = TrackedWrite::new(Vec::new());
@@ -70,7 +73,7 @@ impl ChunkEncoder {
             None => Box::new(pages),
         };
         let mut writer = get_column_writer(descriptor.clone(), properties.clone(), pages);
-        column.flush(&mut writer)?;
+        buffer.flush(&mut writer)?;
         let mut chunk = writer.close()?;
 
         let mut metadata = chunk.metadata.into_builder();

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use flow_connector_api::{Error, Result};
+use flow_format::columnar::RowGroup;
 use flow_model::Value;
 use iceberg::io::{FileIO, FileWrite};
 use iceberg::spec::{
@@ -15,7 +16,7 @@ use parquet::schema::types::TypePtr;
 
 use super::bounds::Bounds;
 use super::chunk::ChunkEncoder;
-use super::column::{Column, Node};
+use super::column::Column;
 use super::metrics::{COLUMNS_MAX, Metrics, Mode};
 use super::packed::pack;
 use super::parquet_schema::message;
@@ -45,15 +46,32 @@ pub(crate) struct RollingWriter<'a> {
     fields: &'a [NestedFieldRef],
     partition: Partition,
     content: DataContentType,
-    nodes: Vec<Node>,
-    /// The rows of the next row group.
+
     columns: Vec<Column>,
     /// The latest row of [`Self::push`].
     packed: Vec<u8>,
-    /// The schema and the encoder of all files, from the first row group on.
-    format: Option<(TypePtr, ChunkEncoder)>,
+    /// The encoding state, from the first row on.
+    format: Option<Format>,
     open: Option<OpenFile>,
     written: Vec<WrittenFile>,
+}
+
+/// The schema and the encoder of all files, with the rows of the next row group.
+struct Format {
+    schema: TypePtr,
+    chunks: ChunkEncoder,
+    rows: RowGroup,
+}
+
+impl Format {
+    fn new(fields: &[NestedFieldRef], compression: Compression) -> Result<Self> {
+        let schema = message(fields).map_err(unwritable)?;
+        Ok(Self {
+            chunks: ChunkEncoder::new(compression).map_err(unwritable)?,
+            rows: RowGroup::new(&schema),
+            schema,
+        })
+    }
 }
 
 /// The Parquet file that is being written.
@@ -71,15 +89,15 @@ impl<'a> RollingWriter<'a> {
         content: DataContentType,
     ) -> Self {
         let mut columns = Vec::new();
+        for field in fields {
+            Column::collect(field, &mut columns);
+        }
         Self {
             destination,
             fields,
             partition: partition.clone(),
             content,
-            nodes: fields
-                .iter()
-                .map(|field| Node::new(field, &mut columns))
-                .collect(),
+
             columns,
             packed: Vec::new(),
             format: None,
@@ -107,32 +125,34 @@ impl<'a> RollingWriter<'a> {
     /// Adds any number of rows from [`pack`], which must conform to the fields.
     pub(crate) async fn push_packed(&mut self, mut rows: &[u8]) -> Result<()> {
         while !rows.is_empty() {
-            Node::split_row(&self.nodes, &mut rows, &mut self.columns)
+            let format = match &mut self.format {
+                Some(format) => format,
+                none => none.insert(Format::new(self.fields, self.destination.compression)?),
+            };
+            format
+                .rows
+                .push(&mut rows)
                 .ok_or("a row does not fit the columns of the table")?;
-            if self.buffered_bytes() >= self.destination.row_group_bytes {
+            if format.rows.buffered_bytes() >= self.destination.row_group_bytes {
                 Box::pin(self.write_row_group()).await?;
             }
         }
         Ok(())
     }
 
-    fn buffered_bytes(&self) -> usize {
-        self.columns.iter().map(Column::buffered_bytes).sum()
-    }
-
     async fn write_row_group(&mut self) -> Result<()> {
-        let (schema, chunks) = match &mut self.format {
-            Some(format) => format,
-            none => none.insert((
-                message(self.fields).map_err(unwritable)?,
-                ChunkEncoder::new(self.destination.compression).map_err(unwritable)?,
-            )),
+        let Some(format) = self
+            .format
+            .as_mut()
+            .filter(|it| it.rows.buffered_bytes() > 0)
+        else {
+            return Ok(());
         };
         let file = match &mut self.open {
             Some(file) => file,
-            none => none.insert(OpenFile::create(self.destination, schema.clone()).await?),
+            none => none.insert(OpenFile::create(self.destination, format.schema.clone()).await?),
         };
-        file.encode_row_group(&mut self.columns, chunks)
+        file.encode_row_group(&mut self.columns, format)
             .map_err(unwritable)?;
         file.upload().await?;
         if file.encoder.bytes_written() >= self.destination.file_bytes {
@@ -142,9 +162,7 @@ impl<'a> RollingWriter<'a> {
     }
 
     pub(crate) async fn finish(&mut self) -> Result<Vec<WrittenFile>> {
-        if self.buffered_bytes() > 0 {
-            self.write_row_group().await?;
-        }
+        self.write_row_group().await?;
         self.close_file().await?;
         Ok(std::mem::take(&mut self.written))
     }
@@ -192,12 +210,13 @@ impl OpenFile {
     fn encode_row_group(
         &mut self,
         columns: &mut [Column],
-        chunks: &mut ChunkEncoder,
+        format: &mut Format,
     ) -> parquet::errors::Result<()> {
         let descriptors = self.encoder.schema_descr().columns().to_vec();
         let mut group = self.encoder.next_row_group()?;
-        for (column, descriptor) in columns.iter_mut().zip(&descriptors) {
-            let (pages, chunk) = chunks.encode(column, descriptor)?;
+        let buffers = format.rows.columns().iter_mut();
+        for ((buffer, column), descriptor) in buffers.zip(columns).zip(&descriptors) {
+            let (pages, chunk) = format.chunks.encode(buffer, column, descriptor)?;
             group.append_column(&pages, chunk)?;
         }
         group.close().map(drop)

@@ -6,6 +6,8 @@ use flow_model::time::DAY_MS;
 use flow_model::{Timestamp, Value, decimal};
 use iceberg::spec::{Datum, NestedField, NestedFieldRef, PrimitiveType, Type};
 
+pub(crate) use flow_format::columnar::packed::micros;
+
 const UUID_BYTES: usize = 16;
 /// About 200,000 years. Up to here, hours since 1970 fit in 32 bits and microseconds in 64.
 const DAYS_MAX: u64 = 73_000_000;
@@ -87,14 +89,6 @@ pub(crate) fn conform_primitive(column: &PrimitiveType, value: &mut Value) -> bo
         (P::Fixed(length), V::Bytes(bytes)) => bytes.len() as u64 == *length,
         _ => false,
     }
-}
-
-/// The smallest counts wrap on the way, and still end right.
-#[inline]
-pub(crate) fn micros(time: Timestamp) -> i64 {
-    time.millis
-        .wrapping_mul(1000)
-        .wrapping_add(i64::from(time.nanos / 1000))
 }
 
 pub(crate) fn from_micros(count: i64) -> Value {
