@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use thalweg_model::backoff::Backoff;
 use tokio::time::Instant;
 
 use crate::ClientError;
@@ -63,7 +64,7 @@ impl Retry {
             return false;
         }
         tokio::time::sleep(self.pause).await;
-        self.pause = RETRY_PAUSE_MAX.min(self.pause * 2);
+        self.pause = Backoff::new(RETRY_PAUSE_SHORT, RETRY_PAUSE_MAX).after(self.pause);
         true
     }
 }

@@ -3,6 +3,8 @@
 //! No I/O, no clock, no async. Higher crates use these types in their interfaces.
 
 pub mod acl;
+#[doc(hidden)]
+pub mod backoff;
 pub mod batch;
 pub mod compression;
 pub mod defect;

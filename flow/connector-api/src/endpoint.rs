@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::values::Text;
+use crate::values::{Span, Text};
 use crate::{Backoff, Secrets};
 
 /// What a connector knows of its job.
@@ -74,7 +74,7 @@ pub trait Endpoint: Send + Sync {
 
     /// How long to wait after a failure.
     fn backoff(&self) -> Backoff {
-        Backoff::new(None, None)
+        Span::backoff(None, None)
     }
 
     /// What the job of this name leaves in the other system, and how to remove it.

@@ -6,7 +6,6 @@
 //!
 //! This crate is internal to the worker, and its interface can change in any release.
 
-mod backoff;
 pub mod content;
 pub mod drivers;
 mod endpoint;
@@ -23,8 +22,8 @@ pub mod table_sink;
 pub mod tls;
 pub mod values;
 
-pub use backoff::Backoff;
 pub use endpoint::{Context, Endpoint};
 pub use error::{Error, Result};
 pub use record::{RECORD_BYTES_MAX, Record};
 pub use secrets::Secrets;
+pub use thalweg_model::backoff::Backoff;

@@ -132,6 +132,6 @@ impl Endpoint for TableSink {
     }
 
     fn backoff(&self) -> Backoff {
-        Backoff::new(self.backoff_min, self.backoff_max)
+        Span::backoff(self.backoff_min, self.backoff_max)
     }
 }

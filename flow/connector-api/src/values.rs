@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::Value;
+use thalweg_model::backoff::Backoff;
 use url::Url;
 
 /// Text that may refer to secrets: `${{ secrets.NAME }}`, or `{secret: {name: NAME}}` as a whole.
@@ -57,6 +58,12 @@ impl TryFrom<Value> for Span {
 }
 
 impl Span {
+    /// Returns the backoff that a section's `backoff-min` and `backoff-max` describe.
+    pub fn backoff(min: Option<Self>, max: Option<Self>) -> Backoff {
+        let min = Self::or_seconds(min, 1);
+        Backoff::new(min, Self::or_seconds(max, 60).max(min))
+    }
+
     /// Never zero, so that no loop spins.
     pub fn or_seconds(span: Option<Self>, seconds: u64) -> Duration {
         let duration = span.map_or(Duration::from_secs(seconds), |span| span.0);

@@ -62,7 +62,7 @@ impl Endpoint for Search {
     }
 
     fn backoff(&self) -> Backoff {
-        Backoff::new(self.backoff_min, self.backoff_max)
+        Span::backoff(self.backoff_min, self.backoff_max)
     }
 }
 

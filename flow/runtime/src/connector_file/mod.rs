@@ -186,7 +186,7 @@ impl Runtime<'_> {
             pause = if has_worked {
                 backoff.min
             } else {
-                (pause * 2).clamp(backoff.min, backoff.max)
+                backoff.after(pause)
             };
             pause = pause.max(pause_min);
             self.context

@@ -23,6 +23,7 @@ use flow_state::cluster::Cluster;
 use flow_state::epoch::Epoch;
 use flow_state::names::topic_name;
 use flow_state::{Error, LocalStore, MemoryBudget, Result, clock};
+use thalweg_model::backoff::Backoff;
 use tokio::sync::watch;
 
 use crate::connector_file::Claim;
@@ -174,7 +175,9 @@ impl Runner {
                         );
                     }
                     pause = match self.control.status.borrow().phase {
-                        Phase::Restoring => (pause * 2).clamp(RESTART_PAUSE, RESTART_PAUSE_MAX),
+                        Phase::Restoring => {
+                            Backoff::new(RESTART_PAUSE, RESTART_PAUSE_MAX).after(pause)
+                        }
                         _ => RESTART_PAUSE,
                     };
                     self.control.status.send_modify(|status| {

@@ -196,7 +196,7 @@ impl Endpoint for Sql {
     }
 
     fn backoff(&self) -> Backoff {
-        Backoff::new(self.backoff_min, self.backoff_max)
+        Span::backoff(self.backoff_min, self.backoff_max)
     }
 }
 

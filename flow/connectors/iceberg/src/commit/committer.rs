@@ -10,6 +10,7 @@ use iceberg::spec::{
 };
 use iceberg::{TableRequirement, TableUpdate};
 use serde::Deserialize;
+use thalweg_model::backoff::Backoff;
 
 use super::draft::Applied;
 use super::inventory::Inventory;
@@ -21,7 +22,7 @@ use crate::files::{Destination, FileNames, Metrics, now_ms};
 use crate::storage::failure;
 
 const ATTEMPTS_MAX: u32 = 12;
-const PAUSE_MS_MAX: u64 = 2000;
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(40), Duration::from_millis(2000));
 /// The files of an older draft could be removed as orphans before it is committed.
 const DRAFT_AGE_MS_MAX: i64 = 86_400_000;
 const ROW_GROUP_BYTES_MAX: usize = 64 << 20;
@@ -50,8 +51,8 @@ impl Attempts {
                 "cannot commit in {ATTEMPTS_MAX} attempts: {cause}"
             )));
         }
-        let pause_ms = fastrand::u64(..PAUSE_MS_MAX.min(20 << self.0));
-        tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        let pause_max = BACKOFF.after_failures(self.0 as usize);
+        tokio::time::sleep(pause_max.mul_f64(fastrand::f64())).await;
         Ok(())
     }
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use flow_connector_api::table::TableStatus;
 use flow_connector_api::{Error, Record, Result};
 use flow_state::clock;
+use thalweg_model::backoff::Backoff;
 use tokio::sync::watch;
 
 use super::destination::Destination;
@@ -101,7 +102,7 @@ impl Drain {
             );
             pause = match is_ending || self.status.borrow().snapshot_id != snapshot {
                 true => PAUSE_MIN,
-                false => PAUSE_MAX.min(pause * 2),
+                false => Backoff::new(PAUSE_MIN, PAUSE_MAX).after(pause),
             };
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}

@@ -58,7 +58,7 @@ impl Endpoint for Http {
     }
 
     fn backoff(&self) -> Backoff {
-        Backoff::new(self.backoff_min, self.backoff_max)
+        Span::backoff(self.backoff_min, self.backoff_max)
     }
 }
 

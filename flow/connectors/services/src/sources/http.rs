@@ -80,7 +80,7 @@ impl Endpoint for Http {
 
     /// A failed poll is not repeated sooner than the next one is due.
     fn backoff(&self) -> Backoff {
-        Backoff::new(self.interval, None)
+        Span::backoff(self.interval, None)
     }
 }
 

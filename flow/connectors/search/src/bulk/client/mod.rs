@@ -235,10 +235,9 @@ impl Client {
                 failures + 1
             };
             let may_retry = failures <= self.settings.retries.max(self.settings.urls.len() - 1);
-            let pause = backoff.min.saturating_mul(1 << (failures.clamp(1, 16) - 1));
             let pause = match error {
                 None => continue,
-                Some(Error::Unavailable(_)) if may_retry => pause.min(backoff.max),
+                Some(Error::Unavailable(_)) if may_retry => backoff.after_failures(failures),
                 Some(Error::Throttled(_, asked)) if may_retry && asked <= backoff.max => asked,
                 Some(error) => return Err(error),
             };
