@@ -323,6 +323,7 @@ pub(crate) const TEST_EDGES: &[(&str, &str)] = &[
     ("broker", "sim"),
     ("broker", "testkit"),
     ("flow/engine", "flow/sql"),
+    ("flow/worker", "flow/cdc"),
     ("flow/worker", "flow/connectors/iceberg"),
     ("flow/worker", "testkit"),
 ];
