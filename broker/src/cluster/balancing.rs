@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use thalweg_cluster::balancer::{Balancer, MoveThrottle, Status, Step, Survey, UsageRequest, View};
 use thalweg_metadata::config::{BalancerSettings, ConfigLayers};
+use thalweg_metadata::controller::BalancerChanges;
 use thalweg_model::LeaderEpoch;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
@@ -45,12 +46,8 @@ async fn balancer_loop(cluster: Rc<Cluster>) {
         } = cluster.with_balancer(Balancer::step).unwrap_or_default();
 
         cluster.elect_preferred(&moved, Duration::ZERO).await;
-        if !changes.is_empty()
-            && let Err(error) = cluster
-                .command(|controller| controller.balance(&changes))
-                .await
-        {
-            tracing::warn!(%error, "cannot start the balancer's moves; it will plan them again");
+        if !changes.is_empty() {
+            cluster.commit_balancer_changes(&changes).await;
         }
 
         if let Some(survey) = survey {
@@ -143,6 +140,20 @@ impl Cluster {
             evaluate(&survey)
         });
         evaluated.await.ok()
+    }
+
+    async fn commit_balancer_changes(self: &Rc<Self>, changes: &BalancerChanges) {
+        let before = self.image();
+        if let Err(error) = self.command(|controller| controller.balance(changes)).await {
+            tracing::warn!(%error, "cannot start the balancer's moves; it will plan them again");
+            return;
+        }
+        self.with_balancer(|balancer, view| {
+            let moves = changes.moves.iter();
+            for line in moves.filter_map(|started| balancer.describe_move(&before, view, started)) {
+                tracing::info!("balancer: {line}");
+            }
+        });
     }
 
     async fn plan(self: &Rc<Self>, survey: Survey, reported_stalls: &mut Vec<String>) {

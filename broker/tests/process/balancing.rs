@@ -219,6 +219,47 @@ fn dead_node_is_replaced_except_during_a_users_reassignment() {
 }
 
 #[test]
+fn placed_replicas_move_only_off_a_dead_node_or_on_request() {
+    let mut cluster = growing(4, &["thalweg.balancer.interval.ms=200"]);
+    for ((.., settings), rack) in cluster.settings.iter_mut().zip(["a", "a", "b", "c"]) {
+        settings.push(format!("broker.rack={rack}"));
+    }
+    cluster.start_some(&[0, 1, 2]);
+    cluster.start_missing();
+    cli(
+        cluster.node(0),
+        "topic create t --partitions 1 --replicas 3",
+    );
+    assert_eq!(reassign(&cluster, Some(&[1, 2, 3])), Some(0));
+    create_on(&cluster, "zonal", &[2, 1]);
+    create_on(&cluster, "spread", &[1, 4]);
+    let replicas =
+        |cluster: &TestCluster, topic| partitions_of(cluster, topic)[0].replica_nodes.clone();
+    let assert_kept = |cluster: &TestCluster| {
+        await_balance(cluster, |it| {
+            it["stalls"].to_string().contains("2 partitions, such as") && it["moves_left"] == 0
+        });
+        await_replicas(cluster, &[1, 2, 3]);
+        assert_eq!(replicas(cluster, "zonal"), [2, 1]);
+    };
+    assert_kept(&cluster);
+    (0..4).for_each(|node| cluster.kill(node));
+    cluster.start_missing();
+    assert_kept(&cluster);
+
+    assert_eq!(configure(&cluster, "dead.node.ms", "3000"), 0);
+    cluster.kill(3);
+    assert!(eventually(|| replicas(&cluster, "spread") == [1, 3]));
+    assert!(cluster.any_logged("moving spread-0 from [1, 4] to [1, 3] (dead node"));
+    assert_kept(&cluster);
+
+    cluster.start_missing();
+    await_balance(&cluster, |it| it["nodes"][3]["state"] == "up");
+    assert_prints(&cluster, "rebalance --replicas 1", "reassigned");
+    assert_prints(&cluster, "health --wait", "");
+}
+
+#[test]
 fn node_in_maintenance_leads_only_what_no_other_can() {
     let mut cluster = growing(3, &["leader.imbalance.check.interval.seconds=1"]);
     cluster.start_missing();

@@ -105,7 +105,8 @@ pub struct Partition {
 pub enum Mobility {
     /// For any goal.
     Free,
-    /// The cluster itself is moving it. Only a dead or draining broker is replaced.
+    /// The cluster itself is moving it, or an operator has placed it. Only a dead or draining
+    /// broker is replaced.
     Moving,
     /// Not at all, because a user is reassigning it.
     Reassigning,

@@ -122,7 +122,8 @@ impl Obstacle {
             ),
             Self::FullDisk(node) => format!(
                 "the disk of node {node} is too full, and no move can relieve it: add a node, free \
-                 disk space, or shorten the retention"
+                 disk space, or shorten the retention. Replicas that an operator has placed move \
+                 only with `thalweg cluster rebalance`"
             ),
             Self::NoRoom(node) => {
                 format!("node {node} should get more replicas, but its disk has no room for them")

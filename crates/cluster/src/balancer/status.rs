@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use thalweg_metadata::MetadataImage;
+use thalweg_metadata::controller::BalancerMove;
 use thalweg_metadata::record::Text;
 use thalweg_model::{BrokerId, PartitionIndex, TopicPartition};
 use thalweg_planner::{Disk, Goal, NodeState};
@@ -133,6 +134,32 @@ impl Balancer {
             ]
             .concat(),
         }
+    }
+
+    /// A line for the log about a move that has just been started, unless the controller skipped it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn describe_move(
+        &self,
+        before: &MetadataImage,
+        view: &View<'_>,
+        started: &BalancerMove,
+    ) -> Option<String> {
+        let id = started.partition;
+        let running = self.moves.running.get(&id)?;
+        let status = MoveStatus::of(before, id, running.goal)?;
+        let ids = |brokers: &[BrokerId]| Vec::from_iter(brokers.iter().map(|broker| broker.0));
+        (brokers_of(view.image.partition(id)?.target_replicas()) == started.to).then(|| {
+            format!(
+                "moving {}-{} from {:?} to {:?} ({}, {} bytes)",
+                status.topic,
+                status.partition,
+                ids(&status.from),
+                ids(&started.to),
+                status.reason,
+                running.bytes
+            )
+        })
     }
 
     fn node_stalls(&self, view: &View<'_>) -> Vec<String> {

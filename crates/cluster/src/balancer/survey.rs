@@ -106,6 +106,7 @@ impl Survey {
                 .iter()
                 .map(|(obstacle, &count)| obstacle.describe(count)),
         );
+        stalls.extend(self.pinned_rack_violations());
         let is_urgent = plan
             .moves
             .first()
@@ -139,6 +140,26 @@ impl Survey {
             is_urgent,
             fulfilled: self.fulfilled_requests(is_balanced),
         }
+    }
+
+    /// Whether a partition stays where an operator has placed it. A requested rebalance overrides
+    /// that.
+    fn is_pinned(&self, id: TopicPartition) -> bool {
+        self.situation.replicas_min().is_none() && self.image.is_pinned(id)
+    }
+
+    /// Reports the rack violations that are not repaired. They do not hold up a drain.
+    fn pinned_rack_violations(&self) -> Option<String> {
+        let mut violations = self.image.rack_violations();
+        violations.retain(|&id| self.is_pinned(id) && self.situation.requests.is_empty());
+        let first = violations.first()?;
+        Some(format!(
+            "{} partitions, such as {}-{}, stay in fewer racks than they could be, because an \
+             operator has placed them: reassign them, or run `thalweg cluster rebalance`",
+            violations.len(),
+            self.image.topic_by_id(first.topic)?.name,
+            first.partition
+        ))
     }
 
     fn fulfilled_requests(&self, is_balanced: bool) -> Vec<Intent> {
@@ -236,7 +257,7 @@ impl Survey {
                     Mobility::Free
                 };
 
-                let partition = Partition {
+                let mut partition = Partition {
                     replicas: brokers_of(current.target_replicas()),
                     bytes: replicas
                         .iter()
@@ -246,6 +267,9 @@ impl Survey {
                     mobility,
                 };
                 anticipate_disks(&mut nodes, &partition, replicas);
+                if mobility == Mobility::Free && self.is_pinned(id) {
+                    partition.mobility = Mobility::Moving;
+                }
                 partitions.push(partition);
             }
 

@@ -110,7 +110,13 @@ impl Controller<'_> {
             .ended
             .iter()
             .filter(|&&intent| self.image.has_intent(intent));
-        let mut records: Vec<_> = ended.map(|intent| intent.removal()).collect();
+        let mut records = Vec::new();
+        for intent in ended {
+            records.push(intent.removal());
+            if matches!(intent, Intent::Rebalance { .. }) {
+                records.extend(self.image.unpin_all());
+            }
+        }
 
         for planned in &changes.moves {
             if let Some(current) = self.image.partition(planned.partition)

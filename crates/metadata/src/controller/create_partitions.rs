@@ -56,7 +56,10 @@ impl Controller<'_> {
                 .and_then(|()| self.add_partitions(topic, budget));
             let result = added.map(|new_records| {
                 budget -= new_records.len();
+                let is_explicit = topic.assignments.is_some();
+                let pins = is_explicit.then(|| self.image.pin_created(&new_records));
                 records.extend(new_records);
+                records.extend(pins.into_iter().flatten());
             });
             let name = topic.topic.clone();
             replies.push(TopicReply { name, result });

@@ -196,6 +196,9 @@ impl Controller<'_> {
                 replicas: self.replicas_on(brokers),
             }));
         }
+        if !topic.assignments.is_empty() {
+            records.extend(self.image.pin_created(&records));
+        }
 
         for (key, value) in configs {
             let resource = ConfigResource::Topic(Arc::clone(&name));

@@ -66,6 +66,25 @@ impl Controller<'_> {
         Outcome { records, reply }
     }
 
+    /// As [`Self::reassign_partitions`], and keeps the balancer from reversing the reassignments.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reassign_and_pin(
+        &self,
+        command: &ReassignPartitions,
+    ) -> Outcome<Vec<Result<(), Refusal>>> {
+        let mut outcome = self.reassign_partitions(command);
+        let results = command.moves.iter().zip(&outcome.reply);
+        let placed = results
+            .filter(|(request, result)| request.brokers.is_some() && result.is_ok())
+            .filter_map(|(request, _)| {
+                self.image
+                    .topic_partition(&request.topic, PartitionIndex(request.partition))
+            });
+        outcome.records.extend(self.image.pin(placed));
+        outcome
+    }
+
     /// Records leaders' completion reports. Duplicate and stale reports are ignored.
     #[must_use]
     pub fn complete_reassignments(&self, reports: &[ReassignmentCompleted]) -> Outcome<()> {

@@ -293,7 +293,8 @@ impl MetadataDelta {
         image.cluster_id = self.cluster_id;
         image.producer_id_next = self.producer_id_next;
 
-        if !self.features.is_empty() {
+        let has_new_features = !self.features.is_empty();
+        if has_new_features {
             let features = Arc::make_mut(&mut image.features);
             features.extend(self.features);
             features.retain(|_, level| *level != 0);
@@ -320,6 +321,9 @@ impl MetadataDelta {
             image.brokers = Arc::new(brokers);
         }
         finish_topics(&mut image, &mut changes, self.topics);
+        if has_new_features || !changes.topics_removed.is_empty() {
+            image.drop_orphaned_pins();
+        }
         finish_modules(&mut image, self.modules);
         if let Some(views) = views {
             image.views = Arc::new(views);

@@ -4,6 +4,7 @@ mod balancing;
 mod delta;
 mod edges;
 mod links;
+mod pinned;
 mod quorum;
 mod reassignment;
 mod smartmodules;

@@ -40,7 +40,7 @@ async fn serve(
     let pending = caller
         .kafka
         .cluster
-        .command(|controller| controller.reassign_partitions(&command));
+        .command(|controller| controller.reassign_and_pin(&command));
 
     let mut response = AlterPartitionReassignmentsResponse {
         allow_replication_factor_change: request.allow_replication_factor_change,
