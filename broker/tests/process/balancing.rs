@@ -138,6 +138,31 @@ fn internal_topic_that_was_spread_over_two_nodes_gets_three_replicas() {
     assert!(eventually(|| counts() == everywhere), "{:?}", counts());
 }
 
+/// Checks a cluster in which `t-0` has three replicas in sync and a fourth that is being added.
+fn assert_move_is_no_fault(cluster: &TestCluster) {
+    assert_prints(cluster, "health --wait", "reassigning partitions\tt-0");
+    assert_prints(cluster, "info", "under-replicated\t0\nreassigning\t1");
+    let leader = cluster.node(cluster.await_leader());
+    let metrics = MetricsPage::scrape(leader);
+    assert_eq!(
+        metrics.count("kafka_server_replicamanager_underreplicatedpartitions"),
+        0
+    );
+    assert_eq!(
+        metrics.count("kafka_server_replicamanager_reassigningpartitions"),
+        1
+    );
+    #[cfg(feature = "http-api")]
+    for (path, text) in [
+        ("cluster", r#""healthy":true"#),
+        ("cluster", r#""reassigning_partitions":1"#),
+        ("topics/t", r#""under_replicated_partitions":0"#),
+        ("topics/t", r#""adding":[4]"#),
+    ] {
+        crate::http::get(leader, &format!("/api/v1/{path}")).assert(200, text);
+    }
+}
+
 #[test]
 fn throttled_drain_outlasts_its_command_and_its_controller() {
     let mut cluster = growing(
@@ -164,6 +189,7 @@ fn throttled_drain_outlasts_its_command_and_its_controller() {
         it["moves"][0]["copied_bytes"].as_u64() > Some(0)
             && it["time_left_ms"].as_u64() > Some(60_000)
     });
+    assert_move_is_no_fault(&cluster);
     let controller = usize::try_from(quorum(cluster.node(0)).leader_id - 1).unwrap();
     assert_eq!(
         MetricsPage::scrape(cluster.node(controller)).count("thalweg_balancer_moves"),

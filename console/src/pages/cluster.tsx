@@ -50,6 +50,7 @@ export interface Cluster {
   leaderless_partitions: number;
   under_replicated_partitions: number;
   under_min_in_sync_partitions: number;
+  reassigning_partitions: number;
 }
 
 export function Liveness({ up }: { up: boolean }): VNode {
@@ -176,6 +177,9 @@ export function Overview(): VNode {
                 }),
                 Topics: count(of.topics),
                 Partitions: count(of.partitions),
+                ...(of.reassigning_partitions > 0 && {
+                  Moving: <a href="#/cluster/balance">{count(of.reassigning_partitions)}</a>,
+                }),
                 "Under-replicated": <Affected partitions={of.under_replicated_partitions} fault="under_replicated" />,
                 "Below min. in-sync": (
                   <Affected partitions={of.under_min_in_sync_partitions} fault="under_min_in_sync" />

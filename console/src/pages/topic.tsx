@@ -25,6 +25,7 @@ export interface Partition {
   leader: number | null;
   replicas: number[];
   in_sync: number[];
+  adding?: number[];
   start_offset: Int | null;
   end_offset: Int | null;
   bytes: Int | null;
@@ -32,11 +33,12 @@ export interface Partition {
 
 const TABS = ["Records", "Chart", "Partitions", "Consumers", "Configuration", "ACLs"];
 
-function InSync({ in_sync, replicas }: Partition): VNode {
-  const missing = replicas.filter((id) => !in_sync.includes(id));
+function InSync({ in_sync, replicas, adding }: Partition): VNode {
+  const missing = replicas.filter((id) => !in_sync.includes(id) && !adding?.includes(id));
   return (
     <span class="links">
       {in_sync.join(", ")}
+      {adding && <span class="muted"> (adding {adding.join(", ")})</span>}
       {missing.map((id) => (
         <a key={id} href={`#/cluster/${id}`}>
           <Badge tone="warn">lacks {id}</Badge>

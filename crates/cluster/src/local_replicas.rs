@@ -224,11 +224,7 @@ fn spec_of(
     settings: &LogSettings,
 ) -> PartitionSpec {
     let founders = partition.initial_voters().iter();
-    // During a reassignment, use the smaller of the old and the new replica count.
-    let replicas = partition
-        .target_replicas()
-        .len()
-        .min(partition.settled_replicas().len());
+    let replicas = partition.replication_factor();
     PartitionSpec {
         topic: topic.id,
         topic_name: topic.name.to_string(),

@@ -37,6 +37,8 @@ pub(super) struct Cluster {
     under_replicated_partitions: usize,
     /// Those with fewer replicas in sync than `min.insync.replicas`, which refuse `acks=all`.
     under_min_in_sync_partitions: usize,
+    /// Partitions that are moving to other brokers. That does not make them under-replicated.
+    reassigning_partitions: usize,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -127,8 +129,13 @@ pub(super) async fn describe(caller: Caller) -> ApiResult<Json<Cluster>> {
                     broker.leaders += usize::from(partition.leader_id == *id);
                 }
             }
+            let assignment = leaders::assignment(&image, topic.topic_id, partition);
+            let reassignment = assignment.and_then(|it| it.reassignment());
+            cluster.reassigning_partitions += usize::from(reassignment.is_some());
             let count = |fault: Fault| {
-                usize::from(fault.affects(partition, || node.min_in_sync(&image, name_of(topic))))
+                usize::from(fault.affects(partition, assignment, || {
+                    node.min_in_sync(&image, name_of(topic))
+                }))
             };
             cluster.partitions += 1;
             cluster.leaderless_partitions += count(Fault::Leaderless);

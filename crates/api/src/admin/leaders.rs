@@ -3,6 +3,8 @@
 
 use serde::Deserialize;
 use thalweg_client::Client;
+use thalweg_metadata::image::{MetadataImage, PartitionImage};
+use thalweg_model::{PartitionIndex, Uuid};
 use thalweg_wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use utoipa::ToSchema;
 
@@ -25,12 +27,14 @@ impl Fault {
     pub(super) fn affects(
         self,
         partition: &MetadataResponsePartition,
+        assignment: Option<&PartitionImage>,
         min_in_sync: impl FnOnce() -> usize,
     ) -> bool {
         let in_sync = partition.isr_nodes.iter();
         let in_sync = in_sync.filter(|id| !partition.offline_replicas.contains(id));
         let in_sync = in_sync.count();
-        let lacks_replicas = in_sync < partition.replica_nodes.len();
+        let factor = assignment.map_or(usize::MAX, PartitionImage::replication_factor);
+        let lacks_replicas = in_sync < factor.min(partition.replica_nodes.len());
         match self {
             Self::Leaderless => partition.leader_id < 0,
             Self::UnderReplicated => lacks_replicas,
@@ -38,6 +42,17 @@ impl Fault {
             Self::UnderMinInSync => lacks_replicas && in_sync < min_in_sync(),
         }
     }
+}
+
+/// A partition's assignment, which also shows whether it is being reassigned.
+pub(super) fn assignment<'a>(
+    image: &'a MetadataImage,
+    topic: Uuid,
+    partition: &MetadataResponsePartition,
+) -> Option<&'a PartitionImage> {
+    image
+        .topic_by_id(topic)?
+        .partition(PartitionIndex(partition.partition_index))
 }
 
 /// Returns metadata in the order of `names`, without the topics that no longer exist.

@@ -62,6 +62,9 @@ struct Partition {
     leader: Option<i32>,
     replicas: Vec<i32>,
     in_sync: Vec<i32>,
+    /// The replicas that a reassignment is adding.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    adding: Vec<i32>,
     start_offset: Option<i64>,
     end_offset: Option<i64>,
     bytes: Option<i64>,
@@ -101,7 +104,13 @@ fn count_affected(
     let min_in_sync = || caller.guard.node.min_in_sync(image, name_of(topic));
     let partitions = topic.partitions.iter();
     partitions
-        .filter(|it| fault.affects(it, min_in_sync))
+        .filter(|it| {
+            fault.affects(
+                it,
+                leaders::assignment(image, topic.topic_id, it),
+                min_in_sync,
+            )
+        })
         .count()
 }
 
@@ -130,11 +139,16 @@ async fn describe_topics(
         let name = String::from(topic.name.unwrap_or_default());
         let partitions = topic.partitions.into_iter().map(|it| {
             let usage = usages.get(&name, it.partition_index);
+            let assignment = leaders::assignment(&image, topic.topic_id, &it);
+            let (adding, _) = assignment
+                .and_then(|it| it.reassignment())
+                .unwrap_or_default();
             Partition {
                 partition: it.partition_index,
                 leader: (it.leader_id >= 0).then_some(it.leader_id),
                 replicas: it.replica_nodes,
                 in_sync: it.isr_nodes,
+                adding: adding.iter().map(|broker| broker.0).collect(),
                 start_offset: usage.start,
                 end_offset: usage.end,
                 bytes: usage.bytes,
@@ -155,7 +169,12 @@ async fn describe_topics(
             internal: is_internal(&name),
             view_of: source.map(|source| source.name.to_string()),
             partition_count: partitions.len(),
-            replication_factor: partitions.first().map_or(0, |it| it.replicas.len()),
+            replication_factor: partitions.first().map_or(0, |it| {
+                it.replicas
+                    .iter()
+                    .filter(|id| !it.adding.contains(id))
+                    .count()
+            }),
             leaderless_partitions,
             under_replicated_partitions,
             under_min_in_sync_partitions,

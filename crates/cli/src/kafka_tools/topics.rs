@@ -24,6 +24,7 @@ use super::options::{OptionSpec, Options, flag, value};
 use super::tables::{TopicFilter, joined};
 use super::tool::ToolContext;
 use crate::client::{ClientError, Topic};
+use crate::commands::cluster::moving::MovingPartitions;
 
 pub(super) const OPTIONS: &[OptionSpec] = &[
     value("zookeeper"),
@@ -281,11 +282,11 @@ struct Filter {
 }
 
 impl Filter {
-    fn matches(&self, partition: &Partition, isr_min: usize) -> bool {
+    fn matches(&self, partition: &Partition, isr_min: usize, factor: usize) -> bool {
         let isr = partition.isr_nodes.len();
         match self.option {
             None => true,
-            Some("under-replicated-partitions") => isr < partition.replica_nodes.len(),
+            Some("under-replicated-partitions") => isr < factor,
             Some("unavailable-partitions") => !self.brokers.contains(&partition.leader_id),
             Some("under-min-isr-partitions") => isr < isr_min,
             Some(_) => isr == isr_min,
@@ -309,6 +310,7 @@ async fn describe(context: &mut ToolContext) -> Result<(), JavaException> {
         brokers: brokers.iter().map(|broker| broker.node_id).collect(),
     };
 
+    let moving = MovingPartitions::list(client).await;
     let overrides = context.options.has("topics-with-overrides");
     let described = partitions(context, &names).await?;
     for topic in &topics {
@@ -329,11 +331,16 @@ async fn describe(context: &mut ToolContext) -> Result<(), JavaException> {
             .collect();
 
         let partitions = described.get(&topic.name).map_or(&[][..], Vec::as_slice);
+        let factor_of = |partition: &Partition| {
+            moving.replication_factor(
+                &topic.name,
+                partition.partition_index,
+                &partition.replica_nodes,
+            )
+        };
         let mut text = String::new();
         if filter.option.is_none() && !(overrides && non_default.is_empty()) {
-            let factor = partitions
-                .first()
-                .map_or(0, |first| first.replica_nodes.len());
+            let factor = partitions.first().map_or(0, factor_of);
             text.push_str(&format!(
                 "Topic: {}\tTopicId: {}\tPartitionCount: {}\tReplicationFactor: {factor}\tConfigs: {}\n",
                 topic.name,
@@ -345,7 +352,7 @@ async fn describe(context: &mut ToolContext) -> Result<(), JavaException> {
         if !overrides {
             let shown = partitions
                 .iter()
-                .filter(|partition| filter.matches(partition, isr_min));
+                .filter(|partition| filter.matches(partition, isr_min, factor_of(partition)));
             text.extend(shown.map(|partition| line(&topic.name, partition)));
         }
         context.session.out.bytes(text.as_bytes())?;

@@ -66,6 +66,16 @@ impl PartitionImage {
         self.settled_replicas()
     }
 
+    /// How many replicas are in sync when nothing is wrong. Those that a reassignment adds do not
+    /// count until it has ended (KIP-352).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn replication_factor(&self) -> usize {
+        self.target_replicas()
+            .len()
+            .min(self.settled_replicas().len())
+    }
+
     /// The next unused replica id.
     #[must_use]
     pub fn next_replica(&self) -> ReplicaId {

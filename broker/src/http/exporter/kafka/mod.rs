@@ -172,6 +172,7 @@ fn replicas(page: &mut Exposition, partitions: &PartitionSamples) {
     page.single(names::LEADERS, partitions.led);
     page.single(names::REPLICAS, partitions.local_replicas);
     page.single(names::UNDER_REPLICATED, partitions.under_replicated);
+    page.single(names::REASSIGNING, partitions.reassigning);
     page.single(names::UNDER_MIN_ISR, partitions.under_min_in_sync);
     page.single(names::AT_MIN_ISR, partitions.at_min_in_sync);
 }

@@ -43,7 +43,8 @@ families! {
 
     LEADERS Gauge "kafka_server_replicamanager_leadercount" [] "Partitions that this node leads and serves.";
     REPLICAS Gauge "kafka_server_replicamanager_partitioncount" [] "Partitions that have a replica on this node.";
-    UNDER_REPLICATED Gauge "kafka_server_replicamanager_underreplicatedpartitions" [] "Under-replicated partitions that this node leads.";
+    UNDER_REPLICATED Gauge "kafka_server_replicamanager_underreplicatedpartitions" [] "Under-replicated partitions that this node leads. Replicas that a reassignment is adding do not count.";
+    REASSIGNING Gauge "kafka_server_replicamanager_reassigningpartitions" [] "Partitions that this node leads and that are being reassigned.";
     UNDER_MIN_ISR Gauge "kafka_server_replicamanager_underminisrpartitioncount" [] "Partitions that this node leads whose ISR is smaller than `min.insync.replicas`.";
     AT_MIN_ISR Gauge "kafka_server_replicamanager_atminisrpartitioncount" [] "Partitions that this node leads whose ISR size equals `min.insync.replicas`.";
 

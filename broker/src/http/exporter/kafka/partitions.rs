@@ -41,11 +41,14 @@ pub(super) struct LeaderSample {
     pub(super) is_preferred: bool,
     /// `min.insync.replicas`, capped at the number of replicas.
     min_in_sync: usize,
+    /// The number of replicas without those that a reassignment is adding.
+    replication_factor: usize,
+    is_reassigning: bool,
 }
 
 impl LeaderSample {
     pub(super) fn is_under_replicated(&self) -> bool {
-        self.in_sync < self.replicas
+        self.in_sync < self.replication_factor
     }
 
     pub(super) fn is_under_min(&self) -> bool {
@@ -69,6 +72,7 @@ pub(super) struct PartitionSamples {
     pub(super) local_replicas: usize,
     pub(super) led: usize,
     pub(super) under_replicated: usize,
+    pub(super) reassigning: usize,
     pub(super) under_min_in_sync: usize,
     pub(super) at_min_in_sync: usize,
 }
@@ -143,6 +147,7 @@ impl PartitionSamples {
         if let Some(led) = led {
             self.led += 1;
             self.under_replicated += usize::from(led.is_under_replicated());
+            self.reassigning += usize::from(led.is_reassigning);
             self.under_min_in_sync += usize::from(led.is_under_min());
             self.at_min_in_sync += usize::from(led.is_at_min());
         }
@@ -169,5 +174,7 @@ fn leader_sample(
         in_sync,
         is_preferred: partition.brokers().next() == Some(own),
         min_in_sync: gauges.min_in_sync.min(replicas),
+        replication_factor: partition.replication_factor(),
+        is_reassigning: partition.reassignment().is_some(),
     })
 }

@@ -128,6 +128,12 @@ fn show(out: &mut Output, report: &Report) -> Result<(), Failure> {
             partitions(&report.under_min_isr_partitions),
         ),
     ]);
+    if !report.reassigning_partitions.is_empty() {
+        facts.push((
+            "reassigning partitions",
+            partitions(&report.reassigning_partitions),
+        ));
+    }
     facts.extend(
         report
             .not_checked

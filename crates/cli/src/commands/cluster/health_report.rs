@@ -15,6 +15,7 @@ use thalweg_wire::messages::{
 };
 
 use super::leaderless::unreachable;
+use super::moving::MovingPartitions;
 use crate::client::{Client, ClientError, check};
 use crate::commands::settings::{of_topics, view_sources};
 use crate::output::counted;
@@ -41,6 +42,8 @@ pub(crate) struct Report {
     pub(crate) leaderless_partitions: Vec<String>,
     pub(crate) under_replicated_partitions: Vec<String>,
     pub(crate) under_min_isr_partitions: Vec<String>,
+    /// Partitions that are moving to other brokers, which is no fault.
+    pub(crate) reassigning_partitions: Vec<String>,
     /// Checks that the broker does not support or authorize.
     pub(crate) not_checked: Vec<String>,
 }
@@ -54,14 +57,14 @@ impl Report {
     }
 
     pub(crate) async fn collect(client: &Client) -> Result<Self, ClientError> {
-        let metadata = match client.metadata(None, false).await {
+        let (metadata, moving) = match MovingPartitions::with_metadata(client).await {
             Err(error) if error.is_waiting_node() => return Ok(Self::of_waiting(client).await),
-            metadata => metadata?,
+            described => described?,
         };
         let mut report = Self::default();
 
         report.check_brokers(client, &metadata).await?;
-        report.check_partitions(client, &metadata).await?;
+        report.check_partitions(client, &metadata, &moving).await?;
         report.check_quorum(client, &metadata).await?;
         report.check_problems(client).await?;
         for (count, noun, condition) in [
@@ -159,7 +162,9 @@ impl Report {
         &mut self,
         client: &Client,
         metadata: &MetadataResponse,
+        moving: &MovingPartitions,
     ) -> Result<(), ClientError> {
+        self.reassigning_partitions = moving.names();
         let names = || {
             metadata
                 .topics
@@ -189,22 +194,22 @@ impl Report {
                     .iter()
                     .filter(|node| !self.nodes_down.contains(node))
                     .count();
-                if let ([only], [_, _, ..]) =
-                    (&partition.isr_nodes[..], &partition.replica_nodes[..])
-                {
+                let factor = moving.replication_factor(
+                    name,
+                    partition.partition_index,
+                    &partition.replica_nodes,
+                );
+                if let ([only], 2..) = (&partition.isr_nodes[..], factor) {
                     *sole_copies.entry(*only).or_default() += 1;
                 }
                 // Brokers never require more replicas than the partition has.
-                let required = minimum.unwrap_or(0).min(partition.replica_nodes.len());
+                let required = minimum.unwrap_or(0).min(factor);
                 for (applies, found) in [
                     (
                         !self.brokers_up.contains(&partition.leader_id),
                         &mut self.leaderless_partitions,
                     ),
-                    (
-                        in_sync < partition.replica_nodes.len(),
-                        &mut self.under_replicated_partitions,
-                    ),
+                    (in_sync < factor, &mut self.under_replicated_partitions),
                     (in_sync < required, &mut self.under_min_isr_partitions),
                 ] {
                     found.extend(applies.then(|| format!("{name}-{}", partition.partition_index)));

@@ -9,6 +9,7 @@ mod health;
 pub(crate) mod health_report;
 mod leaderless;
 mod maintenance;
+pub(crate) mod moving;
 mod reassignment;
 mod without_balancer;
 
@@ -20,6 +21,7 @@ use thalweg_wire::Str;
 use thalweg_wire::messages::MetadataResponse;
 
 use self::leaderless::{LeaderlessPartitions, leaderless_partitions, unreachable};
+use self::moving::MovingPartitions;
 use self::reassignment::{DrainArgs, RebalanceArgs, RemoveArgs};
 use super::settings::{self, Kind};
 use crate::failure::Failure;
@@ -119,6 +121,7 @@ struct Info {
     partitions: usize,
     without_leader: usize,
     under_replicated: usize,
+    reassigning: usize,
     /// Nodes that hold replicas and are offline.
     unreachable: BTreeSet<i32>,
     waiting: Vec<LeaderlessPartitions>,
@@ -129,12 +132,13 @@ pub(crate) async fn execute(session: &mut Session, args: ClusterArgs) -> Result<
     session.out.set_format(args.format);
     match args.action {
         Action::Info => {
-            let info = info(&session.client.metadata(None, false).await?);
-            show(session, &info)
+            let (metadata, moving) = MovingPartitions::with_metadata(&session.client).await?;
+            show(session, &info(&metadata, &moving))
         }
         Action::Health(args) => health::execute(session, &args).await,
         Action::Brokers => {
-            let info = info(&session.client.metadata(None, false).await?);
+            let metadata = session.client.metadata(None, false).await?;
+            let info = info(&metadata, &MovingPartitions::default());
             Ok(session.out.rows(&info.brokers)?)
         }
         Action::Configs { broker, all } => {
@@ -159,7 +163,7 @@ pub(crate) async fn execute(session: &mut Session, args: ClusterArgs) -> Result<
     }
 }
 
-fn info(metadata: &MetadataResponse) -> Info {
+fn info(metadata: &MetadataResponse, moving: &MovingPartitions) -> Info {
     let partitions = || metadata.topics.iter().flat_map(|topic| &topic.partitions);
     let brokers = metadata.brokers.iter().map(|broker| BrokerRow {
         id: broker.node_id,
@@ -190,9 +194,8 @@ fn info(metadata: &MetadataResponse) -> Info {
             .count(),
         partitions: partitions().count(),
         without_leader: partitions().filter(|p| p.leader_id < 0).count(),
-        under_replicated: partitions()
-            .filter(|p| p.isr_nodes.len() < p.replica_nodes.len())
-            .count(),
+        under_replicated: moving.under_replicated(metadata),
+        reassigning: moving.names().len(),
         unreachable: unreachable(metadata),
         waiting: leaderless_partitions(metadata),
         brokers,
@@ -222,6 +225,9 @@ fn show(session: &mut Session, info: &Info) -> Result<(), Failure> {
         ("without leader", info.without_leader.to_string()),
         ("under-replicated", info.under_replicated.to_string()),
     ];
+    if info.reassigning > 0 {
+        facts.push(("reassigning", info.reassigning.to_string()));
+    }
     if !info.unreachable.is_empty() {
         let nodes = info.unreachable.iter().map(ToString::to_string);
         let nodes = nodes.collect::<Vec<_>>().join(", ");
@@ -273,7 +279,7 @@ mod tests {
             ..MetadataResponse::default()
         };
 
-        let info = info(&metadata);
+        let info = info(&metadata, &MovingPartitions::default());
         assert_eq!((info.topics, info.partitions), (1, 3));
         assert_eq!((info.without_leader, info.under_replicated), (1, 2));
         let first = &info.brokers[0];
