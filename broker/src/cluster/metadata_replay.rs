@@ -126,6 +126,7 @@ impl Cluster {
 
         self.reconcile_quorum();
         self.reconcile_peers();
+        self.check_clock();
         self.reconcile_throttle_rate();
         for topic in sources_first(image.topics()) {
             self.reconcile_topic(topic);

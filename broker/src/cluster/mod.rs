@@ -49,6 +49,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use thalweg_cluster::clock_skew::ClockSkewMonitor;
+use thalweg_cluster::majority_time::{MajorityTime, Verdict};
 use thalweg_cluster::reassignment::Obsolete;
 use thalweg_cluster::{Follower, LeaderAndIsr, Leaders};
 use thalweg_log::GroupId;
@@ -105,6 +106,7 @@ pub(crate) struct Cluster {
     leaders_changed: Notify,
     /// The clock skew of the other nodes.
     clocks: RefCell<ClockSkewMonitor>,
+    majority_time: RefCell<MajorityTime>,
     /// When this node last lost a leadership, or began to serve.
     last_step_down: Cell<Tick>,
     /// Partitions that this node has stopped leading and whose resignation is not announced yet.
@@ -146,6 +148,7 @@ impl Cluster {
             image_changed: Notify::new(),
             leaders_changed: Notify::new(),
             clocks: RefCell::default(),
+            majority_time: RefCell::default(),
             last_step_down: Cell::default(),
             stepped_down: RefCell::default(),
             has_rejoined: Cell::default(),
@@ -155,6 +158,9 @@ impl Cluster {
             balancing: balancing::Balancing::default(),
         });
 
+        if env.config.peer_listener().is_some() {
+            env.clock.set_verdict(Verdict::Unknown);
+        }
         partitions.set_leader_hook(Rc::<Self>::downgrade(&cluster));
         peer_nodes::listen(&cluster);
         corruption::listen(&cluster);

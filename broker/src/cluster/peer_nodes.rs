@@ -89,6 +89,7 @@ pub(crate) fn listen(cluster: &Rc<Cluster>) {
                     cluster.note_connected(peer);
                     // Leadership updates may have been lost while the link was down.
                     cluster.send_leadership(peer);
+                    cluster.send_clock(peer);
                     cluster
                         .peers
                         .notify(peer, subjects::LEADERSHIP_REQUEST, Bytes::new());

@@ -24,10 +24,11 @@ pub(super) enum ProblemKind {
     DivergedReplica,
     VotersChanging,
     RackViolation,
+    WrongClock,
 }
 
 impl ProblemKind {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::CannotWrite,
         Self::CannotAccept,
         Self::Restored,
@@ -37,6 +38,7 @@ impl ProblemKind {
         Self::DivergedReplica,
         Self::VotersChanging,
         Self::RackViolation,
+        Self::WrongClock,
     ];
 
     /// Its name in responses and metrics.
@@ -51,6 +53,7 @@ impl ProblemKind {
             Self::DivergedReplica => "diverged_replica",
             Self::VotersChanging => "voters_changing",
             Self::RackViolation => "rack_violation",
+            Self::WrongClock => "wrong_clock",
         }
     }
 }
@@ -146,6 +149,13 @@ impl Cluster {
                  {node}`, and start it again"
             ),
         );
+        if let Some(message) = self
+            .majority_time
+            .borrow()
+            .problem(node, self.clock.system())
+        {
+            add(ProblemKind::WrongClock, 1, message);
+        }
 
         if self.is_controller() {
             let violations = self.image().rack_violations().len();

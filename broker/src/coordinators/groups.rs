@@ -84,8 +84,8 @@ impl Kind for GroupShard {
         self.next_deadline()
     }
 
-    fn on_tick(&mut self, now: Now) -> Effects {
-        self.on_tick(now)
+    fn on_tick(&mut self, now: Now, expiry: Timestamp) -> Effects {
+        self.on_tick_expiring(now, expiry)
     }
 
     fn unload(self, now: Now) -> Effects {

@@ -57,7 +57,8 @@ pub(crate) trait Kind: Sized + fmt::Debug + 'static {
     fn committed(&mut self, now: Now, id: AppendId, base: Offset) -> EffectsOf<Self>;
     fn failed(&mut self, now: Now, id: AppendId, failure: AppendFailure) -> EffectsOf<Self>;
     fn next_deadline(&self) -> Option<Tick>;
-    fn on_tick(&mut self, now: Now) -> EffectsOf<Self>;
+    /// Fires the timers. Stored state expires by the time `expiry`.
+    fn on_tick(&mut self, now: Now, expiry: Timestamp) -> EffectsOf<Self>;
     fn unload(self, now: Now) -> EffectsOf<Self>;
 
     /// Performs I/O for the state machine, and reports the result to it.
@@ -489,7 +490,9 @@ pub(crate) async fn run_timers<K: Kind>(coordinators: Rc<Coordinators>) {
         for partition in instances.ready() {
             let due = instances.call(partition, |machine| machine.next_deadline());
             if due.flatten().is_some_and(|due| due <= now) {
-                coordinators.apply_if_loaded::<K>(partition, K::on_tick);
+                let expiry = coordinators.clock.for_expiry().wall;
+                coordinators
+                    .apply_if_loaded::<K>(partition, |machine, now| machine.on_tick(now, expiry));
             }
         }
     }

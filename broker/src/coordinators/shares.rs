@@ -66,7 +66,7 @@ impl Kind for ShareStateShard {
         self.next_deadline()
     }
 
-    fn on_tick(&mut self, now: Now) -> ShareStateEffects {
+    fn on_tick(&mut self, now: Now, _expiry: Timestamp) -> ShareStateEffects {
         self.on_tick(now)
     }
 

@@ -69,8 +69,8 @@ impl Kind for TransactionShard {
         self.next_deadline()
     }
 
-    fn on_tick(&mut self, now: Now) -> TransactionEffects {
-        self.on_tick(now)
+    fn on_tick(&mut self, now: Now, expiry: Timestamp) -> TransactionEffects {
+        self.on_tick_expiring(now, expiry)
     }
 
     fn unload(self, now: Now) -> TransactionEffects {

@@ -29,8 +29,9 @@ pub(crate) async fn compaction_loop(
             .io
             .compactor
             .set_rate_limit(settings.bytes_per_second);
-        if settings.is_enabled {
-            let now = partitions.clock.now();
+        if settings.is_enabled
+            && let Some(now) = partitions.clock.confirmed()
+        {
             partitions.with_shard(|shard| shard.compact(now, settings.key_bytes_max));
             partitions.run_effects();
         }

@@ -15,7 +15,7 @@ use crate::storage::data_dir::DataDir;
 pub(crate) async fn retention_loop(partitions: Rc<Partitions>) {
     loop {
         tokio::time::sleep(partitions.config.retention_check_interval()).await;
-        let now = partitions.clock.now();
+        let now = partitions.clock.for_expiry();
         partitions.with_shard(|shard| shard.retain(now));
         partitions.with_shard(|shard| shard.start_checkpoint());
         partitions.run_effects();

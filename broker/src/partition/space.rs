@@ -54,7 +54,7 @@ async fn on_each(mut volumes: Vec<Volume>, act: fn(&mut Volume)) -> Vec<Volume> 
 impl Partitions {
     /// Applies retention and deletes obsolete files. Returns whether that itself needs more space.
     async fn try_to_free_space(&self) -> bool {
-        let now = self.clock.now();
+        let now = self.clock.for_expiry();
         self.with_shard(|shard| shard.retain(now));
         self.flush();
 

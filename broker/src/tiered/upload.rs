@@ -115,7 +115,7 @@ impl Tiered {
         let mut has_uploaded = false;
         loop {
             let leader = self.leader_state_in(group, uploader.epoch())?;
-            let Some(action) = uploader.next(leader.view(), self.clock.now()) else {
+            let Some(action) = uploader.next(leader.view(), self.clock.for_expiry()) else {
                 return Ok(false);
             };
 

@@ -102,3 +102,4 @@ mod unacknowledged;
 mod unclean;
 mod validation;
 mod views;
+mod wrong_clock;

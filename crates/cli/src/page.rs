@@ -80,7 +80,7 @@ encrypted; `profile show` hides them. Pass them with `--command-config` to keep 
 ## Health checks and transactions
 
 `cluster health` exits with 1 if there is no active controller, a node is down, or a partition is leaderless, under-replicated or below
-`min.insync.replicas`. So it does if a node cannot write, has a damaged or diverged replica or waits for another node, while the voters change, and
+`min.insync.replicas`. So it does if a node cannot write, has a wrong clock or a damaged or diverged replica, or waits for another node, while the voters change, and
 if a partition is in fewer racks than it could be. During a rolling restart, run `thalweg cluster health --wait --timeout 10m` after each node. It covers the topics that
 the principal may describe. Without DESCRIBE on the cluster and DESCRIBE_CONFIGS on the topics, it reports the quorum and the minimum ISR
 as not checked.

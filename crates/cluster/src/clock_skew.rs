@@ -1,5 +1,5 @@
-//! Compares the nodes' clocks and warns the operator about skew. Record timestamps and retention
-//! use the leader's clock; nothing else depends on it.
+//! Compares the nodes' clocks and warns the operator about skew. `majority_time` decides which
+//! time a node uses.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use thalweg_model::{BrokerId, Now, Tick, Timestamp};
 pub const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The tolerated skew in milliseconds. It exceeds the message delay between busy nodes.
-const SKEW_MS_MAX: i64 = 5_000;
+pub(crate) const SKEW_MS_MAX: i64 = 5_000;
 
 /// The nodes whose clocks are far from this node's.
 #[derive(Debug, Default)]
@@ -49,7 +49,7 @@ impl ClockSkewMonitor {
             if ahead > 0 { "ahead of" } else { "behind" },
         );
         Some(format!(
-            "clock skew: the clock of node {node} is {amount} {direction} this node's. Timestamps and retention use the leader's clock; synchronize the clocks"
+            "clock skew: the clock of node {node} is {amount} {direction} this node's. Timestamps and retention use the majority's time; synchronize the clocks"
         ))
     }
 
@@ -60,7 +60,7 @@ impl ClockSkewMonitor {
 }
 
 /// Formats a duration in the largest unit that gives at least about 2.
-fn format_duration(millis: u64) -> String {
+pub(crate) fn format_duration(millis: u64) -> String {
     let units = [(86_400_000, "days"), (3_600_000, "h"), (60_000, "min")];
     // Accept 1.9 units, because the message was in transit for a while.
     let unit = units.into_iter().find(|(unit, _)| 10 * millis >= 19 * unit);

@@ -26,6 +26,8 @@ mod follower;
 mod leaders;
 pub mod local_replicas;
 pub mod maintenance;
+#[doc(hidden)]
+pub mod majority_time;
 pub mod message;
 pub mod metadata_log;
 pub mod missing_voters;

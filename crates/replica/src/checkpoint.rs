@@ -13,7 +13,7 @@ use thalweg_log::journal::{BlockSequence, GrowResult};
 use thalweg_log::manifest::{GroupManifest, ManifestChange, ManifestWrite, ManifestWritten};
 use thalweg_log::partition::{LogState, Removed};
 use thalweg_model::defect::{self, Defect};
-use thalweg_model::{LogIndex, Now, Offset, Tick};
+use thalweg_model::{LogIndex, Now, Offset, Tick, Timestamp};
 
 use crate::group_commit::journal_hard_state;
 use crate::limits::{CHECKPOINT_GROUPS_MAX, CHECKPOINT_RETRY_MS};
@@ -498,12 +498,25 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Applies each topic's retention. The files are deleted after the next checkpoint.
+    ///
+    /// A follower deletes by time only what its leader has deleted, unless it is short of space:
+    /// it may then be unable to store the leader's entry that says so.
     pub fn retain(&mut self, now: Now) {
+        let mut advanced = Vec::new();
         for replica in self.replicas.values_mut() {
             if !replica.is_configured {
                 continue;
             }
-            let retained = replica.retain(now);
+            let expires = replica.serving().is_some()
+                || replica.spec.config.tiering.is_some()
+                || replica.waits_for_room()
+                || self.health.is_journal_blocked
+                || self.health.low_space.affects(replica.id);
+            let wall = if expires { now.wall } else { Timestamp(0) };
+            let retained = replica.retain(Now { wall, ..now });
+            if replica.spec.config.retention_ms.is_some() && replica.has_unreplicated_start() {
+                advanced.push(replica.id);
+            }
             let has_failed_before =
                 std::mem::replace(&mut replica.has_failed_retention, retained.is_err());
             match retained {
@@ -524,6 +537,9 @@ impl<D: Disk> Shard<D> {
             if expiration < u64::MAX {
                 replica.log.producers_mut().expire(now.tick, expiration);
             }
+        }
+        for group in advanced {
+            self.wake_group(group);
         }
     }
 }

@@ -169,15 +169,20 @@ impl<D: Disk> Shard<D> {
         let Some(replica) = self.replicas.get_mut(&group) else {
             return;
         };
-        let start = replica.log.log_start();
-        let has_advanced = start > replica.replicated_start && replica.serving().is_some();
-        if has_advanced && !replica.group.is_alone() {
-            replica.propose_log_start(start, None);
+        if replica.has_unreplicated_start() {
+            replica.propose_log_start(replica.log.log_start(), None);
         }
     }
 }
 
 impl<D: Disk> Replica<D> {
+    /// Whether this replica leads, and has a log start that its followers do not know.
+    pub(crate) fn has_unreplicated_start(&self) -> bool {
+        self.log.log_start() > self.replicated_start
+            && self.serving().is_some()
+            && !self.group.is_alone()
+    }
+
     /// Proposes a log start, with an optional change of the remote tier. Returns the entry's index,
     /// or `None` if Raft accepts no proposal now.
     pub(crate) fn propose_log_start(

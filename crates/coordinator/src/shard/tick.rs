@@ -1,6 +1,6 @@
 //! Fires a group shard's timers and append timeouts.
 
-use thalweg_model::{Now, Tick};
+use thalweg_model::{Now, Tick, Timestamp};
 
 use super::step::Step;
 use super::timers::Timer;
@@ -18,6 +18,12 @@ impl GroupShard {
 
     /// Fires the timers that are due.
     pub fn on_tick(&mut self, now: Now) -> Effects {
+        self.on_tick_expiring(now, now.wall)
+    }
+
+    /// As [`Self::on_tick`], but committed offsets expire by the time `expiry`.
+    #[doc(hidden)]
+    pub fn on_tick_expiring(&mut self, now: Now, expiry: Timestamp) -> Effects {
         let (modern_groups, groups, durable, mut step) = self.modern_step(now);
         step.fail_timed_out_requests(groups);
 
@@ -25,6 +31,11 @@ impl GroupShard {
         for _ in 0..step.timers.due_count(now.tick) {
             let Some(timer) = step.timers.pop_due(now.tick) else {
                 break;
+            };
+            step.now.wall = if timer == Timer::Expiry {
+                expiry
+            } else {
+                now.wall
             };
             let member = match &timer {
                 Timer::Session(id, member) | Timer::Revocation(id, member) => Some((id, member)),

@@ -1,6 +1,6 @@
 //! Fires a transaction shard's timers and append timeouts.
 
-use thalweg_model::{ErrorCode, Now, Tick};
+use thalweg_model::{ErrorCode, Now, Tick, Timestamp};
 
 use super::shard::Timer;
 use super::step::Step;
@@ -18,12 +18,23 @@ impl TransactionShard {
 
     /// Fires the timers that are due.
     pub fn on_tick(&mut self, now: Now) -> TransactionEffects {
+        self.on_tick_expiring(now, now.wall)
+    }
+
+    /// As [`Self::on_tick`], but transactional ids expire by the time `expiry`.
+    #[doc(hidden)]
+    pub fn on_tick_expiring(&mut self, now: Now, expiry: Timestamp) -> TransactionEffects {
         let mut step = self.step(now);
         step.fail_timed_out_requests();
         // Timers that these handlers make due wait for the next call, which bounds the loop.
         for _ in 0..step.shard.timers.due_count(now.tick) {
             let Some(timer) = step.shard.timers.pop_due(now.tick) else {
                 break;
+            };
+            step.now.wall = if timer == Timer::Expiry {
+                expiry
+            } else {
+                now.wall
             };
             step.on_timer(timer);
         }
