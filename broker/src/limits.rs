@@ -367,6 +367,9 @@ pub(crate) const RECOVERY_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a node waits for another to report its log ends.
 pub(crate) const LOG_ENDS_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long a node remembers what it can salvage, for the operator to repeat an election.
+pub(crate) const REMAINS_REPORT_LIFE: Duration = Duration::from_secs(3_600);
+
 /// How often the controller checks for broker changes, to replace lost replicas. Other background
 /// checks use it too.
 pub(crate) const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);

@@ -7,6 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use thalweg_cli::{Cell, Listing, RepairOptions};
 use thalweg_cluster::recovery::{self, Survivor, succeeds};
+use thalweg_cluster::remains::{self, Inspection, Report};
 use thalweg_cluster::unclean::{self, Survival};
 use thalweg_cluster::{Follower, damage, metadata_log, rollback};
 use thalweg_log::disk::RealDisk;
@@ -120,7 +121,10 @@ fn newest(nodes: &[StoppedNode]) -> Result<&StoppedNode> {
 
 /// Chooses leaders for the partitions that have no quorum among the survivors, and returns a report
 /// row for each.
-fn elections(image: &MetadataImage, nodes: &[StoppedNode]) -> (Vec<UncleanChoice>, Vec<Vec<Cell>>) {
+fn elections(
+    image: &MetadataImage,
+    nodes: &[StoppedNode],
+) -> Result<(Vec<UncleanChoice>, Vec<Vec<Cell>>)> {
     let brokers: Vec<_> = nodes
         .iter()
         .filter(|stopped| image.broker(stopped.survivor.node).is_some())
@@ -152,8 +156,17 @@ fn elections(image: &MetadataImage, nodes: &[StoppedNode]) -> (Vec<UncleanChoice
                 };
                 Some((choice, Survival::Nothing))
             };
-            let chosen = unclean::choose((id, partition), &ends.collect::<Vec<_>>());
+            let ends: Vec<_> = ends.collect();
+            let chosen = match unclean::choose((id, partition), &ends) {
+                Some((_, Survival::Quorum)) => continue,
+                Some(_) | None => {
+                    remains::choose((id, partition), &ends, &inspect(image, &brokers, id)?)
+                }
+            };
             let (choice, loss) = match chosen.or_else(empty_replica) {
+                Some((choice, Survival::Minority)) if choice.replica.is_none() => {
+                    (choice, "its damaged and its last records may be lost")
+                }
                 Some((choice, Survival::Minority)) => (choice, "its last records may be lost"),
                 Some((choice, Survival::Nothing)) => (choice, "all records are lost"),
                 Some((_, Survival::Quorum)) | None => continue,
@@ -168,7 +181,21 @@ fn elections(image: &MetadataImage, nodes: &[StoppedNode]) -> (Vec<UncleanChoice
         }
     }
 
-    (choices, rows)
+    Ok((choices, rows))
+}
+
+/// Reads what the nodes can salvage of a partition.
+fn inspect(
+    image: &MetadataImage,
+    nodes: &[&StoppedNode],
+    id: TopicPartition,
+) -> Result<Vec<(BrokerId, Report)>> {
+    let reports = nodes.iter().filter_map(|stopped| {
+        let report = Inspection::of(&stopped.shard, image, id)?.perform();
+        let report = report.with_context(|| format!("cannot read {}", stopped.data.path.display()));
+        Some(report.map(|report| (stopped.survivor.node, report)))
+    });
+    reports.collect()
 }
 
 fn notices(image: &MetadataImage, best: BrokerId, nodes: &[StoppedNode]) -> Vec<String> {
@@ -231,7 +258,7 @@ pub(crate) fn recover(options: &RepairOptions) -> Result<Listing> {
     let is_lost = |node| survivors.iter().all(|survivor| survivor.node != node);
     records.extend(recovery::given_up_records(&best.image, is_lost));
     let (image, _) = best.image.apply(&records)?;
-    let (choices, rows) = elections(&image, &nodes);
+    let (choices, rows) = elections(&image, &nodes)?;
     let choices = rollback::above_restores(&choices, now.wall);
     let elected =
         Controller::new(&image, source, &StaticConfigs::default()).elect_unclean(&choices);

@@ -143,6 +143,8 @@ pub struct Group {
     pub(crate) abandoned_tail: Option<AbandonedTail>,
     /// See [`Self::hold`].
     pub(crate) restraint: Restraint,
+    /// See [`Self::hide_commit`].
+    pub(crate) hides_commit: bool,
 }
 
 impl fmt::Debug for Group {
@@ -216,6 +218,7 @@ impl Group {
             is_campaign_due: false,
             abandoned_tail: None,
             restraint: Restraint::default(),
+            hides_commit: false,
         };
 
         for change in state.changes {
@@ -652,7 +655,7 @@ impl Group {
             MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse
         );
         if is_response {
-            let durable_commit = if self.is_membership_durable() {
+            let durable_commit = if self.is_membership_durable() && !self.hides_commit {
                 self.committed
             } else {
                 LogIndex(0)

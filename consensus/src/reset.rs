@@ -9,7 +9,7 @@ use raft::eraftpb::{ConfChangeV2, ConfState};
 use thalweg_model::{ReplicaId, Term};
 
 use crate::rollback::Restraint;
-use crate::{Group, MembershipChange, membership_codec};
+use crate::{Group, GroupConfig, GroupState, MembershipChange, membership_codec};
 
 fn adding(voter: ReplicaId) -> ConfChangeV2 {
     let change = MembershipChange {
@@ -33,6 +33,22 @@ impl Group {
         self.keep_only(self.config.replica);
         self.lead_alone(term.max(Term(self.term().0 + 1)));
         true
+    }
+
+    /// Starts anew with another id or log, and keeps the restrictions after a possible rollback. No
+    /// write may be outstanding.
+    #[doc(hidden)]
+    pub fn restart(&mut self, config: GroupConfig, state: GroupState) {
+        let restraint = self.restraint;
+        *self = Self::new(config, state);
+        self.restraint = restraint;
+    }
+
+    /// Keeps the commit index out of responses, while it may refer to entries that a reset has
+    /// given up.
+    #[doc(hidden)]
+    pub fn hide_commit(&mut self, is_hidden: bool) {
+        self.hides_commit = is_hidden;
     }
 
     /// Whether a reset has begun and is not committed.

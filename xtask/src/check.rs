@@ -134,6 +134,7 @@ const CAMPAIGNS: &[(&str, &str)] = &[
     ("THALWEG_DRILLS", "5"),
     ("THALWEG_EDGES", "50"),
     ("THALWEG_EDGE_ROUNDS", "6"),
+    ("THALWEG_ELECTION_SEEDS", "10"),
     ("THALWEG_FLIPS", "40"),
     ("THALWEG_HTTP_LOAD", "10"),
     ("THALWEG_KILL_ROUNDS", "20"),

@@ -33,6 +33,7 @@ mod resignations;
 mod restored_alone;
 mod rollback_guard;
 mod routes;
+mod salvage;
 mod saturation;
 mod shutdown;
 mod snapshots;
@@ -117,6 +118,7 @@ pub(crate) struct Cluster {
     waiting: waiting::WaitingState,
     outage: ways_out::Outage,
     balancing: balancing::Balancing,
+    inspections: salvage::Inspections,
 }
 
 impl Cluster {
@@ -156,6 +158,7 @@ impl Cluster {
             waiting: waiting::WaitingState::default(),
             outage: ways_out::Outage::default(),
             balancing: balancing::Balancing::default(),
+            inspections: salvage::Inspections::default(),
         });
 
         if env.config.peer_listener().is_some() {
@@ -166,6 +169,7 @@ impl Cluster {
         corruption::listen(&cluster);
         give_up::listen(&cluster);
         problems::listen(&cluster);
+        salvage::listen(&cluster);
         snapshots::listen(&cluster);
         unclean_election::listen(&cluster);
 

@@ -25,6 +25,7 @@ pub(super) async fn reassignment_loop(cluster: Rc<Cluster>) {
         cluster.allow_membership_changes().await;
         cluster.report_completed_reassignments().await;
         cluster.drop_obsolete();
+        cluster.start_salvage_jobs();
     }
 }
 
@@ -124,7 +125,9 @@ impl Cluster {
     }
 
     fn on_replicas_removed(&self, removed: &[TopicPartition]) {
-        for partition in removed {
+        let is_gone =
+            |id: &&TopicPartition| !self.partitions.with_shard(|shard| shard.has_replica(**id));
+        for partition in removed.iter().filter(is_gone) {
             self.partitions.schedule_cleanup();
             tracing::info!(%partition, "removed the local replica after a reassignment");
         }

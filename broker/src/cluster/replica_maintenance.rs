@@ -58,7 +58,7 @@ impl Cluster {
                 }
                 if lost > 0 {
                     tracing::warn!(
-                        "{lost} partitions had all their replicas on lost disks; they stay offline until an unclean leader election starts them empty"
+                        "{lost} partitions had all their replicas on lost disks; they stay offline until `thalweg cluster elect --unclean` starts them with what can be salvaged, or empty"
                     );
                 }
                 true

@@ -6,9 +6,12 @@ use std::rc::Rc;
 use bytes::Bytes;
 use prost::Message;
 use thalweg_cluster::message::{self, ControllerCommand, Partitions};
+use thalweg_cluster::remains;
 use thalweg_cluster::rollback::above_restores;
 use thalweg_cluster::unclean::{self, LogEnds, PARTITIONS_MAX, Survival};
+use thalweg_metadata::MetadataImage;
 use thalweg_metadata::config::ConfigLayers;
+use thalweg_metadata::controller::UncleanChoice;
 use thalweg_model::{BrokerId, ErrorCode, Tick, TopicPartition};
 use tokio::time::sleep;
 
@@ -49,6 +52,10 @@ pub(super) async fn unclean_election_loop(cluster: Rc<Cluster>) {
             tracing::warn!(%error, "unclean leader election failed; retrying");
         }
     }
+}
+
+fn silent(node: BrokerId) -> RequestError {
+    RequestError::Unknown(format!("node {node} did not report its replicas"))
 }
 
 impl Cluster {
@@ -107,6 +114,7 @@ impl Cluster {
         self: &Rc<Self>,
         partitions: &[TopicPartition],
     ) -> Result<(), RequestError> {
+        let mut obstacle = None;
         for chunk in partitions.chunks(PARTITIONS_MAX) {
             let image = self.image();
             if !self.supports_new_records() {
@@ -121,24 +129,20 @@ impl Cluster {
             let mut responses = Vec::new();
             for broker in brokers.into_iter().filter(|&broker| self.is_live(broker)) {
                 // A live broker may have the best replica, so nothing is decided without it.
-                let ends = self.fetch_log_ends(broker, chunk).await.ok_or_else(|| {
-                    RequestError::Unknown(format!("node {broker} did not report its replicas"))
-                })?;
+                let ends = self
+                    .fetch_log_ends(broker, chunk)
+                    .await
+                    .ok_or_else(|| silent(broker))?;
                 responses.push((broker, ends));
             }
 
-            let unique: BTreeMap<_, _> = chunk.iter().copied().zip(0..).collect();
-            let chosen = unique.into_iter().filter_map(|(id, position)| {
-                let ends = responses
-                    .iter()
-                    .map(|(broker, ends)| (*broker, ends.get(position)));
-                let partition = image.partition(id)?;
-                let (choice, survival) =
-                    unclean::choose((id, partition), &ends.collect::<Vec<_>>())?;
-                (survival != Survival::Quorum && !self.has_live_leader(id)).then_some(choice)
-            });
-
-            let choices: Vec<_> = chosen.collect();
+            let mut choices = Vec::new();
+            for chosen in self.choose_leaders(&image, chunk, &responses).await? {
+                match chosen {
+                    Ok(choice) => choices.push(choice),
+                    Err(reason) => obstacle = Some(reason),
+                }
+            }
             let choices = above_restores(&choices, self.clock.now().wall);
             let elected = self
                 .command(|controller| controller.elect_unclean(&choices))
@@ -154,7 +158,66 @@ impl Cluster {
             }
         }
 
-        Ok(())
+        obstacle.map_or(Ok(()), |reason| {
+            Err(RequestError::Refused {
+                code: ErrorCode::EligibleLeadersNotAvailable,
+                reason,
+            })
+        })
+    }
+
+    /// Chooses a leader for each partition that has no quorum, or says why it cannot do so yet.
+    async fn choose_leaders(
+        self: &Rc<Self>,
+        image: &MetadataImage,
+        partitions: &[TopicPartition],
+        responses: &[(BrokerId, LogEnds)],
+    ) -> Result<Vec<Result<UncleanChoice, String>>, RequestError> {
+        let lacking = partitions.iter().zip(0..).filter_map(|(&id, position)| {
+            let ends = responses
+                .iter()
+                .map(|(broker, ends)| (*broker, ends.get(position)));
+            let (partition, ends) = (image.partition(id)?, ends.collect::<Vec<_>>());
+            let (_, survival) = unclean::choose((id, partition), &ends)?;
+            (survival != Survival::Quorum).then_some((id, (partition, ends, Vec::new())))
+        });
+        let mut lacking: BTreeMap<_, _> = lacking.collect();
+
+        for &(node, _) in responses.iter().filter(|(_, ends)| ends.salvages()) {
+            let own = lacking
+                .iter_mut()
+                .filter(|(_, (partition, ..))| partition.brokers().any(|broker| broker == node));
+            let (ids, collected): (Vec<_>, Vec<_>) =
+                own.map(|(&id, (.., reports))| (id, reports)).unzip();
+            let reports = self
+                .fetch_remains(node, &ids)
+                .await
+                .ok_or_else(|| silent(node))?;
+            for (reports, report) in collected.into_iter().zip(reports) {
+                reports.push((node, report));
+            }
+        }
+
+        lacking.retain(|&id, _| !self.has_live_leader(id));
+        let chosen = lacking.into_iter().filter_map(|(id, (partition, ends, reports))| {
+            if let Some((node, report)) = reports.iter().find(|(_, report)| !report.obstacle.is_empty()) {
+                return Some(Err(format!("node {node} {}", report.obstacle)));
+            }
+            let (choice, survival) = remains::choose((id, partition), &ends, &reports)?;
+            let unread = partition.replicas.iter().find(|replica| {
+                ends.contains(&(replica.broker, None))
+                    && !image.is_lost(replica)
+                    && reports.iter().all(|(node, _)| *node != replica.broker)
+            });
+            Some(match unread.filter(|_| survival == Survival::Nothing) {
+                Some(replica) => Err(format!(
+                    "node {} runs a release that cannot salvage its damaged replica: upgrade it, and repeat the election",
+                    replica.broker
+                )),
+                None => Ok(choice),
+            })
+        });
+        Ok(chosen.collect())
     }
 
     fn local_log_ends(&self, partitions: &[TopicPartition]) -> LogEnds {

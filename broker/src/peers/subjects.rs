@@ -79,6 +79,8 @@ subjects! {
     TOPIC_RELEASED = 51;
     /// The request is a link's name, and the response a `NodeReport`.
     LINK_REPORT = 60;
+    /// Requests what a node can salvage of `Partitions`. The response is `Reports`.
+    REMAINS = 70;
 }
 
 #[cfg(test)]

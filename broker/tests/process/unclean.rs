@@ -1,5 +1,9 @@
 //! Unclean leader elections.
 
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
 use thalweg_model::ErrorCode;
 use thalweg_wire::messages::ElectLeadersRequest;
 
@@ -68,6 +72,12 @@ fn stale_survivor() -> (TestCluster, Vec<String>, i32) {
 #[test]
 fn the_tool_elects_a_stale_replica_and_the_others_follow_it() {
     let (mut nodes, mut values, epoch) = stale_survivor();
+    let inode = |nodes: &TestCluster| {
+        fs::metadata(segment(&nodes.settings[1].0, 0))
+            .unwrap()
+            .ino()
+    };
+    let before = inode(&nodes);
     assert_eq!(elect_unclean(nodes.node(0)), [0]);
     assert!(partition(&nodes).unwrap().leader_epoch > epoch);
     assert_eq!(elect_unclean(nodes.node(0)), [0_i16; 0]);
@@ -81,6 +91,14 @@ fn the_tool_elects_a_stale_replica_and_the_others_follow_it() {
     append(&nodes, &mut values, "two");
     nodes.start_one(2);
     await_replicas(&nodes, &[1, 2, 3]);
+    assert_eq!(inode(&nodes), before);
+    for node in [1, 2] {
+        let log = nodes.node(node).log();
+        assert!(
+            log.contains("t-0 keeps its records below offset 3,"),
+            "{log}"
+        );
+    }
     nodes.kill(0);
     append(&nodes, &mut values, "without the survivor");
     assert_eq!(nodes.records(), values);
@@ -159,4 +177,97 @@ fn dedicated_controller_learns_that_a_leader_lost_its_quorum() {
     assert!(eventually(|| elect_unclean(nodes.node(leader)) == [0]));
     append(&nodes, &mut values, "alone");
     assert_eq!(nodes.records(), values);
+}
+
+fn segment(data: &Path, base: i64) -> PathBuf {
+    data.join(format!("t-0/{base:020}.log"))
+}
+
+/// Stopped brokers that each have a replica with four segments of three records. The last node is
+/// the controller, and keeps running.
+fn stopped_replicas(brokers: &[i32]) -> (TestCluster, Vec<String>) {
+    let mut roles = vec![BROKER; brokers.len()];
+    roles.push(CONTROLLER);
+    let mut nodes = TestCluster::start_roles(&roles);
+    create_on(&nodes, "t", brokers);
+    let settings = format!(
+        "segment.bytes=1048576 min.insync.replicas={}",
+        brokers.len()
+    );
+    cli(nodes.node(0), &format!("config set topic t {settings}"));
+    let mut values = Vec::new();
+    for number in 0..12 {
+        append(&nodes, &mut values, &format!("{number:03}").repeat(100_000));
+    }
+    cli(nodes.node(0), "config set topic t min.insync.replicas=1");
+    for node in 0..brokers.len() {
+        assert!(nodes.running[node].take().unwrap().terminate().success());
+    }
+    (nodes, values)
+}
+
+/// Does what the log advises, and checks that the records at these offsets are left.
+fn assert_salvages(nodes: &mut TestCluster, values: &[String], offsets: &[usize]) {
+    nodes.start_missing();
+    await_offline(nodes);
+    cli(nodes.node(0), "cluster elect --unclean --yes");
+    let mut leader = nodes.node(nodes.await_leader()).connect();
+    let records = leader.read_all("t", 0).unwrap();
+    let found = records
+        .iter()
+        .map(|(offset, _)| usize::try_from(*offset).unwrap());
+    assert_eq!(Vec::from_iter(found), offsets);
+    let mut kept = Vec::from_iter(offsets.iter().map(|&offset| values[offset].clone()));
+
+    let produced = leader.produce("t", 0, batch(&["new".into()], None));
+    assert_eq!(produced.unwrap(), (0, records.last().unwrap().0 + 1));
+    kept.push("new".to_owned());
+    let brokers = partition(nodes).unwrap().replica_nodes;
+    await_replicas(nodes, &brokers);
+    nodes.kill(nodes.await_leader());
+    if brokers.len() == 1 {
+        nodes.start_missing();
+    }
+    assert!(nodes.records() == kept);
+}
+
+#[test]
+fn an_only_replica_keeps_all_that_is_readable() {
+    let (mut nodes, values) = stopped_replicas(&[1]);
+    let data = nodes.settings[0].0.clone();
+    fs::remove_file(segment(&data, 9)).unwrap();
+    let mut bytes = fs::read(segment(&data, 3)).unwrap();
+    bytes[400_000] ^= 1;
+    fs::write(segment(&data, 3), &bytes).unwrap();
+    assert_salvages(&mut nodes, &values, &[0, 1, 2, 3, 5, 6, 7, 8]);
+    assert!(fs::read(segment(&data, 3)).unwrap() == bytes);
+}
+
+#[test]
+fn the_least_damaged_of_three_replicas_is_salvaged() {
+    let (mut nodes, values) = stopped_replicas(&[1, 2, 3]);
+    fs::remove_dir_all(nodes.settings[0].0.join("t-0")).unwrap();
+    fs::remove_file(segment(&nodes.settings[1].0, 9)).unwrap();
+    let torn = fs::File::options()
+        .write(true)
+        .open(segment(&nodes.settings[2].0, 9));
+    torn.unwrap().set_len(700_000).unwrap();
+    assert_salvages(&mut nodes, &values, &Vec::from_iter(0..11));
+}
+
+#[test]
+fn segments_that_were_set_aside_with_a_damaged_manifest_are_salvaged() {
+    let (mut nodes, values) = stopped_replicas(&[1]);
+    fs::write(nodes.settings[0].0.join("manifest"), [7; 4_096]).unwrap();
+    assert_salvages(&mut nodes, &values, &Vec::from_iter(0..12));
+}
+
+#[test]
+fn records_that_only_the_journal_has_are_salvaged() {
+    let (mut nodes, mut values) = stopped_replicas(&[1]);
+    nodes.start_missing();
+    append(&nodes, &mut values, "journaled");
+    nodes.kill(0);
+    fs::remove_file(segment(&nodes.settings[0].0, 9)).unwrap();
+    assert_salvages(&mut nodes, &values, &Vec::from_iter((0..9).chain([12])));
 }

@@ -49,7 +49,11 @@ pub fn report<D: Disk>(
             replicas.any(|candidate| candidate.id == replica && !image.is_lost(candidate))
         });
         let Some(partition) = partition else {
-            shard.forget_damaged(id, replica);
+            // A replica that an unclean election has discarded may still have to be salvaged.
+            let election = image.partition(id).and_then(|partition| partition.unclean);
+            if is_led(id) || !election.is_some_and(|election| election.is_pending) {
+                shard.forget_damaged(id, replica);
+            }
             continue;
         };
         let has_partner = partition.replicas.len() == 2

@@ -37,6 +37,8 @@ pub mod quorum_loss;
 pub mod reassignment;
 pub mod rebuild;
 pub mod recovery;
+#[doc(hidden)]
+pub mod remains;
 pub mod rollback;
 pub mod snapshot;
 pub mod sole_voter;

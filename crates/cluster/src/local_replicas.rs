@@ -8,7 +8,7 @@ use thalweg_metadata::controller::ReassignmentCompleted;
 use thalweg_metadata::image::{MetadataImage, PartitionImage, TopicImage};
 use thalweg_metadata::record::Replica;
 use thalweg_model::defect::{self, Defect};
-use thalweg_model::{BrokerId, Now, PartitionIndex, Term, TopicPartition, Uuid};
+use thalweg_model::{BrokerId, Now, PartitionIndex, ReplicaId, Term, TopicPartition, Uuid};
 use thalweg_replica::{PartitionSpec, Shard, UncleanElection};
 
 use crate::metadata_log::METADATA_PARTITION;
@@ -121,6 +121,7 @@ pub fn reconcile_topic<D: Disk>(
                     // can read.
                     shard.preserve(group);
                 }
+                bequeath(shard, (group, known), (node, directories), partition);
                 held.obsolete.push(group);
             }
             let mut others = partition.brokers().filter(|&broker| broker != node);
@@ -130,6 +131,31 @@ pub fn reconcile_topic<D: Disk>(
         held.places.push(location);
     }
     held
+}
+
+/// Decides what becomes of the log of a replica that an unclean election has discarded.
+fn bequeath<D: Disk>(
+    shard: &mut Shard<D>,
+    (group, discarded): (GroupId, ReplicaId),
+    (node, directories): (BrokerId, &[Uuid]),
+    partition: &PartitionImage,
+) {
+    let election = partition.unclean.filter(|election| {
+        election.is_pending && discarded < election.first_new && discarded != election.replica
+    });
+    let heir = election.and_then(|election| {
+        if election.replica >= election.first_new {
+            // The leader starts empty or with salvaged records. It shares no entry with this log,
+            // which may have records that it lacks.
+            shard.preserve(group);
+            return None;
+        }
+        let heir = partition.replicas.iter().find(|candidate| {
+            candidate.broker == node && directories.contains(&candidate.directory)
+        })?;
+        (heir.id != election.replica).then_some((heir.id, election.term))
+    });
+    shard.set_heir(group, heir);
 }
 
 /// The last term in which a log that makes this replica the only voter must be from a stale disk,

@@ -62,9 +62,17 @@ impl Obsolete {
     }
 
     /// Removes the replicas whose grace period is over. Their partitions may then get new replicas
-    /// here.
+    /// here. One that an unclean election has discarded becomes that new replica at once.
     pub fn drop_due<D: Disk>(&mut self, shard: &mut Shard<D>, now: Tick) -> Vec<TopicPartition> {
-        self.drop_if(shard, |_, since| since.after_ms(OBSOLETE_GRACE_MS) <= now)
+        let passed = self.0.extract_if(.., |&group, _| shard.pass_to_heir(group));
+        let passed: Vec<_> = passed.collect();
+        let mut dropped = self.drop_if(shard, |_, since| since.after_ms(OBSOLETE_GRACE_MS) <= now);
+        dropped.extend(
+            passed
+                .iter()
+                .filter_map(|&(group, _)| shard.partition_of(group)),
+        );
+        dropped
     }
 
     /// Removes the obsolete replicas of a deleted topic.

@@ -14,6 +14,9 @@ pub const PARTITIONS_MAX: usize = 5_000;
 pub struct LogEnds {
     #[prost(message, repeated, tag = "1")]
     items: Vec<Item>,
+    /// The node can report and salvage remains, which release 0.4.0 cannot.
+    #[prost(bool, tag = "15")]
+    salvages: bool,
 }
 
 /// A [`LogEnd`]; replica 0 stands for none.
@@ -60,7 +63,15 @@ impl LogEnds {
         let items = partitions.iter().map(|id| item(id).unwrap_or_default());
         Self {
             items: items.collect(),
+            salvages: true,
         }
+    }
+
+    /// Whether the node responds to requests for its remains.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn salvages(&self) -> bool {
+        self.salvages
     }
 
     /// The replica of the partition at this position in the request, if the node has one.
@@ -112,7 +123,7 @@ pub fn choose(
     let &(broker, best) = candidates
         .iter()
         .rev()
-        .max_by_key(|(_, end)| end.map(|end| end.last))?;
+        .max_by_key(|(_, end)| end.map(|end| (end.last, !end.is_corrupt)))?;
 
     let ends = || candidates.iter().filter_map(|&(_, end)| end);
     let survival = match best

@@ -13,7 +13,7 @@ use thalweg_log::journal::{BlockSequence, GrowResult};
 use thalweg_log::manifest::{GroupManifest, ManifestChange, ManifestWrite, ManifestWritten};
 use thalweg_log::partition::{LogState, Removed};
 use thalweg_model::defect::{self, Defect};
-use thalweg_model::{LogIndex, Now, Offset, Tick, Timestamp};
+use thalweg_model::{LogIndex, Now, Offset, ReplicaId, Tick, Timestamp};
 
 use crate::group_commit::journal_hard_state;
 use crate::limits::{CHECKPOINT_GROUPS_MAX, CHECKPOINT_RETRY_MS};
@@ -77,6 +77,8 @@ struct CapturedLog {
     /// The log's directory name. The replica may have another log by the time the part completes.
     dir: String,
     state: LogState,
+    /// The id under which the log was captured.
+    owner: ReplicaId,
 }
 
 impl<D: Disk> Default for Part<D> {
@@ -181,6 +183,13 @@ impl<D: Disk> Shard<D> {
             referenced_bytes: self.bulk.checkpointed_bytes,
         });
         self.checkpoint_part();
+    }
+
+    /// Begins a checkpoint, unless one has just failed.
+    pub(crate) fn request_checkpoint(&mut self) {
+        if self.latest.tick >= self.checkpoints.retry_from {
+            self.start_checkpoint();
+        }
     }
 
     /// Begins a checkpoint of everything that changed since the last one.
@@ -334,6 +343,7 @@ impl<D: Disk> Shard<D> {
                 group,
                 dir: replica.dir.clone(),
                 state: checkpoint.state,
+                owner: replica.spec.replica,
             });
             if part.files.len() >= self.disk.thresholds().checkpoint_files_max() {
                 break;
@@ -366,12 +376,19 @@ impl<D: Disk> Shard<D> {
             return;
         }
         let mut paths = Vec::new();
-        for CapturedLog { group, dir, state } in logs {
+        for CapturedLog {
+            group,
+            dir,
+            state,
+            owner,
+        } in logs
+        {
             if let Some(replica) = self.replicas.get_mut(&group)
                 && replica.dir == dir
             {
                 paths.extend(replica.log.checkpointed(&state));
                 replica.has_obsolete_files = false;
+                replica.inheritance.is_unsaved &= owner != replica.spec.replica;
             }
         }
         if !paths.is_empty() {

@@ -10,6 +10,8 @@ use std::path::PathBuf;
 
 use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
+use thalweg_log::journal::ReplayedEntry;
+use thalweg_log::manifest::GroupManifest;
 use thalweg_model::{ReplicaId, TopicPartition};
 
 use crate::directories::RemovedLog;
@@ -30,6 +32,10 @@ pub struct DamagedReplica {
     /// is replaced.
     pub holds_journal: bool,
     pub(crate) group: GroupId,
+    /// Its state at the last checkpoint.
+    pub(crate) stored: Option<Box<GroupManifest>>,
+    /// Its entries, if it holds the journal.
+    pub(crate) unsaved: Vec<ReplayedEntry>,
 }
 
 /// Why one partition's log does not open.
@@ -88,6 +94,8 @@ pub(crate) fn leave_out(
             directory: stored.directory,
             cause,
             holds_journal: false,
+            stored: None,
+            unsaved: Vec::new(),
             group,
         }),
         (OpenFailure::Damage(cause), None) | (OpenFailure::Other(cause), _) => Err(cause),

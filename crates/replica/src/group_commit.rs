@@ -53,6 +53,12 @@ impl GroupCommit {
         self.in_flight.len()
     }
 
+    /// Whether a block in flight has an event for this replica.
+    pub(crate) fn is_writing(&self, group: GroupId) -> bool {
+        self.completions()
+            .any(|completion| completion.group == group)
+    }
+
     pub(crate) fn pending_bytes(&self) -> usize {
         self.pending_bytes
     }

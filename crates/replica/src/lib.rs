@@ -24,6 +24,7 @@ mod follow;
 mod gauges;
 mod group_commit;
 mod in_sync;
+mod inherited_log;
 mod large_entries;
 mod leader_transfer;
 pub mod limits;
@@ -42,9 +43,11 @@ mod read;
 mod readers;
 mod rebuild;
 mod recovery;
+mod remains;
 mod replace_log;
 mod retention_hold;
 mod rollback;
+mod salvage;
 mod saved_entries;
 mod schedule;
 mod segment_copy;
@@ -80,6 +83,10 @@ pub use read::{
     AccessError, FoundOffset, Isolation, Marks, OffsetTarget, Piece, Read, ReadRequest,
 };
 pub use recovery::OpenError;
+#[doc(hidden)]
+pub use remains::Remains;
+#[doc(hidden)]
+pub use salvage::{SalvageJob, Salvaged};
 pub use segment_copy::{CatchUpRead, Copied, CopyJob, PartRead};
 pub use shard::{Shard, ShardConfig};
 pub use takeover::PairedReplica;

@@ -61,6 +61,17 @@ pub(crate) fn decode_note(entry: &Entry) -> Option<LogStartChange> {
     Some(LogStartChange { index, start, tier })
 }
 
+/// As [`decode_note`], for the stored payload of an entry without offsets.
+pub(crate) fn decode_stored_note(index: LogIndex, payload: &Bytes) -> Option<LogStartChange> {
+    let entry = Entry {
+        index,
+        term: Term(0),
+        kind: EntryKind::of_stored(payload),
+        data: payload.clone(),
+    };
+    (entry.kind == EntryKind::Note).then(|| decode_note(&entry))?
+}
+
 impl<D: Disk> Shard<D> {
     /// Advances a partition's log start and wakes its waiting fetches. If that needs replication,
     /// the ticket is completed later.
@@ -206,17 +217,9 @@ impl<D: Disk> Replica<D> {
     /// After a restart, applies the committed log start changes, including those that no checkpoint
     /// has.
     pub(crate) fn recover_log_start(&mut self) -> Result<(), ReadError> {
-        let notes: Vec<_> = self
-            .log
-            .internal_after(LogIndex(0))
-            .map(|(index, payload)| Entry {
-                index,
-                term: Term(0),
-                kind: EntryKind::of_stored(payload),
-                data: payload.clone(),
-            })
-            .collect();
-        notes.iter().for_each(|note| self.track_log_start(note));
+        let notes = self.log.internal_after(LogIndex(0));
+        self.pending_starts
+            .extend(notes.filter_map(|(index, payload)| decode_stored_note(index, payload)));
         let (start, tier) = self.take_committed_starts(self.group.committed());
         let Some(start) = start else {
             return Ok(());

@@ -16,11 +16,13 @@ use thalweg_model::{
 use crate::bulk::BulkStep;
 use crate::corrupt::Corruption;
 use crate::in_sync::InSync;
+use crate::inherited_log::Inheritance;
 use crate::large_entries::LargeEntries;
 use crate::leader_transfer::LeaderTransfer;
 use crate::log_start::LogStartChange;
 use crate::min_isr::MinIsrTracker;
 use crate::readers::Readers;
+use crate::salvage::SalvageStep;
 use crate::segment_copy::SegmentCopy;
 use crate::tail::Tail;
 use crate::{Ticket, UncleanElection};
@@ -246,6 +248,8 @@ pub(crate) struct Replica<D: Disk> {
     pub(crate) unclean: Option<UncleanElection>,
     /// That election was in the metadata that the node read when it started.
     pub(crate) was_elected_before_start: bool,
+    pub(crate) inheritance: Inheritance,
+    pub(crate) salvage: SalvageStep,
     /// Its files stay when it is removed.
     pub(crate) is_preserved: bool,
     /// Segments have left its log, and their files wait for a checkpoint.
@@ -306,6 +310,8 @@ impl<D: Disk> Replica<D> {
             is_configured: false,
             unclean: None,
             was_elected_before_start: false,
+            inheritance: Inheritance::default(),
+            salvage: SalvageStep::Due(Tick(0)),
             is_preserved: false,
             has_obsolete_files: false,
             has_failed_retention: false,

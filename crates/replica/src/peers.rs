@@ -84,7 +84,7 @@ impl<D: Disk> Shard<D> {
     }
 
     fn receive_raft(&mut self, group: GroupId, message: Message) {
-        if self.is_held(group) {
+        if self.is_held(group) || !self.check_inherited_log(group, &message) {
             return;
         }
         if self.replicas[&group].group.replaces_committed(&message) {
@@ -175,6 +175,7 @@ impl<D: Disk> Shard<D> {
                     let is_reachable = |id| peers.get(&id).is_some_and(|&node| links.is_live(node));
                     replica.group.tick(is_reachable);
                 }
+                self.save_heir(group);
                 self.reset_if_elected(group);
                 self.change_members(group);
                 self.replicate_log_start(group);

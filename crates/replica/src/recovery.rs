@@ -498,6 +498,10 @@ impl<D: Disk> Recovery<'_, D> {
         };
         let StoredSnapshot { spec, old_dir, log } =
             StoredSnapshot::from_bytes(payload_of(entry, payloads)?)?;
+        if entry.index == LogIndex(0) {
+            // An inherited log was discarded, and its commit index with it.
+            partition.hard_state.commit = entry.index;
+        }
         partition.old_dirs.extend([old_dir, spec.directory.clone()]);
         if superseded || partition.dir == spec.directory {
             return Ok(()); // Superseded, or already in a checkpoint.
@@ -532,7 +536,7 @@ fn log_error(dir: &str, error: &(impl std::error::Error + 'static)) -> OpenFailu
 }
 
 /// For each journal entry, whether a later one of the same group supersedes it.
-fn find_superseded(entries: &[ReplayedEntry]) -> Vec<bool> {
+pub(crate) fn find_superseded(entries: &[ReplayedEntry]) -> Vec<bool> {
     let mut later: BTreeMap<GroupId, ReplayFilter> = BTreeMap::new();
     let mut superseded = vec![false; entries.len()];
     for (entry, superseded) in entries.iter().zip(&mut superseded).rev() {
@@ -568,14 +572,17 @@ fn is_only_replica<D: Disk>(
 }
 
 /// The high watermark that corresponds to a commit index.
-fn committed_end<D: Disk>(log: &PartitionLog<D>, committed: LogIndex) -> std::io::Result<Offset> {
+pub(crate) fn committed_end<D: Disk>(
+    log: &PartitionLog<D>,
+    committed: LogIndex,
+) -> std::io::Result<Offset> {
     let entry = log.entry_at(committed)?;
     let end = entry.map(|entry| entry.record.next_offset());
     // Entries before the first remaining one were committed when they were removed or compacted.
     Ok(end.unwrap_or_else(|| log.offset_before_entries()))
 }
 
-fn group_state<D: Disk>(
+pub(crate) fn group_state<D: Disk>(
     spec: &PartitionSpec,
     members: Option<(LogIndex, Membership)>,
     hard_state: HardState,

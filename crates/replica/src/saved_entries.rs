@@ -93,10 +93,16 @@ impl<D: Disk> Shard<D> {
 
         for mut replica in damaged {
             let group = replica.group;
+            let stored = input
+                .checkpointed
+                .get(&group)
+                .or_else(|| input.created.get(&group));
+            replica.stored = stored.cloned().map(Box::new);
             if in_journal.contains(&group)
                 && let Err(error) = self.save(saved, input, group, &entries[&group])
             {
                 replica.holds_journal = true;
+                replica.unsaved = entries[&group].iter().map(|&&entry| entry).collect();
                 self.effects.push(Effect::Warning(format!(
                     "the journal entries of partition {} cannot be saved: {error}",
                     replica.directory

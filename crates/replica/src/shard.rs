@@ -31,7 +31,7 @@ use crate::segment_copy::staging_name;
 use crate::tail::TailBudget;
 use crate::throttle::ReassignmentThrottle;
 use crate::write_behind::WriteBehind;
-use crate::{Effect, Isolation, WaiterId};
+use crate::{Effect, Isolation, SalvageJob, WaiterId};
 
 /// The fixed configuration of a shard.
 #[derive(Clone, Debug)]
@@ -87,6 +87,8 @@ pub struct Shard<D: Disk> {
     pub(crate) bulk: BulkWrites<D>,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) compaction: CompactionState,
+    /// The jobs that [`Self::take_salvage_job`] hands out.
+    pub(crate) salvage_jobs: Vec<SalvageJob<D>>,
     pub(crate) effects: Vec<Effect<D>>,
     pub(crate) failed: Option<String>,
 }
@@ -132,6 +134,7 @@ impl<D: Disk> Shard<D> {
             bulk: BulkWrites::default(),
             checkpoints: Checkpoints::default(),
             compaction: CompactionState::default(),
+            salvage_jobs: Vec::new(),
             effects: Vec::new(),
             failed: None,
         }
@@ -262,6 +265,9 @@ impl<D: Disk> Shard<D> {
             }
         }
 
+        if replica.is_preserved && replica.log.size_bytes() > 0 {
+            self.effects.push(Effect::Warning(format!("the folder {} is no longer used, and is kept in case other replicas lack its records", replica.dir)));
+        }
         let removed = RemovedLog::replaced(replica.dir, replica.log);
         self.directories.queue_removal(RemovedLog {
             group: Some(group),

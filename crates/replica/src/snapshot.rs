@@ -82,7 +82,7 @@ pub(crate) fn is_snapshot_valid(message: &Message) -> bool {
 }
 
 /// Drops the producer states that do not fit into a snapshot.
-fn trim_producers(mut state: LogState) -> LogState {
+pub(crate) fn trim_producers(mut state: LogState) -> LogState {
     if let Some(inline) = &mut state.producers.inline
         && inline.len() > SNAPSHOT_PRODUCERS_BYTES_MAX
         && let Ok(producers) = ProducerStates::from_snapshot(inline)

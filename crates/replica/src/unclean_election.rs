@@ -59,7 +59,7 @@ impl UncleanElection {
 
 impl<D: Disk> Replica<D> {
     /// Whether its log ends before the partition's last unclean election.
-    fn predates_election(&self) -> bool {
+    pub(crate) fn predates_election(&self) -> bool {
         let (last_term, _) = self.group.last_entry();
         self.unclean
             .is_some_and(|election| last_term < election.term)
@@ -158,6 +158,13 @@ impl<D: Disk> Shard<D> {
             return;
         }
 
+        if replica.inheritance.is_unsaved {
+            return;
+        }
+        if replica.awaits_salvage() {
+            return self.advance_salvage(group, term);
+        }
+
         if replica.group.role() == RaftRole::Leader {
             replica.group.forget_leader();
             self.process_ready(group);
@@ -190,6 +197,13 @@ impl<D: Disk> Shard<D> {
     pub fn preserve(&mut self, group: GroupId) {
         if let Some(replica) = self.replicas.get_mut(&group) {
             replica.is_preserved = true;
+            if let Err(error) = replica.log.write_out() {
+                let warning = format!(
+                    "the files of {} lack its newest records: {error}",
+                    replica.dir
+                );
+                self.effects.push(Effect::Warning(warning));
+            }
         }
     }
 }

@@ -13,6 +13,7 @@ mod clients;
 mod cluster_state;
 mod control_message;
 mod corruption;
+mod election_scenarios;
 mod failover;
 mod final_checks;
 mod group_session;
@@ -46,6 +47,8 @@ mod workload;
 mod world;
 
 pub use balancing::{Model, Thread, check_balancer};
+#[doc(hidden)]
+pub use election_scenarios::{elect_damaged_replica, elect_stale_replica};
 pub use late_assignment::commit_assignment_late;
 pub use mirror::{MirrorOutcome, mirror_and_promote};
 pub use power_loss::{PowerLoss, PowerLossOutcome, Progress, power_loss};

@@ -58,7 +58,7 @@ struct Partition {
 }
 
 /// The batches in one replica's log.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ReplicaContents {
     /// Its log start offset.
     pub(crate) start: i64,

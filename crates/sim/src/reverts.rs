@@ -23,7 +23,7 @@ const FOURTH: BrokerId = BrokerId(4);
 const PHASE_US: u64 = 4_000_000;
 
 /// The default of `thalweg.quorum.absent.voter.wait.ms`, which outlasts all phases.
-const QUORUM_WAIT_MS: u64 = 120_000;
+pub(crate) const QUORUM_WAIT_MS: u64 = 120_000;
 
 /// The disk of a running sole voter is copied. Its partner returns, and both acknowledge more. Then
 /// both stop together, and the restored node starts first.
@@ -157,7 +157,7 @@ pub fn restore_elected_replica(seed: u64, is_copy: bool) -> Outcome {
 }
 
 /// Runs the steps while a producer writes to one topic, and then the checks of every run.
-fn run_scenario(
+pub(crate) fn run_scenario(
     seed: u64,
     quorum_wait_ms: u64,
     roles: Vec<Role>,
@@ -203,7 +203,11 @@ impl World {
     }
 
     /// Some nodes lose power and others start, and time passes.
-    fn phase(&mut self, stopping: &[BrokerId], starting: &[BrokerId]) -> Result<(), Violation> {
+    pub(crate) fn phase(
+        &mut self,
+        stopping: &[BrokerId],
+        starting: &[BrokerId],
+    ) -> Result<(), Violation> {
         for &id in stopping {
             self.stop(id, Crash::PowerLoss);
         }

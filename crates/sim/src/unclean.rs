@@ -7,7 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_cluster::unclean::{self, Survival};
+use thalweg_cluster::remains;
+use thalweg_cluster::unclean::Survival;
 use thalweg_metadata::image::UncleanLeader;
 use thalweg_model::{BrokerId, LeaderEpoch, Tick, TopicPartition};
 
@@ -30,6 +31,8 @@ pub(crate) struct Elections {
     last: BTreeMap<TopicPartition, UncleanLeader>,
     /// When each partition was suspended, and the contents of every replica elected since.
     suspended: BTreeMap<TopicPartition, (Tick, Vec<ReplicaContents>)>,
+    /// What a scenario has left readable in the damaged replica of each node.
+    pub(crate) salvageable: BTreeMap<BrokerId, ReplicaContents>,
     pub(crate) count: u64,
     /// Acknowledged batches that elected replicas lacked.
     pub(crate) batches_lost: u64,
@@ -87,7 +90,12 @@ impl World {
                 continue;
             }
             self.elections.offline.remove(&(id, partition));
-            if let Some((choice, survival)) = unclean::choose((partition, assignment), &ends)
+            let reports = live
+                .iter()
+                .map(|&broker| Some((broker, self.node(broker).inspect(&image, partition)?)));
+            if let Some(reports) = reports.collect::<Option<Vec<_>>>()
+                && let Some((choice, survival)) =
+                    remains::choose((partition, assignment), &ends, &reports)
                 && survival != Survival::Quorum
             {
                 self.trace
@@ -122,8 +130,11 @@ impl World {
                 .iter()
                 .find(|candidate| candidate.id == elected.replica);
             let contents = replica.and_then(|winner| {
-                self.node(winner.broker)
-                    .durable_contents(partition, winner.id)
+                let salvageable = self.elections.salvageable.get(&winner.broker).cloned();
+                salvageable.or_else(|| {
+                    self.node(winner.broker)
+                        .durable_contents(partition, winner.id)
+                })
             });
             let Some(contents) = contents else {
                 self.catalog.mark_lost(partition);

@@ -337,6 +337,10 @@ impl World {
             }
             Event::Tick(node) => {
                 self.schedule.after(TICK_US, Event::Tick(node));
+                if !self.elections.salvageable.is_empty() {
+                    let leaderless = self.awaiting_election();
+                    self.node(node).set_leaderless(leaderless);
+                }
                 self.node(node).tick(now);
                 if self.swarm.balances {
                     self.run_balancer(node);

@@ -57,6 +57,12 @@ impl<F: DiskFile> BatchScanner<F> {
         self.read_to - u64::try_from(self.window.len()).expect("a length fits 64 bits")
     }
 
+    /// Continues the scan at a position within the file.
+    pub(super) fn seek(&mut self, position: u64) {
+        self.read_to = position;
+        self.window.clear();
+    }
+
     /// Reads the next item. The position advances only past a complete batch.
     pub(super) fn next(&mut self, throttle: &mut dyn FnMut(u64)) -> io::Result<ScanItem> {
         loop {

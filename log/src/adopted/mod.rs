@@ -5,6 +5,8 @@
 //! The caller moves the files into place and syncs them together after all logs are adopted.
 
 mod batches;
+#[doc(hidden)]
+pub mod salvage;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -91,6 +93,8 @@ pub struct Adoption<D: Disk> {
     producers: ProducerStates,
     /// The producer states already include the batches below this offset.
     snapshot_offset: Offset,
+    /// The producers below this offset are those of a mirror's source, and are forgotten.
+    promoted_at: Option<Offset>,
     segments: Vec<SegmentState>,
     /// The log's first offset if its leading segments were empty. The next segment takes it as its
     /// base.
@@ -125,6 +129,7 @@ impl<D: Disk> Adoption<D> {
             epochs: LeaderEpochs::default(),
             producers,
             snapshot_offset,
+            promoted_at: None,
             segments: Vec::new(),
             empty_prefix_start: None,
             next_offset: Offset::ZERO,
@@ -275,6 +280,9 @@ impl<D: Disk> Adoption<D> {
         if first < self.snapshot_offset {
             return Ok(());
         }
+        if self.promoted_at.take_if(|at| *at <= first).is_some() {
+            self.producers.forget_all();
+        }
         let marker = Marker::of(batch).map_err(|error| error.to_string())?;
         let ended = self.producers.append(header, marker);
         if let Some(aborted) = ended.and_then(|ended| ended.aborted()) {
@@ -343,7 +351,7 @@ impl<D: Disk> Adoption<D> {
             term: term_of(latest),
         };
         let starts = epochs.starts().iter().copied();
-        let producers = if self.producers.is_empty() {
+        let producers = if self.producers.is_empty() || self.promoted_at.is_some() {
             Vec::new()
         } else {
             self.producers.to_snapshot()

@@ -133,6 +133,15 @@ pub trait Disk: Clone + Debug {
     /// An I/O error.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
+    /// Gives a file a second name.
+    ///
+    /// # Errors
+    /// An I/O error; `Unsupported` if the disk has no hard links.
+    #[doc(hidden)]
+    fn link(&self, _from: &Path, _to: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Removes a file.
     ///
     /// # Errors

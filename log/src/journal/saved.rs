@@ -97,6 +97,12 @@ impl<D: Disk> Saved<D> {
         entries.collect::<Option<_>>().ok_or_else(corrupt).map(Some)
     }
 
+    /// A reader for the payloads of saved entries, and of those that the journal still holds.
+    #[doc(hidden)]
+    pub fn payloads(&self) -> Payloads<'_, D> {
+        Payloads::new(&self.disk, &self.journal)
+    }
+
     /// Makes these the group's saved entries, durably.
     ///
     /// # Errors

@@ -121,6 +121,39 @@ impl<D: Disk> PartitionLog<D> {
         self.read_for_truncation(kept, &point, base_is_gone)
     }
 
+    /// The lowest index to which the log could be truncated if its commit index were void. Records
+    /// may have been deleted or compacted away because of the entries up to it.
+    ///
+    /// # Errors
+    /// A `.raft` index cannot be read.
+    #[doc(hidden)]
+    pub fn truncation_floor(&self) -> std::io::Result<LogIndex> {
+        let mut low = self.before_first.index.0;
+        let may_be_compacted = self.config.compaction.is_some() || !self.passes.is_empty();
+        if let Some(active) = self.segments.last().filter(|_| may_be_compacted) {
+            low = low.max(active.first_index.0 - 1);
+        }
+        if self
+            .segments
+            .iter()
+            .all(|segment| segment.compacted.is_some() || segment.base >= self.local_start)
+        {
+            return Ok(LogIndex(low));
+        }
+
+        let mut high = self.last.index.0;
+        while low < high {
+            let middle = low.midpoint(high);
+            let entry = self.entry_at(LogIndex(middle))?;
+            if entry.is_some_and(|entry| entry.record.next_offset() >= self.local_start) {
+                high = middle;
+            } else {
+                low = middle + 1;
+            }
+        }
+        Ok(LogIndex(low))
+    }
+
     /// A segment that starts right after `index` is kept empty, because a checkpoint taken when
     /// `index` was the last entry may refer to it.
     fn segments_kept(&self, index: LogIndex) -> usize {

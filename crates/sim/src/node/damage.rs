@@ -4,14 +4,17 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use thalweg_cluster::remains::{Inspection, Report};
 use thalweg_log::disk::{Disk, DiskFile, OpenMode};
 use thalweg_log::journal::JournalError;
 use thalweg_log::partition::Scrubbed;
 use thalweg_log::{EntryRecord, GroupId};
-use thalweg_model::{Offset, ReplicaId, TopicPartition};
-use thalweg_replica::OpenError;
+use thalweg_metadata::MetadataImage;
+use thalweg_model::{Offset, ReplicaId, Tick, TopicPartition};
+use thalweg_replica::{Effect, OpenError};
 
 use super::SimNode;
+use crate::oracle::ReplicaContents;
 
 /// Small enough that a segment takes several steps.
 const SCRUB_STEP_BYTES: u64 = 3_000;
@@ -72,6 +75,79 @@ impl SimNode {
         let (file, log_end) = (path.clone(), target.log_end);
         self.flipped.insert(target.replica, Flip { file, log_end });
         self.flip(path, usize::try_from(position).ok()?)
+    }
+
+    /// What the node can salvage of a partition, unless it cannot tell now.
+    pub(crate) fn inspect(
+        &self,
+        image: &MetadataImage,
+        partition: TopicPartition,
+    ) -> Option<Report> {
+        let shard = &self.running.as_ref()?.shard;
+        if shard
+            .local_replica(partition)
+            .is_some_and(|(group, _)| shard.is_salvaging(group))
+        {
+            return None;
+        }
+        Inspection::of(shard, image, partition)?.perform().ok()
+    }
+
+    /// Checkpoints the node, which is down, and deletes the newest segment of a replica. Returns the
+    /// batches of the other segments.
+    pub(crate) fn lose_newest_segment(
+        &mut self,
+        partition: TopicPartition,
+    ) -> Option<ReplicaContents> {
+        let mut shard = self.open(&self.disk, 0, self.clock(Tick(0))).ok()?;
+        shard.start_checkpoint();
+        while shard.is_checkpointing() {
+            for effect in shard.take_effects() {
+                if let Effect::Checkpoint(job) = effect {
+                    shard.checkpointed(job.perform());
+                }
+            }
+        }
+
+        let (group, replica) = shard.local_replica(partition)?;
+        let mut contents = self.durable_contents(partition, replica)?;
+        let (segments, _) = shard.usage(group, Offset::ZERO).ok()?;
+        let (newest, folder) = (segments.last()?.base.value(), shard.log_dir(group)?);
+        self.disk
+            .remove_file(&folder.join(format!("{newest:020}.log")))
+            .ok()?;
+        self.disk.sync_dir(&folder).ok()?;
+        self.may_start_damaged = true;
+        contents.batches.retain(|&base, _| base < newest);
+        Some(contents)
+    }
+
+    pub(crate) fn set_leaderless(&mut self, partitions: Vec<TopicPartition>) {
+        if let Some(running) = &mut self.running {
+            running.leaderless = partitions;
+        }
+    }
+
+    /// The flips of the open replicas, each with its group.
+    pub(super) fn open_flips(&self) -> Vec<(TopicPartition, GroupId, Flip)> {
+        let open = self.flipped.iter().filter_map(|(&(partition, id), flip)| {
+            let (group, own) = self.running.as_ref()?.shard.local_replica(partition)?;
+            (own == id).then(|| (partition, group, flip.clone()))
+        });
+        open.collect()
+    }
+
+    /// A replica that has inherited a log since [`Self::open_flips`] has its flipped bit too.
+    pub(super) fn inherit_flips(&mut self, before: Vec<(TopicPartition, GroupId, Flip)>) {
+        for (partition, group, flip) in before {
+            let own = self
+                .running
+                .as_ref()
+                .and_then(|running| running.shard.local_replica(partition));
+            if let Some((_, heir)) = own.filter(|&(own, _)| own == group) {
+                self.flipped.insert((partition, heir), flip);
+            }
+        }
     }
 
     /// Flips a bit in a journal block, half of the time near the end of a chunk's data.

@@ -112,7 +112,9 @@ impl SimNode {
         }
         self.tick_coordinators(now);
         self.tick_metadata(now);
+        let flips = self.open_flips();
         self.tick_member(now);
+        self.inherit_flips(flips);
     }
 
     /// Applies retention and starts compaction.

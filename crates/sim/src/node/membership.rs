@@ -662,6 +662,9 @@ impl Running {
 
         let image = metadata.follower.image().clone();
         let dropped = member.obsolete.drop_due(&mut self.shard, now.tick);
+        while let Some(job) = self.shard.take_salvage_job() {
+            self.shard.salvaged(job.perform());
+        }
         let is_lease_pending =
             member.has_pending(|kind| matches!(kind, RequestKind::ReassignmentLease(_)));
         let is_completion_pending =
@@ -714,11 +717,13 @@ impl Running {
         }
     }
 
-    /// Folders are deleted only while the other replicas are complete, so no table of leaders is
-    /// needed here.
+    /// Random faults damage a replica only while the others are complete, so only scenarios name
+    /// partitions without a leader.
     fn report_damage(&mut self, now: Now) {
         if let (Some(member), Some(metadata)) = (&self.member, &self.metadata)
-            && let Some(damaged) = damage::report(&mut self.shard, &metadata.follower, |_| true)
+            && let Some(damaged) = damage::report(&mut self.shard, &metadata.follower, |id| {
+                !self.leaderless.contains(&id)
+            })
             && !member.has_pending(|kind| kind == RequestKind::Damaged)
         {
             self.send_to_controller(

@@ -171,6 +171,8 @@ struct Running {
     metadata: Option<Metadata>,
     guard_state: Option<GuardState>,
     tiering: Tiering,
+    /// Partitions that have damaged replicas and no leader.
+    leaderless: Vec<TopicPartition>,
     outputs: Vec<Output>,
     failed: Option<String>,
 }
@@ -293,6 +295,7 @@ impl SimNode {
             metadata: None,
             guard_state: None,
             tiering: Tiering::default(),
+            leaderless: Vec::new(),
             outputs: Vec::new(),
             failed: None,
         });

@@ -14,6 +14,7 @@ mod range_writes;
 mod rebuilds;
 mod recovery;
 mod retention;
+mod salvage;
 mod segment_transfer;
 mod snapshots;
 mod tier;

@@ -80,7 +80,7 @@ async fn serve(request: ElectLeadersRequest, caller: Caller) -> ElectLeadersResp
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let failure = if request.election_type == UNCLEAN {
         let message = match kafka.cluster.elect_unclean(&to_elect).await {
-            Ok(()) => "No replica of the partition is on a live broker.".to_owned(),
+            Ok(()) => "No replica of the partition is on a live broker, or the elected one is not ready yet.".to_owned(),
             Err(error) => error.to_string(),
         };
         Some(message)

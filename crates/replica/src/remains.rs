@@ -1,0 +1,179 @@
+//! Finds what a node has left of a partition besides its open replica: replicas that cannot be
+//! opened, directories that were kept, and those that were set aside with a damaged journal.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use thalweg_log::GroupId;
+use thalweg_log::adopted::salvage::{DamagedLog, Salvage, is_of_topic};
+use thalweg_log::disk::Disk;
+use thalweg_log::journal::{EntryKind, ReplayedEntry, Saved};
+use thalweg_log::manifest::GroupManifest;
+use thalweg_log::partition::is_marked_for_deletion;
+use thalweg_model::batch::StoredBatch;
+use thalweg_model::{TopicPartition, Uuid};
+
+use crate::Shard;
+use crate::corrupt::is_unreadable;
+use crate::log_start::decode_stored_note;
+use crate::recovery::find_superseded;
+
+/// Begins the name of a folder with the files of an earlier data directory.
+const SET_ASIDE_PREFIX: &str = "damaged.";
+
+/// A search for the readable records of one partition, for a thread that may block for long.
+#[derive(Debug)]
+pub struct Remains<D: Disk> {
+    pub(crate) disk: D,
+    pub(crate) topic: Uuid,
+    root: PathBuf,
+    /// The usual name of the partition's directory.
+    name: String,
+    /// The directory of the open replica.
+    open: Option<PathBuf>,
+    unopened: Vec<Unopened>,
+}
+
+/// A replica that the manifest still knows.
+#[derive(Debug)]
+struct Unopened {
+    group: GroupId,
+    directory: String,
+    stored: Box<GroupManifest>,
+    unsaved: Vec<ReplayedEntry>,
+}
+
+impl<D: Disk> Shard<D> {
+    /// Prepares a search for a partition's records outside the replica `open`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn remains(
+        &self,
+        partition: TopicPartition,
+        topic_name: &str,
+        open: Option<GroupId>,
+    ) -> Remains<D> {
+        let damaged = self
+            .damaged()
+            .filter(|damaged| damaged.partition == partition);
+        let unopened = damaged.filter_map(|damaged| {
+            Some(Unopened {
+                group: damaged.group,
+                directory: damaged.directory.clone(),
+                stored: damaged.stored.clone()?,
+                unsaved: damaged.unsaved.clone(),
+            })
+        });
+        Remains {
+            disk: self.disk.clone(),
+            topic: partition.topic,
+            root: self.config.dir.clone(),
+            name: format!("{topic_name}-{}", partition.partition),
+            open: open
+                .and_then(|group| Some(self.config.dir.join(&self.replicas.get(&group)?.dir))),
+            unopened: unopened.collect(),
+        }
+    }
+}
+
+impl<D: Disk> Remains<D> {
+    /// Reads all that is left, and returns the most recent log that has records.
+    ///
+    /// # Errors
+    /// A file cannot be read for another reason than damage.
+    pub fn scan(&self) -> io::Result<Option<Salvage>> {
+        let logs = self.unopened.iter().map(|replica| self.log_of(replica));
+        let mut logs = logs.collect::<io::Result<Vec<_>>>()?;
+        for dir in self.directories()? {
+            if self.open.as_ref() != Some(&dir) && logs.iter().all(|log| log.dir != dir) {
+                logs.push(DamagedLog {
+                    dir,
+                    state: None,
+                    journaled: Vec::new(),
+                });
+            }
+        }
+
+        let mut found = Vec::new();
+        for log in logs.into_iter().rev() {
+            found.extend(log.scan(&self.disk)?);
+        }
+        Ok(found
+            .into_iter()
+            .max_by_key(|salvage| (salvage.readable.epoch, salvage.readable.kept())))
+    }
+
+    fn directories(&self) -> io::Result<Vec<PathBuf>> {
+        let mut paths = Vec::new();
+        for name in self.disk.list(&self.root)? {
+            let is_set_aside = name
+                .to_str()
+                .and_then(|name| name.strip_prefix(SET_ASIDE_PREFIX))
+                .is_some_and(|id| id.parse::<Uuid>().is_ok());
+            if is_set_aside {
+                let folder = self.root.join(&name);
+                let inside = self
+                    .disk
+                    .list(&folder)?
+                    .into_iter()
+                    .filter(|name| self.is_own(name));
+                paths.extend(inside.map(|name| folder.join(name)));
+            } else if self.is_own(&name) {
+                paths.push(self.root.join(name));
+            }
+        }
+        paths.retain(|dir| is_of_topic(&self.disk, dir, self.topic));
+        Ok(paths)
+    }
+
+    fn is_own(&self, name: &Path) -> bool {
+        let suffix = name.to_str().and_then(|name| name.strip_prefix(&self.name));
+        suffix.is_some_and(|suffix| suffix.is_empty() || suffix.starts_with('.'))
+            && !is_marked_for_deletion(name)
+    }
+
+    /// Adds the intact journal entries to a replica's last checkpoint.
+    fn log_of(&self, replica: &Unopened) -> io::Result<DamagedLog> {
+        let saved = Saved::new(self.disk.clone(), self.root.join("journal"));
+        let mut entries = replica.unsaved.clone();
+        if entries.is_empty() {
+            let read = unless_damaged(saved.read(replica.group, &replica.stored))?;
+            entries = read.flatten().unwrap_or_default();
+        }
+
+        // A snapshot may have replaced the log since the checkpoint.
+        let mut state =
+            (replica.stored.directory == replica.directory).then(|| replica.stored.log.clone());
+        let (mut journaled, mut payloads) = (Vec::new(), saved.payloads());
+        for (entry, is_superseded) in entries.iter().zip(find_superseded(&entries)) {
+            let (EntryKind::Append { base_offset }, Some(location), false) =
+                (entry.kind, entry.location, is_superseded)
+            else {
+                continue;
+            };
+            let mut payload = unless_damaged(payloads.read(&location))?.unwrap_or_default();
+            if base_offset.is_some() {
+                journaled.extend(std::iter::from_fn(|| {
+                    StoredBatch::split_first(&mut payload).ok()
+                }));
+            } else if let Some((state, note)) = state
+                .as_mut()
+                .zip(decode_stored_note(entry.index, &payload))
+            {
+                state.log_start = state.log_start.max(note.start);
+            }
+        }
+        Ok(DamagedLog {
+            dir: self.root.join(&replica.directory),
+            state,
+            journaled,
+        })
+    }
+}
+
+fn unless_damaged<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if is_unreadable(&error) => Ok(None),
+        other => other.map(Some),
+    }
+}

@@ -1,0 +1,31 @@
+//! Unclean elections keep what can be kept.
+
+use thalweg_sim::{Outcome, elect_damaged_replica, elect_stale_replica};
+
+fn seeds() -> impl Iterator<Item = u64> {
+    1..=std::env::var("THALWEG_ELECTION_SEEDS").map_or(1, |count| count.parse().unwrap())
+}
+
+fn assert_passes_with(seed: u64, outcome: &Outcome, text: &str) {
+    assert_eq!(outcome.violation, None, "seed {seed}");
+    assert_eq!(outcome.partitions_given_up, 0, "seed {seed}");
+    assert!(outcome.trace.text().contains(text), "seed {seed}");
+}
+
+#[test]
+fn discarded_replicas_keep_the_prefix_that_the_leader_shares() {
+    for seed in seeds() {
+        assert_passes_with(seed, &elect_stale_replica(seed), "keeps its records below");
+    }
+}
+
+#[test]
+fn readable_segments_survive_the_election_of_a_damaged_replica() {
+    for (seed, replicas) in seeds().flat_map(|seed| [(seed, 1), (seed, 3)]) {
+        assert_passes_with(
+            seed,
+            &elect_damaged_replica(seed, replicas),
+            "salvaged the records",
+        );
+    }
+}
