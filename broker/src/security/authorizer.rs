@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use thalweg_metadata::acl::{Acls, Requester};
 use thalweg_metadata::start::{Problem, Settings};
+use thalweg_model::AUDIT_TOPIC;
 use thalweg_model::acl::{Operation, Permission, ResourceType};
-use thalweg_model::{AUDIT_TOPIC, QUERIES_TOPIC};
 
 const AUTHORIZER: &str = "authorizer.class.name";
 
@@ -24,18 +24,11 @@ const KAFKA_AUTHORIZERS: [&str; 3] = [
 /// Whether a resource needs an ACL even with `allow.everyone.if.no.acl.found`, because it gives
 /// access to more than itself.
 ///
-/// Workers run the jobs and queries in their topics with their own rights, and a job's changelog
-/// has rows of its input.
+/// Workers run the jobs and queries in their topics with their own rights, and a job's topics have
+/// rows of its input.
 fn always_needs_acl((kind, name): (ResourceType, &str)) -> bool {
-    let is_changelog = name.starts_with("_flow-") && name.ends_with("-changelog");
-    let names = [
-        AUDIT_TOPIC,
-        QUERIES_TOPIC,
-        "_flow-jobs",
-        "_flow-status",
-        "_schemas",
-    ];
-    kind == ResourceType::Topic && (is_changelog || names.contains(&name))
+    kind == ResourceType::Topic
+        && (name.starts_with("_flow-") || [AUDIT_TOPIC, "_schemas"].contains(&name))
 }
 
 /// The authorization settings.

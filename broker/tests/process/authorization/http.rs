@@ -358,6 +358,8 @@ fn job_status_hides_the_script_and_denied_deletion_changes_nothing() {
     put("_flow-jobs", "damaged", json!(1));
     for name in [
         "_flow-j-changelog",
+        "_flow-j-outbox.1",
+        "_flow-j-state.totals",
         "_flow-j-state.s.t",
         "_flow-j-state.x-changelog",
     ] {
@@ -444,6 +446,8 @@ fn worker_and_registry_topics_need_an_acl_even_with_allow_everyone() {
         "_flow-jobs",
         "_flow-status",
         "_flow-j-changelog",
+        "_flow-j-outbox.1",
+        "_flow-j-state.totals",
         "_schemas",
     ] {
         node.create(name, &[]);
