@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use thalweg_metadata::config::{
     ConfigLayers, ConfigResource, StaticConfigs, check_broker, check_client_metrics, check_group,
-    check_topic,
+    check_topic, is_security_setting,
 };
 use thalweg_metadata::image::{ConfigMap, MetadataImage};
 use thalweg_metadata::record::{ConfigSet, MetadataRecord};
@@ -28,6 +28,12 @@ pub(super) fn convert(
 
     let (mut accepted, mut skipped) = (ConfigMap::new(), Vec::new());
     for (key, value) in configs {
+        if is_security_setting(key) {
+            skipped.push(format!(
+                "setting {key} is not imported: TLS and SASL settings apply only in the static configuration, so add it there"
+            ));
+            continue;
+        }
         accepted.insert(key.as_str().into(), value.as_str().into());
         // One by one, so that each has its own reason.
         if let Err(error) = check(&accepted) {

@@ -280,3 +280,36 @@ fn acls_are_enforced_across_a_restart() {
     );
     refused(&broker, &consume);
 }
+
+#[test]
+fn a_dynamic_change_of_tls_settings_is_refused_and_the_static_one_applies() {
+    let dir = tempdir().unwrap();
+    let keystore = format!("ssl.keystore.location={}", store("new.p12").display());
+    let truststore = format!("ssl.truststore.location={}", store("node.pem").display());
+    let mut settings = vec![
+        keystore.as_str(),
+        "ssl.keystore.password=secret",
+        &truststore,
+    ];
+    let (broker, address) = start(dir.path(), "SSL", &settings);
+    let set = |setting: &str| {
+        let (key, value) = setting.split_once('=').unwrap();
+        broker.connect().set_config(4, "1", key, value)
+    };
+    let required = "listener.name.ssl.ssl.client.auth=required";
+    for setting in [required, "ssl.enabled.protocols=TLSv1.3"] {
+        assert_eq!(
+            set(setting),
+            thalweg_model::ErrorCode::InvalidRequest.code()
+        );
+    }
+    // This is how Kafka's users reload a keystore.
+    assert_eq!(set(&format!("listener.name.ssl.{keystore}")), 0);
+    let ca = format!("ssl.ca.location={}", store("node.pem").display());
+    run_ok(&broker, &list_over_tls(&address, &[&ca]), b"");
+
+    broker.kill();
+    settings.push(required);
+    let (broker, address) = start(dir.path(), "SSL", &settings);
+    run_failing(&broker, &list_over_tls(&address, &[&ca]));
+}

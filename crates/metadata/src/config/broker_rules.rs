@@ -7,6 +7,7 @@ use super::error::ConfigError;
 use super::layers::ConfigLayers;
 use super::list;
 use super::requirements::{UnmetRequirement, unmet_requirements};
+use super::security_rules::is_security_setting;
 use super::table::broker_keys;
 use crate::image::ConfigMap;
 use crate::start::thalweg_default;
@@ -109,7 +110,7 @@ pub(crate) fn needs_own_settings(name: &str, value: &str) -> bool {
     match strip_listener_prefix(name).unwrap_or(name) {
         "cordoned.log.dirs" => !matches!(value.trim(), "" | "*"),
         "listeners" | "listener.security.protocol.map" | "log.cleaner.threads" => true,
-        name => THREADS.contains(&name),
+        base => THREADS.contains(&base) || is_security_setting(name),
     }
 }
 

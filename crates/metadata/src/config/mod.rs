@@ -16,6 +16,7 @@ mod layers;
 pub(crate) mod list;
 mod requirements;
 mod resource;
+mod security_rules;
 mod table;
 mod tiered_rules;
 mod topic;
@@ -34,6 +35,8 @@ pub use group_rules::check_group;
 pub use layers::{ConfigLayers, StaticConfigs};
 pub use requirements::{UnmetRequirement, unmet_requirements};
 pub use resource::{ConfigResource, ResourceError};
+pub(crate) use security_rules::check_security_changes;
+pub use security_rules::is_security_setting;
 pub use table::{ConfigTable, broker_keys, client_metrics_keys, group_keys, topic_keys};
 pub(crate) use tiered_rules::tiered_topic_names;
 pub use tiered_rules::{

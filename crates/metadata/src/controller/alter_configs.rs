@@ -10,8 +10,8 @@ use super::config_changes::{self, ConfigOp, KeySchema, not_a_list_error};
 use super::{Controller, Outcome, Refusal};
 use crate::config::{
     ConfigLayers, ConfigResource, ConfigTable, ConfigType, StaticConfigs, broker_keys,
-    check_broker, check_client_metrics, check_group, check_tiering_change, check_topic,
-    client_metrics_keys, group_keys, needs_own_settings, topic_keys,
+    check_broker, check_client_metrics, check_group, check_security_changes, check_tiering_change,
+    check_topic, client_metrics_keys, group_keys, needs_own_settings, topic_keys,
 };
 use crate::image::{ConfigMap, TopicImage};
 use crate::record::MetadataRecord;
@@ -234,6 +234,7 @@ impl Controller<'_> {
         all_brokers: bool,
     ) -> Result<(), Refusal> {
         check_broker(after, all_brokers, layers)
+            .and_then(|()| check_security_changes(before, after, layers.static_configs()))
             .map_err(|error| Refusal::invalid_request(error.to_string()))?;
 
         const ELR: &str = "eligible.leader.replicas.version";
