@@ -247,7 +247,8 @@ fn peers(config: &BrokerConfig, data: &DataDir) -> Result<Peers, RandomError> {
     let transport = guard
         .certificates
         .as_ref()
-        .map_or_else(Transport::plain, tls_transport);
+        .map_or_else(Transport::plain, tls_transport)
+        .with_tls_between_brokers(guard.between_brokers.as_ref().map(tls_transport));
     Ok(Peers::new(
         identity,
         config.socket_request_max_bytes() + PEER_OVERHEAD_BYTES_MAX,

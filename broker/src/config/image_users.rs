@@ -1,5 +1,5 @@
-//! The SASL users in the variables of Bitnami's image and chart. They fill in what the settings
-//! leave open, and have no default passwords.
+//! The SASL users in the variables of Bitnami's and Redpanda's images. They fill in what the
+//! settings leave open, and have no default passwords.
 
 use thalweg_credentials::sasl::initial_users::InitialUser;
 use thalweg_credentials::sasl::{Mechanism, ScramKeys};
@@ -12,6 +12,7 @@ const CLIENTS: [&str; 2] = ["KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS"];
 const INTER_BROKER: [&str; 2] = ["KAFKA_INTER_BROKER_USER", "KAFKA_INTER_BROKER_PASSWORD"];
 const CONTROLLER: [&str; 2] = ["KAFKA_CONTROLLER_USER", "KAFKA_CONTROLLER_PASSWORD"];
 const BOOTSTRAP_SCRAM: &str = "KAFKA_KRAFT_BOOTSTRAP_SCRAM_USERS";
+const REDPANDA: &str = "RP_BOOTSTRAP_USER";
 const ENABLED: &str = "sasl.enabled.mechanisms";
 
 /// A name and a password.
@@ -28,6 +29,7 @@ pub(super) fn apply(
         set_controller(settings, controller);
     }
 
+    let mut initial = Vec::from_iter(redpanda_user(environment)?);
     let mut listeners = client_listeners(settings).unwrap_or_default();
     listeners.retain(|listener| listener.protocol.has_login);
     // A dedicated controller has no such listener, but creates the users that the brokers need.
@@ -35,7 +37,7 @@ pub(super) fn apply(
         .iter()
         .any(|(name, value)| name == BOOTSTRAP_SCRAM && matches!(value.trim(), "true" | "yes"));
     if listeners.is_empty() && !creates_users {
-        return Ok(Vec::new());
+        return Ok(initial);
     }
 
     let (clients, inter_broker) = (
@@ -44,7 +46,7 @@ pub(super) fn apply(
     );
     let all = [&clients[..], &inter_broker].concat();
     if all.is_empty() {
-        return Ok(Vec::new());
+        return Ok(initial);
     }
 
     set_default(
@@ -77,26 +79,53 @@ pub(super) fn apply(
         );
     }
 
-    let mut initial = Vec::new();
     let enabled = settings.list(ENABLED);
     let scram = enabled
         .iter()
         .filter_map(|name| Mechanism::of(name))
         .filter(|mechanism| mechanism.number().is_some());
     for mechanism in scram {
-        initial.extend(all.iter().map(|(name, password)| InitialUser {
-            mechanism,
-            name: (*name).to_owned(),
-            keys: ScramKeys::of(
-                mechanism,
-                password.as_bytes(),
-                random_uuid().as_bytes(),
-                DEFAULT_ITERATIONS,
-            ),
-        }));
+        initial.extend(all.iter().map(|user| scram_user(mechanism, *user)));
     }
 
     Ok(initial)
+}
+
+fn scram_user(mechanism: Mechanism, (name, password): User<'_>) -> InitialUser {
+    InitialUser {
+        mechanism,
+        name: name.to_owned(),
+        keys: ScramKeys::of(
+            mechanism,
+            password.as_bytes(),
+            random_uuid().as_bytes(),
+            DEFAULT_ITERATIONS,
+        ),
+    }
+}
+
+fn redpanda_user(environment: &[(String, String)]) -> Result<Option<InitialUser>, Problem> {
+    let variable = environment.iter().find(|(name, _)| name == REDPANDA);
+    let value = variable.map_or("", |(_, value)| value.trim_end());
+    let user = match value.split(':').collect::<Vec<_>>()[..] {
+        [""] => return Ok(None),
+        ["", ..] | [_, "", ..] => None,
+        [name, password] | [name, password, "SCRAM-SHA-256"] => {
+            Some(scram_user(Mechanism::ScramSha256, (name, password)))
+        }
+        [name, password, "SCRAM-SHA-512"] => {
+            Some(scram_user(Mechanism::ScramSha512, (name, password)))
+        }
+        _ => None,
+    };
+    user.map(Some).ok_or_else(|| {
+        Problem::new(
+            "SASL users",
+            &Origin::Environment(REDPANDA.to_owned()),
+            "the value is malformed",
+            "write NAME:PASSWORD, and optionally :SCRAM-SHA-256 or :SCRAM-SHA-512 after it",
+        )
+    })
 }
 
 /// Enables only the nodes' own mechanism, so that PLAIN between nodes does not admit the clients'

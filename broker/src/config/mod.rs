@@ -13,6 +13,7 @@ mod effects;
 mod error;
 mod host_name;
 mod image_files;
+mod image_tls;
 mod image_users;
 mod jaas_file;
 mod join;
@@ -29,6 +30,7 @@ mod support;
 #[cfg(test)]
 mod tests;
 mod tiered;
+mod unapplied;
 mod volumes;
 mod zookeeper;
 
@@ -140,6 +142,7 @@ impl BrokerConfig {
         let mut environment: Vec<(String, String)> = environment.into_iter().collect();
         let expanded = image_files::expand(&mut environment);
         expanded.map_err(|problem| ConfigError::Invalid(vec![problem]))?;
+        image_tls::rename(&mut environment);
         let jaas_file = jaas_file::find(&environment);
 
         let mut settings = Settings::with_defaults();
@@ -189,7 +192,8 @@ impl BrokerConfig {
         let users = image_users::apply(&mut settings, &environment, jaas_file.is_some());
         let users = users.map_err(|problem| ConfigError::Invalid(vec![problem]))?;
 
-        let mut config = Self::from_settings(settings, cluster_id, jaas_file.as_deref())?;
+        let mut config =
+            Self::from_settings(settings, &environment, cluster_id, jaas_file.as_deref())?;
         config.initial_users = users;
         config.report.notices.extend_from_slice(&options.notices);
         config.report.notices.extend(warnings);
@@ -199,6 +203,7 @@ impl BrokerConfig {
 
     fn from_settings(
         mut settings: Settings,
+        environment: &[(String, String)],
         cluster_id: Option<String>,
         jaas_file: Option<&Path>,
     ) -> Result<Self, ConfigError> {
@@ -315,6 +320,12 @@ impl BrokerConfig {
             None
         });
 
+        let peer_listener = quorum.listener.clone();
+        let peer_listener =
+            peer_listener.map(|found| listeners::complete(&settings, host_network, found));
+        let all_listeners: Vec<&Listener> = listeners.iter().chain(&peer_listener).collect();
+        problems.extend(unapplied::problems(&settings, environment, &all_listeners));
+
         if !problems.is_empty() {
             return Err(ConfigError::Invalid(problems));
         }
@@ -323,12 +334,12 @@ impl BrokerConfig {
         let extra_data_dirs = directories.iter().skip(1).map(PathBuf::from).collect();
         let unused_data_dirs = settings.given("metadata.log.dir").map(PathBuf::from);
         let unused_data_dirs = unused_data_dirs.into_iter().collect();
-        let peer_listener = quorum.listener.clone();
-        let peer_listener =
-            peer_listener.map(|found| listeners::complete(&settings, host_network, found));
 
         let mut report = ConfigReport::new(&mut settings, &listeners);
         report.notices.extend(zookeeper_notice);
+        report
+            .notices
+            .extend(unapplied::notices(&settings, &all_listeners));
         report.notices.extend(closed.map(|problem| {
             format!("the controller listener stays closed, so no node can join: {problem}")
         }));
@@ -339,7 +350,11 @@ impl BrokerConfig {
             let notice = "an authorizer is configured without super.users, so no principal can create the first ACL";
             report.notices.push(notice.to_owned());
         }
-        if authorizer.is_some() && peer_listener.is_some() && !node_security.authenticates() {
+        let is_secured = authorizer.is_some()
+            || listeners
+                .iter()
+                .any(|listener| listener.protocol.has_tls || listener.protocol.has_login);
+        if is_secured && peer_listener.is_some() && !node_security.authenticates() {
             let notice = "the controller listener has no TLS or SASL, so ACLs do not protect it: any process that reaches it can join the cluster";
             report.notices.push(notice.to_owned());
         }
@@ -560,6 +575,10 @@ impl BrokerConfig {
             .map(|(name, security)| (name, security.certificates.as_ref()));
         let others = [
             ("controller", self.node_security.certificates.as_deref()),
+            (
+                "inter-broker",
+                self.node_security.between_brokers.as_deref(),
+            ),
             ("FLUVIO", self.fluvio_certificates()),
             ("HTTP", self.http_certificates()),
         ];

@@ -588,3 +588,68 @@ fn image_variable_sets_the_default_metrics_listener() {
     let explicit = metrics_listener("", &[explicit, image]).unwrap();
     assert!(explicit.port == 1 && explicit.required);
 }
+
+#[test]
+fn a_misspelled_security_setting_is_refused_with_the_name_that_applies() {
+    let listener =
+        "listeners=MY_OWN://127.0.0.1:1\nlistener.security.protocol.map=MY_OWN:PLAINTEXT";
+    let class = "kafka.security.authorizer.AclAuthorizer";
+    for (written, value, key) in [
+        ("authoriser.class.name", class, "authorizer.class.name"),
+        ("AUTHORIZER_CLASS_NAME", class, "authorizer.class.name"),
+        ("KAFKA_AUTHORIZER_CLASS", class, "authorizer.class.name"),
+        ("ssl.client.authentication", "required", "ssl.client.auth"),
+        ("thalweg.http.anonymus", "false", "thalweg.http.anonymous"),
+        (
+            "KAFKA_LISTENER_NAME_MY_OWN_SSL_CLIENT_AUTH",
+            "required",
+            "listener.name.my_own.ssl.client.auth",
+        ),
+    ] {
+        let with = |name: &str| match name.starts_with("KAFKA_") {
+            true => load(listener, &[(name, value)], &[]),
+            false => load(format!("{listener}\n{name}={value}"), &[], &[]),
+        };
+        let refusal = with(written).unwrap_err();
+        let advised = refusal
+            .split_once("; write ")
+            .unwrap()
+            .1
+            .split_once(',')
+            .unwrap()
+            .0;
+        assert_eq!(
+            with(advised).unwrap().static_configs().get(key),
+            Some(value)
+        );
+    }
+}
+
+#[test]
+fn security_variables_of_images_are_applied_or_refused() {
+    for (variable, key) in [
+        ("KAFKA_TLS_CLIENT_AUTH", "ssl.client.auth"),
+        (
+            "KAFKA_TLS_SASL_SSL_CLIENT_AUTH",
+            "listener.name.sasl_ssl.ssl.client.auth",
+        ),
+    ] {
+        let config = load("", &[(variable, "required")], &[]).unwrap();
+        assert_eq!(config.static_configs().get(key), Some("required"));
+    }
+    for variable in [
+        ("ALLOW_PLAINTEXT_LISTENER", "no"),
+        ("KAFKA_ENABLE_FIPS", "true"),
+        ("RP_BOOTSTRAP_USER", "root:hunter2:PLAIN"),
+    ] {
+        let refusal = load("", &[variable], &[]).unwrap_err();
+        assert!(
+            refusal.contains(variable.0) && !refusal.contains("hunter2"),
+            "{refusal}"
+        );
+    }
+    let revocation = [("KAFKA_OPTS", "-Dcom.sun.net.ssl.checkRevocation=true")];
+    load("", &revocation, &[]).unwrap();
+    let refusal = load("listeners=SSL://:1", &revocation, &[]).unwrap_err();
+    assert!(refusal.contains("revocation is not checked"), "{refusal}");
+}

@@ -16,7 +16,7 @@ use super::duplex::Duplex;
 use super::frame::damaged;
 use super::hello::{self, HelloError};
 use super::outbox::Outbox;
-use super::stream::ByteStream;
+use super::stream::{ByteStream, Side};
 use super::{Caller, Peers, is_peer};
 use crate::limits::{ACCEPT_PAUSE, PEER_REQUESTS_MAX, PEER_UNIDENTIFIED_MAX};
 use crate::task::spawn_local;
@@ -117,7 +117,7 @@ async fn handshake(
     port: Port,
 ) -> Result<(Box<dyn ByteStream>, Hello, ConnectionGuard), HelloError> {
     let (mut stream, remote) = peers.transport.accept(stream, address).await?;
-    let (hello, announced) = hello::receive(&mut stream).await?;
+    let (hello, announced, offer) = hello::receive(&mut stream).await?;
 
     let mut own = peers.identity();
     // The usual refusals name the cluster's ids.
@@ -142,9 +142,14 @@ async fn handshake(
         hello.purpose,
         refusal,
         &Addresses::default(),
+        peers.transport.offer(),
     )
     .await?;
-    Ok((stream, hello, admitted.map_err(HelloError::refused)?))
+    let guard = admitted.map_err(HelloError::refused)?;
+    let stream = peers
+        .transport
+        .start_tls(Side::Accepts, address, stream, offer);
+    Ok((stream.await?, hello, guard))
 }
 
 async fn exchange_frames(

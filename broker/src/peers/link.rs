@@ -18,7 +18,7 @@ use super::hello::{self, HelloError};
 use super::location::Location;
 use super::outbox::{Outbox, bytes_max, class_for};
 use super::request::{RequestError, read_response};
-use super::stream::ByteStream;
+use super::stream::{ByteStream, Side};
 use super::{Claim, LinkEvent, Peers};
 use crate::limits::{PEER_REDIAL_MAX, PEER_REDIAL_MIN};
 use crate::net::threads::Threads;
@@ -240,8 +240,17 @@ impl Link {
         authorize(Claim::Listens)?;
         let announced = running()?.announced();
         let own = running()?.identity();
-        hello::send(&mut stream, &own, Purpose::Lane(class), "", &announced).await?;
-        let remote_identity = hello::receive(&mut stream).await?.0.identity;
+        hello::send(
+            &mut stream,
+            &own,
+            Purpose::Lane(class),
+            "",
+            &announced,
+            transport.offer(),
+        )
+        .await?;
+        let (hello, _, offer) = hello::receive(&mut stream).await?;
+        let remote_identity = hello.identity;
         if let Err(mismatch) = own.is_peer_of(&remote_identity) {
             return Err(HelloError::refused(mismatch));
         }
@@ -252,6 +261,9 @@ impl Link {
             )));
         }
 
+        let stream = transport
+            .start_tls(Side::Dials, address, stream, offer)
+            .await?;
         authorize(Claim::Confirmed)?;
         Ok((stream, remote_identity.incarnation))
     }

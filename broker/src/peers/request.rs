@@ -88,8 +88,16 @@ async fn exchange(
 ) -> Result<(Identity, Option<Bytes>), HelloError> {
     let own = peers.identity();
     let (mut stream, _) = peers.transport.dial(address).await?;
-    hello::send(&mut stream, &own, Purpose::Question, "", &peers.announced()).await?;
-    let (received, _) = hello::receive(&mut stream).await?;
+    hello::send(
+        &mut stream,
+        &own,
+        Purpose::Question,
+        "",
+        &peers.announced(),
+        hello::Offer::default(),
+    )
+    .await?;
+    let (received, ..) = hello::receive(&mut stream).await?;
     let may_talk = own.check_compatible(&received.identity);
     may_talk.map_err(HelloError::refused)?;
     *is_sent = true;

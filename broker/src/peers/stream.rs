@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::hello::Offer;
 use super::resolver::Resolver;
 use super::sasl;
 use super::socket::Socket;
@@ -58,6 +59,9 @@ type Wrap = Rc<dyn Fn(Side, &str, Box<dyn ByteStream>) -> Handshake>;
 pub(crate) struct Transport {
     wrap: Wrap,
     sasl: Option<Rc<NodeSasl>>,
+    /// The TLS of the inter-broker listener. It starts after the hellos, because a controller has no
+    /// certificate for it.
+    between_brokers: Option<Wrap>,
     resolver: Resolver,
 }
 
@@ -80,6 +84,7 @@ impl Transport {
         Self {
             wrap: Rc::new(wrap),
             sasl: None,
+            between_brokers: None,
             resolver: Resolver::default(),
         }
     }
@@ -87,6 +92,36 @@ impl Transport {
     /// Authenticates each connection with SASL, whose principal replaces that of a certificate.
     pub(crate) fn with_sasl(self, sasl: Option<Rc<NodeSasl>>) -> Self {
         Self { sasl, ..self }
+    }
+
+    /// Encrypts the connections to those nodes that offer the same.
+    pub(crate) fn with_tls_between_brokers(self, tls: Option<Self>) -> Self {
+        Self {
+            between_brokers: tls.map(|tls| tls.wrap),
+            ..self
+        }
+    }
+
+    pub(super) fn offer(&self) -> Offer {
+        Offer {
+            starts_tls: self.between_brokers.is_some(),
+        }
+    }
+
+    /// Wraps the stream in TLS if both this node and the other side have offered that.
+    pub(super) async fn start_tls(
+        &self,
+        side: Side,
+        address: &str,
+        stream: Box<dyn ByteStream>,
+        offer: Offer,
+    ) -> io::Result<Box<dyn ByteStream>> {
+        match self.between_brokers.as_ref().filter(|_| offer.starts_tls) {
+            Some(wrap) => Ok(timeout(PEER_DIAL_TIME_MAX, wrap(side, address, stream))
+                .await??
+                .0),
+            None => Ok(stream),
+        }
     }
 
     async fn open(

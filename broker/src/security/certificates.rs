@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use rustls::pki_types::CertificateDer;
-use rustls::{ClientConfig, ServerConfig};
+use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 use thalweg_credentials::keystore::{self, Identity, Passwords, inline_pem};
 use thalweg_credentials::mapping::Mapping;
 use thalweg_credentials::subject::subject;
@@ -89,6 +89,45 @@ impl Certificates {
             tls_settings.clients = ClientCertificates::Required;
         }
         Self::load(settings, tls_settings, true)
+    }
+
+    /// Loads the inter-broker listener's certificates for both ends of a connection. As Kafka does,
+    /// it checks that a broker with these settings would accept its own certificate.
+    pub(super) fn between_brokers(
+        settings: &ListenerSettings<'_>,
+        has_sasl: bool,
+    ) -> Result<Self, Problem> {
+        let mut tls_settings = TlsSettings::from_settings(settings, has_sasl)?;
+        // Nodes dial the controller listener's host, which this certificate need not name.
+        tls_settings.verifies_hostname = false;
+        tls_settings.accepts_server_certificates = true;
+        let certificates = Self::load(settings, tls_settings, true)?;
+        certificates.connect_to_itself().map_err(|error| {
+            settings.problem(
+                certificates.tls_settings.truststore_setting(),
+                &format!("brokers with these settings cannot connect to each other: {error}"),
+                "add the issuer of the brokers' certificates to the truststore",
+            )
+        })?;
+        Ok(certificates)
+    }
+
+    /// Runs a handshake in memory.
+    fn connect_to_itself(&self) -> Result<(), Box<dyn std::error::Error>> {
+        let config = self.client_config().ok_or("no certificate is configured")?;
+        let mut sender = Connection::from(ClientConnection::new(config, "localhost".try_into()?)?);
+        let mut receiver = Connection::from(ServerConnection::new(self.current())?);
+        while sender.wants_write() {
+            let mut flight = Vec::new();
+            while sender.write_tls(&mut flight)? > 0 {}
+            let mut unread = &flight[..];
+            while !unread.is_empty() {
+                receiver.read_tls(&mut unread)?;
+                receiver.process_new_packets()?;
+            }
+            std::mem::swap(&mut sender, &mut receiver);
+        }
+        Ok(())
     }
 
     fn load(

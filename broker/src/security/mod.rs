@@ -25,7 +25,7 @@ pub(crate) use certificates::Certificates;
 use listener_settings::ListenerSettings;
 pub(crate) use node_sasl::NodeSasl;
 pub(crate) use quotas::{QuotaType, Quotas, Windows};
-use thalweg_metadata::start::{Problem, Protocol, Settings};
+use thalweg_metadata::start::{ClientListener, Problem, Protocol, Settings, client_listeners};
 pub(crate) use token_validator::{JwksLocation, TokenValidator};
 
 use crate::limits::CERTIFICATES_CHECK;
@@ -80,6 +80,9 @@ pub(crate) fn listener_security<'a>(
 pub(crate) struct NodeSecurity {
     pub(crate) certificates: Option<Rc<Certificates>>,
     pub(crate) sasl: Option<Rc<NodeSasl>>,
+    /// The certificates of the inter-broker listener, if it has TLS and the controller listener
+    /// does not.
+    pub(crate) between_brokers: Option<Rc<Certificates>>,
 }
 
 impl NodeSecurity {
@@ -100,7 +103,14 @@ impl NodeSecurity {
         let certificates = protocol
             .has_tls
             .then(|| Certificates::for_nodes(&listener_settings, protocol.has_login));
+        let between_brokers = inter_broker_listener(settings)
+            .filter(|listener| listener.protocol.has_tls && !protocol.has_tls)
+            .map(|listener| {
+                let settings = ListenerSettings::new(settings, &listener.bound.name);
+                Certificates::between_brokers(&settings, listener.protocol.has_login)
+            });
         Ok(Self {
+            between_brokers: between_brokers.transpose()?.map(Rc::new),
             sasl: sasl.transpose()?.map(Rc::new),
             certificates: certificates.transpose()?.map(Rc::new),
         })
@@ -110,6 +120,17 @@ impl NodeSecurity {
     pub(crate) fn authenticates(&self) -> bool {
         self.certificates.is_some() || self.sasl.is_some()
     }
+}
+
+/// The listener that the settings name for traffic between brokers.
+fn inter_broker_listener(settings: &Settings) -> Option<ClientListener> {
+    let keys = [
+        "inter.broker.listener.name",
+        "security.inter.broker.protocol",
+    ];
+    let name = keys.into_iter().find_map(|key| settings.given(key))?.trim();
+    let mut listeners = client_listeners(settings).ok()?.into_iter();
+    listeners.find(|listener| listener.bound.name.eq_ignore_ascii_case(name))
 }
 
 /// The TLS of listeners that are not Kafka's, from the settings under a listener name.

@@ -51,7 +51,7 @@ impl Cluster {
         path
     }
 
-    fn render(&self, fixture: &str, node: usize) -> String {
+    pub(super) fn render(&self, fixture: &str, node: usize) -> String {
         let mut applies = true;
         let lines = fixture.lines().filter(|line| {
             if let Some(roles) = line.strip_prefix("# only:") {

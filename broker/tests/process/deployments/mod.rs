@@ -2,6 +2,9 @@
 //! files with ZooKeeper produce.
 
 mod cluster;
+#[cfg(feature = "http-api")]
+mod redpanda;
+mod replication_tls;
 
 use std::fs;
 
@@ -9,6 +12,7 @@ use self::cluster::{COMBINED, Client, Cluster, DEDICATED, tool};
 use crate::certificates::{await_log, file, presenting};
 use crate::secure::store;
 
+const APACHE: &str = include_str!("apache.env");
 const STRIMZI: &str = include_str!("strimzi.properties");
 const ZOOKEEPER: &str = include_str!("zookeeper.env");
 
@@ -22,6 +26,17 @@ fn sasl(mechanism: &str, user: &str, password: &str) -> Client {
 
 fn trusting_node() -> Vec<String> {
     vec![format!("ssl.ca.location={}", store("node.pem").display())]
+}
+
+/// A client with a certificate that the brokers of `apache.env` accept.
+fn apache_client() -> Client {
+    let keystore = format!("ssl.keystore.location={}", store("new.p12").display());
+    let settings = [
+        "security.protocol=SSL",
+        &keystore,
+        "ssl.keystore.password=secret",
+    ];
+    Client::new("@CLIENT@", &settings).with(trusting_node())
 }
 
 #[test]
@@ -111,13 +126,9 @@ fn apache_compose_settings_form_a_secured_cluster() {
     for roles in [COMBINED, DEDICATED] {
         let mut cluster = Cluster::prepare(roles);
         cluster.secret("store-password", "secret\n");
-        cluster.start("", include_str!("apache.env"));
+        cluster.start("", APACHE);
         let client = || Client::new("@CLIENT@", &["security.protocol=SSL"]).with(trusting_node());
-        let keystore = vec![
-            format!("ssl.keystore.location={}", store("new.p12").display()),
-            "ssl.keystore.password=secret".to_owned(),
-        ];
-        cluster.assert_serves(&client().with(keystore), "orders");
+        cluster.assert_serves(&apache_client(), "orders");
         cluster.assert_refuses(&client(), "topic list", "ertificate");
     }
 }

@@ -1,5 +1,10 @@
 //! `redpanda start`, with the flags that compose files give it.
 
+mod properties;
+mod security;
+
+use self::properties::Properties;
+use self::security::{Security, Variables};
 use super::options::{OptionSpec, Options, optional, value};
 use super::tool::Outcome;
 use crate::output::Output;
@@ -8,6 +13,8 @@ use crate::start::StartOptions;
 /// The name of the controller listener, which takes the place of Redpanda's RPC listener.
 const RPC: &str = "REDPANDA_RPC";
 const RPC_PORT: &str = "33145";
+/// The name of a listener that has none in the flags.
+const UNNAMED: &str = "DEFAULT";
 
 /// Flags that have a counterpart here.
 const USED: &[OptionSpec] = &[
@@ -15,6 +22,7 @@ const USED: &[OptionSpec] = &[
     value("advertise-kafka-addr"),
     value("node-id"),
     value("rack"),
+    value("config"),
     value("set"),
     value("seeds"),
     value("s"),
@@ -33,7 +41,6 @@ const IGNORED: &[OptionSpec] = &[
     value("reserve-memory"),
     value("default-log-level"),
     value("logger-log-level"),
-    value("config"),
     value("install-dir"),
     value("timeout"),
     value("well-known-io"),
@@ -68,7 +75,7 @@ pub(super) fn start(out: &mut Output, words: &[String]) -> Outcome {
         .flat_map(|word| word.split_whitespace().map(str::to_owned))
         .collect();
     let parsed = match words.split_first() {
-        Some((word, flags)) if word == "start" => translate(flags),
+        Some((word, flags)) if word == "start" => translate(flags, &crate::connect::variable),
         _ => Err("only redpanda start is supported".to_owned()),
     };
     match parsed {
@@ -87,17 +94,35 @@ pub(super) fn start(out: &mut Output, words: &[String]) -> Outcome {
     }
 }
 
-/// Security properties that must not be ignored, each with the variable that shows that Kafka's
-/// equivalent is configured.
-const SECURITY_PROPERTIES: [(&str, &str); 2] = [
-    ("enable_sasl", "KAFKA_SASL_ENABLED_MECHANISMS"),
-    ("kafka_enable_authorization", "KAFKA_AUTHORIZER_CLASS_NAME"),
-];
+/// Makes one word of each value of `--set`, which may have blanks or the form `KEY VALUE`.
+fn join_properties(flags: &[String]) -> Vec<String> {
+    let mut joined: Vec<String> = Vec::new();
+    for word in flags {
+        match joined.last_mut() {
+            Some(last) if last.starts_with("--set") && !word.starts_with('-') => {
+                let has_value = last.matches('=').count() > 1;
+                last.push(if has_value { ' ' } else { '=' });
+                last.push_str(word);
+            }
+            Some(_) | None => joined.push(word.clone()),
+        }
+    }
+    joined
+}
 
 /// Translates the flags into start options. Also returns the flags that are ignored.
-fn translate(flags: &[String]) -> Result<(StartOptions, Vec<&'static str>), String> {
+fn translate(
+    flags: &[String],
+    variable: Variables<'_>,
+) -> Result<(StartOptions, Vec<&'static str>), String> {
     let known: Vec<OptionSpec> = USED.iter().chain(IGNORED).copied().collect();
-    let options = Options::parse(&known, flags)?;
+    let options = Options::parse(&known, &join_properties(flags))?;
+    let mut properties = Properties::from_files(options.get("config"))?;
+    for (key, value) in options.pairs("set") {
+        properties.set(&key, &value)?;
+    }
+    let security = Security::new(&properties, variable)?;
+
     let mut settings = Vec::new();
     let mut set = |key: &str, value: String| settings.push((key.to_owned(), value));
     let all = |flag: &str| Some(options.all(flag).join(",")).filter(|list| !list.is_empty());
@@ -138,9 +163,14 @@ fn translate(flags: &[String]) -> Result<(StartOptions, Vec<&'static str>), Stri
         seeds.clear();
     }
 
-    let map = listeners
+    let names: Vec<&str> = listeners.iter().map(|(name, _)| name.as_str()).collect();
+    security.check_listeners(&names)?;
+    for (key, value) in security.settings(variable) {
+        set(key, value);
+    }
+    let map = names
         .iter()
-        .map(|(name, _)| format!("{name}:PLAINTEXT"));
+        .map(|name| format!("{name}:{}", security.protocol(name)));
     set(
         "listener.security.protocol.map",
         map.collect::<Vec<_>>().join(","),
@@ -175,27 +205,31 @@ fn translate(flags: &[String]) -> Result<(StartOptions, Vec<&'static str>), Stri
 
     let mut ignored: Vec<&'static str> = IGNORED.iter().map(|(name, _)| *name).collect();
     ignored.retain(|name| options.has(name));
+    let mut sources: Vec<String> = properties
+        .files
+        .iter()
+        .map(|file| file.display().to_string())
+        .collect();
     for (key, value) in options.pairs("set") {
         let name = key.strip_prefix("redpanda.").unwrap_or(&key);
-        if let Some((_, variable)) = SECURITY_PROPERTIES.iter().find(|(own, _)| *own == name)
-            && value.eq_ignore_ascii_case("true")
-            && crate::connect::variable(variable).is_none()
-        {
-            return Err(format!(
-                "--set {key}={value} is not supported, and would leave the broker open; set {variable} and Kafka's other variables for this"
-            ));
-        }
         match PROPERTIES.iter().find(|(own, _)| *own == name) {
             Some((_, key)) => set(key, value),
-            None if !ignored.contains(&"set") => ignored.push("set"),
-            None => {}
+            None => sources.push(format!("--set {key}")),
         }
+    }
+    let mut notices = Vec::new();
+    if !sources.is_empty() {
+        notices.push(format!(
+            "only security properties are applied, and others are ignored, in: {}",
+            sources.join(", ")
+        ));
     }
 
     let options = StartOptions {
         defaults,
         overrides: settings,
         join: seeds,
+        notices,
         awaited: READY_MESSAGES,
         ..StartOptions::default()
     };
@@ -213,7 +247,7 @@ fn with_rpc_port(address: &str) -> String {
 fn listeners(text: &str) -> Vec<(String, String)> {
     let parse = |text: &str| match text.trim().split_once("://") {
         Some((name, address)) => (name.to_ascii_uppercase(), address.to_owned()),
-        None => ("DEFAULT".to_owned(), text.trim().to_owned()),
+        None => (UNNAMED.to_owned(), text.trim().to_owned()),
     };
     text.split(',').map(parse).collect()
 }
@@ -235,7 +269,7 @@ mod tests {
                      --advertise-kafka-addr internal://redpanda-0:9092,external://localhost:19092 --node-id 0 \
                      --set redpanda.auto_create_topics_enabled=false";
         let flags: Vec<String> = flags.split_whitespace().map(str::to_owned).collect();
-        let (options, ignored) = translate(&flags).unwrap();
+        let (options, ignored) = translate(&flags, &|_| None).unwrap();
         let get = |key: &str| {
             let found = options.overrides.iter().find(|(own, _)| own == key);
             found.map(|(_, value)| value.as_str())
@@ -249,17 +283,123 @@ mod tests {
         assert_eq!(ignored, ["smp", "overprovisioned"]);
     }
 
+    /// The settings for two listeners, with a file of this name and text beside the node's file.
+    fn secured(
+        (name, text): (&str, &[u8]),
+        flags: &str,
+        variables: &[(&str, &str)],
+    ) -> Result<String, String> {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join(name), text).unwrap();
+        let mut flags: Vec<String> = flags.split_whitespace().map(str::to_owned).collect();
+        flags.push("--kafka-addr=in://h:1,out://h:2".to_owned());
+        flags.push(format!(
+            "--config={}/redpanda.yaml",
+            directory.path().display()
+        ));
+        let variable = |name: &str| {
+            let found = variables.iter().find(|(own, _)| *own == name);
+            found.map(|(_, value)| (*value).to_owned())
+        };
+        let settings = translate(&flags, &variable)?.0.overrides.into_iter();
+        let lines: Vec<_> = settings
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect();
+        Ok(lines.join("\n"))
+    }
+
+    const NO_FILE: (&str, &[u8]) = ("other", b"");
+    const MAP: &str = "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP";
+
+    #[cfg(feature = "yaml")]
     #[test]
-    fn security_property_is_not_ignored() {
-        let flags = |value| ["--set".to_owned(), format!("redpanda.enable_sasl={value}")];
-        let refused = translate(&flags("true")).err().unwrap();
-        assert!(refused.contains("would leave the broker open"), "{refused}");
-        assert!(translate(&flags("false")).is_ok());
+    fn sasl_is_applied_in_every_form() {
+        let text = "\u{feff}enable_sasl: true\r\n".encode_utf16();
+        let utf16: Vec<u8> = text.flat_map(u16::to_le_bytes).collect();
+        for (file, flags) in [
+            (NO_FILE, "--set redpanda.enable_sasl=true"),
+            (NO_FILE, "--set enable_sasl true"),
+            (NO_FILE, "--set='redpanda.enable_sasl=Yes'"),
+            (NO_FILE, "--set redpanda={rack: a, enable_sasl: on}"),
+            ((".bootstrap.yaml", b"enable_sasl: 'True' # why"), ""),
+            ((".bootstrap.yaml", &utf16), ""),
+            (("redpanda.yaml", b"redpanda:\n  enable_sasl: yes"), ""),
+            (
+                ("redpanda.yaml", br#"{"redpanda":{"enable_sasl":true}}"#),
+                "",
+            ),
+        ] {
+            let settings = secured(file, flags, &[]).unwrap();
+            for expected in ["IN:SASL_PLAINTEXT,OUT:SASL_PLAINTEXT", "StandardAuthorizer"] {
+                assert!(settings.contains(expected), "{file:?} {flags}: {settings}");
+            }
+        }
+    }
+
+    #[cfg(feature = "yaml")]
+    #[test]
+    fn listeners_get_the_protocols_of_the_properties_and_the_variable() {
+        let methods = "redpanda:\n  kafka_api:\n  - {name: in, authentication_method: none}\n  - {name: other, authentication_method: sasl}";
+        let unrelated = "rpk: {kafka_api: {tls: {enabled: true}}}\ncloud_storage_disable_tls: true\nkafka_api_tls: [{enabled: false, key_file: k}]";
+        for (text, flags, map, expected) in [
+            (methods, "", "", "IN:PLAINTEXT,OUT:SASL_PLAINTEXT"),
+            (unrelated, "", "", "IN:PLAINTEXT,OUT:PLAINTEXT"),
+            (
+                "enable_sasl: true",
+                "--set enable_sasl=false",
+                "",
+                "IN:PLAINTEXT,OUT:PLAINTEXT",
+            ),
+            ("# empty", "", "out:SSL", "IN:PLAINTEXT,OUT:SSL"),
+            (
+                "enable_sasl: true",
+                "",
+                "out:SSL",
+                "IN:SASL_PLAINTEXT,OUT:SASL_SSL",
+            ),
+        ] {
+            let settings = secured(("redpanda.yaml", text.as_bytes()), flags, &[(MAP, map)]);
+            assert!(
+                settings.clone().unwrap().contains(expected),
+                "{text}: {settings:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn security_without_a_counterpart_is_refused() {
+        for property in [
+            "redpanda.kafka_api_tls[0].enabled=true",
+            r#"redpanda.rpc_server_tls={"enabled": true}"#,
+            "pandaproxy.pandaproxy_api_tls.enabled=true",
+            "redpanda.kafka_api[0].authentication_method=mtls_identity",
+            r#"redpanda.sasl_mechanisms=["SCRAM", "GSSAPI"]"#,
+            "redpanda.schema_registry_enable_authorization=true",
+            "redpanda.enable_sassl=true",
+        ] {
+            let refused = secured(NO_FILE, &format!("--set {property}"), &[]).unwrap_err();
+            assert!(refused.contains("would leave the broker open"), "{refused}");
+        }
+        for text in [
+            "enable_sasl=true",
+            "enable_sasl: [",
+            "a: 1\n---\nenable_sasl: true",
+        ] {
+            let refused = secured((".bootstrap.yaml", text.as_bytes()), "", &[]).unwrap_err();
+            assert!(refused.contains(".bootstrap.yaml"), "{refused}");
+        }
+        for variable in [("KAFKA_LISTENERS", "SASL_SSL://:1"), (MAP, "OTHER:SSL")] {
+            assert!(
+                secured(NO_FILE, "", &[variable])
+                    .unwrap_err()
+                    .contains(variable.0)
+            );
+        }
     }
 
     fn options_of(flags: &str) -> StartOptions {
         let flags: Vec<String> = flags.split_whitespace().map(str::to_owned).collect();
-        translate(&flags).unwrap().0
+        translate(&flags, &|_| None).unwrap().0
     }
 
     #[test]
