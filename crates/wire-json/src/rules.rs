@@ -109,7 +109,9 @@ impl<'a> Normalizer<'a> {
     }
 
     /// Replaces the volatile values in a response.
-    pub fn normalize(&mut self, step: &str, api: &str, value: Value) -> Value {
+    pub fn normalize(&mut self, step: &str, api: &str, mut value: Value) -> Value {
+        // Symbols are numbered, and elements are sorted, in the order of the keys.
+        value.sort_all_objects();
         step.clone_into(&mut self.step);
         self.seen_in_step = 0;
         self.value(api, value)
