@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds both programs. On a terminal, it then runs `thalweg dev --demo` until Ctrl-C: a broker, its console, a worker, and a job on sample data.
+# Builds both programs as the tests do. On a terminal, it then runs `thalweg dev --demo` until Ctrl-C: a broker, its console, a worker, and a job on sample data.
 # Elsewhere it runs a Flink SQL job on records that a Kafka client produced, checks the result and exits.
 #   demo.sh [--installed]    --installed uses the programs on PATH instead of building them
 # THALWEG_BIN and THALWEG_FLOW_BIN name programs to use. PORT and CONSOLE_PORT are the first ports that the broker tries.
@@ -7,10 +7,9 @@ set -euo pipefail
 top=$(CDPATH='' cd "$(dirname "$0")/.." && pwd)
 
 # What a first build takes, with the system's RocksDB.
-readonly BROKER_CPU_MINUTES=22
-readonly WORKER_CPU_MINUTES=44
+readonly BUILD_CPU_MINUTES=25
 # The largest crates are compiled one after another, so further cores save little.
-readonly USEFUL_CORES=6
+readonly USEFUL_CORES=8
 
 fail() {
     echo "error: $*" >&2
@@ -50,18 +49,18 @@ if [[ -t 0 && -t 1 ]]; then
 else
     is_interactive=false groups=(kcat) steps=4
 fi
+programs=() cargo=(cargo)
 if [ -n "${THALWEG_BIN:-}" ]; then
     THALWEG_BIN=$(locate "$THALWEG_BIN")
 else
-    groups+=(build)
-    steps=$((steps + 1))
+    groups+=(build) programs+=(--bin thalweg)
 fi
 if [ -n "${THALWEG_FLOW_BIN:-}" ]; then
     THALWEG_FLOW_BIN=$(locate "$THALWEG_FLOW_BIN")
 else
-    groups+=(flow)
-    steps=$((steps + 1))
+    groups+=(flow) programs+=(--bin thalweg-flow) cargo=(scripts/flow.sh cargo)
 fi
+[ ${#programs[@]} -eq 0 ] || steps=$((steps + 1))
 caller_directory=$PWD
 cd "$top"
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
@@ -70,15 +69,6 @@ current_step=0
 step() {
     current_step=$((current_step + 1))
     printf '\n[%d/%d] %s\n' "$current_step" "$steps" "$1"
-}
-
-# The CPU minutes that PROGRAM still needs: cpu_minutes PROGRAM MINUTES_OF_A_FIRST_BUILD
-cpu_minutes() { if [ -x "$target/release/$1" ]; then echo 0; else echo "$2"; fi; }
-
-cores=$(nproc)
-duration() {
-    local used=$((cores < USEFUL_CORES ? cores : USEFUL_CORES))
-    echo "about $((($1 + used - 1) / used)) minutes"
 }
 
 # Copies cargo's lines, and shows that the build is alive while one large crate is compiled.
@@ -98,37 +88,25 @@ relay() {
     done
 }
 
-# build PROGRAM CPU_MINUTES COMMAND…: the packages and features are those of install.sh, so that neither repeats the other's work.
-build() {
-    if [ "$2" -eq 0 ]; then
-        step "Checking that $1 is up to date"
-    else
-        step "Building $1, which takes $(duration "$2")"
-    fi
-    local command=("${@:3}" --locked --release --bin "$1" --target-dir "$target")
-    # On a terminal, cargo draws its own progress bar.
-    if [ -t 2 ]; then "${command[@]}"; else "${command[@]}" 2>&1 | relay; fi
-}
-
-broker_minutes=0
-worker_minutes=0
-[ -n "${THALWEG_BIN:-}" ] || broker_minutes=$(cpu_minutes thalweg "$BROKER_CPU_MINUTES")
-[ -n "${THALWEG_FLOW_BIN:-}" ] || worker_minutes=$(cpu_minutes thalweg-flow "$WORKER_CPU_MINUTES")
 echo "This runs a Flink SQL job against a local Thalweg broker."
-if [ $((broker_minutes + worker_minutes)) -gt 0 ]; then
-    echo "The first build takes $(duration $((broker_minutes + worker_minutes))) on this machine (cores: $cores). Later runs take seconds."
+if [[ -z "${THALWEG_FLOW_BIN:-}" && ! -x "$target/debug/thalweg-flow" ]]; then
+    cores=$(nproc)
+    used=$((cores < USEFUL_CORES ? cores : USEFUL_CORES))
+    echo "The first build takes about $(((BUILD_CPU_MINUTES + used - 1) / used)) minutes on this machine (cores: $cores). Later runs take seconds."
 fi
 
 step "Installing missing packages, if any"
 [ ${#groups[@]} -eq 0 ] || scripts/setup.sh "${groups[@]}"
 
-if [ -z "${THALWEG_BIN:-}" ]; then
-    build thalweg "$broker_minutes" cargo build --package thalweg-broker
-    THALWEG_BIN=$target/release/thalweg
-fi
-if [ -z "${THALWEG_FLOW_BIN:-}" ]; then
-    build thalweg-flow "$worker_minutes" scripts/flow.sh cargo build --package flow-worker
-    THALWEG_FLOW_BIN=$target/release/thalweg-flow
+if [ ${#programs[@]} -gt 0 ]; then
+    step "Building without optimization"
+    # The profile and the features are those of test.sh, so that neither repeats the other's work.
+    cargo+=(build --locked --workspace "${programs[@]}" --target-dir "$target")
+    # On a terminal, cargo draws its own progress bar.
+    if [ -t 2 ]; then "${cargo[@]}"; else "${cargo[@]}" 2>&1 | relay; fi
+    echo "This build is not for measuring speed. scripts/install.sh installs the optimized programs."
+    THALWEG_BIN=${THALWEG_BIN:-$target/debug/thalweg}
+    THALWEG_FLOW_BIN=${THALWEG_FLOW_BIN:-$target/debug/thalweg-flow}
 fi
 
 # The range of 50 ports from this one.
