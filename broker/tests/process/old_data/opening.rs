@@ -74,11 +74,10 @@ fn assert_opens_intact(dir: &Path, expected: &str) {
 
 #[test]
 fn directories_of_earlier_builds_open_intact() {
-    for shutdown in Shutdown::ALL {
-        let name = format!("0.1.0-{}", shutdown.name());
+    for name in ["0.1.0-clean", "0.1.0-killed", "0.4.0-clean", "0.4.0-killed"] {
         let dir = TempDir::new().unwrap();
-        unpack(&name, dir.path());
-        let expected = fs::read_to_string(stored(&name, "txt")).unwrap();
+        unpack(name, dir.path());
+        let expected = fs::read_to_string(stored(name, "txt")).unwrap();
         assert_opens_intact(dir.path(), &expected);
     }
 }

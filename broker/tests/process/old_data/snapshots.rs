@@ -1,15 +1,11 @@
 //! Nodes start from a snapshot of the metadata log.
 
 use crate::commands::run_ok;
-use crate::harness::eventually;
+use crate::harness::{Broker, eventually};
 use crate::trio::TestCluster;
 
-#[test]
-fn wiped_and_restarted_nodes_load_a_snapshot() {
-    let mut cluster = TestCluster::start("controller.quorum.voters", |id| format!("{id}@"));
-    let first = cluster.running[0].as_ref().unwrap();
-    run_ok(first, &["topic", "create", "t", "-r", "3"], b"");
-    run_ok(first, &["produce", "t"], b"kept\n");
+/// Writes enough records to the metadata log for a snapshot.
+pub(super) fn grow_metadata_log(broker: &Broker) {
     for round in 0..7 {
         let names: Vec<_> = (0..100).map(|n| format!("{round}-{n:0200}")).collect();
         for verb in ["create", "delete"] {
@@ -17,9 +13,18 @@ fn wiped_and_restarted_nodes_load_a_snapshot() {
                 .into_iter()
                 .chain(names.iter().map(String::as_str))
                 .collect();
-            run_ok(first, &words, b"");
+            run_ok(broker, &words, b"");
         }
     }
+}
+
+#[test]
+fn wiped_and_restarted_nodes_load_a_snapshot() {
+    let mut cluster = TestCluster::start("controller.quorum.voters", |id| format!("{id}@"));
+    let first = cluster.running[0].as_ref().unwrap();
+    run_ok(first, &["topic", "create", "t", "-r", "3"], b"");
+    run_ok(first, &["produce", "t"], b"kept\n");
+    grow_metadata_log(first);
     assert!(eventually(|| cluster
         .running
         .iter()

@@ -137,9 +137,21 @@ impl Workspace {
         }
     }
 
+    /// With `FLOW_PREVIOUS_BIN`, that worker makes the first run of each file. A test that restarts
+    /// its job then tests the upgrade of the job's connectors.
+    fn worker(&self, arguments: &str) -> PathBuf {
+        if let Some(previous) = std::env::var_os("FLOW_PREVIOUS_BIN")
+            && let ["run", file, ..] = arguments.split_whitespace().collect::<Vec<_>>()[..]
+            && fs::File::create_new(self.path(&format!("{file}.has-run"))).is_ok()
+        {
+            return previous.into();
+        }
+        env!("CARGO_BIN_EXE_thalweg-flow").into()
+    }
+
     /// Arguments are separated by spaces.
     pub(crate) fn command(&self, arguments: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_thalweg-flow"));
+        let mut command = Command::new(self.worker(arguments));
         command
             .args(arguments.split_whitespace())
             .current_dir(&self.0)

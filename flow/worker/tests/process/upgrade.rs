@@ -1,8 +1,8 @@
-//! A job that release 0.3.0 left in mid-stream continues with exact results.
+//! Jobs that earlier releases left in mid-stream continue with exact results.
 //!
-//! `job_format_1.tar.gz` holds the broker's directory and the job's local state after the first
-//! half of the input. With `FLOW_RELEASED_BIN` set to a worker of that release, the test records it
-//! again.
+//! Each `job_format_N.tar.gz` holds the broker's directory and the job's local state after the
+//! first half of the input. Release 0.3.0 wrote format 1, and 0.4.0 format 3. With
+//! `FLOW_RELEASED_BIN` set to such a worker, the selected test records its archive again.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,6 +14,7 @@ use thalweg_model::batch::NewRecord;
 use crate::broker::{BOUNDED, Broker, EARLIEST, batches, record};
 use crate::harness::{Process, Workspace, wait_until};
 
+const ON_EVENT: &str = ", 'scan.watermark.emit.strategy' = 'on-event'";
 const HALF: i64 = 60;
 const WINDOW: &str = "DESCRIPTOR(ts), INTERVAL '5' SECOND";
 const BOUNDS: &str = "window_start, window_end";
@@ -200,22 +201,22 @@ fn results(broker: &Broker, prefix: &str) -> Vec<BTreeMap<String, i64>> {
         .collect()
 }
 
-fn archive() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/process/job_format_1.tar.gz")
+fn archive(format: u32) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/process/job_format_{format}.tar.gz"))
 }
 
-fn tar(workspace: &Workspace, mode: &str, members: &[&str]) {
+fn tar(workspace: &Workspace, format: u32, mode: &str, members: &[&str]) {
     let mut tar = Command::new("tar");
     tar.args(["--sparse", "--owner=0", "--group=0", mode])
-        .arg(archive())
+        .arg(archive(format))
         .args(members);
     Process::spawn(tar.current_dir(workspace.path(""))).succeeds();
 }
 
-fn record_first_half(released: &Path) {
+fn record_first_half(released: &Path, format: u32, options: &str) {
     let mut broker = Broker::start();
     let records = send(&broker, 0);
-    let workspace = Workspace::new(&script(&broker, "out", ""));
+    let workspace = Workspace::new(&script(&broker, "out", options));
     let mut worker = Command::new(released);
     worker
         .args(["run", "job.sql"])
@@ -228,26 +229,42 @@ fn record_first_half(released: &Path) {
     job.stops();
 
     broker.copy_directory("data", workspace.path("broker").to_str().unwrap());
-    tar(&workspace, "-czf", &["broker", "thalweg-flow-state"]);
+    tar(
+        &workspace,
+        format,
+        "-czf",
+        &["broker", "thalweg-flow-state"],
+    );
 }
 
 #[test]
 fn every_stateful_operator_continues_from_format_1_with_and_without_local_state() {
+    assert_continues(1, "");
+}
+
+#[test]
+fn every_stateful_operator_continues_from_format_3_with_and_without_local_state() {
+    // With periodic watermarks, timing would decide whether the late event is dropped.
+    assert_continues(3, ON_EVENT);
+}
+
+/// `options` are those that the stored job has on its source tables.
+fn assert_continues(format: u32, options: &str) {
     if let Some(released) = std::env::var_os("FLOW_RELEASED_BIN") {
-        record_first_half(Path::new(&released));
+        record_first_half(Path::new(&released), format, options);
     }
     for keeps_local_state in [true, false] {
         let mut broker = Broker::start();
-        let workspace = Workspace::new(&script(&broker, "out", BOUNDED));
-        tar(&workspace, "-xzf", &[]);
+        let workspace = Workspace::new(&script(&broker, "out", &format!("{BOUNDED}{options}")));
+        tar(&workspace, format, "-xzf", &[]);
         broker.copy_directory(workspace.path("broker").to_str().unwrap(), "data");
         if !keeps_local_state {
             workspace.wipe_state();
         }
 
-        // The migration is committed by a run of its own, so that the last one starts from format
-        // 2.
-        workspace.write("idle.sql", script(&broker, "out", ""));
+        // The migration is committed by a run of its own, so that the last one starts from the
+        // current format.
+        workspace.write("idle.sql", script(&broker, "out", options));
         let idle = workspace.flow("run idle.sql --name job");
         wait_until("the job has resumed", || {
             idle.stderr().contains("resumes from")
@@ -260,7 +277,7 @@ fn every_stateful_operator_continues_from_format_1_with_and_without_local_state(
         workspace.run().succeeds();
 
         // The old job keeps its watermark strategy, and so drops the late event.
-        let options = format!("{BOUNDED}, 'scan.watermark.emit.strategy' = 'on-event'");
+        let options = format!("{BOUNDED}{ON_EVENT}");
         workspace.write("fresh.sql", script(&broker, "fresh", &options));
         workspace.flow("run fresh.sql").succeeds();
         let (continued, fresh) = (results(&broker, "out"), results(&broker, "fresh"));
