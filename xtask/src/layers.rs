@@ -339,6 +339,7 @@ pub(crate) const RESTRICTED: &[(&str, &[&str])] = &[
             "compat",
             "cli",
             "compat-tests",
+            "released",
             "flow/connector-api",
             "flow/connectors/kafka",
             "flow/connectors/database",
