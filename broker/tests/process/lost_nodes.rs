@@ -230,7 +230,7 @@ fn a_waiting_node_authenticates_and_authorizes_its_operators() {
     let give_up = "cluster give-up 3 --yes";
     for node in [0, 1].map(|node| nodes.node(node)) {
         assert_cli_fails(node, give_up, "check security.protocol");
-        assert_cli_fails(node, &by("mallory", give_up), "sasl.*");
+        assert_cli_fails(node, &by("mallory", give_up), "SASL_AUTHENTICATION_FAILED");
         assert_cli_fails(node, &by("bob", give_up), "CLUSTER_AUTHORIZATION_FAILED");
         for line in ["cluster health", &by("bob", "cluster health")] {
             assert!(!output(node, line).contains("node 3"));

@@ -91,10 +91,10 @@ fn the_epoch_of_a_single_node_rises_after_a_restore() {
         epoch
     };
 
-    let first = run(&data);
+    run(&data);
     copy(&data, &backup);
-    assert_eq!([run(&data), run(&data)], [first + 1, first + 2]);
+    assert_eq!([run(&data), run(&data)], [2, 3]);
     let restored = run(&backup);
-    assert!(restored > first + 2);
+    assert!(restored > 3);
     assert_eq!(run(&backup), restored + 1);
 }

@@ -14,7 +14,7 @@ use std::{fs, thread};
 
 use thalweg_testkit::wrapped;
 
-use crate::harness::{Broker, Client, batch, env_number, eventually};
+use crate::harness::{Broker, Client, batch, env_number, eventually, fetch_request};
 use crate::moves::create_on;
 use crate::restore_drill::copy;
 use crate::trio::TestCluster;
@@ -23,9 +23,9 @@ use crate::trio::TestCluster;
 const SAMPLE: [&str; 4] = ["kill-IRG", "stop-CGC", "kill-ECC", "stop-GEI"];
 
 /// A case mostly waits for timeouts, so several run at once.
-const CONCURRENT_CASES: usize = 4;
+const CONCURRENT_CASES: usize = 8;
 
-const STEP_TIMEOUT: Duration = Duration::from_secs(150);
+const STEP_TIMEOUT: Duration = Duration::from_secs(100);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The topic that is created after the backup.
@@ -283,25 +283,30 @@ impl Drill {
         found.is_some_and(|found| found == expected)
     }
 
-    fn write(&mut self, topic: &str, value: &str) {
+    /// Returns the record's offset.
+    fn write(&mut self, topic: &str, value: &str) -> i64 {
+        let mut written = None;
         self.wait_until(&format!("a write to {topic}"), |drill| {
-            drill.leader(topic).is_some_and(|(mut client, _)| {
-                let written = client.produce(topic, 0, batch(&[value.into()], None));
-                matches!(written, Ok((0, _)))
-            })
+            let records = batch(&[value.into()], None);
+            let leader = drill.leader(topic);
+            written = leader.and_then(|(mut client, _)| client.produce(topic, 0, records).ok());
+            matches!(written, Some((0, _)))
         });
+        written.unwrap().1
     }
 
     /// Writes a value to each topic, and waits until all replicas have it.
     fn fill(&mut self, topics: &[(&str, &[i32])], value: &str) {
-        for (topic, _) in topics {
-            self.write(topic, value);
-        }
         for &(topic, nodes) in topics {
+            let offset = self.write(topic, value);
+            // A follower serves a client that names its rack.
+            let mut request = fetch_request(topic, 0, offset);
+            request.rack_id = "any".into();
             for &node in nodes {
                 let mut client = self.nodes.node(index(node)).connect();
-                let has_it = |found: Vec<String>| found.iter().any(|it| it == value);
-                assert!(eventually(|| values(&mut client, topic).is_some_and(has_it)));
+                let mut fetch = || client.call(&request, 11).unwrap().responses.remove(0);
+                let has_it = eventually(|| fetch().partitions[0].high_watermark > offset);
+                assert!(has_it, "{value} on node {node}: {:?}", fetch());
             }
         }
     }
