@@ -163,7 +163,7 @@ impl Cluster {
         if missing.is_empty() {
             cause
         } else {
-            format!("{cause}. Unreachable: {}", missing.join(", "))
+            format!("{cause}; unreachable: {}", missing.join(", "))
         }
     }
 
