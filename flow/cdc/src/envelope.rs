@@ -96,6 +96,13 @@ impl<'a> Source<'a> {
         let is_postgres = self.connector.as_deref() == Some("postgresql") && self.lsn.is_some();
         self.has_plain_values || (is_postgres && self.version.is_none())
     }
+
+    /// Returns whether the values are plain text, whichever connector the origin names.
+    /// `iceberg-sink` uses this test, so that it reads reshaped envelopes as release 0.4.0 did.
+    #[inline]
+    pub fn has_plain_values_of_any_connector(&self) -> bool {
+        self.has_plain_values || (self.lsn.is_some() && self.version.is_none())
+    }
 }
 
 /// Parses the `payload` of an object with these members, if the object is the wrapper in which Kafka

@@ -97,7 +97,7 @@ impl<'a> EnvelopeReader<'a> {
                 .or_else(rejected)?;
         }
         let schema = self.schema.as_ref();
-        let encoding = match source.has_plain_values() {
+        let encoding = match source.has_plain_values_of_any_connector() {
             true => Encoding::Plain,
             false => Encoding::Debezium(
                 self.section.modes(),
