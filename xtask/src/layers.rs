@@ -151,6 +151,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "flow/model",
             "flow/plan",
             "flow/state",
+            "flow/transforms",
             "flow/yaml",
             "client",
             "model",

@@ -1,16 +1,12 @@
 //! `qdrant-sink`: upserts points over gRPC, and waits until they are applied.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use flow_connector_api::sink::{Batch, Batching, Sink, Writer};
+use flow_connector_api::sink::{Batching, Sink, Writer};
 use flow_connector_api::values::{Text, parse_url};
-use flow_connector_api::{Context, Endpoint, Error, Result};
-use flow_transforms::json;
-use qdrant_client::qdrant::{PointId, PointStruct, UpsertPointsBuilder, Vectors};
+use flow_connector_api::{Context, Endpoint, Result};
 use serde::Deserialize;
-use serde_json::{Map, Value};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Earlier servers do not know the field in which the client sends a vector.
@@ -22,34 +18,6 @@ const VERSION_MIN: [u32; 2] = [1, 13];
 pub struct Qdrant {
     url: Text,
     api_key: Option<Text>,
-}
-
-/// The JSON form of a point in a record.
-#[derive(Deserialize)]
-struct Point {
-    collection_name: String,
-    id: Id,
-    vectors: Embedding,
-    payload: Option<Map<String, Value>>,
-}
-
-/// The id of a point.
-#[derive(Deserialize)]
-#[serde(untagged, expecting = "`id` must be an unsigned integer or a UUID")]
-enum Id {
-    Number(u64),
-    Uuid(String),
-}
-
-/// The vector of a point, or its named vectors.
-#[derive(Deserialize)]
-#[serde(
-    untagged,
-    expecting = "`vectors` must be an array of numbers, or an object of such arrays"
-)]
-enum Embedding {
-    Single(Vec<f32>),
-    Named(HashMap<String, Vec<f32>>),
 }
 
 fn parse_server(text: &str) -> Result<url::Url, String> {
@@ -87,53 +55,10 @@ impl Sink for Qdrant {
                 format!("Qdrant {version} is too old; the sink needs 1.13 or later").into(),
             );
         }
-        Ok(Box::new(Points(client)))
+        Ok(Box::new(client))
     }
 
     fn batching(&self) -> Batching {
         Batching::at_once(256)
-    }
-}
-
-fn parse_point(value: &[u8]) -> Result<(String, PointStruct), String> {
-    let point: Point = json::parse(&json::decode(value)?)?;
-    let id: PointId = match point.id {
-        Id::Number(number) => number.into(),
-        Id::Uuid(text) => text.into(),
-    };
-    let vectors: Vectors = match point.vectors {
-        Embedding::Single(vector) => vector.into(),
-        Embedding::Named(vectors) => vectors.into(),
-    };
-    let payload = point.payload.unwrap_or_default();
-    Ok((
-        point.collection_name,
-        PointStruct::new(id, vectors, payload),
-    ))
-}
-
-/// The writer that upserts the points of each batch.
-struct Points(qdrant_client::Qdrant);
-
-#[async_trait(?Send)]
-impl Writer for Points {
-    async fn write(&mut self, batch: Batch<'_>) -> Result<()> {
-        let mut collections: HashMap<String, Vec<PointStruct>> = HashMap::new();
-        for value in batch
-            .records
-            .iter()
-            .filter_map(|record| record.value.as_deref())
-        {
-            let (collection, point) = parse_point(value).map_err(Error::Rejected)?;
-            let points = collections.entry(collection).or_default();
-            points.retain(|earlier| earlier.id != point.id);
-            points.push(point);
-        }
-        for (collection, points) in collections {
-            self.0
-                .upsert_points(UpsertPointsBuilder::new(collection, points).wait(true))
-                .await?;
-        }
-        Ok(())
     }
 }
