@@ -97,7 +97,8 @@ const FULL_STEPS: &[Step] = &[
     ("s3", |_| script("scripts/test-s3.sh", &[], &[])),
     ("upgrade", |_| {
         script("scripts/test-upgrade.sh", &["0.2.0"], &[])?;
-        script("scripts/test-upgrade.sh", &["0.3.0"], &[])
+        script("scripts/test-upgrade.sh", &["0.3.0"], &[])?;
+        script("scripts/test-upgrade.sh", &["0.4.0"], &[])
     }),
     ("link", |_| script("scripts/test-link.sh", &[], &[])),
     ("link-failures", |_| {
