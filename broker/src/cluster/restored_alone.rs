@@ -34,7 +34,9 @@ impl Cluster {
             None => Vec::new(),
             Some(stored) if stored.is_copy => {
                 // The raised terms have to be durable first.
-                checkpoint(&self.partitions).await;
+                if !checkpoint(&self.partitions).await {
+                    return;
+                }
                 stored.bytes
             }
             Some(_) => return,
