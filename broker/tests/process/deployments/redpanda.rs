@@ -14,6 +14,7 @@ fn a_bootstrap_file_secures_the_kafka_and_http_listeners() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name| directory.path().join(name).display().to_string();
     std::fs::write(path(".bootstrap.yaml"), BOOTSTRAP).unwrap();
+    std::fs::write(path("redpanda.yaml"), "").unwrap();
     std::fs::write(path("value"), "one").unwrap();
     let [kafka, registry, proxy] = [(); 3].map(|()| free_port());
     let mut command = tool("redpanda");

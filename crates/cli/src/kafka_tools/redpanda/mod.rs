@@ -290,6 +290,7 @@ mod tests {
         variables: &[(&str, &str)],
     ) -> Result<String, String> {
         let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("redpanda.yaml"), "{}").unwrap();
         std::fs::write(directory.path().join(name), text).unwrap();
         let mut flags: Vec<String> = flags.split_whitespace().map(str::to_owned).collect();
         flags.push("--kafka-addr=in://h:1,out://h:2".to_owned());
@@ -388,6 +389,7 @@ mod tests {
             let refused = secured((".bootstrap.yaml", text.as_bytes()), "", &[]).unwrap_err();
             assert!(refused.contains(".bootstrap.yaml"), "{refused}");
         }
+        assert!(translate(&["--config=absent.yaml".to_owned()], &|_| None).is_err());
         for variable in [("KAFKA_LISTENERS", "SASL_SSL://:1"), (MAP, "OTHER:SSL")] {
             assert!(
                 secured(NO_FILE, "", &[variable])

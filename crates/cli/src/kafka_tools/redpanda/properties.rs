@@ -51,14 +51,16 @@ impl Properties {
         let bootstrap = node.with_file_name(BOOTSTRAP_FILE);
 
         let mut properties = Self::default();
-        for file in [bootstrap, node] {
+        // Redpanda's image has the default file, so compose files name it without mounting one.
+        let is_default = node == Path::new(NODE_FILE);
+        for (file, is_optional) in [(bootstrap, true), (node, is_default)] {
             let origin = file.display().to_string();
             let unreadable = |cause: String| {
                 format!("cannot read {origin}, which may have security properties: {cause}")
             };
             let bytes = match std::fs::read(&file) {
                 Ok(bytes) => bytes,
-                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                Err(error) if is_optional && error.kind() == ErrorKind::NotFound => continue,
                 Err(error) => return Err(unreadable(error.to_string())),
             };
             let text = encoding::decode(&bytes).map_err(|error| unreadable(error.to_string()))?;

@@ -48,7 +48,8 @@ const UNRELATED: &[&str] = &[
     "rpk",
     "sasl_kerberos_",
     "schema_registry_client",
-    "tls_",
+    "tls_enable_renegotiation",
+    "tls_min_version",
 ];
 
 /// Returns the value of an environment variable.
@@ -140,6 +141,9 @@ impl Security {
                 self.settings
                     .push(("thalweg.http.anonymous", "false".into()));
             }
+            (["tls_min_version"], "v1.3") => self
+                .settings
+                .push(("ssl.enabled.protocols", "TLSv1.3".into())),
             (["sasl_mechanisms"], "scram") | (["http_authentication"], "basic") => {}
             (["sasl_mechanisms"], _) if variable(MECHANISMS).is_some() => {}
             (["sasl_mechanisms"], _) => {
