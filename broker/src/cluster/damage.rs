@@ -36,7 +36,7 @@ pub(super) async fn replace_damaged(cluster: Rc<Cluster>) {
         });
         for directory in before.difference(&after) {
             tracing::warn!(
-                "the damaged replica in {directory} was replaced; what is left of that folder can be deleted once the ISR is complete"
+                "the damaged replica in {directory} was replaced; what is left of that folder can be deleted once the ISR is complete. After an unclean election, keep it: it may have the only copy of some records"
             );
             cluster.partitions.schedule_cleanup();
         }

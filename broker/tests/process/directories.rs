@@ -211,7 +211,7 @@ fn the_partitions_of_a_replaced_second_disk_are_copied_again() {
     let settings: Vec<_> = settings.iter().map(String::as_str).collect();
     let second = first.with_extension("second");
     let stop = |cluster: &mut TestCluster| {
-        assert!(cluster.running[2].take().unwrap().terminate().success())
+        assert!(cluster.running[2].take().unwrap().terminate().success());
     };
     stop(&mut cluster);
     cluster.running[2] = Some(start_on(&[&first, &second], port, &settings).unwrap());
@@ -230,4 +230,23 @@ fn the_partitions_of_a_replaced_second_disk_are_copied_again() {
     cluster.kill(0);
     written.write(&cluster, 5);
     assert_eq!(cluster.records(), written.values);
+}
+
+#[test]
+fn an_unclean_election_waits_for_a_volume_that_is_not_mounted() {
+    let dir = tempfile::tempdir().unwrap();
+    let [first, second, away] = ["one", "two", "away"].map(|name| dir.path().join(name));
+    assert!(start_with_topics(&first, &second).terminate().success());
+    fs::rename(&second, &away).unwrap();
+
+    let mut broker = start(&[&first]).unwrap();
+    assert!(eventually(|| {
+        let output =
+            crate::commands::run(&broker, &["cluster", "elect", "--unclean", "--yes"], b"");
+        (output.stdout + &output.stderr).contains("mount its volume and restart")
+    }));
+    assert!(broker.terminate().success());
+
+    fs::rename(&away, &second).unwrap();
+    assert_all_readable(&mut start(&[&first, &second]).unwrap().connect());
 }

@@ -82,6 +82,7 @@ impl<D: Disk> Remains<D> {
     /// # Errors
     /// A file cannot be read for another reason than damage.
     pub fn scan(&self) -> io::Result<Option<Salvage>> {
+        self.check_mounted()?;
         let logs = self.unopened.iter().map(|replica| self.log_of(replica));
         let mut logs = logs.collect::<io::Result<Vec<_>>>()?;
         for dir in self.directories()? {
@@ -101,6 +102,27 @@ impl<D: Disk> Remains<D> {
         Ok(found
             .into_iter()
             .max_by_key(|salvage| (salvage.readable.epoch, salvage.readable.kept())))
+    }
+
+    /// Fails if a replica's directory is listed but not found. It is then a link into another log
+    /// directory, whose volume may still have all the records.
+    fn check_mounted(&self) -> io::Result<()> {
+        for replica in &self.unopened {
+            let dir = self.root.join(&replica.directory);
+            let listing = self.disk.list(&dir);
+            if listing.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+                && self
+                    .disk
+                    .list(&self.root)?
+                    .contains(&PathBuf::from(&replica.directory))
+            {
+                return Err(io::Error::other(format!(
+                    "{} links to a missing directory; mount its volume and restart the node, or remove the link if the volume is lost",
+                    dir.display()
+                )));
+            }
+        }
+        Ok(())
     }
 
     fn directories(&self) -> io::Result<Vec<PathBuf>> {
