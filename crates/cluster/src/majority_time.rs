@@ -31,8 +31,13 @@ pub enum Verdict {
     Unknown,
     /// A majority agrees on this origin, or was the last to do so.
     Agreed { origin: i64, until: Tick },
-    /// No majority agrees. Data expires by the latest time that a majority has reached.
-    Disputed { origin: i64, until: Tick },
+    /// No majority agrees. Data expires by the latest time that a majority has reached. It is
+    /// stamped with the `latest` clock, so that it does not expire early whichever one is right.
+    Disputed {
+        origin: i64,
+        latest: i64,
+        until: Tick,
+    },
 }
 
 impl Verdict {
@@ -41,8 +46,11 @@ impl Verdict {
     pub fn correct(self, system: Now) -> Now {
         match self {
             Self::Agreed { origin, until }
-                if system.tick <= until && !agree(origin, origin_of(system)) =>
-            {
+            | Self::Disputed {
+                latest: origin,
+                until,
+                ..
+            } if system.tick <= until && !agree(origin, origin_of(system)) => {
                 at(origin, system.tick)
             }
             Self::Alone | Self::Unknown | Self::Agreed { .. } | Self::Disputed { .. } => system,
@@ -55,7 +63,7 @@ impl Verdict {
         match self {
             Self::Alone => system,
             Self::Agreed { until, .. } if system.tick <= until => self.correct(system),
-            Self::Disputed { origin, until } if system.tick <= until => at(origin, system.tick),
+            Self::Disputed { origin, until, .. } if system.tick <= until => at(origin, system.tick),
             Self::Unknown | Self::Agreed { .. } | Self::Disputed { .. } => Now {
                 wall: Timestamp(0),
                 ..system
@@ -167,7 +175,11 @@ impl MajorityTime {
         self.verdict = match (agreed, reached) {
             _ if peers.is_empty() => Verdict::Alone,
             (Some(origin), _) => Verdict::Agreed { origin, until },
-            (None, Some(origin)) => Verdict::Disputed { origin, until },
+            (None, Some(origin)) => Verdict::Disputed {
+                origin,
+                latest: origins[0],
+                until,
+            },
             (None, None) => Verdict::Unknown,
         };
         self.verdict
@@ -228,6 +240,7 @@ mod tests {
             (&[late][..], (late, 0)),
             (&[late, TODAY], (late, TODAY)),
             (&[TODAY, early], (TODAY, early)),
+            (&[early, TODAY], (TODAY, early)),
             (&[late, TODAY, TODAY], (TODAY, TODAY)),
             (&[early, TODAY, TODAY], (TODAY, TODAY)),
             (&[TODAY, late, TODAY], (TODAY, TODAY)),
