@@ -71,7 +71,7 @@ pub(super) enum Wait {
 }
 
 /// The awaited nodes that only the copying of the directory has put in doubt. The original would
-/// not wait for them, so the copy waits for a limited time.
+/// not wait for them, so nodes that were copied together wait for a limited time.
 #[derive(Clone, PartialEq, prost::Message)]
 struct CopyDoubts {
     /// The last start that the copy has.
@@ -85,6 +85,10 @@ struct CopyDoubts {
     /// The nodes that had left by then, according to both this node and a witness.
     #[prost(int32, repeated, tag = "4")]
     departed: Vec<i32>,
+    /// Another node's directory is a copy too. A single copy may be a restored node, which must not
+    /// cost any record, so it waits without a limit.
+    #[prost(bool, tag = "5")]
+    has_copied_witness: bool,
 }
 
 impl CopyDoubts {
@@ -203,6 +207,8 @@ impl History {
         if is_copy {
             history.awaited = history.sightings.keys().copied().collect();
             history.is_copy = true;
+            // A node that was given up may have returned since the copy was made.
+            history.given_up.clear();
         } else if !history.is_stopped {
             if is_remounted && history.strictly_awaited.is_empty() {
                 history.strictly_awaited.clone_from(&contacts);
@@ -230,6 +236,17 @@ impl History {
         history
     }
 
+    /// Whether the directory is a copy whose replicas have not caught up yet.
+    pub(super) fn is_unsettled_copy(&self) -> bool {
+        self.copy_doubts.is_some()
+    }
+
+    pub(super) fn note_copied_witness(&mut self) {
+        if let Some(doubts) = &mut self.copy_doubts {
+            doubts.has_copied_witness = true;
+        }
+    }
+
     fn doubts_of_copy(&self, contacts: &[i32]) -> CopyDoubts {
         let nodes = self.sightings.keys().copied();
         let nodes = nodes.filter(|&node| self.wait_for(BrokerId(node)) < Wait::Unlimited);
@@ -239,6 +256,7 @@ impl History {
             nodes: nodes.collect(),
             contacts: contacts.to_vec(),
             departed: Vec::new(),
+            has_copied_witness: false,
         }
     }
 
@@ -338,7 +356,7 @@ impl History {
     /// even if witnesses that also crashed are trusted.
     pub(super) fn wait_for(&self, BrokerId(node): BrokerId) -> Wait {
         let doubts = self.copy_doubts.as_ref();
-        match doubts.filter(|doubts| doubts.nodes.contains(&node)) {
+        match doubts.filter(|doubts| doubts.has_copied_witness && doubts.nodes.contains(&node)) {
             _ if !self.awaited.contains(&node) => Wait::None,
             Some(doubts) if doubts.departed.contains(&node) => Wait::Brief,
             Some(_) => Wait::Limited,
@@ -582,7 +600,15 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_waits_without_a_limit_only_where_its_original_would_wait() {
+    fn a_copy_forgets_which_nodes_were_given_up() {
+        let mut first = running();
+        first.given_up.push(ABSENT.0);
+        assert_eq!(restart(&first, false, 2, 11).given_up, [ABSENT.0]);
+        assert!(restart(&first, true, 2, 11).given_up.is_empty());
+    }
+
+    #[test]
+    fn two_copies_wait_without_a_limit_only_where_their_originals_would_wait() {
         const COPIED: BrokerId = BrokerId(2);
         for (is_clean, saw_it_leave, witness_saw_it_leave, expected) in [
             (true, true, true, Wait::Brief),
@@ -607,6 +633,8 @@ mod tests {
 
             let mut second = restart(&first, true, 2, 11);
             second.apply_witness_report(WITNESS, restart(&witness, true, 6, 2).sighting(COPIED));
+            assert_eq!(second.wait_for(ABSENT), Wait::Unlimited);
+            second.note_copied_witness();
             assert_eq!(second.wait_for(ABSENT), expected);
 
             // Neither a restart nor another copy shortens the wait.

@@ -78,6 +78,9 @@ pub struct Status {
     /// The sender knows that it was given up. Release 0.4.0 leaves it out.
     #[prost(bool, optional, tag = "6")]
     was_given_up: Option<bool>,
+    /// The sender has started from a copy of its directory, and has not caught up since.
+    #[prost(bool, tag = "7")]
+    is_copy: bool,
 }
 
 const DISK_PROBLEMS: [DiskProblem; 3] =
@@ -213,6 +216,7 @@ impl Guard {
             is_starting: false,
             given_up: self.history.given_up.clone(),
             was_given_up: Some(self.history.was_given_up),
+            is_copy: self.history.is_unsettled_copy(),
         }
     }
 
@@ -257,6 +261,9 @@ impl Guard {
             *self.have_witnesses_crashed.get_or_insert(true) &= sighting.has_crashed();
         }
 
+        if status.is_copy {
+            self.history.note_copied_witness();
+        }
         self.compare_given_up((from, &status), is_proof, now);
         if let Some(position) = status.position {
             self.history.record_sighting(from, position);
@@ -285,7 +292,7 @@ impl Guard {
 
     /// After a power loss of all nodes, makes the metadata quorum wait this long for an absent
     /// voter. Topics wait without a limit, but an unclean election for them needs a controller.
-    /// It also limits the wait of a copy whose original would not have waited.
+    /// It also limits the wait of copies whose originals would not have waited.
     pub fn wait_for_quorum(&mut self, wait_ms: u64) {
         self.limited_wait_ends = self.started.after_ms(wait_ms);
     }
