@@ -125,8 +125,10 @@ pub fn choose(
 
     if let Some((broker, _)) = salvageable {
         (choice.broker, choice.replica, survival) = (broker, None, Survival::Minority);
-    } else if survival == Survival::Nothing {
-        // The other replicas keep their files if a new one is elected.
+    } else if survival == Survival::Nothing && partition.unclean.is_none_or(|last| !last.is_pending)
+    {
+        // The other replicas keep their files if a new one is elected. A repeated election takes an
+        // existing one, or it could discard each new replica before that has begun to lead.
         choice.replica = None;
     }
     let terms = reports.iter().map(|(_, report)| Term(report.term));

@@ -148,8 +148,8 @@ impl Swarm {
     /// Lowers thresholds in every third seed above 1,000. The seeds that tests and the bug bank
     /// name keep their runs.
     pub(crate) fn vary_thresholds(&mut self, seed: u64) {
-        const KEPT: [u64; 9] = [
-            6_510, 22_854, 40_419, 60_675, 400_506, 401_043, 401_283, 402_249, 409_491,
+        const KEPT: [u64; 8] = [
+            6_510, 22_854, 40_419, 60_675, 400_506, 401_043, 402_249, 409_491,
         ];
         if seed > 1_000 && seed.is_multiple_of(3) && !KEPT.contains(&seed) {
             let random = &mut Random::new(!seed);

@@ -452,7 +452,7 @@ fn founder_restored_to_sole_voter_waits_for_the_other_voters() {
 /// the same read. It deleted the partition's only replica 4 s later.
 #[test]
 fn replica_assigned_during_node_startup_is_kept() {
-    assert_trace_contains(401_283, 5, &["replica: None", "has elected"]);
+    assert_trace_contains(401_369, 5, &["replica: None", "has elected"]);
 }
 
 /// The election counted as over before the replica had begun its term, so its epoch stayed low.
@@ -493,7 +493,13 @@ fn flipped_bits_are_repaired_or_the_disk_is_replaced() {
 
 #[test]
 fn unclean_election_loses_only_records_the_elected_replica_lacked() {
-    assert!(production(400_223, 5).batches_given_up > 0);
+    assert!(production(401_354, 5).batches_given_up > 0);
+}
+
+/// Each election of an empty partition replaced the replica that the one before had created.
+#[test]
+fn repeated_unclean_elections_lead_to_a_leader() {
+    assert_trace_contains(401_330, 5, &["replica: None", "has elected"]);
 }
 
 #[test]
@@ -516,7 +522,7 @@ fn recreated_initial_replica_completes_the_reassignment_to_itself() {
 /// A follower caught up and lost power between two samples, so the ISR check raised a false alarm.
 #[test]
 fn isr_check_accepts_replica_that_catches_up_just_before_crashing() {
-    assert_trace_contains(403_751, 5, &["3 goes down: PowerLoss"]);
+    assert_trace_contains(401_288, 5, &["3 goes down: PowerLoss"]);
 }
 
 /// The truncation hit a damaged batch header before the truncation point, which stopped the node.
