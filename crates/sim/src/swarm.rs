@@ -154,7 +154,7 @@ impl Swarm {
         if seed > 1_000 && seed.is_multiple_of(3) && !KEPT.contains(&seed) {
             let random = &mut Random::new(!seed);
             self.thresholds = thresholds::draw_storage(random);
-            self.log = thresholds::draw_log(random, self.log.clone());
+            self.log = thresholds::draw_log(random, &self.log);
             self.tail_bytes_max >>= random.below(16);
         }
     }

@@ -28,10 +28,10 @@ pub(crate) fn draw_storage(random: &mut Random) -> Thresholds {
 }
 
 /// Draws the thresholds that are settings of a topic.
-pub(crate) fn draw_log(random: &mut Random, usual: LogConfig) -> LogConfig {
+pub(crate) fn draw_log(random: &mut Random, usual: &LogConfig) -> LogConfig {
     LogConfig {
         index_interval_bytes: lowered(random, usual.index_interval_bytes, 0, 1_000),
         segment_index_bytes: lowered(random, usual.segment_index_bytes, 100, 2_000),
-        ..usual
+        ..usual.clone()
     }
 }

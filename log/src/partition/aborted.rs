@@ -111,7 +111,7 @@ impl<D: Disk> PartitionLog<D> {
             Checked::Intact => {}
             Checked::Unknown if segment.aborted_verified.covers(start, end) => {}
             Checked::Unknown if self.matches_batches(txn)? => {
-                segment.aborted_verified.add(start, end)
+                segment.aborted_verified.add(start, end);
             }
             Checked::Unknown | Checked::Damaged => {
                 return Err(self.files.report_damage(segment.id(), FileKind::Aborted));

@@ -67,7 +67,7 @@ impl Driver {
             let random = &mut varied_random;
             disk = disk.with_thresholds(thresholds::draw_storage(random));
             for spec in &mut specs {
-                spec.config = thresholds::draw_log(random, spec.config.clone());
+                spec.config = thresholds::draw_log(random, &spec.config);
             }
             producers = random.between(1, 4 * INLINE_PRODUCERS_MAX as u64);
             quiet_percent = random.below(20);

@@ -151,7 +151,8 @@ impl<D: Disk> Compaction<D> {
     fn check_derived_files(&mut self) -> Result<(), CompactionError> {
         let mut result = Ok(());
         for check in self.checks.drain(..) {
-            result = result.and(check.check_before_compaction());
+            let checked = check.check_before_compaction();
+            result = result.and(checked);
         }
         result.map_err(CompactionError::Io)
     }
