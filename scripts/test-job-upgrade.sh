@@ -44,7 +44,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 previous=$(realpath -m "${FLOW_PREVIOUS_BIN:-${XDG_CACHE_HOME:-$HOME/.cache}/thalweg/upgrade/$release/thalweg-flow}")
 if [ -z "${FLOW_PREVIOUS_BIN:-}" ] && [ ! -x "$previous" ]; then
-    commit=$(sed -n "s/^| $release | .\([0-9a-f]\{7,\}\). |.*/\1/p" docs/upgrades.md)
+    commit=$(sed -n "s/^| $release | .\([0-9a-f]\{7,\}\). |.*/\1/p" docs/reference/upgrade-notes.md)
     git archive "$commit" | tar -x -C "$work"
     CARGO_TARGET_DIR=$work/target "$work/scripts/flow.sh" cargo build --locked --package flow-worker "${features[@]}"
     install -D "$work/target/debug/thalweg-flow" "$previous"

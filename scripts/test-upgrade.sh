@@ -7,8 +7,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 checkout="$PWD"
 release=${1:-0.2.0}
-commit=$(sed -n "s/^| $release | .\([0-9a-f]\{7,\}\). |.*/\1/p" docs/upgrades.md)
-[ -n "$commit" ] || { echo "The table of releases in docs/upgrades.md has no commit for $release." >&2; exit 1; }
+commit=$(sed -n "s/^| $release | .\([0-9a-f]\{7,\}\). |.*/\1/p" docs/reference/upgrade-notes.md)
+[ -n "$commit" ] || { echo "The table of releases in docs/reference/upgrade-notes.md has no commit for $release." >&2; exit 1; }
 
 scripts/setup.sh upgrade
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/thalweg/upgrade"

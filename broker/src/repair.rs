@@ -1,4 +1,5 @@
-//! `thalweg repair`: gives the stopped nodes of a cluster a new metadata log (docs/repair.md).
+//! `thalweg repair`: gives the stopped nodes of a cluster a new metadata log
+//! (docs/reference/upgrade-notes.md).
 
 use std::fs::{self, File};
 use std::io::Write;

@@ -20,9 +20,9 @@ partitions while records flow: a member joins late, one leaves, one is killed, a
 be skipped, and every partition must be taken up at or after its last commit.
 
 Transactions, compacted topics and the applications that need them have a page of their own:
-[client compatibility](../../docs/compatibility.md#applications).
+[client compatibility](../../docs/reference/compatibility.md#applications).
 
-Libraries of Fluvio use the same topics through [a listener of their own](../../docs/fluvio.md).
+Libraries of Fluvio use the same topics through [a listener of their own](../../docs/reference/fluvio.md).
 ";
 
 /// The whole page.

@@ -1,6 +1,6 @@
 //! The dependency rules: which crates may depend on each other and on third-party crates.
 //!
-//! The list is complete. A new edge needs a decision in `docs/adr/`.
+//! The list is complete. A new edge needs a decision in `docs/internals/decisions/`.
 
 /// The crates of the workspace by folder, and the folders each may depend on.
 pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[

@@ -4,7 +4,7 @@
 //! Records stay in their receive buffer while the tail cache and the write-behind hold them, about
 //! 200 ms on a busy node. A buffer freed to the allocator may be returned to the operating system,
 //! and fresh memory costs a page fault at the first touch of each page
-//! (`docs/perf/produce-path.md`).
+//! (`docs/internals/produce-path.md`).
 
 use std::collections::VecDeque;
 use std::io;

@@ -143,7 +143,7 @@ impl Certificates {
             settings.problem(
                 key,
                 &reason,
-                "see docs/security.md for the supported formats",
+                "see docs/reference/security.md for the supported formats",
             )
         };
         let server_config = tls_settings.build_server().map_err(to_problem)?;

@@ -1,4 +1,4 @@
-//! The limits of telemetry, as `docs/limits.md` states them.
+//! The limits of telemetry, as `docs/reference/limits.md` states them.
 
 use std::time::Duration;
 

@@ -3,8 +3,8 @@
 //!
 //! The partition's own log is the source of truth for the bucket's contents
 //! (`thalweg_replica::TierStatus`). It names one object that lists all others ([ADR
-//! 0021](../../../docs/adr/0021-tiered-storage.md)). Requests to the bucket run on dedicated
-//! threads.
+//! 0021](../../../docs/internals/decisions/0021-tiered-storage.md)). Requests to the bucket run on
+//! dedicated threads.
 
 mod bucket;
 mod cache;
@@ -65,11 +65,11 @@ pub(crate) enum TierError {
     #[error("cannot read the local log: {0}")]
     Local(String),
     #[error(
-        "{0} in the bucket is newer than this data directory: restore the objects from the same backup, under their own thalweg.tiered.s3.prefix (docs/tiered-storage.md)"
+        "{0} in the bucket is newer than this data directory: restore the objects from the same backup, under their own thalweg.tiered.s3.prefix (docs/reference/tiered-storage.md)"
     )]
     BucketAhead(String),
     #[error(
-        "this data directory is a copy and only reads the bucket. If the original will never run on this bucket and prefix again, delete {0} to make this node the owner (docs/tiered-storage.md)"
+        "this data directory is a copy and only reads the bucket. If the original will never run on this bucket and prefix again, delete {0} to make this node the owner (docs/reference/tiered-storage.md)"
     )]
     NotOwner(String),
     #[error("this node only reads the bucket until it can read or create {0}")]

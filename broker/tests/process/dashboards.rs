@@ -146,7 +146,7 @@ const GRAFANA_7589: &[Query] = &[
 ];
 
 /// Metrics that these dashboards query and a node cannot export, with the reason from
-/// docs/metrics.md.
+/// docs/reference/metrics.md.
 const NOT_EXPORTED: &[(&str, &[&str])] = &[
     (
         "There is no JVM",
@@ -250,7 +250,7 @@ fn metrics_of_published_dashboards_are_exported() {
         for query in [STRIMZI_KAFKA, STRIMZI_KRAFT, STRIMZI_EXPORTER, GRAFANA_7589].concat() {
             assert!(is_found(&page, query), "{query:?}");
         }
-        let manual = read("docs/metrics.md");
+        let manual = read("docs/reference/metrics.md");
         for (reason, names) in NOT_EXPORTED {
             assert!(manual.contains(reason), "{reason}");
             for name in *names {

@@ -19,8 +19,10 @@ fn read(page: &str) -> String {
 }
 
 fn pages() -> Vec<String> {
-    let names = fs::read_dir(Path::new(ROOT).join("docs")).unwrap();
-    let names = names.map(|entry| format!("docs/{}", entry.unwrap().file_name().display()));
+    let names = ["docs", "docs/reference"].into_iter().flat_map(|folder| {
+        let entries = fs::read_dir(Path::new(ROOT).join(folder)).unwrap();
+        entries.map(move |entry| format!("{folder}/{}", entry.unwrap().file_name().display()))
+    });
     names
         // The tutorial needs a worker, so the tests of `thalweg-flow` run it.
         .filter(|name| name.ends_with(".md") && name != "docs/tutorial.md")
@@ -43,12 +45,12 @@ fn prelude(page: &str, bucket_port: u16, http_port: u16) -> String {
     };
 
     match page {
-        "README.md" | "docs/cluster.md" => String::new(),
-        "docs/security.md" => start(&[
+        "README.md" | "docs/reference/cluster.md" => String::new(),
+        "docs/reference/security.md" => start(&[
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users=User:ANONYMOUS",
         ]),
-        "docs/tiered-storage.md" => start(&[
+        "docs/reference/tiered-storage.md" => start(&[
             "remote.log.storage.system.enable=true",
             &format!("thalweg.tiered.s3.endpoint=http://127.0.0.1:{bucket_port}"),
             "thalweg.tiered.s3.bucket=manual",
@@ -58,7 +60,7 @@ fn prelude(page: &str, bucket_port: u16, http_port: u16) -> String {
         page if uses_http(page) => {
             start(&[&format!("thalweg.metrics.listener=127.0.0.1:{http_port}")])
         }
-        "docs/troubleshooting.md" => {
+        "docs/troubleshoot.md" => {
             start(&[])
                 + "echo 1 | thalweg produce orders\nthalweg consume orders -g g --from-beginning -n 1\nkill $!; wait\n"
         }
@@ -138,7 +140,8 @@ fn the_examples_work() {
             .split("```")
             .filter_map(|block| block.strip_prefix("sh\n"))
             .collect();
-        let is_built = (cfg!(feature = "tiered-storage") || page != "docs/tiered-storage.md")
+        let is_built = (cfg!(feature = "tiered-storage")
+            || page != "docs/reference/tiered-storage.md")
             && (cfg!(feature = "http-api") || !uses_http(&page));
         if is_built && !examples.is_empty() {
             run(&page, &examples);
@@ -154,12 +157,12 @@ fn operators_find_their_terms_in_headings() {
         ("acl", "security"),
         ("mtls", "security"),
         ("sasl", "security"),
-        ("rolling restart", "upgrades"),
+        ("rolling restart", "upgrade-notes"),
         ("reassignment", "cluster"),
-        ("consumer lag", "groups-and-transactions"),
-        ("backup", "operating-a-cluster"),
+        ("consumer lag", "groups"),
+        ("backup", "failures"),
     ] {
-        let text = read(&format!("docs/{page}.md")).to_lowercase();
+        let text = read(&format!("docs/reference/{page}.md")).to_lowercase();
         assert!(
             text.lines()
                 .any(|line| line.starts_with("## ") && line.contains(term)),

@@ -1,4 +1,5 @@
-//! The first examples of `docs/transforms.md` and `docs/fluvio.md`, as they are written there.
+//! The first examples of `docs/reference/transforms.md` and `docs/reference/fluvio.md`, as they are
+//! written there.
 
 use std::time::Duration;
 
@@ -30,7 +31,11 @@ pub(super) fn run_scenario(harness: &Harness<'_>, progress: &mut Progress) -> Re
 }
 
 fn code_block(page: &str, language: &str, number: usize) -> Result<String> {
-    let text = std::fs::read_to_string(package::folder().with_file_name("docs").join(page))?;
+    let text = std::fs::read_to_string(
+        package::folder()
+            .with_file_name("docs/reference")
+            .join(page),
+    )?;
     let block = text
         .split(&format!("```{language}\n"))
         .nth(number + 1)

@@ -1,4 +1,4 @@
-//! Limits of the HTTP API. `docs/http.md` lists them.
+//! Limits of the HTTP API. `docs/reference/http.md` lists them.
 
 use std::time::Duration;
 

@@ -203,7 +203,7 @@ const ADVICE: &[(ErrorCode, &str, &str)] = &[
     (
         ErrorCode::InvalidConfig,
         "the broker rejected a config",
-        "correct the config; docs/configuration.md lists the names and their values",
+        "correct the config; docs/reference/configuration.md lists the names and their values",
     ),
     (
         ErrorCode::MessageTooLarge,

@@ -1,4 +1,5 @@
-//! Generates `docs/cli.md` from the command tree. The test fails when the file is out of date.
+//! Generates `docs/reference/cli.md` from the command tree. The test fails when the file is out of
+//! date.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -12,7 +13,7 @@ const UPDATE_VARIABLE: &str = "THALWEG_UPDATE_DOCS";
 
 const OPENING: &str = r#"# Command line
 
-`thalweg dev` runs [everything on one machine](install.md#run-everything). `thalweg` alone, or `thalweg start`, runs a broker. The client commands use the
+`thalweg dev` runs [everything on one machine](../install.md#run-everything). `thalweg` alone, or `thalweg start`, runs a broker. The client commands use the
 Kafka protocol and also work with Apache Kafka, except for stored SmartModules, views, `link` and `edge`. `thalweg COMMAND --help` shows the options of a command.
 
 ```sh
@@ -52,7 +53,7 @@ option without an exact counterpart is refused.
 | `user create`, `security user delete`, `registry schema create S --schema FILE` | `user set`, `user remove`, `schema register S FILE` |
 | `start server.properties`, `start --port 9093`, `version` | `start -f server.properties`, `start --override listeners=…`, `--version` |
 
-For a script that reads the output of one of [Kafka's tools](../docker/README.md#replacing-a-kafka-image), run that tool's emulation, as in
+For a script that reads the output of one of [Kafka's tools](../../docker/README.md#replacing-a-kafka-image), run that tool's emulation, as in
 `thalweg kafka-topics --bootstrap-server localhost:9092 --list`.
 
 ## Connection profiles
@@ -195,7 +196,7 @@ fn help_text(text: Option<&clap::builder::StyledStr>) -> String {
 
 #[test]
 fn cli_reference_is_up_to_date() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/cli.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/cli.md");
     let expected = page();
     if std::env::var_os(UPDATE_VARIABLE).is_some() {
         std::fs::write(&path, &expected).unwrap();
@@ -203,6 +204,6 @@ fn cli_reference_is_up_to_date() {
     let written = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         written == expected,
-        "docs/cli.md is out of date: renew it with {UPDATE_VARIABLE}=1"
+        "docs/reference/cli.md is out of date: renew it with {UPDATE_VARIABLE}=1"
     );
 }

@@ -28,7 +28,7 @@ pub enum FollowError {
     Replay(#[from] ReplayError),
     /// Records are missing that no snapshot replaces.
     #[error(
-        "the metadata log has lost its beginning: an earlier release deleted it by retention. This release deletes nothing more. Stop all nodes and run `thalweg repair` (docs/repair.md)"
+        "the metadata log has lost its beginning: an earlier release deleted it by retention. This release deletes nothing more. Stop all nodes and run `thalweg repair` (docs/reference/upgrade-notes.md)"
     )]
     BeginningLost,
     /// Records were replaced by a snapshot before this node had acted on them.

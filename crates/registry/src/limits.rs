@@ -1,4 +1,4 @@
-//! Limits of the registry. `docs/schema-registry.md` lists them.
+//! Limits of the registry. `docs/reference/schema-registry.md` lists them.
 
 /// Largest schema.
 pub(crate) const SCHEMA_BYTES_MAX: usize = 1 << 20;

@@ -2,7 +2,7 @@
 //!
 //! The journal makes entries durable, so segment writes can wait until many whole pages have
 //! accumulated. A page-aligned buffered write of 256 KiB costs 0.2 CPU seconds per GB, and an
-//! unaligned one of 16 KiB 0.4 or more (`docs/perf/produce-path.md`).
+//! unaligned one of 16 KiB 0.4 or more (`docs/internals/produce-path.md`).
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};

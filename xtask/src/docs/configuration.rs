@@ -43,7 +43,7 @@ If only the variable `KAFKA_ADVERTISED_LISTENERS` is set, the node listens on it
 | `KAFKA_CREATE_TOPICS` (wurstmeister) | `thalweg.create.topics` |
 | `KAFKA_SSL_KEYSTORE_FILENAME`, `…_TRUSTSTORE_FILENAME` (Apache, Confluent) | the store of that name in `/etc/kafka/secrets` |
 | `KAFKA_SSL_KEYSTORE_CREDENTIALS`, `…_KEY_CREDENTIALS`, `…_TRUSTSTORE_CREDENTIALS` | the password in that file of `/etc/kafka/secrets` |
-| `KAFKA_CONFLUENT_…`, `KAFKA_ZOOKEEPER_…` | nothing; see [several brokers with ZooKeeper](../docker/README.md#several-brokers-with-zookeeper) |
+| `KAFKA_CONFLUENT_…`, `KAFKA_ZOOKEEPER_…` | nothing; see [several brokers with ZooKeeper](../../docker/README.md#several-brokers-with-zookeeper) |
 | `KAFKA_HEAP_OPTS`, `KAFKA_JMX_PORT`, `KAFKA_LOG4J_…` and others of the JVM and of the images' scripts | nothing, and the log says so once |
 ";
 

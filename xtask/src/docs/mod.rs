@@ -18,8 +18,8 @@ type Page = fn() -> Result<String>;
 
 /// The pages by their paths.
 const PAGES: &[(&str, Page)] = &[
-    ("docs/api-versions.md", api_versions::page),
-    ("docs/configuration.md", configuration::page),
+    ("docs/reference/api-versions.md", api_versions::page),
+    ("docs/reference/configuration.md", configuration::page),
 ];
 
 /// Below the title of every page.

@@ -1,5 +1,5 @@
 //! The broker's own metric families: name, type, labels and help text. A test keeps
-//! `docs/metrics.md` in sync with this list.
+//! `docs/reference/metrics.md` in sync with this list.
 
 /// The Prometheus metric type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

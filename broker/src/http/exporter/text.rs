@@ -363,7 +363,7 @@ mod tests {
 
     #[test]
     fn the_page_of_the_metrics_is_up_to_date() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
         let mut text = std::fs::read_to_string(path).unwrap();
         for (section, families) in [("# Metrics", ALL), ("## Kafka's names", kafka::names::ALL)] {
             let section = text.find(section).unwrap();

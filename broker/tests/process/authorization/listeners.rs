@@ -29,7 +29,7 @@ fn every_listener_is_classified() {
         "thalweg.http.listeners",
         "thalweg.metrics.listener",
     ];
-    let words = include_str!("../../../../docs/configuration.md").split('`');
+    let words = include_str!("../../../../docs/reference/configuration.md").split('`');
     let listeners = words.filter(|word| word.starts_with("thalweg.") && word.contains("listener"));
     assert_eq!(listeners.collect::<BTreeSet<_>>(), classified.into());
 }

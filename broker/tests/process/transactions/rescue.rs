@@ -14,7 +14,7 @@ use crate::trio::TestCluster;
 
 /// Runs the pipe of the manual, and returns its standard error.
 fn rescue(data: &Path, target: &Broker) -> String {
-    let manual = include_str!("../../../../docs/operating-a-cluster.md");
+    let manual = include_str!("../../../../docs/reference/failures.md");
     let pipe = manual.split("```").find_map(|block| {
         block
             .strip_prefix("sh no-run\n")

@@ -87,7 +87,7 @@ const OWN: &[OwnSetting] = &[
     OwnSetting {
         name: "thalweg.balancer.mode",
         default: "auto",
-        meaning: "`off`, `repair` or `continuous`; see [balancing](balancing.md#modes). `auto`: `repair`, or `off` in a cluster that a release before 0.4.0 has created. All balancer settings can change at run time, for the whole cluster.",
+        meaning: "`off`, `repair` or `continuous`; see [balancing](balancing.md#modes). `auto`: `repair`, or `off` in some [upgraded clusters](upgrade-notes.md#data-formats). All balancer settings can change at run time, for the whole cluster.",
     },
     OwnSetting {
         name: "thalweg.balancer.moves.per.node",
@@ -107,7 +107,7 @@ const OWN: &[OwnSetting] = &[
     OwnSetting {
         name: resources::FREE_BYTES,
         default: "auto",
-        meaning: "Free space of a log directory below which [producers are refused](operating-a-cluster.md#a-disk-is-full-hangs-or-is-slow). `auto`: 256 MiB, or a twentieth of a smaller volume. With `0`, writes go on until they fail.",
+        meaning: "Free space of a log directory below which [producers are refused](failures.md#a-disk-is-full-hangs-or-is-slow). `auto`: 256 MiB, or a twentieth of a smaller volume. With `0`, writes go on until they fail.",
     },
     OwnSetting {
         name: edge::BUDGET,
@@ -232,12 +232,12 @@ const OWN: &[OwnSetting] = &[
     OwnSetting {
         name: resources::QUORUM_WAIT,
         default: "120000",
-        meaning: "How long the metadata quorum waits for an absent voter after [a power loss of all nodes](operating-a-cluster.md#all-nodes-have-crashed), and how long the replicas of a [recently moved data directory](operating-a-cluster.md#backup-and-restore) do.",
+        meaning: "How long the metadata quorum waits for an absent voter after [a power loss of all nodes](failures.md#all-nodes-have-crashed), and how long the replicas of a [recently moved data directory](failures.md#backup-and-restore) do.",
     },
     OwnSetting {
         name: resources::SCRUB_RATE,
         default: "8388608",
-        meaning: "Rate at which the node reads its replicas to [find damage](operating-a-cluster.md#a-partitions-files-are-damaged). `0` turns that off.",
+        meaning: "Rate at which the node reads its replicas to [find damage](failures.md#a-partitions-files-are-damaged). `0` turns that off.",
     },
     OwnSetting {
         name: tiered::CACHE_BYTES,

@@ -1,5 +1,5 @@
 //! Log compaction keeps the latest record of each key ([ADR
-//! 0015](../../../../docs/adr/0015-compaction.md)).
+//! 0015](../../../../docs/internals/decisions/0015-compaction.md)).
 //!
 //! A pass scans the dirty part of the log for the latest offset of every key ([`offset_map`]). It
 //! then rewrites the segments from the start without superseded records, and the log swaps each new

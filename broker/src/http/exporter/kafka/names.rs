@@ -78,7 +78,7 @@ families! {
     GROUP_OFFSET Gauge "kafka_consumergroup_current_offset" ["consumergroup" "topic" "partition"] "Committed offset.";
     GROUP_LAG Gauge "kafka_consumergroup_lag" ["consumergroup" "topic" "partition"] "Consumer lag: high watermark minus committed offset. Omitted if this node has no replica of the partition.";
 
-    LEFT_OUT Gauge "thalweg_metrics_left_out" ["kind"] "Partitions and committed offsets whose samples are omitted because there are too many (`docs/limits.md`).";
+    LEFT_OUT Gauge "thalweg_metrics_left_out" ["kind"] "Partitions and committed offsets whose samples are omitted because there are too many (`docs/reference/limits.md`).";
 }
 
 /// Metric families, each with the function that extracts its value.

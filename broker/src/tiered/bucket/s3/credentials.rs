@@ -54,7 +54,7 @@ pub(super) fn provider(settings: &TieredSettings) -> Result<Option<AwsCredential
         (INSTANCE_METADATA, instance_metadata(settings, url)?)
     } else {
         tracing::warn!(
-            "no S3 credentials are configured, so requests are unsigned; see docs/tiered-storage.md"
+            "no S3 credentials are configured, so requests are unsigned; see docs/reference/tiered-storage.md"
         );
         return Ok(None);
     };

@@ -148,25 +148,25 @@ impl Security {
             (["sasl_mechanisms"], _) if variable(MECHANISMS).is_some() => {}
             (["sasl_mechanisms"], _) => {
                 return Err(format!(
-                    "keep only SCRAM, or set {MECHANISMS} and the settings of its mechanisms (docs/security.md)"
+                    "keep only SCRAM, or set {MECHANISMS} and the settings of its mechanisms (docs/reference/security.md)"
                 ));
             }
             ([first, ..], _) if UNRELATED.iter().any(|prefix| first.starts_with(prefix)) => {}
             ([.., section, "enabled"], _) if section.ends_with("_tls") => {
                 return Err(format!(
-                    "remove it, and set up TLS with {PROTOCOLS} or KAFKA_THALWEG_HTTP_LISTENERS, and KAFKA_SSL_KEYSTORE_LOCATION (docs/security.md)"
+                    "remove it, and set up TLS with {PROTOCOLS} or KAFKA_THALWEG_HTTP_LISTENERS, and KAFKA_SSL_KEYSTORE_LOCATION (docs/reference/security.md)"
                 ));
             }
             // This also counts without `enabled`, whose remedy is to remove it.
             ([.., "require_client_auth"], _) if !properties.is_sibling_off(property, "enabled") => {
-                return Err("remove it, and set KAFKA_SSL_TRUSTSTORE_LOCATION and, with the listener's name, KAFKA_LISTENER_NAME_<NAME>_SSL_CLIENT_AUTH=required (docs/security.md)".to_owned());
+                return Err("remove it, and set KAFKA_SSL_TRUSTSTORE_LOCATION and, with the listener's name, KAFKA_LISTENER_NAME_<NAME>_SSL_CLIENT_AUTH=required (docs/reference/security.md)".to_owned());
             }
             ([.., section, _], _) if section.ends_with("_tls") => {}
             _ if SECURITY_WORDS
                 .iter()
                 .any(|word| property.path.contains(word)) =>
             {
-                return Err("remove it, and set up the same with Kafka's variables or with ACLs (docs/security.md)".to_owned());
+                return Err("remove it, and set up the same with Kafka's variables or with ACLs (docs/reference/security.md)".to_owned());
             }
             _ => {}
         }

@@ -12,7 +12,7 @@ use crate::broker::{Broker, binary};
 use crate::harness::{Process, Workspace, free_port, wait_until};
 use crate::serving::url;
 
-const MANUAL: &str = include_str!("../../../../../docs/flow/pools.md");
+const MANUAL: &str = include_str!("../../../../../docs/reference/flow/pools.md");
 /// Each pool, and its member.
 pub(super) const TEAMS: [(&str, &str); 2] = [("sales", "ann"), ("hr", "bob")];
 /// A user of no team.
