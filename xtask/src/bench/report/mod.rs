@@ -18,12 +18,12 @@ pub(super) use table::figure;
 
 const CHART_FILE: &str = "ratios.svg";
 
-/// Pages that are written by hand. The report links to those that are beside it.
+/// Pages that are written by hand. The report links to those that exist at these paths from it.
 const RELATED_PAGES: [(&str, &str); 4] = [
-    ("running the benchmarks", "running.md"),
-    ("the cost of transforms", "transforms.md"),
-    ("HTTP and the console", "http.md"),
-    ("a profile of the produce path", "produce-path.md"),
+    ("running the benchmarks", "../internals/benchmarking.md"),
+    ("the cost of transforms", "../internals/transform-cost.md"),
+    ("HTTP and the console", "../internals/http-cost.md"),
+    ("a profile of the produce path", "../internals/produce-path.md"),
 ];
 
 /// Writes the page, and the chart beside it.
@@ -174,7 +174,7 @@ mod tests {
         for once in ["411", "822", "4.44", "9.8.7", CHART_FILE, disk.method] {
             assert_eq!(page.matches(once).count(), 1, "{once} in {page}");
         }
-        for absent in ["7.77", "abcdef", "## Failover", "running.md"] {
+        for absent in ["7.77", "abcdef", "## Failover", "benchmarking.md"] {
             assert!(!page.contains(absent), "{absent} in {page}");
         }
         assert!(page.find("### workloads/tls") < page.find("### disk/sustained"));
