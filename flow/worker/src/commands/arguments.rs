@@ -161,7 +161,7 @@ pub(super) struct Resources {
     /// Threads for each job [default: 'parallelism.default', or else 1].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=128))]
     threads: Option<u16>,
-    /// Serve Prometheus metrics at this address, without authentication.
+    /// Serve Prometheus metrics and /readyz at this address, without authentication.
     #[arg(long, value_name = "IP:PORT")]
     pub(super) metrics: Option<SocketAddr>,
     #[cfg(feature = "query")]

@@ -101,6 +101,7 @@ pub(super) async fn cancel(registry: &mut Registry, name: &str) -> Result<()> {
     let previous = Deployment {
         script,
         previous: None,
+        plan: None,
         change: ChangeFlags::default(),
         ..resumed
     };

@@ -120,6 +120,7 @@ async fn run_until(
             progress.tick();
             announcement.update(&status);
             metrics.send_replace(metrics::Snapshot {
+                ready_at: (status.phase == Phase::Running).then(clock::now),
                 jobs: vec![(name.clone(), status)],
                 standbys: Vec::new(),
             });

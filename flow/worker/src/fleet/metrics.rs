@@ -1,15 +1,15 @@
-//! Job and operator metrics in Prometheus's text format.
+//! Job and operator metrics in Prometheus's text format, and the probe for readiness.
 
 #![expect(clippy::disallowed_methods, reason = "the worker has no shards")]
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::http::{StatusCode, header};
 use axum::routing::any;
 use flow_runtime::job::{JobStatus, Phase};
-use flow_state::Result;
+use flow_state::{Result, clock};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -23,15 +23,19 @@ use super::registry::StandbyStatus;
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4";
 /// The pause after a failed accept, which usually means that no file descriptor is free.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+/// A process whose snapshot is older is stuck.
+const READY_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// The jobs that this process runs and those that it follows, by name.
 #[derive(Default)]
 pub(crate) struct Snapshot {
     pub(crate) jobs: Vec<(String, JobStatus)>,
     pub(crate) standbys: Vec<(String, StandbyStatus)>,
+    /// When it was taken, if the worker was a member of its group, or the job of `run` was running.
+    pub(crate) ready_at: Option<Instant>,
 }
 
-/// Serves the latest snapshot at `/metrics`, if there is an address.
+/// Serves the latest snapshot at `/metrics` and `/readyz`, if there is an address.
 pub(crate) async fn serve(address: Option<SocketAddr>) -> Result<watch::Sender<Snapshot>> {
     let (sender, snapshots) = watch::channel(Snapshot::default());
     let Some(address) = address else {
@@ -43,12 +47,21 @@ pub(crate) async fn serve(address: Option<SocketAddr>) -> Result<watch::Sender<S
     let bound = listener.local_addr().map_err(failed)?;
     tracing::info!("metrics at http://{bound}/metrics");
 
+    let latest = snapshots.clone();
+    let probe = move || {
+        let ready_at = latest.borrow().ready_at;
+        std::future::ready(match ready_at.map(|at| clock::now() - at) {
+            Some(age) if age < READY_AGE_MAX => (StatusCode::OK, "ok\n"),
+            Some(_) | None => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
+        })
+    };
     let scrape = move || {
         let text = render(&snapshots.borrow());
         std::future::ready(([(header::CONTENT_TYPE, CONTENT_TYPE)], text))
     };
     let router = Router::new()
         .route("/metrics", any(scrape))
+        .route("/readyz", any(probe))
         .fallback((StatusCode::NOT_FOUND, "metrics are at /metrics\n"));
     tokio::spawn(accept(listener, router));
     Ok(sender)

@@ -11,7 +11,11 @@ use flow_state::names::jobs_topic;
 use flow_state::{Result, clock};
 
 use super::dependents::broken_reader;
-use super::registry::{Deployment, Registry};
+use super::registry::{DeployedPlan, Deployment, Registry};
+
+/// The limits of each list of a [`DeployedPlan`], which shares one record with the script.
+const PLAN_LINES_MAX: usize = 100;
+const PLAN_LINE_BYTES_MAX: usize = 400;
 
 /// What deploying a script would do.
 pub(crate) struct Proposal {
@@ -89,6 +93,7 @@ impl Proposal {
                 .unwrap_or_default(),
             change: flags.clone().identified(),
             previous: previous.filter(|_| plan.replays || !has_lineage),
+            plan: Some(deployed_plan(&plan, &job)),
         };
         Ok(Self {
             // A flag may be what a job that has failed is waiting for.
@@ -135,4 +140,24 @@ impl Proposal {
         }
         registry.change(&self.name, self.deployment, event).await
     }
+}
+
+fn deployed_plan(plan: &ChangePlan, job: &Job) -> DeployedPlan {
+    let steps = plan.steps.iter().map(ToString::to_string);
+    let warnings = plan.warnings.iter().map(|it| format!("warning: {it}"));
+    DeployedPlan {
+        steps: abridged(steps.chain(warnings).collect()),
+        operators: abridged(job.plan.explain().lines().map(str::to_owned).collect()),
+    }
+}
+
+fn abridged(mut lines: Vec<String>) -> Vec<String> {
+    if lines.len() > PLAN_LINES_MAX {
+        let omitted = lines.drain(PLAN_LINES_MAX..).count();
+        lines.push(format!("and {omitted} more"));
+    }
+    for line in lines.iter_mut().filter(|it| it.len() > PLAN_LINE_BYTES_MAX) {
+        line.replace_range(line.floor_char_boundary(PLAN_LINE_BYTES_MAX).., "…");
+    }
+    lines
 }

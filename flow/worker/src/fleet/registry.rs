@@ -72,6 +72,16 @@ pub(crate) struct Deployment {
     /// The script that runs until `script` has taken over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) previous: Option<Script>,
+    /// What was planned when it was deployed. Only the console reads this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) plan: Option<DeployedPlan>,
+}
+
+/// The lines of `deploy --dry-run` and of `explain`.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct DeployedPlan {
+    pub(crate) steps: Vec<String>,
+    pub(crate) operators: Vec<String>,
 }
 
 impl Deployment {

@@ -64,6 +64,8 @@ struct Worker {
     config: WorkerConfig,
     deployments: watch::Receiver<Deployments>,
     assigned: Assignment,
+    /// Whether it has a session in the group of workers.
+    is_member: bool,
     /// Whether it has asked for a rebalance since it got that assignment.
     has_asked: bool,
     /// A job has a task or a standby, never both: they use the same store.
@@ -109,6 +111,7 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
         config,
         deployments: deployments.subscribe(),
         assigned: Assignment::default(),
+        is_member: false,
         has_asked: false,
         tasks: BTreeMap::new(),
         standbys: BTreeMap::new(),
@@ -128,13 +131,14 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
             state = membership.changed() => match state {
                 MemberState::Assigned(assignment) => {
                     (worker.assigned, worker.has_asked) = (Assignment::decode(&assignment), false);
+                    worker.is_member = true;
                 }
                 // Standbys only read, so they go on, and count in the next rebalance.
-                MemberState::Unassigned => worker.assigned.jobs.clear(),
+                MemberState::Unassigned => worker.lose_session(),
                 // An outage of the identity provider passes, as one of the brokers does.
                 MemberState::Failed(error) if matches!(*error, ClientError::Token(_)) => {
                     tracing::warn!("cannot join group '{}', retrying: {error}", group.group);
-                    worker.assigned.jobs.clear();
+                    worker.lose_session();
                     sleep(HEARTBEAT_INTERVAL).await;
                     membership = join();
                 }
@@ -151,7 +155,7 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
             membership.rejoin();
         }
     };
-    worker.assigned = Assignment::default();
+    (worker.assigned, worker.is_member) = (Assignment::default(), false);
     while !worker.standbys.is_empty() || worker.tasks.values().any(|task| task.running.is_some()) {
         worker.reconcile();
         ticks.tick().await;
@@ -224,6 +228,11 @@ fn publish(
 }
 
 impl Worker {
+    fn lose_session(&mut self) {
+        self.assigned.jobs.clear();
+        self.is_member = false;
+    }
+
     /// Stops, starts and reports tasks and standbys until they match the assignment. Never waits.
     fn reconcile(&mut self) {
         self.update_tasks();
@@ -234,6 +243,7 @@ impl Worker {
         let copies = standbys().map(|(name, it)| (name.clone(), it.warmth()));
         self.copies.send_replace(copies.collect());
         self.config.metrics.send_replace(Snapshot {
+            ready_at: self.is_member.then(clock::now),
             jobs: tasks
                 .map(|(name, it)| (name.clone(), it.status.clone()))
                 .collect(),

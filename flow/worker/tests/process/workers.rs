@@ -42,6 +42,9 @@ fn a_job_is_deployed_paused_resumed_reset_and_deleted() {
                     && !line.ends_with(" 0")
             })
     });
+    wait_until("the worker is ready", || {
+        agent.get(format!("http://{metrics}/readyz")).call().is_ok()
+    });
     wait_until("describe shows the operators", || {
         flow("describe job").succeeds().contains("BACK-PRESSURE")
     });
