@@ -1,6 +1,6 @@
 //! Generates the configuration page: which settings are known, and which have an effect.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use anyhow::Result;
@@ -15,8 +15,7 @@ Settings have the names, types, defaults and validation of Apache Kafka 4.4.0. I
 environment variables (`KAFKA_LISTENERS` for `listeners`; `_` stands for `.`, `__` for `_`, `___` for `-`), `--override KEY=VALUE`, and dynamic configs.
 A setting without effect is still validated, stored and returned by DescribeConfigs. An invalid value or an unsupported security setting stops the start.
 
-A properties file may be UTF-8, UTF-16 or Latin-1, with or without a byte order mark. As in Java, a comment needs its own line, and quotation marks
-are part of the value. Quotation marks around an environment variable's value are removed.
+As in Java, a comment in a properties file needs its own line, and quotation marks are part of the value.
 
 ## Listeners
 
@@ -43,19 +42,14 @@ If only the variable `KAFKA_ADVERTISED_LISTENERS` is set, the node listens on it
 | `KAFKA_CREATE_TOPICS` (wurstmeister) | `thalweg.create.topics` |
 | `KAFKA_SSL_KEYSTORE_FILENAME`, `…_TRUSTSTORE_FILENAME` (Apache, Confluent) | the store of that name in `/etc/kafka/secrets` |
 | `KAFKA_SSL_KEYSTORE_CREDENTIALS`, `…_KEY_CREDENTIALS`, `…_TRUSTSTORE_CREDENTIALS` | the password in that file of `/etc/kafka/secrets` |
-| `KAFKA_CONFLUENT_…`, `KAFKA_ZOOKEEPER_…` | nothing; see [several brokers with ZooKeeper](../../docker/README.md#several-brokers-with-zookeeper) |
+| `KAFKA_CONFLUENT_…`, `KAFKA_ZOOKEEPER_…` | nothing; see [several brokers with ZooKeeper](containers.md#several-brokers-with-zookeeper) |
 | `KAFKA_HEAP_OPTS`, `KAFKA_JMX_PORT`, `KAFKA_LOG4J_…` and others of the JVM and of the images' scripts | nothing, and the log says so once |
 ";
 
 const VALIDATION: &str = "
-Confluent's `confluent.value.schema.validation` and its relatives [validate schemas](schema-registry.md#validation).
-
-`record.validation` is specific to Thalweg. With `full`, compressed batches are decompressed and every record is validated, as in Kafka. `header` validates only
-the header and CRC, which saves about half of the CPU time. A faulty or malicious producer can then store an unreadable batch, which stops consumers until they
-seek past it; ListOffsets uses that batch's base offset and maximum timestamp. Validation is always full for uncompressed batches, compacted topics,
-recompression and implausible headers.
-
-`view.*` and `produce.*` are specific to Thalweg too: see [transforms and views](transforms.md).
+`record.validation=header` checks only the header and CRC of compressed batches, which saves about half of the CPU time. A faulty producer can then store an
+unreadable batch, which stops consumers until they seek past it. Compacted topics and recompression always validate in full. `view.*` and `produce.*` are for
+[transforms](transforms.md), and `confluent.*` for [schema validation](schema-registry.md#validation).
 ";
 
 pub(super) fn page() -> Result<String> {
@@ -70,25 +64,15 @@ pub(super) fn page() -> Result<String> {
     broker_section(&mut text, &brokers, &effective)?;
     let topic_defaults = |topic: &Setting| in_use.contains(&topic.name);
     thalweg_section(&mut text)?;
-    default_section(
-        &mut text,
-        topics.iter().filter(|topic| topic_defaults(topic)),
-    )?;
 
     text.push_str("\n## Groups\n\nThese group configs have an effect: the two `consumer.` timeouts (from the next heartbeat), `errors.deadletterqueue.*`, `share.*` except for assignment, and `streams.*` except for assignors and warm-up. The others are only stored.\n\n");
-    for group in groups {
-        writeln!(
-            text,
-            "- `{}` ({}, {})",
-            group.name, group.kind, group.default
-        )?;
-    }
+    let groups = Vec::from_iter(groups.iter().map(name_and_default));
+    writeln!(text, "{}.", groups.join(",\n"))?;
 
     let defaults: BTreeSet<&str> = topics
         .iter()
         .filter(|topic| topic_defaults(topic))
         .flat_map(synonyms)
-        .map(|(name, _)| name)
         .collect();
     no_effect_section(&mut text, &brokers, |name| {
         effective.contains(name) || defaults.contains(name)
@@ -97,25 +81,22 @@ pub(super) fn page() -> Result<String> {
 }
 
 fn topic_section(text: &mut String, topics: &[Setting], in_use: &BTreeSet<String>) -> Result<()> {
-    text.push_str("\n## Topics\n\n| setting | type | default | values | has an effect |\n|---|---|---|---|---|\n");
-    for topic in topics.iter().filter(|topic| !topic.internal) {
-        let effect = if in_use.contains(&topic.name) {
-            "yes"
-        } else {
-            "no"
-        };
-        let Setting { name, kind, .. } = topic;
-        let (default, values) = (default(topic), values(&topic.check));
-        writeln!(
-            text,
-            "| `{name}` | {kind} | {default} | {values} | {effect} |"
-        )?;
+    text.push_str("\n## Topics\n\nEach config has its default, its valid values, and the broker settings that change the default.\n\n");
+    let (used, unused): (Vec<&Setting>, Vec<&Setting>) = topics
+        .iter()
+        .filter(|topic| !topic.internal)
+        .partition(|topic| in_use.contains(&topic.name));
+    for topic in used {
+        write!(text, "- {}", describe(topic))?;
+        let brokers = Vec::from_iter(synonyms(topic));
+        if !brokers.is_empty() {
+            write!(text, "; `{}`", brokers.join("`, `"))?;
+        }
+        text.push('\n');
     }
 
-    text.push_str(
-        "\nEvery batch is synced before it is acknowledged, unless [`write.caching`](write-caching.md) is true. `flush.messages` and `flush.ms` limit that mode.\n\
-         `cleanup.policy=compact` requires record keys.\n",
-    );
+    let unused = Vec::from_iter(unused.iter().map(|topic| topic.name.as_str()));
+    writeln!(text, "\nThese have no effect: `{}`.", unused.join("`, `"))?;
     text.push_str(VALIDATION);
     Ok(())
 }
@@ -125,66 +106,35 @@ fn broker_section(
     brokers: &[Setting],
     effective: &BTreeSet<String>,
 ) -> Result<()> {
-    text.push_str("\n## Broker\n\n| setting | type | default | values | update mode |\n|---|---|---|---|---|\n");
-    let mut used: Vec<&Setting> = brokers
-        .iter()
-        .filter(|broker| effective.contains(&broker.name))
-        .collect();
-    used.sort_by(|one, other| one.name.cmp(&other.name));
-    for broker in used {
-        let Setting {
-            name,
-            kind,
-            mode_or_synonyms,
-            ..
-        } = broker;
-        let (default, values) = (default(broker), values(&broker.check));
-        writeln!(
-            text,
-            "| `{name}` | {kind} | {default} | {values} | {mode_or_synonyms} |"
-        )?;
-    }
-
     text.push_str(
-        "\nThe update mode is Kafka's, and decides whether a dynamic change is accepted. Unlike Kafka, Thalweg has defaults for `node.id` (1),\n\
-         `process.roles` (`broker,controller`) and `log.dirs` (`./thalweg-data`). `--data DIR` overrides `log.dirs`.\n\n\
-         The first of `log.dirs` holds the journal and all state, and must stay first. A new partition goes to the directory with the fewest,\n\
-         with a symbolic link from the first. To move a partition, stop the node, move its folder and put a link to it in the first directory.\n\
-         `cordoned.log.dirs` cordons the whole node, whichever directory it names.\n",
+        "\n## Broker\n\nUnlike Kafka, Thalweg has defaults for `node.id` (1), `process.roles` (`broker,controller`) and `log.dirs` (`./thalweg-data`).\n\
+         `--data DIR` overrides `log.dirs`. `cordoned.log.dirs` cordons the whole node. The headings give Kafka's update modes, but\n\
+         security settings always need a restart.\n",
     );
+    let mut modes: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+    for broker in brokers {
+        if effective.contains(&broker.name) {
+            let mode = modes.entry(&broker.mode_or_synonyms).or_default();
+            mode.insert(describe(broker));
+        }
+    }
+    for (mode, settings) in modes {
+        writeln!(text, "\n### {mode}\n")?;
+        for setting in settings {
+            writeln!(text, "- {setting}")?;
+        }
+    }
     Ok(())
 }
 
 fn thalweg_section(text: &mut String) -> Result<()> {
-    // The anchor keeps links to the section's former heading working.
-    text.push_str("\n<a id=\"own-settings\"></a>\n");
-    text.push_str("\n## Thalweg settings\n\nKafka does not have these settings.\n\n| setting | default | meaning |\n|---|---|---|\n");
+    text.push_str("\n## Thalweg settings\n\n");
     for setting in own_settings()? {
         let default = match setting.default.as_str() {
-            "" => "none".to_owned(),
-            default => format!("`{default}`"),
+            "" => String::new(),
+            default => format!(" (`{default}`)"),
         };
-        writeln!(
-            text,
-            "| `{}` | {default} | {} |",
-            setting.name, setting.meaning
-        )?;
-    }
-    Ok(())
-}
-
-fn default_section<'a>(text: &mut String, topics: impl Iterator<Item = &'a Setting>) -> Result<()> {
-    text.push_str("\n## Defaults of topics\n\nA topic config defaults to the first of these broker settings that is set.\n\n| topic | broker |\n|---|---|\n");
-    for topic in topics {
-        let names: Vec<String> = synonyms(topic)
-            .map(|(name, factor)| match factor {
-                Some(factor) => format!("`{name}` (times {factor})"),
-                None => format!("`{name}`"),
-            })
-            .collect();
-        if !names.is_empty() {
-            writeln!(text, "| `{}` | {} |", topic.name, names.join(", "))?;
-        }
+        writeln!(text, "- `{}`{default}: {}", setting.name, setting.meaning)?;
     }
     Ok(())
 }
@@ -200,28 +150,31 @@ fn no_effect_section(
         .filter(|broker| !broker.internal && !is_listed(&broker.name));
     let mut names: Vec<&str> = unlisted.map(|broker| broker.name.as_str()).collect();
     names.sort_unstable();
-    for name in names {
-        writeln!(text, "- `{name}`")?;
-    }
+    writeln!(text, "`{}`.", names.join("`,\n`"))?;
     Ok(())
 }
 
-/// The broker settings that supply a topic config's default, each with its unit conversion factor.
-fn synonyms(topic: &Setting) -> impl Iterator<Item = (&str, Option<&str>)> {
-    let names = topic
-        .mode_or_synonyms
-        .split('|')
-        .filter(|name| *name != "-");
-    names.map(|name| match name.split_once('*') {
-        Some((name, factor)) => (name, Some(factor)),
-        None => (name, None),
-    })
+/// The broker settings that supply a topic config's default.
+fn synonyms(topic: &Setting) -> impl Iterator<Item = &str> {
+    let names = topic.mode_or_synonyms.split('|');
+    // A name can be followed by the factor that converts its unit.
+    names
+        .filter(|name| *name != "-")
+        .map(|name| name.split_once('*').map_or(name, |(name, _)| name))
 }
 
-fn default(setting: &Setting) -> String {
+fn name_and_default(setting: &Setting) -> String {
     match setting.default.as_str() {
-        word @ ("none" | "empty") => word.to_owned(),
-        text => format!("`{text}`"),
+        "none" | "empty" => format!("`{}`", setting.name),
+        default => format!("`{}={default}`", setting.name),
+    }
+}
+
+/// The setting with its default, and its valid values if they are restricted.
+fn describe(setting: &Setting) -> String {
+    match values(&setting.check).as_str() {
+        "" => name_and_default(setting),
+        values => format!("{} ({values})", name_and_default(setting)),
     }
 }
 

@@ -127,7 +127,7 @@ fn native_command(words: &[String]) -> Result<Remote, Failure> {
             "this rpk command is not supported: {}",
             name.join(" ")
         ))
-        .fix("docker/README.md lists the rpk commands that work")
+        .fix("docs/reference/containers.md lists the rpk commands that work")
     };
     let args = std::iter::once("thalweg").chain(words.iter().map(String::as_str));
     match spellings::parse(&args.map(OsString::from).collect::<Vec<_>>()) {
