@@ -3,6 +3,7 @@
 # `test` runs the browser tests against $THALWEG_BIN and $THALWEG_FLOW_BIN, which it builds if that is not set;
 # `bench` measures how fast each page shows with 10,000 topics and groups on $THALWEG_BIN.
 # `cost` measures schema lookups, and the latency of Kafka clients beside an open console.
+# `pictures` renews those in docs/images/, with both programs.
 set -euo pipefail
 scripts="$(cd "$(dirname "$0")" && pwd)"
 cd "$scripts/../console"
@@ -22,10 +23,10 @@ case "${1:-}" in
         vite build --logLevel warn --outDir node_modules/.cache/dist
         diff -rq dist node_modules/.cache/dist || { echo "console/dist is out of date: run scripts/console.sh build" >&2; exit 1; }
         ;;
-    test | bench | cost)
+    test | bench | cost | pictures)
         : "${THALWEG_BIN:?set it to the absolute path of a broker that was built with the current console/dist}"
         "$scripts/setup.sh" browser
-        if [ "$1" = test ] && [ -z "${THALWEG_FLOW_BIN:-}" ]; then
+        if [[ "$1" =~ test|pictures ]] && [ -z "${THALWEG_FLOW_BIN:-}" ]; then
             target=$(realpath -m "${CARGO_TARGET_DIR:-../target}")
             "$scripts/flow.sh" cargo build --locked --bin thalweg-flow --target-dir "$target"
             export THALWEG_FLOW_BIN=$target/debug/thalweg-flow
@@ -42,7 +43,7 @@ case "${1:-}" in
         node --test --test-concurrency 1 --test-reporter spec "${@:2}" node_modules/.cache/tests/*.test.js
         ;;
     *)
-        echo "usage: $0 build|check|test|bench|cost" >&2
+        echo "usage: $0 build|check|test|bench|cost|pictures" >&2
         exit 2
         ;;
 esac

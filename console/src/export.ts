@@ -25,13 +25,17 @@ function jsonRecord(record: ShownRecord): string {
   return `{${position},${part("key", record.key)},${part("value", record.value)},"headers":${headersOf(record)}}`;
 }
 
+/** Whether the text is a number whose digits a spreadsheet keeps. */
+export function isExactInSpreadsheet(text: string): boolean {
+  return /^-?(0|[1-9]\d*)(\.\d+)?$/.test(text) && text.replace(/\D/g, "").length <= 15;
+}
+
 /** A cell that a spreadsheet would run as a formula, or change as a number, gets an apostrophe, which makes it text. */
-function cell(text: string | null): string {
+export function csvCell(text: string | null): string {
   if (text === null) return "";
   const trimmed = text.trim();
   const isNumber = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(trimmed);
-  const isKept = /^-?(0|[1-9]\d*)(\.\d+)?$/.test(trimmed) && trimmed.replace(/\D/g, "").length <= 15;
-  const needsMark = isNumber ? !isKept : /^[=+\-@]/.test(trimmed);
+  const needsMark = isNumber ? !isExactInSpreadsheet(trimmed) : /^[=+\-@]/.test(trimmed);
   return `"${needsMark ? "'" : ""}${text.replaceAll('"', '""')}"`;
 }
 
@@ -39,7 +43,7 @@ function csvRecord(record: ShownRecord): string {
   const { partition, offset, timestamp } = record.stored;
   const time = new Date(Number(timestamp)).toJSON() ?? String(timestamp);
   const headers = record.headers.length > 0 ? headersOf(record) : null;
-  return [String(partition), String(offset), time, record.key.text, record.value.text, headers].map(cell).join();
+  return [String(partition), String(offset), time, record.key.text, record.value.text, headers].map(csvCell).join();
 }
 
 interface Format {
@@ -61,6 +65,12 @@ export const FORMATS = {
     tail: "\r\n",
   },
 } satisfies Record<string, Format>;
+
+export function download(name: string, parts: BlobPart[], type: string): void {
+  const href = URL.createObjectURL(new Blob(parts, { type }));
+  Object.assign(document.createElement("a"), { href, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+}
 
 /** The file is made in the browser's memory. */
 const CHARACTERS_MAX = 100_000_000;
@@ -84,8 +94,6 @@ export class Export {
 
   download(name: string): void {
     const { head, tail, mediaType } = this.format;
-    const href = URL.createObjectURL(new Blob([head, ...this.parts, tail], { type: mediaType }));
-    Object.assign(document.createElement("a"), { href, download: name }).click();
-    setTimeout(() => URL.revokeObjectURL(href), 60_000);
+    download(name, [head, ...this.parts, tail], mediaType);
   }
 }

@@ -21,6 +21,13 @@ export function percent(share: number): string {
   return `${Math.round(100 * share)}%`;
 }
 
+/** A length of time, in the largest unit of which it has at least two. */
+export function duration(milliseconds: number): string {
+  const units = { day: 86_400_000, hour: 3_600_000, minute: 60_000, second: 1000 };
+  const found = Object.entries(units).find(([, length]) => milliseconds >= 2 * length);
+  return found ? counted(Math.round(milliseconds / found[1]), found[0]) : `${count(Math.round(milliseconds))} ms`;
+}
+
 export function hex(bytes: Uint8Array, separator = ""): string {
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join(separator);
 }

@@ -16,6 +16,8 @@ export interface Operator {
   timeless_rows?: Int;
   /** Of a connector's step. Older workers do not report them. */
   bad_records?: Int;
+  /** In milliseconds since 1970. */
+  watermark?: Int | null;
   state_bytes: Int;
   busy: number;
   back_pressure: number;
@@ -26,6 +28,8 @@ export interface Source {
   lag: Int | null;
   dead_letters: Int;
   skipped: Int;
+  /** The active partition with the lowest watermark. */
+  slowest_partition?: string | null;
 }
 
 /** An Iceberg table that a job writes. */
@@ -52,6 +56,8 @@ export interface Report {
   restarts: Int;
   rows_per_second: number;
   back_pressure: number;
+  reported_at_ms: Int;
+  /** The size of its local store, which has a minimum. */
   state_bytes: Int;
   sources: Source[];
   tables?: LakeTable[];

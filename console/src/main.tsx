@@ -33,12 +33,14 @@ interface Section {
   Item?: (props: { name: string }) => VNode;
 }
 
+/** Links of release 0.4.0 have the balance below the cluster. */
 function ClusterItem({ name }: { name: string }): VNode {
   return name === "balance" ? <BalancePage /> : <BrokerPage name={name} />;
 }
 
 const SECTIONS: Section[] = [
   { title: "Cluster", icon: "M3 12h4l3-8 4 16 3-8h4", List: Overview, Item: ClusterItem },
+  { title: "Balance", icon: "M12 4v16M8 20h8M5 7h14M5 7l-3 7h6zM19 7l-3 7h6z", List: BalancePage },
   { title: "Topics", icon: "M4 6h16M4 12h16M4 18h10", List: Topics, Item: TopicPage },
   { title: "Groups", icon: "M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM14 14h6v6h-6z", List: Groups, Item: GroupPage },
   {
@@ -78,7 +80,9 @@ function Theme(): VNode {
   );
 }
 
-function SignIn(): VNode {
+/** The broker's `refusal` of a request without credentials has a second part if it needs no users. */
+function SignIn({ refusal }: { refusal?: Error }): VNode {
+  const advice = refusal?.message.split("; to allow requests without them, ")[1];
   return (
     <main class="card sign-in">
       <Brand />
@@ -93,6 +97,7 @@ function SignIn(): VNode {
         <p class="muted">
           Use a SCRAM or PLAIN user of this cluster. <code>thalweg user set NAME</code> creates one.
         </p>
+        {advice && <p class="muted">To use the console without signing in, {advice}.</p>}
       </Form>
     </main>
   );
@@ -142,7 +147,7 @@ function Console(): VNode {
     addEventListener(UNAUTHENTICATED, () => setSession(null));
     request<Session>("GET", "session").then((found) => loadPools().then(() => setSession(found)), setError);
   }, []);
-  if (session === null) return <SignIn />;
+  if (session === null) return <SignIn refusal={error} />;
   return session ? <Frame session={session} /> : <Alert error={error} />;
 }
 

@@ -61,3 +61,15 @@ export function useResource<T>(route: string, refreshMs?: number): Resource<T> {
     refreshMs,
   );
 }
+
+/** Loads a route once, for data that is costly or needs a right that the user may lack. */
+export function useOnce<T>(route: string): Pick<Resource<T>, "data" | "error"> {
+  const [state, setState] = useState<{ data?: T; error?: Error }>({});
+  useEffect(() => {
+    request<T>("GET", route).then(
+      (data) => setState({ data }),
+      (error) => setState({ error }),
+    );
+  }, [route]);
+  return state;
+}

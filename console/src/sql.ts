@@ -32,6 +32,8 @@ export interface Run {
   /** What statements have changed, and warnings about the tables that they read. */
   messages: Message[];
   error?: HttpError;
+  /** How long it took, once it has ended. */
+  elapsedMs?: number;
 }
 
 interface Line extends Partial<Result> {
@@ -110,8 +112,10 @@ export function useSql(): { run?: Run; start: (sql: string) => void; cancel: () 
     const controller = new AbortController();
     const output: Output = { results: [], messages: [] };
     current.current = controller;
+    const started = performance.now();
     const show = (state: Run["state"], error?: HttpError): void => {
-      if (current.current === controller) setRun({ state, ...output, error });
+      const elapsedMs = state === "running" ? undefined : performance.now() - started;
+      if (current.current === controller) setRun({ state, ...output, error, elapsedMs });
     };
     show("running");
     follow(sql, output, () => show("running"), controller.signal).then(show, (error) =>

@@ -1,6 +1,8 @@
 // Sorting, configs, brokers, consumers, ACLs and schema versions.
 
 import assert from "node:assert/strict";
+import { statfsSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { test } from "node:test";
 import { startBroker, times } from "./broker.js";
 import { eventually, startCluster, visit } from "./cluster.js";
@@ -99,9 +101,10 @@ test("a broker shows its disks, and its configs can be changed", async () => {
   await post("topics/t5/records", { value: "x".repeat(300 << 10) });
   await open("cluster");
   await page.getByRole("link", { name: "Broker 1" }).click();
-  await row("data-1")
-    .getByText(/^\s*\d+% of /)
-    .waitFor();
+  await row("data-1").waitFor();
+  const shown = Number((await page.getByText(/^\s*\d+% of /).textContent())?.split("%")[0]);
+  const { blocks, bfree, bavail } = statfsSync(tmpdir());
+  assert.ok(Math.abs(shown - (100 * (blocks - bfree)) / (blocks - bfree + bavail)) < 2, "it is the share of `df`");
   const largest = page.getByRole("table").last().locator("tbody tr").first();
   await largest.getByRole("link", { name: "t5", exact: true }).waitFor();
   await largest.getByText(/^300\.\d KiB$/).waitFor();

@@ -1,7 +1,7 @@
 // Brokers with the default settings, so without users or ACLs, and a page on them that fails its test on any script error.
 
 import assert from "node:assert/strict";
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -19,6 +19,8 @@ export interface Cluster {
   /** Sends a request to node 1, and asserts that it succeeds. A string is sent as it is. */
   send: (method: string, path: string, body?: unknown) => Promise<string>;
   post: (route: string, body: unknown) => Promise<string>;
+  /** Runs `thalweg` against node 1. */
+  command: (...words: string[]) => void;
   /** Nodes count from 1. */
   kill: (id: number) => Promise<void>;
   start: (id: number) => Promise<void>;
@@ -95,7 +97,9 @@ export async function startCluster(size: number): Promise<Cluster> {
     assert.ok(response.ok, `${method} ${path}: ${text}`);
     return text;
   };
-  return { url, send, post: (route, body) => send("POST", `/api/v1/${route}`, body), kill, start };
+  const command = (...words: string[]): void =>
+    void execFileSync(process.env.THALWEG_BIN ?? "", ["-b", `127.0.0.1:${nodes[0].kafka}`, ...words]);
+  return { url, send, command, post: (route, body) => send("POST", `/api/v1/${route}`, body), kill, start };
 }
 
 export interface Visit {

@@ -73,7 +73,7 @@ test("a job is paused, resumed and deleted with its state, and shows its script 
   await row("resumed").getByText("User:admin").waitFor();
   const events = await page.locator("tbody .badge").allTextContents();
   assert.deepEqual(events.reverse(), ["deployed", "running", "paused", "stopped", "resumed", "running"]);
-  assert.ok(!requested.some((url) => url.endsWith("/script")));
+  assert.ok(!requested.some((url) => /\/(script|plan)$/.test(url)));
   await page.getByRole("link", { name: "Script" }).click();
   assert.equal(await page.locator("pre.card").textContent(), counter("ones"));
 
@@ -145,6 +145,9 @@ test("Run creates and drops tables, and a change shows its plan and its replay",
   job.report.upgrade = { replayed: 1000, remaining: 3000, error: null };
   await page.route("**/api/v1/jobs/taps_total", (route) => route.fulfill({ json: job }));
   await see("replayed 1,000 of 4,000 records");
+  await page.getByRole("link", { name: "See what changes" }).click();
+  await see(/^rebuild /m);
+  await see(/Aggregate\(.*COUNT/i);
   await page.unroute("**/api/v1/jobs/taps_total");
 
   await open("sql");
@@ -288,6 +291,8 @@ test("READ on the status topic shows jobs, but neither shows their scripts nor c
   await signIn("viewer");
   await page.locator("header").getByText("running").waitFor();
   await see("needs READ on topic '_flow-jobs'");
+  await page.getByRole("link", { name: "Plan" }).click();
+  await see("cannot read a job's plan");
   await click("Pause");
   await click("Pause", page.getByRole("dialog"));
   await see("needs READ and WRITE on topic '_flow-jobs'");

@@ -1,13 +1,29 @@
 // The operators of a job as a graph, from its sources on the left to its sinks.
 
 import type { VNode } from "preact";
-import { count, percent, rate, size } from "../format";
+import { clock, count, percent, rate, size, time } from "../format";
 import { isBlocked, type Operator } from "../jobs";
 
 const WIDTH = 176;
-const HEIGHT = 112;
+const HEIGHT = 126;
 const GAP_X = 56;
 const GAP_Y = 20;
+
+/** The names of operators in plans, where a user knows another. */
+const LABELS: Record<string, string> = {
+  EarlyWindowAggregate: "Aggregate in open windows",
+  IntervalJoin: "Interval join",
+  LookupJoin: "Lookup join",
+  Match: "Pattern match",
+  Materialize: "Current rows",
+  Normalize: "Latest row of each key",
+  OldRows: "Previous rows",
+  Over: "Window function",
+  Rank: "Top rows",
+  TemporalJoin: "Temporal join",
+  WindowAggregate: "Aggregate in windows",
+  WindowJoin: "Window join",
+};
 
 interface Placed {
   operator: Operator;
@@ -95,7 +111,7 @@ export function Graph({ operators }: { operators: Operator[] }): VNode {
               title={`${operator.name} ${operator.table ?? ""}`}
             >
               <strong>
-                {operator.name} {operator.table && <em>{operator.table}</em>}
+                {LABELS[operator.name] ?? operator.name} {operator.table && <em>{operator.table}</em>}
               </strong>
               <span>
                 {count(operator.rows_in)} in · {count(operator.rows_out)} out
@@ -103,6 +119,9 @@ export function Graph({ operators }: { operators: Operator[] }): VNode {
               <span>
                 {percent(operator.busy)} busy · {percent(operator.back_pressure)} blocked
               </span>
+              {Boolean(operator.watermark) && (
+                <span title={time(operator.watermark ?? 0)}>watermark {clock(Number(operator.watermark))}</span>
+              )}
               <span>
                 {operator.state_bytes > 0 && `${size(operator.state_bytes)} of state `}
                 {operator.late_rows > 0 && <span class="warn">{count(operator.late_rows)} late</span>}

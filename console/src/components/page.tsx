@@ -87,6 +87,15 @@ export function Badge({ tone, children }: { tone?: "good" | "warn" | "bad" } & C
   return <span class={`badge ${tone ?? ""}`}>{children}</span>;
 }
 
+/** A bar for a share from 0 to 1. The children say the same as text. */
+export function Meter(props: { label: string; share: number; tone?: "warn" | "bad" } & Children): VNode {
+  return (
+    <span class={`meter ${props.tone ?? ""}`}>
+      <progress class="wide" value={props.share} aria-label={props.label} /> {props.children}
+    </span>
+  );
+}
+
 export function Empty({ title, children }: { title: string } & Children): VNode {
   return (
     <div class="empty">
@@ -105,7 +114,13 @@ export function Alert({ error }: { error?: Error }): VNode | null {
 }
 
 /** Shows the last data that was loaded, below the error if the latest request failed. */
-export function Loaded<T>({ from, children }: { from: Resource<T>; children: (data: T) => ComponentChildren }): VNode {
+export function Loaded<T>({
+  from,
+  children,
+}: {
+  from: Omit<Resource<T>, "reload">;
+  children: (data: T) => ComponentChildren;
+}): VNode {
   return (
     <>
       <Alert error={from.error} />

@@ -1,13 +1,18 @@
 // The results of SQL, as they arrive.
 
 import type { VNode } from "preact";
-import { useState } from "preact/hooks";
-import { count } from "../format";
+import { useMemo, useState } from "preact/hooks";
+import { count, counted } from "../format";
+import { exportResult, RESULT_FORMATS, sortedRows } from "../results";
 import type { Result, Run } from "../sql";
+import { Action, Choice } from "./action";
 import { Badge } from "./page";
 import { type Column, Table } from "./table";
 
 const PAGE_ROWS = 50;
+
+/** The values of a row by the index of their column, and its `position` in the result. */
+type Shown = Record<string, string | number | null>;
 
 const STATES: Record<Run["state"], [string, ("good" | "warn" | "bad")?]> = {
   running: ["Running", "good"],
@@ -26,20 +31,47 @@ export function RunState({ run }: { run: Run }): VNode {
   );
 }
 
+function Export({ result }: { result: Result }): VNode {
+  return (
+    <Action
+      label="Export"
+      title={`Export ${counted(result.rows.length, "row")}`}
+      verb="Download"
+      run={async ({ format }) => exportResult(result, format as keyof typeof RESULT_FORMATS)}
+    >
+      <Choice label="Format" name="format" options={Object.keys(RESULT_FORMATS)} />
+      <p class="muted">
+        XLSX keeps text as text in a spreadsheet. CSV puts an apostrophe before formulas and before numbers that a
+        spreadsheet would change. JSON has every value as it is.
+      </p>
+    </Action>
+  );
+}
+
 /** A result that is still growing shows its last rows, until a page is chosen. */
 function Rows({ result, showsLast }: { result: Result; showsLast: boolean }): VNode {
   const [chosen, choose] = useState<number>();
+  const [sort, setSort] = useState<string | null>(null);
   const total = result.rows.length;
+  // Rows are appended to the same array while they arrive.
+  const rows = useMemo(() => sortedRows(result, sort), [result, total, sort]);
+  const sortBy = (next: string | null): void => {
+    setSort(next);
+    choose(next === null ? undefined : 0);
+  };
   const last = Math.max(0, total - PAGE_ROWS);
   const wanted = chosen ?? (showsLast ? last : 0);
   // A live table can shrink to less than the chosen page, or to a single page, which has no buttons.
   const first = wanted < total && total > PAGE_ROWS ? wanted : last;
-  const shown = result.rows.slice(first, first + PAGE_ROWS).map((_, index) => first + index);
+  const shown = rows
+    .slice(first, first + PAGE_ROWS)
+    .map((row, index): Shown => ({ ...Object.fromEntries(row.entries()), position: first + index }));
   const columns = result.columns.map(
-    ([name, isNumber], column): Column<number> => [
+    ([name, isNumber], column): Column<Shown> => [
       name,
-      (row) => result.rows[row]?.[column] ?? <span class="muted">NULL</span>,
+      (row) => row[column] ?? <span class="muted">NULL</span>,
       isNumber ? "number" : undefined,
+      String(column),
     ],
   );
   return (
@@ -49,9 +81,12 @@ function Rows({ result, showsLast }: { result: Result; showsLast: boolean }): VN
           {total > PAGE_ROWS && `${count(first + 1)}–${count(first + shown.length)} of `}
           {count(total)} {total === 1 ? "row" : "rows"}
         </span>
+        <span class="end">
+          <Export result={{ ...result, rows }} />
+        </span>
         {total > PAGE_ROWS && (
           <>
-            <button type="button" class="end" disabled={!first} onClick={() => choose(Math.max(0, first - PAGE_ROWS))}>
+            <button type="button" disabled={!first} onClick={() => choose(Math.max(0, first - PAGE_ROWS))}>
               Previous
             </button>
             <button type="button" disabled={first + PAGE_ROWS >= total} onClick={() => choose(first + PAGE_ROWS)}>
@@ -60,7 +95,7 @@ function Rows({ result, showsLast }: { result: Result; showsLast: boolean }): VN
           </>
         )}
       </div>
-      <Table rows={shown} columns={columns} id={(row) => row} />
+      <Table rows={shown} columns={columns} id={(row) => String(row.position)} order={[sort, sortBy]} />
     </div>
   );
 }

@@ -65,16 +65,16 @@ export function Table<T>({ rows, columns, id, order }: TableProps<T>): VNode {
       <table>
         <thead>
           <tr>
-            {columns.map((column) => (
-              <Heading key={column[0]} column={column} sort={sort} setSort={setSort} />
+            {columns.map((column, index) => (
+              <Heading key={index} column={column} sort={sort} setSort={setSort} />
             ))}
           </tr>
         </thead>
         <tbody>
           {(order ? rows : sorted(rows, sort)).map((row) => (
             <tr key={id(row)}>
-              {columns.map(([heading, cell, style]) => (
-                <td key={heading} class={style}>
+              {columns.map(([, cell, style], index) => (
+                <td key={index} class={style}>
                   {cell(row)}
                 </td>
               ))}

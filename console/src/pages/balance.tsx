@@ -1,17 +1,24 @@
-// What each broker holds, the balancer's moves, and what is stalled.
+// What each broker holds, the balancer's moves, and the requests that start and end them.
 
 import type { VNode } from "preact";
+import { useState } from "preact/hooks";
 import type { Int } from "../api";
-import { Badge, Empty, Header, Loaded, Stats } from "../components/page";
-import { type Column, Table, TopicLinks } from "../components/table";
-import { count, counted, size } from "../format";
+import { Drain, Maintenance, Rebalance } from "../components/balancer";
+import { copiedShare, type Move, Moves } from "../components/moves";
+import { Badge, Empty, Header, Loaded, Meter, Stats } from "../components/page";
+import { type Column, Table } from "../components/table";
+import { count, counted, duration, percent, size } from "../format";
 import { useResource } from "../resource";
-import { Fullness } from "./broker";
+
+/** Shares of a disk from which its use is shown as a warning, and as an alarm. */
+const FULL = { warn: 0.8, bad: 0.9 };
 
 interface NodeLoad {
   id: number;
   rack: string | null;
   state: string;
+  cordoned: boolean;
+  in_maintenance: boolean;
   replicas: number;
   leaders: number | null;
   bytes: Int | null;
@@ -19,18 +26,9 @@ interface NodeLoad {
   disk_total_bytes: Int | null;
 }
 
-interface Move {
-  topic: string;
-  partition: number;
-  from: number[];
-  to: number[];
-  reason: string;
-  bytes: Int;
-  copied_bytes: Int | null;
-}
-
-interface Balance {
+export interface Balance {
   mode: string;
+  rebalancing: boolean;
   moves_done: number;
   moves_left: number;
   bytes_left: Int;
@@ -42,50 +40,81 @@ interface Balance {
 
 const TONES: Record<string, "good" | "bad"> = { up: "good", down: "bad", dead: "bad" };
 
-const NODE_COLUMNS: Column<NodeLoad>[] = [
-  ["Broker", (of) => <a href={`#/cluster/${of.id}`}>Broker {of.id}</a>, "", "id"],
-  ["State", (of) => <Badge tone={TONES[of.state] ?? "warn"}>{of.state}</Badge>, "", "state"],
-  ["Rack", (of) => of.rack ?? "–", "wide", "rack"],
-  ["Leaders", (of) => count(of.leaders), "number wide", "leaders"],
-  ["Replicas", (of) => count(of.replicas), "number", "replicas"],
-  ["Size", (of) => size(of.bytes), "number", "bytes"],
-  [
-    "Disk",
-    (of) => (
-      <Fullness
-        total_bytes={of.disk_total_bytes}
-        usable_bytes={Number(of.disk_total_bytes) - Number(of.disk_used_bytes)}
-      />
-    ),
-    "wide",
-  ],
-];
+/** The use of a broker's disks, as `df` and the balancer count it. */
+export function Fullness({ disk_used_bytes, disk_total_bytes }: Partial<NodeLoad>): VNode | string {
+  if (!disk_total_bytes) return "–";
+  const share = Number(disk_used_bytes) / Number(disk_total_bytes);
+  const tone = share >= FULL.bad ? "bad" : share >= FULL.warn ? "warn" : undefined;
+  return (
+    <Meter label="Share of the disk in use" share={share} tone={tone}>
+      {percent(share)} of {size(disk_total_bytes)}
+    </Meter>
+  );
+}
 
-const MOVE_COLUMNS: Column<Move>[] = [
-  ["Topic", (of) => <TopicLinks names={[of.topic]} />],
-  ["Partition", (of) => of.partition, "number"],
-  ["Brokers", (of) => `${of.from.join(", ")} → ${of.to.join(", ")}`],
-  ["Reason", (of) => of.reason, "wide"],
-  ["Copied", (of) => (of.copied_bytes === null ? "queued" : size(of.copied_bytes)), "number"],
-  ["Size", (of) => size(of.bytes), "number wide"],
-];
+function Brokers({ nodes, changed }: { nodes: NodeLoad[]; changed: (warnings?: string[]) => void }): VNode {
+  const hasReplicas = nodes.some((of) => of.replicas > 0);
+  const columns: Column<NodeLoad>[] = [
+    ["Broker", (of) => <a href={`#/cluster/${of.id}`}>Broker {of.id}</a>, "", "id"],
+    [
+      "State",
+      (of) => (
+        <span class="links">
+          <Badge tone={TONES[of.state] ?? "warn"}>{of.state}</Badge>
+          {hasReplicas && of.replicas === 0 && <Badge tone="warn">{of.cordoned ? "drained" : "empty"}</Badge>}
+        </span>
+      ),
+      "",
+      "state",
+    ],
+    ["Rack", (of) => of.rack ?? "–", "wide", "rack"],
+    ["Leaders", (of) => count(of.leaders), "number wide", "leaders"],
+    ["Replicas", (of) => count(of.replicas), "number", "replicas"],
+    ["Size", (of) => size(of.bytes), "number wide", "bytes"],
+    ["Disk", Fullness, "wide"],
+    [
+      "",
+      (of) => (
+        <>
+          <Maintenance id={of.id} isOn={of.in_maintenance} changed={changed} />
+          <Drain id={of.id} isOn={of.cordoned} changed={changed} />
+        </>
+      ),
+      "buttons",
+    ],
+  ];
+  return <Table rows={nodes} columns={columns} id={(node) => node.id} />;
+}
 
-function timeLeft({ moves_left, time_left_ms }: Balance): string {
-  if (moves_left === 0 || time_left_ms === null) return "–";
-  const minutes = Math.ceil(Number(time_left_ms) / 60_000);
-  return minutes < 120 ? counted(minutes, "minute") : counted(Math.round(minutes / 60), "hour");
+function Progress({ moves, moves_done, moves_left }: Balance): VNode {
+  const done = moves.reduce((sum, move) => sum + copiedShare(move), moves_done);
+  return (
+    <div class="card padded overall">
+      <Meter label="All moves" share={done / (moves_done + moves_left)}>
+        {count(moves_done)} of {counted(moves_done + moves_left, "move")} done
+      </Meter>
+    </div>
+  );
 }
 
 export function BalancePage(): VNode {
+  const balance = useResource<Balance>("cluster/balance");
+  const [warnings, setWarnings] = useState<string[]>([]);
+  const changed = (latest: string[] = []): void => {
+    setWarnings(latest);
+    balance.reload();
+  };
   return (
     <>
-      <Header title="Balance" section="Cluster" />
-      <Loaded from={useResource<Balance>("cluster/balance")}>
+      <Header title="Balance" badge={balance.data?.rebalancing && <Badge tone="warn">Rebalancing</Badge>}>
+        {balance.data && <Rebalance isRunning={balance.data.rebalancing} changed={changed} />}
+      </Header>
+      <Loaded from={balance}>
         {(of) => (
           <>
-            {of.stalls.map((stall) => (
-              <p key={stall} class="alert">
-                {stall}
+            {[...warnings, ...of.stalls].map((text) => (
+              <p key={text} class="alert">
+                {text}
               </p>
             ))}
             <Stats
@@ -94,21 +123,18 @@ export function BalancePage(): VNode {
                 "Moves done": count(of.moves_done),
                 "Moves left": count(of.moves_left),
                 "Left to copy": size(of.bytes_left),
-                "Time left": timeLeft(of),
+                "Time left": of.moves_left > 0 && of.time_left_ms !== null ? duration(Number(of.time_left_ms)) : "–",
               }}
             />
-            <Table rows={of.nodes} columns={NODE_COLUMNS} id={(node) => node.id} />
+            <Brokers nodes={of.nodes} changed={changed} />
             <h2>Moves</h2>
-            {of.moves.length > 0 ? (
-              <Table
-                rows={of.moves}
-                columns={MOVE_COLUMNS}
-                id={(move) => `${move.topic} ${move.partition} ${move.to}`}
-              />
+            {of.moves_left > 0 ? (
+              <>
+                <Progress {...of} />
+                <Moves moves={of.moves} />
+              </>
             ) : (
-              <Empty title="Nothing is moving">
-                <code>thalweg cluster rebalance --dry-run</code> shows what could be more even.
-              </Empty>
+              <Empty title="Nothing is moving">Rebalance shows a plan before it changes anything.</Empty>
             )}
           </>
         )}

@@ -5,13 +5,14 @@ import { type Int, path } from "../api";
 import { Configuration } from "../components/configs";
 import { Empty, Header, Loaded, Stats, Tabs } from "../components/page";
 import { type Column, Table, TopicLinks } from "../components/table";
-import { count, percent, size } from "../format";
+import { count, size } from "../format";
 import { useResource } from "../resource";
 import { useRoute } from "../route";
+import { type Balance, Fullness } from "./balance";
 import { type Cluster, Liveness } from "./cluster";
 
-/** Shares of a file system from which its use is shown as a warning, and as an alarm. */
-const FULL = { warn: 0.8, bad: 0.9 };
+/** Each request for the balance has the controller survey the cluster. */
+const DISK_REFRESH_MS = 10_000;
 
 interface Stored {
   replicas: number;
@@ -20,23 +21,18 @@ interface Stored {
 
 interface Directory extends Stored {
   path: string;
-  total_bytes: Int | null;
   usable_bytes: Int | null;
 }
 
 type StoredTopic = Stored & { name: string };
 
-export function Fullness({
-  total_bytes,
-  usable_bytes,
-}: Pick<Directory, "total_bytes" | "usable_bytes">): VNode | string {
-  if (!total_bytes || usable_bytes === null) return "–";
-  const share = 1 - Number(usable_bytes) / Number(total_bytes);
+/** The share that the balancer acts on. The size of a directory's file system also counts its reserved blocks. */
+function DiskUse({ id }: { id: number }): VNode {
+  const node = useResource<Balance>("cluster/balance", DISK_REFRESH_MS).data?.nodes.find((of) => of.id === id);
   return (
-    <span class={`fullness ${share >= FULL.bad ? "bad" : share >= FULL.warn ? "warn" : ""}`}>
-      <progress class="wide" value={share} aria-label="Share of the file system in use" /> {percent(share)} of{" "}
-      {size(total_bytes)}
-    </span>
+    <p class="card padded" hidden={!node?.disk_total_bytes}>
+      Disk in use: <Fullness {...node} />
+    </p>
   );
 }
 
@@ -44,8 +40,7 @@ const DIRECTORY_COLUMNS: Column<Directory>[] = [
   ["Directory", (of) => of.path, "mono breaking", "path"],
   ["Replicas", (of) => count(of.replicas), "number wide", "replicas"],
   ["Size", (of) => size(of.bytes), "number", "bytes"],
-  ["Free", (of) => size(of.usable_bytes), "number wide", "usable_bytes"],
-  ["File system", Fullness],
+  ["Free", (of) => size(of.usable_bytes), "number", "usable_bytes"],
 ];
 
 function Disks({ id }: { id: string }): VNode {
@@ -65,6 +60,7 @@ function Disks({ id }: { id: string }): VNode {
         ];
         return (
           <>
+            <DiskUse id={Number(id)} />
             <Table rows={directories} columns={DIRECTORY_COLUMNS} id={(of) => of.path} />
             {topics.length > 0 && (
               <>

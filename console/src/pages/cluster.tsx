@@ -178,7 +178,7 @@ export function Overview(): VNode {
                 Topics: count(of.topics),
                 Partitions: count(of.partitions),
                 ...(of.reassigning_partitions > 0 && {
-                  Moving: <a href="#/cluster/balance">{count(of.reassigning_partitions)}</a>,
+                  Moving: <a href="#/balance">{count(of.reassigning_partitions)}</a>,
                 }),
                 "Under-replicated": <Affected partitions={of.under_replicated_partitions} fault="under_replicated" />,
                 "Below min. in-sync": (
@@ -192,7 +192,7 @@ export function Overview(): VNode {
             <Table rows={of.brokers} columns={BROKER_COLUMNS} id={(broker) => broker.id} />
             {of.brokers.length > 1 && (
               <p>
-                <a href="#/cluster/balance">Balance and moves</a>
+                <a href="#/balance">Balance and moves</a>
               </p>
             )}
             {of.controllers.some((it) => it.dedicated) && (

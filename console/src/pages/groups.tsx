@@ -7,11 +7,20 @@ import { Action, Choice, Delete, Field, type Values } from "../components/action
 import { Alarm, Badge, Empty, Header, Loaded, Stats } from "../components/page";
 import { type Column, List, Table, TopicLinks, useListing } from "../components/table";
 import { count } from "../format";
+import { pools } from "../pool";
 import { useResource } from "../resource";
+import { setParameters, useRoute } from "../route";
+
+/** The job or the workers of `thalweg-flow` that use a group. */
+interface Owner {
+  pool: string;
+  job: string | null;
+}
 
 interface Summary {
   name: string;
   state: string;
+  owner: Owner | null;
   type: string;
   members: number | null;
   topics: string[];
@@ -40,6 +49,7 @@ interface Position extends Partition {
 interface Group {
   name: string;
   state: string;
+  owner: Owner | null;
   coordinator: number;
   lag: Int | null;
   members: Member[];
@@ -52,14 +62,19 @@ const ALL_TOPICS = "All topics";
 
 const partitionId = (of: Partition): string => `${of.topic}-${of.partition}`;
 
-function State({ state }: { state: string }): VNode {
+/** A job commits its offsets without joining its group, so the group is empty also while the job runs. */
+function State({ state, owner }: Pick<Summary, "state" | "owner">): VNode {
+  if (owner?.job && state === "Empty") {
+    const badge = <Badge>Job</Badge>;
+    return owner.pool === pools().current ? <a href={path`#/jobs/${owner.job}`}>{badge}</a> : badge;
+  }
   return <Badge tone={state === "Stable" ? "good" : state === "Empty" ? undefined : "warn"}>{state}</Badge>;
 }
 
 /** Lag that no member is working off is a warning. */
-function Lag({ name, lag, members }: Pick<Summary, "name" | "lag" | "members">): VNode {
+function Lag({ name, lag, members, owner }: Summary): VNode {
   return (
-    <Alarm tone={lag && members === 0 ? "warn" : undefined} href={path`#/groups/${name}`}>
+    <Alarm tone={lag && members === 0 && !owner ? "warn" : undefined} href={path`#/groups/${name}`}>
       {count(lag)}
     </Alarm>
   );
@@ -67,7 +82,7 @@ function Lag({ name, lag, members }: Pick<Summary, "name" | "lag" | "members">):
 
 const GROUP_COLUMNS: Column<Summary>[] = [
   ["Group", (of) => <a href={path`#/groups/${of.name}`}>{of.name}</a>, "", "name"],
-  ["State", (of) => <State state={of.state} />, "", "state"],
+  ["State", State, "", "state"],
   ["Type", (of) => of.type, "wide", "type"],
   ["Topics", (of) => <TopicLinks names={of.topics} />, "wide"],
   ["Members", (of) => count(of.members), "number wide", "members"],
@@ -109,7 +124,8 @@ export function Consumers({ topic }: { topic: string }): VNode {
 }
 
 export function Groups(): VNode {
-  const groups = useListing<Summary>("groups");
+  const internal = useRoute().query.has("internal");
+  const groups = useListing<Summary>("groups", { internal });
   const hint = (
     <>
       A group appears when a consumer joins it: <code>thalweg consume TOPIC --group NAME</code>
@@ -118,7 +134,16 @@ export function Groups(): VNode {
   return (
     <>
       <Header title="Groups" />
-      <List from={groups} noun="groups" columns={GROUP_COLUMNS} id={(of) => of.name} hint={hint} />
+      <List from={groups} noun="groups" columns={GROUP_COLUMNS} id={(of) => of.name} hint={hint}>
+        <label>
+          <input
+            type="checkbox"
+            checked={internal}
+            onChange={() => setParameters({ internal: internal ? null : true, offset: null })}
+          />{" "}
+          Groups of jobs and workers
+        </label>
+      </List>
     </>
   );
 }
@@ -189,8 +214,8 @@ export function GroupPage({ name }: { name: string }): VNode {
           <>
             <Stats
               values={{
-                State: <State state={of.state} />,
-                Lag: <span class={of.lag && of.members.length === 0 ? "warn" : ""}>{count(of.lag)}</span>,
+                State: <State {...of} />,
+                Lag: <span class={of.lag && of.members.length === 0 && !of.owner ? "warn" : ""}>{count(of.lag)}</span>,
                 Members: of.members.length,
                 Coordinator: <a href={`#/cluster/${of.coordinator}`}>Broker {of.coordinator}</a>,
               }}

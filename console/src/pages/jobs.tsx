@@ -1,27 +1,21 @@
 // The jobs and connectors that thalweg-flow runs.
 
 import type { ComponentChildren, VNode } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useEffect } from "preact/hooks";
 import { type HttpError, path, request, withQuery } from "../api";
 import { Action } from "../components/action";
 import { Graph } from "../components/graph";
-import { Alarm, Alert, Badge, Empty, Header, Loaded, Stats, Tabs } from "../components/page";
+import { Alarm, Badge, Empty, Header, Loaded, Stats, Tabs } from "../components/page";
 import { PoolChoice } from "../components/pool";
+import { lagOf, Sources } from "../components/sources";
 import { type Column, List, Table, useListing } from "../components/table";
+import { Trends, useSamples } from "../components/trends";
 import { count, percent, rate, size, time } from "../format";
-import {
-  dropped,
-  isBehind,
-  isBlocked,
-  type Job,
-  type JobEvent,
-  type LakeTable,
-  type Source,
-  type Upgrade,
-} from "../jobs";
+import { dropped, isBehind, isBlocked, type Job, type JobEvent, type LakeTable, type Upgrade } from "../jobs";
 import { inPool, poolParameter } from "../pool";
-import { useResource } from "../resource";
+import { useOnce, useResource } from "../resource";
 import { useRoute } from "../route";
+import { Plan } from "./plan";
 import { openInEditor } from "./sql";
 import { Tables } from "./tables";
 import "./jobs.css";
@@ -67,12 +61,13 @@ function Worker({ report, is_foreground }: Job): VNode {
   );
 }
 
-function Replay({ replayed, remaining, error }: Upgrade): VNode {
+function Replay({ job, replayed, remaining, error }: Upgrade & { job: string }): VNode {
   if (error) return <p class="alert">The change has failed, and the previous version goes on: {error}</p>;
   const total = Number(replayed) + Number(remaining);
   return (
     <p class="muted">
-      The new version has replayed {count(replayed)} of {count(total)} records. It takes over when it has caught up.
+      The new version has replayed {count(replayed)} of {count(total)} records. It takes over when it has caught up.{" "}
+      <a href={path`#/jobs/${job}/plan`}>See what changes</a>
       <progress aria-label="Replay" value={Number(replayed)} max={total || 1} />
     </p>
   );
@@ -85,7 +80,7 @@ const JOB_COLUMNS: Column<Job>[] = [
       <>
         <a href={path`#/jobs/${of.name}`}>{of.name}</a>
         {of.report?.error && <p class="job-error">{of.report.error}</p>}
-        {of.report?.upgrade && <Replay {...of.report.upgrade} />}
+        {of.report?.upgrade && <Replay job={of.name} {...of.report.upgrade} />}
       </>
     ),
     undefined,
@@ -95,19 +90,7 @@ const JOB_COLUMNS: Column<Job>[] = [
   ["Worker", Worker],
   ["Rows/s", (of) => rate(of.report?.rows_per_second), "number"],
   ["Lag", Lag, "number", "lag"],
-  ["State size", (of) => size(of.report?.state_bytes), "number"],
-];
-
-const warned = (value: Source["skipped"]): VNode => <span class={value > 0 ? "warn" : ""}>{count(value)}</span>;
-
-const lagOf = ({ lag }: Source | LakeTable): ComponentChildren =>
-  lag === null ? <span class="muted">unknown</span> : count(lag);
-
-const SOURCE_COLUMNS: Column<Source>[] = [
-  ["Source", (of) => of.table],
-  ["Lag", lagOf, "number"],
-  ["Dead letters", (of) => warned(of.dead_letters), "number"],
-  ["Skipped", (of) => warned(of.skipped), "number"],
+  ["On disk", (of) => size(of.report?.state_bytes), "number"],
 ];
 
 const LAKE_COLUMNS: Column<LakeTable>[] = [
@@ -190,7 +173,7 @@ function Progress({ job }: { job: Job }): VNode {
   return (
     <>
       {report.operators?.[0] && <Graph operators={report.operators} />}
-      {report.sources.length > 0 && <Table rows={report.sources} columns={SOURCE_COLUMNS} id={(of) => of.table} />}
+      {report.sources.length > 0 && <Sources report={report} />}
       {report.tables && <Table rows={report.tables} columns={LAKE_COLUMNS} id={(of) => of.name} />}
       {report.log && (
         <>
@@ -202,30 +185,26 @@ function Progress({ job }: { job: Job }): VNode {
   );
 }
 
+const NOT_DEPLOYED = <Empty title="No stored script">The process that runs this job has its file.</Empty>;
+
 /** It is requested only for this tab, because it can hold passwords and needs a right of its own. */
-function Script({ job }: { job: Job }): VNode {
-  const [state, setState] = useState<{ script?: { file: string; text: string }; error?: Error }>({});
-  useEffect(() => {
-    request<{ file: string; text: string }>("GET", inPool(path`jobs/${job.name}/script`)).then(
-      (script) => setState({ script }),
-      (error) => setState({ error }),
-    );
-  }, [job.name]);
-  const { script, error } = state;
-  if (!job.is_deployed) return <Empty title="No stored script">The process that runs this job has its file.</Empty>;
-  if (!script) return error ? <Alert error={error} /> : <p class="muted">Loading…</p>;
+function Script({ job }: { job: string }): VNode {
   return (
-    <>
-      <div class="toolbar">
-        <span class="muted">{script.file}</span>
-        {!/\.ya?ml$/.test(script.file) && (
-          <button type="button" class="end" onClick={() => openInEditor(script.text, job.name)}>
-            Open in the editor
-          </button>
-        )}
-      </div>
-      <pre class="card padded">{script.text}</pre>
-    </>
+    <Loaded from={useOnce<{ file: string; text: string }>(inPool(path`jobs/${job}/script`))}>
+      {({ file, text }) => (
+        <>
+          <div class="toolbar">
+            <span class="muted">{file}</span>
+            {!/\.ya?ml$/.test(file) && (
+              <button type="button" class="end" onClick={() => openInEditor(text, job)}>
+                Open in the editor
+              </button>
+            )}
+          </div>
+          <pre class="card padded">{text}</pre>
+        </>
+      )}
+    </Loaded>
   );
 }
 
@@ -285,16 +264,18 @@ function Controls({ job, changed }: { job: Job; changed: () => void }): VNode {
 function Details({ job }: { job: Job }): VNode {
   const { report } = job;
   const tab = useRoute().segments[2] ?? "graph";
+  const samples = useSamples(job);
   const missing = report ? dropped(report) : undefined;
   const tabs: Record<string, VNode> = {
     tables: <Tables job={job.name} />,
-    script: <Script job={job} />,
+    script: job.is_deployed ? <Script job={job.name} /> : NOT_DEPLOYED,
+    plan: job.is_deployed ? <Plan key={job.history?.[0]?.at_ms} job={job.name} /> : NOT_DEPLOYED,
     history: <History events={job.history} />,
   };
   return (
     <>
       {report?.error && <p class="alert">{report.error}</p>}
-      {report?.upgrade && <Replay {...report.upgrade} />}
+      {report?.upgrade && <Replay job={job.name} {...report.upgrade} />}
       {job.is_foreground && (
         <p class="muted">
           <code>thalweg-flow run</code> runs this job in the process {report?.worker}. Stop it there.
@@ -314,7 +295,11 @@ function Details({ job }: { job: Job }): VNode {
               {count(missing)}
             </Figure>
           ),
-          "State size": size(report?.state_bytes),
+          State: (
+            <span title={`Its keys and values. The local store takes ${size(report?.state_bytes)} on disk.`}>
+              {size(report?.operators?.reduce((sum, of) => sum + Number(of.state_bytes), 0))}
+            </span>
+          ),
           Restarts: (
             <Figure job={job} tab="history" alarm={Boolean(report?.restarts)}>
               {count(report?.restarts)}
@@ -325,10 +310,17 @@ function Details({ job }: { job: Job }): VNode {
       <Tabs
         label="Job"
         base={path`#/jobs/${job.name}`}
-        titles={["Graph", "Tables", "Script", "History"]}
+        titles={["Graph", "Tables", "Script", "Plan", "History"]}
         current={tab}
       />
-      {Object.hasOwn(tabs, tab) ? tabs[tab] : <Progress job={job} />}
+      {Object.hasOwn(tabs, tab) ? (
+        tabs[tab]
+      ) : (
+        <>
+          {report && <Trends samples={samples} />}
+          <Progress job={job} />
+        </>
+      )}
     </>
   );
 }

@@ -6,11 +6,13 @@ import type { HttpError, Position } from "../api";
 import { type CatalogTable, loadCatalog, TOPICS } from "../catalog";
 import { Catalog } from "../components/catalog";
 import { Deploy } from "../components/deploy";
+import { History, remember } from "../components/history";
 import { Alert, Header } from "../components/page";
 import { PoolChoice } from "../components/pool";
 import { Results, RunState } from "../components/results";
 import type { Editor } from "../editor";
 import { EXAMPLES, namesFor } from "../examples";
+import { duration } from "../format";
 import { setParameters, useRoute } from "../route";
 import { useSql } from "../sql";
 import "./sql.css";
@@ -92,6 +94,7 @@ export function SqlPage(): VNode {
   const execute = useCallback(() => {
     if (!draft.text.trim()) return;
     setSent(({ round }) => ({ sql: draft.text, round: round + 1 }));
+    remember(draft.text);
     start(draft.text);
   }, [start]);
   useEffect(() => {
@@ -118,12 +121,15 @@ export function SqlPage(): VNode {
     setParameters({ sql: null });
   }, [editor, linked]);
 
+  const replaceText = (text: string): void => {
+    draft.job = undefined;
+    editor?.setText(text);
+  };
   const showExample = async (write: (typeof EXAMPLES)[string]): Promise<void> => {
     const isOwn = ({ schema, name, path }: CatalogTable): boolean =>
       schema === TOPICS && path.length === 1 && !name.startsWith("_");
     const names = await namesFor(opened ?? tables.current.find(isOwn), (await import("../editor")).identifier);
-    draft.job = undefined;
-    editor?.setText(write(names));
+    replaceText(write(names));
   };
   const refused = (refusal: HttpError): void => {
     cancel();
@@ -156,7 +162,9 @@ export function SqlPage(): VNode {
               Cancel query
             </button>
             <Deploy sql={sql} job={draft.job ?? createdTable(sql)} refused={refused} />
+            <History open={replaceText} />
             {shown && <RunState run={shown} />}
+            {shown?.elapsedMs !== undefined && <span class="muted">after {duration(shown.elapsedMs)}</span>}
             <span class="end muted">Ctrl+Enter runs, Ctrl+Space completes.</span>
           </div>
           {error && <Problem error={error} sql={sent.sql} go={(offset) => editor?.moveTo(offset)} />}

@@ -49,6 +49,34 @@ const ROWS: &[Row] = &[
     ("GET /api/v1/topics", "", &[]),
     ("GET /api/v1/groups", "", &[]),
     ("GET /api/v1/cluster/balance", "", &[cluster(Describe)]),
+    (
+        "POST /api/v1/cluster/rebalance",
+        r#"{"dry_run":true}"#,
+        &[cluster(Describe)],
+    ),
+    ("POST /api/v1/cluster/rebalance", "{}", &[cluster(Alter)]),
+    ("DELETE /api/v1/cluster/rebalance", "", &[cluster(Alter)]),
+    // See also `a_refused_drain_cordons_nothing`.
+    (
+        "POST /api/v1/brokers/{broker}/drain",
+        r#"{"dry_run":true}"#,
+        &[cluster(Describe)],
+    ),
+    (
+        "DELETE /api/v1/brokers/{broker}/drain",
+        "",
+        &[cluster(AlterConfigs)],
+    ),
+    (
+        "POST /api/v1/brokers/{broker}/maintenance",
+        "",
+        &[cluster(Alter)],
+    ),
+    (
+        "DELETE /api/v1/brokers/{broker}/maintenance",
+        "",
+        &[cluster(Alter)],
+    ),
     ("GET /api/v1/smartmodules", "", &[cluster(Describe)]),
     (
         "GET /api/v1/topics/{topic}",
@@ -125,6 +153,7 @@ const ROWS: &[Row] = &[
     ("GET /api/v1/jobs", "", &[READ_STATUS]),
     ("GET /api/v1/jobs/{job}", "", &[READ_STATUS]),
     ("GET /api/v1/jobs/{job}/script", "", &[READ_JOBS]),
+    ("GET /api/v1/jobs/{job}/plan", "", &[READ_JOBS]),
     (
         "POST /api/v1/jobs/{job}/pause",
         "",
@@ -271,6 +300,27 @@ fn every_route_needs_credentials_and_its_rights() {
         let granted = status(&node, row, &["-u", "alice:pw"]);
         assert!((101..300).contains(&granted), "{route}: {granted}");
     }
+}
+
+#[test]
+fn a_refused_drain_cordons_nothing() {
+    let node = SecuredBroker::start(&[]);
+    let call = |request: &str, body: &str| send(&node.broker, request, body, &["-u", "alice:pw"]);
+    for (rights, status, cause) in [
+        (&[Describe, AlterConfigs][..], 403, "needs ALTER and"),
+        (&[Alter], 403, "ALTER_CONFIGS on the cluster"),
+        (&[Alter, AlterConfigs], 409, "add a broker first"),
+    ] {
+        node.grant(
+            "alice",
+            &Vec::from_iter(rights.iter().copied().map(cluster)),
+        );
+        call("POST /api/v1/brokers/1/drain", "{}").assert(status, cause);
+        let balance = call("GET /api/v1/cluster/balance", "").ok();
+        assert_eq!(balance["nodes"][0]["cordoned"], false);
+    }
+    call("POST /api/v1/brokers/7/drain", "{}").assert(404, "broker 7 does not exist");
+    call("POST /api/v1/cluster/rebalance", r#"{"replicas":2}"#).assert(400, "only 1 of the");
 }
 
 #[test]

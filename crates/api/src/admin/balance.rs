@@ -3,9 +3,12 @@
 use axum::Json;
 use serde::Serialize;
 use thalweg_client::check;
+use thalweg_model::BrokerId;
 use thalweg_wire::messages::DescribeBalanceRequest;
+use thalweg_wire::messages::describe_balance_response::BalanceMove;
 use utoipa::ToSchema;
 
+use super::image;
 use crate::caller::Caller;
 use crate::error::ApiResult;
 
@@ -34,6 +37,10 @@ struct NodeLoad {
     rack: Option<String>,
     /// `up`, `cordoned`, `draining`, `entering maintenance`, `maintenance`, `down` or `dead`.
     state: String,
+    /// Whether it gets no new replicas, as during and after a drain.
+    cordoned: bool,
+    /// Whether it is in maintenance, also while it is down.
+    in_maintenance: bool,
     replicas: i32,
     leaders: Option<i64>,
     bytes: Option<i64>,
@@ -42,7 +49,7 @@ struct NodeLoad {
 }
 
 #[derive(Serialize, ToSchema)]
-struct ReplicaMove {
+pub(super) struct ReplicaMove {
     topic: String,
     partition: i32,
     from: Vec<i32>,
@@ -51,6 +58,20 @@ struct ReplicaMove {
     bytes: i64,
     /// Missing until the move has started.
     copied_bytes: Option<i64>,
+}
+
+impl From<BalanceMove> for ReplicaMove {
+    fn from(described: BalanceMove) -> Self {
+        Self {
+            topic: described.topic.into(),
+            partition: described.partition_index,
+            from: described.from_nodes,
+            to: described.to_nodes,
+            reason: described.reason.into(),
+            bytes: described.total_bytes,
+            copied_bytes: described.is_running.then_some(described.copied_bytes),
+        }
+    }
 }
 
 /// Describes what each broker holds, the balancer's moves, and what is stalled.
@@ -63,26 +84,21 @@ pub(super) async fn describe(caller: Caller) -> ApiResult<Json<Balance>> {
     let response = caller.client().send(&request).await?;
     check(response.error_code, "cannot describe the balance")?;
 
+    let image = image(&caller)?;
     let known = |figure: i64| (figure >= 0).then_some(figure);
     let nodes = response.nodes.into_iter().map(|it| NodeLoad {
         id: it.node_id,
         rack: it.rack.map(String::from),
         state: it.state.into(),
+        cordoned: image.is_cordoned(BrokerId(it.node_id)),
+        in_maintenance: image.node_in_maintenance() == Some(BrokerId(it.node_id)),
         replicas: it.replicas,
         leaders: known(it.leaders.into()),
         bytes: known(it.replica_bytes),
         disk_used_bytes: known(it.disk_used_bytes),
         disk_total_bytes: known(it.disk_total_bytes),
     });
-    let moves = response.moves.into_iter().map(|it| ReplicaMove {
-        topic: it.topic.into(),
-        partition: it.partition_index,
-        from: it.from_nodes,
-        to: it.to_nodes,
-        reason: it.reason.into(),
-        bytes: it.total_bytes,
-        copied_bytes: it.is_running.then_some(it.copied_bytes),
-    });
+    let moves = response.moves.into_iter().map(ReplicaMove::from);
 
     Ok(Json(Balance {
         mode: response.mode.into(),

@@ -8,6 +8,7 @@ use axum::Json;
 use axum::extract::Path;
 use serde::Serialize;
 use thalweg_client::{Connection, check};
+use thalweg_metadata::MetadataImage;
 use thalweg_model::BrokerId;
 use thalweg_model::acl::Operation;
 use thalweg_wire::messages::DescribeLogDirsRequest;
@@ -45,13 +46,16 @@ struct Stored {
     bytes: i64,
 }
 
+/// The id of the broker that a path names, which may be down.
+pub(super) fn registered(image: &MetadataImage, broker: &str) -> ApiResult<i32> {
+    let id = broker.parse::<i32>().ok();
+    id.filter(|&id| image.broker(BrokerId(id)).is_some())
+        .ok_or_else(|| ApiError::not_found(format!("broker {broker} does not exist")))
+}
+
 /// Connects to a broker. Fails if it does not exist or is down.
 pub(super) async fn connect(caller: &Caller, broker: &str) -> ApiResult<(i32, Arc<Connection>)> {
-    let image = image(caller)?;
-    let id = broker.parse::<i32>().ok();
-    let id = id
-        .filter(|&id| image.broker(BrokerId(id)).is_some())
-        .ok_or_else(|| ApiError::not_found(format!("broker {broker} does not exist")))?;
+    let id = registered(&image(caller)?, broker)?;
     if !caller.guard.node.is_live(id).await {
         return Err(ApiError::new(503, format!("broker {id} is down")));
     }

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
-use thalweg_client::check_text;
+use thalweg_client::{Client, check_text};
 use thalweg_wire::Str;
 use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
 use thalweg_wire::messages::incremental_alter_configs_request::{
@@ -180,6 +180,16 @@ impl Resource {
         }
         Ok(StatusCode::NO_CONTENT)
     }
+}
+
+/// Stops or resumes the assignment of new replicas to a broker. The request goes to any broker,
+/// because this one may be down.
+pub(super) async fn set_cordoned(client: &Client, id: i32, is_cordoned: bool) -> ApiResult<()> {
+    let directories = is_cordoned.then(|| Setting::Text("*".to_owned()));
+    let changes = Changes::from([("cordoned.log.dirs".to_owned(), directories)]);
+    let broker = Resource::broker(id);
+    let response = client.send(&broker.alter_request(&changes)?).await?;
+    broker.check_alter_response(&response).map(drop)
 }
 
 /// The effective configuration of a topic.

@@ -14,6 +14,7 @@ use thalweg_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use tokio::time::{Instant, timeout_at};
 use utoipa::ToSchema;
 
+use super::group_owner::Owner;
 use super::leaders::{self, name_of};
 use super::usage::{UsageField, Usages};
 use crate::error::ApiResult;
@@ -31,6 +32,7 @@ pub(super) struct GroupSummary {
     name: String,
     state: String,
     r#type: String,
+    owner: Option<Owner>,
     members: Option<usize>,
     pub(super) topics: BTreeSet<String>,
     lag: Option<i64>,
@@ -73,6 +75,7 @@ pub(super) async fn summarize(
     let (mut groups, mut bounds) = (Vec::new(), Topics::default());
     for group in listed {
         let mut summary = GroupSummary {
+            owner: Owner::of(&group.group),
             name: group.group,
             state: group.state,
             r#type: group.r#type,

@@ -12,6 +12,7 @@ use thalweg_client::groups::list::listed;
 use utoipa::ToSchema;
 
 use super::group_lag::{GroupSummary, summarize, total_lag};
+use super::group_owner::Owner;
 use super::listing::{DETAILS_TIMEOUT, FULL_SCAN_TIMEOUT, Listing, Paging};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
@@ -24,12 +25,15 @@ const SORTABLE: &[&str] = &["name", "state", "type", "members", "lag"];
 pub(super) struct Reading {
     /// Only the groups that read this topic, with their lag in it.
     topic: Option<String>,
+    /// Whether the groups of jobs and workers are listed. They are by default.
+    internal: Option<bool>,
 }
 
 #[derive(Serialize, ToSchema)]
 pub(super) struct Group {
     name: String,
     state: String,
+    owner: Option<Owner>,
     coordinator: i32,
     lag: Option<i64>,
     members: Vec<Member>,
@@ -65,12 +69,15 @@ pub(super) async fn require_group(client: &Client, name: &str) -> ApiResult<Grou
 pub(super) async fn list(
     caller: Caller,
     Query(paging): Query<Paging>,
-    Query(Reading { topic }): Query<Reading>,
+    Query(Reading { topic, internal }): Query<Reading>,
 ) -> ApiResult<Json<Listing<GroupSummary>>> {
     let client = caller.client();
     let is_by_name = matches!(paging.sort_field(SORTABLE)?, None | Some("name"));
     let mut all = listed(&client, &[]).await?;
     all.retain(|it| paging.matches_search(&it.group));
+    if internal == Some(false) {
+        all.retain(|it| Owner::of(&it.group).is_none());
+    }
     if is_by_name && topic.is_none() {
         let Listing { items, total } = paging.by_name(all)?;
         let items = summarize(&client, items, None, DETAILS_TIMEOUT)
@@ -112,6 +119,7 @@ pub(super) async fn describe(caller: Caller, Path(name): Path<String>) -> ApiRes
     });
 
     Ok(Json(Group {
+        owner: Owner::of(&name),
         name,
         state: group.state.state,
         coordinator: group.state.coordinator,

@@ -2,12 +2,14 @@
 
 mod acls;
 mod balance;
+mod balancer;
 mod brokers;
 mod cluster;
 mod configs;
 mod delete_records;
 mod group_lag;
 mod group_offsets;
+mod group_owner;
 mod groups;
 mod leaders;
 pub(crate) mod listing;
@@ -29,6 +31,12 @@ pub(crate) fn routes() -> OpenApiRouter {
     OpenApiRouter::new()
         .routes(routes!(cluster::describe))
         .routes(routes!(balance::describe))
+        .routes(routes!(balancer::rebalance, balancer::cancel_rebalance))
+        .routes(routes!(balancer::drain, balancer::undo_drain))
+        .routes(routes!(
+            balancer::begin_maintenance,
+            balancer::end_maintenance
+        ))
         .routes(routes!(throughput::end_offsets))
         .routes(routes!(brokers::disks))
         .routes(routes!(configs::describe_broker, configs::alter_broker))

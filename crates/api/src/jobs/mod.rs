@@ -30,6 +30,7 @@ pub(crate) fn routes() -> OpenApiRouter {
         .routes(routes!(status::list))
         .routes(routes!(status::describe, control::delete))
         .routes(routes!(status::script))
+        .routes(routes!(status::plan))
         .routes(routes!(control::pause))
         .routes(routes!(control::resume))
         .with_state(store::SharedJobs::default());

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use thalweg_client::Pool;
 use thalweg_model::acl::{Operation, ResourceType};
 use utoipa::ToSchema;
 
@@ -172,18 +173,45 @@ pub(super) async fn script(
     InPool(pool): InPool,
     Path(name): Path<String>,
 ) -> ApiResult<Json<Script>> {
-    store::require(
-        &caller,
-        "read a job's script",
-        &[Operation::Read],
-        ResourceType::Topic,
-        &pool.jobs_topic(),
-    )?;
-    let deployment = store::deployment(&caller.client(), &pool, &name).await?;
-    let deployment = deployment.ok_or_else(|| store::not_deployed(&name))?;
+    let deployment = deployment(&caller, &pool, &name, "read a job's script").await?;
     let field = |key: &str| deployment["script"][key].as_str().unwrap_or_default();
     Ok(Json(Script {
         file: field("file").to_owned(),
         text: field("text").to_owned(),
     }))
+}
+
+/// What was planned when a job was last deployed.
+#[derive(Deserialize, Serialize, ToSchema)]
+pub(super) struct DeployedPlan {
+    /// What happens to each state, source and sink, as `thalweg-flow deploy --dry-run` prints it.
+    steps: Vec<String>,
+    /// The operators with their expressions, as `thalweg-flow explain` prints them.
+    operators: Vec<String>,
+}
+
+/// Returns the plan of a job's last deployment, or null if none is stored. It quotes the script, so
+/// this needs READ on `_flow-jobs`.
+#[utoipa::path(get, path = "/jobs/{job}/plan", operation_id = "get_job_plan", tag = "jobs", params(("job" = String, Path), PoolParameter), responses((status = OK, body = Option<DeployedPlan>)))]
+pub(super) async fn plan(
+    caller: Caller,
+    InPool(pool): InPool,
+    Path(name): Path<String>,
+) -> ApiResult<Json<Option<DeployedPlan>>> {
+    let deployment = deployment(&caller, &pool, &name, "read a job's plan").await?;
+    Ok(Json(DeployedPlan::deserialize(&deployment["plan"]).ok()))
+}
+
+/// Reads a job's whole record with the caller's rights. A denial names the `purpose`.
+async fn deployment(caller: &Caller, pool: &Pool, name: &str, purpose: &str) -> ApiResult<Value> {
+    let topic = pool.jobs_topic();
+    store::require(
+        caller,
+        purpose,
+        &[Operation::Read],
+        ResourceType::Topic,
+        &topic,
+    )?;
+    let deployment = store::deployment(&caller.client(), pool, name).await?;
+    deployment.ok_or_else(|| store::not_deployed(name))
 }
