@@ -45,7 +45,9 @@ try {
   await run(query, QUERY);
   const halves = [await query.screenshot(), running];
   const both = await browser.newPage({ viewport: { width: 770 + 953, height: 720 } });
-  const images = halves.map((png) => `<img style="border-right: 1px solid #dfe5e8" src="data:image/png;base64,${png.toString("base64")}">`);
+  const images = halves.map(
+    (png) => `<img style="border-right: 1px solid #dfe5e8" src="data:image/png;base64,${png.toString("base64")}">`,
+  );
   await both.setContent(`<body style="margin: 0; display: flex; align-items: start">${images.join("")}`);
   await both.screenshot({ path: `${IMAGES}/console-job.png` });
 
