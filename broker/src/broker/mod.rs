@@ -237,6 +237,9 @@ fn announce(services: &Services, data: &DataDir, http: &http::Http, fluvio: Opti
     for url in &http.urls {
         text.push_str(&format!("  console {url}/ui\n"));
     }
+    if let Some(advice) = http.console_advice {
+        text.push_str(&format!("          without a user: {advice}\n"));
+    }
     if let Some(address) = http.metrics {
         text.push_str(&format!("  metrics http://{address}/metrics\n"));
     }

@@ -231,6 +231,12 @@ fn anonymous_access_advice(config: &BrokerConfig) -> Option<&'static str> {
     }
 }
 
+/// How to use the console of a node without users, if only browsers on its own machine can.
+pub(super) fn console_advice(config: &BrokerConfig) -> Option<&'static str> {
+    let is_closed = is_open(config) && !policy(config).anonymous_elsewhere;
+    anonymous_access_advice(config).filter(|_| is_closed)
+}
+
 fn policy(config: &BrokerConfig) -> Policy {
     let advertised = config
         .listeners()

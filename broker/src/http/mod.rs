@@ -55,6 +55,8 @@ pub(crate) struct Http {
     pub(crate) metrics: Option<SocketAddr>,
     /// The base URLs of the API.
     pub(crate) urls: Vec<String>,
+    /// How to use the console without signing in, if the node has no users and asks for one.
+    pub(crate) console_advice: Option<&'static str>,
     serving: Option<oneshot::Sender<Opening>>,
 }
 
@@ -113,6 +115,11 @@ pub(crate) fn start(exporter: Exporter) -> anyhow::Result<Http> {
     let api = bridge::start(&exporter, is_serving);
     #[cfg(not(feature = "http-api"))]
     let (api, _unused) = (None::<fn(axum::Router) -> axum::Router>, is_serving);
+    #[cfg(feature = "http-api")]
+    let console_advice = bridge::console_advice(&exporter.config)
+        .filter(|_| sockets.iter().any(|it| !it.address.ip().is_loopback()));
+    #[cfg(not(feature = "http-api"))]
+    let console_advice = None;
     let urls = sockets
         .iter()
         .filter(|_| api.is_some())
@@ -134,6 +141,7 @@ pub(crate) fn start(exporter: Exporter) -> anyhow::Result<Http> {
     Ok(Http {
         metrics,
         urls,
+        console_advice,
         serving: Some(serving),
     })
 }

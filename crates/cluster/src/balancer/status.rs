@@ -178,13 +178,16 @@ impl Balancer {
             .iter()
             .filter(|(_, state)| **state == NodeState::Unavailable);
         let stalls = unavailable.map(|(&node, _)| match self.outages.since.get(&node) {
-            Some(since) if maintained != Some(node) => format!(
-                "node {node} is down; unless it returns, its replicas are replaced in {} s",
-                since
-                    .after_ms(view.settings.dead_after_ms)
-                    .since(view.now)
-                    .as_secs()
-            ),
+            Some(since) if maintained != Some(node) => {
+                let dead_at = since.after_ms(view.settings.dead_after_ms);
+                let left = match dead_at.since(view.now).as_secs() {
+                    seconds @ ..120 => format!("{seconds} s"),
+                    seconds => format!("{} minutes", seconds / 60),
+                };
+                format!(
+                    "node {node} is down; unless it returns, its replicas are replaced in {left}"
+                )
+            }
             Some(_) | None => format!(
                 "balancing waits for node {node}, which is in maintenance and keeps its replicas"
             ),
@@ -193,21 +196,26 @@ impl Balancer {
     }
 
     fn move_stalls(&self, view: &View<'_>) -> Vec<String> {
-        const NO_LEADER: &str = "wait for their partitions to elect a leader";
+        const NO_LEADER: &str = "waiting for the election of a leader";
         let mut counts = BTreeMap::from([(NO_LEADER.to_owned(), self.moves.leaderless)]);
         for (&id, running) in &self.moves.running {
             let cause = match running.added.iter().find(|node| !view.live.contains(node)) {
-                Some(node) => format!("wait for node {node}, which is down"),
+                Some(node) => format!("waiting for node {node}, which is down"),
                 None if view.now < running.progressed_at.after_ms(STALLED_AFTER_MS) => continue,
                 None if !(view.has_leader)(id) => NO_LEADER.to_owned(),
-                None => "have made no progress for a minute: check the disks and the network of their nodes".to_owned(),
+                None => {
+                    "without progress for a minute: check the nodes' disks and network".to_owned()
+                }
             };
             *counts.entry(cause).or_default() += 1;
         }
 
         let stalled = counts.into_iter().filter(|(_, count)| *count > 0);
         stalled
-            .map(|(cause, count)| format!("{count} moves {cause}"))
+            .map(|(cause, count)| match count {
+                1 => format!("1 move is {cause}"),
+                count => format!("{count} moves are {cause}"),
+            })
             .collect()
     }
 }
