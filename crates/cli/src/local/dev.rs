@@ -1,6 +1,7 @@
-//! `thalweg dev`: a broker with its console and schema registry, and a stream worker, on loopback.
+//! `thalweg dev`: a broker with its console and schema registry, and a stream worker.
 
 use std::convert::Infallible;
+use std::ffi::OsStr;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -54,6 +55,10 @@ pub(crate) struct DevArgs {
     /// Port for queries with PostgreSQL clients
     #[arg(long, value_name = "PORT", default_value = "9650")]
     postgres_port: Ports,
+    /// Listen on all network interfaces, as a container must. Anyone who reaches the ports has all
+    /// rights
+    #[arg(long, overrides_with = "all_interfaces")]
+    all_interfaces: bool,
     /// The worker's program [default: thalweg-flow beside this program, else on the PATH]
     #[arg(long, value_name = "FILE")]
     worker: Option<PathBuf>,
@@ -66,6 +71,7 @@ struct Layout {
     bootstrap: Address,
     http_port: u16,
     postgres_port: u16,
+    is_exposed: bool,
 }
 
 /// Runs the broker and the worker until Ctrl-C or SIGTERM, or until one of them exits.
@@ -120,6 +126,9 @@ async fn serve(
     until_last_prints(children, WORKER_READY).await?;
     if is_demo {
         demo::deploy(&layout.worker_program, &layout.bootstrap, &layout.directory).await?;
+    }
+    if layout.is_exposed {
+        out.notice("warning: nothing asks for credentials, so publish the ports on 127.0.0.1 only");
     }
     out.bytes(layout.summary(is_demo).as_bytes())?;
     out.flush()?;
@@ -212,6 +221,7 @@ impl Layout {
             bootstrap,
             http_port: reservation.take(&args.http_port, "--http-port")?,
             postgres_port: reservation.take(&args.postgres_port, "--postgres-port")?,
+            is_exposed: args.all_interfaces,
             directory: child::create_directory(&args.data)?,
         })
     }
@@ -220,44 +230,58 @@ impl Layout {
         format!("http://127.0.0.1:{}", self.http_port)
     }
 
+    fn bound_host(&self) -> &'static str {
+        if self.is_exposed {
+            "0.0.0.0"
+        } else {
+            "127.0.0.1"
+        }
+    }
+
     fn start_broker(&self) -> Result<Child, Failure> {
-        Child::start(
-            "the broker",
-            &child::own_program()?,
-            &[
-                &"start",
-                &"--data",
-                &self.directory.join("broker"),
-                &format!("--override=listeners=PLAINTEXT://{}", self.bootstrap),
-                &format!(
-                    "--override=thalweg.metrics.listener=127.0.0.1:{}",
-                    self.http_port
-                ),
-                // By default, the first member of every group waits three seconds for others.
-                &"--override=group.initial.rebalance.delay.ms=0",
-                &"--override=group.streams.initial.rebalance.delay.ms=0",
-                // Retention and compaction free only closed segments.
-                &"--override=log.segment.bytes=67108864",
-            ],
-            self.directory.join("broker.log"),
-        )
+        let (host, port) = (self.bound_host(), self.bootstrap.port);
+        let mut settings = vec![
+            format!("listeners=PLAINTEXT://{host}:{port}"),
+            format!("thalweg.metrics.listener={host}:{}", self.http_port),
+            // By default, the first member of every group waits three seconds for others.
+            "group.initial.rebalance.delay.ms=0".to_owned(),
+            "group.streams.initial.rebalance.delay.ms=0".to_owned(),
+            // Retention and compaction free only closed segments.
+            "log.segment.bytes=67108864".to_owned(),
+        ];
+        if self.is_exposed {
+            settings.push(format!("advertised.listeners=PLAINTEXT://auto:{port}"));
+            settings.push("thalweg.http.anonymous=if-open".to_owned());
+        }
+
+        let data = self.directory.join("broker");
+        let mut arguments: Vec<&dyn AsRef<OsStr>> = vec![&"start", &"--data", &data];
+        for setting in &settings {
+            arguments.push(&"--override");
+            arguments.push(setting);
+        }
+        let log = self.directory.join("broker.log");
+        Child::start("the broker", &child::own_program()?, &arguments, log)
     }
 
     fn start_worker(&self) -> Result<Child, Failure> {
-        Child::start(
-            "the worker",
-            &self.worker_program,
-            &[
-                &"worker",
-                &"--id=dev",
-                &format!("--bootstrap={}", self.bootstrap),
-                &format!("--postgres=127.0.0.1:{}", self.postgres_port),
-                &"--console=on",
-                &"--state-dir",
-                &self.directory.join("worker"),
-            ],
-            self.directory.join("worker.log"),
-        )
+        let bootstrap = format!("--bootstrap={}", self.bootstrap);
+        let postgres = format!("--postgres={}:{}", self.bound_host(), self.postgres_port);
+        let state = self.directory.join("worker");
+        let mut arguments: Vec<&dyn AsRef<OsStr>> = vec![
+            &"worker",
+            &"--id=dev",
+            &bootstrap,
+            &postgres,
+            &"--console=on",
+            &"--state-dir",
+            &state,
+        ];
+        if self.is_exposed {
+            arguments.push(&"--query-unprotected");
+        }
+        let log = self.directory.join("worker.log");
+        Child::start("the worker", &self.worker_program, &arguments, log)
     }
 
     fn summary(&self, is_demo: bool) -> String {
