@@ -9,8 +9,6 @@ pub(super) struct ApiHeader {
     pub(super) versions: (i16, i16),
     /// Oldest version advertised.
     pub(super) advertised_min: i16,
-    /// The API's purpose, in one line.
-    pub(super) summary: String,
     /// Its deliberate limitations.
     pub(super) not_done: Option<String>,
 }
@@ -38,25 +36,10 @@ impl ApiHeader {
         Some(Self {
             versions,
             advertised_min: advertised.unwrap_or(versions.0),
-            summary: summary(&header, &name),
             not_done: section(&header, "Not done: "),
             name,
         })
     }
-}
-
-/// The first paragraph, without the leading API name.
-fn summary(header: &[&str], name: &str) -> String {
-    let paragraph: Vec<&str> = header
-        .iter()
-        .copied()
-        .take_while(|line| !line.is_empty())
-        .collect();
-    let text = paragraph.join(" ");
-    text.strip_prefix(name)
-        .and_then(|rest| rest.strip_prefix(": "))
-        .unwrap_or(&text)
-        .to_owned()
 }
 
 /// The text after `label`, up to the next list item, the next paragraph or the end of the header.
@@ -83,7 +66,6 @@ mod tests {
         let header = ApiHeader::parse(text).unwrap();
         assert_eq!(header.name, "Fetch");
         assert_eq!((header.versions, header.advertised_min), ((4, 18), 0));
-        assert_eq!(header.summary, "batches out.");
         assert_eq!(header.not_done.as_deref(), Some("d e."));
         assert_eq!(ApiHeader::parse("//! Sessions.\n"), None);
     }

@@ -30,55 +30,42 @@ pub(super) fn page() -> Result<String> {
     writeln!(
         text,
         "{} of the {} requests of the broker listener of Apache Kafka 4.4 are supported. The broker advertises only\n\
-         the supported versions, and disconnects a client that sends another.\n",
+         the supported versions, and disconnects a client that sends another. Each entry has the key and the versions.\n",
         served.len(),
         known.len()
     )?;
 
-    text.push_str("| key | request | supported | Kafka | purpose | limitations |\n|---|---|---|---|---|---|\n");
     let mut missing = Vec::new();
     for (key, known) in &known {
         let Some(api) = served.remove(&known.name) else {
-            missing.push((key, known));
+            missing.push(format!("{} ({key})", known.name));
             continue;
         };
-        writeln!(
-            text,
-            "| {key} | {} | {} | {} | {} | {} |",
-            api.name,
-            range(&api),
-            known.versions,
-            cell(&api.summary),
-            limitations(&api),
-        )?;
+        let mut versions = range(&api);
+        if versions != known.versions {
+            write!(versions, "; Kafka has {}", known.versions)?;
+        }
+        text.push_str(&entry(*key, &api, &versions));
     }
 
     ensure!(served.is_empty(), "no schema for {:?}", served.keys());
     text.push_str(&extensions);
-    text.push_str("\n## Not supported\n\n| key | request | Kafka |\n|---|---|---|\n");
-    for (key, known) in missing {
-        writeln!(text, "| {key} | {} | {} |", known.name, known.versions)?;
-    }
+    writeln!(text, "\n## Not supported\n\n{}.", missing.join(", "))?;
     Ok(text)
 }
 
 /// Renders the section on requests that Kafka does not have, and removes them from `served`.
 fn extensions_section(served: &mut BTreeMap<String, ApiHeader>) -> Result<String> {
-    let mut text = "\n## Extensions\n\nKafka has no such requests; ApiVersions advertises them to `thalweg` only.\n\n\
-                    | key | request | supported | purpose | limitations |\n|---|---|---|---|---|\n"
-        .to_owned();
+    let mut names = Vec::new();
     for (key, known) in request_schemas("own")? {
         let api = served.remove(&known.name);
         let api = api.with_context(|| format!("{} is not served", known.name))?;
-        let (summary, not_done) = (cell(&api.summary), limitations(&api));
-        writeln!(
-            text,
-            "| {key} | {} | {} | {summary} | {not_done} |",
-            api.name,
-            range(&api)
-        )?;
+        names.push(format!("{} ({key})", api.name));
     }
-    Ok(text)
+    Ok(format!(
+        "\n## Extensions\n\nApiVersions advertises these requests to `thalweg` only: {}.\n",
+        names.join(", ")
+    ))
 }
 
 fn range(api: &ApiHeader) -> String {
@@ -95,20 +82,13 @@ fn range(api: &ApiHeader) -> String {
     }
 }
 
-/// The header's "Not done" as a sentence, or an empty cell if there is nothing.
-fn limitations(api: &ApiHeader) -> String {
-    let text = api.not_done.as_deref();
-    let text = text.filter(|text| !text.starts_with("nothing"));
-    let mut sentence = cell(text.unwrap_or_default());
-    if let Some(first) = sentence.get_mut(..1) {
-        first.make_ascii_uppercase();
-    }
-    sentence
-}
-
-/// Escapes text for a table cell.
-fn cell(text: &str) -> String {
-    text.replace('|', "\\|")
+/// A request's line, which ends with the header's "Not done" if there is any.
+fn entry(key: i16, api: &ApiHeader, versions: &str) -> String {
+    let not_done = api.not_done.as_deref();
+    let not_done = not_done.filter(|text| !text.starts_with("nothing"));
+    let limitation = not_done.map(|text| format!(": {text}"));
+    let limitation = limitation.unwrap_or_default();
+    format!("- {} ({key}), {versions}{limitation}\n", api.name)
 }
 
 /// The requests of the broker's listener by key, from the first lines of the files in a folder of

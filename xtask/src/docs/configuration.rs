@@ -62,21 +62,13 @@ pub(super) fn page() -> Result<String> {
     let mut text = format!("# Configuration\n\n{BANNER}\n{INTRODUCTION}");
     topic_section(&mut text, &topics, &in_use)?;
     broker_section(&mut text, &brokers, &effective)?;
-    let topic_defaults = |topic: &Setting| in_use.contains(&topic.name);
     thalweg_section(&mut text)?;
 
     text.push_str("\n## Groups\n\nThese group configs have an effect: the two `consumer.` timeouts (from the next heartbeat), `errors.deadletterqueue.*`, `share.*` except for assignment, and `streams.*` except for assignors and warm-up. The others are only stored.\n\n");
     let groups = Vec::from_iter(groups.iter().map(name_and_default));
     writeln!(text, "{}.", groups.join(",\n"))?;
 
-    let defaults: BTreeSet<&str> = topics
-        .iter()
-        .filter(|topic| topic_defaults(topic))
-        .flat_map(synonyms)
-        .collect();
-    no_effect_section(&mut text, &brokers, |name| {
-        effective.contains(name) || defaults.contains(name)
-    })?;
+    text.push_str("\n## Known, without effect\n\nKafka's other broker settings have no effect. A node logs those that are set when it starts.\n");
     Ok(text)
 }
 
@@ -136,21 +128,6 @@ fn thalweg_section(text: &mut String) -> Result<()> {
         };
         writeln!(text, "- `{}`{default}: {}", setting.name, setting.meaning)?;
     }
-    Ok(())
-}
-
-fn no_effect_section(
-    text: &mut String,
-    brokers: &[Setting],
-    is_listed: impl Fn(&str) -> bool,
-) -> Result<()> {
-    text.push_str("\n## Known, without effect\n\nReported once at the start.\n\n");
-    let unlisted = brokers
-        .iter()
-        .filter(|broker| !broker.internal && !is_listed(&broker.name));
-    let mut names: Vec<&str> = unlisted.map(|broker| broker.name.as_str()).collect();
-    names.sort_unstable();
-    writeln!(text, "`{}`.", names.join("`,\n`"))?;
     Ok(())
 }
 

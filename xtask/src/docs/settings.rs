@@ -77,13 +77,18 @@ pub(super) fn own_settings() -> Result<Vec<OwnSetting>> {
         .map(|found| (found[1].to_owned(), found[2].to_owned()))
         .collect();
 
-    let entry =
-        Regex::new(r#"name: (?:\w+::)?([A-Z_]+),\s+default: "([^"]*)",\s+meaning: "([^"]+)""#)?;
+    let entry = Regex::new(
+        r#"name: (?:(?:\w+::)?([A-Z_]+)|"([^"]+)"),\s+default: "([^"]*)",\s+meaning: "([^"]+)""#,
+    )?;
     let found = entry.captures_iter(&source).map(|found| {
+        let name = match found.get(2) {
+            Some(literal) => literal.as_str(),
+            None => names.get(&found[1])?,
+        };
         Some(OwnSetting {
-            name: names.get(&found[1])?.clone(),
-            default: found[2].to_owned(),
-            meaning: found[3].to_owned(),
+            name: name.to_owned(),
+            default: found[3].to_owned(),
+            meaning: found[4].to_owned(),
         })
     });
     found
@@ -128,6 +133,8 @@ mod tests {
     fn own_settings_are_read() {
         let own = own_settings().unwrap();
         assert!(own.iter().any(|own| own.name == "thalweg.tiered.s3.bucket"));
+        let source = crate::docs::read("crates/metadata/src/start/own.rs").unwrap();
+        assert_eq!(own.len(), source.matches("meaning: \"").count());
         let listener = own
             .iter()
             .find(|own| own.name == "thalweg.metrics.listener");

@@ -341,24 +341,18 @@ mod tests {
         }
     }
 
-    fn table(families: &[Family]) -> String {
-        let mut table = String::from("| metric | kind | labels | meaning |\n|---|---|---|---|\n");
+    fn list(families: &[Family]) -> String {
+        let mut list = String::new();
         for family in families {
-            let labels: Vec<String> = family
-                .labels
-                .iter()
-                .map(|label| format!("`{label}`"))
-                .collect();
+            let labels = if family.labels.is_empty() {
+                String::new()
+            } else {
+                format!("{{{}}}", family.labels.join(","))
+            };
             let (name, kind) = (family.name, family.kind.name());
-            writeln!(
-                table,
-                "| `{name}` | {kind} | {} | {} |",
-                labels.join(", "),
-                family.help
-            )
-            .unwrap();
+            writeln!(list, "- `{name}{labels}` ({kind}): {}", family.help).unwrap();
         }
-        table
+        list
     }
 
     #[test]
@@ -367,14 +361,14 @@ mod tests {
         let mut text = std::fs::read_to_string(path).unwrap();
         for (section, families) in [("# Metrics", ALL), ("## Kafka's names", kafka::names::ALL)] {
             let section = text.find(section).unwrap();
-            let start = section + text[section..].find("| metric |").unwrap();
+            let start = section + text[section..].find("- `").unwrap();
             let end = start + text[start..].find("\n\n").unwrap() + 1;
             if std::env::var_os("THALWEG_UPDATE_DOCS").is_some() {
-                text.replace_range(start..end, &table(families));
+                text.replace_range(start..end, &list(families));
                 std::fs::write(path, &text).unwrap();
             }
             assert!(
-                text[start..].starts_with(&table(families)),
+                text[start..].starts_with(&list(families)),
                 "stale: run THALWEG_UPDATE_DOCS=1 cargo test -p thalweg-broker the_page_of_the_metrics"
             );
         }
