@@ -1,7 +1,7 @@
 -- Precedes each query, in both engines. The benchmark fills in the names in braces.
 SET 'parallelism.default' = '1';
 SET 'pipeline.object-reuse' = 'true';
-SET 'execution.checkpointing.interval' = '180 s';
+SET 'execution.checkpointing.interval' = '30 s';
 SET 'table.exec.sink.upsert-materialize' = 'NONE';
 SET 'table.local-time-zone' = 'UTC';
 -- The standard suite gives Flink these.

@@ -121,17 +121,25 @@ impl Broker {
     }
 
     /// Visits all committed records of a topic that is no longer written.
-    pub(crate) fn read_all(&self, topic: &str, mut visit: impl FnMut(Record<'_>)) -> Result {
-        let ends = self.runtime.block_on(self.client.list_offsets(
-            topic,
-            &PARTITIONS,
-            OffsetAt::Latest,
-        ))?;
+    pub(crate) fn read_all(&self, topic: &str, visit: impl FnMut(Record<'_>)) -> Result {
+        self.read_partitions(topic, &PARTITIONS, visit)
+    }
+
+    pub(crate) fn read_partitions(
+        &self,
+        topic: &str,
+        partitions: &[i32],
+        mut visit: impl FnMut(Record<'_>),
+    ) -> Result {
+        let ends = self
+            .client
+            .list_offsets(topic, partitions, OffsetAt::Latest);
+        let ends = self.runtime.block_on(ends)?;
         let mut offsets = 0;
         for (_, end) in ends {
             offsets += end.ok_or("a partition has no end offset")?;
         }
-        let mut reader = self.reader(topic);
+        let mut reader = self.reader_of(topic, partitions);
         while reader.offsets < offsets {
             reader.poll(&mut visit)?;
         }

@@ -5,6 +5,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
+use crate::Result;
+
 pub(crate) fn hash(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
@@ -15,6 +17,17 @@ pub(crate) fn hash(value: impl Hash) -> u64 {
 pub(crate) struct Digest {
     pub(crate) rows: usize,
     checksum: u64,
+}
+
+impl Digest {
+    /// Compares it with the first result of its case, or makes it that result.
+    pub(crate) fn check(self, first: &mut Option<Self>, case: &str) -> Result {
+        let first = *first.get_or_insert(self);
+        if self != first || self.rows == 0 {
+            return Err(format!("{case} gives {self:?}, and at first {first:?}").into());
+        }
+        Ok(())
+    }
 }
 
 /// Hashes of all records without a key, and of the last value of each key.

@@ -3,16 +3,20 @@
 //! The names of the figures are those of `xtask/src/bench/metric.rs`. A case is a query, a language
 //! or a connector; a measurement with only one leaves its name empty.
 
-use serde_json::{Map, json};
+use serde_json::{Map, Value, json};
 
 /// One sample of `thalweg-flow`.
 pub(crate) fn of_worker(case: &str, figures: &[(&str, f64)]) {
-    print("worker", case, figures);
+    println!(
+        "{}",
+        json!({ "worker": { "case": case, "figures": finite(figures) } })
+    );
 }
 
-/// One sample of Flink.
-pub(crate) fn of_flink(case: &str, figures: &[(&str, f64)]) {
-    print("flink", case, figures);
+/// One sample of a system that the report names: Flink, or `thalweg-flow` with some settings.
+pub(crate) fn of_variant(name: &str, case: &str, figures: &[(&str, f64)]) {
+    let sample = json!({ "name": name, "case": case, "figures": finite(figures) });
+    println!("{}", json!({ "variant": sample }));
 }
 
 /// A sentence for the report.
@@ -20,11 +24,7 @@ pub(crate) fn note(text: &str) {
     println!("{}", json!({ "note": text }));
 }
 
-fn print(engine: &str, case: &str, figures: &[(&str, f64)]) {
+fn finite(figures: &[(&str, f64)]) -> Map<String, Value> {
     let finite = figures.iter().filter(|(_, value)| value.is_finite());
-    let figures = Map::from_iter(finite.map(|&(name, value)| (name.to_owned(), json!(value))));
-    println!(
-        "{}",
-        json!({ engine: { "case": case, "figures": figures } })
-    );
+    Map::from_iter(finite.map(|&(name, value)| (name.to_owned(), json!(value))))
 }

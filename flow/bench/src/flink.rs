@@ -17,7 +17,7 @@ use crate::process::{Process, Usage, cpu_seconds};
 /// memory.
 pub(crate) const JVM_OPTIONS: [&str; 5] = [
     "-Xms512m",
-    "-Xmx8g",
+    "-Xmx16g",
     "-XX:+UseSerialGC",
     "-XX:-ShrinkHeapInSteps",
     "-XX:-UseDynamicNumberOfCompilerThreads",
@@ -25,15 +25,44 @@ pub(crate) const JVM_OPTIONS: [&str; 5] = [
 const WARM_UP_TOPIC: &str = "warm-up";
 /// A smaller run is warmed up on a fifth of its events.
 const WARM_UP_EVENTS_MAX: u64 = 400_000;
-/// How often the first query is run in addition, for the code that all queries share.
+/// How often the first query of each backend is run in addition, for the code that all queries share.
 const FIRST_WARM_UPS: usize = 4;
 const START_UP_TOPIC: &str = "start-up";
 const START_UP_EVENTS: u64 = 1_000;
 
+/// Where Flink keeps a job's state.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Backend {
+    Heap,
+    RocksDb,
+}
+
+impl Backend {
+    /// Its name in the report.
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::Heap => "Flink",
+            Self::RocksDb => "Flink on RocksDB",
+        }
+    }
+
+    /// What precedes a script. A JVM without a cluster would give RocksDB only 128 MB.
+    pub(crate) fn settings(self) -> &'static str {
+        match self {
+            Self::Heap => "",
+            Self::RocksDb => {
+                "SET 'state.backend.type' = 'rocksdb';\n\
+                 SET 'execution.checkpointing.incremental' = 'true';\n\
+                 SET 'taskmanager.memory.managed.size' = '2 gb';\n"
+            }
+        }
+    }
+}
+
 pub(crate) struct Flink<'a> {
     broker: &'a Broker,
     jvm: Process,
-    extra_warm_ups: usize,
+    warm_backends: Vec<Backend>,
 }
 
 fn classpath(sources: &Path, scratch: &Path) -> Result<String> {
@@ -43,7 +72,7 @@ fn classpath(sources: &Path, scratch: &Path) -> Result<String> {
     let file = scratch.join("classpath");
     let mut maven = Command::new("mvn");
     maven
-        .args(["-B", "-q", "dependency:build-classpath"])
+        .args(["-B", "-q", "-Procksdb", "dependency:build-classpath"])
         .arg(format!("-Dmdep.outputFile={}", file.display()));
     Process::spawn(maven.current_dir(sources).stdout(std::io::stderr()))?.finish()?;
     Ok(fs::read_to_string(file)?)
@@ -81,15 +110,26 @@ impl<'a> Flink<'a> {
         Ok(Self {
             broker,
             jvm,
-            extra_warm_ups: FIRST_WARM_UPS,
+            warm_backends: Vec::new(),
         })
     }
 
     /// Runs a job after warming up on its template. The CPU time is without start-up and JIT
     /// compilation. The broker's CPU seconds come with it.
-    pub(crate) fn measure(&mut self, template: &str, job: &Job<'_>) -> Result<(Usage, f64)> {
-        for _ in 0..=std::mem::take(&mut self.extra_warm_ups) {
+    pub(crate) fn measure(
+        &mut self,
+        backend: Backend,
+        template: &str,
+        job: &Job<'_>,
+    ) -> Result<(Usage, f64)> {
+        let is_warm = self.warm_backends.contains(&backend);
+        self.warm_backends.push(backend);
+        for _ in 0..=if is_warm { 0 } else { FIRST_WARM_UPS } {
             self.rehearse(template, WARM_UP_TOPIC)?;
+        }
+        let libraries = fs::read_to_string(self.jvm.directory().join("maps"))?;
+        if backend == Backend::RocksDb && !libraries.contains("rocksdbjni") {
+            return self.jvm.fail("Flink has not loaded RocksDB");
         }
         self.request("")?;
         let start_up = self.rehearse(template, START_UP_TOPIC)?;

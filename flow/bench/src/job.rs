@@ -98,6 +98,16 @@ impl<'a> Job<'a> {
         flow(self.broker, &[command, &self.script.to_string_lossy()])
     }
 
+    /// Runs the script with these flags.
+    pub(crate) fn run_with(&self, flags: &[&str]) -> Result<Process> {
+        let script = self.script.to_string_lossy();
+        flow(self.broker, &[&["run", &script], flags].concat())
+    }
+
+    pub(crate) fn changelog(&self) -> String {
+        format!("_flow-{}-changelog", self.name)
+    }
+
     /// Reads and deletes the output.
     pub(crate) fn into_digest(self) -> Result<Digest> {
         let mut table = Table::default();
@@ -135,8 +145,7 @@ impl<'a> Job<'a> {
         if state.exists() {
             std::fs::remove_dir_all(state)?;
         }
-        self.broker
-            .delete(&format!("_flow-{}-changelog", self.name))?;
+        self.broker.delete(&self.changelog())?;
         self.broker.delete(&self.name)
     }
 }

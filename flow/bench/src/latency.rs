@@ -21,12 +21,12 @@ const FIRST_EVENTS: u64 = 50;
 pub(crate) fn measure(broker: Broker, arguments: &Arguments) -> Result {
     broker
         .writer("backlog")?
-        .write(Suite::Simplified.events(arguments.events))?;
+        .write(Suite::Simplified.events(arguments.events()))?;
     let mut runs = Vec::new();
     for query in QUERIES {
         let template = Suite::Simplified.template(query)?;
         let job = Job::new(&broker, &template, Input::Bounded("backlog"))?;
-        let full_load = arguments.events as f64 / job.start("run")?.finish()?.cpu_seconds;
+        let full_load = arguments.events() as f64 / job.start("run")?.finish()?.cpu_seconds;
         runs.push((query, template, (full_load / 10.0) as u64));
     }
     // Writing back or deleting those topics would stall the broker's disk during the measurement.

@@ -15,6 +15,7 @@ mod flink;
 mod functions;
 mod iceberg;
 mod job;
+mod large_state;
 mod latency;
 mod mysql_cdc;
 mod nexmark;
@@ -24,6 +25,7 @@ mod process;
 mod server;
 mod simplified_events;
 mod sinks;
+mod threads;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -52,6 +54,12 @@ enum Measurement {
     Reread,
     /// Memory with more state than fits in it.
     Keys,
+    /// CPU time with ten times as much state as `--memory`, beside the same job in memory.
+    BeyondMemory,
+    /// CPU time with one thread and with two, and the share of the busiest thread.
+    Threads,
+    /// Peak memory with one thread and with four.
+    Memory,
     /// From the crash of a worker to the first result of its successor.
     Takeover,
     /// The same with a standby, for small and for large state.
@@ -82,19 +90,26 @@ enum Measurement {
 struct Arguments {
     /// What to measure [default: everything].
     measurements: Vec<Measurement>,
-    /// The Nexmark queries to run [default: all].
+    /// The Nexmark queries to run [default: all; six for `threads` and `memory`].
     #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(nexmark::QUERIES))]
     queries: Vec<String>,
-    /// The number of Nexmark events, and of the records of `operators` and `connectors`.
-    #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(100_000..))]
-    events: u64,
-    /// The events of `nexmark` in each second of event time. The default is that of the standard
-    /// suite.
-    #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u64).range(1..))]
+    /// The number of Nexmark events, and of the records of `operators` and `connectors` [default:
+    /// 10000000 for `nexmark`, else 2000000].
+    #[arg(long, value_parser = clap::value_parser!(u64).range(100_000..))]
+    events: Option<u64>,
+    /// The events of the standard Nexmark in each second of event time.
+    #[arg(long, default_value_t = 40_000, value_parser = clap::value_parser!(u64).range(1..))]
     rate: u64,
     /// The number of keys of the measurements `keys`, `standby` and `savepoint`.
     #[arg(long, default_value_t = 20_000_000, value_parser = clap::value_parser!(u64).range(1_000..=1_000_000_000))]
     keys: u64,
+    /// The limit of the measurement `beyond-memory`, in MiB.
+    #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u64).range(16..=1024))]
+    memory: u64,
+    /// Keeps the figures of each query and engine, and skips those that it has. Each round needs a
+    /// directory of its own.
+    #[arg(long, value_name = "DIR")]
+    resume: Option<PathBuf>,
     /// Keeps Flink's figures, so that it runs once for each query and input.
     #[arg(long, value_name = "DIR")]
     flink_cache: Option<PathBuf>,
@@ -106,6 +121,12 @@ struct Arguments {
     worker: Option<PathBuf>,
 }
 
+impl Arguments {
+    fn events(&self) -> u64 {
+        self.events.unwrap_or(2_000_000)
+    }
+}
+
 fn run(arguments: &Arguments) -> Result {
     let measurements = match &arguments.measurements[..] {
         [] => Measurement::value_variants(),
@@ -115,25 +136,31 @@ fn run(arguments: &Arguments) -> Result {
         let broker = Broker::start(arguments)?;
         match measurement {
             Measurement::Nexmark => {
-                nexmark::compare(&broker, Suite::Standard(arguments.rate), arguments)?
+                let events = arguments.events.unwrap_or(10_000_000);
+                nexmark::compare(&broker, Suite::Standard(arguments.rate), events, arguments)?
             }
-            Measurement::Simplified => nexmark::compare(&broker, Suite::Simplified, arguments)?,
+            Measurement::Simplified => {
+                nexmark::compare(&broker, Suite::Simplified, arguments.events(), arguments)?
+            }
             Measurement::Start => operation::first_result(&broker)?,
             Measurement::Latency => latency::measure(broker, arguments)?,
-            Measurement::MysqlCdc => mysql_cdc::measure(&broker, arguments.events / 4)?,
-            Measurement::Reread => mysql_cdc::reread(&broker, arguments.events * 5)?,
+            Measurement::MysqlCdc => mysql_cdc::measure(&broker, arguments.events() / 4)?,
+            Measurement::Reread => mysql_cdc::reread(&broker, arguments.events() * 5)?,
             Measurement::Keys => operation::many_keys(&broker, arguments.keys)?,
-            Measurement::Functions => functions::measure(&broker, arguments.events)?,
-            Measurement::Operators => operators::measure(&broker, arguments.events)?,
-            Measurement::Connectors => connectors::measure(&broker, arguments.events)?,
+            Measurement::BeyondMemory => large_state::measure(&broker, arguments.memory)?,
+            Measurement::Threads => threads::cpu_time(&broker, arguments)?,
+            Measurement::Memory => threads::memory(&broker, arguments)?,
+            Measurement::Functions => functions::measure(&broker, arguments.events())?,
+            Measurement::Operators => operators::measure(&broker, arguments.events())?,
+            Measurement::Connectors => connectors::measure(&broker, arguments.events())?,
             Measurement::Takeover => operation::takeover(&broker)?,
             Measurement::Standby => operation::standby(&broker, arguments.keys)?,
-            Measurement::Upgrade => changes::upgrade(&broker, arguments.events * 5)?,
+            Measurement::Upgrade => changes::upgrade(&broker, arguments.events() * 5)?,
             Measurement::Savepoint => changes::savepoint(&broker, arguments.keys)?,
-            Measurement::MysqlSink => sinks::mysql(&broker, arguments.events / 4)?,
-            Measurement::SearchSink => sinks::search(&broker, arguments.events / 10)?,
-            Measurement::FileSink => sinks::files(&broker, arguments.events)?,
-            Measurement::Iceberg => iceberg::measure(&broker, arguments.events)?,
+            Measurement::MysqlSink => sinks::mysql(&broker, arguments.events() / 4)?,
+            Measurement::SearchSink => sinks::search(&broker, arguments.events() / 10)?,
+            Measurement::FileSink => sinks::files(&broker, arguments.events())?,
+            Measurement::Iceberg => iceberg::measure(&broker, arguments.events())?,
         }
     }
     Ok(())

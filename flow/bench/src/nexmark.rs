@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::hash::Hash;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::broker::{Broker, Message};
 use crate::digest::{Digest, hash};
-use crate::flink::{Flink, JVM_OPTIONS};
+use crate::flink::{Backend, Flink, JVM_OPTIONS};
 use crate::job::{Input, Job, template};
 use crate::process::Usage;
 use crate::{Arguments, Result, events, figures, simplified_events};
@@ -21,9 +23,12 @@ pub(crate) const QUERIES: [&str; 23] = [
 const SIMPLIFIED_QUERIES: [&str; 12] = [
     "q0", "q1", "q2", "q3", "q4", "q5", "q7", "q8", "q11", "q17", "q18", "q19",
 ];
+/// These have no keyed state, so Flink runs them alike with either backend.
+const STATELESS: [&str; 8] = ["q0", "q1", "q2", "q10", "q13", "q14", "q21", "q22"];
 /// Its windows follow the wall clock, so no two runs give the same rows.
-const BY_PROCESSING_TIME: &str = "q12";
+pub(crate) const BY_PROCESSING_TIME: &str = "q12";
 const TOPIC: &str = "events";
+pub(crate) const INPUT: Input<'_> = Input::Bounded(TOPIC);
 /// The ids that q13 looks up.
 const LABELS: u32 = 10_000;
 
@@ -62,6 +67,11 @@ impl Suite {
         })
     }
 
+    /// The script of a query for `thalweg-flow`.
+    pub(crate) fn for_worker(self, query: &str) -> Result<String> {
+        Ok(self.template(query)?.replace(FUNCTION, RUST_FUNCTION))
+    }
+
     /// Those of `chosen`, or all if it is empty.
     fn queries(self, chosen: &[String]) -> Result<Vec<&str>> {
         let all: &[_] = match self {
@@ -77,7 +87,7 @@ impl Suite {
 }
 
 /// One query on one engine.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Copy, Serialize, Deserialize)]
 struct Run {
     usage: Usage,
     output: Digest,
@@ -105,47 +115,82 @@ impl Run {
     }
 }
 
-/// Flink's figures, from the cache or from a JVM that starts on first use.
-struct Reference<'a> {
+/// Writes the topic and the file that the queries read.
+pub(crate) fn write_input(broker: &Broker, suite: Suite, events: u64) -> Result {
+    broker.writer(TOPIC)?.write(suite.events(events))?;
+    let labels = String::from_iter((0..LABELS).map(|id| format!("{id},{id}\n")));
+    Ok(fs::write(Job::labels(broker), labels)?)
+}
+
+/// The runs of one round. The input is written, and Flink started, when a run needs them.
+struct Round<'a> {
     broker: &'a Broker,
     suite: Suite,
+    events: u64,
     arguments: &'a Arguments,
+    /// A hash of the programs of Thalweg.
+    build: u64,
+    has_input: bool,
     flink: Option<Flink<'a>>,
 }
 
-impl Reference<'_> {
-    fn get(&mut self, query: &str, template: &str) -> Result<Run> {
-        let Some(directory) = &self.arguments.flink_cache else {
-            return self.measure(template);
-        };
-        let count = self.arguments.events;
-        let sample: Vec<_> = self.suite.events(count.min(20_000)).collect();
-        let pom = include_str!("../../flink/pom.xml");
-        let conditions = hash((template, count, sample, JVM_OPTIONS, pom));
-        let file = directory.join(format!("{query}-{conditions:016x}.json"));
-        if !file.exists() {
-            fs::create_dir_all(directory)?;
-            fs::write(&file, serde_json::to_vec(&self.measure(template)?)?)?;
+impl Round<'_> {
+    /// Returns the run that `directory` has for these conditions, or measures it.
+    fn kept(
+        &mut self,
+        directory: Option<&Path>,
+        (query, conditions): (&str, impl Hash),
+        measure: impl FnOnce(&mut Self) -> Result<Run>,
+    ) -> Result<Run> {
+        let sample = Vec::from_iter(self.suite.events(self.events.min(20_000)));
+        let name = format!(
+            "{query}-{:016x}.json",
+            hash((conditions, self.events, sample))
+        );
+        let file = directory.map(|directory| directory.join(name));
+        if let Some(file) = file.as_ref().filter(|file| file.exists()) {
+            return Ok(serde_json::from_slice(&fs::read(file)?)
+                .map_err(|cause| format!("cannot read {}: {cause}", file.display()))?);
         }
-        Ok(serde_json::from_slice(&fs::read(&file)?)
-            .map_err(|cause| format!("cannot read {}: {cause}", file.display()))?)
+        if !std::mem::replace(&mut self.has_input, true) {
+            write_input(self.broker, self.suite, self.events)?;
+        }
+        let run = measure(self)?;
+        if let Some((directory, file)) = directory.zip(file) {
+            fs::create_dir_all(directory)?;
+            let partial = file.with_extension("part");
+            fs::write(&partial, serde_json::to_vec(&run)?)?;
+            fs::rename(partial, file)?;
+        }
+        Ok(run)
     }
 
-    fn measure(&mut self, template: &str) -> Result<Run> {
-        let flink = match &mut self.flink {
-            Some(flink) => flink,
-            none => none.insert(Flink::start(
-                self.broker,
-                self.suite,
-                self.arguments.events,
-            )?),
-        };
-        let job = Job::new(self.broker, template, Input::Bounded(TOPIC))?;
-        let (usage, broker_cpu_seconds) = flink.measure(template, &job)?;
-        Ok(Run {
-            usage,
-            output: job.into_digest()?,
-            broker_cpu_seconds: Some(broker_cpu_seconds),
+    fn on_flink(&mut self, query: &str, backend: Backend) -> Result<Run> {
+        let script = self.suite.template(query)?.replace(FUNCTION, JAVA_FUNCTION);
+        let template = backend.settings().to_owned() + &script;
+        let conditions = (&template, JVM_OPTIONS, include_str!("../../flink/pom.xml"));
+        let arguments = self.arguments;
+        let directory = arguments.flink_cache.as_ref().or(arguments.resume.as_ref());
+        self.kept(directory.map(AsRef::as_ref), (query, conditions), |round| {
+            let flink = match &mut round.flink {
+                Some(flink) => flink,
+                none => none.insert(Flink::start(round.broker, round.suite, round.events)?),
+            };
+            let job = Job::new(round.broker, &template, INPUT)?;
+            let (usage, broker_cpu_seconds) = flink.measure(backend, &template, &job)?;
+            Ok(Run {
+                usage,
+                output: job.into_digest()?,
+                broker_cpu_seconds: Some(broker_cpu_seconds),
+            })
+        })
+    }
+
+    fn on_worker(&mut self, query: &str, expected: &Digest) -> Result<Run> {
+        let (template, arguments) = (self.suite.for_worker(query)?, self.arguments);
+        let conditions = (&template, self.build);
+        self.kept(arguments.resume.as_deref(), (query, conditions), |round| {
+            run_checked(round.broker, query, &template, expected)
         })
     }
 }
@@ -178,29 +223,35 @@ fn counts_each_bid(broker: &Broker, template: &str) -> Result<bool> {
 
 /// Prints the figures of both engines, and fails after the last query if a job failed or its result
 /// was wrong.
-pub(crate) fn compare(broker: &Broker, suite: Suite, arguments: &Arguments) -> Result {
-    let queries = suite.queries(&arguments.queries)?;
-    broker
-        .writer(TOPIC)?
-        .write(suite.events(arguments.events))?;
-    let labels = String::from_iter((0..LABELS).map(|id| format!("{id},{id}\n")));
-    fs::write(Job::labels(broker), labels)?;
-    let mut reference = Reference {
+pub(crate) fn compare(broker: &Broker, suite: Suite, events: u64, arguments: &Arguments) -> Result {
+    let mut round = Round {
         broker,
         suite,
+        events,
         arguments,
+        build: hash([fs::read(&broker.worker)?, fs::read(&arguments.broker)?]),
+        has_input: false,
         flink: None,
     };
 
     let mut failed = Vec::new();
-    for query in queries {
-        let template = suite.template(query)?;
-        let flink = reference.get(query, &template.replace(FUNCTION, JAVA_FUNCTION))?;
-        figures::of_flink(query, &flink.figures(arguments.events));
+    for query in suite.queries(&arguments.queries)? {
+        let heap = round.on_flink(query, Backend::Heap)?;
+        figures::of_variant(Backend::Heap.label(), query, &heap.figures(events));
+        if matches!(suite, Suite::Standard(_)) {
+            let run = match STATELESS.contains(&query) {
+                true => heap,
+                false => round.on_flink(query, Backend::RocksDb)?,
+            };
+            if query != BY_PROCESSING_TIME {
+                let case = format!("Flink's {query} on RocksDB");
+                run.output.check(&mut Some(heap.output), &case)?;
+            }
+            figures::of_variant(Backend::RocksDb.label(), query, &run.figures(events));
+        }
 
-        let template = template.replace(FUNCTION, RUST_FUNCTION);
-        match run_checked(broker, query, &template, &flink.output) {
-            Ok(flow) => figures::of_worker(query, &flow.figures(arguments.events)),
+        match round.on_worker(query, &heap.output) {
+            Ok(flow) => figures::of_worker(query, &flow.figures(events)),
             Err(cause) => {
                 eprintln!("{query}: {cause}");
                 figures::note(&format!(
@@ -218,7 +269,7 @@ pub(crate) fn compare(broker: &Broker, suite: Suite, arguments: &Arguments) -> R
 
 /// Runs a query on `thalweg-flow`. A wrong result is an error.
 fn run_checked(broker: &Broker, query: &str, template: &str, expected: &Digest) -> Result<Run> {
-    let job = Job::new(broker, template, Input::Bounded(TOPIC))?;
+    let job = Job::new(broker, template, INPUT)?;
     // This also compiles functions, so that the job finds them in the cache.
     job.start("build")?.finish()?;
     let (usage, broker_cpu_seconds) = broker.cpu_during(|| job.start("run")?.finish())?;

@@ -80,10 +80,27 @@ impl Process {
     }
 
     /// Waits for a successful exit.
-    pub(crate) fn finish(mut self) -> Result<Usage> {
+    pub(crate) fn finish(self) -> Result<Usage> {
+        self.watch(|| ())
+    }
+
+    /// Also returns the CPU seconds of the thread that has used most.
+    pub(crate) fn finish_with_busiest_thread(self) -> Result<(Usage, f64)> {
+        let (tasks, mut busiest) = (self.directory().join("task"), 0.0);
+        // A thread's figure disappears with it.
+        let usage = self.watch(|| {
+            let threads = fs::read_dir(&tasks).into_iter().flatten().flatten();
+            let seconds = threads.filter_map(|thread| cpu_seconds(&thread.path()).ok());
+            busiest = seconds.fold(busiest, f64::max);
+        })?;
+        Ok((usage, busiest))
+    }
+
+    fn watch(mut self, mut sample: impl FnMut()) -> Result<Usage> {
         let mut peak_mib = 0.0;
         while let Some(peak) = self.peak_mib() {
             peak_mib = peak.max(peak_mib);
+            sample();
             std::thread::sleep(Duration::from_millis(10));
         }
         let cpu_seconds = cpu_seconds(&self.directory())?;

@@ -47,6 +47,7 @@ macro_rules! metrics {
 metrics! {
     DeviceBytesPerByte: Main, "bytes written to the device per byte";
     ShareOfSequentialRead: Main, "share of the sequential read rate";
+    ShareOfSyncedWrite: Main, "share of the synced write rate";
     ShareOfWriteLimit: Main, "share of the write limit";
     MegabytesPerSecond: Main, "MB/s";
     RecordsPerSecond: Detail, "records/s";
@@ -71,6 +72,7 @@ metrics! {
     CpuSeconds: Main, "CPU-s";
     BrokerCpuSeconds: Condition, "broker CPU-s";
     PeakMebibytes: Main, "peak RSS, MiB";
+    StateMebibytes: Condition, "state, MiB";
     ResultRows: Detail, "result rows";
     InputEventsPerSecond: Condition, "input, events/s";
 
@@ -102,6 +104,7 @@ metrics! {
     DeviceWriteRate: Condition, "written to the device, MB/s";
     DeviceReadBytesPerByte: Condition, "bytes read from the device per byte";
     SequentialReadRate: Condition, "sequential read rate of the device, MB/s";
+    SyncedWriteRate: Condition, "synced write rate of the device, MB/s";
     CompilerPercent: Condition, "JIT compilers, % of CPU";
     ForeignCpuPercent: Condition, "foreign CPU, % of the machine";
 

@@ -135,19 +135,26 @@ pub(super) struct Options {
     #[arg(long, default_value_t = 300, help_heading = "Suite threads")]
     pub(super) rate: u64,
 
-    /// The Nexmark queries to run [default: all].
+    /// The Nexmark queries to run [default: all; six for threads and memory].
     #[arg(long, value_delimiter = ',', help_heading = "Suite worker")]
     pub(super) queries: Vec<String>,
-    /// The number of Nexmark events, and of the records of operators and connectors.
-    #[arg(long, default_value_t = 2_000_000, help_heading = "Suite worker")]
-    pub(super) events: u64,
-    /// The events of nexmark in each second of event time. The default is that of the standard
-    /// suite.
-    #[arg(long, default_value_t = 10_000_000, help_heading = "Suite worker")]
+    /// The number of Nexmark events, and of the records of operators and connectors [default:
+    /// 10000000 for nexmark, else 2000000].
+    #[arg(long, help_heading = "Suite worker")]
+    pub(super) events: Option<u64>,
+    /// The events of the standard Nexmark in each second of event time.
+    #[arg(long, default_value_t = 40_000, help_heading = "Suite worker")]
     pub(super) event_rate: u64,
     /// The number of keys of the scenario keys.
     #[arg(long, default_value_t = 20_000_000, help_heading = "Suite worker")]
     pub(super) keys: u64,
+    /// The limit of the scenario beyond-memory, in MiB.
+    #[arg(long, default_value_t = 32, help_heading = "Suite worker")]
+    pub(super) memory: u64,
+    /// Keeps the figures of each round and query beside Flink in this directory, and skips those
+    /// that it has.
+    #[arg(long, help_heading = "Suite worker")]
+    pub(super) resume: Option<PathBuf>,
     /// Keeps Flink's figures, so that it runs once for each query and input.
     #[arg(long, help_heading = "Suite worker")]
     pub(super) flink_cache: Option<PathBuf>,

@@ -29,8 +29,9 @@ pub(in crate::bench) const SUITE: Suite = Suite {
 const WORKER: &str = "thalweg-flow";
 const OLDER_WORKER: &str = "older thalweg-flow";
 const FLINK: &str = "Flink";
+const FLINK_ON_ROCKSDB: &str = "Flink on RocksDB";
 
-const SCENARIOS: [Entry; 18] = [
+const SCENARIOS: [Entry; 21] = [
     Entry::new(
         "nexmark",
         "The 23 queries of the standard Nexmark that Flink runs",
@@ -53,6 +54,22 @@ const SCENARIOS: [Entry; 18] = [
         "keys",
         "GROUP BY over more scattered keys than fit in memory. The first fortieth of them come \
          again at the end",
+    ),
+    Entry::new(
+        "beyond-memory",
+        "Jobs between two topics with ten times as much state as `--memory`, beside the same jobs \
+         with a limit that holds it all. Every third record has a new key. The others have an \
+         earlier one, either evenly or skewed as in Zipf's law. The small keys take ten times the \
+         limit in the cache, and far less when stored",
+    ),
+    Entry::new(
+        "threads",
+        "Nexmark queries with `--threads 1` and `--threads 2`",
+    ),
+    Entry::new(
+        "memory",
+        "The Nexmark queries with the most state, under two values of `--memory`. A job that \
+         exceeds its limit by more than 100 MiB fails the scenario",
     ),
     Entry::new(
         "takeover",
@@ -130,8 +147,15 @@ const SCENARIOS: [Entry; 18] = [
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Line {
-    Worker { case: String, figures: Sample },
-    Flink { case: String, figures: Sample },
+    Worker {
+        case: String,
+        figures: Sample,
+    },
+    Variant {
+        name: String,
+        case: String,
+        figures: Sample,
+    },
     Note(String),
 }
 
@@ -169,11 +193,17 @@ fn measure(
     let name = outcome.scenario.clone();
     let name = name.as_str();
     let mut workers = vec![(WORKER, worker.to_owned())];
-    let mut systems = vec![WORKER];
+    let mut systems = match name {
+        "nexmark" => vec![FLINK, FLINK_ON_ROCKSDB, WORKER],
+        "simplified" => vec![FLINK, WORKER],
+        "beyond-memory" => vec!["in memory", "beyond memory"],
+        "threads" => vec!["1 thread", "2 threads"],
+        "memory" => vec!["1 thread", "4 threads"],
+        _ => vec![WORKER],
+    };
     if matches!(name, "nexmark" | "simplified") {
         session.record_program("Apache Flink", Program::flink()?);
         session.record_program("Java", Program::java()?);
-        systems.insert(0, FLINK);
     }
     if name.ends_with("-sink") {
         output(Command::new(paths::workspace_root().join("scripts/setup.sh")).arg("connectors"))?;
@@ -190,9 +220,14 @@ fn measure(
         outcome.details.push(Metric::RecordsPerSecond);
     }
 
-    for _ in 0..rounds(session) {
+    for round in 1..=rounds(session) {
         for (label, binary) in &workers {
-            let command = command(session, driver, binary, name)?;
+            let mut command = command(session, driver, binary, name)?;
+            if let Some(directory) = &session.options.resume {
+                command
+                    .arg("--resume")
+                    .arg(directory.join(format!("round-{round}")));
+            }
             for_each_line(command, |line| add(outcome, &systems, label, line))?;
         }
         workers.reverse();
@@ -225,9 +260,10 @@ fn empty_outcome(session: &Session<'_>, name: &str) -> Outcome {
     match name {
         "keys" | "standby" | "savepoint" => conditions.push(format!("keys: {}", options.keys)),
         "start" | "takeover" => {}
-        _ => conditions.push(format!("events: {}", options.events)),
+        "beyond-memory" => conditions.push(format!("`--memory`: {} MiB", options.memory)),
+        _ => conditions.push(format!("events: {}", events(session, name))),
     }
-    if name == "nexmark" {
+    if matches!(name, "nexmark" | "threads" | "memory") {
         conditions.push(format!(
             "events per second of event time: {}",
             options.event_rate
@@ -239,8 +275,19 @@ fn empty_outcome(session: &Session<'_>, name: &str) -> Outcome {
 
     if name == "connectors" || name.ends_with("-sink") {
         outcome.details.push(Metric::RecordsPerSecond);
+    } else if name == "threads" {
+        outcome.details.push(Metric::BusiestThreadPercent);
     }
     outcome
+}
+
+fn events(session: &Session<'_>, name: &str) -> u64 {
+    let default = if name == "nexmark" {
+        10_000_000
+    } else {
+        2_000_000
+    };
+    session.options.events.unwrap_or(default)
 }
 
 fn command(session: &Session<'_>, driver: &Path, worker: &Path, name: &str) -> Result<Command> {
@@ -248,7 +295,8 @@ fn command(session: &Session<'_>, driver: &Path, worker: &Path, name: &str) -> R
     command.arg(name);
     command.arg("--broker").arg(session.broker()?);
     command.arg("--worker").arg(worker);
-    command.arg(format!("--events={}", options.events));
+    command.arg(format!("--events={}", events(session, name)));
+    command.arg(format!("--memory={}", options.memory));
     command.arg(format!("--rate={}", options.event_rate));
     command.arg(format!("--keys={}", options.keys));
     command.args(
@@ -289,8 +337,12 @@ fn for_each_line(mut command: Command, mut on_line: impl FnMut(Line) -> Result<(
 /// Adds one output line to the outcome. `worker` is the label of the worker build that ran.
 fn add(outcome: &mut Outcome, systems: &[&str], worker: &str, line: Line) -> Result<()> {
     let (system, name, figures) = match line {
-        Line::Worker { case, figures } => (worker, case, figures),
-        Line::Flink { case, figures } => (FLINK, case, figures),
+        Line::Worker { case, figures } => (worker.to_owned(), case, figures),
+        Line::Variant {
+            name,
+            case,
+            figures,
+        } => (name, case, figures),
         Line::Note(note) => {
             if !outcome.notes.contains(&note) {
                 outcome.notes.push(note);
@@ -320,9 +372,9 @@ mod tests {
     fn lines_become_cases_with_a_series_for_each_engine() {
         let mut outcome = Outcome::default();
         for text in [
-            r#"{"flink":{"case":"q0","figures":{"cpu_seconds":6}}}"#,
+            r#"{"variant":{"name":"Flink","case":"q0","figures":{"cpu_seconds":6}}}"#,
             r#"{"worker":{"case":"q0","figures":{"cpu_seconds":1.5}}}"#,
-            r#"{"flink":{"case":"q13","figures":{"cpu_seconds":7}}}"#,
+            r#"{"variant":{"name":"Flink","case":"q13","figures":{"cpu_seconds":7}}}"#,
             r#"{"note":"q13 is refused."}"#,
             r#"{"note":"q13 is refused."}"#,
         ] {
