@@ -1,12 +1,19 @@
-# Two images: the last one, with what compose files, health checks and test containers expect of Kafka's images, and
-# `--target small` with nothing but the static binary.
+# Two images. The last has both programs, and what compose files, health checks and test containers expect of Kafka's images.
+# `--target small` has only the static broker.
 #
-# The first stage compiles. Where that was done outside, docker/build.sh puts an image with the files in its place.
+# The first stage compiles, and needs BuildKit. `--build-arg PROGRAMS=--broker-only` leaves out the worker.
+# docker/build.sh replaces that stage with programs that exist already.
 ARG BUILDER=rust:1-bookworm
 FROM ${BUILDER} AS files
-WORKDIR /src
-COPY . .
-RUN [ -e /rootfs ] || docker/rootfs.sh /rootfs
+COPY scripts/setup.sh /setup.sh
+RUN /setup.sh image-source
+ARG PROGRAMS
+# Cargo compares times, so it builds a copy of the source in which a file is new exactly if its content has changed.
+RUN --mount=type=bind,target=/context \
+    --mount=type=cache,id=thalweg-source,target=/src,sharing=locked \
+    --mount=type=cache,id=thalweg-crates,target=/usr/local/cargo/registry,sharing=locked \
+    rsync --recursive --links --perms --checksum --delete --exclude=/target /context/ /src/ && \
+    /src/docker/rootfs.sh /rootfs $PROGRAMS
 
 FROM scratch AS small
 COPY --from=files /rootfs/small/ /

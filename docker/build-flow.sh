@@ -1,17 +1,15 @@
 #!/usr/bin/env bash
-# Builds the image thalweg-flow with this machine's Rust and libraries, and pulls nothing: docker/build-flow.sh [BINARY]
+# Builds only the image thalweg-flow, with this machine's libraries, and pulls nothing: docker/build-flow.sh [BINARY]
+# Without a binary, it compiles one.
 set -euo pipefail
-docker=$(dirname "$0")
-export DOCKER_BUILDKIT="${DOCKER_BUILDKIT:-0}"
+[ $# -eq 0 ] || set -- "$(realpath -e "$1")"
+cd "$(dirname "$0")/.."
+source docker/parts.sh
 image="${THALWEG_FLOW_IMAGE:-thalweg-flow}"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-"$docker/../scripts/setup.sh" image
-"$docker/rootfs-flow.sh" "$work/rootfs" "$@"
 
-# These files replace the stage that compiles.
-cp "$(command -v busybox)" "$work/sh"
-printf 'FROM scratch\nCOPY sh /bin/sh\nCOPY rootfs /rootfs\n' >"$work/Dockerfile"
-files=$(docker build --quiet "$work")
-docker build --quiet -f "$docker/Dockerfile.flow" --build-arg BUILDER="$files" -t "$image" "$docker" >/dev/null
+mkdir -p "$work/context/rootfs"
+docker/rootfs-flow.sh "$work/context/rootfs/flow" "$@"
+build_image docker/Dockerfile.flow "$work/context" -t "$image"
 docker image ls --format '{{.Repository}}:{{.Tag}} {{.Size}}' "$image"

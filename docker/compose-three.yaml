@@ -23,6 +23,7 @@ x-settings: &settings
   KAFKA_MIN_INSYNC_REPLICAS: 2
   KAFKA_THALWEG_HTTP_ANONYMOUS: if-open
   THALWEG_BOOTSTRAP: node-1:29092,node-2:29092,node-3:29092
+  THALWEG_REGISTRY: http://127.0.0.1:9644
 services:
   node-1:
     <<: *node
@@ -32,7 +33,7 @@ services:
       <<: *settings
       KAFKA_NODE_ID: 1
       KAFKA_ADVERTISED_LISTENERS: OUTSIDE://localhost:9092,INSIDE://node-1:29092
-    volumes: ["node-1:/var/lib/thalweg"]
+    volumes: ["node-1:/var/lib/kafka/data"]
   node-2:
     <<: *node
     hostname: node-2
@@ -41,7 +42,7 @@ services:
       <<: *settings
       KAFKA_NODE_ID: 2
       KAFKA_ADVERTISED_LISTENERS: OUTSIDE://localhost:9093,INSIDE://node-2:29092
-    volumes: ["node-2:/var/lib/thalweg"]
+    volumes: ["node-2:/var/lib/kafka/data"]
   node-3:
     <<: *node
     hostname: node-3
@@ -50,7 +51,7 @@ services:
       <<: *settings
       KAFKA_NODE_ID: 3
       KAFKA_ADVERTISED_LISTENERS: OUTSIDE://localhost:9094,INSIDE://node-3:29092
-    volumes: ["node-3:/var/lib/thalweg"]
+    volumes: ["node-3:/var/lib/kafka/data"]
 volumes:
   node-1:
   node-2:

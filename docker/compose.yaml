@@ -22,8 +22,9 @@ services:
       KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS: 0
       KAFKA_THALWEG_HTTP_ANONYMOUS: if-open
       THALWEG_BOOTSTRAP: thalweg:29092
+      THALWEG_REGISTRY: http://127.0.0.1:9644
     volumes:
-      - data:/var/lib/thalweg
+      - data:/var/lib/kafka/data
     healthcheck:
       # In the small image, which has no wget: ["CMD", "/thalweg", "topic", "list", "--timeout", "2"]
       test: ["CMD", "wget", "-q", "-O", "-", "http://127.0.0.1:9644/readyz"]
@@ -34,16 +35,24 @@ services:
     stop_grace_period: 30s
   flow:
     image: ${THALWEG_FLOW_IMAGE:-thalweg-flow}
-    # Without such an image, the first `up` compiles one; docker/build-flow.sh does it outside of Docker.
+    # Without such an image, the first `up` compiles one; docker/build.sh does it outside of Docker.
     build:
       context: ..
       dockerfile: docker/Dockerfile.flow
+    command: [worker, --metrics=0.0.0.0:9645]
     ports:
       - "127.0.0.1:${THALWEG_POSTGRES_PORT:-9650}:9650"
     environment:
       THALWEG_BOOTSTRAP: thalweg:29092
       THALWEG_FLOW_POSTGRES: 0.0.0.0:9650
       THALWEG_FLOW_QUERY_UNPROTECTED: "true"
+    volumes:
+      - flow:/var/lib/thalweg-flow
+    healthcheck:
+      test: ["CMD", "wget", "-q", "-O", "-", "http://127.0.0.1:9645/readyz"]
+      interval: 2s
+      timeout: 5s
+      retries: 15
     depends_on:
       thalweg:
         condition: service_healthy
@@ -51,3 +60,4 @@ services:
     stop_grace_period: 30s
 volumes:
   data:
+  flow:

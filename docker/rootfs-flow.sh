@@ -3,21 +3,25 @@
 # Without a binary, it builds one.
 set -euo pipefail
 into=$(realpath -m "$1")
-mkdir "$into"
-mkdir -p "$into/data/var/lib/thalweg-flow"
-binary=$into/program/usr/bin/thalweg-flow
-if [ $# -gt 1 ]; then
-    install -D -m 755 "$2" "$binary"
-else
-    "$(dirname "$0")/../scripts/flow.sh" install --no-track --root "$into/program/usr"
-fi
-strip "$binary"
+given=${2:+$(realpath -e "$2")}
+cd "$(dirname "$0")/.."
+source docker/parts.sh
+scripts/setup.sh image
 
-# RocksDB, its codecs, the C and C++ libraries, and the loader.
-libraries=$(ldd "$binary")
-if grep 'not found' <<<"$libraries" >&2; then
-    exit 1
+mkdir "$into"
+mkdir -p "$into/data/var/lib/thalweg-flow" "$into/data/tmp"
+chmod 1777 "$into/data/tmp"
+root=$into/program
+binary=$root/usr/bin/thalweg-flow
+if [ -n "$given" ]; then
+    install -D -m 755 "$given" "$binary"
+else
+    scripts/flow.sh install --no-track --root "$root/usr"
 fi
-for file in $(grep -o '/[^ ]*' <<<"$libraries") /etc/ssl/certs/ca-certificates.crt; do
-    install -D -m 755 "$file" "$into/program$file"
-done
+! command -v strip >/dev/null || strip "$binary"
+
+add_libraries "$binary" "$root"
+# For health checks.
+borrow "$(command -v busybox)" "$root" /usr/bin/wget
+add_certificates "$root"
+add_licenses "${given:-$binary}" "$root"

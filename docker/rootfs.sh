@@ -1,11 +1,17 @@
 #!/usr/bin/env bash
-# Lays out the files of both images: docker/rootfs.sh FOLDER [BINARY]
-# Without a binary, `cargo xtask dist --broker-only` makes a static one. The shell of the compatible image is Debian's busybox and bash.
+# Lays out the files of the images in FOLDER/small, /compatible, /folders and /flow: docker/rootfs.sh FOLDER [--broker-only | BROKER [WORKER]]
+# Without programs, it builds a static broker and the worker. The shell of the compatible image is Debian's busybox and bash.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-into="$1"
+source docker/parts.sh
+into=$(realpath -m "$1")
 scripts/setup.sh image
-binary="$(realpath "${2:-$(cargo run --package xtask -- dist --broker-only | tail -n 1)}")"
+if [ "${2:---broker-only}" = --broker-only ]; then
+    scripts/setup.sh build
+    binary=$(cargo run --package xtask -- dist --broker-only | tail -n 1)
+else
+    binary=$(realpath -e "$2")
+fi
 
 rm -rf "$into"
 mkdir -p "$into/small" "$into/compatible" "$into/folders"
@@ -16,23 +22,11 @@ for folder in var/lib/thalweg var/lib/kafka/data var/lib/redpanda/data bitnami/k
 done
 chmod -R g+w "$into/folders"
 chmod 1777 "$into/folders/tmp"
+
 install -m 755 "$binary" "$into/small/thalweg"
-
-# Copies the shared libraries of a program, of which a static one has none: add_libraries PROGRAM ROOT
-add_libraries() {
-    local library
-    for library in $(ldd "$1" 2>/dev/null | grep -o '/[^ ]*'); do
-        install -D -m 755 "$library" "$2$library"
-    done
-}
 add_libraries "$binary" "$into/small"
-add_libraries "$binary" "$into/compatible"
-
-# Mozilla's root certificates, without any that were added to this machine.
-for image in small compatible; do
-    mkdir -p "$into/$image/etc/ssl/certs"
-    awk 1 /usr/share/ca-certificates/mozilla/*.crt >"$into/$image/etc/ssl/certs/ca-certificates.crt"
-done
+add_certificates "$into/small"
+add_licenses "$binary" "$into/small"
 
 cd "$into/compatible"
 root="$PWD"
@@ -41,10 +35,11 @@ ln -s usr/bin/thalweg thalweg
 for link in bin sbin; do ln -s usr/bin "$link"; done
 cp -a "$OLDPWD/docker/files/." .
 install -m 755 "$binary" usr/bin/thalweg
-install -m 755 "$(command -v busybox)" usr/bin/busybox
-install -m 755 "$(command -v bash-static)" usr/bin/bash
+add_libraries "$binary" .
+borrow "$(command -v busybox)" . /usr/bin/busybox
+borrow "$(command -v bash-static)" . /usr/bin/bash
 # Health checks use curl.
-install -m 755 "$(command -v curl)" usr/bin/curl
+borrow "$(command -v curl)" . /usr/bin/curl
 add_libraries usr/bin/curl .
 # Busybox as a shell would call its own nc, whatever lies in the path.
 ln -s bash usr/bin/sh
@@ -61,4 +56,12 @@ done
 ln -s ../../kafka/bin opt/bitnami/kafka/bin
 ln -s ../opt/kafka/bin kafka/bin
 chmod -R g+rwX etc/kafka etc/confluent opt/kafka/config
-echo "$root: $(du -sh "$root" | cut -f 1)"
+cd "$OLDPWD"
+
+if [ $# -ne 2 ]; then
+    docker/rootfs-flow.sh "$into/flow" "${@:3:1}"
+    install -m 755 -t "$root/usr/bin" "$into/flow/program/usr/bin/thalweg-flow"
+    add_libraries "$root/usr/bin/thalweg-flow" "$root"
+fi
+add_certificates "$root"
+add_licenses "$binary" "$root"

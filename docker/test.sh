@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# Builds the images and tries them in a real engine: the small one by itself, the compatible one and the worker's with compose.yaml, and every
-# compose file of docker/stacks.
-#   docker/test.sh [BROKER [WORKER]]    a program that is not given is built
+# Builds the images and tests them in a real engine: the small one, the demo, the project's compose files, and those of docker/stacks.
+#   docker/test.sh [ARCHIVE | BROKER [WORKER]]    a program that is not given is built
 # Installs Debian's docker.io and docker-compose if they are missing. Without a running engine it starts one of its own,
 # with its own socket and data, and ends it again.
 set -euo pipefail
@@ -20,8 +19,10 @@ fi
 
 work="$(mktemp -d)"
 engine=""
-small=""
-compose=(docker-compose -f docker/compose.yaml -p thalweg-test)
+container=""
+# The following commands apply to this compose file.
+use() { compose=(docker-compose -f "docker/$1" -p thalweg-test); }
+use compose.yaml
 export THALWEG_IMAGE=thalweg:test THALWEG_FLOW_IMAGE=thalweg-flow:test THALWEG_PORT="${THALWEG_PORT:-29793}"
 export THALWEG_HTTP_PORT=$((THALWEG_PORT + 1)) THALWEG_POSTGRES_PORT=$((THALWEG_PORT + 2))
 
@@ -31,7 +32,7 @@ finish() {
         "${compose[@]}" logs --tail 50 2>/dev/null || true
         [ -z "$engine" ] || tail -n 20 "$work/dockerd.log"
     fi
-    [ -z "$small" ] || docker rm -fv "$small" >/dev/null 2>&1 || true
+    [ -z "$container" ] || docker rm -fv "$container" >/dev/null 2>&1 || true
     "${compose[@]}" down --volumes >/dev/null 2>&1 || true
     if [ -n "$engine" ]; then
         "${as_root[@]}" kill "$engine" 2>/dev/null || true
@@ -54,8 +55,11 @@ if ! docker info >/dev/null 2>&1; then
     docker info --format 'engine {{.ServerVersion}}, storage {{.Driver}}'
 fi
 
-docker/build.sh "${@:1:1}"
-docker/build-flow.sh "${@:2:1}"
+if [[ $# -eq 1 && "$1" != *.tar.gz ]]; then
+    scripts/flow.sh install --no-track --root "$work"
+    set -- "$1" "$work/bin/thalweg-flow"
+fi
+docker/build.sh "$@"
 
 expect() {
     if [ "$1" != "$2" ]; then
@@ -74,35 +78,62 @@ patiently() {
 
 # Both images trust public CAs, and a tool that knows only ZooKeeper says what to change.
 for image in thalweg:small "$THALWEG_IMAGE"; do
-    small="$(docker create "$image")"
-    docker cp "$small:/etc/ssl/certs/ca-certificates.crt" "$work/ca.crt"
+    container="$(docker create "$image")"
+    docker cp "$container:/etc/ssl/certs/ca-certificates.crt" "$work/ca.crt"
     grep -q 'BEGIN CERTIFICATE' "$work/ca.crt"
-    docker rm -v "$small" >/dev/null
+    docker rm -v "$container" >/dev/null
 done
 said="$(docker run --rm "$THALWEG_IMAGE" kafka-topics --zookeeper zookeeper:2181 --list 2>&1 || true)"
 grep -q 'Replace --zookeeper' <<<"$said"
 
 # The small image: nothing but the binary. A volume where Kafka's images have theirs gets the data.
-small="$(docker run -d -v /var/lib/kafka/data thalweg:small)"
-patiently docker exec "$small" /thalweg topic list
-echo "written in the small one" | docker exec -i "$small" /thalweg produce greetings
-docker restart "$small" >/dev/null
-patiently docker exec "$small" /thalweg topic list
-expect "written in the small one" "$(docker exec "$small" /thalweg consume greetings --from-beginning)"
-expect "  data  /var/lib/kafka/data" "$(docker logs "$small" 2>/dev/null | grep '^  data' | tail -n 1)"
-docker rm -fv "$small" >/dev/null
-small=""
+container="$(docker run -d -v /var/lib/kafka/data thalweg:small)"
+patiently docker exec "$container" /thalweg topic list
+echo "written in the small one" | docker exec -i "$container" /thalweg produce greetings
+docker restart "$container" >/dev/null
+patiently docker exec "$container" /thalweg topic list
+expect "written in the small one" "$(docker exec "$container" /thalweg consume greetings --from-beginning)"
+expect "  data  /var/lib/kafka/data" "$(docker logs "$container" 2>/dev/null | grep '^  data' | tail -n 1)"
+grep -q 'KAFKA_THALWEG_HTTP_ANONYMOUS=if-open' <<<"$(docker logs "$container" 2>/dev/null)"
+docker rm -fv "$container" >/dev/null
+container=""
 echo "the small image serves, and keeps its data in the volume that it has"
 
-healthy() {
+http() { curl --silent --show-error --fail --noproxy '*' "http://localhost:$THALWEG_HTTP_PORT$1" "${@:2}"; }
+sql() { psql -XAt -h 127.0.0.1 -p "$THALWEG_POSTGRES_PORT" -c "$1"; }
+has_sold_over() { [ "$(sql 'SELECT sum(sold) FROM totals')" -gt "$1" ]; }
+
+container="$(docker run -d -p "127.0.0.1:$THALWEG_PORT:$THALWEG_PORT" -p "127.0.0.1:$THALWEG_HTTP_PORT:9644" \
+    -p "127.0.0.1:$THALWEG_POSTGRES_PORT:9650" "$THALWEG_IMAGE" dev --demo --port "$THALWEG_PORT")"
+patiently has_sold_over 0
+sold=$(sql 'SELECT sum(sold) FROM totals')
+patiently has_sold_over "$sold"
+http /ui/ >/dev/null
+grep -q coffee <<<"$(http /api/v1/sql --json '{"sql": "SELECT product FROM totals"}')"
+expect 0 "$(kcat -b "localhost:$THALWEG_PORT" -C -t orders -c 1 -f '%o')"
+expect 1000 "$(docker exec "$container" stat -c %u /proc/1)"
+docker stop "$container" >/dev/null
+expect 0 "$(docker inspect --format '{{.State.ExitCode}}' "$container")"
+docker start "$container" >/dev/null
+patiently has_sold_over "$sold"
+docker rm -fv "$container" >/dev/null
+container=""
+echo "the demo serves live totals to the console, psql and kcat, and continues after a restart"
+
+# Whether all containers of the compose file, or of one service, have this health.
+are() {
     local id
-    id="$("${compose[@]}" ps -q thalweg)"
-    for _ in $(seq 60); do
-        [ "$(docker inspect --format '{{.State.Health.Status}}' "$id")" = healthy ] && return
-        sleep 0.5
+    for id in $("${compose[@]}" ps -q "${@:2}"); do
+        [ "$(docker inspect --format '{{.State.Health.Status}}' "$id")" = "$1" ] || return 1
     done
-    echo "the container is not healthy" >&2
-    return 1
+}
+healthy() { patiently are healthy; }
+# Ends the compose file, and checks that only its named volumes were in use.
+down() {
+    # shellcheck disable=SC2046
+    docker inspect --format '{{range .Mounts}}{{println .Name}}{{end}}' $("${compose[@]}" ps -q) >"$work/volumes"
+    expect "" "$(grep -v -e '^thalweg-test_' -e '^$' "$work/volumes")"
+    "${compose[@]}" down --volumes
 }
 inside() { "${compose[@]}" exec -T thalweg thalweg "$@"; }
 outside() { kcat -b "localhost:$THALWEG_PORT" -t greetings "$@"; }
@@ -116,10 +147,9 @@ expect "$both" "$(inside consume greetings --from-beginning)"
 expect "$both" "$(outside -C -e -q)"
 echo "written and read inside and outside"
 
-http() { curl --silent --show-error --fail --noproxy '*' "http://localhost:$THALWEG_HTTP_PORT$1" "${@:2}"; }
-has_count() { [ "$(psql -XAt -h 127.0.0.1 -p "$THALWEG_POSTGRES_PORT" -c 'SELECT n FROM counted')" = "$1" ]; }
+has_count() { [ "$(sql 'SELECT n FROM counted')" = "$1" ]; }
 http /ui/ >/dev/null
-inside schema list --registry http://thalweg:9644
+inside schema list
 expect "[]" "$(http /subjects)"
 "${compose[@]}" exec -T flow thalweg-flow deploy --name counted - <<'SQL'
 CREATE TABLE greetings (text STRING) WITH ('connector' = 'kafka', 'topic' = 'greetings', 'properties.bootstrap.servers' = 'thalweg:29092',
@@ -142,10 +172,40 @@ expect "$both" "$(outside -C -e -q)"
 echo "stopped cleanly, started again, nothing is missing"
 
 docker kill --signal KILL "$id" >/dev/null
+is_worker_unready() { ! "${compose[@]}" exec -T flow wget -q -O - http://127.0.0.1:9645/readyz; }
+patiently is_worker_unready
 "${compose[@]}" start
 healthy
 expect "$both" "$(outside -C -e -q)"
 echo "killed, started again, nothing is missing"
-"${compose[@]}" down --volumes
+down
+
+use compose-flow.yaml
+"${compose[@]}" up -d --no-build --scale flow=2
+healthy
+grep -q ' 2 ' <<<"$(inside group list | grep thalweg-flow.workers) "
+down
+echo "two workers are healthy, and form one group"
+
+# This file has fixed ports, which may be taken here.
+sed -E 's/^( *ports:).*/\1 []/' docker/compose-three.yaml >"$work/three.yaml"
+compose=(docker-compose --project-directory docker -f "$work/three.yaml" -p thalweg-test)
+node() { "${compose[@]}" exec -T "node-$1" thalweg "${@:2}"; }
+"${compose[@]}" up -d --no-build
+healthy
+echo "written to three" | node 1 produce greetings
+node 2 schema list
+"${compose[@]}" kill node-1
+patiently node 2 topic describe greetings
+expect "written to three" "$(node 3 consume greetings --from-beginning)"
+"${compose[@]}" kill
+"${compose[@]}" start node-1 node-2
+names_node_3() { grep -q 'node.* 3' <<<"$(node 1 cluster health --timeout 5 2>&1)"; }
+patiently names_node_3
+"${compose[@]}" start
+healthy
+expect "written to three" "$(node 1 consume greetings --from-beginning)"
+down
+echo "three nodes tolerate the loss of one, and name the one that they wait for"
 
 docker/stacks.sh

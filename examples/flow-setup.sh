@@ -1,10 +1,12 @@
 # shellcheck shell=bash
 # Sourced by the examples of thalweg-flow and by scripts/demo.sh. Starts a temporary broker, and changes to the checkout's root.
 # The broker listens on $PORT, and its console on $CONSOLE_PORT if that is set. If a port is busy, it takes later ones.
-# It builds both programs unless THALWEG_BIN and THALWEG_FLOW_BIN name them. Background processes end with the script.
+# It uses the programs that THALWEG_BIN and THALWEG_FLOW_BIN name, else those on PATH, and else builds both. Background processes end with the script.
 set -euo pipefail
 CDPATH='' cd "$(dirname "${BASH_SOURCE[0]}")/.."
-if [ -z "${THALWEG_BIN:-}" ] || [ -z "${THALWEG_FLOW_BIN:-}" ]; then
+THALWEG_BIN=${THALWEG_BIN:-$(type -P thalweg || true)}
+THALWEG_FLOW_BIN=${THALWEG_FLOW_BIN:-$(type -P thalweg-flow || true)}
+if [ -z "$THALWEG_BIN" ] || [ -z "$THALWEG_FLOW_BIN" ]; then
     target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
     scripts/flow.sh cargo build --locked --bin thalweg-flow --target-dir "$target"
     cargo build --locked --workspace --bin thalweg --target-dir "$target"

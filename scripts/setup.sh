@@ -3,9 +3,13 @@
 #   build          what building the broker needs
 #   flow           what building thalweg-flow needs
 #   wasm           the Rust target for which operators are compiled
-#   kcat           a Kafka client; the only group that needs no Rust
+#   kcat           a Kafka client; needs no Rust
 #   kerberos       MIT Kerberos, and the Kafka clients that are tested with it
-#   dist, image    what the release archive and the container images need
+#   dist           what building the release archive needs
+#   image          what the container images contain; needs no Rust
+#   image-source   what compiling the images in Docker needs
+#   release        what test-release.sh needs; needs no Rust
+#   actionlint     the linter for workflows; needs micromamba
 #   arm64, armv7   a cross compiler
 #   test           what test.sh needs; the default
 #   connectors     all servers that the tests of connectors start; needs micromamba
@@ -74,7 +78,7 @@ add_groups() {
     for group in "$@"; do
         ! wants "$group" || continue
         groups+=("$group")
-        [ "$group" = kcat ] || add_groups build
+        [[ "$group" =~ ^(kcat|image|release)$ ]] || add_groups build
         case "$group" in
             build)
                 need cc:build-essential git:git
@@ -85,7 +89,7 @@ add_groups() {
                 need_package libclang-dev
                 need_rocksdb
                 ;;
-            wasm | console | opensearch | failover) ;;
+            wasm | console | opensearch | failover | actionlint) ;;
             kcat) need kcat:kcat ;;
             kerberos)
                 need krb5kdc:krb5-kdc kadmin.local:krb5-admin-server kinit:krb5-user kcat:kcat
@@ -93,7 +97,15 @@ add_groups() {
                 need_package libsasl2-modules-gssapi-mit
                 ;;
             dist) need musl-gcc:musl-tools ;;
-            image) need musl-gcc:musl-tools busybox:busybox-static bash-static:bash-static curl:curl update-ca-certificates:ca-certificates ;;
+            image)
+                need bash-static:bash-static curl:curl update-ca-certificates:ca-certificates
+                need_package busybox-static
+                ;;
+            image-source)
+                add_groups image dist flow wasm
+                need rsync:rsync
+                ;;
+            release) need debootstrap:debootstrap unshare:util-linux ip:iproute2 readelf:binutils ;;
             arm64) need aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu /usr/aarch64-linux-gnu/include/linux/mman.h:linux-libc-dev-arm64-cross ;;
             armv7) need arm-linux-gnueabihf-gcc:gcc-arm-linux-gnueabihf /usr/arm-linux-gnueabihf/include/stdio.h:libc6-dev-armhf-cross ;;
             test)
@@ -217,6 +229,9 @@ fi
 if wants connectors; then
     from_conda minio minio-server
     from_conda duckdb libduckdb duckdb-cli
+fi
+if wants actionlint; then
+    from_conda actionlint actionlint
 fi
 if wants mysql; then
     from_conda mysqld mysql-server

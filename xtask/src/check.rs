@@ -47,6 +47,7 @@ const PEER_STEPS: &[Step] = &[
     ("codegen", |_| schema::run_codegen(true)),
     ("documents", |_| docs::run(true)),
     ("python", |_| run_checked(flow_script("lint"), &[])),
+    ("workflows", |_| lint_workflows()),
     ("bank", |_| bug_bank::run_sample()),
 ];
 
@@ -136,6 +137,7 @@ const FULL_STEPS: &[Step] = &[
         script("scripts/test-telemetry.sh", &[], &[])
     }),
     ("chart", |_| script("deploy/test-chart.sh", &[], &[])),
+    ("release", |_| script("scripts/test-release.sh", &[], &[])),
     // Last, because it replaces the broker's binary.
     ("edge", |progress| {
         count_tests(
@@ -296,6 +298,13 @@ fn clippy() -> Result<()> {
         run_checked(flow_script(args), &[])?;
     }
     Ok(())
+}
+
+fn lint_workflows() -> Result<()> {
+    let setup = Command::new(paths::workspace_root().join("scripts/setup.sh"));
+    run_checked(setup, &["actionlint"])?;
+    let linter = Command::new(paths::cache_dir()?.join("actionlint/bin/actionlint"));
+    run_checked(linter, &[".github/workflows/ci.yml"])
 }
 
 fn flow_script(args: &str) -> Command {

@@ -42,7 +42,7 @@ enum Command {
     Check(Forwarded),
     /// Rewrite the generated sources of wire
     Codegen(Generation),
-    /// Build both programs and their release archive
+    /// Build both programs and their release archive; --all makes a whole release
     Dist(dist::Options),
     /// Rewrite the generated pages of the manual
     Docs(Generation),
@@ -108,7 +108,7 @@ fn run() -> Result<()> {
         Command::Bench(Forwarded { args }) => bench::run(args),
         Command::Check(Forwarded { args }) => check::run(&args),
         Command::Codegen(Generation { check }) => schema::run_codegen(check),
-        Command::Dist(options) => dist::run(options),
+        Command::Dist(options) => dist::run(&options),
         Command::Docs(Generation { check }) => docs::run(check),
         Command::Fuzz(options) => fuzz::run(&options),
         Command::History(Forwarded { args }) => history::run(&args),

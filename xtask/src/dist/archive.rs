@@ -6,13 +6,16 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::output;
+use super::{licenses, output};
 use crate::paths;
 
 const FILES: [&str; 3] = ["LICENSE", "README.md", "scripts/install.sh"];
 
-/// The demo needs both programs.
-const DEMO_FILES: [&str; 4] = [
+/// The demo, the manual, and what deploys both programs.
+const FILES_WITH_WORKER: [&str; 7] = [
+    "deploy",
+    "docker",
+    "docs",
     "examples/flow-revenue/job.sql",
     "examples/flow-setup.sh",
     "scripts/demo.sh",
@@ -24,6 +27,7 @@ const DEMO_FILES: [&str; 4] = [
 pub(super) fn write(
     broker: &Path,
     worker: Option<&Path>,
+    notices: &str,
     folder: &Path,
     name: &str,
 ) -> Result<PathBuf> {
@@ -36,17 +40,24 @@ pub(super) fn write(
     let mut files = FILES.to_vec();
     if let Some(worker) = worker {
         copy(worker, &staged.join("thalweg-flow"))?;
-        files.extend(DEMO_FILES);
+        files.extend(FILES_WITH_WORKER);
     }
-    for file in files {
-        copy(&paths::workspace_root().join(file), &staged.join(file))?;
-    }
+    let destination = std::path::absolute(&staged)?;
+    let destination = destination.to_str().context("the path is not UTF-8")?;
+    let args = [&["-RP", "--parents", "-t", destination], &files[..]].concat();
+    output(paths::workspace_root(), "cp", &args)?;
+    fs::write(staged.join(licenses::FILE), notices)?;
 
     let file = format!("{name}.tar.gz");
     let args = ["--sort=name", "--owner=0", "--group=0", "-czf", &file, name];
     output(folder, "tar", &args)?;
     fs::remove_dir_all(staged)?;
-    let checksum = output(folder, "sha256sum", &[&file])?;
+    write_checksum(folder, &file)
+}
+
+/// Writes `FILE.sha256`, and returns the path of the file itself.
+pub(super) fn write_checksum(folder: &Path, file: &str) -> Result<PathBuf> {
+    let checksum = output(folder, "sha256sum", &[file])?;
     fs::write(folder.join(format!("{file}.sha256")), checksum)?;
     Ok(folder.join(file))
 }
@@ -68,17 +79,22 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path();
         let program = Path::new("/bin/echo");
-        write(program, None, folder, "t").unwrap();
+        write(program, None, "", folder, "t").unwrap();
         let files = output(folder, "tar", &["-tf", "t.tar.gz"]).unwrap();
         assert_eq!(
             files,
-            "t/\nt/LICENSE\nt/README.md\nt/scripts/\nt/scripts/install.sh\nt/thalweg\n"
+            "t/\nt/LICENSE\nt/README.md\nt/THIRD-PARTY-LICENSES.txt\nt/scripts/\nt/scripts/install.sh\nt/thalweg\n"
         );
 
-        write(program, Some(program), folder, "t").unwrap();
+        write(program, Some(program), "", folder, "t").unwrap();
         output(folder, "sha256sum", &["--check", "t.tar.gz.sha256"]).unwrap();
         output(folder, "tar", &["-xf", "t.tar.gz"]).unwrap();
-        for file in ["t/thalweg", "t/thalweg-flow", "t/scripts/demo.sh"] {
+        for file in [
+            "t/thalweg",
+            "t/thalweg-flow",
+            "t/scripts/demo.sh",
+            "t/docker/build.sh",
+        ] {
             output(folder, "test", &["-x", file]).unwrap();
         }
     }

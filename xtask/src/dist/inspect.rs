@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::output;
+use super::{VERSION, output};
 
 /// The size limit of the edge build.
 const EDGE_BYTES_MAX: usize = 37_000_000;
@@ -51,6 +51,18 @@ pub(super) fn check_worker(libraries: &[String]) -> Result<()> {
             "the worker needs {library}, which other machines may lack"
         );
     }
+    Ok(())
+}
+
+/// Fails unless a prebuilt program starts here, and has the version of the source.
+pub(super) fn check_version(program: &Path) -> Result<()> {
+    let path = program.to_str().context("the path is not UTF-8")?;
+    let printed = output(Path::new("."), path, &["--version"])?;
+    ensure!(
+        printed.split_whitespace().any(|word| word == VERSION),
+        "{path} is {}, but the source has version {VERSION}",
+        printed.trim()
+    );
     Ok(())
 }
 

@@ -1,9 +1,11 @@
-//! `cargo xtask dist`: both programs, their release archive and the archive's checksum.
+//! `cargo xtask dist`: the programs, their release archives with checksums, and the images.
 
 mod archive;
 #[cfg(test)]
 mod image_script_tests;
+mod images;
 mod inspect;
+mod licenses;
 #[cfg(test)]
 mod script_tests;
 mod toolchain;
@@ -17,8 +19,14 @@ use anyhow::{Context, Result, ensure};
 use crate::paths;
 use toolchain::{CROSS, Cross};
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Parser)]
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, clap::Parser)]
 pub(crate) struct Options {
+    /// Make a whole release for this architecture: the edge, broker-only and default archives, and
+    /// the images
+    #[arg(long = "all", conflicts_with_all = ["is_broker_only", "is_edge", "cross"])]
+    is_all: bool,
     /// Build only the broker
     #[arg(long = "broker-only")]
     is_broker_only: bool,
@@ -28,6 +36,12 @@ pub(crate) struct Options {
     /// Build only the broker, for arm64 or armv7
     #[arg(long = "target", value_name = "TARGET", value_parser = cross_target)]
     cross: Option<&'static Cross>,
+    /// Compile nothing, and take thalweg, thalweg-flow and thalweg-edge from this directory
+    #[arg(long, value_name = "DIR", conflicts_with = "cross")]
+    programs: Option<PathBuf>,
+    /// Fail unless this Git tag names the version of the source, as v1.2.3 does
+    #[arg(long)]
+    tag: Option<String>,
 }
 
 fn cross_target(name: &str) -> Result<&'static Cross> {
@@ -38,6 +52,15 @@ fn cross_target(name: &str) -> Result<&'static Cross> {
 impl Options {
     fn has_worker(&self) -> bool {
         !self.is_broker_only && !self.is_edge && self.cross.is_none()
+    }
+
+    fn prebuilt_broker(&self) -> Option<PathBuf> {
+        let name = if self.is_edge {
+            "thalweg-edge"
+        } else {
+            "thalweg"
+        };
+        self.programs.as_ref().map(|directory| directory.join(name))
     }
 
     /// The prefix of the archive's name.
@@ -53,29 +76,72 @@ impl Options {
 }
 
 /// Entry point of the command. Prints the broker's path last, so that scripts can take it.
-pub(crate) fn run(options: Options) -> Result<()> {
-    let target = options
+pub(crate) fn run(options: &Options) -> Result<()> {
+    if let Some(tag) = &options.tag {
+        ensure!(
+            tag.strip_prefix('v') == Some(VERSION),
+            "the tag is {tag}, but the source has version {VERSION}"
+        );
+    }
+    if options.is_all {
+        images::check_engine()?;
+        for is_edge in [true, false] {
+            let variant = Options {
+                is_edge,
+                is_broker_only: true,
+                ..options.clone()
+            };
+            match variant.prebuilt_broker() {
+                Some(path) if is_edge && !path.exists() => {
+                    println!("no edge archive, because {} is missing", path.display());
+                }
+                Some(_) | None => drop(pack(&variant)?),
+            }
+        }
+    }
+
+    let (archive, broker) = pack(options)?;
+    if options.is_all {
+        println!("{}", images::build_and_save(&archive)?.display());
+    }
+    println!("{}", broker.display());
+    Ok(())
+}
+
+/// Writes one archive. Returns its path, and that of a copy of its broker.
+fn pack(options: &Options) -> Result<(PathBuf, PathBuf)> {
+    let mut target = options
         .cross
         .map_or_else(toolchain::host, |cross| cross.triple.to_owned());
+    let broker = match options.prebuilt_broker() {
+        Some(path) => {
+            inspect::check_version(&path)?;
+            if !inspect::shared_libraries(&path)?.is_empty() {
+                target = target.replace("-musl", "-gnu");
+            }
+            path
+        }
+        None => build_broker(options, &target)?,
+    };
+    check_broker(&broker, options, &target)?;
+    let worker = options.has_worker().then(|| match &options.programs {
+        Some(directory) => prebuilt_worker(directory),
+        None => build_worker(),
+    });
+    let worker = worker.transpose()?;
 
-    let broker = build_broker(&options, &target)?;
-    let worker = options.has_worker().then(build_worker).transpose()?;
-    let name = format!(
-        "{}-{}-{target}",
-        options.product(),
-        env!("CARGO_PKG_VERSION")
-    );
+    let name = format!("{}-{VERSION}-{target}", options.product());
     let folder = paths::target_dir().join("archives");
-    let archive = archive::write(&broker, worker.as_deref(), &folder, &name)?;
+    let notices = licenses::notices(&target, worker.is_some())?;
+    let archive = archive::write(&broker, worker.as_deref(), &notices, &folder, &name)?;
     println!("{}", archive.display());
 
     let edge = if options.is_edge { "-edge" } else { "" };
     let architecture = options
         .cross
         .map_or_else(String::new, |cross| format!("-{}", cross.name));
-    let staged = stage_for_image(&broker, &format!("{edge}{architecture}"))?;
-    println!("{}", staged.display());
-    Ok(())
+    let staged = stage_for_image(&broker, &notices, &format!("{edge}{architecture}"))?;
+    Ok((archive, staged))
 }
 
 fn build_broker(options: &Options, target: &str) -> Result<PathBuf> {
@@ -86,8 +152,11 @@ fn build_broker(options: &Options, target: &str) -> Result<PathBuf> {
         .args(["--package", "thalweg-broker", "--bin", "thalweg"])
         .args(options.is_edge.then_some("--no-default-features"));
     build(&mut cargo)?;
-    let built = paths::target_dir().join(target).join("dist/thalweg");
-    let binary = fs::read(&built).with_context(|| built.display().to_string())?;
+    Ok(paths::target_dir().join(target).join("dist/thalweg"))
+}
+
+fn check_broker(built: &Path, options: &Options, target: &str) -> Result<()> {
+    let binary = fs::read(built).with_context(|| built.display().to_string())?;
     let is_static = target.ends_with("-musl");
     let build = inspect::Build {
         is_edge: options.is_edge,
@@ -96,7 +165,17 @@ fn build_broker(options: &Options, target: &str) -> Result<PathBuf> {
     inspect::check_broker(&binary, build).with_context(|| built.display().to_string())?;
     let linkage = if is_static { "static" } else { "needs glibc" };
     println!("thalweg: {} bytes, {linkage}", binary.len());
-    Ok(built)
+    Ok(())
+}
+
+/// A worker that was built for this machine may need its RocksDB, which is only a warning.
+fn prebuilt_worker(directory: &Path) -> Result<PathBuf> {
+    let path = directory.join("thalweg-flow");
+    inspect::check_version(&path)?;
+    if let Err(error) = inspect::check_worker(&inspect::shared_libraries(&path)?) {
+        eprintln!("warning: {error}");
+    }
+    Ok(path)
 }
 
 /// The worker loads DuckDB with `dlopen`, so it cannot be static. RocksDB is linked into it.
@@ -148,11 +227,15 @@ fn output(folder: &Path, program: &str, args: &[&str]) -> Result<String> {
 }
 
 /// Copies the binary to a folder of its own, which can be sent to an image builder as it is.
-fn stage_for_image(built: &Path, suffix: &str) -> Result<PathBuf> {
+fn stage_for_image(built: &Path, notices: &str, suffix: &str) -> Result<PathBuf> {
     let folder = paths::target_dir().join(format!("image{suffix}"));
     fs::create_dir_all(folder.join("data"))?;
     let staged = folder.join("thalweg");
-    fs::copy(built, &staged)?;
+    // The prebuilt program may be this very file, which a copy would empty.
+    let binary = fs::read(built)?;
+    fs::write(&staged, binary)?;
+    fs::set_permissions(&staged, fs::metadata(built)?.permissions())?;
+    fs::write(folder.join(licenses::FILE), notices)?;
     Ok(staged)
 }
 
@@ -174,8 +257,20 @@ mod tests {
             ("--target", "a value is required"),
             ("--target mips", "expected arm64 or armv7"),
             ("arm64", "unexpected argument"),
+            ("--all --edge", "cannot be used with"),
         ] {
             let error = parse(wrong).unwrap_err().to_string();
+            assert!(error.contains(cause), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_tag_or_program_is_refused_before_anything_is_built() {
+        for (line, cause) in [
+            ("--tag v0.0.1", "but the source has version"),
+            ("--programs /nowhere", "cannot run /nowhere/thalweg"),
+        ] {
+            let error = run(&parse(line).unwrap()).unwrap_err().to_string();
             assert!(error.contains(cause), "{error}");
         }
     }

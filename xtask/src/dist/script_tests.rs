@@ -60,6 +60,7 @@ impl Machine {
         archive::write(
             &broker,
             worker.as_deref(),
+            "",
             &self.path("my downloads"),
             "release",
         )

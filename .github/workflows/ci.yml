@@ -1,0 +1,85 @@
+# Tests each change, and makes a draft release of each tag. The steps that test and build also run on any Debian machine.
+name: CI
+
+on:
+  push:
+    branches: [main]
+    tags: ["v*"]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - runner: ubuntu-24.04
+            command: .ci/run
+          # The servers and clients of the second tier have been tried only on x86-64.
+          - runner: ubuntu-24.04-arm
+            command: scripts/test.sh
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 300
+    container:
+      image: rust:1.95-bookworm
+      # Some tests mount file systems and trace the broker.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$PWD"
+      - run: echo "CARGO_TARGET_DIR=$PWD/target" >>"$GITHUB_ENV"
+      - run: rustup component add clippy rustfmt
+      - uses: actions/setup-go@v5
+        with:
+          go-version: stable
+          cache: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - uses: Swatinem/rust-cache@v2
+      - run: ${{ matrix.command }}
+
+  release:
+    if: github.ref_type == 'tag'
+    needs: test
+    strategy:
+      matrix:
+        # The worker needs the glibc of the machine that builds it. This one is older than that of Debian 12.
+        runner: [ubuntu-22.04, ubuntu-22.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 300
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup default 1.95
+      - run: cargo xtask dist --all --tag "$GITHUB_REF_NAME"
+      - run: sudo scripts/test-release.sh target/archives/thalweg-[0-9]*.tar.gz
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release-${{ matrix.runner }}
+          path: target/archives/
+          compression-level: 0
+          if-no-files-found: error
+
+  draft:
+    needs: release
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          merge-multiple: true
+      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." ./*.tar.gz ./*.sha256
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
