@@ -1,7 +1,7 @@
 //! A connection to one broker. Requests are pipelined, and responses are matched to them in order.
 
 use std::collections::VecDeque;
-use std::io;
+use std::io::{self, IoSlice};
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -14,7 +14,8 @@ use thalweg_model::ErrorCode;
 use thalweg_wire::frame::{FrameStatus, decode_response, frame_status, request_frame};
 use thalweg_wire::header::RequestHeader;
 use thalweg_wire::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslHandshakeRequest,
+    ApiVersionsRequest, ApiVersionsResponse, ProduceRequest, SaslAuthenticateRequest,
+    SaslHandshakeRequest,
 };
 use thalweg_wire::{ApiKey, Request, Str};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
@@ -28,7 +29,7 @@ use crate::limits::{CONNECT_TIMEOUT, QUEUED_REQUESTS_MAX, RESPONSE_BYTES_MAX, TH
 use crate::security::SaslCredentials;
 use crate::token::TokenSource;
 use crate::versions::ApiRanges;
-use crate::{Address, Boxed, ClientError, Security, lock};
+use crate::{Address, Boxed, ClientError, Security, lock, produce_frame};
 
 /// A request whose response has not been read.
 pub(crate) struct InFlight<R> {
@@ -40,12 +41,12 @@ pub(crate) struct InFlight<R> {
 /// An encoded request.
 struct Frame {
     correlation_id: i32,
-    bytes: BytesMut,
+    pieces: Vec<Bytes>,
 }
 
 /// A frame to send, and the caller that awaits its response.
 struct Outgoing {
-    frame: BytesMut,
+    frame: Vec<Bytes>,
     pending: Option<PendingResponse>,
 }
 
@@ -253,7 +254,7 @@ impl Connection {
         version_max: i16,
     ) -> Result<(), ClientError> {
         let version = self.version_of(R::KEY)?.min(version_max);
-        let frame = self.frame(request, version)?.bytes;
+        let frame = self.frame(request, version)?.pieces;
         let outgoing = Outgoing {
             frame,
             pending: None,
@@ -281,24 +282,29 @@ impl Connection {
             correlation_id: i32::from_be_bytes(*id),
             reply,
         });
+        let frame = vec![frame.freeze()];
         match self.outgoing.send(Outgoing { frame, pending }).await {
             Ok(()) => Ok(async { response.await.ok() }),
             Err(_) => Err(self.disconnected("a relayed request")),
         }
     }
 
-    /// Queues a request in a version no higher than `version_max`. Requests reach the broker in the
-    /// order of these calls.
-    pub(crate) async fn start<R: Request>(
+    /// Queues a request in a version no higher than `version_max`, without a copy of its batches.
+    /// Requests reach the broker in the order of these calls.
+    pub(crate) async fn start(
         &self,
-        request: &R,
+        request: &ProduceRequest,
         version_max: i16,
-    ) -> Result<InFlight<R>, ClientError> {
-        let version = self.version_of(R::KEY)?.min(version_max);
-        let frame = self.frame(request, version)?;
+    ) -> Result<InFlight<ProduceRequest>, ClientError> {
+        let version = self.version_of(ApiKey::Produce)?.min(version_max);
+        let header = self.header(ApiKey::Produce, version);
+        let frame = Frame {
+            correlation_id: header.correlation_id,
+            pieces: produce_frame::pieces(request, &header)?,
+        };
         Ok(InFlight {
             version,
-            response: self.enqueue(R::KEY, frame, self.timeout).await?,
+            response: self.enqueue(ApiKey::Produce, frame, self.timeout).await?,
             request: PhantomData,
         })
     }
@@ -339,7 +345,7 @@ impl Connection {
         key: ApiKey,
         Frame {
             correlation_id,
-            bytes: frame,
+            pieces: frame,
         }: Frame,
         within: Duration,
     ) -> Result<oneshot::Receiver<Bytes>, ClientError> {
@@ -377,17 +383,20 @@ impl Connection {
         }
     }
 
-    fn frame<R: Request>(&self, request: &R, version: i16) -> Result<Frame, ClientError> {
-        let correlation_id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let header = RequestHeader {
-            key: R::KEY,
+    fn header(&self, key: ApiKey, version: i16) -> RequestHeader {
+        RequestHeader {
+            key,
             version,
-            correlation_id,
+            correlation_id: self.next_id.fetch_add(1, Ordering::Relaxed),
             client_id: Some(Str::from_static(self.client_name)),
-        };
+        }
+    }
+
+    fn frame<R: Request>(&self, request: &R, version: i16) -> Result<Frame, ClientError> {
+        let header = self.header(R::KEY, version);
         Ok(Frame {
-            correlation_id,
-            bytes: request_frame(request, &header)?,
+            correlation_id: header.correlation_id,
+            pieces: vec![request_frame(request, &header)?.freeze()],
         })
     }
 
@@ -619,15 +628,23 @@ async fn write_requests(
         if shared.close_reason.get().is_some() {
             return lock(&shared.pending).clear();
         }
-        // Flush, because TLS may buffer the encrypted bytes.
-        let sent = match output.write_all(&frame).await {
-            Ok(()) => output.flush().await,
-            Err(cause) => Err(cause),
-        };
-        if let Err(cause) = sent {
+        if let Err(cause) = write_frame(&mut output, &frame).await {
             return shared.close(cause.to_string());
         }
     }
+}
+
+async fn write_frame(output: &mut Output, pieces: &[Bytes]) -> io::Result<()> {
+    let mut slices = Vec::from_iter(pieces.iter().map(|piece| IoSlice::new(piece)));
+    let mut rest = &mut slices[..];
+    while !rest.is_empty() {
+        match output.write_vectored(rest).await? {
+            0 => return Err(io::ErrorKind::WriteZero.into()),
+            written => IoSlice::advance_slices(&mut rest, written),
+        }
+    }
+    // TLS may buffer the encrypted bytes.
+    output.flush().await
 }
 
 async fn read_responses(mut input: Input, shared: Arc<Shared>) {

@@ -29,6 +29,7 @@ mod offsets;
 mod partition;
 mod pool;
 mod portable_security;
+mod produce_frame;
 mod producer;
 mod registry;
 mod registry_call;
