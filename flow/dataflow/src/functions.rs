@@ -73,10 +73,11 @@ impl Function {
         guest
             .run(0, &[record])
             .map_err(|fault| describe(&fault, &self.program, &self.owner()))?;
-        let result = std::mem::take(&mut lock(&host).result);
+        json.clear();
+        json.append(&mut lock(&host).result);
         *slot = Some((guest, host));
         self.result
-            .decode(Some(&result), &mut rows)
+            .decode(Some(&json), &mut rows)
             .map_err(|cause| {
                 describe(
                     &flow_udf::Fault {
@@ -229,14 +230,13 @@ impl Functions {
             .filter(|(_, it)| it.language == Language::Rust)
         {
             let step = &function.program.steps[0];
-            let arguments = String::from_iter((0..function.arity).map(|n| {
-                format!("match ::sdfg::driver::argument(&all, \"{n}\")? {{ Some(it) => it, None => return Ok(b\"null\".to_vec()) }}, ")
-            }));
+            let arguments = "match ::sdfg::driver::next_argument(&mut __rest)? { Some(it) => it, None => return ::sdfg::driver::emit_result(&()) }, "
+                .repeat(function.arity);
             let (name, check) = (&step.name, if function.is_fallible { "?" } else { "" });
             let call = format!(
-                "pub(super) fn __call(all: ::serde_json::Value) -> ::sdfg::Result<Vec<u8>> {{ ::sdfg::driver::to_json(&{name}({arguments}){check}) }}"
+                "pub(super) fn __call(mut __rest: &str) -> ::sdfg::Result<()> {{ ::sdfg::driver::emit_result(&{name}({arguments}){check}) }}"
             );
-            let entry = "::sdfg::driver::emit(0, None, &[&b\"{\\\"result\\\":\"[..], &step_0::__call(::sdfg::driver::from_json(record.value)?)?, b\"}\"].concat())";
+            let entry = "step_0::__call(::std::str::from_utf8(record.value)?)";
             generated.add_service(index, String::new(), &[(step, call)], &[entry.to_owned()]);
         }
         generated.build(job, toolchain)

@@ -138,3 +138,36 @@ pub fn argument<T: DeserializeOwned>(all: &serde_json::Value, name: &str) -> Res
         result => Ok(Some(result?)),
     }
 }
+
+/// Like [`argument`], for the next member of `rest`, without a tree of values.
+#[doc(hidden)]
+pub fn next_argument<T: DeserializeOwned>(rest: &mut &str) -> Result<Option<T>> {
+    fn take<T: DeserializeOwned>(rest: &mut &str) -> Option<T> {
+        let mut values = serde_json::Deserializer::from_str(rest).into_iter();
+        let value = values.next()?.ok()?;
+        *rest = &rest[values.byte_offset()..];
+        Some(value)
+    }
+
+    // The names are numbers, so the first colon ends one.
+    (_, *rest) = rest.split_once(':').context("an argument is missing")?;
+    if let Some(value) = take(rest) {
+        return Ok(Some(value));
+    }
+    // An error of a tree names no position in the text, which the user has never seen.
+    let value: serde_json::Value = take(rest).context("an argument is malformed")?;
+    match T::deserialize(&value) {
+        Err(_) if value.is_null() => Ok(None),
+        result => Ok(Some(result?)),
+    }
+}
+
+/// Emits the result of a SQL function.
+#[doc(hidden)]
+pub fn emit_result<T: Serialize + ?Sized>(value: &T) -> Result<()> {
+    let mut json = Vec::with_capacity(128);
+    json.extend_from_slice(b"{\"result\":");
+    serde_json::to_writer(&mut json, value)?;
+    json.push(b'}');
+    emit(0, None, &json)
+}
