@@ -169,6 +169,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
         "flow/connectors/kafka",
         &[
             "flow/connector-api",
+            "flow/engine",
             "flow/format",
             "flow/model",
             "flow/plan",

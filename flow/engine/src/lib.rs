@@ -3,10 +3,12 @@
 //! number of threads. The exception is a script that asks for mini-batches: it may get fewer
 //! updates, which leave the same table after each epoch.
 
+mod crew;
 mod engine;
 mod event;
 mod keyed;
 mod operators;
+mod segment;
 mod services;
 mod state;
 #[doc(hidden)]
@@ -15,8 +17,14 @@ pub mod stored_rows;
 pub mod stored_watermarks;
 mod watermarks;
 
+#[doc(hidden)]
+pub use crew::Crew;
 pub use engine::{Engine, EngineError, OperatorStats};
 pub use operators::lookup::{LookupTable, Matches};
+#[doc(hidden)]
+pub use segment::{CHUNK_ROWS, Encoded, Encoder, Prepared};
 pub use services::{Progress, Services, Table};
+#[doc(hidden)]
+pub use state::key_prefix;
 pub use state::{Changes, EmptyStore, Store, StoreError};
 pub use watermarks::Activity;

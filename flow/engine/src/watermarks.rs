@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use flow_expr::{Expr, ExprKind};
-use flow_model::{DataType, Value, codec};
+use flow_expr::{Context, Expr, ExprKind};
+use flow_model::{DataType, Row, Value, codec};
 
 use crate::state::decode;
 use crate::{Changes, Store, StoreError};
@@ -100,12 +100,40 @@ impl SourceWatermark {
     }
 
     pub(crate) fn set(&mut self, name: &str, activity: Activity) -> &mut Partition {
-        let partition = self.partitions.entry(name.to_owned()).or_insert(Partition {
-            activity,
-            watermark: self.current,
-        });
+        if !self.partitions.contains_key(name) {
+            let watermark = self.current;
+            (self.partitions).insert(
+                name.to_owned(),
+                Partition {
+                    activity,
+                    watermark,
+                },
+            );
+        }
+        let partition = self.partitions.get_mut(name).expect("it was just added");
         partition.activity = activity;
         partition
+    }
+
+    /// Counts the next rows of a partition, and returns the highest watermark that they may give the
+    /// source, which is at `watermark`.
+    pub(crate) fn begin_rows(&mut self, partition: &str, rows: usize, watermark: i64) -> i64 {
+        self.set(partition, Activity::Idle);
+        self.rows += rows;
+        let limit = match self.interval_ms {
+            Some(_) => watermark,
+            None => self.lowest_active().unwrap_or(i64::MAX),
+        };
+        limit.min(self.limit)
+    }
+
+    /// Notes the watermark behind those rows.
+    pub(crate) fn end_rows(&mut self, watermark: i64, leading_row: Option<usize>) {
+        assert!(
+            watermark >= self.current,
+            "the watermark of a source never goes back"
+        );
+        (self.current, self.leading_row) = (watermark, leading_row);
     }
 
     pub(crate) fn lowest_active(&self) -> Option<i64> {
@@ -167,4 +195,19 @@ pub(crate) fn time_and_delay(watermark: &Expr) -> (&Expr, i64) {
         return (time, *delay_ms);
     }
     (watermark, 0)
+}
+
+/// Returns the watermark that a row allows, or `i64::MIN` if it has no time.
+#[inline(always)]
+pub(crate) fn of_row(
+    (time, delay_ms): (&Expr, i64),
+    row: &Row,
+    context: &mut Context,
+) -> Result<i64, String> {
+    time.with(&row.values, context, |time, _| {
+        Ok(match time.is_null() {
+            true => i64::MIN,
+            false => time.as_timestamp().plus(-delay_ms).millis,
+        })
+    })
 }

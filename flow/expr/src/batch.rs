@@ -10,7 +10,7 @@ use flow_model::aggregation::SharedFunction;
 use flow_model::{DataType, Value};
 
 use crate::call::Call;
-use crate::{Context, Expr, ExprKind, Result};
+use crate::{Context, Expr, ExprKind, Function, Result};
 
 /// The name of a call whose result may differ for equal arguments.
 pub const VOLATILE_UDF: &str = "VOLATILE_UDF";
@@ -162,6 +162,20 @@ impl Expr {
     pub fn is_batched(&self) -> bool {
         matches!(&self.kind, ExprKind::Call(function, _) if function.batched.is_some())
             || self.children().iter().any(Self::is_batched)
+    }
+
+    /// Whether its value depends neither on other rows nor on the watermark, so that any thread can
+    /// compute it at any time.
+    #[doc(hidden)]
+    pub fn is_isolated(&self) -> bool {
+        let is_tied = |function: &Function| {
+            function.batched.is_some()
+                || function.aggregate.is_some()
+                || function.name == "CURRENT_WATERMARK"
+                || UNREPEATABLE.contains(&function.name)
+        };
+        !matches!(&self.kind, ExprKind::Call(function, _) if is_tied(function))
+            && self.children().iter().all(Self::is_isolated)
     }
 
     /// The value for each row.

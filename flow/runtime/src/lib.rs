@@ -2,6 +2,8 @@
 //!
 //! This crate is internal to the worker, and its interface can change in any release.
 
+#[doc(hidden)]
+pub mod allocator;
 pub mod catalog;
 pub mod change;
 mod connector_file;

@@ -25,6 +25,12 @@ impl MemoryBudget {
         self.0 <= TIGHT_MAX
     }
 
+    /// The resident memory up to which the allocator may keep freed pages during a backfill.
+    #[doc(hidden)]
+    pub fn kept_pages(self) -> usize {
+        self.0 / 4 * 3
+    }
+
     /// The budget of a second store, which is only written and scanned.
     #[doc(hidden)]
     pub fn side_store(self) -> Self {

@@ -1,7 +1,9 @@
 //! `thalweg-flow`: runs Flink SQL jobs against Kafka-compatible brokers.
 
+use flow_runtime::allocator::Allocator;
+
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> std::process::ExitCode {
     flow_worker::commands::main()

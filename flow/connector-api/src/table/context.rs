@@ -34,9 +34,13 @@ impl Context {
         4 * self.input_bytes
     }
 
-    /// Few enough to stay in the CPU cache, or enough to be worth sharing among threads.
+    /// Few enough to stay in the CPU cache, or enough to be worth sharing among threads. A chunk
+    /// and its results are in memory at once, so a small limit gives small ones.
     #[doc(hidden)]
     pub fn chunk_rows(&self) -> usize {
-        if self.threads == 1 { 512 } else { 8192 }
+        match self.threads {
+            1 => 512,
+            threads => (self.input_bytes / 4096).clamp(512, (2048 * threads).min(8192)),
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use flow_engine::{Encoded, Encoder};
 use flow_model::Row;
 use flow_state::epoch::Epoch;
 use flow_state::{Error, Result};
@@ -20,6 +21,16 @@ pub trait Sink {
     fn skip_refused_rows(&mut self) {}
     /// Takes rows of the current epoch.
     fn write(&mut self, rows: Vec<Row>) -> Result<()>;
+    /// Returns an encoder for one of the job's threads, if the sink can take rows in that form.
+    #[doc(hidden)]
+    fn encoder(&self) -> Option<Encoder> {
+        None
+    }
+    /// Takes rows of the current epoch from one of its [encoders](Self::encoder).
+    #[doc(hidden)]
+    fn write_encoded(&mut self, _rows: Encoded) -> Result<()> {
+        unreachable!("the sink has no encoder")
+    }
     /// Says up to which event time it has all rows; `i64::MAX` at the end of input.
     fn advance(&mut self, _watermark: i64) {}
     /// Adds what must be committed to an epoch.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use flow_engine::{Engine, Prepared};
 use flow_model::Row;
 use flow_state::Result;
 use flow_state::epoch::Epoch;
@@ -26,6 +27,32 @@ pub type PartitionOffsets = BTreeMap<String, i64>;
 
 /// Receives a chunk of rows.
 pub type Emit<'a> = dyn FnMut(Vec<Row>) -> Result<()> + 'a;
+
+/// Takes the rows of one read, and lends the job's threads to the source.
+#[doc(hidden)]
+pub trait Intake {
+    /// Returns the job's engine, with the source's index and the time for [`Engine::prepare`].
+    fn engine(&mut self) -> Option<(&mut Engine, (usize, i64))>;
+    /// Takes a chunk of rows.
+    fn push(&mut self, rows: Vec<Row>) -> Result<()>;
+    /// Takes the chunks that the engine has just prepared.
+    fn push_prepared(&mut self, chunks: Vec<Prepared>) -> Result<()>;
+}
+
+/// A plain receiver lends no threads.
+impl Intake for &mut Emit<'_> {
+    fn engine(&mut self) -> Option<(&mut Engine, (usize, i64))> {
+        None
+    }
+
+    fn push(&mut self, rows: Vec<Row>) -> Result<()> {
+        self(rows)
+    }
+
+    fn push_prepared(&mut self, _: Vec<Prepared>) -> Result<()> {
+        unreachable!("only an engine prepares rows")
+    }
+}
 
 /// What a source needs of its job to repair the rows that it has emitted.
 #[doc(hidden)]
@@ -62,6 +89,11 @@ pub trait Source {
     fn availability(&self, partition: usize) -> Availability;
     /// Emits the next rows of a partition that is ready.
     fn read(&mut self, partition: usize, emit: &mut Emit<'_>) -> Result<()>;
+    /// Reads like [`Self::read`], and may decode on the job's threads.
+    #[doc(hidden)]
+    fn read_into(&mut self, partition: usize, intake: &mut dyn Intake) -> Result<()> {
+        self.read(partition, &mut |rows| intake.push(rows))
+    }
     /// Emits the next rows that the job has [read before](flow_plan::Source::has_untracked_rows),
     /// and that precede those of [`Self::read`]. Returns whether the partition has been read for
     /// now.

@@ -1,5 +1,6 @@
 //! Runs a stateful operator: spreads keys over shards, fires timers and expires state.
 
+mod parallel;
 mod release;
 mod shard;
 
@@ -9,19 +10,21 @@ use flow_expr::Context;
 use flow_model::{Row, codec};
 use flow_plan::{Operator, Plan, StateDescription, Ties};
 
+use crate::crew::Crew;
 use crate::event::{Body, Event, Failure};
 use crate::operators::{self, DecodedRows, Deferred, Held, Logic, Scope};
-use crate::state::{Backing, Cells, Garbage, KeyFilter, Name, Sorted, Timers, decode_int, ints};
+use crate::state::{
+    Backing, Cells, Census, ENTRY_TABLE, Eviction, Garbage, INDEX_TABLE, Name, Sorted, Timers,
+    decode_int, ints,
+};
 use crate::{Changes, Store, StoreError};
 
-/// Smaller batches are not worth a thread.
-const PARALLEL_EVENTS_MIN: usize = 2_048;
-/// The table with a value for each key, and the one whose names continue after the key.
+/// Fewer folded updates are settled before another thread has woken up.
+const PARALLEL_HELD_BYTES_MIN: usize = 32 << 10;
+/// The table with a value for each key.
 pub(crate) const CELL_TABLE: u8 = 0;
-pub(crate) const ENTRY_TABLE: u8 = 1;
 /// The tables below this one are those of `Shard` and its `Scope`.
 pub(crate) const WATERMARK_TABLE: u8 = 6;
-const INDEX_TABLE: u8 = 7;
 /// The key of the state's size in that table.
 const SIZE_KEY: &[u8] = b"size";
 
@@ -56,18 +59,17 @@ struct Shard {
     /// When each key was last written, under a time to live.
     written: Cells,
     expiries: Timers,
+    /// With several shards, the rows in the output of each of its events in turn, and then of the
+    /// wall clock's timers.
+    counts: Vec<usize>,
+    /// With several shards, the timers that have emitted rows.
     runs: Vec<Run>,
 }
 
-/// The rows that one input row or timer emitted. Sorted runs are in the order that a single shard
-/// would produce.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+/// The rows that one timer has emitted.
 struct Run {
-    step: usize,
-    timer: Option<(i64, Name)>,
-    shard: usize,
-    /// The end of the run in the shard's output.
-    end: usize,
+    timer: (i64, Name),
+    rows: usize,
 }
 
 impl Shared {
@@ -151,6 +153,7 @@ impl KeyedOperator {
                 scope,
                 written: Cells::new(table(4)?),
                 expiries: Timers::new(table(5)?),
+                counts: Vec::new(),
                 runs: Vec::new(),
             })
         };
@@ -196,6 +199,7 @@ impl KeyedOperator {
     /// `budget_bytes` bounds what the watermarks among the events may release.
     pub(crate) fn process(
         &mut self,
+        crew: &Crew,
         mut events: Vec<Event>,
         now_ms: i64,
         mut budget_bytes: usize,
@@ -222,14 +226,14 @@ impl KeyedOperator {
             }
             _ => true,
         });
-        let mut output = self.process_in_parallel(events, now_ms)?;
+        let mut output = self.process_in_parallel(crew, events, now_ms)?;
         if let Some(watermark) = deferred {
             self.release(watermark, &mut budget_bytes, &mut output)?;
         }
         Ok(output)
     }
 
-    /// The only shard emits in order, and needs neither steps nor runs.
+    /// The only shard emits in order, so nothing has to be merged.
     fn process_alone(
         &mut self,
         events: Vec<Event>,
@@ -258,105 +262,16 @@ impl KeyedOperator {
         }
 
         let shard = &mut self.shards[0];
-        shard.end(&self.shared, 0)?;
+        shard.end(&self.shared)?;
         shard.take_output(origin, &mut output);
         shard.scope.output = Vec::new();
         Ok(output)
     }
 
-    fn process_in_parallel(
-        &mut self,
-        events: Vec<Event>,
-        now_ms: i64,
-    ) -> Result<Vec<Event>, Failure> {
-        let (shared, count) = (&self.shared, events.len());
-        // Each event is a step, and a last step fires the wall clock's timers.
-        let mut steps = Vec::with_capacity(count + 1);
-        let mut inputs: Vec<_> = self
-            .shards
-            .iter()
-            .map(|_| Vec::with_capacity(count))
-            .collect();
-        let mut key = Vec::new();
-        for (step, event) in events.into_iter().enumerate() {
-            steps.push((event.origin, None));
-            match &event.body {
-                Body::Watermark(time) => {
-                    steps[step].1 = Some(shared.delayed(*time));
-                    inputs
-                        .iter_mut()
-                        .for_each(|input| input.push((step, event.clone())));
-                }
-
-                Body::Row(row) => {
-                    shared.key(&mut key, event.side, row);
-                    inputs[shared.owner(&key)].push((step, event));
-                }
-            }
-        }
-        steps.push((steps.last().map_or(0, |(origin, _)| *origin), None));
-        let tasks = self
-            .shards
-            .iter_mut()
-            .zip(inputs)
-            .map(|(shard, input)| move || shard.process(shared, input, count, now_ms).err());
-        let failure = if count >= PARALLEL_EVENTS_MIN {
-            std::thread::scope(|scope| {
-                let threads: Vec<_> = tasks.map(|task| scope.spawn(task)).collect();
-                threads
-                    .into_iter()
-                    .filter_map(|thread| {
-                        thread
-                            .join()
-                            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-                    })
-                    .min()
-            })
-        } else {
-            tasks.filter_map(|task| task()).min()
-        };
-        failure.map_or_else(|| Ok(self.merge(&steps)), Err)
-    }
-
-    fn merge(&mut self, steps: &[(usize, Option<i64>)]) -> Vec<Event> {
-        let mut runs: Vec<_> = self
-            .shards
-            .iter_mut()
-            .flat_map(|shard| std::mem::take(&mut shard.runs))
-            .collect();
-        runs.sort();
-        let mut events = Vec::with_capacity(runs.len());
-        let mut runs = runs.into_iter().peekable();
-        let mut outputs: Vec<_> = self
-            .shards
-            .iter_mut()
-            .map(|shard| {
-                std::mem::take(&mut shard.scope.output)
-                    .into_iter()
-                    .enumerate()
-                    .peekable()
-            })
-            .collect();
-        for (step, (origin, watermark)) in steps.iter().enumerate() {
-            while let Some(run) = runs.next_if(|run| run.step == step) {
-                while let Some((_, row)) = outputs[run.shard].next_if(|(index, _)| *index < run.end)
-                {
-                    events.push(Event::new(*origin, Body::Row(row)));
-                }
-            }
-            events.extend(watermark.map(|time| Event::new(*origin, Body::Watermark(time))));
-        }
-        assert!(runs.next().is_none(), "each run belongs to a step");
-        assert!(
-            outputs.iter().all(|rows| rows.len() == 0),
-            "each emitted row belongs to a run"
-        );
-        events
-    }
-
     /// Emits the updates that are held back, if they take at least this much memory.
     pub(crate) fn settle(
         &mut self,
+        crew: &Crew,
         bytes_min: usize,
         output: &mut Vec<Event>,
     ) -> Result<(), Failure> {
@@ -364,17 +279,10 @@ impl KeyedOperator {
         if bytes < bytes_min.max(1) {
             return Ok(());
         }
-        for shard in &mut self.shards {
-            for (key, held) in shard.scope.held.take_all() {
-                key[..].clone_into(&mut shard.scope.key);
-                let settled = self.shared.logic.settle(&mut shard.scope, held);
-                settled.map_err(|cause| (0, cause))?;
-                // With an origin of their own, a sink does not compare the rows with those of other
-                // keys.
-                shard.take_output(output.len(), output);
-            }
+        if self.shards.len() > 1 && bytes >= PARALLEL_HELD_BYTES_MIN {
+            return self.settle_in_parallel(crew, output);
         }
-        Ok(())
+        (self.shards.iter_mut()).try_for_each(|shard| shard.settle(&self.shared, output))
     }
 
     pub(crate) fn drain(&mut self, changes: &mut Changes) {
@@ -420,24 +328,34 @@ impl KeyedOperator {
         }
     }
 
-    pub(crate) fn evict(&mut self, filter: &Arc<KeyFilter>, garbage: &mut Vec<Garbage>) {
+    pub(crate) fn count(&self, census: &mut Census) {
+        for shard in &self.shards {
+            let scope = &shard.scope;
+            for cells in [&scope.cells, &shard.written] {
+                cells.count(census);
+            }
+            for sorted in [&scope.sorted, &scope.index] {
+                sorted.count(census);
+            }
+            for timers in [&scope.event_timers, &scope.clock_timers, &shard.expiries] {
+                timers.count(census);
+            }
+        }
+    }
+
+    pub(crate) fn evict(&mut self, eviction: &mut Eviction) {
         let key_columns = self.shared.keys[0].len();
-        for Shard {
-            scope,
-            written,
-            expiries,
-            ..
-        } in &mut self.shards
-        {
-            garbage.extend([
-                scope.cells.evict(filter),
-                written.evict(filter),
-                scope.sorted.evict(filter, key_columns),
-                scope.index.evict(filter, key_columns),
-            ]);
-            [&mut scope.event_timers, &mut scope.clock_timers, expiries]
-                .into_iter()
-                .for_each(Timers::evict);
+        for shard in &mut self.shards {
+            let (scope, expiries) = (&mut shard.scope, &mut shard.expiries);
+            for cells in [&mut scope.cells, &mut shard.written] {
+                cells.evict(eviction);
+            }
+            for sorted in [&mut scope.sorted, &mut scope.index] {
+                sorted.evict(eviction, key_columns);
+            }
+            for timers in [&mut scope.event_timers, &mut scope.clock_timers, expiries] {
+                timers.evict(eviction);
+            }
         }
     }
 

@@ -5,25 +5,35 @@ use flow_plan::Clock;
 
 use super::{Run, Shard, Shared};
 use crate::event::{Body, Event, Failure};
-use crate::state::{Name, decode_int};
+use crate::state::decode_int;
 
 /// What is read ahead for more rows would leave the cache before its use.
 const READ_AHEAD_ROWS_MAX: usize = 512;
 
 impl Shard {
+    /// Processes its part of a batch, and counts what each event emits.
     pub(super) fn process(
         &mut self,
         shared: &Shared,
-        events: Vec<(usize, Event)>,
-        last_step: usize,
+        events: Vec<Event>,
         now_ms: i64,
     ) -> Result<(), Failure> {
         self.begin(shared, now_ms)?;
-        for (step, event) in events {
-            self.on_event(shared, event, step)?;
-            self.end_run(step, None);
+        self.counts.reserve(events.len() + 1);
+        let mut events = events.into_iter();
+        while events.len() > 0 {
+            let count = events.len().min(READ_AHEAD_ROWS_MAX);
+            self.read_ahead(shared, &events.as_slice()[..count]);
+            for event in events.by_ref().take(count) {
+                let before = self.scope.output.len();
+                self.on_event(shared, event)?;
+                self.counts.push(self.scope.output.len() - before);
+            }
         }
-        self.end(shared, last_step)
+        let before = self.scope.output.len();
+        self.end(shared)?;
+        self.counts.push(self.scope.output.len() - before);
+        Ok(())
     }
 
     /// Starts a batch.
@@ -32,32 +42,55 @@ impl Shard {
         self.expire(shared).map_err(|cause| (0, cause))
     }
 
-    /// Brings the state of the rows' keys into the processor's cache. Its misses then overlap, and
-    /// do not stall each row in turn.
-    pub(super) fn read_ahead(&self, shared: &Shared, events: &[Event]) {
-        let (cells, sorted) = (&self.scope.cells, &self.scope.sorted);
-        if !cells.is_large() && !sorted.is_large() {
+    /// Brings the state of the rows' keys from the store into the cache, in the order of the keys,
+    /// and from there into the processor's cache, so that those misses overlap.
+    pub(super) fn read_ahead(&mut self, shared: &Shared, events: &[Event]) {
+        let (cells, sorted) = (&mut self.scope.cells, &mut self.scope.sorted);
+        if [cells.start_batch(), sorted.start_batch()] == [false; 2] {
             return;
         }
-        let (mut bytes, mut spans) = (Vec::new(), Vec::new());
+        let (mut bytes, mut rows) = (Vec::new(), Vec::new());
         for event in events.iter().take(READ_AHEAD_ROWS_MAX) {
             if let Body::Row(row) = &event.body {
                 let start = bytes.len();
                 shared.append_key(&mut bytes, event.side, row);
-                spans.push(start..bytes.len());
+                rows.push((start..bytes.len(), event.side));
             }
         }
-        let keys = Vec::from_iter(spans.into_iter().map(|span| &bytes[span]));
+        let keys = Vec::from_iter(rows.iter().map(|(span, _)| &bytes[span.clone()]));
         cells.read_ahead(&keys);
         sorted.read_ahead(&keys);
+        if shared.ttl_ms.is_some() {
+            self.written.read_ahead(&keys);
+        }
+        let lists = rows
+            .iter()
+            .map(|(_, side)| shared.logic.list_read_by(*side));
+        sorted.load_lists((keys.iter().zip(lists)).filter_map(|(key, list)| Some([*key, list?])));
     }
 
     /// Ends a batch with the timers of the wall clock.
-    pub(super) fn end(&mut self, shared: &Shared, step: usize) -> Result<(), Failure> {
+    pub(super) fn end(&mut self, shared: &Shared) -> Result<(), Failure> {
         // More rows may arrive in the current millisecond.
         let passed_ms = self.scope.context.now_ms - 1;
-        self.fire(shared, Clock::Processing, passed_ms, step)
+        self.fire(shared, Clock::Processing, passed_ms)
             .map_err(|cause| (0, cause))
+    }
+
+    /// Stores and emits the updates that are held back.
+    pub(super) fn settle(
+        &mut self,
+        shared: &Shared,
+        output: &mut Vec<Event>,
+    ) -> Result<(), Failure> {
+        for (key, held) in self.scope.held.take_all() {
+            key[..].clone_into(&mut self.scope.key);
+            let settled = shared.logic.settle(&mut self.scope, held);
+            settled.map_err(|cause| (0, cause))?;
+            // With an origin of their own, a sink does not compare the rows with those of other keys.
+            self.take_output(output.len(), output);
+        }
+        Ok(())
     }
 
     #[inline]
@@ -69,12 +102,12 @@ impl Shard {
     }
 
     #[inline]
-    fn on_event(&mut self, shared: &Shared, event: Event, step: usize) -> Result<(), Failure> {
+    fn on_event(&mut self, shared: &Shared, event: Event) -> Result<(), Failure> {
         let done = match event.body {
             Body::Row(row) => self.on_row(shared, event.side, row),
             Body::Watermark(time) if time > self.scope.context.watermark || time == i64::MAX => {
                 self.scope.context.watermark = time;
-                self.fire(shared, Clock::Event, time, step)
+                self.fire(shared, Clock::Event, time)
             }
             Body::Watermark(_) => Ok(()),
         };
@@ -104,7 +137,7 @@ impl Shard {
         Ok(())
     }
 
-    fn fire(&mut self, shared: &Shared, clock: Clock, now: i64, step: usize) -> Result<(), String> {
+    fn fire(&mut self, shared: &Shared, clock: Clock, now: i64) -> Result<(), String> {
         loop {
             let timers = if clock == Clock::Processing {
                 &mut self.scope.clock_timers
@@ -115,9 +148,11 @@ impl Shard {
                 return Ok(());
             };
             key[..].clone_into(&mut self.scope.key);
+            let before = self.scope.output.len();
             shared.logic.on_timer(&mut self.scope, time)?;
-            if shared.shard_count > 1 {
-                self.end_run(step, Some((time, key)));
+            let (timer, rows) = ((time, key), self.scope.output.len() - before);
+            if shared.shard_count > 1 && rows > 0 {
+                self.runs.push(Run { timer, rows });
             }
         }
     }
@@ -143,17 +178,5 @@ impl Shard {
             }
         }
         Ok(())
-    }
-
-    fn end_run(&mut self, step: usize, timer: Option<(i64, Name)>) {
-        let end = self.scope.output.len();
-        if end > self.runs.last().map_or(0, |run| run.end) {
-            self.runs.push(Run {
-                step,
-                timer,
-                shard: self.index,
-                end,
-            });
-        }
     }
 }

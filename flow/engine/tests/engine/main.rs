@@ -15,4 +15,5 @@ mod patterns;
 mod random;
 mod release;
 mod select_lists;
+mod threads;
 mod time;

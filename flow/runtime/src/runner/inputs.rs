@@ -5,19 +5,18 @@ use std::time::{Duration, Instant};
 
 use flow_connect::tables as connectors;
 use flow_connector_api::table::{Availability, Context, PartitionOffsets, RepairStep, Source};
-use flow_engine::{Activity, Engine};
+use flow_engine::{Activity, CHUNK_ROWS, Engine};
 use flow_plan::Plan;
 use flow_state::epoch::Epoch;
 use flow_state::{Checkpoints, LocalStore, Result, clock};
 
 use super::frontier::ENDED;
+use super::intake::EngineIntake;
 use super::leading_records::LeadingRecords;
 use crate::job::SourceStatus;
 
 /// How long the other partitions wait for the records of the one with the lowest watermark.
 const ALIGNMENT_TIMEOUT: Duration = Duration::from_secs(1);
-/// So many rows stay in the processor's cache from one operator to the next.
-const CACHED_CHUNK_ROWS: usize = 128;
 
 /// What the job can do now.
 pub(super) enum Next {
@@ -117,7 +116,7 @@ impl Inputs {
                 let mut source = connectors::open_source(planned, context, checkpoints)
                     .map_err(|error| error.in_table(&table.name))?;
                 if context.threads == 1 && !plan.calls_for_each_batch() {
-                    source.limit_chunks(CACHED_CHUNK_ROWS);
+                    source.limit_chunks(CHUNK_ROWS);
                 }
                 Some(source)
             };
@@ -214,7 +213,7 @@ impl Inputs {
         };
         let name = source.partition_name(partition).to_owned();
         let state = &mut input.partitions[partition];
-        let (started, mut downstream) = (clock::now(), Duration::ZERO);
+        let started = clock::now();
         let is_recalling = source.recall(partition, &mut |rows| {
             engine.recall(index, &rows, clock::now_ms())?;
             pushed(engine, rows.len())
@@ -224,24 +223,12 @@ impl Inputs {
             return Ok(state.last_read - started);
         }
 
-        let (mut rows_before, mut leading_row) = (0, None);
-        source.read(partition, &mut |rows| {
-            let count = rows.len();
-            if count == 0 {
-                return Ok(());
-            }
+        let mut intake = EngineIntake::new(engine, (index, &name), &mut pushed);
+        source.read_into(partition, &mut intake)?;
+        let (leading_row, downstream) = (intake.leading_row, intake.downstream);
+        if intake.rows > 0 {
             state.activity = Activity::Active;
-            let decoded = clock::now();
-            engine.push(index, &name, rows, clock::now_ms())?;
-            leading_row = engine
-                .leading_row(index)
-                .map(|row| rows_before + row)
-                .or(leading_row);
-            rows_before += count;
-            pushed(engine, count)?;
-            downstream += decoded.elapsed();
-            Ok(())
-        })?;
+        }
         state.watermark = engine.partition_watermark(index, &name);
         if let Some((watermark, offset)) = state
             .watermark

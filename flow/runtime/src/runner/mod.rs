@@ -10,6 +10,7 @@ mod dropped;
 mod frontier;
 mod holdback;
 mod inputs;
+mod intake;
 mod leading_records;
 mod load;
 mod lookups;

@@ -11,7 +11,7 @@ use flow_plan::Plan;
 use flow_state::epoch::Epoch;
 use flow_state::{Checkpoints, LocalStore, MemoryBudget, Result, clock};
 
-use super::allocators;
+use super::allocators::{self, KeptPages};
 use super::committer::Committer;
 use super::dropped::DroppedRows;
 use super::frontier::Frontier;
@@ -27,6 +27,7 @@ use crate::handover::stored;
 use crate::job::{Control, Job, JobStatus, Phase};
 use crate::state::owner::Owner;
 use crate::state::version::Destination;
+use crate::state::written_keys::records_keys;
 
 /// The shortest epoch of a job that is caught up. It bounds the transactions per second.
 const EPOCH_MIN: Duration = Duration::from_millis(10);
@@ -34,6 +35,8 @@ const EPOCH_MIN: Duration = Duration::from_millis(10);
 /// further one is twice as long.
 const TICK: Duration = Duration::from_millis(40);
 const STATUS_INTERVAL: Duration = Duration::from_millis(500);
+/// A job that has read so many rows without catching up is working off a backlog.
+const BACKLOG_ROWS_MIN: u64 = 16_384;
 
 /// The open sinks of a job.
 struct Outputs {
@@ -46,8 +49,26 @@ struct Outputs {
 }
 
 impl Outputs {
+    /// Lets the job's threads encode the rows that nothing but their sink has to see.
+    fn lend_encoders(&self, plan: &Plan, engine: &mut Engine) {
+        for (index, (_, sink)) in self.sinks.iter().enumerate() {
+            if self.replay.is_none()
+                && !self.holdback.holds(index)
+                && !records_keys(&plan.sinks[index])
+            {
+                engine.encode_with(index, &|| sink.encoder());
+            }
+        }
+    }
+
     fn drain(&mut self, engine: &mut Engine, load: &mut Load) -> Result<()> {
         for (index, (table, sink)) in self.sinks.iter_mut().enumerate() {
+            for (count, rows) in engine.take_encoded(index) {
+                self.rows += count as u64;
+                let started = clock::now();
+                (sink.write_encoded(rows)).map_err(|error| error.in_table(table))?;
+                load.sinks[index] += started.elapsed();
+            }
             let mut rows = engine.take_output(index);
             if let Some(replay) = &mut self.replay {
                 replay
@@ -265,6 +286,7 @@ impl<'a> Pipeline<'a> {
 
     fn run_epochs(mut self, context: &Context, control: &Control) -> Result<Phase> {
         self.engine.measure_with(clock::now);
+        self.outputs.lend_encoders(&self.plan, &mut self.engine);
         self.engine.release_in_slices(self.memory.output());
         self.engine.filter_keys_in(self.memory.key_filter());
         // The later rounds of a replay are too short to profit from a full cache.
@@ -276,6 +298,7 @@ impl<'a> Pipeline<'a> {
         self.engine.preload(preloaded)?;
         self.report(control);
         let (mut epoch_length, mut has_input) = (TICK, false);
+        let (kept_pages, mut rows_when_caught_up) = (KeptPages::new(self.memory), 0);
         let phase = loop {
             if self.is_replaying() && self.inputs.are_held() && !self.engine.is_releasing() {
                 self.end_replay(context)?;
@@ -316,7 +339,7 @@ impl<'a> Pipeline<'a> {
                     self.load.sources[source] += busy;
                 }
                 Next::Behind => {}
-                Next::CaughtUp => epoch_length = TICK,
+                Next::CaughtUp => (epoch_length, rows_when_caught_up) = (TICK, self.rows_in),
             }
             let length = if self.goal.is_some() {
                 self.epoch_max
@@ -328,6 +351,9 @@ impl<'a> Pipeline<'a> {
             let remaining = length.saturating_sub(self.epoch_started.elapsed());
             if (self.committer.is_idle()? && remaining.is_zero()) || self.is_full() {
                 self.committer.is_behind = !matches!(next, Next::CaughtUp);
+                if self.rows_in - rows_when_caught_up >= BACKLOG_ROWS_MIN {
+                    kept_pages.note_backlog();
+                }
                 self.end_epoch(false)?;
                 if !self.committer.is_behind && self.committer.is_idle()? {
                     // The epoch was empty, so no commit writes those that wait.
@@ -351,6 +377,7 @@ impl<'a> Pipeline<'a> {
                 if self.memory.is_tight() {
                     allocators::trim();
                 }
+                kept_pages.review();
                 self.report(control);
             }
         };

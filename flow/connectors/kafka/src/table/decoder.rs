@@ -10,6 +10,7 @@ use thalweg_client::TopicPartition;
 use thalweg_model::batch::{BatchHeader, Record, TimestampType};
 
 use super::layout::{Layout, Metadata, Part};
+use super::prefetch;
 
 /// A record and the header of its batch.
 pub(super) type Entry<'a> = (Record<'a>, &'a BatchHeader);
@@ -146,6 +147,7 @@ impl RecordDecoder {
             self.key.is_none() && !self.is_upsert && self.value_columns.len() == self.width;
         for entry in entries {
             let offset = entry.0.offset.value();
+            prefetch::behind(entry.0.value.unwrap_or_default());
             let result = match (&self.value, entry.0.value) {
                 (Some(decoder), Some(value)) if value_is_row => match &mut self.header_ids[1] {
                     None => decoder.read(value, &mut decoded.rows),

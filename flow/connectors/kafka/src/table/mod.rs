@@ -8,6 +8,8 @@ pub mod history;
 mod latest_rows;
 mod layout;
 mod old_rows;
+mod pieces;
+mod prefetch;
 mod reader;
 pub mod registry;
 mod repair;

@@ -5,12 +5,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use flow_connector_api::table::{Context, Sink};
+use flow_engine::{CHUNK_ROWS, Encoded};
 use flow_format::{Encoder, RecordError};
 use flow_model::{Changelog, Row, Value};
 use flow_plan::Table;
 use flow_state::epoch::{Epoch, Route};
 use flow_state::{Result, clock};
-use rayon::prelude::*;
 use thalweg_client::Client;
 use thalweg_model::Timestamp;
 use thalweg_model::batch::NewRecord;
@@ -22,8 +22,8 @@ use super::writer::{WriterOptions, flush};
 use super::{CHANGES_HEADER, KafkaTable, topic_name};
 use crate::client::TopicWriter;
 
-/// Fewer rows are encoded faster than another thread wakes up.
-const PARALLEL_ROWS_MIN: usize = 512;
+/// The metadata that a record can take from its row.
+const METADATA: [Metadata; 3] = [Metadata::Topic, Metadata::Timestamp, Metadata::Headers];
 
 /// A key or a value in a buffer; none is null.
 type Span = Option<Range<usize>>;
@@ -69,8 +69,16 @@ struct RecordEncoder {
     key: Option<PartEncoder>,
     value: PartEncoder,
     is_upsert: bool,
+    has_metadata: bool,
+}
+
+/// The keys and values of some rows.
+#[derive(Default)]
+struct Records {
     buffer: Vec<u8>,
-    records: Vec<(Span, Span)>,
+    spans: Vec<(Span, Span)>,
+    /// The rows, if the table has metadata columns.
+    rows: Vec<Vec<Value>>,
 }
 
 impl RecordEncoder {
@@ -94,24 +102,30 @@ impl RecordEncoder {
                 .map(|key| encoder(key, layout.has_row_per_record)),
             value: encoder(&layout.value, false),
             is_upsert: layout.is_upsert,
-            buffer: Vec::new(),
-            records: Vec::new(),
+            has_metadata: METADATA.iter().any(|it| layout.column_of(*it).is_some()),
         }
     }
 
-    fn encode(&mut self, rows: &[Row]) -> Result<(), RecordError> {
-        self.buffer.clear();
+    fn encode(&mut self, rows: &mut [Row], records: &mut Records) -> Result<(), RecordError> {
+        records.buffer.clear();
+        records.spans.reserve(rows.len());
         for row in rows {
             let key = self
                 .key
                 .as_mut()
-                .map_or(Ok(None), |key| key.encode(row, &mut self.buffer))?;
+                .map_or(Ok(None), |key| key.encode(row, &mut records.buffer))?;
             let value = if self.is_upsert && !row.kind.adds() {
                 None
             } else {
-                self.value.encode(row, &mut self.buffer)?
+                self.value.encode(row, &mut records.buffer)?
             };
-            self.records.push((key, value));
+            records.spans.push((key, value));
+            let mut values = std::mem::take(&mut row.values);
+            if self.has_metadata {
+                records.rows.push(values);
+            } else {
+                Value::clear(&mut values);
+            }
         }
         Ok(())
     }
@@ -158,9 +172,11 @@ impl Destinations {
 
 /// The sink of a `kafka` or `upsert-kafka` table.
 pub(crate) struct KafkaSink {
-    /// One for each thread.
-    encoders: Vec<RecordEncoder>,
-    /// The columns of topic, timestamp and headers.
+    layout: Layout,
+    encoder: RecordEncoder,
+    /// Keeps its memory from one write to the next.
+    records: Records,
+    /// The columns of [`METADATA`].
     metadata: [Option<usize>; 3],
     destinations: Destinations,
     route: Route,
@@ -198,77 +214,90 @@ impl KafkaSink {
             }
         }
         Ok(Self {
-            encoders: (0..context.threads)
-                .map(|_| RecordEncoder::new(&table.layout))
-                .collect(),
-            metadata: [Metadata::Topic, Metadata::Timestamp, Metadata::Headers]
-                .map(|metadata| table.layout.column_of(metadata)),
+            encoder: RecordEncoder::new(&table.layout),
+            records: Records::default(),
+            metadata: METADATA.map(|metadata| table.layout.column_of(metadata)),
             destinations,
             route,
             marks_changes: (table.owns_topic || table.marks_changes)
                 && table.changelog()? != Changelog::Append,
+            layout: table.layout,
         })
+    }
+
+    /// Moves the records into the batches of their partitions.
+    fn push(&mut self, records: &mut Records) -> Result<()> {
+        let now_ms = clock::now_ms();
+        let mut headers = Vec::new();
+        let bytes = |span: Span| span.map(|span| &records.buffer[span]);
+        let rows = std::mem::take(&mut records.rows);
+        for (index, (key, value)) in records.spans.drain(..).enumerate() {
+            let [topic, timestamp, header_map] = self.metadata.map(|column| {
+                let column = column?;
+                Some(&rows[index][column]).filter(|value| !value.is_null())
+            });
+            let millis = timestamp.map_or(now_ms, |value| value.as_timestamp().millis);
+            if millis < 0 {
+                return Err(format!(
+                    "the record timestamp {} is before 1970",
+                    clock::format_ms(millis)
+                )
+                .into());
+            }
+            headers.clear();
+            if let Some(map) = header_map {
+                let entries = map
+                    .as_map()
+                    .iter()
+                    .filter(|(name, value)| !name.is_null() && !value.is_null());
+                headers
+                    .extend(entries.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))));
+            }
+            headers.extend(
+                self.marks_changes
+                    .then_some((CHANGES_HEADER, Some(&b""[..]))),
+            );
+            let record = NewRecord {
+                timestamp: Timestamp(millis),
+                key: bytes(key),
+                value: bytes(value),
+                headers: &headers,
+            };
+            self.destinations
+                .writer(topic.map(Value::as_str))?
+                .push_borrowed(&record);
+        }
+        Ok(())
     }
 }
 
 impl Sink for KafkaSink {
-    fn write(&mut self, rows: Vec<Row>) -> Result<()> {
-        let share = rows
-            .len()
-            .div_ceil(self.encoders.len())
-            .max(PARALLEL_ROWS_MIN);
-        if rows.len() <= share {
-            self.encoders[0].encode(&rows)?;
-        } else {
-            self.encoders
-                .par_iter_mut()
-                .zip(rows.par_chunks(share))
-                .try_for_each(|(encoder, rows)| encoder.encode(rows))?;
+    fn write(&mut self, mut rows: Vec<Row>) -> Result<()> {
+        let mut records = std::mem::take(&mut self.records);
+        for chunk in rows.chunks_mut(CHUNK_ROWS) {
+            self.encoder.encode(chunk, &mut records)?;
+            self.push(&mut records)?;
         }
-        let now_ms = clock::now_ms();
-        let mut headers = Vec::new();
-        for (encoder, rows) in self.encoders.iter_mut().zip(rows.chunks(share)) {
-            let bytes = |span: Span| span.map(|span| &encoder.buffer[span]);
-            for ((key, value), row) in encoder.records.drain(..).zip(rows) {
-                let [topic, timestamp, header_map] = self
-                    .metadata
-                    .map(|column| Some(&row.values[column?]).filter(|value| !value.is_null()));
-                let millis = timestamp.map_or(now_ms, |value| value.as_timestamp().millis);
-                if millis < 0 {
-                    return Err(format!(
-                        "the record timestamp {} is before 1970",
-                        clock::format_ms(millis)
-                    )
-                    .into());
-                }
-                headers.clear();
-                if let Some(map) = header_map {
-                    let entries = map
-                        .as_map()
-                        .iter()
-                        .filter(|(name, value)| !name.is_null() && !value.is_null());
-                    headers.extend(
-                        entries.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))),
-                    );
-                }
-                headers.extend(
-                    self.marks_changes
-                        .then_some((CHANGES_HEADER, Some(&b""[..]))),
-                );
-                let record = NewRecord {
-                    timestamp: Timestamp(millis),
-                    key: bytes(key),
-                    value: bytes(value),
-                    headers: &headers,
-                };
-                self.destinations
-                    .writer(topic.map(Value::as_str))?
-                    .push_borrowed(&record);
-            }
-        }
-        rows.into_iter()
-            .for_each(|mut row| Value::clear(&mut row.values));
+        self.records = records;
         Ok(())
+    }
+
+    fn encoder(&self) -> Option<flow_engine::Encoder> {
+        let (mut encoder, mut last_bytes) = (RecordEncoder::new(&self.layout), 0);
+        Some(Box::new(move |mut rows| {
+            let mut records = Records {
+                buffer: Vec::with_capacity(last_bytes + last_bytes / 4),
+                ..Records::default()
+            };
+            let encoded = encoder.encode(&mut rows, &mut records);
+            last_bytes = records.buffer.len();
+            Box::new(encoded.map(|()| records))
+        }))
+    }
+
+    fn write_encoded(&mut self, rows: Encoded) -> Result<()> {
+        let encoded = rows.downcast::<Result<Records, RecordError>>();
+        self.push(&mut (*encoded.expect("its own encoder has made them"))?)
     }
 
     fn flush(&mut self, epoch: &mut Epoch) -> Result<()> {

@@ -6,24 +6,27 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::{Duration, Instant};
 
+use flow_connector_api::Record;
 use flow_connector_api::table::{
-    Availability, Context, Emit, PartitionOffsets, RepairStep, Source, StoredKeys,
+    Availability, Context, Emit, Intake, PartitionOffsets, RepairStep, Source, StoredKeys,
 };
+use flow_engine::CHUNK_ROWS;
 use flow_format::{Outcome, RecordError};
 use flow_model::{Changelog, Row};
 use flow_state::epoch::{Epoch, Route};
 use flow_state::names::client_id;
 use flow_state::{Checkpoints, Result, clock};
-use rayon::prelude::*;
 use serde::Serialize;
-use thalweg_client::{FetchError, Fetched, LeaderEpochs, OffsetAt, Offsets, TopicPartition};
-use thalweg_model::batch::{NewRecord, Record, StoredBatch, Unpacked};
+use thalweg_client::{Fetched, LeaderEpochs, OffsetAt, Offsets, TopicPartition};
+use thalweg_model::batch::{NewRecord, StoredBatch, Unpacked};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::KafkaTable;
 use super::change_events::{ChangeEvents, EventNotes};
 use super::decoder::{Decoded, Entry, RecordDecoder};
 use super::old_rows::OldRowCheck;
+use super::pieces::{self, corrupt};
+use super::prefetch;
 use super::reader::{self, Event, Reader, Split};
 use super::repair::{Progress, RepairNotes, Repairs, Standing};
 use super::scan::Bound;
@@ -37,8 +40,6 @@ const GROUP_COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// How often unchanged positions are committed again. The group offsets, transactional id and local
 /// store of an idle job would expire.
 const RENEWAL_INTERVAL_MS: u64 = 3_600_000;
-/// Fewer records are decoded faster than another thread wakes up.
-const PARALLEL_RECORDS_MIN: usize = 256;
 
 /// The fetched records and the read position of one partition.
 struct Partition {
@@ -290,7 +291,7 @@ impl KafkaSource {
         &mut self,
         index: usize,
         recalls_until: Option<i64>,
-        emit: &mut Emit<'_>,
+        intake: &mut dyn Intake,
     ) -> Result<()> {
         self.row_offsets.clear();
         let hold = self.hold(&self.partitions[index].split);
@@ -311,13 +312,33 @@ impl KafkaSource {
         }
         let wanted = first_offset..recalls_until.unwrap_or(split.stop_offset.min(hold));
         let partition = split.partition.clone();
-        let corrupt = |batch: &StoredBatch, cause| {
-            FetchError::Corrupt(
-                partition.clone(),
-                batch.header().base_offset,
-                format!("{cause}"),
-            )
-        };
+        let are_insertions =
+            self.old_rows.is_none() && self.change_events.is_none() && self.repairs.is_none();
+        if are_insertions
+            && let Some((engine, at)) = intake.engine()
+            && engine.can_prepare(at.0)
+        {
+            let pieces = pieces::cut(&partition, &batches, self.decoders.len())?;
+            let (notes, chunks) =
+                engine.prepare(at, &mut self.decoders, pieces, |decoder, piece, emit| {
+                    piece.decode(decoder, &partition, &wanted, emit)
+                });
+            for notes in notes {
+                let notes = notes?;
+                for (offset, outcome) in notes.tolerated {
+                    self.tolerate(&partition, offset, outcome);
+                }
+                for (record, cause) in notes.rejected {
+                    self.reject(&partition, &record, &cause)?;
+                }
+                self.row_offsets.extend(notes.offsets);
+            }
+            return intake.push_prepared(chunks).map_err(|error| {
+                error.locate(|row| format!("{partition} offset {}", self.row_offsets[row]))
+            });
+        }
+
+        let corrupt = |batch, cause| corrupt(&partition, batch, &cause);
         let unpacked = batches
             .iter()
             .map(|batch| batch.unpack().map_err(|cause| corrupt(batch, cause)))
@@ -325,7 +346,7 @@ impl KafkaSource {
 
         let readers = batches.iter().zip(unpacked.iter().map(Unpacked::records));
         let mut readers = readers
-            .inspect(|(batch, _)| prefetch(batch.bytes()))
+            .inspect(|(batch, _)| prefetch::start_of(batch.bytes()))
             .peekable();
         let mut entries = Vec::with_capacity(self.chunk_rows);
         while readers.peek().is_some() {
@@ -342,7 +363,7 @@ impl KafkaSource {
                     None => _ = readers.next(),
                 }
             }
-            let mut decoded = self.decode(&partition, &entries)?;
+            let mut decoded = self.decode(&partition, &entries, intake)?;
             if recalls_until.is_none() {
                 self.check_old_rows(index, &entries, &decoded.rows, &decoded.offsets)?;
             }
@@ -377,10 +398,10 @@ impl KafkaSource {
             }
             for (offset, cause) in rejected {
                 let at = entries.partition_point(|(record, _)| record.offset.value() < offset);
-                self.reject(&partition, &entries[at].0, &cause)?;
+                self.reject(&partition, &entries[at].0.into(), &cause)?;
             }
             self.row_offsets.extend(&offsets);
-            emit(rows).map_err(|error| {
+            intake.push(rows).map_err(|error| {
                 error.locate(|row| format!("{partition} offset {}", offsets[row]))
             })?;
         }
@@ -391,18 +412,15 @@ impl KafkaSource {
         &mut self,
         partition: &TopicPartition,
         entries: &[Entry<'_>],
+        intake: &mut dyn Intake,
     ) -> Result<Decoded, RecordError> {
-        let share = entries
-            .len()
-            .div_ceil(self.decoders.len())
-            .max(PARALLEL_RECORDS_MIN);
-        if entries.len() <= share {
+        let Some((engine, _)) = intake.engine() else {
             return self.decoders[0].decode(partition, entries);
-        }
-        let parts = self.decoders.par_iter_mut().zip(entries.par_chunks(share));
-        parts
-            .map(|(decoder, entries)| decoder.decode(partition, entries))
-            .try_reduce(Decoded::default, |all, next| Ok(all.append(next)))
+        };
+        let chunks = entries.chunks(CHUNK_ROWS).collect();
+        let decode = |decoder: &mut RecordDecoder, chunk| decoder.decode(partition, chunk);
+        let parts = engine.crew().share(&mut self.decoders, chunks, decode);
+        (parts.into_iter()).try_fold(Decoded::default(), |all, next| Ok(all.append(next?)))
     }
 
     /// Counts a record that `ignore-parse-errors` has let pass. The log gets the 1st, 10th, 100th
@@ -453,13 +471,8 @@ impl KafkaSource {
         Ok(())
     }
 
-    fn reject(
-        &mut self,
-        partition: &TopicPartition,
-        record: &Record<'_>,
-        cause: &str,
-    ) -> Result<()> {
-        let offset = record.offset.value().to_string();
+    fn reject(&mut self, partition: &TopicPartition, record: &Record, cause: &str) -> Result<()> {
+        let offset = record.offset.unwrap_or_default().to_string();
         let Some(writer) = &mut self.dead_letter_writer else {
             let topic = &partition.topic;
             return Err(format!(
@@ -480,7 +493,7 @@ impl KafkaSource {
             ("flow.partition", &index),
             ("flow.offset", &offset),
         ];
-        let own = record.headers.map(|header| (header.key, header.value));
+        let own = (record.headers.iter()).map(|(name, value)| (&name[..], value.as_deref()));
         let headers: Vec<_> = own
             .chain(added.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))))
             .collect();
@@ -488,8 +501,8 @@ impl KafkaSource {
         let timestamp = thalweg_model::Timestamp(clock::now_ms());
         writer.push_borrowed(&NewRecord {
             timestamp,
-            key: record.key,
-            value: record.value,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
             headers: &headers,
         });
         self.dead_letters += 1;
@@ -500,12 +513,6 @@ impl KafkaSource {
 /// The offset at which a partition has to wait. One that is newer than the hold waits at once.
 fn hold(offsets: Option<&PartitionOffsets>, split: &Split) -> i64 {
     offsets.map_or(i64::MAX, |it| it.get(&split.name).copied().unwrap_or(0))
-}
-
-/// Reads each cache line in turn. Going from record to record would wait for one cache miss after
-/// the other.
-fn prefetch(bytes: &[u8]) {
-    std::hint::black_box(bytes.iter().step_by(64).fold(0, |all, byte| all | byte));
 }
 
 impl Source for KafkaSource {
@@ -561,7 +568,11 @@ impl Source for KafkaSource {
         }
     }
 
-    fn read(&mut self, index: usize, emit: &mut Emit<'_>) -> Result<()> {
+    fn read(&mut self, index: usize, mut emit: &mut Emit<'_>) -> Result<()> {
+        self.read_into(index, &mut emit)
+    }
+
+    fn read_into(&mut self, index: usize, intake: &mut dyn Intake) -> Result<()> {
         self.last_read = index;
         if let Some(repairs) = &mut self.repairs {
             let Partition {
@@ -573,14 +584,14 @@ impl Source for KafkaSource {
             if repairs.is_active() {
                 self.row_offsets.clear();
                 let offsets = self.partitions.iter().map(|it| it.split.position.offset);
-                return emit(repairs.step(index, offsets)?);
+                return intake.push(repairs.step(index, offsets)?);
             } else if let Some((.., true)) = responses.front()
                 && *batches_read == 0
             {
                 repairs.on_hole(&split.partition, split.position.offset)?;
             }
         }
-        self.emit_rows(index, None, emit)
+        self.emit_rows(index, None, intake)
     }
 
     fn due_repair(&self) -> Option<RepairStep> {
@@ -600,13 +611,13 @@ impl Source for KafkaSource {
             .map_or(Ok(()), |it| it.on_replayed(outcome))
     }
 
-    fn recall(&mut self, index: usize, emit: &mut Emit<'_>) -> Result<bool> {
+    fn recall(&mut self, index: usize, mut emit: &mut Emit<'_>) -> Result<bool> {
         let position = &self.partitions[index].split.position;
         match position
             .recalls_until
             .filter(|until| position.offset < *until)
         {
-            Some(until) => self.emit_rows(index, Some(until), emit).map(|()| true),
+            Some(until) => self.emit_rows(index, Some(until), &mut emit).map(|()| true),
             None => Ok(false),
         }
     }

@@ -1,19 +1,23 @@
 //! Moves batches of events through the graph.
 
+mod threads;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flow_expr::Context;
+use flow_expr::{Context, Expr};
 use flow_model::{Changelog, Kind, Row};
 use flow_plan::{Keyed, Node, Operator, Plan, Ties, UnknownRows};
 
+use crate::crew::Crew;
 use crate::event::{Body, Event, Failure};
 use crate::keyed::KeyedOperator;
 use crate::operators::lookup::{self, LookupTable};
 use crate::operators::{Projection, sink, stateless, temporal_join, upsert};
+use crate::segment::{Encoded, Lane, Segment};
 use crate::services::Attached;
-use crate::state::KeyFilter;
-use crate::watermarks::{SourceWatermark, time_and_delay};
+use crate::state::{Census, Eviction, KeyFilter};
+use crate::watermarks::{self, SourceWatermark, time_and_delay};
 use crate::{Activity, Changes, Services, Store, StoreError};
 
 const MISSING_OLD_ROW: &str = "an update has no old row, which the sink needs; give a PostgreSQL table \
@@ -88,9 +92,22 @@ struct Stage {
     /// The node and input that may take the output without a copy.
     last_consumer: (usize, usize),
     output: Vec<Event>,
+    /// For each input, the rows of this batch that have come through a [`Segment`].
+    arrived: Vec<Vec<Event>>,
     rows_in: u64,
     rows_out: u64,
     busy: Duration,
+}
+
+impl Stage {
+    /// Lets a source's watermark follow the row at `origin`, if that advances it.
+    #[inline]
+    fn raise_watermark(&mut self, origin: usize, time: i64) {
+        if time > self.watermark {
+            self.watermark = time;
+            self.output.push(Event::new(origin, Body::Watermark(time)));
+        }
+    }
 }
 
 /// A running job.
@@ -103,6 +120,13 @@ pub struct Engine {
     services: Option<Attached>,
     sources: Vec<SourceWatermark>,
     outputs: Vec<Vec<Row>>,
+    /// For each sink, what precedes its `outputs`, with the numbers of rows.
+    encoded: Vec<Vec<(usize, Encoded)>>,
+    crew: Crew,
+    /// One for each thread.
+    lanes: Vec<Lane>,
+    /// The segment behind each node at which one starts.
+    segments: Vec<Option<Segment>>,
     shared_tables: sink::SharedTables,
     now_ms: Option<i64>,
     clock: Option<fn() -> Instant>,
@@ -111,6 +135,16 @@ pub struct Engine {
     /// Made by the first eviction.
     filter: Option<Arc<KeyFilter>>,
     filter_bytes: usize,
+}
+
+/// Returns the node of a source, and the expression of its watermark.
+fn source_node(plan: &Plan, source: usize) -> (usize, Option<&Expr>) {
+    let mut nodes = plan.nodes.iter().enumerate();
+    let found = nodes.find_map(|(at, node)| match &node.operator {
+        Operator::Source(index, watermark) if *index == source => Some((at, watermark.as_ref())),
+        _ => None,
+    });
+    found.expect("each source has a node")
 }
 
 fn count_rows(events: &[Event]) -> u64 {
@@ -156,6 +190,7 @@ impl Engine {
                 is_releasing: false,
                 last_consumer: (0, 0),
                 output: Vec::new(),
+                arrived: vec![Vec::new(); node.inputs.len()],
                 rows_in: 0,
                 rows_out: 0,
                 busy: Duration::ZERO,
@@ -188,9 +223,15 @@ impl Engine {
                 &*store,
             )?);
         }
+        let crew = Crew::start(threads).map_err(StoreError)?;
+        let shared_tables = sink::SharedTables::new(&plan);
         Ok(Self {
             outputs: vec![Vec::new(); plan.sinks.len()],
-            shared_tables: sink::SharedTables::new(&plan),
+            encoded: plan.sinks.iter().map(|_| Vec::new()).collect(),
+            lanes: (0..crew.size()).map(|_| Lane::new(&plan)).collect(),
+            segments: threads::segments(&plan, &nodes, &shared_tables, crew.size()),
+            crew,
+            shared_tables,
             nodes,
             plan,
             stages,
@@ -382,7 +423,7 @@ impl Engine {
                 &mut stage.context,
                 self.plan.settings.zone,
             )
-            .and_then(|events| keyed.process(events, now_ms, 0))
+            .and_then(|events| keyed.process(&self.crew, events, now_ms, 0))
             .map_err(|(_, message)| EngineError { row: None, message })?;
         }
         Ok(())
@@ -430,27 +471,22 @@ impl Engine {
         bytes
     }
 
-    /// Empties the largest caches. Call it only between epochs, when the store has all changes.
-    /// Dropping the result frees their memory.
+    /// Drops the least used keys, until the caches take at most `target_bytes`. Call it only between
+    /// epochs, when the store has all changes. Dropping the result frees their memory.
     pub fn evict(&mut self, target_bytes: usize) -> impl Send + use<> {
         let new = || Arc::new(KeyFilter::new(self.filter_bytes));
         let filter = Arc::clone(self.filter.get_or_insert_with(new));
-        let mut garbage = Vec::new();
-        let mut bytes = self.cache_bytes();
-        self.visit_tables(|table| {
-            if bytes > target_bytes {
-                bytes -= table.cache_bytes();
-                garbage.push(table.cells.evict(&filter));
-            }
-        });
-        while self.cache_bytes() > target_bytes {
-            let caches = self.stages.iter_mut().flat_map(|stage| &mut stage.keyed);
-            caches
-                .max_by_key(|keyed| keyed.cache_bytes())
-                .expect("some cache holds the bytes")
-                .evict(&filter, &mut garbage);
-        }
-        garbage
+        let mut census = Census::default();
+        self.visit_tables(|table| table.cells.count(&mut census));
+        let operators = self.stages.iter().flat_map(|stage| &stage.keyed);
+        operators.for_each(|keyed| keyed.count(&mut census));
+
+        let mut eviction = Eviction::new(&census, target_bytes, filter);
+        self.visit_tables(|table| table.cells.evict(&mut eviction));
+        let operators = self.stages.iter_mut().flat_map(|stage| &mut stage.keyed);
+        operators.for_each(|keyed| keyed.evict(&mut eviction));
+        debug_assert!(self.cache_bytes() <= target_bytes);
+        eviction.garbage
     }
 
     /// Ends the engine, and lets go of its store. Dropping the result frees its largest caches.
@@ -587,43 +623,24 @@ impl Engine {
     /// Makes rows the output of their source node, each followed by the watermark if it advances
     /// and is not periodic.
     fn read(&mut self, source: usize, partition: &str, rows: Vec<Row>) -> Result<(), Failure> {
-        let found = self
-            .stages
-            .iter_mut()
-            .zip(&self.plan.nodes)
-            .find_map(|(stage, node)| match &node.operator {
-                Operator::Source(index, watermark) if *index == source => Some((stage, watermark)),
-                _ => None,
-            });
-        let (stage, expr) = found.expect("each source has a node");
+        let (node, expr) = source_node(&self.plan, source);
         let needs_old_rows = self.plan.sources[source].needs_old_rows;
-        let source = &mut self.sources[source];
-        source.set(partition, Activity::Idle);
-        source.rows += rows.len();
-        let limit = match source.interval_ms {
-            Some(_) => stage.watermark,
-            None => source.lowest_active().unwrap_or(i64::MAX),
-        };
-        let limit = limit.min(source.limit);
+        let (stage, source) = (&mut self.stages[node], &mut self.sources[source]);
+        let limit = source.begin_rows(partition, rows.len(), stage.watermark);
         let own = &mut source.set(partition, Activity::Active).watermark;
         stage.rows_in += rows.len() as u64;
         stage.rows_out = stage.rows_in;
         stage.output.reserve(rows.len());
-        let (watermark, mut leading_row) = (expr.as_ref().map(time_and_delay), None);
+        let (watermark, mut leading_row) = (expr.map(time_and_delay), None);
         let (count, mut rows, mut origin) = (rows.len(), rows.into_iter(), 0);
         while let Some(row) = rows.next() {
             let index = count - rows.len() - 1;
-            if let Some((time, delay_ms)) = watermark {
-                let advanced = time.with(&row.values, &mut stage.context, |time, _| {
-                    if !time.is_null() {
-                        let time = time.as_timestamp().plus(-delay_ms).millis;
-                        if time > *own {
-                            (*own, leading_row) = (time, Some(index));
-                        }
-                    }
-                    Ok(())
-                });
-                advanced.map_err(|cause| (origin, cause))?;
+            if let Some(watermark) = watermark {
+                let time = watermarks::of_row(watermark, &row, &mut stage.context);
+                let time = time.map_err(|cause| (origin, cause))?;
+                if time > *own {
+                    (*own, leading_row) = (time, Some(index));
+                }
             }
             if needs_old_rows && row.kind == Kind::UpdateAfter && origin == index {
                 return Err((origin, MISSING_OLD_ROW.to_owned()));
@@ -638,29 +655,20 @@ impl Engine {
             if is_half {
                 continue;
             }
-            if limit.min(*own) > stage.watermark {
-                stage.watermark = limit.min(*own);
-                stage
-                    .output
-                    .push(Event::new(origin, Body::Watermark(stage.watermark)));
-            }
+            stage.raise_watermark(origin, limit.min(*own));
             origin = index + 1;
         }
-        assert!(
-            stage.watermark >= source.current,
-            "the watermark of a source never goes back"
-        );
-        (source.current, source.leading_row) = (stage.watermark, leading_row);
+        source.end_rows(stage.watermark, leading_row);
         Ok(())
     }
 
     fn run(&mut self, budget_bytes: usize, held_bytes_max: usize) -> Result<(), Failure> {
-        for (index, node) in self
-            .nodes
-            .iter()
-            .enumerate()
-            .filter(|(_, node)| !node.inputs.is_empty())
-        {
+        for index in 0..self.nodes.len() {
+            let node = &self.nodes[index];
+            if node.inputs.is_empty() {
+                self.finish_on_threads(index)?;
+                continue;
+            }
             let started = self.clock.map(|clock| (clock, clock()));
             let rows_before = self.stages[index].rows_in;
             let (mut events, is_filtered) = merge_inputs(&mut self.stages, index, node)?;
@@ -697,9 +705,13 @@ impl Engine {
                 stage.output = match &mut stage.keyed {
                     None if is_filtered => events,
                     Some(keyed) => {
-                        let mut output =
-                            keyed.process(events, stage.context.now_ms, budget_bytes)?;
-                        keyed.settle(held_bytes_max, &mut output)?;
+                        let mut output = keyed.process(
+                            &self.crew,
+                            events,
+                            stage.context.now_ms,
+                            budget_bytes,
+                        )?;
+                        keyed.settle(&self.crew, held_bytes_max, &mut output)?;
                         stage.is_releasing |= keyed.is_releasing;
                         output
                     }
@@ -723,6 +735,7 @@ impl Engine {
                 .any(|event| matches!(event.body, Body::Row(_)));
             stage.idle &= !stage.is_releasing && !has_rows;
             stage.busy += started.map_or(Duration::ZERO, |(clock, started)| clock() - started);
+            self.finish_on_threads(index)?;
         }
         self.shared_tables.release(&mut self.outputs);
         Ok(())
@@ -744,17 +757,22 @@ fn merge_inputs(
     let mut events = Vec::new();
     for (side, input) in inputs.iter().enumerate() {
         let input = &mut earlier[*input];
-        stage.rows_in += count_rows(&input.output);
+        let arrived = std::mem::take(&mut stage.arrived[side]);
+        stage.rows_in += count_rows(&input.output) + arrived.len() as u64;
         let mut part = if input.last_consumer == (index, side) {
             std::mem::take(&mut input.output)
         } else if let Operator::Filter(condition) = &node.operator
             && !condition.is_batched()
+            && arrived.is_empty()
         {
             is_filtered = true;
             stateless::select(condition, &input.output, &mut stage.context)?
         } else {
             input.output.clone()
         };
+        if !arrived.is_empty() {
+            part = threads::with_watermarks(arrived, part);
+        }
         if let Some(column) = stage.skipped_null_times[side] {
             let before = part.len();
             // A deletion from a versioned table may have only its key.

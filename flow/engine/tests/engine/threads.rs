@@ -1,0 +1,214 @@
+//! Any number of threads gives the rows, errors, watermarks and counters of one. `FLOW_SEEDS` sets
+//! the number of seeds.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use fastrand::Rng;
+use flow_engine::{Encoded, EngineError};
+use flow_model::{Kind, Row};
+
+use crate::job::{Job, row};
+
+const QUERIES: &[&str] = &[
+    "SELECT k, v * 2, pt FROM a WHERE v % 3 > 0",
+    "SELECT k, x FROM a CROSS JOIN UNNEST(ARRAY[v, k]) AS t (x) WHERE x > 2",
+    "SELECT k FROM a WHERE v < 5 UNION ALL SELECT v FROM a UNION ALL SELECT k + 1 FROM b",
+    "SELECT v, CURRENT_WATERMARK(ts) FROM a WHERE k > 3",
+    "SELECT k, v FROM a WHERE ts > CURRENT_WATERMARK(ts)",
+    "SELECT k, SUM(v) + 1 FROM a WHERE v > 1 GROUP BY k",
+    "SELECT k, window_end, SUM(v) FROM TUMBLE(TABLE a, DESCRIPTOR(ts), INTERVAL '1' SECOND) GROUP BY k, window_start, window_end",
+    "SELECT k, window_end FROM HOP(TABLE a, DESCRIPTOR(ts), INTERVAL '1' SECOND, INTERVAL '2' SECOND)",
+    "SELECT k, COUNT(*) FROM tight GROUP BY k, SESSION(ts, INTERVAL '0.3' SECOND)",
+    "SELECT k, COUNT(*) FROM a GROUP BY k, TUMBLE(pt, INTERVAL '1' SECOND)",
+    "SELECT k, SUM(v) OVER (PARTITION BY k ORDER BY ts ROWS 2 PRECEDING) FROM tight",
+    "SELECT x.v, y.v FROM a x JOIN a y ON x.k = y.k AND x.v = y.v AND x.ts = y.ts",
+    "SELECT a.v, b.v FROM a LEFT JOIN b ON a.k = b.k AND b.ts BETWEEN a.ts AND a.ts + INTERVAL '0.5' SECOND",
+    "SELECT a.v, u.v FROM a LEFT JOIN u FOR SYSTEM_TIME AS OF a.ts ON a.k = u.k",
+    "INSERT INTO upserts SELECT v, k FROM u",
+    "INSERT INTO upserts SELECT m % 7, COUNT(*) FROM (SELECT SUM(v) AS m FROM a GROUP BY k) GROUP BY m % 7",
+    "EXECUTE STATEMENT SET BEGIN INSERT INTO plain SELECT k, v FROM a WHERE v > 4; INSERT INTO upserts SELECT k, MAX(v) FROM a GROUP BY k; END",
+    "EXECUTE STATEMENT SET BEGIN INSERT INTO upserts SELECT k, v FROM u WHERE v > 4; INSERT INTO upserts SELECT k, -v FROM u WHERE v <= 4; END",
+];
+
+/// A job whose sinks get the rows that its threads have "encoded" by boxing them.
+struct Threaded {
+    job: Job,
+    sinks: Vec<Vec<Row>>,
+    /// How many rows were prepared and how many were encoded.
+    shared: [usize; 2],
+}
+
+impl Threaded {
+    fn new(query: &str, threads: usize) -> Self {
+        let mut job = Job::new(&format!("CREATE TABLE plain (k INT, v INT); {query}"));
+        job.restart(threads);
+        let sinks = vec![Vec::new(); job.plan.sinks.len()];
+        for sink in 0..sinks.len() {
+            let make = || Some(Box::new(|rows| Box::new(rows) as Encoded) as _);
+            job.engine.encode_with(sink, &make);
+        }
+        Self {
+            job,
+            sinks,
+            shared: [0; 2],
+        }
+    }
+
+    /// Returns the row that has last advanced the watermark.
+    fn push(
+        &mut self,
+        table: &str,
+        rows: &[Row],
+        rng: &mut Rng,
+    ) -> Result<Option<usize>, EngineError> {
+        let mut sources = self.job.plan.sources.iter();
+        let Some(source) = sources.position(|it| it.table.name == table) else {
+            return Ok(None);
+        };
+        let (engine, now_ms) = (&mut self.job.engine, self.job.now_ms);
+        if engine.can_prepare(source) && rng.u8(..4) > 0 {
+            let (tasks, size) = (rows.chunks(rng.usize(1..400)).collect(), rng.usize(1..200));
+            let decoders = &mut vec![(); engine.crew().size()];
+            let (_, chunks) =
+                engine.prepare((source, now_ms), decoders, tasks, |(), rows, emit| {
+                    rows.chunks(size).for_each(|rows| emit(rows.to_vec()));
+                });
+            self.shared[0] += rows.len();
+            engine.push_prepared((source, now_ms), "0", chunks)?;
+        } else {
+            engine.push(source, "0", rows.to_vec(), now_ms)?;
+        }
+        Ok(engine.leading_row(source))
+    }
+
+    fn end_epoch(&mut self) {
+        let engine = &mut self.job.engine;
+        engine.finish_epoch(self.job.now_ms).unwrap();
+        for (index, sink) in self.sinks.iter_mut().enumerate() {
+            for (count, rows) in engine.take_encoded(index) {
+                let rows = *rows.downcast::<Vec<Row>>().unwrap();
+                assert_eq!(rows.len(), count);
+                self.shared[1] += count;
+                sink.extend(rows);
+            }
+            sink.extend(engine.take_output(index));
+        }
+    }
+
+    fn counters(&self) -> Vec<(u64, u64, u64, Option<i64>)> {
+        let operators = self.job.engine.operators().into_iter();
+        Vec::from_iter(operators.map(|it| (it.rows_in, it.rows_out, it.late_rows, it.watermark)))
+    }
+}
+
+/// Batches on both sides of the sizes from which threads share them. Some rows are late.
+fn batch(table: &str, step: i64, rng: &mut Rng) -> Vec<Row> {
+    let count = if rng.bool() { 700 } else { rng.i64(1..300) };
+    let make = |index| Row {
+        kind: if table == "u" && rng.u8(..4) == 0 {
+            Kind::Delete
+        } else {
+            Kind::Insert
+        },
+        ..row(
+            rng.i64(0..200),
+            rng.i64(0..10),
+            step * 3_000 + index * 3_000 / count + rng.i64(0..1_200),
+        )
+    };
+    (0..count).map(make).collect()
+}
+
+#[test]
+fn threads_give_the_rows_watermarks_and_counters_of_one() {
+    let mut shared = [0; 2];
+    for seed in 0..std::env::var("FLOW_SEEDS").map_or(2, |count| count.parse().unwrap()) {
+        for (query, number) in QUERIES.iter().zip(0..) {
+            let rng = &mut Rng::with_seed(seed * 100 + number);
+            let [mut one, mut many] = [1, rng.usize(2..6)].map(|it| Threaded::new(query, it));
+            for step in 0..4 {
+                for table in ["a", "b", "u", "tight"] {
+                    let rows = batch(table, step, rng);
+                    let leading = [&mut one, &mut many].map(|it| {
+                        it.job.now_ms += 300;
+                        it.push(table, &rows, rng).unwrap()
+                    });
+                    assert_eq!(leading[0], leading[1], "seed {seed}: {query}");
+                    assert_eq!(many.counters(), one.counters(), "seed {seed}: {query}");
+                }
+                if rng.bool() {
+                    one.end_epoch();
+                    many.end_epoch();
+                }
+            }
+            for it in [&mut one, &mut many] {
+                (0..it.job.plan.sources.len()).for_each(|at| it.job.engine.finish_source(at));
+                it.end_epoch();
+            }
+            assert!(!one.sinks[0].is_empty(), "seed {seed}: {query}");
+            assert!(many.sinks == one.sinks, "seed {seed}: {query}");
+            assert_eq!(one.shared, [0; 2]);
+            shared = [0, 1].map(|at| shared[at] + many.shared[at]);
+        }
+    }
+    assert!(shared.iter().all(|rows| *rows > 10_000), "{shared:?}");
+}
+
+#[test]
+fn threads_settle_each_folded_update_once() {
+    let query = "SET 'table.exec.mini-batch.enabled' = 'true';
+        INSERT INTO upserts SELECT k, SUM(v) FROM a GROUP BY k";
+    let rows = Vec::from_iter((0..3_000).map(|at| row(at % 1_500, at, 0)));
+    let [one, many] = [1, 3].map(|threads| {
+        let mut it = Threaded::new(query, threads);
+        for _ in 0..2 {
+            it.push("a", &rows, &mut Rng::with_seed(1)).unwrap();
+            it.end_epoch();
+        }
+        it.sinks[0].sort_by_key(|row| row.values[0].as_int());
+        it.sinks.remove(0)
+    });
+    assert_eq!(one.len(), 3_000);
+    assert!(many == one);
+}
+
+#[test]
+fn an_error_on_any_thread_names_the_first_row_that_fails() {
+    for query in [
+        "SELECT k / v FROM a",
+        "SELECT k, SUM(1 / v) FROM a GROUP BY k",
+        "SELECT k / MIN(v) FROM a GROUP BY k",
+        "SELECT x.k FROM a x JOIN a y ON x.k = y.k AND x.k / x.v >= y.v",
+    ] {
+        for seed in 0..4 {
+            let rng = &mut Rng::with_seed(seed);
+            let first = rng.i64(0..1_000);
+            let value = |at| i64::from(at < first || (at - first) % 301 > 0);
+            let rows = Vec::from_iter((0..2_000).map(|at| row(at, value(at), 0)));
+            let [one, many] = [1, rng.usize(2..6)].map(|threads| {
+                Threaded::new(query, threads)
+                    .push("a", &rows, rng)
+                    .unwrap_err()
+            });
+            assert_eq!(one.row, Some(first as usize), "seed {seed}: {query}");
+            assert_eq!(many, one, "seed {seed}: {query}");
+        }
+    }
+}
+
+#[test]
+fn a_panic_of_a_helper_reaches_the_job_and_gives_no_output() {
+    let mut it = Threaded::new("SELECT k FROM a", 3);
+    // Each thread holds one task until all have one.
+    let all = std::sync::Barrier::new(3);
+    let prepared = catch_unwind(AssertUnwindSafe(|| {
+        let engine = &mut it.job.engine;
+        engine.prepare((0, 0), &mut [0, 1, 2], vec![(); 3], |thread, (), emit| {
+            all.wait();
+            emit(vec![row(1, 1, 0)]);
+            assert_ne!(*thread, 2);
+        });
+    }));
+    assert!(prepared.is_err());
+    assert!(it.job.engine.take_encoded(0).is_empty() && it.job.engine.take_output(0).is_empty());
+}

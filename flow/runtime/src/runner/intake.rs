@@ -1,0 +1,81 @@
+//! Pushes the rows of one read of a partition into the engine.
+
+use std::time::{Duration, Instant};
+
+use flow_connector_api::table::Intake;
+use flow_engine::{Engine, Prepared};
+use flow_model::Row;
+use flow_state::{Result, clock};
+
+/// The receiver of one read, and what it has seen.
+pub(super) struct EngineIntake<'a> {
+    engine: &'a mut Engine,
+    source: usize,
+    partition: &'a str,
+    /// Gets the number of rows after each push.
+    pushed: &'a mut dyn FnMut(&mut Engine, usize) -> Result<()>,
+    /// When the source has last borrowed the engine, and the wall clock of that moment.
+    lent_at: Option<(Instant, i64)>,
+    pub(super) rows: usize,
+    /// The last row that has advanced the partition's watermark.
+    pub(super) leading_row: Option<usize>,
+    /// The time that the engine and the sinks have counted as theirs.
+    pub(super) downstream: Duration,
+}
+
+impl<'a> EngineIntake<'a> {
+    pub(super) fn new(
+        engine: &'a mut Engine,
+        (source, partition): (usize, &'a str),
+        pushed: &'a mut dyn FnMut(&mut Engine, usize) -> Result<()>,
+    ) -> Self {
+        Self {
+            engine,
+            source,
+            partition,
+            pushed,
+            lent_at: None,
+            rows: 0,
+            leading_row: None,
+            downstream: Duration::ZERO,
+        }
+    }
+
+    fn finish_push(&mut self, count: usize, started: Instant) -> Result<()> {
+        let leading_row = self.engine.leading_row(self.source);
+        self.leading_row = leading_row.map(|row| self.rows + row).or(self.leading_row);
+        self.rows += count;
+        (self.pushed)(self.engine, count)?;
+        self.downstream += started.elapsed();
+        Ok(())
+    }
+}
+
+impl Intake for EngineIntake<'_> {
+    fn engine(&mut self) -> Option<(&mut Engine, (usize, i64))> {
+        if self.engine.crew().size() == 1 {
+            return None;
+        }
+        let (_, now_ms) = *self.lent_at.insert((clock::now(), clock::now_ms()));
+        Some((self.engine, (self.source, now_ms)))
+    }
+
+    fn push(&mut self, rows: Vec<Row>) -> Result<()> {
+        let (count, started) = (rows.len(), clock::now());
+        if count == 0 {
+            return Ok(());
+        }
+        (self.engine).push(self.source, self.partition, rows, clock::now_ms())?;
+        self.finish_push(count, started)
+    }
+
+    fn push_prepared(&mut self, chunks: Vec<Prepared>) -> Result<()> {
+        let (started, now_ms) = self.lent_at.expect("the engine has prepared them");
+        let count = chunks.iter().map(Prepared::rows).sum();
+        if count == 0 {
+            return Ok(());
+        }
+        (self.engine).push_prepared((self.source, now_ms), self.partition, chunks)?;
+        self.finish_push(count, started)
+    }
+}
