@@ -183,7 +183,7 @@ down
 use compose-flow.yaml
 "${compose[@]}" up -d --no-build --scale flow=2
 healthy
-grep -q ' 2 ' <<<"$(inside group list | grep thalweg-flow.workers) "
+expect 2 "$(http /api/v1/groups/thalweg-flow.workers | grep -o member_id | wc -l)"
 down
 echo "two workers are healthy, and form one group"
 

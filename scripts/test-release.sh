@@ -34,8 +34,8 @@ fi
 root=$work/root
 debootstrap --variant=minbase --include="$packages" bookworm "$root" >"$work/log" 2>&1 || { tail "$work/log" >&2 && exit 1; }
 printf '127.0.0.1 localhost\n' >"$root/etc/hosts"
-chroot "$root" useradd --create-home reader
-install -m 644 -t "$root/home/reader" "$archive" "$archive.sha256"
+chroot "$root" useradd --create-home --home-dir /reader reader
+install -m 644 -t "$root/reader" "$archive" "$archive.sha256"
 
 # Runs each `sh` block of the tutorial. One that is followed by its output only reads, and is repeated until a job has caught up.
 follow_tutorial() {
@@ -92,4 +92,4 @@ as_reader() {
 timeout 900 unshare --mount --net --pid --fork --kill-child --mount-proc="$root/proc" bash -ec '
     ip link set lo up
     mount --rbind /dev "$1/dev"
-    exec chroot --userspec=reader:reader "$1" env -i HOME=/home/reader PATH=/usr/bin:/bin bash -eu /test.sh' - "$root" </dev/null
+    exec chroot --userspec=reader:reader "$1" env -i HOME=/reader PATH=/usr/bin:/bin bash -eu /test.sh' - "$root" </dev/null
