@@ -111,12 +111,15 @@ test("the chart leaves a gap while a topic does not report, and fills it afterwa
 });
 
 test("the balance shows the replicas of each broker, and names the node that holds it up", async () => {
+  await cluster.start(2);
   await open("cluster");
   await page.getByRole("link", { name: "Balance and moves" }).click();
   await shows(stat("Mode"), ["repair"]);
-  await shows("tbody td:nth-child(5)", Array(3).fill(String(PARTITIONS)));
+  await shows("tbody td:nth-child(2)", ["up", "up", "up"]);
+  // Each broker has all partitions of `busy`, and one of `fragile`.
+  await shows("tbody td:nth-child(5)", Array(3).fill(String(PARTITIONS + 1)));
 
   await cluster.kill(3);
-  await see(/^node 3 is down; unless it returns/);
+  await see(/^node 3 is down; unless it returns, its replicas are replaced in 1\d minutes$/);
   await shows("tbody td:nth-child(2)", ["up", "up", "down"]);
 });
