@@ -24,10 +24,15 @@ fn pages() -> Vec<String> {
         entries.map(move |entry| format!("{folder}/{}", entry.unwrap().file_name().display()))
     });
     names
-        // The tutorial needs a worker, so the tests of `thalweg-flow` run it.
-        .filter(|name| name.ends_with(".md") && name != "docs/tutorial.md")
+        .filter(|name| name.ends_with(".md"))
         .chain(["README.md".to_owned()])
         .collect()
+}
+
+/// The test `guide` of `thalweg-flow` runs the pages of the guide that need a worker.
+fn needs_worker(page: &str, examples: &str) -> bool {
+    let is_in_guide = Path::new(page).parent() == Some(Path::new("docs"));
+    is_in_guide && (examples.contains("thalweg-flow ") || examples.contains("psql "))
 }
 
 fn uses_http(page: &str) -> bool {
@@ -45,8 +50,8 @@ fn prelude(page: &str, bucket_port: u16, http_port: u16) -> String {
     };
 
     match page {
-        "README.md" | "docs/reference/cluster.md" => String::new(),
-        "docs/reference/security.md" => start(&[
+        "README.md" | "docs/deploy.md" => String::new(),
+        "docs/secure.md" | "docs/reference/security.md" => start(&[
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users=User:ANONYMOUS",
         ]),
@@ -143,7 +148,7 @@ fn the_examples_work() {
         let is_built = (cfg!(feature = "tiered-storage")
             || page != "docs/reference/tiered-storage.md")
             && (cfg!(feature = "http-api") || !uses_http(&page));
-        if is_built && !examples.is_empty() {
+        if is_built && !examples.is_empty() && !needs_worker(&page, &examples) {
             run(&page, &examples);
             tested += 1;
         }
@@ -154,15 +159,15 @@ fn the_examples_work() {
 #[test]
 fn operators_find_their_terms_in_headings() {
     for (term, page) in [
-        ("acl", "security"),
-        ("mtls", "security"),
-        ("sasl", "security"),
-        ("rolling restart", "upgrade-notes"),
-        ("reassignment", "cluster"),
-        ("consumer lag", "groups"),
-        ("backup", "failures"),
+        ("acl", "secure"),
+        ("mtls", "reference/security"),
+        ("sasl", "reference/security"),
+        ("rolling restart", "upgrade"),
+        ("reassignment", "reference/cluster"),
+        ("consumer lag", "topics"),
+        ("backup", "recover"),
     ] {
-        let text = read(&format!("docs/reference/{page}.md")).to_lowercase();
+        let text = read(&format!("docs/{page}.md")).to_lowercase();
         assert!(
             text.lines()
                 .any(|line| line.starts_with("## ") && line.contains(term)),

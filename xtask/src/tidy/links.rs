@@ -42,7 +42,7 @@ fn resolve(page: &str, target: &str) -> String {
     parts.join("/")
 }
 
-fn exists(files: &Tracked, path: &str, heading: Option<&str>) -> bool {
+pub(super) fn exists(files: &Tracked, path: &str, heading: Option<&str>) -> bool {
     match files.texts.iter().find(|file| file.path == path) {
         Some(file) => heading.is_none_or(|heading| {
             file.text

@@ -9,6 +9,7 @@ mod dependencies;
 mod invariants;
 mod lexer;
 mod links;
+mod manual;
 mod names;
 mod purity;
 mod text;
@@ -68,6 +69,7 @@ fn findings() -> Result<Vec<Finding>> {
     findings.extend(api_headers::check(&files));
     findings.extend(text::check(&files));
     findings.extend(links::check(&files));
+    findings.extend(manual::check(&files));
     findings.sort();
     Ok(findings)
 }

@@ -8,6 +8,8 @@ mod inspect;
 mod list;
 mod logs;
 mod new;
+#[cfg(all(test, feature = "query"))]
+mod page;
 mod run;
 mod savepoint;
 mod submit;

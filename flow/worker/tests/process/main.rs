@@ -30,6 +30,8 @@ mod faker;
 mod files;
 mod flink;
 mod flink_functions;
+#[cfg(all(feature = "query", feature = "iceberg"))]
+mod guide;
 mod handover;
 mod harness;
 #[cfg(feature = "iceberg")]
@@ -60,12 +62,11 @@ mod standbys;
 mod statements;
 #[cfg(all(feature = "query", feature = "iceberg"))]
 mod teams;
+mod threads;
 #[cfg(feature = "query")]
 mod topic_scans;
 #[cfg(feature = "query")]
 mod topic_tables;
 mod totals;
-#[cfg(feature = "query")]
-mod tutorial;
 mod upgrade;
 mod workers;
