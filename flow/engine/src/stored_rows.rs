@@ -3,7 +3,8 @@
 use flow_model::codec;
 use flow_plan::{Keyed, Operator, Plan, StateDescription, UnknownRows};
 
-use crate::keyed::{CELL_TABLE, ENTRY_TABLE};
+use crate::keyed::CELL_TABLE;
+use crate::state::ENTRY_TABLE;
 
 /// The rows of one input of an operator that stores them all by their key.
 pub struct StoredRows {

@@ -17,6 +17,7 @@ pub mod names;
 #[cfg(shared_rocksdb)]
 mod older_rocksdb;
 mod position;
+mod prefix_filter;
 mod rocksdb_options;
 pub mod secrets;
 pub mod size;

@@ -3,7 +3,7 @@
 use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, Options};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::MemoryBudget;
+use crate::{MemoryBudget, prefix_filter};
 
 pub(crate) fn options(budget: MemoryBudget) -> Options {
     // Partitioned indexes and filters live in the block cache, so memory does not grow with the
@@ -21,6 +21,7 @@ pub(crate) fn options(budget: MemoryBudget) -> Options {
     options.create_if_missing(true);
     options.set_block_based_table_factory(&table);
     options.set_write_buffer_size(budget.memtable());
+    options.set_prefix_extractor(prefix_filter::extractor());
     options.set_max_write_buffer_number(2);
     options.set_target_file_size_base(budget.table_file());
     options.set_memtable_prefix_bloom_ratio(0.03);

@@ -10,9 +10,10 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use flow_engine::{Store, StoreError};
+use flow_engine::{Store, StoreError, key_prefix};
 use rocksdb::{
-    DB, ErrorKind, IngestExternalFileOptions, Options, ReadOptions, SstFileWriter, WriteBatch,
+    DB, DBRawIterator, DEFAULT_COLUMN_FAMILY_NAME, ErrorKind, IngestExternalFileOptions, Options,
+    ReadOptions, SstFileWriter, WriteBatch,
 };
 use serde::de::DeserializeOwned;
 
@@ -36,6 +37,8 @@ const DAMAGED_FILE: &str = "damaged";
 const INGESTED_CHANGES_MIN: usize = 20_000;
 /// Changes of this total size also become a table file of their own.
 const INGESTED_BYTES_MIN: usize = 4 << 20;
+/// Each key that is read together with others keeps its block in memory meanwhile.
+const PINNED_KEYS_MAX: usize = 64;
 
 /// An open RocksDB database.
 pub struct LocalStore {
@@ -61,14 +64,14 @@ impl LocalStore {
         let (directory, options) = (Directory::slot(directory)?, options(budget));
         let path = &directory.path;
         let kept = (path.exists() && !path.join(DAMAGED_FILE).exists())
-            .then(|| DB::open(&options, path).ok())
+            .then(|| open_db(&options, path).ok())
             .flatten()
             .filter(|db| position(db).is_some_and(|position| is_usable(&position)));
         let db = match kept {
             Some(db) => db,
             None => {
                 directory.clear()?;
-                DB::open(&options, path)?
+                open_db(&options, path)?
             }
         };
         Ok(Self::new(db, options, budget, directory))
@@ -77,7 +80,7 @@ impl LocalStore {
     /// An empty store that is deleted when it is dropped.
     pub fn temporary(budget: MemoryBudget) -> Result<Self> {
         let (directory, options) = (Directory::scratch()?, options(budget));
-        let db = DB::open(&options, &directory.path)?;
+        let db = open_db(&options, &directory.path)?;
         Ok(Self::new(db, options, budget, directory))
     }
 
@@ -224,7 +227,7 @@ impl LocalStore {
     #[doc(hidden)]
     pub fn keys(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Vec<u8>>> {
         self.catch_up()?;
-        let mut iterator = self.db.raw_iterator();
+        let mut iterator = self.db.raw_iterator_opt(in_total_order());
         iterator.seek(from);
         let mut keys = Vec::new();
         while let Some(key) = iterator
@@ -236,6 +239,16 @@ impl LocalStore {
         }
         self.checked(iterator.status())?;
         Ok(keys)
+    }
+
+    /// An iterator that ends before `to`, and is to start at `from`.
+    fn iterator(&self, from: &[u8], to: &[u8]) -> DBRawIterator<'_> {
+        let mut options = match has_one_prefix(from, to) {
+            true => within_prefix(),
+            false => in_total_order(),
+        };
+        options.set_iterate_upper_bound(to);
+        self.db.raw_iterator_opt(options)
     }
 
     /// Bytes in files, memtables and waiting epochs.
@@ -264,9 +277,7 @@ impl Store for LocalStore {
         to: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), StoreError> {
-        let mut options = ReadOptions::default();
-        options.set_iterate_upper_bound(to);
-        let mut iterator = self.db.raw_iterator_opt(options);
+        let mut iterator = self.iterator(from, to);
         iterator.seek(from);
         while iterator
             .item()
@@ -284,7 +295,7 @@ impl Store for LocalStore {
         to: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), StoreError> {
-        let mut options = ReadOptions::default();
+        let mut options = in_total_order();
         options.set_iterate_lower_bound(from);
         options.set_iterate_upper_bound(to);
         let mut iterator = self.db.raw_iterator_opt(options);
@@ -298,6 +309,83 @@ impl Store for LocalStore {
         self.checked(iterator.status())
             .map_err(|error| StoreError(error.to_string()))
     }
+
+    fn get_many(
+        &self,
+        keys: &[&[u8]],
+        visit: &mut dyn FnMut(usize, Option<&[u8]>),
+    ) -> Result<(), StoreError> {
+        assert!(keys.is_sorted(), "RocksDB relies on the order of the keys");
+        let family = self.db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME);
+        let family = family.expect("the store is opened with it");
+        for (first, keys) in (0..)
+            .step_by(PINNED_KEYS_MAX)
+            .zip(keys.chunks(PINNED_KEYS_MAX))
+        {
+            let values = (self.db).batched_multi_get_cf(family, keys, true);
+            for (index, value) in (first..).zip(values) {
+                let value = self.checked(value);
+                visit(
+                    index,
+                    value
+                        .map_err(|error| StoreError(error.to_string()))?
+                        .as_deref(),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn scan_many(
+        &self,
+        ranges: &[[&[u8]; 2]],
+        visit: &mut dyn FnMut(usize, &[u8], &[u8]),
+    ) -> Result<(), StoreError> {
+        // One iterator keeps its files and blocks from each range to the next.
+        let mut iterator = self.db.raw_iterator_opt(within_prefix());
+        for (index, &[from, to]) in ranges.iter().enumerate() {
+            if !has_one_prefix(from, to) {
+                self.scan(from, to, &mut |key, value| {
+                    visit(index, key, value);
+                    true
+                })?;
+                continue;
+            }
+            iterator.seek(from);
+            while let Some((key, value)) = iterator.item().filter(|(key, _)| *key < to) {
+                visit(index, key, value);
+                iterator.next();
+            }
+            self.checked(iterator.status())
+                .map_err(|error| StoreError(error.to_string()))?;
+        }
+        Ok(())
+    }
+}
+
+/// Reading several keys together needs the handle of their column family.
+fn open_db(options: &Options, path: &Path) -> Result<DB, rocksdb::Error> {
+    let families = [(DEFAULT_COLUMN_FAMILY_NAME, options.clone())];
+    DB::open_cf_with_opts(options, path, families)
+}
+
+/// Whether all keys of a range have the same prefix in the filters.
+fn has_one_prefix(from: &[u8], to: &[u8]) -> bool {
+    key_prefix(from).is_some_and(|prefix| to.starts_with(prefix))
+}
+
+/// For an iterator that ends with the prefix of the key that it seeks.
+fn within_prefix() -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.set_prefix_same_as_start(true);
+    options
+}
+
+/// For all other iterators. By default, they would skip the files that lack the first prefix.
+fn in_total_order() -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.set_total_order_seek(true);
+    options
 }
 
 /// The committed state of one source or sink.
@@ -382,9 +470,7 @@ impl Checkpoints {
 
     fn range(&self, from: &[u8], to: &[u8], bytes_max: usize) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
         self.store.catch_up()?;
-        let mut options = ReadOptions::default();
-        options.set_iterate_upper_bound(to);
-        let mut iterator = self.store.db.raw_iterator_opt(options);
+        let mut iterator = self.store.iterator(from, to);
         iterator.seek(from);
         let (mut entries, mut bytes) = (Vec::new(), 0);
         while let Some((key, value)) = iterator.item().filter(|_| bytes < bytes_max) {
@@ -414,6 +500,9 @@ fn position(db: &DB) -> Option<Position> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
+    use flow_model::{Value, codec};
     use tempfile::TempDir;
 
     use super::*;
@@ -464,6 +553,109 @@ mod tests {
         };
         store.scan_back(b"b", b"e", &mut visit).unwrap();
         assert_eq!(seen, b"db");
+    }
+
+    /// The first files are those of release 0.4.0, whose filters have no prefixes.
+    #[test]
+    fn reads_find_what_a_map_has_in_old_files_new_files_and_the_memtable() {
+        let (rng, directory) = (&mut fastrand::Rng::with_seed(1), TempDir::new().unwrap());
+        let budget = "16MB".parse().unwrap();
+        let start = |rng: &mut fastrand::Rng| {
+            let mut key = vec![1, 2, 3, 4, rng.u8(..2)];
+            let column = match rng.u16(..6_000) {
+                ..100 => Value::Null,
+                number @ ..3_000 => Value::string(&number.to_string()),
+                number => Value::Int(i64::from(number) - 4_500),
+            };
+            codec::put(&mut key, &column);
+            key
+        };
+        let mut map = BTreeMap::new();
+
+        let mut table = rocksdb::BlockBasedOptions::default();
+        table.set_bloom_filter(10.0, false);
+        table.set_index_type(rocksdb::BlockBasedIndexType::TwoLevelIndexSearch);
+        table.set_partition_filters(true);
+        let mut older = Options::default();
+        older.create_if_missing(true);
+        older.set_block_based_table_factory(&table);
+        let db = DB::open(&older, directory.path().join("0.db")).unwrap();
+        db.put(POSITION_KEY, to_json(&Position::new(0, 1))).unwrap();
+        for _ in 0..5_000 {
+            let key = [start(rng), vec![rng.u8(..4)]].concat();
+            db.put(&key, b"old").unwrap();
+            map.insert(key, b"old".to_vec());
+        }
+        db.flush().unwrap();
+        drop(db);
+
+        let store = LocalStore::open(directory.path(), budget, |_| true).unwrap();
+        for round in 0..24_u8 {
+            let count = if round % 8 == 3 {
+                INGESTED_CHANGES_MIN
+            } else {
+                500
+            };
+            let changes = Vec::from_iter((0..count).map(|_| {
+                let key = [start(rng), vec![rng.u8(..4)]].concat();
+                (key, rng.bool().then(|| vec![round; 30]))
+            }));
+            let borrowed = changes
+                .iter()
+                .map(|(key, value)| (&key[..], value.as_deref()));
+            store.write(borrowed, None).unwrap();
+            for (key, value) in changes {
+                match value {
+                    Some(value) => map.insert(key, value),
+                    None => map.remove(&key),
+                };
+            }
+            if round % 4 > 0 {
+                store.db.flush().unwrap();
+            }
+
+            let starts = BTreeSet::from_iter((0..200).map(|_| start(rng)));
+            let bounds = starts
+                .iter()
+                .map(|it| [1, 3].map(|last| [&it[..], &[last]].concat()));
+            let bounds = Vec::from_iter(bounds);
+            let expected = |[from, to]: [&[u8]; 2]| {
+                let range = map.range(from.to_vec()..to.to_vec());
+                Vec::from_iter(range.map(|(key, value)| [&key[..], value].concat()))
+            };
+            let ranges = Vec::from_iter(bounds.iter().map(|[from, to]| [&from[..], &to[..]]));
+            let mut found = vec![Vec::new(); ranges.len()];
+            let mut visit =
+                |at: usize, key: &[u8], value: &[u8]| found[at].push([key, value].concat());
+            store.scan_many(&ranges, &mut visit).unwrap();
+            assert_eq!(found, Vec::from_iter(ranges.iter().copied().map(expected)));
+
+            // A range from one key to the next has several prefixes.
+            for range in ranges.as_flattened().windows(2) {
+                let [mut forwards, mut backwards] = [Vec::new(), Vec::new()];
+                let visit = |found: &mut Vec<_>, key: &[u8], value: &[u8]| {
+                    found.push([key, value].concat());
+                    true
+                };
+                let (from, to) = (range[0], range[1]);
+                store
+                    .scan(from, to, &mut |key, value| visit(&mut forwards, key, value))
+                    .unwrap();
+                store
+                    .scan_back(from, to, &mut |key, value| {
+                        visit(&mut backwards, key, value)
+                    })
+                    .unwrap();
+                backwards.reverse();
+                assert_eq!([&forwards, &backwards], [&expected([from, to]); 2]);
+            }
+
+            let (keys, mut values) = (ranges.as_flattened(), Vec::new());
+            let mut visit = |at, value: Option<&[u8]>| values.push((at, value.map(<[u8]>::to_vec)));
+            store.get_many(keys, &mut visit).unwrap();
+            let stored = keys.iter().map(|key| map.get(*key).cloned());
+            assert_eq!(values, Vec::from_iter(stored.enumerate()));
+        }
     }
 
     #[test]

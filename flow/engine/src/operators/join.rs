@@ -370,6 +370,10 @@ impl Logic for RegularJoin {
         Ok(())
     }
 
+    fn list_read_by(&self, side: usize) -> Option<&[u8]> {
+        (self.join.kind.pairs()).then(|| &self.lists[1 - side][..])
+    }
+
     fn expires_rows(&self) -> bool {
         true
     }

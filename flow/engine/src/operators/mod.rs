@@ -52,6 +52,11 @@ pub(crate) trait Logic: Send + Sync {
         Ok(())
     }
 
+    /// The start of the names that each row of this input reads whole, if there is one.
+    fn list_read_by(&self, _side: usize) -> Option<&[u8]> {
+        None
+    }
+
     /// Stores and emits what it has [held](Held) for the key.
     fn settle(&self, _scope: &mut Scope, _held: Vec<Value>) -> Result {
         Ok(())

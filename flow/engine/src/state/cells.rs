@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use flow_model::{Value, codec};
 
-use super::{Backing, Bytes, Changes, ENTRY_BYTES, Garbage, KeyFilter, Place, Slots};
+use super::store::raise;
+use super::{Backing, Bytes, Census, Changes, ENTRY_BYTES, Eviction, Garbage, Place, Slots};
 
 /// The cached value of one key.
 #[derive(Default)]
@@ -18,6 +19,16 @@ struct Cell {
 }
 
 impl Cell {
+    /// A cell as the store has it.
+    fn loaded(value: Option<&[u8]>) -> Self {
+        Self {
+            value: Bytes::from_slice(value.unwrap_or_default()),
+            exists: value.is_some(),
+            dirty: false,
+            stored: value.is_some(),
+        }
+    }
+
     fn value(&self) -> Option<&[u8]> {
         self.exists.then_some(&self.value)
     }
@@ -26,6 +37,10 @@ impl Cell {
         self.value()
             .map_or(0, |value| (key.len() + value.len()) as i64)
     }
+}
+
+fn memory(key: &[u8], cell: &Cell) -> usize {
+    ENTRY_BYTES + key.len() + cell.value.len()
 }
 
 /// A state table with one value for each key, cached over the store.
@@ -60,13 +75,8 @@ impl Cells {
     ) -> Result<(), String> {
         self.backing.scan(&[], &[], |key, value| {
             if owns(key) {
-                let cell = Cell {
-                    value: Bytes::from_slice(value),
-                    exists: true,
-                    dirty: false,
-                    stored: true,
-                };
-                self.bytes += ENTRY_BYTES + key.len() + value.len();
+                let cell = Cell::loaded(Some(value));
+                self.bytes += memory(key, &cell);
                 self.cache.insert(key, cell);
             }
             self.bytes <= bytes_max
@@ -85,16 +95,8 @@ impl Cells {
     }
 
     fn read(&mut self, key: &[u8]) -> Result<Place, String> {
-        let cell = self
-            .backing
-            .get(key)?
-            .map_or_else(Cell::default, |value| Cell {
-                value: Bytes::from_vec(value),
-                exists: true,
-                dirty: false,
-                stored: true,
-            });
-        self.bytes += ENTRY_BYTES + key.len() + cell.value.len();
+        let cell = Cell::loaded(self.backing.get(key)?.as_deref());
+        self.bytes += memory(key, &cell);
         Ok(self.cache.insert(key, cell))
     }
 
@@ -160,18 +162,38 @@ impl Cells {
         }
     }
 
-    pub(crate) fn is_large(&self) -> bool {
-        self.cache.is_large()
+    /// Starts a batch of rows, and returns whether [`Self::read_ahead`] would help them.
+    pub(crate) fn start_batch(&mut self) -> bool {
+        self.cache.start_batch();
+        self.cache.is_large() || !self.backing.all_cached
     }
 
-    /// Reads the memory that lookups of these keys will need.
-    pub(crate) fn read_ahead(&self, keys: &[&[u8]]) {
-        if self.is_large() {
+    /// Reads the memory that lookups of these keys will need, and loads the missing ones together.
+    pub(crate) fn read_ahead(&mut self, keys: &[&[u8]]) {
+        if self.cache.is_large() {
             self.backing.read_ahead(keys);
             self.cache.read_ahead(keys, |cell| {
                 cell.value.first().is_some_and(|byte| *byte > 0)
             });
         }
+        if self.backing.all_cached {
+            return;
+        }
+
+        let mut missing = keys.to_vec();
+        missing.retain(|key| self.cache.search(key).is_none() && !self.backing.is_cached(key));
+        if missing.is_empty() {
+            return;
+        }
+        missing.sort_unstable();
+        missing.dedup();
+        // After an error, the first row that lacks its cell meets that error itself.
+        let _ = self.backing.get_many(&missing, |key, value| {
+            let cell = Cell::loaded(value);
+            self.bytes += memory(key, &cell);
+            self.cache.insert(key, cell);
+            self.cache.discount_use();
+        });
     }
 
     pub(crate) fn into_cache(self) -> Garbage {
@@ -195,16 +217,24 @@ impl Cells {
         deleted.into_iter().for_each(|place| self.forget(place));
     }
 
-    pub(crate) fn evict(&mut self, filter: &Arc<KeyFilter>) -> Garbage {
-        assert!(!self.cache.has_marks(), "caches are evicted between epochs");
-        let table = self.backing.prefix;
+    pub(crate) fn count(&self, census: &mut Census) {
+        self.cache.count(census, memory);
+    }
+
+    pub(crate) fn evict(&mut self, eviction: &mut Eviction) {
+        let (table, filter) = (self.backing.prefix, Arc::clone(&eviction.filter));
         let mut additions = filter.additions(&table);
-        let stored = self.cache.iter().filter(|(_, cell)| cell.exists);
-        stored.for_each(|(key, _)| additions.add(key));
+        let (mut evicted, mut highest) = (0, None);
+        self.cache.evict(eviction, memory, |key, cell| {
+            if cell.exists {
+                additions.add(key);
+            }
+            raise(&mut highest, key);
+            self.bytes -= memory(key, cell);
+            evicted += 1;
+        });
         self.backing
-            .fill_filter(filter, self.cache.len(), |key| additions.add(key));
-        self.backing.evict(self.cache.iter().map(|(key, _)| key));
-        self.bytes = 0;
-        Box::new(std::mem::take(&mut self.cache))
+            .fill_filter(&filter, evicted, |key| additions.add(key));
+        self.backing.evict(highest);
     }
 }

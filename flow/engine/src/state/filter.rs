@@ -83,6 +83,7 @@ impl Additions<'_> {
         let mut new = 0;
         for hash in self.hashes.drain(..) {
             let (word, bits) = self.filter.place(hash);
+            // Tables are evicted one after another, so no other thread writes the word.
             let before = word.load(Relaxed);
             word.store(before | bits, Relaxed);
             new += usize::from(before & bits != bits);

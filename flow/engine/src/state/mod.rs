@@ -1,13 +1,14 @@
 //! Write-back caches before the store.
 //!
 //! A stored key is an operator's prefix, the number of a table and the key in that table. A cache
-//! is authoritative for what it has loaded or written, so the store may lag behind until the cache
-//! is evicted.
+//! is authoritative for what it has loaded or written, so the store may lag behind until the next
+//! eviction.
 
 mod cells;
 mod coverage;
 mod entries;
 mod entry;
+mod eviction;
 mod filter;
 mod name;
 mod present;
@@ -17,18 +18,21 @@ mod store;
 mod timers;
 
 pub(crate) use cells::Cells;
+pub(crate) use eviction::{Census, Eviction};
 pub(crate) use filter::KeyFilter;
 use flow_model::{Value, codec};
 pub(crate) use name::Name;
 pub(crate) use slots::{Place, Slots};
 pub(crate) use sorted::Sorted;
-pub(crate) use store::Backing;
+#[doc(hidden)]
+pub use store::key_prefix;
+pub(crate) use store::{Backing, ENTRY_TABLE, INDEX_TABLE};
 pub use store::{Changes, EmptyStore, Store, StoreError};
 pub(crate) use timers::Timers;
 
 pub(crate) type Bytes = smallvec::SmallVec<[u8; 24]>;
 
-/// The contents of an evicted cache, which take a while to free.
+/// Evicted keys, which take a while to free.
 pub(crate) type Garbage = Box<dyn Send>;
 
 /// Memory of a cache entry beyond its bytes, with the slack of its container.

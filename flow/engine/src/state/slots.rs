@@ -9,14 +9,17 @@ use std::ops::{Index, IndexMut};
 
 use hashbrown::{DefaultHashBuilder, HashTable};
 
-use super::Bytes;
+use super::eviction::RANK_MAX;
+use super::{Bytes, Census, Eviction};
 
 /// Growing by pages moves no value.
 const PAGE_SLOTS: usize = 512;
 /// Fewer keys mostly stay in the processor's cache.
 const LARGE_KEYS_MIN: usize = 1 << 16;
+/// The newest of so many keys rank highest, since they have had no time to be used again.
+const KEYS_PER_NEW_KEY: usize = 8;
 
-/// Where a value is, until it is removed.
+/// Where a value is, until it is removed or any key is evicted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Place(u32);
 
@@ -29,6 +32,8 @@ struct Slot<T> {
     /// Whether the place is listed as marked, which outlasts a removal so that no place is listed
     /// twice.
     is_marked: bool,
+    /// How often it was used lately, up to [`RANK_MAX`].
+    uses: u8,
 }
 
 /// A hash map from byte strings to values that never move.
@@ -125,7 +130,8 @@ impl<T> Slots<T> {
         slots.for_each(|slot| _ = black_box(touch(&slot.value)));
     }
 
-    /// As [`Self::search`], and faster if it is the key of the last call.
+    /// As [`Self::search`], but it counts as a use. Successive calls for one key count once, and are
+    /// faster.
     #[inline]
     pub(crate) fn find(&mut self, key: &[u8]) -> Option<Place> {
         if (self.last_found).is_some_and(|last| !are_equal(self.key(last), key)) {
@@ -133,8 +139,25 @@ impl<T> Slots<T> {
         }
         if self.last_found.is_none() && !self.places.is_empty() {
             self.last_found = self.search(key);
+            if let Some(place) = self.last_found {
+                let uses = &mut self.slot_mut(place).uses;
+                *uses = (*uses + 1).min(RANK_MAX);
+            }
         }
         self.last_found
+    }
+
+    /// Takes back the last use, which only loaded the key for a later one.
+    pub(super) fn discount_use(&mut self) {
+        if let Some(place) = self.last_found.take() {
+            let uses = &mut self.slot_mut(place).uses;
+            *uses = uses.saturating_sub(1);
+        }
+    }
+
+    /// Makes the next use count, whatever its key.
+    pub(super) fn start_batch(&mut self) {
+        self.last_found = None;
     }
 
     /// Adds a key that it lacks.
@@ -144,6 +167,7 @@ impl<T> Slots<T> {
             value,
             is_used: true,
             is_marked: false,
+            uses: 1,
         };
         let place = if let Some(place) = self.free.pop() {
             slot.is_marked = self.slot(place).is_marked;
@@ -186,12 +210,13 @@ impl<T> Slots<T> {
         }
     }
 
-    pub(super) fn has_marks(&self) -> bool {
+    fn has_marks(&self) -> bool {
         !self.marked.is_empty()
     }
 
     /// Visits the marked values, and perhaps some that have taken the places of removed ones.
     pub(super) fn take_marked(&mut self, mut visit: impl FnMut(Place, &[u8], &mut T)) {
+        self.start_batch();
         for place in std::mem::take(&mut self.marked) {
             let slot = self.slot_mut(place);
             slot.is_marked = false;
@@ -201,9 +226,79 @@ impl<T> Slots<T> {
         }
     }
 
+    /// Gives the rank of a key from its position and its uses.
+    fn ranking(&self) -> impl Fn(usize, u8) -> u8 + use<T> {
+        let slots = self.len() + self.free.len();
+        let first_new = slots - slots / KEYS_PER_NEW_KEY;
+        move |at, uses| if at < first_new { uses } else { RANK_MAX }
+    }
+
+    /// Adds the memory of each key, which `size` gives.
+    pub(super) fn count(&self, census: &mut Census, size: impl Fn(&[u8], &T) -> usize) {
+        let rank = self.ranking();
+        for (at, slot) in self.pages.iter().flatten().enumerate() {
+            if slot.is_used {
+                census.add(rank(at, slot.uses), size(&slot.key, &slot.value));
+            }
+        }
+    }
+
+    /// Removes the keys that `eviction` chooses, and visits them. The others move to the front in
+    /// their order, so that whole pages are freed.
+    pub(super) fn evict(
+        &mut self,
+        eviction: &mut Eviction,
+        size: impl Fn(&[u8], &T) -> usize,
+        mut visit: impl FnMut(&[u8], &T),
+    ) where
+        T: Send + 'static,
+    {
+        assert!(!self.has_marks(), "caches are evicted between epochs");
+        let (mut census, rank) = (Census::default(), self.ranking());
+        self.count(&mut census, &size);
+        eviction.enter(&census);
+
+        let mut kept = 0;
+        for at in 0..self.len() + self.free.len() {
+            let slot = self.slot_mut(Place(at as u32));
+            if !slot.is_used {
+                continue;
+            } else if eviction.drops(rank(at, slot.uses), || size(&slot.key, &slot.value)) {
+                visit(&slot.key, &slot.value);
+                continue;
+            }
+            slot.uses /= 2;
+            let (to, from) = (kept % PAGE_SLOTS, at % PAGE_SLOTS);
+            match &mut self.pages[kept / PAGE_SLOTS..=at / PAGE_SLOTS] {
+                [first, .., last] => std::mem::swap(&mut first[to], &mut last[from]),
+                only => only[0].swap(to, from),
+            }
+            kept += 1;
+        }
+
+        let dropped = self.pages.split_off(kept.div_ceil(PAGE_SLOTS));
+        eviction.garbage.push(Box::new(dropped));
+        if let Some(page) = self.pages.get_mut(kept / PAGE_SLOTS) {
+            page.truncate(kept % PAGE_SLOTS);
+        }
+        (self.free, self.last_found) = (Vec::new(), None);
+        self.places.clear();
+        // An eviction halves the caches, so the table usually needs its size again.
+        self.places.shrink_to(3 * kept, |it| spread(it.0));
+        for place in (0..kept as u32).map(Place) {
+            let hash = self.hash(self.key(place));
+            (self.places).insert_unique(spread(hash), (hash, place), |it| spread(it.0));
+        }
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = (&[u8], &T)> {
         let used = self.pages.iter().flatten().filter(|slot| slot.is_used);
         used.map(|slot| (&slot.key[..], &slot.value))
+    }
+
+    pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        let used = self.pages.iter_mut().flatten().filter(|slot| slot.is_used);
+        used.map(|slot| &mut slot.value)
     }
 
     pub(crate) fn into_entries(self) -> impl Iterator<Item = (Bytes, T)> {
@@ -233,13 +328,14 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
+    use crate::state::KeyFilter;
 
     #[test]
     fn it_holds_what_a_map_holds_and_lists_each_marked_key_once() {
         let mut rng = fastrand::Rng::with_seed(1);
         let (mut slots, mut map, mut marked) = (Slots::default(), BTreeMap::new(), BTreeSet::new());
         let mut key = Vec::new();
-        for step in 1..=50_000 {
+        for step in 1..=55_000 {
             // Successive keys differ in at most one byte.
             key.resize(
                 if rng.bool() {
@@ -273,6 +369,14 @@ mod tests {
                 let mut listed = BTreeSet::new();
                 slots.take_marked(|_, key, _| assert!(listed.insert(key.to_vec())));
                 assert!(listed.is_superset(&std::mem::take(&mut marked)));
+            }
+            if step % 7_000 == 0 {
+                let (mut census, target) = (Census::default(), rng.usize(..=slots.len()));
+                slots.count(&mut census, |_, _| 1);
+                let eviction = &mut Eviction::new(&census, target, KeyFilter::new(8).into());
+                let remove = |key: &[u8], value: &_| assert_eq!(map.remove(key), Some(*value));
+                slots.evict(eviction, |_, _| 1, remove);
+                assert_eq!([slots.len(), map.len()], [target; 2]);
             }
         }
         assert!(slots.len() > 2 * PAGE_SLOTS);

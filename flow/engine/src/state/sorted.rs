@@ -12,7 +12,10 @@ use super::entries::Entries;
 use super::filter::Additions;
 use super::name::Named as _;
 use super::present::Present;
-use super::{Backing, Bytes, Changes, ENTRY_BYTES, Garbage, KeyFilter, Place, Slots, concat};
+use super::store::raise;
+use super::{
+    Backing, Bytes, Census, Changes, ENTRY_BYTES, Eviction, Garbage, Place, Slots, concat,
+};
 
 /// Memory of an entry of a key beyond its bytes, with the slack of its container.
 const MEMBER_BYTES: usize = 88;
@@ -29,6 +32,12 @@ type Named<'a> = (&'a [u8], &'a [u8]);
 struct Group {
     entries: Entries,
     covered: Coverage,
+    /// The memory of its entries.
+    bytes: usize,
+}
+
+fn memory(key: &[u8], group: &Group) -> usize {
+    ENTRY_BYTES + key.len() + group.bytes + group.covered.len() * NAME_BYTES
 }
 
 /// A state table with an ordered map for each key, cached over the store.
@@ -92,8 +101,8 @@ impl Sorted {
         self.cache.find(key).unwrap_or_else(|| {
             self.bytes += ENTRY_BYTES + key.len();
             let group = Group {
-                entries: Entries::default(),
                 covered: Coverage::new(self.backing.is_cached(key)),
+                ..Group::default()
             };
             self.cache.insert(key, group)
         })
@@ -106,10 +115,12 @@ impl Sorted {
 
     /// Caches an entry of the store, unless a newer one is cached.
     fn adopt(&mut self, key: &[u8], name: &[u8], value: &[u8]) {
-        let entries = &mut self.group(key).entries;
-        if entries.get(name).is_none() {
-            entries.put(name, value, true);
-            self.bytes += MEMBER_BYTES + name.len() + value.len();
+        let group = self.group(key);
+        if group.entries.get(name).is_none() {
+            group.entries.put(name, value, true);
+            let bytes = MEMBER_BYTES + name.len() + value.len();
+            group.bytes += bytes;
+            self.bytes += bytes;
         }
     }
 
@@ -378,6 +389,7 @@ impl Sorted {
             return false;
         }
         last.extend(bytes);
+        self.cache[place].bytes += bytes.len();
         self.slack += bytes.len() / 2;
         self.bytes += bytes.len() + bytes.len() / 2;
         self.growth += bytes.len() as i64;
@@ -389,12 +401,14 @@ impl Sorted {
         let place = self.place(key);
         let old = self.cache[place].entries.put(name, value, false);
         self.cache.mark(place);
+        let (mut added, old_length) = (value.len(), old.unwrap_or(0));
         if old.is_none() {
-            self.bytes += MEMBER_BYTES + name.len();
+            added += MEMBER_BYTES + name.len();
             self.growth += (key.len() + name.len()) as i64;
         }
-        let old_length = old.unwrap_or(0);
-        self.bytes = self.bytes + value.len() - old_length;
+        for bytes in [&mut self.bytes, &mut self.cache[place].bytes] {
+            *bytes = *bytes + added - old_length;
+        }
         self.growth += value.len() as i64 - old_length as i64;
         self.writes += 1;
     }
@@ -432,6 +446,7 @@ impl Sorted {
             visit(name, value);
             self.reads += 1;
             self.bytes -= MEMBER_BYTES + name.len() + value.len();
+            group.bytes -= MEMBER_BYTES + name.len() + value.len();
             self.growth -= (key.len() + name.len() + value.len()) as i64;
             if entry.stored {
                 self.bytes += NAME_BYTES;
@@ -440,8 +455,8 @@ impl Sorted {
         });
         if group.entries.is_empty() {
             if self.backing.is_cached(key) {
+                self.bytes -= memory(key, group);
                 self.cache.remove(place);
-                self.bytes -= ENTRY_BYTES + key.len();
             } else {
                 // The empty group hides what the store may still have.
                 group.entries = Entries::default();
@@ -450,13 +465,55 @@ impl Sorted {
         Ok(())
     }
 
-    pub(crate) fn is_large(&self) -> bool {
-        self.cache.is_large()
+    /// Starts a batch of rows, and returns whether reading ahead would help them.
+    pub(crate) fn start_batch(&mut self) -> bool {
+        self.cache.start_batch();
+        self.cache.is_large() || !self.backing.all_cached
+    }
+
+    /// Loads those of these lists that are not cached, together. Each is a key and the start of the
+    /// names that a [range](Self::range) will ask for.
+    pub(crate) fn load_lists<'a>(&mut self, lists: impl Iterator<Item = [&'a [u8]; 2]>) {
+        if self.backing.all_cached {
+            return;
+        }
+        let mut missing = Vec::from_iter(lists.filter(|[key, list]| self.lacks_list(key, list)));
+        if missing.is_empty() {
+            return;
+        }
+        missing.sort_unstable();
+        missing.dedup();
+
+        let backing = self.backing.clone();
+        let scanned = backing.scan_lists(&missing, |key, name, value| {
+            // In a covered range, the store may still have entries that were deleted since.
+            if !self.group(key).covered.contains(name) {
+                self.adopt(key, name, value);
+            }
+            self.cache.discount_use();
+        });
+        // After an error, the first row that lacks its list meets that error itself.
+        if scanned.is_ok() {
+            for [key, list] in missing {
+                let covered = std::mem::take(&mut self.group(key).covered);
+                self.cover(key, covered, list, &end(list));
+                self.cache.discount_use();
+            }
+        }
+    }
+
+    /// Whether the store may have entries of a list whose start is not loaded.
+    fn lacks_list(&self, key: &[u8], list: &[u8]) -> bool {
+        let is_covered = match self.cache.search(key) {
+            Some(place) => self.cache[place].covered.contains(list),
+            None => self.backing.is_cached(key),
+        };
+        !is_covered && !self.has_list(key, list, list)
     }
 
     /// Reads the memory that lookups of these keys will need.
     pub(crate) fn read_ahead(&self, keys: &[&[u8]]) {
-        if self.is_large() {
+        if self.cache.is_large() {
             self.backing.read_ahead(keys);
             self.cache.read_ahead(keys, |group| group.entries.touch());
         }
@@ -478,19 +535,21 @@ impl Sorted {
         });
     }
 
-    pub(crate) fn evict(&mut self, filter: &Arc<KeyFilter>, key_columns: usize) -> Garbage {
-        assert!(
-            !self.cache.has_marks() && self.deleted.is_empty(),
-            "caches are evicted between epochs"
-        );
-        let (table, mut full, mut evicted) = (self.backing.prefix, Vec::new(), 0);
+    pub(crate) fn count(&self, census: &mut Census) {
+        self.cache.count(census, memory);
+    }
+
+    pub(crate) fn evict(&mut self, eviction: &mut Eviction, key_columns: usize) {
+        assert!(self.deleted.is_empty(), "caches are evicted between epochs");
+        let (table, filter) = (self.backing.prefix, Arc::clone(&eviction.filter));
+        let (mut full, mut evicted, mut highest) = (Vec::new(), 0, None);
         let mut additions = filter.additions(&table);
         let add = |additions: &mut Additions<'_>, full: &[u8], key_length: usize| {
             additions.add(&full[..key_length]);
             additions.add(&full[..full.len().min(key_length + 1)]);
             additions.add(full);
         };
-        for (key, group) in self.cache.iter() {
+        self.cache.evict(eviction, memory, |key, group| {
             let mut list = None;
             for (name, _) in group.entries.range(&[], END) {
                 evicted += 1;
@@ -504,13 +563,21 @@ impl Sorted {
                 }
             }
             evicted += 1;
+            raise(&mut highest, key);
+            self.bytes -= memory(key, group);
+        });
+        if self.backing.all_cached && highest.is_some() {
+            // Preloaded keys are whole without saying so.
+            for group in self.cache.values_mut() {
+                self.bytes -= group.covered.len() * NAME_BYTES;
+                group.covered = Coverage::new(true);
+            }
         }
         let add_stored = |full: &[u8]| add(&mut additions, full, key_length(full, key_columns));
-        self.backing.fill_filter(filter, evicted, add_stored);
-        self.backing.evict(self.cache.iter().map(|(key, _)| key));
+        self.backing.fill_filter(&filter, evicted, add_stored);
+        self.backing.evict(highest);
         self.present.forget();
-        (self.absent, self.bytes) = (None, 0);
-        Box::new(std::mem::take(&mut self.cache))
+        self.absent = None;
     }
 }
 

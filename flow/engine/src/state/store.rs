@@ -2,11 +2,32 @@
 
 use std::sync::Arc;
 
+use flow_model::codec;
+
 use super::{Bytes, KeyFilter, concat};
 
 /// How many keys of an earlier run an eviction adds to the filter, for each of its own.
 const EARLIER_KEYS_PER_EVICTED: usize = 4;
 const BLOCK_BYTES: usize = 256 << 10;
+/// The tables whose names continue after the key: an operator's entries, and its index of them.
+pub(crate) const ENTRY_TABLE: u8 = 1;
+pub(crate) const INDEX_TABLE: u8 = 7;
+
+/// Returns the start of a stored entry's key, up to the end of its first column. A scan for one key
+/// stays within it, so a store can skip the files that lack it.
+///
+/// It takes any bytes, and all that start with its result have the same result. Local stores keep
+/// filters of these prefixes, so the function cannot change.
+pub fn key_prefix(key: &[u8]) -> Option<&[u8]> {
+    // These are the tags of timestamps, strings, bytes and integers.
+    let is_common = |tag| matches!(tag, 6..=8 | 0x27..=0x38);
+    let ([.., table], mut rest) = key.split_first_chunk::<{ Backing::PREFIX_BYTES }>()?;
+    if ![ENTRY_TABLE, INDEX_TABLE].contains(table) || !is_common(*rest.first()?) {
+        return None;
+    }
+    codec::take_encoded(&mut rest)?;
+    Some(&key[..key.len() - rest.len()])
+}
 
 /// Why the store cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -41,6 +62,35 @@ pub trait Store: Send + Sync {
             true
         })?;
         entries.iter().rev().all(|(key, value)| visit(key, value));
+        Ok(())
+    }
+
+    /// Visits the position and the value of each of these keys, which ascend.
+    #[doc(hidden)]
+    fn get_many(
+        &self,
+        keys: &[&[u8]],
+        visit: &mut dyn FnMut(usize, Option<&[u8]>),
+    ) -> Result<(), StoreError> {
+        for (index, key) in keys.iter().enumerate() {
+            visit(index, self.get(key)?.as_deref());
+        }
+        Ok(())
+    }
+
+    /// Scans each of these ranges, which ascend. `visit` also gets the position of the range.
+    #[doc(hidden)]
+    fn scan_many(
+        &self,
+        ranges: &[[&[u8]; 2]],
+        visit: &mut dyn FnMut(usize, &[u8], &[u8]),
+    ) -> Result<(), StoreError> {
+        for (index, [from, to]) in ranges.iter().enumerate() {
+            self.scan(from, to, &mut |key, value| {
+                visit(index, key, value);
+                true
+            })?;
+        }
         Ok(())
     }
 }
@@ -172,7 +222,7 @@ impl Backing {
 
     /// Adds some keys of earlier runs to the filter, so that it becomes usable after a restart
     /// without delaying that. `add` gets each stored key, and adds what will be looked up.
-    /// `evicted` counts the keys that the cache drops.
+    /// `evicted` counts the keys that the cache drops. Call it before [`Self::evict`].
     pub(super) fn fill_filter(
         &mut self,
         filter: &Arc<KeyFilter>,
@@ -202,12 +252,13 @@ impl Backing {
         }
     }
 
-    /// Records that the cache drops these keys, with all that extend them. They are in the filter.
-    pub(super) fn evict<'a>(&mut self, keys: impl Iterator<Item = &'a [u8]>) {
+    /// Records that the cache drops keys up to this one, with all that extend them. They are in the
+    /// filter.
+    pub(super) fn evict(&mut self, highest: Option<Bytes>) {
         if (self.all_cached || self.ceiling.is_some())
-            && let Some(highest) = keys.max()
+            && let Some(highest) = highest
         {
-            self.ceiling = self.ceiling.take().max(Some(concat(&[highest, &[0xff]])));
+            self.ceiling = self.ceiling.take().max(Some(concat(&[&highest, &[0xff]])));
             self.all_cached = false;
         }
     }
@@ -244,6 +295,33 @@ impl Backing {
                 .get(&concat(&[&self.prefix, key]))
                 .map_err(|error| error.0)
         }
+    }
+
+    /// Visits each of these keys, which ascend, with its value.
+    pub(super) fn get_many(
+        &self,
+        keys: &[&[u8]],
+        mut visit: impl FnMut(&[u8], Option<&[u8]>),
+    ) -> Result<(), StoreError> {
+        let full = Vec::from_iter(keys.iter().map(|key| concat(&[&self.prefix, key])));
+        let full = Vec::from_iter(full.iter().map(|key| &key[..]));
+        (self.store).get_many(&full, &mut |index, value| visit(keys[index], value))
+    }
+
+    /// Visits the key, the name and the value of the entries in these lists, which ascend. A list
+    /// is a key and the start of names.
+    pub(super) fn scan_lists(
+        &self,
+        lists: &[[&[u8]; 2]],
+        mut visit: impl FnMut(&[u8], &[u8], &[u8]),
+    ) -> Result<(), StoreError> {
+        let end = |[key, list]: &[&[u8]; 2]| concat(&[&self.prefix, key, list, &[0xff]]);
+        let ends = Vec::from_iter(lists.iter().map(end));
+        let ranges = Vec::from_iter(ends.iter().map(|end| [&end[..end.len() - 1], end]));
+        self.store.scan_many(&ranges, &mut |index, full, value| {
+            let [key, _] = lists[index];
+            visit(key, &full[self.prefix.len() + key.len()..], value);
+        })
     }
 
     /// The size of all keys and values.
@@ -291,9 +369,52 @@ impl Backing {
     }
 }
 
+/// Raises `highest` to `key`.
+pub(super) fn raise(highest: &mut Option<Bytes>, key: &[u8]) {
+    if highest.as_deref() < Some(key) {
+        *highest = Some(Bytes::from_slice(key));
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use flow_model::Value;
+
     use super::*;
+
+    #[test]
+    fn the_prefix_of_a_key_ends_with_its_first_column() {
+        let columns = [
+            i64::MIN.into(),
+            Value::Int(0),
+            i64::MAX.into(),
+            Value::string("a\0b"),
+            Value::millis(1),
+        ];
+        for column in columns {
+            let prefix = [&[9, 9, 9, 9, ENTRY_TABLE][..], &codec::to_bytes(&[column])].concat();
+            let key = [&prefix[..], b"name"].concat();
+            assert_eq!(key_prefix(&key), Some(&prefix[..]));
+        }
+    }
+
+    #[test]
+    fn all_bytes_that_start_with_a_prefix_have_that_prefix() {
+        let rng = &mut fastrand::Rng::with_seed(1);
+        let mut extended = |start: &[u8]| {
+            let tail = (0..rng.usize(..14)).map(|_| rng.u8(..) >> rng.u8(..8));
+            Vec::from_iter(start.iter().copied().chain(tail))
+        };
+        let mut found = 0;
+        for _ in 0..100_000 {
+            let key = extended(&[9, 9, 9, 9, INDEX_TABLE]);
+            if let Some(prefix) = key_prefix(&key) {
+                assert_eq!(key_prefix(&extended(prefix)), Some(prefix));
+                found += 1;
+            }
+        }
+        assert!(found > 1_000);
+    }
 
     #[test]
     fn changes_of_any_size_come_back_in_order() {

@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 
 use flow_model::codec;
 
-use super::{Backing, Changes, Name, concat, ints};
+use super::{Backing, Census, Changes, Eviction, Name, concat, ints};
 
 /// How many timers are read from the store at once.
 const PAGE: usize = 4_096;
 /// Memory of a timer beyond its key, with the slack of its tree.
 const TIMER_BYTES: usize = 88;
+/// Timers leave the cache before any key that is in use, since reading them again is sequential.
+const RANK: u8 = 0;
 
 /// A time and a key.
 type Timer = (i64, Name);
@@ -124,18 +126,34 @@ impl Timers {
         }
     }
 
-    pub(crate) fn evict(&mut self) {
+    pub(crate) fn count(&self, census: &mut Census) {
+        census.add(RANK, self.bytes);
+    }
+
+    /// Drops the latest timers.
+    pub(crate) fn evict(&mut self, eviction: &mut Eviction) {
         assert!(
             self.new.is_empty() && self.fired.is_empty(),
             "caches are evicted between epochs"
         );
-        // Reading on from the first timer skips the tombstones of those that have fired.
-        self.unread = self
-            .unread
-            .take()
-            .into_iter()
-            .chain(self.stored.pop_first())
-            .min();
-        (self.stored, self.bytes) = (BTreeSet::new(), 0);
+        let mut census = Census::default();
+        self.count(&mut census);
+        eviction.enter(&census);
+
+        let mut first = None;
+        for timer in self.stored.iter().rev() {
+            let bytes = TIMER_BYTES + timer.1.len();
+            if !eviction.drops(RANK, || bytes) {
+                break;
+            }
+            self.bytes -= bytes;
+            first = Some(timer);
+        }
+        if let Some(first) = first.cloned() {
+            let dropped = self.stored.split_off(&first);
+            eviction.garbage.push(Box::new(dropped));
+            // Reading on from there skips the tombstones of the timers that have fired.
+            self.unread = self.unread.take().into_iter().chain([first]).min();
+        }
     }
 }

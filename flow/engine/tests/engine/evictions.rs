@@ -1,4 +1,4 @@
-//! Once state has left the cache, what the store lacks is seldom looked up there.
+//! What it costs that state leaves the cache, in reads of the store.
 
 use crate::job::{Job, row};
 
@@ -54,6 +54,60 @@ fn the_keys_of_an_earlier_run_join_the_filter_bit_by_bit() {
         for job in [&mut job, &mut calm] {
             job.push("b", &[row(99, 1, 0), row(190, 2, 0)]);
         }
+        assert_eq!(job.finish(), calm.finish(), "{query}");
+    }
+}
+
+const BY_KEY: [&str; 2] = [
+    "SELECT k, COUNT(*) FROM a GROUP BY k",
+    "SELECT a.k, b.v FROM a JOIN b ON a.k = b.k",
+];
+
+fn push_keys(job: &mut Job, table: &str, keys: std::ops::Range<i64>, value: i64) {
+    job.push(table, &Vec::from_iter(keys.map(|key| row(key, value, 0))));
+}
+
+#[test]
+fn hot_keys_stay_while_cold_ones_pass_through() {
+    for query in BY_KEY {
+        let (mut job, mut reads) = (Job::new(query), 0);
+        job.engine.filter_keys_in(1 << 16);
+        push_keys(&mut job, "b", 0..20, 0);
+        for round in 1..10 {
+            for part in 0..4 {
+                let (before, first) = (job.store_reads(), round * 1_000 + part * 200);
+                push_keys(&mut job, "a", 0..20, first);
+                reads += job.store_reads() - before;
+                push_keys(&mut job, "a", first..first + 200, 0);
+            }
+            job.flush();
+            job.engine.evict(job.engine.cache_bytes() / 2);
+        }
+        assert_eq!(reads, 0, "{query}");
+    }
+}
+
+#[test]
+fn the_misses_of_a_batch_are_read_together() {
+    for query in BY_KEY {
+        let (mut job, mut calm) = (Job::new(query), Job::new(query));
+        job.engine.filter_keys_in(1 << 16);
+        for job in [&mut job, &mut calm] {
+            push_keys(job, "a", 0..300, 0);
+            push_keys(job, "b", 0..300, 0);
+        }
+        job.flush();
+        job.engine.evict(0);
+
+        let (single, all) = (job.single_reads(), job.store_reads());
+        let rows = Vec::from_iter((0..500).map(|at| row(at * 7 % 300, at + 1, 0)));
+        job.push("a", &rows);
+        calm.push("a", &rows);
+        let (single, all) = (job.single_reads() - single, job.store_reads() - all);
+        assert!(
+            single < 5 && all == single + 300,
+            "{single} of {all}: {query}"
+        );
         assert_eq!(job.finish(), calm.finish(), "{query}");
     }
 }

@@ -64,9 +64,66 @@ fn input(rng: &mut fastrand::Rng) -> Vec<(&'static str, Vec<Row>)> {
     (0..50).map(run).collect()
 }
 
+fn seeds(default: u64) -> std::ops::Range<u64> {
+    0..std::env::var("FLOW_SEEDS").map_or(default, |count| count.parse().unwrap())
+}
+
+/// Evictions follow each other closely, so that keys survive some and not others. The filter is
+/// anything from useless to exact, and the store lags behind between evictions.
+#[test]
+fn a_tiny_cache_with_aborts_gives_the_results_and_the_state_of_an_unbounded_one() {
+    const JOINS: [&str; 3] = [
+        "SELECT a.v, b.v FROM a JOIN b ON a.k = b.k AND a.v = b.v",
+        "SELECT a.v, u.k FROM a JOIN u ON a.k = u.v",
+        "SELECT k, v, COUNT(*) FROM (SELECT v AS k, k % 3 AS v FROM u) GROUP BY k, v",
+    ];
+    for seed in seeds(3) {
+        for query in UNBOUNDED_STATE.iter().chain(BOUNDED_STATE).chain(&JOINS) {
+            let rng = &mut fastrand::Rng::with_seed(seed);
+            let (mut calm, mut tiny) = (Job::new(query), Job::new(query));
+            let input = input(rng);
+            let batches = input.iter().flat_map(|(table, rows)| {
+                calm.push(table, rows);
+                rows.chunks(rng.usize(1..8)).map(|rows| (*table, rows))
+            });
+            let batches = Vec::from_iter(batches);
+
+            // The numbers of batches and of results that are committed.
+            let (mut next, mut committed) = (0, (0, 0));
+            while let Some((table, rows)) = batches.get(next) {
+                tiny.engine.filter_keys_in(8 << rng.u8(..10));
+                tiny.push(table, rows);
+                next += 1;
+                match rng.u8(..40) {
+                    0 => {
+                        tiny.abort(rng.usize(1..4));
+                        tiny.engine.preload(1 << rng.u8(..22)).unwrap();
+                        tiny.output.truncate(committed.1);
+                        next = committed.0;
+                    }
+                    1..20 => {
+                        tiny.evict_some(rng);
+                        committed = (next, tiny.output.len());
+                    }
+                    20..30 => tiny.end_epoch(),
+                    _ => {}
+                }
+            }
+            assert_eq!(tiny.finish(), calm.finish(), "seed {seed}: {query}");
+            // Packs depend on the epochs.
+            if !query.contains(" JOIN ") {
+                assert_eq!(tiny.stored(), calm.stored(), "seed {seed}: {query}");
+            }
+            tiny.evict_some(rng);
+            tiny.engine.evict(0);
+            assert_eq!(tiny.engine.cache_bytes(), 0, "seed {seed}: {query}");
+        }
+    }
+}
+
 #[test]
 fn output_does_not_depend_on_how_a_job_is_run() {
-    for seed in 0..std::env::var("FLOW_SEEDS").map_or(5, |count| count.parse().unwrap()) {
+    for seed in seeds(5) {
         for query in UNBOUNDED_STATE.iter().chain(BOUNDED_STATE) {
             let (mut rng, mut calm, mut disturbed) = (
                 fastrand::Rng::with_seed(seed),
@@ -82,10 +139,7 @@ fn output_does_not_depend_on_how_a_job_is_run() {
                             disturbed.restart(rng.usize(1..5));
                             disturbed.engine.preload(1 << rng.u8(..22)).unwrap();
                         }
-                        1 => {
-                            disturbed.flush();
-                            disturbed.engine.evict(0);
-                        }
+                        1 => disturbed.evict_some(&mut rng),
                         2..7 => disturbed.end_epoch(),
                         _ => {}
                     }

@@ -54,9 +54,15 @@ impl flow_sql::Connectors for ByKey {
     }
 }
 
-/// Its entries, the number of reads, and the number of entries that scans have visited.
+/// Its entries, the number of single reads, the number of entries that scans have visited, and the
+/// number of reads that were made together.
 #[derive(Default)]
-struct Memory(Mutex<BTreeMap<Vec<u8>, Vec<u8>>>, AtomicU64, AtomicU64);
+struct Memory(
+    Mutex<BTreeMap<Vec<u8>, Vec<u8>>>,
+    AtomicU64,
+    AtomicU64,
+    AtomicU64,
+);
 
 impl Store for Memory {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
@@ -77,6 +83,37 @@ impl Store for Memory {
             .range(from.to_vec()..to.to_vec())
             .inspect(|_| _ = self.2.fetch_add(1, Relaxed))
             .all(|(key, value)| visit(key, value));
+        Ok(())
+    }
+
+    fn get_many(
+        &self,
+        keys: &[&[u8]],
+        visit: &mut dyn FnMut(usize, Option<&[u8]>),
+    ) -> Result<(), StoreError> {
+        assert!(keys.is_sorted_by(|a, b| a < b));
+        self.3.fetch_add(keys.len() as u64, Relaxed);
+        let entries = self.0.lock().unwrap();
+        for (index, key) in keys.iter().enumerate() {
+            visit(index, entries.get(*key).map(Vec::as_slice));
+        }
+        Ok(())
+    }
+
+    fn scan_many(
+        &self,
+        ranges: &[[&[u8]; 2]],
+        visit: &mut dyn FnMut(usize, &[u8], &[u8]),
+    ) -> Result<(), StoreError> {
+        assert!(ranges.as_flattened().is_sorted_by(|a, b| a < b));
+        self.3.fetch_add(ranges.len() as u64, Relaxed);
+        let entries = self.0.lock().unwrap();
+        for (index, [from, to]) in ranges.iter().enumerate() {
+            for (key, value) in entries.range(from.to_vec()..to.to_vec()) {
+                self.2.fetch_add(1, Relaxed);
+                visit(index, key, value);
+            }
+        }
         Ok(())
     }
 
@@ -203,6 +240,10 @@ impl Job {
     }
 
     pub(crate) fn store_reads(&self) -> u64 {
+        self.single_reads() + self.store.3.load(Relaxed)
+    }
+
+    pub(crate) fn single_reads(&self) -> u64 {
         self.store.1.load(Relaxed)
     }
 
@@ -210,8 +251,22 @@ impl Job {
         self.store.2.load(Relaxed)
     }
 
+    /// Evicts all keys, or a random part of them.
+    pub(crate) fn evict_some(&mut self, rng: &mut fastrand::Rng) {
+        self.flush();
+        let target = self.engine.cache_bytes() * rng.usize(..8) / 8;
+        self.engine.evict(target);
+        assert!(self.engine.cache_bytes() <= target);
+    }
+
     pub(crate) fn restart(&mut self, threads: usize) {
         self.flush();
+        self.abort(threads);
+    }
+
+    /// Restarts without what was pushed since the last [flush](Self::flush).
+    pub(crate) fn abort(&mut self, threads: usize) {
+        self.unapplied.clear();
         self.engine = start(&self.plan, &self.store, threads);
         self.engine.release_in_slices(self.slice_bytes);
     }

@@ -117,10 +117,7 @@ CREATE TABLE upserts (a BIGINT PRIMARY KEY NOT ENFORCED, b BIGINT, c BIGINT, s B
                         job.slice_bytes = 1 << rng.u8(8..16);
                         job.restart(rng.usize(1..4));
                     }
-                    1 | 2 => {
-                        job.flush();
-                        job.engine.evict(0);
-                    }
+                    1 | 2 => job.evict_some(&mut rng),
                     3..8 => job.end_epoch(),
                     _ => {}
                 }
