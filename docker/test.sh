@@ -200,7 +200,7 @@ patiently node 2 topic describe greetings
 expect "written to three" "$(node 3 consume greetings --from-beginning)"
 "${compose[@]}" kill
 "${compose[@]}" start node-1 node-2
-names_node_3() { grep -q 'node.* 3' <<<"$(node 1 cluster health --timeout 5 2>&1)"; }
+names_node_3() { grep -q 'Start node 3' <<<"$(node 1 cluster health --timeout 5 2>&1)"; }
 patiently names_node_3
 "${compose[@]}" start
 healthy

@@ -125,7 +125,8 @@ pub(super) async fn drain(
     let id = brokers::registered(&image, &broker)?;
     // A drain is two requests, and a denial of the second would leave the broker cordoned.
     let may = |operation| caller.is_authorized(operation, (ResourceType::Cluster, "kafka-cluster"));
-    if !drain.dry_run && !(may(Operation::Alter) && may(Operation::AlterConfigs)) {
+    let is_allowed = drain.dry_run || (may(Operation::Alter) && may(Operation::AlterConfigs));
+    if !is_allowed {
         let message =
             format!("cannot drain broker {id}: that needs ALTER and ALTER_CONFIGS on the cluster");
         return Err(ApiError::new(403, message));
