@@ -185,6 +185,19 @@ pub(crate) const RESPONSE_BYTES_HIGH: usize = 32 << 10;
 /// only. It is twice the tail cache, whose buffers most responses share.
 pub(crate) const RESPONSE_MEMORY_BYTES_MAX: usize = 64 << 20;
 
+/// Memory for records that wait for their segments, which 16,384 replicas reach. The journal holds as
+/// much between two checkpoints, and a start after a crash replays it.
+pub(crate) const MANY_PARTITIONS_BUFFER_BYTES_MAX: usize = 512 << 20;
+
+/// The window over which a node with two cores measures its shard thread: a few scheduler ticks.
+pub(crate) const RELIEF_WINDOW: Duration = Duration::from_millis(15);
+
+/// The share of a window from which that thread counts as saturated. The disk threads interrupt it.
+pub(crate) const RELIEF_BUSY_PERCENT: u32 = 80;
+
+/// The windows that it takes to move all connections.
+pub(crate) const RELIEF_STEPS: usize = 8;
+
 /// Slices handed to one vectored write: Linux takes 1,024.
 pub(crate) const WRITE_SLICES_MAX: usize = 64;
 
@@ -256,6 +269,10 @@ pub(crate) const PEER_URGENT_BYTES_MAX: usize = 8 << 20;
 
 /// The largest request or notification that has priority over records: 0.5 ms of a 1 Gbit/s link.
 pub(crate) const PEER_URGENT_PAYLOAD_BYTES_MAX: usize = 64 << 10;
+
+/// The largest piece of a message that is copied to join its neighbours. That costs less than another
+/// slice in a write.
+pub(crate) const PEER_COPIED_BYTES_MAX: usize = 2 << 10;
 
 /// The initial size of a peer connection's receive buffer.
 pub(crate) const PEER_READ_BYTES: usize = 64 << 10;

@@ -59,6 +59,15 @@ pub(crate) fn own_thread_delay() -> Duration {
     Duration::from_nanos(nanos.unwrap_or(0))
 }
 
+/// CPU time of a thread of this process as of its last scheduler tick; zero if the kernel does not
+/// report it.
+pub(crate) fn scheduled_time(thread: Pid) -> Duration {
+    let path = format!("/proc/self/task/{}/schedstat", thread.as_raw_nonzero());
+    let stat = fs::read_to_string(path).unwrap_or_default();
+    let nanos = stat.split(' ').next().and_then(|it| it.parse().ok());
+    Duration::from_nanos(nanos.unwrap_or(0))
+}
+
 /// CPU time of a thread of this process, in steps of 10 ms.
 pub(crate) fn thread_cpu(thread: Pid) -> Duration {
     let path = format!("/proc/self/task/{}/stat", thread.as_raw_nonzero());

@@ -54,7 +54,10 @@ impl<T: Send + 'static> Channel<T> {
         if !self.is_inline() {
             return;
         }
-        let Some(thread) = network.threads.choose() else {
+        let Some(thread) = network
+            .threads
+            .choose_for_client(network.open_connections())
+        else {
             return;
         };
         let exchange = Arc::new(Exchange::new(network, self.last_activity()));

@@ -21,6 +21,7 @@ pub(crate) mod pace;
 pub(crate) mod piece;
 mod pump;
 mod read_ahead;
+mod relief;
 mod remote;
 pub(crate) mod stream;
 pub(crate) mod threads;
@@ -61,6 +62,7 @@ pub(crate) struct Network {
     response_bytes: Total,
     /// One for each connection that may be open.
     permits: Arc<Semaphore>,
+    connections_max: usize,
     saturation: Rc<Saturation>,
     /// `connections.max.idle.ms`.
     idle_max: Duration,
@@ -71,6 +73,7 @@ pub(crate) struct Network {
 
 impl Network {
     pub(crate) fn new(env: &Environment, threads: &Rc<Threads>) -> Rc<Self> {
+        let connections_max = connections_max(threads.all().len());
         Rc::new(Self {
             metrics: Rc::clone(&env.metrics),
             threads: Rc::clone(threads),
@@ -80,7 +83,8 @@ impl Network {
             }),
             requests: RequestBudget::new(env.config.memory().requests()),
             response_bytes: Total::default(),
-            permits: Arc::new(Semaphore::new(connections_max(threads.all().len()))),
+            permits: Arc::new(Semaphore::new(connections_max)),
+            connections_max,
             saturation: Rc::clone(&env.saturation),
             idle_max: env.config.connections_max_idle(),
             last_id: Cell::new(0),
@@ -101,6 +105,10 @@ impl Network {
 
     pub(crate) fn threads(&self) -> &Threads {
         &self.threads
+    }
+
+    fn open_connections(&self) -> usize {
+        self.connections_max - self.permits.available_permits()
     }
 
     /// The receive buffer of a new connection.

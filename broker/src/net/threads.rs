@@ -14,9 +14,10 @@ use tokio::task::LocalSet;
 
 use super::charge::{Charge, Total};
 use super::descriptors::threads_max;
+use super::relief::Relief;
 use crate::limits::{COLD_READERS_MAX, NETWORK_THREADS_DEFAULT_MAX};
 use crate::metrics::Transfers;
-use crate::metrics::process::thread_cpu;
+use crate::metrics::process::{scheduled_time, thread_cpu};
 use crate::task::spawn_local;
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -27,6 +28,8 @@ pub(crate) struct Threads {
     all: Vec<NetworkThread>,
     /// Where the search for the least loaded thread starts, so that ties rotate.
     next: Cell<usize>,
+    /// Set if the only thread takes connections just when the shard thread is saturated.
+    relief: Option<Relief>,
 }
 
 #[derive(Debug)]
@@ -38,11 +41,11 @@ pub(crate) struct NetworkThread {
     connections: Total,
 }
 
-/// The default thread count. With one or two cores, the handoff costs more than it gains; above
-/// that, a quarter is left for the shard and disk threads.
+/// The default thread count. With two cores, the handoff pays only when one of them is not enough.
+/// Above that, a quarter is left for the shard and disk threads.
 fn default_count(cores: usize) -> usize {
     match cores {
-        0..=2 => 0,
+        0 | 1 => 0,
         _ => (cores * 3 / 4).min(NETWORK_THREADS_DEFAULT_MAX),
     }
 }
@@ -53,18 +56,20 @@ impl Threads {
     pub(crate) fn start(count: Option<usize>) -> io::Result<Self> {
         let cores = || thread::available_parallelism().map_or(1, usize::from);
         let limit = threads_max();
+        let is_relief = count.is_none() && cores() == 2;
         let count = count.unwrap_or_else(|| default_count(cores()).min(limit));
         if count > limit {
             let reason = format!("the limit of open files allows {limit} threads, not {count}");
             return Err(io::Error::other(reason));
         }
-        if count > 0 {
+        if count > 0 && !is_relief {
             tracing::info!("using {count} network threads on {} cores", cores());
         }
         let all = (0..count).map(NetworkThread::start);
         Ok(Self {
             all: all.collect::<io::Result<_>>()?,
             next: Cell::new(0),
+            relief: is_relief.then(Relief::default),
         })
     }
 
@@ -72,9 +77,23 @@ impl Threads {
         &self.all
     }
 
-    /// The thread with the fewest connections.
+    /// The thread to which a client's connection should move now, if any. `open` counts the node's
+    /// connections.
+    pub(crate) fn choose_for_client(&self, open: usize) -> Option<&NetworkThread> {
+        let Some(relief) = &self.relief else {
+            return self.choose();
+        };
+        let thread = self.all.first()?;
+        relief.admits(open, || thread.exact_cpu()).then_some(thread)
+    }
+
+    /// The thread with the fewest connections, among those that are always in use.
     pub(crate) fn choose(&self) -> Option<&NetworkThread> {
-        let count = self.all.len();
+        let count = if self.relief.is_some() {
+            0
+        } else {
+            self.all.len()
+        };
         let order = (0..count).map(|step| (self.next.get() + step) % count);
         let chosen = order.min_by_key(|&index| self.all[index].connections.get())?;
         self.next.set(chosen + 1);
@@ -121,6 +140,10 @@ impl NetworkThread {
     pub(crate) fn cpu(&self) -> Duration {
         thread_cpu(self.id)
     }
+
+    fn exact_cpu(&self) -> Duration {
+        scheduled_time(self.id)
+    }
 }
 
 async fn run(mut receiver: UnboundedReceiver<Task>) {
@@ -138,7 +161,7 @@ mod tests {
     #[test]
     fn the_default_follows_the_cores() {
         let counts = [1, 2, 3, 4, 8, 16, 128].map(default_count);
-        assert_eq!(counts, [0, 0, 2, 3, 6, 8, 8]);
+        assert_eq!(counts, [0, 1, 2, 3, 6, 8, 8]);
     }
 
     #[test]
