@@ -5,12 +5,14 @@ use std::convert::Infallible;
 use std::io::{self, IoSlice};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, Bytes, BytesMut};
 use thalweg_cluster::peer::{ConnectionClass, Outgoing};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::Notify;
 
-use crate::limits::{PEER_URGENT_BYTES_MAX, PEER_URGENT_PAYLOAD_BYTES_MAX, WRITE_SLICES_MAX};
+use crate::limits::{
+    PEER_COPIED_BYTES_MAX, PEER_URGENT_BYTES_MAX, PEER_URGENT_PAYLOAD_BYTES_MAX, WRITE_SLICES_MAX,
+};
 
 /// Chooses the connection for a request or a notification by its size.
 pub(super) fn class_for(payload: &Bytes) -> ConnectionClass {
@@ -30,7 +32,7 @@ pub(super) fn bytes_max(class: ConnectionClass, bulk_bytes_max: usize) -> usize 
 }
 
 /// Pieces of messages, in order. It belongs to one connection, whose writer may be on another
-/// thread.
+/// thread. The small messages of all partitions are joined, so that one write takes them all.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     queue: Mutex<Queue>,
@@ -40,7 +42,17 @@ pub(super) struct Outbox {
 #[derive(Debug, Default)]
 struct Queue {
     pieces: VecDeque<Bytes>,
+    /// The small pieces behind those.
+    joined: BytesMut,
     bytes: usize,
+}
+
+impl Queue {
+    fn close_joined(&mut self) {
+        if !self.joined.is_empty() {
+            self.pieces.push_back(self.joined.split().freeze());
+        }
+    }
 }
 
 impl Outbox {
@@ -55,10 +67,21 @@ impl Outbox {
 
     pub(super) fn push(&self, message: Outgoing) {
         let mut queue = self.lock();
+        let was_empty = queue.bytes == 0;
         queue.bytes += message.bytes;
-        queue.pieces.extend(message.pieces);
+        for piece in message.pieces {
+            if piece.len() <= PEER_COPIED_BYTES_MAX {
+                queue.joined.extend_from_slice(&piece);
+            } else {
+                queue.close_joined();
+                queue.pieces.push_back(piece);
+            }
+        }
         drop(queue);
-        self.pushed.notify_one();
+        // The writer waits only once it has found the queue empty.
+        if was_empty {
+            self.pushed.notify_one();
+        }
     }
 
     /// Writes queued messages until the stream fails.
@@ -83,7 +106,8 @@ impl Outbox {
     }
 
     fn next(&self) -> Vec<Bytes> {
-        let queue = self.lock();
+        let mut queue = self.lock();
+        queue.close_joined();
         queue
             .pieces
             .iter()
@@ -93,7 +117,7 @@ impl Outbox {
     }
 
     fn consume(&self, mut written: usize) {
-        let Queue { pieces, bytes } = &mut *self.lock();
+        let Queue { pieces, bytes, .. } = &mut *self.lock();
         *bytes = bytes.saturating_sub(written);
         while let Some(front) = pieces.front_mut() {
             if written < front.len() {

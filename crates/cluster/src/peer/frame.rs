@@ -40,6 +40,9 @@ pub enum FrameError {
 
 const FIXED_BYTES: usize = 16;
 
+/// The head of a Raft message with up to four entries.
+const USUAL_HEAD_BYTES: usize = 160;
+
 /// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -82,7 +85,8 @@ impl Outgoing {
     /// A message for a replica of a partition.
     #[must_use]
     pub fn for_replica(partition: TopicPartition, message: &PeerMessage) -> Self {
-        let (mut head, mut body) = (vec![0; FIXED_BYTES], Vec::new());
+        let (mut head, mut body) = (Vec::with_capacity(USUAL_HEAD_BYTES), Vec::new());
+        head.resize(FIXED_BYTES, 0);
         message.encode(partition, &mut head, &mut body);
         Self::seal(Kind::Replica, head, Bytes::new(), body)
     }
@@ -138,7 +142,8 @@ impl Outgoing {
         let sum = checksum(&head[4..], &payload);
         head[..4].copy_from_slice(&sum.to_be_bytes());
         let bytes = head.len() + payload.len() + body_bytes;
-        let mut pieces = vec![Bytes::from(head)];
+        let mut pieces = Vec::with_capacity(2 + body.len());
+        pieces.push(Bytes::from(head));
         pieces.extend((!payload.is_empty()).then_some(payload));
         pieces.extend(body);
         Self { pieces, bytes }
