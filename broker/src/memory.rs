@@ -7,8 +7,8 @@ use rustix::process::{Resource, getrlimit};
 use thalweg_replica::limits::TAIL_BYTES_MAX;
 
 use crate::limits::{
-    MEMORY_BYTES_MIN, PEER_BULK_BYTES_MAX, POOLED_BYTES_MAX, REQUEST_BYTES_MAX,
-    RESPONSE_MEMORY_BYTES_MAX, TRANSFORM_QUEUES_TOTAL_BYTES_MAX,
+    MANY_PARTITIONS_BUFFER_BYTES_MAX, MEMORY_BYTES_MIN, PEER_BULK_BYTES_MAX, POOLED_BYTES_MAX,
+    REQUEST_BYTES_MAX, RESPONSE_MEMORY_BYTES_MAX, TRANSFORM_QUEUES_TOTAL_BYTES_MAX,
 };
 
 /// A limit in bytes.
@@ -55,6 +55,11 @@ impl MemoryLimit {
     /// The tail cache, whose batches are in those buffers.
     pub(crate) fn tail_cache(self) -> usize {
         TAIL_BYTES_MAX.min(self.0 / 24)
+    }
+
+    /// Records that wait for their segments, on a node with many partitions.
+    pub(crate) fn write_behind(self) -> usize {
+        MANY_PARTITIONS_BUFFER_BYTES_MAX.min(self.0 / 24)
     }
 
     /// Unsent responses, beyond which records are sent from files only.

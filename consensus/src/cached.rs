@@ -7,7 +7,8 @@ use raft::eraftpb::{self, MessageType};
 use raft::{ProgressState, StateRole};
 use thalweg_model::{LogIndex, ReplicaId};
 
-use crate::{Entry, EntryKind, Group, Message};
+use crate::limits::UNSENT_BYTES_MAX;
+use crate::{Entry, EntryKind, Group, Message, ReadyNumber};
 
 /// The type of a follower's report. No group uses read indexes, so this one is free.
 pub(crate) const CACHE_REPORT: MessageType = MessageType::MsgReadIndexResp;
@@ -52,6 +53,40 @@ impl Group {
             self.node.raft.raft_log.append(&[entry.to_raft()]);
         }
         follows
+    }
+
+    /// As [`Self::restore`], for the entries with records up to `last`, which are in the log but not
+    /// durable. Returns the number to confirm once they are. The group must have no other work.
+    #[doc(hidden)]
+    pub fn restore_stored(&mut self, last: LogIndex) -> Option<ReadyNumber> {
+        let (term, known) = self.last_entry();
+        let entries = (known.0 + 1..=last.0).map(|index| eraftpb::Entry {
+            index,
+            term: term.0,
+            ..eraftpb::Entry::default()
+        });
+        self.node.raft.raft_log.append(&Vec::from_iter(entries));
+        let ready = self.work().ready;
+        // They have no data here, so a follower must get them from the log.
+        self.forget_entries(last);
+        ready
+    }
+
+    /// Frees the memory of the entries up to `index`, which can be read from the log. A leader keeps
+    /// a few for a follower that is only slightly behind.
+    #[doc(hidden)]
+    pub fn forget_entries(&mut self, index: LogIndex) {
+        let raft = &self.node.raft;
+        let followers = raft.prs().iter().filter(|(id, progress)| {
+            raft.state == StateRole::Leader
+                && **id != raft.id
+                && progress.state == ProgressState::Replicate
+        });
+        let needed = followers.map(|(_, progress)| progress.next_idx).min();
+        let needed = LogIndex(needed.unwrap_or(u64::MAX));
+        self.node
+            .mut_store()
+            .forget(index, needed, UNSENT_BYTES_MAX);
     }
 
     /// The report to `leader` that this replica's log is durable or cached up to `index`.

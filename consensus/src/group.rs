@@ -14,7 +14,7 @@ use crate::election::timeout_ticks;
 use crate::limits::{
     ELECTION_TICKS, HEARTBEAT_TICKS, INFLIGHT_MESSAGES_MAX, MESSAGE_BYTES_MAX, SNAPSHOT_TICKS_MAX,
 };
-use crate::pacing::Pacing;
+use crate::pacing::{Pacing, responds_to_notice};
 use crate::rollback::Restraint;
 use crate::storage::GroupStorage;
 use crate::{Entry, HardState, Membership, Message, ReadRequest, Snapshot, membership_codec};
@@ -494,6 +494,7 @@ impl Group {
             return Ok(());
         }
         self.ignore_abandoned_tail(&mut message);
+        self.yield_to_rival(&message);
 
         let commit_beyond_log = message.0.msg_type == MessageType::MsgHeartbeat
             && message.0.commit > self.last_index().0;
@@ -525,16 +526,18 @@ impl Group {
 
         let (kind, term, commit) = (message.0.msg_type, message.0.term, message.0.commit);
         let (from, acknowledges) = (message.from(), message.acknowledges());
+        let hint = message.0.reject_hint;
         let result = self.node.step(message.0);
         if kind == MessageType::MsgSnapshot {
             self.copy_members();
         }
+        self.node.raft.msgs.pop_if(|last| responds_to_notice(last));
         if term == self.node.raft.term {
             self.compare_commit(kind, commit);
             if kind == MessageType::MsgHeartbeatResponse {
                 self.end_probe(from);
             } else if acknowledges {
-                self.note_acknowledgement(from);
+                self.note_acknowledgement(from, hint);
             }
         }
 
@@ -694,6 +697,7 @@ impl Group {
                 LogIndex(0)
             };
             message.commit = message.commit.min(durable_commit.0);
+            self.mark_acknowledgement(&mut message);
         }
         Message(message)
     }

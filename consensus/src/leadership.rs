@@ -34,6 +34,20 @@ impl Group {
         is_vote_request && self.node.raft.leader_id == message.0.from
     }
 
+    /// Ends this replica's campaign if it has crossed that of a replica with a lower id, which it is
+    /// about to support. Otherwise both would become candidates, and split the vote.
+    pub(crate) fn yield_to_rival(&mut self, message: &Message) {
+        let (raft, request) = (&mut self.node.raft, &message.0);
+        if raft.state == StateRole::PreCandidate
+            && request.msg_type == MessageType::MsgRequestPreVote
+            && request.from < raft.id
+            && request.term > raft.term
+            && raft.raft_log.is_up_to_date(request.index, request.log_term)
+        {
+            raft.become_follower(raft.term, 0);
+        }
+    }
+
     /// Whether vote requests are in flight, so that another [`Self::campaign`] would only restart
     /// the election.
     #[must_use]
@@ -153,8 +167,8 @@ impl Group {
         is_enough(&members.voters) && is_enough(&members.voters_outgoing)
     }
 
-    /// Whether this replica leads, all members that are not down have all entries and know that
-    /// they are committed, and no transfer or membership change is in progress.
+    /// Whether this replica leads, all members that are not down have all entries and know or can be
+    /// notified that they are committed, and no transfer or membership change is in progress.
     #[must_use]
     pub fn leader_may_quiesce(&self, is_down: impl Fn(ReplicaId) -> bool) -> bool {
         let raft = &self.node.raft;
@@ -164,7 +178,8 @@ impl Group {
             progress.is_some_and(|progress| {
                 progress.state == ProgressState::Replicate
                     && progress.matched == last.0
-                    && progress.committed_index >= last.0
+                    && (progress.committed_index >= last.0
+                        || self.takes_commit_from_notice(ReplicaId(id)))
             })
         };
 

@@ -21,3 +21,7 @@ pub const SNAPSHOT_TICKS_MAX: u32 = 20;
 /// Entries that a replica may lack when it becomes a voter or the leader. Entries may be large and
 /// a link slow, so a learner's lag has to be short in time as well.
 pub const CATCH_UP_ENTRIES_MAX: u64 = 64;
+
+/// Bytes of cached entries that a leader keeps in memory for a follower that is behind the majority.
+/// Older ones are read from the log.
+pub(crate) const UNSENT_BYTES_MAX: usize = 2 << 20;

@@ -2,13 +2,21 @@
 //!
 //! An append carries the commit index and restarts the follower's election timer. So a new commit
 //! index waits for the next append, and a follower that acknowledges appends gets no heartbeats.
-//! Followers need not know of this.
+//! If no append follows, the notice that the group quiesces carries the commit index.
 
+use bytes::Bytes;
 use raft::StateRole;
-use raft::eraftpb::MessageType;
-use thalweg_model::ReplicaId;
+use raft::eraftpb::{self, MessageType};
+use thalweg_model::{LogIndex, ReplicaId, Term};
 
-use crate::Group;
+use crate::{Group, Message};
+
+/// A follower that takes the commit index from a notice of quiescence puts this into the rejection
+/// hint of its acknowledgements. Release 0.4.0 leaves that field 0 there, and does not read it.
+const TAKES_COMMIT_FROM_NOTICE: u64 = 1;
+
+/// Marks a heartbeat that stands for such a notice. Raft copies it into the response.
+const NOTICE_CONTEXT: &[u8] = b"quiesce";
 
 /// What a leader has recently told and heard.
 #[derive(Debug, Default)]
@@ -20,6 +28,13 @@ pub(crate) struct Pacing {
     has_proposed: bool,
     /// The followers that have acknowledged an append since then.
     responsive: Vec<ReplicaId>,
+    /// The followers whose last acknowledgement had [`TAKES_COMMIT_FROM_NOTICE`].
+    notified: Vec<ReplicaId>,
+}
+
+/// Whether a message responds to a notice of quiescence, which gets no response.
+pub(crate) fn responds_to_notice(message: &eraftpb::Message) -> bool {
+    message.msg_type == MessageType::MsgHeartbeatResponse && message.context == NOTICE_CONTEXT
 }
 
 impl Group {
@@ -65,10 +80,59 @@ impl Group {
         self.pacing.has_proposed = true;
     }
 
-    pub(crate) fn note_acknowledgement(&mut self, follower: ReplicaId) {
-        if self.pacing.is_sparing && !self.pacing.responsive.contains(&follower) {
-            self.pacing.responsive.push(follower);
+    /// The notices of quiescence have carried the commit index.
+    #[doc(hidden)]
+    pub fn note_quiescence(&mut self) {
+        self.pacing.announced = self.node.raft.raft_log.committed;
+    }
+
+    /// The heartbeat for which a leader's notice stands, if this replica has the notice's entry and
+    /// does not know that it is committed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn heartbeat_for_notice(
+        &self,
+        leader: ReplicaId,
+        term: Term,
+        last: LogIndex,
+    ) -> Option<Message> {
+        let is_news = self.pacing.is_sparing && term == self.term() && self.committed() < last;
+        (is_news && self.has_entry(last, term)).then(|| {
+            Message(eraftpb::Message {
+                msg_type: MessageType::MsgHeartbeat,
+                from: leader.0,
+                to: self.config.replica.0,
+                term: term.0,
+                commit: last.0,
+                context: Bytes::from_static(NOTICE_CONTEXT),
+                ..eraftpb::Message::default()
+            })
+        })
+    }
+
+    /// Whether a follower needs no other message than the notice to learn of the commit index. Its
+    /// knowledge of a membership change has to be confirmed.
+    pub(crate) fn takes_commit_from_notice(&self, follower: ReplicaId) -> bool {
+        self.pacing.notified.contains(&follower) && self.knows_membership(follower)
+    }
+
+    pub(crate) fn mark_acknowledgement(&self, message: &mut eraftpb::Message) {
+        let is_accepted = message.msg_type == MessageType::MsgAppendResponse && !message.reject;
+        if self.pacing.is_sparing && is_accepted {
+            message.reject_hint = TAKES_COMMIT_FROM_NOTICE;
         }
+    }
+
+    pub(crate) fn note_acknowledgement(&mut self, follower: ReplicaId, hint: u64) {
+        let pacing = &mut self.pacing;
+        if !pacing.is_sparing {
+            return;
+        }
+        if !pacing.responsive.contains(&follower) {
+            pacing.responsive.push(follower);
+        }
+        pacing.notified.retain(|&other| other != follower);
+        (pacing.notified).extend((hint == TAKES_COMMIT_FROM_NOTICE).then_some(follower));
     }
 
     /// If a tick has queued a round of heartbeats after the first `queued` messages, drops those for

@@ -36,7 +36,7 @@ pub(crate) struct GroupStorage {
     last: LogIndex,
     /// Ascending; the first run begins at or before the first entry.
     runs: VecDeque<TermRun>,
-    /// Entries handed over for persisting and not yet known to be applied, without gaps, up to
+    /// Entries handed over for persisting and not yet applied or forgotten, without gaps, up to
     /// `last`.
     recent: VecDeque<eraftpb::Entry>,
     /// Entries read back on request.
@@ -127,6 +127,24 @@ impl GroupStorage {
         {
             self.recent.pop_front();
         }
+    }
+
+    /// Drops the entries up to `index` from memory, as far as they are not membership changes, and
+    /// leaves those from `needed` on if they are at most `kept_bytes`. The log must have them.
+    pub(crate) fn forget(&mut self, index: LogIndex, needed: LogIndex, kept_bytes: usize) {
+        let is_normal =
+            |entry: &eraftpb::Entry| entry.entry_type == eraftpb::EntryType::EntryNormal;
+        let droppable = self.recent.iter();
+        let droppable = droppable.take_while(|entry| entry.index <= index.0 && is_normal(entry));
+        let count = droppable.count();
+
+        let mut bytes = 0;
+        let kept = self.recent.range(..count).rev().take_while(|entry| {
+            bytes += entry.data.len();
+            entry.index >= needed.0 && bytes <= kept_bytes
+        });
+        let dropped = count - kept.count();
+        self.recent.drain(..dropped);
     }
 
     /// Records that the entries up to and including `start` were removed.

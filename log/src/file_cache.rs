@@ -5,6 +5,8 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use thalweg_model::Offset;
+
 use crate::damage_reports::DamageReports;
 use crate::disk::{Disk, DiskFile, OpenMode, is_out_of_descriptors};
 use crate::segment::{FileKind, SegmentId};
@@ -26,8 +28,6 @@ pub(crate) struct FileKey {
 pub(crate) enum IoMode {
     /// Through the page cache.
     Cached,
-    /// `O_DIRECT`, in aligned blocks.
-    Direct,
     /// The file with the checksums of its entries, through the page cache.
     Checksums,
 }
@@ -116,8 +116,7 @@ impl<D: Disk> FileCache<D> {
         path: impl FnOnce() -> Box<Path>,
     ) -> io::Result<D::File> {
         let mut inner = self.lock();
-        // A direct write reports its own errors, so it does not make the file dirty.
-        let dirty = !matches!(mode, OpenMode::Read | OpenMode::Direct);
+        let dirty = mode != OpenMode::Read;
         if let Some(file) = inner.touch(key, dirty) {
             return Ok(file);
         }
@@ -157,12 +156,14 @@ impl<D: Disk> FileCache<D> {
     /// Closes the files of a log.
     pub(crate) fn close_log(&self, log: LogNumber) {
         let mut inner = self.lock();
-        let keys: Vec<_> = inner
-            .files
-            .keys()
-            .filter(|key| key.log == log)
-            .copied()
-            .collect();
+        let first = FileKey {
+            log,
+            segment: SegmentId::plain(Offset::ZERO),
+            kind: FileKind::Log,
+            io_mode: IoMode::Cached,
+        };
+        let own = inner.files.range(first..).map(|(&key, _)| key);
+        let keys: Vec<_> = own.take_while(|key| key.log == log).collect();
         for key in keys {
             inner.remove(key);
         }

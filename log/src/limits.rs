@@ -22,24 +22,47 @@ pub const HUGE_FROM_BYTES: usize = 512 << 10;
 /// The huge page size of processors with 4 KiB pages.
 pub const HUGE_PAGE_BYTES: usize = 2 << 20;
 
-/// The most segment files in a shard's cache. A low `ulimit -n` allows fewer.
+/// The descriptors up to which files get a larger share of `ulimit -n`.
 pub const OPEN_FILES_MAX: usize = 4096;
+
+/// The most segment files in a shard's cache; a low `ulimit -n` allows fewer. A written file has to be
+/// synced before it leaves the cache, so all active segments of a large node should fit.
+pub(crate) const CACHED_FILES_MAX: usize = 32_768;
 
 /// The most bytes of a partition, beyond one batch, that a read copies into memory when it cannot
 /// keep the file open. The shard waits for the disk about as long as for a batch header.
 #[doc(hidden)]
 pub const COPIED_READ_BYTES_MAX: u64 = 64 << 10;
 
-/// Bytes that a partition buffers before writing to its segment. One direct write of 512 KiB costs
-/// a third less than two of 256 KiB. 1 MiB would be slightly cheaper still, but would delay journal
-/// blocks at the device.
+/// Bytes that a partition buffers before writing to its segment. One write of 512 KiB costs a third
+/// less than two of 256 KiB. 1 MiB would be slightly cheaper still, but would delay journal blocks at
+/// the device.
 pub const WRITE_BEHIND_BYTES: u32 = 512 << 10;
+
+/// The shortest range write whose write-back starts at once. Shorter ones wait for the checkpoint,
+/// because the device would get their last page again and again.
+pub(crate) const WRITE_BACK_BYTES_MIN: u64 = 64 << 10;
+
+/// The size from which a segment that gets long writes is preallocated.
+pub(crate) const RESERVED_FROM_BYTES: u64 = 1 << 20;
+
+/// The most that is preallocated behind a segment's end. An extent of this size keeps a later read
+/// sequential.
+pub(crate) const RESERVED_BYTES_MAX: u64 = 16 << 20;
+
+/// The most segments that one bulk write syncs. A log that has rolled more often since its last
+/// checkpoint or bulk write uses the journal.
+pub(crate) const UNNAMED_SEGMENTS_MAX: usize = 4;
+
+/// Syncs that are in a ring together. Their files wait for all of them, so more would delay a bulk
+/// write behind a checkpoint.
+pub(crate) const RING_SYNCS_MAX: usize = 32;
 
 /// The size of a chunk of the write cache. A larger entry is acknowledged only once it is synced.
 pub(crate) const CACHE_CHUNK_BYTES: usize = 4 << 20;
 
 /// The chunks of the write cache. Their 24 MiB equal what a shard can hold for its segments before
-/// it has to write them on its own thread.
+/// appends pause.
 pub(crate) const CACHE_CHUNKS: usize = 6;
 
 /// Largest segment: Kafka's positions are signed 32-bit numbers.

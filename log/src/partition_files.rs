@@ -58,11 +58,7 @@ impl<D: Disk> PartitionFiles<D> {
     }
 
     fn open(&self, segment: SegmentId, kind: FileKind, mode: OpenMode) -> io::Result<D::File> {
-        let io_mode = match mode {
-            OpenMode::Read | OpenMode::Write | OpenMode::Create => IoMode::Cached,
-            OpenMode::ReadDirect | OpenMode::Direct | OpenMode::DirectSync => IoMode::Direct,
-        };
-        let key = self.key(segment, kind, io_mode);
+        let key = self.key(segment, kind, IoMode::Cached);
         let opened = self.cache.get(key, mode, &self.disk, || {
             self.path(segment, kind).into_boxed_path()
         });
@@ -93,11 +89,6 @@ impl<D: Disk> PartitionFiles<D> {
     /// Opens a file for writing, creating it if missing.
     pub(crate) fn file_to_write(&self, segment: SegmentId, kind: FileKind) -> io::Result<D::File> {
         self.open(segment, kind, OpenMode::Create)
-    }
-
-    /// Opens the `.log` file for direct writes, creating it if missing.
-    pub(crate) fn file_to_write_directly(&self, segment: SegmentId) -> io::Result<D::File> {
-        self.open(segment, FileKind::Log, OpenMode::Direct)
     }
 
     /// Opens the checksums of a segment's aborted transactions. That file is never synced.
@@ -208,7 +199,7 @@ impl<D: Disk> PartitionFiles<D> {
     }
 
     pub(crate) fn close(&self, segment: SegmentId, kind: FileKind) {
-        for io_mode in [IoMode::Cached, IoMode::Direct, IoMode::Checksums] {
+        for io_mode in [IoMode::Cached, IoMode::Checksums] {
             self.cache.close(self.key(segment, kind, io_mode));
         }
     }

@@ -107,6 +107,7 @@ fn run(options: &StartOptions, clock: Clock) -> anyhow::Result<()> {
     thalweg_cluster::snapshot::check_start(&mut shard)?;
     crate::tiered::check_data_supported(&mut shard, config.node_id())?;
     shard.limit_tail(config.memory().tail_cache());
+    shard.allow_write_behind(config.memory().write_behind());
 
     let runtime = crate::runtime::build("blocking", COLD_READERS_MAX)?;
     LocalSet::new().block_on(&runtime, serve(config, data, shard, clock))

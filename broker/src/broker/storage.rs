@@ -32,6 +32,12 @@ pub(super) fn open(
         tracing::warn!("{notice}");
     }
 
+    if !config.io_uring_enabled() {
+        disk.forbid_io_uring();
+    } else if !disk.uses_io_uring() {
+        tracing::info!("io_uring is not available, so threads sync the files");
+    }
+
     check_repair(config, &data)?;
     let shard_config = ShardConfig {
         dir: data.path.clone(),

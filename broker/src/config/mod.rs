@@ -60,8 +60,8 @@ use thalweg_metadata::start::{
     DATA_DEFAULT, EdgeSettings, FLUVIO_DEFAULT_LISTENERS, FluvioListeners, HttpSettings,
     InitialTopic, METRICS_LISTENER, MetricsListener, Origin, QuorumSettings, ResourceSettings,
     Seed, Settings, TelemetrySettings, TieredSettings, cross_check, edge_settings,
-    fluvio_listeners, http_settings, initial_topics, metrics_listener, network_threads,
-    quorum_settings, resource_settings, role, telemetry_settings, tiered_settings,
+    fluvio_listeners, http_settings, initial_topics, io_uring_enabled, metrics_listener,
+    network_threads, quorum_settings, resource_settings, role, telemetry_settings, tiered_settings,
 };
 use thalweg_model::BrokerId;
 
@@ -105,6 +105,7 @@ pub(crate) struct BrokerConfig {
     telemetry: TelemetrySettings,
     network_threads: Option<usize>,
     resources: ResourceSettings,
+    io_uring_enabled: bool,
     memory: MemoryLimit,
     edge: Option<EdgeSettings>,
     first_topics: Vec<InitialTopic>,
@@ -313,6 +314,10 @@ impl BrokerConfig {
             problems.push(problem);
             None
         });
+        let io_uring_enabled = io_uring_enabled(&settings).unwrap_or_else(|problem| {
+            problems.push(problem);
+            false
+        });
         let resources = resource_settings(&settings).unwrap_or_else(|problem| {
             problems.push(problem);
             ResourceSettings::default()
@@ -389,6 +394,7 @@ impl BrokerConfig {
             telemetry,
             network_threads,
             resources,
+            io_uring_enabled,
             memory: MemoryLimit::find(resources.memory_bytes),
             edge,
             first_topics,
@@ -663,6 +669,10 @@ impl BrokerConfig {
     /// The settings for memory and disks.
     pub(crate) fn resources(&self) -> ResourceSettings {
         self.resources
+    }
+
+    pub(crate) fn io_uring_enabled(&self) -> bool {
+        self.io_uring_enabled
     }
 
     /// The memory limit at the start.

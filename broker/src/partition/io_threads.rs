@@ -41,13 +41,14 @@ pub(crate) enum IoCompletion {
 pub(crate) struct IoThreads {
     blocks: Arc<Queue<BlockJob<RealDisk>>>,
     bulk: Arc<Queue<BulkJob<RealDisk>>>,
+    cache: Arc<Queue<RangeWriteJob<RealDisk>>>,
     segment_writes: Sender<SegmentWrite>,
     background: Sender<BackgroundJob>,
     slow: Sender<SlowJob>,
     pub(crate) compactor: Compactor,
 }
 
-/// Writes to segment files, which must not overlap.
+/// Writes to segment files that no producer waits for.
 #[derive(Debug)]
 enum SegmentWrite {
     Ranges(RangeWriteJob<RealDisk>),
@@ -69,7 +70,7 @@ enum SlowJob {
 }
 
 impl IoThreads {
-    /// Starts a thread for each journal block and bulk job that may be in flight, and four for the
+    /// Starts a thread for each journal block and bulk job that may be in flight, and five for the
     /// other jobs. They live as long as the process.
     pub(crate) fn start(done: &UnboundedSender<IoCompletion>) -> io::Result<Self> {
         let write_block = |job: BlockJob<RealDisk>| {
@@ -81,6 +82,8 @@ impl IoThreads {
         let blocks = Queue::start("journal", BLOCKS_IN_FLIGHT_MAX, write_block, done)?;
         let write_bulk = |job: BulkJob<RealDisk>| IoCompletion::Bulk(job.perform());
         let bulk = Queue::start("bulk", BULK_JOBS_MAX, write_bulk, done)?;
+        let write_cache = |job: RangeWriteJob<RealDisk>| IoCompletion::Ranges(job.perform());
+        let cache = Queue::start("cache", 1, write_cache, done)?;
         let segment_writes = start_segment_writer(done.clone())?;
 
         let slow = start_slow(done.clone())?;
@@ -107,8 +110,8 @@ impl IoThreads {
         Ok(Self {
             blocks,
             bulk,
+            cache,
             segment_writes,
-
             background,
             slow,
             compactor,
@@ -126,6 +129,9 @@ impl IoThreads {
     }
 
     pub(crate) fn write_ranges(&self, job: RangeWriteJob<RealDisk>) {
+        if job.is_caching() {
+            return self.cache.put(job);
+        }
         self.segment_writes
             .send(SegmentWrite::Ranges(job))
             .expect("the segments thread lives as long as this handle");

@@ -109,7 +109,9 @@ async fn handle_io_completions(
                     // Its references do not wait for further appends.
                     shard.flush(partitions.clock.now());
                 }
-                IoCompletion::Ranges(written) => shard.ranges_written(written),
+                IoCompletion::Ranges(written) => {
+                    shard.ranges_written_at(written, partitions.clock.now())
+                }
                 IoCompletion::Checkpoint(result, elapsed) => {
                     partitions.metrics.journal.checkpointed(elapsed);
                     shard.checkpointed(result);

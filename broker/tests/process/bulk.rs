@@ -1,11 +1,18 @@
 //! Tests that bulk records are written to the disk only once, in their segment and not also in the
 //! journal (ADR 0056).
 
+use std::fs;
+
 use crate::harness::{Broker, Client, batch, eventually, produce_request, topic_produce_data};
 use crate::metrics::{ANY_PORT, MetricsPage};
 
-const PARTITIONS: i32 = 16;
-const REQUESTS: i64 = 12;
+/// Both ways to sync several files.
+pub(crate) const IO_URING: [&str; 2] = [
+    "thalweg.disk.io.uring.enable=true",
+    "thalweg.disk.io.uring.enable=false",
+];
+pub(crate) const PARTITIONS: i32 = 16;
+pub(crate) const REQUESTS: i64 = 12;
 
 /// The bytes that the journal references instead of storing.
 fn bulk_bytes(broker: &Broker) -> u64 {
@@ -18,7 +25,7 @@ fn value(partition: i32, offset: i64, bytes: usize) -> Vec<u8> {
 }
 
 /// One request with a record for each partition.
-fn append(client: &mut Client, offset: i64, bytes: usize) {
+pub(crate) fn append(client: &mut Client, offset: i64, bytes: usize) {
     let records = |partition| batch(&[value(partition, offset, bytes)], None);
     let mut request = produce_request("t", 0, records(0));
     let others =
@@ -44,10 +51,6 @@ fn written_percent(settings: &[&str], record_bytes: usize, min_percent: usize) -
     append(&mut client, 0, 100);
     assert_eq!(bulk_bytes(&broker), 0, "small batches are in the journal");
 
-    // Bulk writes start after a complete checkpoint, and one may already be in progress.
-    let done = || MetricsPage::scrape(&broker).count("thalweg_checkpoint_seconds_count");
-    let before = done();
-    assert!(eventually(|| done() >= before + 2));
     let before = broker.io_counter("write_bytes");
     (1..=REQUESTS).for_each(|offset| append(&mut client, offset, record_bytes));
     let records = usize::try_from(REQUESTS * i64::from(PARTITIONS)).unwrap();
@@ -58,20 +61,60 @@ fn written_percent(settings: &[&str], record_bytes: usize, min_percent: usize) -
 
     let (data, _) = broker.kill();
     let broker = Broker::start_with(&data, &settings);
+    assert_appended(&broker, record_bytes);
+    percent
+}
+
+/// Asserts that each partition has the records of all requests, from offset 1 on.
+pub(crate) fn assert_appended(broker: &Broker, record_bytes: usize) {
     for partition in 0..PARTITIONS {
         let found = broker.connect().read_from("t", partition, 1).unwrap();
         let expected = (1..=REQUESTS).map(|at| (at, value(partition, at, record_bytes)));
         assert!(found.into_iter().eq(expected), "partition {partition}");
     }
-    percent
 }
 
 #[test]
 fn bulk_records_on_16_partitions_are_written_once() {
-    // The first size goes through the page cache, and the second bypasses it.
-    for record_bytes in [200_000, 300_000] {
-        let percent = written_percent(&[], record_bytes, 100);
-        assert!(percent <= 130, "{record_bytes}: {percent} %");
+    for setting in IO_URING {
+        let percent = written_percent(&[setting], 200_000, 100);
+        assert!(percent <= 130, "{setting}: {percent} %");
+    }
+}
+
+/// The bytes of files that the shard thread, which is the main thread, has made dirty.
+fn shard_writes(broker: &Broker) -> String {
+    let pid = broker.pid();
+    let counters = fs::read_to_string(format!("/proc/{pid}/task/{pid}/io")).unwrap();
+    let line = counters.lines().find(|it| it.starts_with("write_bytes"));
+    line.unwrap().to_owned()
+}
+
+#[test]
+fn the_shard_thread_writes_neither_records_nor_checkpoints() {
+    for mode in ["log.write.caching=false", "log.write.caching=true"] {
+        let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        let partitions = format!("num.partitions={PARTITIONS}");
+        let checkpoints = "log.retention.check.interval.ms=200";
+        let broker = Broker::start_with(dir.path(), &[ANY_PORT, &partitions, checkpoints, mode]);
+        let mut client = broker.connect();
+        client.create_topic("t").unwrap();
+        let mut offsets = 0..;
+        let mut load = || {
+            for bytes in [100, 20_000, 200_000, 100, 300_000, 70_000] {
+                append(&mut client, offsets.next().unwrap(), bytes);
+            }
+            let done = || MetricsPage::scrape(&broker).count("thalweg_checkpoint_seconds_count");
+            let before = done();
+            assert!(eventually(|| done() >= before + 2));
+            client.read_all("t", 0).unwrap().len()
+        };
+        // The first round creates the files.
+        assert_eq!(load(), 6);
+        let before = (shard_writes(&broker), broker.io_counter("write_bytes"));
+        assert_eq!((load(), load()), (12, 18));
+        assert!(broker.io_counter("write_bytes") > before.1 + 18_000_000);
+        assert_eq!(shard_writes(&broker), before.0, "{mode}");
     }
 }
 

@@ -136,17 +136,13 @@ fn disk_reads_of_catching_up(has_fetched_before: bool) -> usize {
 }
 
 #[test]
-fn a_consumer_that_has_fallen_behind_reads_from_memory() {
-    // The kernel may reclaim clean pages at any time. Records that were never cached come from the
-    // disk in every run.
-    let mut reads = (0..4).map(|_| disk_reads_of_catching_up(true));
-    assert!(reads.any(|read| read < 4 << 20), "all runs read the disk");
-}
-
-#[test]
-fn a_topic_without_consumers_stays_out_of_the_page_cache() {
-    let read = disk_reads_of_catching_up(false);
-    assert!(read > 20 << 20, "only {read} bytes came from the disk");
+fn new_consumers_and_those_that_have_fallen_behind_read_from_memory() {
+    for has_fetched_before in [false, true] {
+        // The kernel may reclaim clean pages at any time. Records that were never cached come from
+        // the disk in every run.
+        let mut reads = (0..4).map(|_| disk_reads_of_catching_up(has_fetched_before));
+        assert!(reads.any(|read| read < 4 << 20), "all runs read the disk");
+    }
 }
 
 #[test]

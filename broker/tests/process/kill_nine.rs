@@ -11,6 +11,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread;
 use std::time::Duration;
 
+use crate::bulk::IO_URING;
 use crate::harness::{Broker, Client, env_number, eventually, eventually_within};
 use crate::history::{REQUEST_TIMED_OUT, Recorder};
 use crate::member::{Member, committed, resume_offsets};
@@ -110,29 +111,34 @@ fn nothing_acknowledged_is_lost_or_changed_by_kill_nine() {
     println!("{}", kill_under_load(&[], |_| ()));
 }
 
+/// Three in five batches exceed this.
+const MOSTLY_BULK: &str = "thalweg.disk.bulk.bytes.min=1500";
+const CHECKPOINTS: &str = "log.retention.check.interval.ms=150";
+
 #[test]
 fn bulk_writes_survive_kill_nine() {
-    let settings = [
-        ANY_PORT,
-        // Three in five batches exceed this.
-        "thalweg.disk.bulk.bytes.min=1500",
-        // Bulk writes begin after a checkpoint.
-        "log.retention.check.interval.ms=150",
-    ];
-    let summary = kill_under_load(&settings, |broker| {
-        let bulk_bytes = || MetricsPage::scrape(broker).count("thalweg_journal_bulk_bytes_total");
-        assert!(eventually(|| bulk_bytes() > 0));
-    });
-    println!("{summary}");
+    for way in IO_URING {
+        let summary = kill_under_load(&[ANY_PORT, MOSTLY_BULK, CHECKPOINTS, way], |broker| {
+            let page = || MetricsPage::scrape(broker);
+            assert!(eventually(|| page()
+                .count("thalweg_journal_bulk_bytes_total")
+                > 0));
+        });
+        println!("{way}: {summary}");
+    }
 }
 
 #[test]
 fn cached_writes_survive_kill_nine() {
-    let summary = kill_under_load(&[ANY_PORT, "log.write.caching=true"], |broker| {
-        let cached = || MetricsPage::scrape(broker).count("thalweg_write_cache_batches_total");
-        assert!(eventually(|| cached() > 0));
-    });
-    println!("{summary}");
+    let bulk = IO_URING.map(|way| vec![MOSTLY_BULK, CHECKPOINTS, way]);
+    for others in [Vec::new()].into_iter().chain(bulk) {
+        let settings = [&[ANY_PORT, "log.write.caching=true"], &others[..]].concat();
+        let summary = kill_under_load(&settings, |broker| {
+            let cached = || MetricsPage::scrape(broker).count("thalweg_write_cache_batches_total");
+            assert!(eventually(|| cached() > 0));
+        });
+        println!("{others:?}: {summary}");
+    }
 }
 
 /// In each round, the time until the kill begins when `await_load` returns. Returns a summary of

@@ -7,18 +7,17 @@
 //! ```
 //! No block waits for a job, so other partitions commit meanwhile.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use thalweg_consensus::{Entry, EntryKind};
 use thalweg_log::GroupId;
-use thalweg_log::aligned::AlignedBuf;
 use thalweg_log::disk::Disk;
-use thalweg_log::partition::{BulkWrite, BulkWritten};
+use thalweg_log::partition::{BulkWrite, BulkWritten, Caching};
 use thalweg_model::{LogIndex, Now};
 
 use crate::group_commit::BlockAttachments;
-use crate::limits::{BULK_BUFFER_BYTES, BULK_JOB_BYTES, BULK_JOBS_MAX, MISSED_BULK_WRITES_MAX};
+use crate::limits::{BULK_JOB_BYTES, BULK_JOBS_MAX, CACHED_RINGS_MAX, MISSED_BULK_WRITES_MAX};
 use crate::partition::{Replica, Role, Unwritten};
 use crate::{Effect, Shard};
 
@@ -28,11 +27,9 @@ pub(crate) struct BulkWrites<D: Disk> {
     /// The next job, and the bytes of the entries in it.
     next_writes: Vec<(GroupId, BulkWrite<D>)>,
     next_bytes: usize,
-    /// The numbers of the jobs in flight.
-    in_flight: BTreeSet<u64>,
+    /// The numbers of the jobs in flight, and their bytes.
+    in_flight: BTreeMap<u64, usize>,
     next_job: u64,
-    /// The buffers of jobs that have ended.
-    buffers: Vec<AlignedBuf>,
     /// Replicas that wait for a job to end, in order.
     waiting: Vec<GroupId>,
     /// Bytes that the journal has referred to since the shard was opened.
@@ -40,6 +37,8 @@ pub(crate) struct BulkWrites<D: Disk> {
     /// The value of `referenced_bytes` when the last complete checkpoint began. Recovery would have
     /// to read the rest.
     pub(crate) checkpointed_bytes: u64,
+    /// The replicas that have had bulk writes since the last checkpoint began.
+    pub(crate) writers: BTreeSet<GroupId>,
     /// Bulk writes that a segment could not take, since the last checkpoint ended.
     missed: usize,
     /// The last checkpoint began for that reason.
@@ -51,12 +50,12 @@ impl<D: Disk> Default for BulkWrites<D> {
         Self {
             next_writes: Vec::new(),
             next_bytes: 0,
-            in_flight: BTreeSet::new(),
+            in_flight: BTreeMap::new(),
             next_job: 0,
-            buffers: Vec::new(),
             waiting: Vec::new(),
             referenced_bytes: 0,
             checkpointed_bytes: 0,
+            writers: BTreeSet::new(),
             missed: 0,
             was_checkpoint_early: false,
         }
@@ -64,22 +63,24 @@ impl<D: Disk> Default for BulkWrites<D> {
 }
 
 impl<D: Disk> BulkWrites<D> {
-    pub(crate) fn oldest_job(&self) -> Option<u64> {
-        self.in_flight.first().copied()
+    /// The number and the bytes of the oldest job in flight.
+    pub(crate) fn oldest_job(&self) -> Option<(u64, usize)> {
+        let (&number, &bytes) = self.in_flight.first_key_value()?;
+        Some((number, bytes))
     }
 
     pub(crate) fn since_checkpoint(&self) -> u64 {
         self.referenced_bytes - self.checkpointed_bytes
     }
 
-    /// Whether a checkpoint should begin early, to anchor segments. At most every other one does,
-    /// however often they roll.
+    /// Whether a checkpoint should begin early, to anchor logs. At most every other one does.
     pub(crate) fn wants_anchors(&self) -> bool {
         self.missed >= MISSED_BULK_WRITES_MAX && !self.was_checkpoint_early
     }
 
     pub(crate) fn on_checkpoint_start(&mut self) {
         self.was_checkpoint_early = self.wants_anchors();
+        self.writers.clear();
     }
 
     /// A checkpoint that began at `referenced_bytes` has released the journal.
@@ -105,7 +106,6 @@ pub(crate) enum BulkStep {
 pub struct BulkJob<D: Disk> {
     number: u64,
     bytes: usize,
-    buffer: AlignedBuf,
     writes: Vec<(GroupId, BulkWrite<D>)>,
 }
 
@@ -113,7 +113,6 @@ pub struct BulkJob<D: Disk> {
 #[derive(Debug)]
 pub struct BulkDone {
     number: u64,
-    buffer: AlignedBuf,
     groups: Vec<GroupId>,
     written: io::Result<Vec<BulkWritten>>,
 }
@@ -127,12 +126,11 @@ impl<D: Disk> BulkJob<D> {
 
     /// Writes and syncs the segments.
     #[must_use]
-    pub fn perform(mut self) -> BulkDone {
-        let (groups, writes) = self.writes.into_iter().unzip();
-        let written = BulkWrite::perform_all(writes, &mut self.buffer);
+    pub fn perform(self) -> BulkDone {
+        let (groups, writes): (_, Vec<_>) = self.writes.into_iter().unzip();
+        let written = BulkWrite::write_and_sync(&writes);
         BulkDone {
             number: self.number,
-            buffer: self.buffer,
             groups,
             written,
         }
@@ -144,6 +142,8 @@ impl<D: Disk> BulkJob<D> {
 #[derive(Debug, Default)]
 struct Backlog {
     in_log: usize,
+    /// Some of those are only in the file, so the journal would have to read them back.
+    is_in_file: bool,
     /// Bytes from a leader or a producer that are not yet in the log. Counting stops at the
     /// threshold.
     pending: usize,
@@ -164,12 +164,18 @@ impl<D: Disk> Shard<D> {
             return;
         };
 
-        // While checkpoints fail, the journal's size limits how much recovery has to read.
-        if !replica.may_write_bulk() || self.bulk.since_checkpoint() >= options.ring_bytes_max {
+        if !replica.may_write_bulk() {
             return;
         }
         let backlog = replica.backlog(bytes_min);
-        if backlog.in_log + backlog.pending < bytes_min.max(1) {
+        // While checkpoints fail, the journal's size limits how much recovery has to read.
+        let rings = if backlog.is_in_file {
+            CACHED_RINGS_MAX
+        } else {
+            1
+        };
+        let is_enough = backlog.is_in_file || backlog.in_log + backlog.pending >= bytes_min.max(1);
+        if !is_enough || self.bulk.since_checkpoint() >= options.ring_bytes_max * rings {
             return;
         }
         if !replica.log.takes_bulk() {
@@ -182,8 +188,6 @@ impl<D: Disk> Shard<D> {
             return;
         }
 
-        // After a cancelled write, only the sync remains. Adding more entries could get the write
-        // cancelled again and again.
         if backlog.in_log < bytes_min.max(1) {
             let room = (BULK_JOB_BYTES - self.bulk.next_bytes).max(bytes_min);
             self.append_backlog(group, room, attachments, now);
@@ -192,10 +196,9 @@ impl<D: Disk> Shard<D> {
             return;
         };
         let bytes = replica.backlog(0).in_log;
-        let caching = replica.readers.caching(now.tick, replica.log.log_end());
-        // The disk may have rejected the entries, or they may have rolled the segment.
+        // The disk may have rejected the entries.
         if bytes > 0
-            && let Some(write) = replica.log.bulk_write(caching)
+            && let Some(write) = replica.log.bulk_write(Caching::Keep)
         {
             replica.bulk = BulkStep::InFlight(replica.log.last_entry().index);
             self.bulk.next_writes.push((group, write));
@@ -208,7 +211,7 @@ impl<D: Disk> Shard<D> {
 
     /// Appends about `room` pending bytes to the log. An append that fails here fails again on the
     /// normal path, which reports it.
-    fn append_backlog(
+    pub(crate) fn append_backlog(
         &mut self,
         group: GroupId,
         room: usize,
@@ -232,12 +235,10 @@ impl<D: Disk> Shard<D> {
         }
         let number = self.bulk.next_job;
         self.bulk.next_job += 1;
-        self.bulk.in_flight.insert(number);
-        let spare = self.bulk.buffers.pop();
+        self.bulk.in_flight.insert(number, self.bulk.next_bytes);
         self.effects.push(Effect::WriteBulk(BulkJob {
             number,
             bytes: std::mem::take(&mut self.bulk.next_bytes),
-            buffer: spare.unwrap_or_else(|| AlignedBuf::with_capacity(BULK_BUFFER_BYTES)),
             writes: std::mem::take(&mut self.bulk.next_writes),
         }));
     }
@@ -246,7 +247,6 @@ impl<D: Disk> Shard<D> {
     /// sync is fatal: see `Disk`.
     pub fn bulk_written(&mut self, done: BulkDone) {
         self.bulk.in_flight.remove(&done.number);
-        self.bulk.buffers.push(done.buffer);
         let written = match done.written {
             Ok(written) => written,
             Err(error) => return self.fail(format!("a segment was not synced: {error}")),
@@ -269,6 +269,7 @@ impl<D: Disk> Shard<D> {
                 && let BulkStep::InFlight(last) = step
             {
                 replica.synced_to = last;
+                self.bulk.writers.insert(group);
             }
             self.queue(group);
         }
@@ -276,11 +277,21 @@ impl<D: Disk> Shard<D> {
 }
 
 impl<D: Disk> Replica<D> {
-    /// Internal topics keep their second copy: without one of their replicas a node may not start.
     fn may_write_bulk(&self) -> bool {
-        self.bulk == BulkStep::None
-            && !self.rejects_appends
-            && !self.spec.topic_name.starts_with("__")
+        self.bulk == BulkStep::None && self.may_bypass_journal()
+    }
+
+    /// Internal topics keep their second copy: without one of their replicas a node may not start.
+    pub(crate) fn may_bypass_journal(&self) -> bool {
+        !self.rejects_appends && !self.spec.topic_name.starts_with("__")
+    }
+
+    /// Whether the records that wait for the journal are enough for a bulk write.
+    pub(crate) fn has_bulk_backlog(&self, bytes_min: usize) -> bool {
+        self.in_file_bytes >= bytes_min as u64 || {
+            let backlog = self.backlog(bytes_min);
+            backlog.in_log + backlog.pending >= bytes_min.max(1)
+        }
     }
 
     /// Whether a bulk write has made an entry durable in its segment.
@@ -295,6 +306,7 @@ impl<D: Disk> Replica<D> {
             && match next {
                 Unwritten::Created(_) | Unwritten::HardState(_) | Unwritten::Ready(..) => false,
                 Unwritten::Entry(entry, _) => entry.index > self.synced_to,
+                Unwritten::InFile(entry) => entry.index > self.synced_to,
                 Unwritten::Replicated(_) | Unwritten::Truncate { .. } | Unwritten::Snapshot(_) => {
                     true
                 }
@@ -311,6 +323,10 @@ impl<D: Disk> Replica<D> {
                 Unwritten::Entry(entry, Some(_)) if !self.is_synced(entry) => {
                     backlog.in_log += counted(entry.data.len());
                 }
+                Unwritten::InFile(entry) if entry.index > self.synced_to => {
+                    backlog.in_log += entry.bytes as usize;
+                    backlog.is_in_file = true;
+                }
                 Unwritten::Replicated(entry)
                     if self.can_append_ahead(entry) && backlog.pending < enough =>
                 {
@@ -320,6 +336,7 @@ impl<D: Disk> Replica<D> {
                     return backlog;
                 }
                 Unwritten::Entry(..)
+                | Unwritten::InFile(_)
                 | Unwritten::Created(_)
                 | Unwritten::HardState(_)
                 | Unwritten::Ready(..) => {}
@@ -347,7 +364,8 @@ impl<D: Disk> Replica<D> {
         now: Now,
     ) -> bool {
         let mut bytes = 0;
-        for at in 0..self.unwritten.len() {
+        let count = self.unwritten.len();
+        for at in count - self.beyond_log().count()..count {
             let entry = match &self.unwritten[at] {
                 Unwritten::Replicated(entry) if self.can_append_ahead(entry) && bytes < room => {
                     entry.clone()
@@ -356,6 +374,7 @@ impl<D: Disk> Replica<D> {
                     return false;
                 }
                 Unwritten::Entry(..)
+                | Unwritten::InFile(_)
                 | Unwritten::Created(_)
                 | Unwritten::HardState(_)
                 | Unwritten::Ready(..) => continue,

@@ -2,6 +2,9 @@
 //!
 //! A checkpoint covers all changed partitions in several parts, because every file being synced
 //! holds a descriptor. The journal is released when the last part is in the manifest.
+//!
+//! Bulk writes also cause checkpoints, because a start would have to read them. On a shard with many
+//! partitions, such a checkpoint covers only their logs, and the journal keeps the others' records.
 
 use std::collections::VecDeque;
 use std::io;
@@ -11,12 +14,12 @@ use thalweg_log::GroupId;
 use thalweg_log::disk::{Disk, is_shortage};
 use thalweg_log::journal::{BlockSequence, GrowResult};
 use thalweg_log::manifest::{GroupManifest, ManifestChange, ManifestWrite, ManifestWritten};
-use thalweg_log::partition::{LogState, Removed};
+use thalweg_log::partition::{LogState, RangeWrite, Removed};
 use thalweg_model::defect::{self, Defect};
 use thalweg_model::{LogIndex, Now, Offset, ReplicaId, Tick, Timestamp};
 
 use crate::group_commit::journal_hard_state;
-use crate::limits::{CHECKPOINT_GROUPS_MAX, CHECKPOINT_RETRY_MS};
+use crate::limits::{CHECKPOINT_GROUPS_MAX, CHECKPOINT_RETRY_MS, PARTIAL_CHECKPOINTS_MAX};
 use crate::partition::Replica;
 use crate::{Effect, LowSpace, Shard};
 
@@ -32,6 +35,18 @@ pub(crate) struct Checkpoints {
     retry_from: Tick,
     /// How many checkpoints of all partitions have reached the manifest.
     completed: u64,
+    /// The checkpoints of bulk writes alone since the last one of all partitions began.
+    partial: u32,
+}
+
+/// What a checkpoint captures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Scope {
+    /// No partition. It only makes the state found at recovery durable.
+    Recovered,
+    /// The partitions with bulk writes. It releases no journal block.
+    BulkWriters,
+    All,
 }
 
 impl Checkpoints {
@@ -53,8 +68,7 @@ struct CheckpointProgress {
     removed: usize,
     /// A partition could not be checkpointed, so nothing is released.
     is_aborted: bool,
-    /// It only makes the state found at recovery durable, and captures no partition.
-    only_settles: bool,
+    scope: Scope,
     /// Replicas that accept bulk writes once the journal is released.
     anchoring: Vec<GroupId>,
     /// Bytes of bulk writes that the journal had referenced when the checkpoint started.
@@ -64,6 +78,8 @@ struct CheckpointProgress {
 /// Partitions that are checkpointed together.
 #[derive(Debug)]
 struct Part<D: Disk> {
+    /// The writes that precede the syncs, each with its log's directory name.
+    writes: Vec<(String, RangeWrite<D>)>,
     files: Vec<D::File>,
     dirs: Vec<PathBuf>,
     changes: Vec<ManifestChange>,
@@ -84,6 +100,7 @@ struct CapturedLog {
 impl<D: Disk> Default for Part<D> {
     fn default() -> Self {
         Self {
+            writes: Vec::new(),
             files: Vec::new(),
             dirs: Vec::new(),
             changes: Vec::new(),
@@ -96,6 +113,7 @@ impl<D: Disk> Default for Part<D> {
 #[derive(Debug)]
 pub struct CheckpointJob<D: Disk> {
     disk: D,
+    writes: Vec<(String, RangeWrite<D>)>,
     files: Vec<D::File>,
     dirs: Vec<PathBuf>,
     write: ManifestWrite<D>,
@@ -110,11 +128,12 @@ pub struct Checkpointed<D: Disk> {
 }
 
 impl<D: Disk> CheckpointJob<D> {
-    /// Syncs the files, then the directories, then writes the manifest.
+    /// Writes the ends of the logs, syncs the files, then the directories, then writes the manifest.
     #[must_use]
     pub fn perform(self) -> Checkpointed<D> {
         let Self {
             disk,
+            writes,
             mut files,
             mut dirs,
             write,
@@ -129,9 +148,21 @@ impl<D: Disk> CheckpointJob<D> {
         // New partitions are in the same directory.
         dirs.sort_unstable();
         dirs.dedup();
+
+        let mut failure = None;
+        for (dir, range) in writes {
+            if let Err(error) = range.complete() {
+                let cause = format!("partition {dir} cannot be checkpointed: {error}");
+                failure = Some(io::Error::new(error.kind(), cause));
+            }
+        }
+        // The other logs count their files as synced, so those are synced even after a failure.
         let synced = disk.sync_all(&files, &dirs);
         Checkpointed {
-            result: synced.map(|()| write.perform()),
+            result: synced.map(|()| match failure {
+                Some(cause) => write.abandon(cause),
+                None => write.perform(),
+            }),
             logs,
         }
     }
@@ -148,15 +179,20 @@ impl<D: Disk> Shard<D> {
         if may_checkpoint && self.journal.wants_settling() {
             self.settle();
         }
-        if may_checkpoint
-            && !self.is_checkpointing()
-            && (self.journal.wants_checkpoint()
+        self.scale_journal();
+        if may_checkpoint && !self.is_checkpointing() {
+            let needs_all = self.journal.wants_checkpoint()
                 || self.checkpoints.has_deferred_removals && !self.is_writing_removed()
-                || self.bulk.wants_anchors()
-                || self.bulk.since_checkpoint() > self.config.journal.checkpoint_bytes)
-            && self.sweep_for_checkpoint()
-        {
-            self.start_checkpoint();
+                || self.bulk.wants_anchors();
+            let is_bulk_due = self.bulk.since_checkpoint() > self.config.journal.checkpoint_bytes;
+            let may_skip_small = self.has_many_partitions()
+                && !self.checkpoints.has_failed
+                && self.checkpoints.partial < PARTIAL_CHECKPOINTS_MAX;
+            if needs_all || is_bulk_due && !may_skip_small {
+                self.start_checkpoint();
+            } else if is_bulk_due {
+                self.checkpoint_bulk_writers();
+            }
         }
 
         // On a nearly full disk, checkpoints make room in the journal as long as they can.
@@ -178,9 +214,23 @@ impl<D: Disk> Shard<D> {
             remaining: VecDeque::new(),
             removed: 0,
             is_aborted: false,
-            only_settles: true,
+            scope: Scope::Recovered,
             anchoring: Vec::new(),
             referenced_bytes: self.bulk.checkpointed_bytes,
+        });
+        self.checkpoint_part();
+    }
+
+    fn checkpoint_bulk_writers(&mut self) {
+        self.checkpoints.partial += 1;
+        self.checkpoints.progress = Some(CheckpointProgress {
+            up_to: self.journal.released(),
+            remaining: std::mem::take(&mut self.bulk.writers).into_iter().collect(),
+            removed: 0,
+            is_aborted: false,
+            scope: Scope::BulkWriters,
+            anchoring: Vec::new(),
+            referenced_bytes: self.bulk.referenced_bytes,
         });
         self.checkpoint_part();
     }
@@ -198,7 +248,7 @@ impl<D: Disk> Shard<D> {
             return;
         }
 
-        self.reset_sweeps();
+        self.checkpoints.partial = 0;
         self.bulk.on_checkpoint_start();
         self.keep_truncations_in_journal();
         let changed = self
@@ -230,7 +280,7 @@ impl<D: Disk> Shard<D> {
             remaining,
             removed,
             is_aborted: self.damaged.values().any(|replica| replica.holds_journal),
-            only_settles: false,
+            scope: Scope::All,
             anchoring,
             referenced_bytes: self.bulk.referenced_bytes,
         });
@@ -277,6 +327,7 @@ impl<D: Disk> Shard<D> {
         };
 
         let Part {
+            writes,
             files,
             mut dirs,
             mut changes,
@@ -301,6 +352,7 @@ impl<D: Disk> Shard<D> {
         self.checkpoints.progress = Some(progress);
         self.effects.push(Effect::Checkpoint(CheckpointJob {
             disk,
+            writes,
             files,
             dirs,
             write,
@@ -319,8 +371,8 @@ impl<D: Disk> Shard<D> {
             let Some(replica) = self.replicas.get_mut(&group) else {
                 continue;
             };
-            let checkpoint = match replica.log.checkpoint() {
-                Ok(checkpoint) => checkpoint,
+            let (checkpoint, write) = match replica.log.checkpoint_with_write() {
+                Ok(prepared) => prepared,
                 Err(error) => {
                     // The journal keeps its blocks, and the next checkpoint retries.
                     let warning =
@@ -334,6 +386,7 @@ impl<D: Disk> Shard<D> {
                 }
             };
             replica.saved_hard_state = Some(replica.group.hard_state());
+            (part.writes).extend(write.map(|write| (replica.dir.clone(), write)));
             part.files.extend(checkpoint.files);
             part.dirs.extend(checkpoint.dirs);
             let manifest = replica.manifest(checkpoint.state.clone());
@@ -356,6 +409,11 @@ impl<D: Disk> Shard<D> {
     /// Handles a completed part of a checkpoint.
     pub fn checkpointed(&mut self, done: Checkpointed<D>) {
         let Checkpointed { result, logs } = done;
+        for log in &logs {
+            if let Some(replica) = self.replicas.get_mut(&log.group) {
+                replica.log.collect_writes();
+            }
+        }
         let written = match result {
             Ok(written) => written,
             Err(error) => {
@@ -468,9 +526,13 @@ impl<D: Disk> Shard<D> {
             progress.remaining.is_empty() && !self.manifest.is_writing(),
             "journal blocks and files are freed only after the manifest has every part"
         );
-        self.checkpoints.completed += u64::from(!progress.only_settles);
+        self.checkpoints.completed += u64::from(progress.scope == Scope::All);
         self.journal.release(progress.up_to);
-        self.bulk.on_checkpoint_end(progress.referenced_bytes);
+        match progress.scope {
+            Scope::Recovered => {}
+            Scope::BulkWriters => self.bulk.checkpointed_bytes = progress.referenced_bytes,
+            Scope::All => self.bulk.on_checkpoint_end(progress.referenced_bytes),
+        }
         for group in &progress.anchoring {
             if let Some(replica) = self.replicas.get_mut(group) {
                 replica.log.anchor();

@@ -92,6 +92,9 @@ impl<D: Disk> Shard<D> {
     pub(crate) fn on_role_change(&mut self, group: GroupId) {
         let replica = self.replicas.get_mut(&group).expect("the caller found it");
         let epoch = LeaderEpoch::from(replica.group.term());
+        if replica.knows_leader() {
+            self.schedule.end_campaign(group);
+        }
 
         let next = match replica.group.role() {
             RaftRole::Leader => match &replica.role {

@@ -122,10 +122,10 @@ impl<D: Disk> Shard<D> {
     /// since the last checkpoint and no other voter has them.
     #[doc(hidden)]
     pub fn sole_copies(&self, from: GroupId) -> impl Iterator<Item = (GroupId, Option<PathBuf>)> {
-        self.replicas.range(from..).map(|(&group, replica)| {
+        self.replicas.values_from(from).map(|replica| {
             let is_at_risk = replica.log.is_changed() && replica.group.is_alone();
             (
-                group,
+                replica.id,
                 is_at_risk.then(|| replica.log.active_path()).flatten(),
             )
         })

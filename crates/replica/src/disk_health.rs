@@ -13,8 +13,8 @@ use thalweg_log::disk::Disk;
 use thalweg_model::{BrokerId, Now, ReplicaId, Tick};
 
 use crate::limits::{
-    DISK_CHECK_GAP_MS_MAX, DISK_HUNG_MS, DISK_LATE_MS, DISK_STRAIN_MS_MAX, FAILING_FOR_MS,
-    SLOW_FOR_MS,
+    BULK_JOB_BYTES, DISK_BYTES_PER_MS_MIN, DISK_CHECK_GAP_MS_MAX, DISK_HUNG_MS, DISK_LATE_MS,
+    DISK_STRAIN_MS_MAX, FAILING_FOR_MS, SLOW_FOR_MS,
 };
 use crate::liveness::Links;
 use crate::partition::{Replica, Role};
@@ -63,19 +63,24 @@ impl LowSpace {
     }
 }
 
-/// The write whose completion shows that the disk makes progress.
+/// A write whose completion shows that the disk makes progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum AwaitedWrite {
-    /// The write of the journal block after this one.
-    Block(u64),
-    BulkJob(u64),
+struct AwaitedWrite {
+    number: u64,
+    /// The time that it may take because of its size, before it begins to count as waiting.
+    allowed_ms: u64,
 }
 
-impl Default for AwaitedWrite {
-    fn default() -> Self {
-        Self::Block(0)
+impl AwaitedWrite {
+    fn usual(number: u64) -> Self {
+        let allowed_ms = 0;
+        Self { number, allowed_ms }
     }
 }
+
+/// The oldest outstanding write of the journal, of bulk jobs, of write-behind and of the write cache.
+/// Each may go on while another hangs, because they may be in different log directories.
+type AwaitedWrites = [Option<AwaitedWrite>; 4];
 
 /// A shard's observations of its disk.
 #[derive(Debug, Default)]
@@ -88,34 +93,35 @@ pub(crate) struct DiskHealth {
     failing_until: Tick,
     slow_until: Tick,
     checked_at: Tick,
-    /// The write that was outstanding at the last check.
-    awaited: AwaitedWrite,
-    /// For how long the journal has had work and made no progress.
-    waited_ms: u64,
+    /// The writes that were outstanding at the last check, and for how long each has been.
+    awaited: AwaitedWrites,
+    waited_ms: [u64; 4],
     /// Time in which the journal was late, less the time in which it was not.
     strain_ms: u64,
 }
 
 impl DiskHealth {
-    fn assess(&mut self, awaited: AwaitedWrite, is_busy: bool, now: Tick) -> Option<DiskProblem> {
+    fn assess(&mut self, awaited: AwaitedWrites, now: Tick) -> Option<DiskProblem> {
         // A pause of the process is not the disk's fault.
         let elapsed_ms =
             (now.0.saturating_sub(self.checked_at.0) / 1_000).min(DISK_CHECK_GAP_MS_MAX);
         self.checked_at = now;
 
-        let is_stuck = is_busy && std::mem::replace(&mut self.awaited, awaited) == awaited;
-        self.waited_ms = if is_stuck {
-            self.waited_ms + elapsed_ms
-        } else {
-            0
-        };
-        self.strain_ms = if self.waited_ms >= DISK_LATE_MS {
+        let before = std::mem::replace(&mut self.awaited, awaited);
+        let mut waited_ms = 0;
+        for ((write, before), total) in awaited.iter().zip(before).zip(&mut self.waited_ms) {
+            let stuck = write.filter(|&write| before == Some(write));
+            *total = stuck.map_or(0, |_| *total + elapsed_ms);
+            let allowed_ms = stuck.map_or(0, |write| write.allowed_ms);
+            waited_ms = waited_ms.max(total.saturating_sub(allowed_ms));
+        }
+        self.strain_ms = if waited_ms >= DISK_LATE_MS {
             (self.strain_ms + elapsed_ms).min(DISK_STRAIN_MS_MAX)
         } else {
             self.strain_ms.saturating_sub(elapsed_ms)
         };
 
-        if self.waited_ms >= DISK_HUNG_MS || self.strain_ms >= DISK_STRAIN_MS_MAX {
+        if waited_ms >= DISK_HUNG_MS || self.strain_ms >= DISK_STRAIN_MS_MAX {
             self.slow_until = now.after_ms(SLOW_FOR_MS);
         }
         if std::mem::take(&mut self.has_failed_write) {
@@ -162,17 +168,19 @@ impl<D: Disk> Shard<D> {
     }
 
     pub(crate) fn check_disk_health(&mut self, now: Now) {
-        let job = self.bulk.oldest_job();
-        let is_busy = self.group_commit.blocks_in_flight() > 0
-            || self.health.is_journal_blocked
-            || job.is_some();
-        // The journal may go on while another log directory hangs.
-        let awaited = job.map_or_else(
-            || AwaitedWrite::Block(self.durable_block()),
-            AwaitedWrite::BulkJob,
-        );
+        let is_busy = self.group_commit.blocks_in_flight() > 0 || self.health.is_journal_blocked;
+        let awaited = [
+            is_busy.then(|| AwaitedWrite::usual(self.durable_block())),
+            // Write caching can make a job much larger than its usual size.
+            self.bulk.oldest_job().map(|(number, bytes)| AwaitedWrite {
+                number,
+                allowed_ms: bytes.saturating_sub(2 * BULK_JOB_BYTES) as u64 / DISK_BYTES_PER_MS_MIN,
+            }),
+            self.write_behind.awaited_job().map(AwaitedWrite::usual),
+            self.caching.awaited_job().map(AwaitedWrite::usual),
+        ];
         self.health.has_failed_write |= self.health.is_journal_blocked && self.lacks_room();
-        let disk_problem = self.health.assess(awaited, is_busy, now.tick);
+        let disk_problem = self.health.assess(awaited, now.tick);
         if std::mem::replace(&mut self.links.own_disk_problem, disk_problem) == disk_problem {
             return;
         }
@@ -270,12 +278,16 @@ impl<D: Disk> Replica<D> {
 mod tests {
     use super::*;
 
+    fn block(number: u64) -> AwaitedWrites {
+        [Some(AwaitedWrite::usual(number)), None, None, None]
+    }
+
     /// Assesses a busy journal every 100 ms for a minute. Each block takes `block_ms`.
     fn verdicts(block_ms: u64) -> Vec<Option<DiskProblem>> {
         let mut health = DiskHealth::default();
         let checks = (0..600).map(|check| check * 100);
         checks
-            .map(|ms| health.assess(AwaitedWrite::Block(ms / block_ms), true, Tick(ms * 1_000)))
+            .map(|ms| health.assess(block(ms / block_ms), Tick(ms * 1_000)))
             .collect()
     }
 
@@ -301,10 +313,7 @@ mod tests {
     fn a_pause_of_the_process_is_not_the_disks_fault() {
         let mut health = DiskHealth::default();
         for seconds in [0, 60] {
-            assert_eq!(
-                health.assess(AwaitedWrite::Block(0), true, Tick(seconds * 1_000_000)),
-                None
-            );
+            assert_eq!(health.assess(block(0), Tick(seconds * 1_000_000)), None);
         }
     }
 }

@@ -1,5 +1,8 @@
 //! Starts elections without waiting for Raft's election timeout. Replicas campaign in a staggered
 //! order to avoid split votes.
+//!
+//! A node runs a limited number of campaigns at a time. Without that, a node that is short of CPU
+//! time would answer votes so late that every election times out and begins again.
 
 use thalweg_consensus::Role as RaftRole;
 use thalweg_log::GroupId;
@@ -60,12 +63,32 @@ impl<D: Disk> Shard<D> {
             if !replica.group.is_being_elected() {
                 replica.group.campaign();
             }
+            // A campaign that cannot succeed would only keep others waiting.
+            if (replica.group).has_quorum(|id| replica.is_reachable(&self.links, id)) {
+                self.schedule.begin_campaign(group);
+            }
             self.wake_group(group);
             self.process_ready(group);
             if tries < CAMPAIGN_TRIES_MAX {
                 self.schedule_campaign(group, tries + 1, now);
             }
         }
+    }
+
+    /// Whether a group without a leader must wait for its turn, so that its election timer stands
+    /// still. Internal topics never wait, because the whole cluster depends on them.
+    pub(crate) fn waits_for_campaigns(&self, group: GroupId) -> bool {
+        self.schedule.is_crowded()
+            && !self.schedule.is_campaigning(group)
+            && self.replicas.get(&group).is_some_and(|replica| {
+                !replica.knows_leader() && !replica.spec.topic_name.starts_with("__")
+            })
+    }
+
+    /// Changes how many campaigns may run at a time. The simulator has few partitions.
+    #[doc(hidden)]
+    pub fn limit_campaigns(&mut self, count: usize) {
+        self.schedule.running_max = count;
     }
 }
 
@@ -77,13 +100,16 @@ impl<D: Disk> Replica<D> {
         self.target_replicas.iter().copied().chain(initial_voters)
     }
 
-    fn may_campaign(&self, links: &Links) -> bool {
-        let knows_leader = match self.group.role() {
+    pub(crate) fn knows_leader(&self) -> bool {
+        match self.group.role() {
             RaftRole::Leader => true,
             RaftRole::Follower { leader } => leader.is_some(),
             RaftRole::Candidate => false,
-        };
-        !knows_leader
+        }
+    }
+
+    fn may_campaign(&self, links: &Links) -> bool {
+        !self.knows_leader()
             && self.is_configured
             && !self.is_stalled()
             && !self.is_sidelined(links, self.spec.replica)

@@ -149,7 +149,7 @@ pub(crate) struct BlockAttachments<D: Disk> {
     /// The damage that prevents the most recently processed replica from truncating its log.
     pub(crate) damage: Option<String>,
     /// Bytes of bulk writes that the block refers to.
-    referenced_bytes: u64,
+    pub(crate) referenced_bytes: u64,
 }
 
 impl<D: Disk> Default for BlockAttachments<D> {
@@ -189,6 +189,7 @@ impl<D: Disk> Shard<D> {
     pub fn flush(&mut self, now: Now) {
         self.latest = now;
         self.health.is_journal_blocked = false;
+        self.resume_paused();
         self.cache_writes(now);
 
         while self.group_commit.wants_block() && self.failed.is_none() {
@@ -372,6 +373,11 @@ impl<D: Disk> Shard<D> {
     ) -> Filled {
         self.plan_bulk(group, attachments, now);
         loop {
+            let is_following = (self.replicas.get(&group)).is_some_and(Replica::next_is_replicated);
+            if is_following && self.pauses_for_segments(group) {
+                self.note_appends(group, attachments);
+                return Filled::All;
+            }
             let room = self.make_room_for(group);
             let Some(replica) = self.replicas.get_mut(&group) else {
                 return Filled::All;
@@ -391,12 +397,7 @@ impl<D: Disk> Shard<D> {
             if let Some(cause) = attachments.damage.take() {
                 self.block_truncation(group, &cause);
             }
-            if !attachments.replicated.is_empty() {
-                for (end, bytes) in attachments.replicated.drain(..) {
-                    self.write_behind.record(group, end, bytes);
-                }
-                self.check_write_behind(group);
-            }
+            self.note_appends(group, attachments);
 
             match written {
                 Ok(Filled::All) => {}
@@ -412,7 +413,8 @@ impl<D: Disk> Shard<D> {
             let Some(replica) = self.replicas.get_mut(&group) else {
                 return Filled::All;
             };
-            if !replica.has_pending() || replica.bulk != BulkStep::None {
+            let may_propose = replica.has_pending() && replica.bulk == BulkStep::None;
+            if !may_propose || self.pauses_for_segments(group) {
                 return Filled::All;
             }
 
@@ -420,6 +422,16 @@ impl<D: Disk> Shard<D> {
             // segment.
             self.propose(group, |bytes| block.fits(bytes), now);
             self.process_ready(group);
+        }
+    }
+
+    /// Counts the leader's entries that were appended to a follower's log towards write-behind.
+    pub(crate) fn note_appends(&mut self, group: GroupId, attachments: &mut BlockAttachments<D>) {
+        if !attachments.replicated.is_empty() {
+            for (end, bytes) in attachments.replicated.drain(..) {
+                self.write_behind.record(group, end, bytes);
+            }
+            self.check_write_behind(group);
         }
     }
 
@@ -655,6 +667,7 @@ impl<D: Disk> Replica<D> {
         for unwritten in &self.unwritten {
             match unwritten {
                 Unwritten::Entry(_, Some(base)) => return *base,
+                Unwritten::InFile(entry) => return entry.base,
                 Unwritten::Replicated(_) | Unwritten::Truncate { .. } | Unwritten::Snapshot(_) => {
                     break;
                 }
@@ -749,6 +762,9 @@ impl<D: Disk> Replica<D> {
                     return Ok(Some((Unwritten::Entry(entry, base), Filled::BlockFull)));
                 }
             }
+            Unwritten::InFile(entry) if block.fits(0) => {
+                self.write_from_file(entry, block, attachments)?;
+            }
             Unwritten::Truncate { last, step } => {
                 return self.write_truncation(last, step, block, attachments);
             }
@@ -764,7 +780,7 @@ impl<D: Disk> Replica<D> {
             Unwritten::Snapshot(snapshot) => {
                 return Ok(Some(self.write_snapshot(snapshot, block, attachments)));
             }
-            Unwritten::HardState(_) | Unwritten::Created(_) => {
+            Unwritten::HardState(_) | Unwritten::Created(_) | Unwritten::InFile(_) => {
                 return Ok(Some((next, Filled::BlockFull)));
             }
         }

@@ -29,25 +29,19 @@ pub const TAIL_BATCH_BYTES: usize = 192;
 /// oldest are written.
 pub const WRITE_BEHIND_BYTES_MAX: usize = 16 << 20;
 
-/// Additional bytes that may wait for an I/O thread. Above this, the shard writes them itself and
-/// producers wait.
+/// That limit for each replica, where it gives more. A partition's files then get about this much with
+/// each sync, so their partial blocks and metadata add less than half.
+pub(crate) const REPLICA_BUFFER_BYTES: usize = 32 << 10;
+
+/// Successive checkpoints that may leave out the partitions without bulk writes. A start has to look
+/// at the journal's rows for all of them.
+pub(crate) const PARTIAL_CHECKPOINTS_MAX: u32 = 16;
+
+/// Additional bytes that may wait for an I/O thread. Above this, appends pause.
 pub const WRITE_BEHIND_LATE_BYTES_MAX: usize = 8 << 20;
 
-/// Smallest byte range that is passed to an I/O thread. A smaller one costs more to hand over than
-/// to write into the page cache.
-pub const RANGE_BYTES_MIN: u64 = 64 << 10;
-
-/// Size of the buffer for writes that bypass the page cache. It holds a whole range, so that one
-/// write suffices, and stays in the CPU cache.
-pub const RANGE_BUFFER_BYTES: usize = 512 << 10;
-
-/// How long after a read a replica's new records go through the page cache: three times the five
-/// minutes for which Kafka's consumers may pause between two polls.
-pub const CACHED_AFTER_READ_MS: u64 = 15 * 60 * 1000;
-
-/// How many times the unwritten bytes are passed to an I/O thread before a checkpoint. Each sweep
-/// leaves the bytes that arrived during it: after three, about 60 KiB of a busy partition.
-pub const SWEEPS_MAX: usize = 3;
+/// Logs in one write-behind job. Each keeps its file open until the job has ended.
+pub(crate) const RANGES_PER_JOB_MAX: usize = 256;
 
 /// Bytes per shard that are accepted but not yet submitted to the journal: 64 ms of work at 1 GB/s.
 /// At the limit, appends are rejected with a retriable error. A single batch may be larger; the
@@ -72,7 +66,7 @@ pub const COMPACTION_CHECKPOINT_MS: u64 = 60 * 1000;
 /// needs its space for other work.
 pub const COMPACTION_RETRY_MS: u64 = 10 * 60 * 1000;
 
-/// The most segment files in a shard's cache. A low `ulimit -n` allows fewer.
+/// The descriptors up to which files get a larger share of `ulimit -n`.
 pub const OPEN_FILES_MAX: usize = thalweg_log::limits::OPEN_FILES_MAX;
 
 /// Concurrent bulk jobs: one copies while the device works for the other.
@@ -81,11 +75,7 @@ pub const BULK_JOBS_MAX: usize = 2;
 /// Bytes that fill a bulk job. All jobs together stay within [`WRITE_BEHIND_BYTES_MAX`].
 pub const BULK_JOB_BYTES: usize = 6 << 20;
 
-/// Size of a bulk job's buffer for direct writes, each of which waits for the device: the whole
-/// huge page that a smaller buffer would occupy too.
-pub(crate) const BULK_BUFFER_BYTES: usize = thalweg_log::limits::HUGE_PAGE_BYTES;
-
-/// How often the journal takes records that would have made a bulk write, had their segment been
+/// How often the journal takes records that would have made a bulk write, had their log been
 /// anchored, before a checkpoint begins early: after 6 to 32 MiB with the defaults.
 pub(crate) const MISSED_BULK_WRITES_MAX: usize = 32;
 
@@ -157,11 +147,18 @@ pub const CAMPAIGN_LATE_MS: u64 = 200;
 /// Campaign retries before a replica falls back to Raft's election timeout: 1.5 s in all.
 pub const CAMPAIGN_TRIES_MAX: u32 = 3;
 
+/// Campaigns that a node runs at a time. Their messages take a node about 20 ms of CPU time, so that
+/// one with a tenth of a core still answers well within the election timeout.
+pub(crate) const CAMPAIGNS_MAX: usize = 256;
+
+/// Raft ticks after which a campaign no longer counts towards that limit: an election timeout.
+pub(crate) const CAMPAIGN_TICKS_MAX: u32 = 10;
+
 /// Idle Raft ticks until a group quiesces, unless it was woken only for appends.
 pub const QUIESCE_TICKS: u32 = 15;
 
-/// The ticks after an append or an election. A round of heartbeats costs twice as many messages as
-/// quiescing does, and the second tick keeps a partition with ten appends a second awake.
+/// The ticks after an append or an election, for a group that could not quiesce with its commit. A
+/// round of heartbeats costs twice as many messages as quiescing does.
 pub(crate) const QUIESCE_SOON_TICKS: u32 = 2;
 
 /// How long a new commit index waits for an append that carries it. Consumers that read from a
@@ -202,6 +199,9 @@ pub const DISK_HUNG_MS: u64 = 4_000;
 /// A journal write is late after this long: a hundred times what a busy disk usually needs.
 pub const DISK_LATE_MS: u64 = 400;
 
+/// The rate at which a healthy disk syncs a large bulk job at least: 20 MB/s.
+pub(crate) const DISK_BYTES_PER_MS_MIN: u64 = 20_000;
+
 /// A disk counts as slow once it has been late for this much longer than it has been on time.
 pub const DISK_STRAIN_MS_MAX: u64 = 8_000;
 
@@ -234,6 +234,17 @@ pub(crate) const CACHE_RETRY_MS: u64 = 1_000;
 /// The window of write caching if `flush.ms` is not set. It covers the stalls of a healthy disk.
 pub(crate) const CACHE_WINDOW_MS: u64 = 1_000;
 
+/// Bytes that one replica may have cached in its segment before the journal refers to them. One sync
+/// has to write them, and the disk's other writes wait behind it.
+pub(crate) const CACHED_IN_FILE_BYTES_MAX: u64 = 64 << 20;
+
+/// Bytes that all replicas together may have cached. A start after `kill -9` reads and syncs them.
+pub(crate) const CACHED_BYTES_MAX: u64 = 1 << 30;
+
+/// Cached bytes that the journal may refer to without a checkpoint, as a multiple of its own size. A
+/// checkpoint has to sync all that is cached, and the next ones arrive meanwhile.
+pub(crate) const CACHED_RINGS_MAX: u64 = 8;
+
 // The names of earlier releases.
 #[doc(hidden)]
 pub use self::{
@@ -250,3 +261,13 @@ pub use self::{
 // Earlier releases had this limit here.
 #[doc(hidden)]
 pub const INLINE_ENTRY_BYTES_MAX: u64 = thalweg_log::limits::INLINE_ENTRY_BYTES_MAX as u64;
+
+// Earlier releases had these limits of writes past the page cache. Nothing depends on them.
+#[doc(hidden)]
+pub const RANGE_BYTES_MIN: u64 = 64 << 10;
+#[doc(hidden)]
+pub const RANGE_BUFFER_BYTES: usize = 512 << 10;
+#[doc(hidden)]
+pub const CACHED_AFTER_READ_MS: u64 = 15 * 60 * 1000;
+#[doc(hidden)]
+pub const SWEEPS_MAX: usize = 3;

@@ -85,6 +85,12 @@ impl Links {
         Some(Tick(now.0.saturating_sub(silent)))
     }
 
+    /// Whether a node has just become live, so that it may not count this one as live yet.
+    pub(crate) fn is_new(&self, node: BrokerId) -> bool {
+        let link = self.nodes.get(&node);
+        link.is_some_and(|link| link.is_live && link.active_ticks <= LINK_RECOVERY_TICKS)
+    }
+
     pub(crate) fn is_live(&self, node: BrokerId) -> bool {
         self.nodes.get(&node).is_some_and(|link| link.is_live)
     }

@@ -348,7 +348,7 @@ impl<D: Disk> Replica<D> {
     pub(crate) fn allows_gaps(&self) -> bool {
         let opens =
             |next: &Unwritten| matches!(next, Unwritten::Replicated(entry) if opens_mirror(entry));
-        self.log.mirroring().is_some() || self.unwritten.iter().any(opens)
+        self.log.mirroring().is_some() || self.beyond_log().any(opens)
     }
 }
 

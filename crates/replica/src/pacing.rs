@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
-use thalweg_model::Tick;
+use thalweg_model::{Now, Tick};
 
 use crate::Shard;
 use crate::limits::COMMIT_DELAY_MS;
@@ -48,13 +48,16 @@ impl<D: Disk> Shard<D> {
         self.pacing.is_eager = true;
     }
 
-    pub(crate) fn announce_due_commits(&mut self, now: Tick) {
-        if self.pacing.deadline.take_if(|at| *at <= now).is_none() || self.failed.is_some() {
+    pub(crate) fn announce_due_commits(&mut self, now: Now) {
+        if self.pacing.deadline.take_if(|at| *at <= now.tick).is_none() || self.failed.is_some() {
             return;
         }
         for group in std::mem::take(&mut self.pacing.owing) {
-            let replica = self.replicas.get_mut(&group);
-            if let Some(replica) = replica.filter(|replica| replica.group.owes_commit()) {
+            let owes_commit = |replica: &Replica<D>| replica.group.owes_commit();
+            if self.replicas.get(&group).is_some_and(owes_commit)
+                && !self.quiesce_after_commit(group, now)
+                && let Some(replica) = self.replicas.get_mut(&group)
+            {
                 replica.group.announce_commit();
                 self.process_ready(group);
             }

@@ -21,11 +21,10 @@ use crate::large_entries::LargeEntries;
 use crate::leader_transfer::LeaderTransfer;
 use crate::log_start::LogStartChange;
 use crate::min_isr::MinIsrTracker;
-use crate::readers::Readers;
 use crate::salvage::SalvageStep;
 use crate::segment_copy::SegmentCopy;
 use crate::tail::Tail;
-use crate::write_caching::{CacheLimits, CachedProgress};
+use crate::write_caching::{CacheLimits, CachedProgress, EntryInFile};
 use crate::{Ticket, UncleanElection};
 
 /// Describes a partition of which a shard holds a replica.
@@ -171,6 +170,8 @@ pub(crate) enum Unwritten {
     HardState(HardState),
     /// An entry that is in the log, and the offset of its first record.
     Entry(Entry, Option<Offset>),
+    /// An entry that is cached in its segment file, and no longer in memory.
+    InFile(EntryInFile),
     /// An entry that is not in the log yet. All earlier items, including truncations, go first.
     Replicated(Entry),
     /// Truncates the log after `last`. The files are truncated only once this is durable, so that a
@@ -183,6 +184,13 @@ pub(crate) enum Unwritten {
     Snapshot(Box<PendingSnapshot>),
     /// When all earlier items are durable, Raft is notified and these messages are sent.
     Ready(ReadyNumber, Vec<Message>),
+}
+
+impl Unwritten {
+    /// Whether it is an entry that the log has. No item before such an entry changes the log.
+    pub(crate) fn is_in_log(&self) -> bool {
+        matches!(self, Self::Entry(..) | Self::InFile(_))
+    }
 }
 
 #[derive(Debug)]
@@ -212,8 +220,9 @@ pub(crate) struct Replica<D: Disk> {
     pub(crate) cache_limits: Option<CacheLimits>,
     /// The last entry that was put into the write cache. All earlier ones are cached or durable.
     pub(crate) last_cached: (Term, LogIndex),
+    /// Bytes of the items in `unwritten` that are only in their segment files.
+    pub(crate) in_file_bytes: u64,
     pub(crate) tail: Tail,
-    pub(crate) readers: Readers,
     /// The last entry that Raft handed out to be persisted, whether or not it is in the log yet.
     pub(crate) last_queued: LogIndex,
     /// Term and index of the last entry that this replica proposed. Up to there, that term's
@@ -345,8 +354,8 @@ impl<D: Disk> Replica<D> {
             synced_to: LogIndex(0),
             cache_limits: None,
             last_cached: (Term(0), LogIndex(0)),
+            in_file_bytes: 0,
             tail: Tail::default(),
-            readers: Readers::default(),
             last_queued,
             proposed: (Term(0), LogIndex(0)),
             mirror_note: LogIndex(0),
@@ -361,6 +370,12 @@ impl<D: Disk> Replica<D> {
             Role::Leader(leader) if leader.serving => Some(leader),
             Role::Leader(_) | Role::Follower | Role::Candidate => None,
         }
+    }
+
+    /// The queued items behind the last entry that the log has, newest first.
+    pub(crate) fn beyond_log(&self) -> impl Iterator<Item = &Unwritten> {
+        let newest_first = self.unwritten.iter().rev();
+        newest_first.take_while(|item| !item.is_in_log())
     }
 
     /// Offset below which nothing belongs to an open transaction.

@@ -83,7 +83,7 @@ impl<D: Disk> Shard<D> {
         self.on_send_failed(partition, message);
     }
 
-    fn receive_raft(&mut self, group: GroupId, message: Message) {
+    pub(crate) fn receive_raft(&mut self, group: GroupId, message: Message) {
         if let Some(index) = message.cached_index() {
             return self.on_cache_report(group, &message, index);
         }
@@ -174,9 +174,12 @@ impl<D: Disk> Shard<D> {
         self.tick_links(now);
         self.check_disk_health(now);
         self.catch_up_limiter.next_tick();
+        self.schedule.age_campaigns();
 
         for group in self.schedule.awake().copied().collect::<Vec<_>>() {
-            if let Some(replica) = self.replicas.get_mut(&group) {
+            if !self.waits_for_campaigns(group)
+                && let Some(replica) = self.replicas.get_mut(&group)
+            {
                 if replica.is_configured && !replica.is_stalled() {
                     let (peers, links) = (&replica.peers, &self.links);
                     let is_reachable = |id| peers.get(&id).is_some_and(|&node| links.is_live(node));

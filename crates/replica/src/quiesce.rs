@@ -5,10 +5,11 @@
 use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
 use thalweg_model::defect::{self, Defect};
-use thalweg_model::{LogIndex, ReplicaId, Term};
+use thalweg_model::{LogIndex, Now, ReplicaId, Term};
 
 use crate::Shard;
 use crate::limits::{QUIESCE_SOON_TICKS, QUIESCE_TICKS};
+use crate::liveness::Links;
 use crate::message::PeerMessage;
 use crate::partition::{Replica, Role};
 
@@ -21,7 +22,7 @@ pub struct Rest {
     pub to: ReplicaId,
     /// The leader's term.
     pub term: Term,
-    /// The last entry, which all have and know to be committed.
+    /// The last entry, which all have, and which is committed.
     pub last: LogIndex,
 }
 
@@ -69,22 +70,33 @@ impl<D: Disk> Shard<D> {
     /// Quiesces a group that this replica leads, if it has been idle for a while and has no work
     /// left.
     pub(crate) fn quiesce_if_idle(&mut self, group: GroupId) {
-        let links = &self.links;
-        let Some(replica) = self.replicas.get_mut(&group) else {
-            return;
-        };
-
-        replica.idle_ticks += 1;
-        let is_reachable = |id| replica.is_reachable(links, id);
-        // A node that never sent a heartbeat cannot time out, so only Raft's own check would notice
-        // a missing quorum.
-        if replica.idle_ticks < QUIESCE_TICKS
-            || !replica.group.has_quorum(is_reachable)
-            || !replica.is_idle_leader(|id| !is_reachable(id))
-        {
-            return;
+        if let Some(replica) = self.replicas.get_mut(&group) {
+            replica.idle_ticks += 1;
+            if replica.idle_ticks >= QUIESCE_TICKS && replica.may_quiesce(&self.links) {
+                self.announce_quiescence(group);
+            }
         }
+    }
 
+    /// The same without a tick, for a group that only appends or its election have kept awake.
+    /// Returns whether it has quiesced.
+    pub(crate) fn quiesce_after_commit(&mut self, group: GroupId, now: Now) -> bool {
+        let replica = &self.replicas[&group];
+        let is_done = replica.idle_ticks >= QUIESCE_TICKS - QUIESCE_SOON_TICKS
+            && replica.peers.values().all(|&node| !self.links.is_new(node))
+            && replica.corruption.is_none()
+            && self.disk_problem().is_none()
+            && replica.may_quiesce(&self.links);
+        if is_done {
+            self.update_isr(group, now);
+            self.announce_quiescence(group);
+        }
+        is_done
+    }
+
+    fn announce_quiescence(&mut self, group: GroupId) {
+        let replica = self.replicas.get_mut(&group).expect("the caller found it");
+        replica.group.note_quiescence();
         let members = replica.group.membership();
         let (from, term) = (replica.spec.replica, replica.group.term());
         let last = replica.group.last_index();
@@ -105,6 +117,11 @@ impl<D: Disk> Shard<D> {
 
     /// Quiesces a follower on its leader's notice, if it is fully caught up.
     pub(crate) fn on_quiesce(&mut self, group: GroupId, message: Rest) {
+        let raft = &self.replicas[&group].group;
+        if let Some(heartbeat) = raft.heartbeat_for_notice(message.from, message.term, message.last)
+        {
+            self.receive_raft(group, heartbeat);
+        }
         let Some(replica) = self.replicas.get(&group) else {
             return;
         };
@@ -112,7 +129,13 @@ impl<D: Disk> Shard<D> {
             replica
                 .group
                 .follower_may_quiesce(message.from, message.term, message.last);
-        if may_quiesce && replica.unwritten.is_empty() && replica.segment_copy.is_none() {
+        // Only the timeout of a live node would wake the group if that node fails.
+        let is_watched = replica.is_reachable(&self.links, message.from);
+        if may_quiesce
+            && is_watched
+            && replica.unwritten.is_empty()
+            && replica.segment_copy.is_none()
+        {
             self.quiesce(group);
         }
     }
@@ -132,6 +155,13 @@ impl<D: Disk> Shard<D> {
 }
 
 impl<D: Disk> Replica<D> {
+    fn may_quiesce(&self, links: &Links) -> bool {
+        let is_reachable = |id| self.is_reachable(links, id);
+        // A node that never sent a heartbeat cannot time out, so only Raft's own check would notice
+        // a missing quorum.
+        self.group.has_quorum(is_reachable) && self.is_idle_leader(|id| !is_reachable(id))
+    }
+
     /// Whether this replica leads and has no work left, except for members that are down.
     fn is_idle_leader(&self, is_down: impl Fn(ReplicaId) -> bool) -> bool {
         let Role::Leader(leader) = &self.role else {

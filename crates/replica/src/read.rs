@@ -192,7 +192,6 @@ impl<D: Disk> Shard<D> {
         let replica = self.replicas.get_mut(&request.group);
         let replica = replica.ok_or(AccessError::UnknownPartition)?;
 
-        replica.readers.on_read();
         let mut read = replica.read_committed(request);
         let mut retries = 0..REBUILDS_PER_READ_MAX;
         while retries.next().is_some()
@@ -476,7 +475,7 @@ impl<D: Disk> Replica<D> {
             .log
             .unwritten_from()
             .unwrap_or_else(|| self.log.log_end());
-        if bytes < bytes_min || from >= written_end || !self.readers.is_cached(from) {
+        if bytes < bytes_min || from >= written_end {
             return None;
         }
 
@@ -510,7 +509,11 @@ impl<D: Disk> Replica<D> {
             bytes_max = bytes_max.min(COPIED_READ_BYTES_MAX);
         }
 
-        let read = self.log.read(from, bytes_max, up_to, at_least_one)?;
+        let read = if request.from_files {
+            self.log.read(from, bytes_max, up_to, at_least_one)?
+        } else {
+            (self.log).read_without_writing(from, bytes_max, up_to, at_least_one)?
+        };
         let waiting = read.waiting.into_iter().map(Piece::Bytes);
         let stored = read.extents.into_iter().map(|extent| {
             let copy = must_copy.then(|| copy_of(&extent)).flatten();

@@ -25,6 +25,7 @@ use crate::partition::Replica;
 use crate::saved_entries::ReplayInput;
 use crate::snapshot::{StoredSnapshot, open_from_snapshot};
 use crate::spec_codec::{SpecError, StoredSpec};
+use crate::write_caching::{Restored, restore_cached};
 use crate::{PartitionSpec, Shard, ShardConfig};
 
 /// Why a shard does not open. Nothing was truncated or removed.
@@ -137,6 +138,9 @@ impl<D: Disk> Shard<D> {
         let saved = Saved::new(disk.clone(), journal_dir);
         let mut history = ReplayInput::read(&saved, state.groups, replay.entries).map_err(io)?;
         recovery.replay_all(&history, &mut journal.payloads(), now)?;
+        let logs = recovery.groups.iter_mut();
+        let logs = logs.map(|(&group, partition)| (group, &partition.spec, &mut partition.log));
+        let (cached, cache_result) = restore_cached((&disk, &config), logs, now);
         recovery.finish()?;
         let Recovery {
             groups,
@@ -157,7 +161,7 @@ impl<D: Disk> Shard<D> {
         let mut opened = Self::empty(disk, config, files, journal, manifest);
         for (group, recovering) in groups {
             let stored = recovering.identity();
-            if let Err(failure) = opened.adopt(group, recovering) {
+            if let Err(failure) = opened.adopt(group, recovering, cached.get(&group)) {
                 damaged.push(leave_out(group, Some(stored), failure, is_dispensable)?);
             }
         }
@@ -165,7 +169,7 @@ impl<D: Disk> Shard<D> {
             opened.mark_corrupt(group, &format!("{} is missing", path.display()));
         }
 
-        opened.restore_cached();
+        opened.resume_cached(cached, cache_result);
 
         let tidied = opened.save_damaged(&saved, &history, damaged);
         tidied
@@ -177,7 +181,12 @@ impl<D: Disk> Shard<D> {
         Ok(opened)
     }
 
-    fn adopt(&mut self, group: GroupId, recovering: Recovering<D>) -> Result<(), OpenFailure> {
+    fn adopt(
+        &mut self,
+        group: GroupId,
+        recovering: Recovering<D>,
+        cached: Option<&Restored>,
+    ) -> Result<(), OpenFailure> {
         let Recovering {
             spec,
             dir,
@@ -200,14 +209,20 @@ impl<D: Disk> Shard<D> {
         if is_only_replica(&spec, members.as_ref(), &log) {
             log.rebuild_entries_read_at_start();
         }
-        let state = group_state(&spec, members, hard_state, &log)
+        let mut state = group_state(&spec, members, hard_state, &log)
             .map_err(|error| log_error(&dir, &error))?;
+        if let Some(cached) = cached {
+            cached.exclude_from_state(&mut state);
+        }
         let raft = Group::new(self.group_config(group, &spec), state);
         let mark = committed_end(&log, raft.committed());
         let mark = mark.map_err(|error| log_error(&dir, &error))?;
         let inline_bytes_max = self.config.journal.inline_bytes_max;
         let mut replica = Replica::new(group, spec, dir, raft, log, inline_bytes_max);
         replica.high_watermark = replica.high_watermark.max(mark);
+        if let Some(cached) = cached {
+            cached.exclude_from_offsets(&mut replica);
+        }
         replica
             .recover_log_start()
             .map_err(|error| log_error(&replica.dir, &error))?;

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_log::GroupId;
 use thalweg_model::Tick;
 
+use crate::limits::{CAMPAIGN_TICKS_MAX, CAMPAIGNS_MAX};
+
 /// The timers of a shard's Raft groups.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct RaftSchedule {
     /// Groups with other members.
     replicated: BTreeSet<GroupId>,
@@ -14,7 +16,23 @@ pub(crate) struct RaftSchedule {
     awake: BTreeSet<GroupId>,
     /// Scheduled campaigns by time, with the number of earlier attempts.
     campaigns: BTreeMap<(Tick, GroupId), u32>,
+    /// The campaigns that count towards the limit, each with the ticks since it began.
+    running: BTreeMap<GroupId, u32>,
+    pub(crate) running_max: usize,
     next_tick: Tick,
+}
+
+impl Default for RaftSchedule {
+    fn default() -> Self {
+        Self {
+            replicated: BTreeSet::new(),
+            awake: BTreeSet::new(),
+            campaigns: BTreeMap::new(),
+            running: BTreeMap::new(),
+            running_max: CAMPAIGNS_MAX,
+            next_tick: Tick(0),
+        }
+    }
 }
 
 impl RaftSchedule {
@@ -69,8 +87,35 @@ impl RaftSchedule {
         self.campaigns.insert((at, group), tries);
     }
 
+    /// When the next campaign may begin. `None` also while too many are running.
     pub(crate) fn next_campaign(&self) -> Option<Tick> {
-        self.campaigns.keys().next().map(|&(at, _)| at)
+        let first = self.campaigns.keys().next().map(|&(at, _)| at);
+        first.filter(|_| !self.is_crowded())
+    }
+
+    /// Whether as many campaigns are running as may.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.running.len() >= self.running_max
+    }
+
+    pub(crate) fn is_campaigning(&self, group: GroupId) -> bool {
+        self.running.contains_key(&group)
+    }
+
+    pub(crate) fn begin_campaign(&mut self, group: GroupId) {
+        self.running.entry(group).or_default();
+    }
+
+    pub(crate) fn end_campaign(&mut self, group: GroupId) {
+        self.running.remove(&group);
+    }
+
+    /// Counts a tick, and stops counting the campaigns that have taken too long.
+    pub(crate) fn age_campaigns(&mut self) {
+        self.running.retain(|_, ticks| {
+            *ticks += 1;
+            *ticks <= CAMPAIGN_TICKS_MAX
+        });
     }
 
     /// Removes the earliest campaign if it is due. Returns its group and its earlier attempts.

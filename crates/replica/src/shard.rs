@@ -24,9 +24,11 @@ use crate::early_messages::EarlyMessages;
 use crate::group_commit::GroupCommit;
 use crate::limits::{LAG_MS_MAX, WAITERS_MAX};
 use crate::liveness::Links;
+use crate::many_partitions::BufferLimits;
 use crate::membership::ChangeLease;
 use crate::pacing::Pacing;
 use crate::partition::{PartitionSpec, Replica, Role, Unwritten};
+use crate::replicas::Replicas;
 use crate::rollback::Holds;
 use crate::schedule::RaftSchedule;
 use crate::segment_copy::staging_name;
@@ -60,7 +62,7 @@ pub struct Shard<D: Disk> {
     pub(crate) files: FileCache<D>,
     pub(crate) journal: Journal<D>,
     pub(crate) manifest: Manifest<D>,
-    pub(crate) replicas: BTreeMap<GroupId, Replica<D>>,
+    pub(crate) replicas: Replicas<D>,
     pub(crate) by_partition: BTreeMap<TopicPartition, GroupId>,
     pub(crate) next_group: GroupId,
     pub(crate) damaged: BTreeMap<(TopicPartition, ReplicaId), DamagedReplica>,
@@ -88,6 +90,7 @@ pub struct Shard<D: Disk> {
     pub(crate) waiters: Waiters,
     pub(crate) tail_budget: TailBudget,
     pub(crate) write_behind: WriteBehind,
+    pub(crate) buffer_limits: BufferLimits,
     pub(crate) bulk: BulkWrites<D>,
     pub(crate) caching: WriteCaching<D>,
     pub(crate) checkpoints: Checkpoints,
@@ -113,7 +116,7 @@ impl<D: Disk> Shard<D> {
             files,
             journal,
             manifest,
-            replicas: BTreeMap::new(),
+            replicas: Replicas::default(),
             by_partition: BTreeMap::new(),
             next_group: GroupId(0),
             damaged: BTreeMap::new(),
@@ -138,6 +141,7 @@ impl<D: Disk> Shard<D> {
             waiters: Waiters::default(),
             tail_budget: TailBudget::default(),
             write_behind: WriteBehind::default(),
+            buffer_limits: BufferLimits::default(),
             bulk: BulkWrites::default(),
             checkpoints: Checkpoints::default(),
             compaction: CompactionState::default(),
@@ -201,7 +205,10 @@ impl<D: Disk> Shard<D> {
         let dir = self.reserve_directory(&spec);
         let path = self.config.dir.join(&dir);
         let home = PartitionFiles::new(self.disk.clone(), path, spec.topic, &self.files);
-        let log = PartitionLog::create(home, spec.config.clone());
+        let mut log = PartitionLog::create(home, spec.config.clone());
+        if self.has_many_partitions() {
+            log.defer_files();
+        }
         self.by_partition.insert(spec.topic_partition(), group);
         let created = Unwritten::Created(spec.to_bytes(&dir, raft.stored_membership()));
         let inline_bytes_max = self.config.journal.inline_bytes_max;
@@ -214,7 +221,7 @@ impl<D: Disk> Shard<D> {
 
     pub(crate) fn insert(&mut self, replica: Replica<D>) {
         let (group, is_alone) = (replica.id, replica.group.is_alone());
-        self.replicas.insert(group, replica);
+        self.replicas.insert(replica);
         if !is_alone {
             self.mark_replicated(group);
         }
@@ -350,14 +357,16 @@ impl<D: Disk> Shard<D> {
         first: GroupId,
     ) -> impl Iterator<Item = (GroupId, &PartitionSpec)> {
         self.replicas
-            .range(first..)
-            .map(|(&group, replica)| (group, &replica.spec))
+            .values_from(first)
+            .map(|replica| (replica.id, &replica.spec))
     }
 
     /// Whether no write is queued or in flight.
     #[must_use]
     pub fn is_quiet(&self) -> bool {
-        self.group_commit.is_idle() && self.bulk.oldest_job().is_none()
+        self.group_commit.is_idle()
+            && self.bulk.oldest_job().is_none()
+            && self.write_behind.awaited_job().is_none()
     }
 
     /// Bytes accepted but not yet submitted to the journal.
@@ -412,8 +421,8 @@ impl<D: Disk> Shard<D> {
         let woken = self.waiters.on_tick(now.tick);
         self.effects.extend(woken.into_iter().map(Effect::Wake));
         self.run_due_campaigns(now);
-        self.announce_due_commits(now.tick);
         self.tick_groups(now);
+        self.announce_due_commits(now);
         self.start_throttled_reads(now.tick);
     }
 }

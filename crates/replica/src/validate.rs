@@ -53,8 +53,7 @@ impl<D: Disk> Replica<D> {
     /// The end offset of the records up to an entry. Returns `None` if it is unknown, as before the
     /// first entry; the log then checks the offset when it appends.
     pub(crate) fn end_offset_at(&self, index: LogIndex) -> Option<Offset> {
-        let mut newest_first = self.unwritten.iter().rev();
-        let queued = newest_first.find_map(|unwritten| match unwritten {
+        let queued = self.beyond_log().find_map(|unwritten| match unwritten {
             Unwritten::Replicated(entry)
                 if entry.index <= index && entry.kind == EntryKind::Data =>
             {
@@ -65,6 +64,7 @@ impl<D: Disk> Replica<D> {
             | Unwritten::Created(_)
             | Unwritten::HardState(_)
             | Unwritten::Entry(..)
+            | Unwritten::InFile(_)
             | Unwritten::Ready(..) => None,
         });
         if let Some(end) = queued {

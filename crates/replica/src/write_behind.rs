@@ -1,20 +1,19 @@
 //! Write-behind to segments: bounds, across all partitions, the bytes that are in the journal but
 //! not yet in segment files.
+//!
+//! An I/O thread writes them. If it falls behind, appends pause. The shard writes a log itself only
+//! after a failure, whose error the next append must report, and while file descriptors are short.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 
 use thalweg_log::GroupId;
-use thalweg_log::aligned::AlignedBuf;
 use thalweg_log::disk::Disk;
-use thalweg_log::partition::{RangeWrite, RangeWritten};
-use thalweg_model::Offset;
+use thalweg_log::partition::{Caching, RangeWrite};
+use thalweg_log::write_cache::{CacheWrite, CacheWritten};
+use thalweg_model::{Now, Offset};
 
-use crate::limits::{
-    RANGE_BUFFER_BYTES, RANGE_BYTES_MIN, SWEEPS_MAX, WRITE_BEHIND_BYTES_MAX,
-    WRITE_BEHIND_LATE_BYTES_MAX,
-};
-use crate::partition::Replica;
+use crate::limits::{RANGES_PER_JOB_MAX, WRITE_BEHIND_LATE_BYTES_MAX};
 use crate::{Effect, Shard};
 
 /// Entries whose bytes may be in memory only, oldest first.
@@ -23,14 +22,16 @@ pub(crate) struct WriteBehind {
     entries: Entries,
     /// Entries that should have been written by now.
     overdue: Entries,
-    /// Logs with a byte range to write.
+    /// Logs with a long range to write.
     ready: BTreeSet<GroupId>,
+    /// Logs with overdue entries, which are written up to their end.
+    due: BTreeSet<GroupId>,
+    /// Replicas whose appends wait for the overdue entries.
+    paused: BTreeSet<GroupId>,
     /// Whether a job is in flight.
     in_flight: bool,
-    /// How many sweeps were started for the next checkpoint.
-    sweeps: usize,
-    /// The buffer for the next job.
-    buffer: Option<AlignedBuf>,
+    /// How many jobs were started.
+    jobs: u64,
 }
 
 #[derive(Debug, Default)]
@@ -65,75 +66,120 @@ impl WriteBehind {
     pub(crate) fn record(&mut self, group: GroupId, end: Offset, bytes: usize) {
         self.entries.push(Entry { group, end, bytes });
     }
+
+    /// The number of the job for which appends wait, if any do.
+    pub(crate) fn awaited_job(&self) -> Option<u64> {
+        (!self.paused.is_empty()).then_some(self.jobs)
+    }
 }
 
 /// Byte ranges of several segments, for an I/O thread to write.
 #[derive(Debug)]
 pub struct RangeWriteJob<D: Disk> {
-    ranges: Vec<(GroupId, RangeWrite<D>)>,
-    buffer: AlignedBuf,
+    pub(crate) ranges: Vec<(GroupId, RangeWrite<D>)>,
+    /// Set if the job belongs to write caching.
+    pub(crate) cache: Option<Box<CacheWrite<D>>>,
 }
 
 /// The results of a write-behind job.
 #[derive(Debug)]
 pub struct RangesWritten {
-    written: Vec<(GroupId, RangeWritten)>,
-    buffer: AlignedBuf,
+    groups: Vec<GroupId>,
+    cache: Option<CacheWritten>,
 }
 
 impl<D: Disk> RangeWriteJob<D> {
+    /// Whether the job belongs to write caching. Producers then wait for it, so it should not run
+    /// behind other jobs, which may wait for the device.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_caching(&self) -> bool {
+        self.cache.is_some()
+    }
+
     /// Writes the ranges without syncing them.
     #[must_use]
     pub fn perform(self) -> RangesWritten {
-        let Self { ranges, mut buffer } = self;
-        let written = ranges
-            .into_iter()
-            .map(|(group, range)| (group, range.perform(&mut buffer)))
-            .collect();
-        RangesWritten { written, buffer }
+        for (_, range) in &self.ranges {
+            if self.cache.is_some() {
+                let _known_to_its_log = range.complete();
+            } else {
+                range.write_back();
+            }
+        }
+        RangesWritten {
+            groups: self.ranges.iter().map(|&(group, _)| group).collect(),
+            cache: self.cache.map(|write| write.perform()),
+        }
     }
 }
 
 impl<D: Disk> Shard<D> {
-    /// Writes the oldest entries to their segments. Long ranges go to an I/O thread; short ones,
-    /// and those that the thread is late with, are written synchronously.
+    /// Has the oldest entries written to their segments, if too many are in memory.
     pub(crate) fn write_oldest(&mut self) -> io::Result<()> {
-        let divisor = self.disk.thresholds().write_behind_divisor;
-        let range_bytes_min = self.range_bytes_min();
-        while self.write_behind.entries.bytes > WRITE_BEHIND_BYTES_MAX / divisor
-            && let Some(&oldest) = self.write_behind.entries.queue.front()
-        {
-            if self.is_unwritten(oldest) {
-                let log = &mut self.replicas.get_mut(&oldest.group).expect("found").log;
-                if log.is_range_write_in_flight() || log.waiting_bytes() >= range_bytes_min {
-                    self.write_behind.ready.insert(oldest.group);
+        let bytes_max = self.write_behind_bytes_max() / self.disk.thresholds().write_behind_divisor;
+        if self.write_behind.entries.bytes > bytes_max {
+            // Writing more than the excess makes a job worth its handoff.
+            let surplus = (bytes_max / 8).min(WRITE_BEHIND_LATE_BYTES_MAX / 4);
+            while self.write_behind.entries.bytes > bytes_max - surplus
+                && let Some(&oldest) = self.write_behind.entries.queue.front()
+            {
+                if self.is_unwritten(oldest) && self.write_soon(oldest.group)? {
                     self.write_behind.overdue.push(oldest);
-                } else {
-                    log.write_out()?;
                 }
+                self.write_behind.entries.pop();
             }
-            self.write_behind.entries.pop();
         }
 
         while let Some(&oldest) = self.write_behind.overdue.queue.front() {
-            if self.is_unwritten(oldest) {
-                if self.write_behind.overdue.bytes <= WRITE_BEHIND_LATE_BYTES_MAX / divisor {
-                    break;
-                }
-                self.replicas
-                    .get_mut(&oldest.group)
-                    .expect("found")
-                    .log
-                    .write_out()?;
+            if self.is_unwritten(oldest) && (!self.is_late() || self.write_soon(oldest.group)?) {
+                break;
             }
             self.write_behind.overdue.pop();
         }
-
         Ok(())
     }
 
-    fn range_bytes_min(&self) -> u64 {
-        RANGE_BYTES_MIN.div_ceil(self.disk.thresholds().write_behind_divisor as u64)
+    /// Leaves a log's buffer to the next job and returns true, or else writes it now.
+    fn write_soon(&mut self, group: GroupId) -> io::Result<bool> {
+        let log = &mut self.replicas.get_mut(&group).expect("it has entries").log;
+        if !log.takes_range_writes() {
+            return log.write_out().map(|()| false);
+        }
+        self.write_behind.due.insert(group);
+        Ok(true)
+    }
+
+    fn is_late(&self) -> bool {
+        let divisor = self.disk.thresholds().write_behind_divisor;
+        self.write_behind.overdue.bytes > WRITE_BEHIND_LATE_BYTES_MAX / divisor
+    }
+
+    /// Whether the I/O thread is too far behind for further appends. After a failed write they go
+    /// on, and are rejected.
+    fn is_too_far_behind(&mut self) -> bool {
+        self.is_late() && self.write_oldest().is_ok() && self.is_late()
+    }
+
+    /// Whether a replica must wait before it appends. A later flush then queues it again. Internal
+    /// topics never wait, because the cluster needs them to react to a sick disk.
+    pub(crate) fn pauses_for_segments(&mut self, group: GroupId) -> bool {
+        let pauses =
+            self.is_too_far_behind() && !self.replicas[&group].spec.topic_name.starts_with("__");
+        self.write_behind.paused.extend(pauses.then_some(group));
+        pauses
+    }
+
+    pub(crate) fn resume_paused(&mut self) {
+        if self.write_behind.paused.is_empty() || self.is_too_far_behind() {
+            return;
+        }
+        for group in std::mem::take(&mut self.write_behind.paused) {
+            if let Some(replica) = self.replicas.get(&group) {
+                self.caching.note_change(replica);
+                self.queue(group);
+            }
+        }
     }
 
     fn is_unwritten(&self, entry: Entry) -> bool {
@@ -151,79 +197,64 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Has an I/O thread write the bytes that a checkpoint would otherwise write itself while
-    /// producers wait. Returns true when that is done.
-    pub(crate) fn sweep_for_checkpoint(&mut self) -> bool {
-        if self.write_behind.sweeps < SWEEPS_MAX && !self.write_behind.in_flight {
-            self.write_behind.sweeps += 1;
-            let bytes_min = self.range_bytes_min();
-            let has_enough = |replica: &&Replica<D>| replica.log.waiting_bytes() >= bytes_min;
-            let groups = self
-                .replicas
-                .values()
-                .filter(has_enough)
-                .map(|replica| replica.id);
-            self.write_behind.ready.extend(groups);
-            self.submit_range_writes();
-        }
-        !self.write_behind.in_flight
-    }
-
-    /// Called when a checkpoint starts, so that the next one gets its own sweeps.
-    pub(crate) fn reset_sweeps(&mut self) {
-        self.write_behind.sweeps = 0;
-    }
-
-    /// Submits the ranges that are ready, unless a job is in flight.
+    /// Submits the ranges that are due or ready, unless a job is in flight.
     pub(crate) fn submit_range_writes(&mut self) {
-        if self.write_behind.in_flight
-            || self.write_behind.ready.is_empty()
-            || self.failed.is_some()
-        {
+        if self.write_behind.in_flight || self.failed.is_some() {
             return;
         }
 
         let mut ranges = Vec::new();
-        for group in std::mem::take(&mut self.write_behind.ready) {
-            if let Some(replica) = self.replicas.get_mut(&group) {
-                let caching = replica
-                    .readers
-                    .caching(self.latest.tick, replica.log.log_end());
-                match replica.log.range_write(caching) {
-                    Ok(Some(range)) => ranges.push((group, range)),
-                    Ok(None) => {}
-                    Err(error) => self.effects.push(Effect::Notice(format!(
-                        "writing the segment of {} failed and will be retried: {error}",
-                        replica.dir
-                    ))),
-                }
+        while ranges.len() < RANGES_PER_JOB_MAX {
+            let due = self.write_behind.due.pop_first();
+            let Some(group) = due.or_else(|| self.write_behind.ready.pop_first()) else {
+                break;
+            };
+            let Some(replica) = self.replicas.get_mut(&group) else {
+                continue;
+            };
+            let write = match due {
+                Some(_) => replica.log.write_to_end(),
+                None if replica.log.wants_range_write() => replica.log.range_write(Caching::Keep),
+                None => Ok(None),
+            };
+            match write {
+                Ok(range) => ranges.extend(range.map(|range| (group, range))),
+                Err(error) => self.effects.push(Effect::Notice(format!(
+                    "writing the segment of {} failed and will be retried: {error}",
+                    replica.dir
+                ))),
             }
         }
-        if ranges.is_empty() {
-            return;
-        }
 
-        self.write_behind.in_flight = true;
-        let spare = self.write_behind.buffer.take();
-        let buffer = spare.unwrap_or_else(|| AlignedBuf::with_capacity(RANGE_BUFFER_BYTES));
-        let job = RangeWriteJob { ranges, buffer };
-        self.effects.push(Effect::WriteStretches(job));
+        // Paused replicas need a job even without ranges, because its end resumes them.
+        if !ranges.is_empty() || !self.write_behind.paused.is_empty() {
+            self.write_behind.in_flight = true;
+            self.write_behind.jobs += 1;
+            let cache = None;
+            (self.effects).push(Effect::WriteStretches(RangeWriteJob { ranges, cache }));
+        }
+    }
+
+    /// As [`Self::ranges_written`]. Write caching needs the time for its limits.
+    #[doc(hidden)]
+    pub fn ranges_written_at(&mut self, done: RangesWritten, now: Now) {
+        self.latest = now;
+        self.ranges_written(done);
     }
 
     /// Handles a completed write-behind job.
     pub fn ranges_written(&mut self, done: RangesWritten) {
-        let RangesWritten { written, buffer } = done;
-        self.write_behind.in_flight = false;
-        self.write_behind.buffer = Some(buffer);
-        for (group, written) in written {
+        for group in done.groups {
             if let Some(replica) = self.replicas.get_mut(&group) {
-                replica.log.range_written(written);
+                replica.log.collect_writes();
                 self.check_write_behind(group);
             }
         }
-
-        // A waiting checkpoint goes first, or a steady stream of ranges would starve it.
-        self.housekeep();
+        if let Some(written) = done.cache {
+            return self.cache_written(written);
+        }
+        self.write_behind.in_flight = false;
+        self.resume_paused();
         self.submit_range_writes();
     }
 

@@ -320,7 +320,9 @@ impl World {
                 if self.node(node).incarnation != incarnation {
                     return Ok(());
                 }
-                if let Some(&until) = self.hung.get(&node).filter(|until| now < **until) {
+                if let Some(&until) = self.hung.get(&node).filter(|until| now < **until)
+                    && !self.node(node).is_caching_job(job)
+                {
                     let retry = until.min(Tick(now.0 + 5 * TICK_US));
                     self.schedule.at(
                         retry,
@@ -676,7 +678,12 @@ impl World {
         for output in outputs {
             match output {
                 Output::JobStarted(job) => {
-                    let delay = self.disk_delay();
+                    let speedup = if self.node(id).is_caching_job(job) {
+                        8
+                    } else {
+                        1
+                    };
+                    let delay = self.disk_delay() / speedup;
                     let node = id;
                     self.schedule.after(
                         delay,

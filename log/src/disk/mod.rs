@@ -7,10 +7,12 @@ mod log_dirs;
 mod real;
 pub mod sim;
 mod sync_pool;
+mod sync_ring;
 mod thresholds;
 
 use std::fmt::Debug;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -248,6 +250,18 @@ pub trait DiskFile: Clone + Debug + Send + Sync + 'static {
     /// Starts write-back of this range, so that a later sync has little to do. Only a hint: a write
     /// error is reported by that sync.
     fn start_write_back(&self, _position: u64, _bytes: u64) {}
+
+    /// Waits for the write-back that has started. An error is reported by the next sync.
+    #[doc(hidden)]
+    fn await_write_back(&self) {}
+
+    /// Preallocates a range without changing the file's length. Only a hint.
+    #[doc(hidden)]
+    fn reserve(&self, _range: Range<u64>) {}
+
+    /// Frees what was preallocated behind the file's end. Only a hint.
+    #[doc(hidden)]
+    fn release_reserved(&self) {}
 
     /// Hints that the page cache can drop this range, which is already synced.
     fn evict(&self, _position: u64, _bytes: u64) {}

@@ -3,25 +3,30 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use rustix::fs::{Advice, AtFlags, Mode, OFlags, StatxFlags, fadvise, fdatasync, statx};
+use rustix::fs::{
+    Advice, AtFlags, FallocateFlags, Mode, OFlags, StatxFlags, fadvise, fallocate, fdatasync, statx,
+};
 use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev, pwritev2, retry_on_intr};
 
 use super::sync_pool::SyncPool;
+use super::sync_ring::SyncRings;
 use super::{
     CountedFile, DIRECT_ALIGNMENT, Disk, DiskFile, FileCount, LogDirs, OpenMode, Thresholds,
 };
-use crate::limits::WRITE_PIECES_MAX;
+use crate::limits::{RING_SYNCS_MAX, WRITE_PIECES_MAX};
 
 /// The operating system's files.
 #[derive(Clone, Debug)]
 pub struct RealDisk {
     log_dirs: Option<Arc<LogDirs>>,
     sync_pool: Arc<SyncPool>,
+    sync_rings: Arc<SyncRings>,
     thresholds: Arc<Thresholds>,
     open_files: FileCount,
 }
@@ -31,6 +36,7 @@ impl Default for RealDisk {
         Self {
             log_dirs: None,
             sync_pool: Arc::default(),
+            sync_rings: Arc::default(),
             thresholds: Arc::new(Thresholds::of_process()),
             open_files: FileCount::default(),
         }
@@ -50,6 +56,49 @@ impl RealDisk {
     #[doc(hidden)]
     pub fn spread(log_dirs: LogDirs) -> Self {
         Self::with_log_dirs(log_dirs)
+    }
+
+    /// Makes this disk and its clones sync with threads instead of `io_uring`.
+    #[doc(hidden)]
+    pub fn forbid_io_uring(&self) {
+        self.sync_rings.forbid();
+    }
+
+    /// Whether `io_uring` is permitted, and the kernel provides it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn uses_io_uring(&self) -> bool {
+        self.sync_rings.take().is_some()
+    }
+
+    fn sync_files(&self, files: &[RealFile]) -> io::Result<()> {
+        let mut distinct = Vec::from_iter(files);
+        distinct.sort_unstable_by_key(|file| Arc::as_ptr(&file.failed_sync));
+        distinct.dedup_by_key(|file| Arc::as_ptr(&file.failed_sync));
+        for some in distinct.chunks(RING_SYNCS_MAX) {
+            if some.len() < 2 || !self.sync_in_ring(some)? {
+                let some = Vec::from_iter(some.iter().copied().cloned());
+                self.sync_pool.for_each(&some, DiskFile::sync_data)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Syncs up to [`RING_SYNCS_MAX`] files, which are distinct and in the order of their locks.
+    /// Returns false if no ring is available.
+    fn sync_in_ring(&self, files: &[&RealFile]) -> io::Result<bool> {
+        let Some(ring) = self.sync_rings.take() else {
+            return Ok(false);
+        };
+        let mut failures: Vec<_> = files.iter().map(|file| file.lock_failure()).collect();
+        let descriptors: Vec<_> = files.iter().map(AsFd::as_fd).collect();
+        let results = self.sync_rings.sync(ring, &descriptors);
+        for ((failure, file), result) in failures.iter_mut().zip(descriptors).zip(results) {
+            let result = result.unwrap_or_else(|| retry_on_intr(|| fdatasync(file)));
+            **failure = failure.or(result.err());
+        }
+        let first = failures.iter().find_map(|failure| **failure);
+        first.map_or(Ok(true), |errno| Err(errno.into()))
     }
 }
 
@@ -158,7 +207,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_all(&self, files: &[RealFile], dirs: &[PathBuf]) -> io::Result<()> {
-        self.sync_pool.for_each(files, DiskFile::sync_data)?;
+        self.sync_files(files)?;
         self.sync_pool.for_each(dirs, |dir| sync_dir(dir))
     }
 
@@ -195,6 +244,21 @@ fn open_direct(path: &Path, flags: OFlags) -> io::Result<File> {
 }
 
 impl RealFile {
+    /// A thread holds this lock during every call that may consume the file's write error.
+    fn lock_failure(&self) -> MutexGuard<'_, Option<Errno>> {
+        (self.failed_sync.lock()).unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Calls `sync_file_range`. A length of 0 means the rest of the file.
+    #[expect(unsafe_code, reason = "no dependency wraps this system call")]
+    fn sync_range(&self, position: i64, bytes: i64, flags: libc::c_uint) -> io::Result<()> {
+        // SAFETY: The call takes no pointer, and `self.file` keeps the descriptor open.
+        match unsafe { libc::sync_file_range(self.file.as_raw_fd(), position, bytes, flags) } {
+            0 => Ok(()),
+            _ => Err(io::Error::last_os_error()),
+        }
+    }
+
     /// Issues one write and returns the number of bytes written.
     ///
     /// `O_DSYNC` is requested per write. With this library the `open` flag would be `O_SYNC`, which
@@ -294,17 +358,30 @@ impl DiskFile for RealFile {
         let _hint = fadvise(&*self.file, position, length, Advice::WillNeed);
     }
 
-    #[expect(unsafe_code, reason = "no dependency wraps this system call")]
     fn start_write_back(&self, position: u64, bytes: u64) {
-        // A length of 0 would mean the rest of the file.
-        let (Ok(position), Ok(bytes @ 1..)) = (i64::try_from(position), i64::try_from(bytes))
-        else {
-            return;
-        };
-        // The `WAIT` flags would consume a write error that the next sync must report.
-        let (descriptor, flags) = (self.file.as_raw_fd(), libc::SYNC_FILE_RANGE_WRITE);
-        // SAFETY: The call takes no pointer, and `self.file` keeps the descriptor open.
-        let _hint = unsafe { libc::sync_file_range(descriptor, position, bytes, flags) };
+        if let (Ok(position), Ok(bytes @ 1..)) = (i64::try_from(position), i64::try_from(bytes)) {
+            // Without a `WAIT` flag, the call does not consume a write error.
+            let _hint = self.sync_range(position, bytes, libc::SYNC_FILE_RANGE_WRITE);
+        }
+    }
+
+    fn await_write_back(&self) {
+        let mut failure = self.lock_failure();
+        let waited = self.sync_range(0, 0, libc::SYNC_FILE_RANGE_WAIT_BEFORE);
+        // A sandbox may lack or refuse the call, which says nothing about the file.
+        let not_run = [Errno::NOSYS, Errno::PERM, Errno::INVAL, Errno::OPNOTSUPP];
+        let errno = waited.err().and_then(|error| Errno::from_io_error(&error));
+        *failure = failure.or(errno.filter(|errno| !not_run.contains(errno)));
+    }
+
+    fn reserve(&self, range: Range<u64>) {
+        let bytes = range.end - range.start;
+        let _hint = fallocate(&*self.file, FallocateFlags::KEEP_SIZE, range.start, bytes);
+    }
+
+    fn release_reserved(&self) {
+        // A truncation to the current length frees the blocks behind it.
+        let _hint = self.len().and_then(|bytes| self.set_len(bytes));
     }
 
     fn set_len(&self, bytes: u64) -> io::Result<()> {
@@ -322,7 +399,7 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let mut failed = (self.failed_sync.lock()).unwrap_or_else(PoisonError::into_inner);
+        let mut failed = self.lock_failure();
         if failed.is_none() {
             *failed = retry_on_intr(|| fdatasync(&*self.file)).err();
         }

@@ -3,8 +3,8 @@
 use rustix::process::{Resource, getrlimit};
 
 use crate::limits::{
-    INLINE_PRODUCERS_MAX, OPEN_FILES_MAX, SNAPSHOT_INTERVAL_BYTES, UNSAVED_ENTRIES_MAX,
-    UNSAVED_INDEX_ENTRIES_MAX,
+    CACHED_FILES_MAX, INLINE_PRODUCERS_MAX, OPEN_FILES_MAX, SNAPSHOT_INTERVAL_BYTES,
+    UNSAVED_ENTRIES_MAX, UNSAVED_INDEX_ENTRIES_MAX,
 };
 
 /// The thresholds of the logs on one disk. A real disk has the values of [`crate::limits`]. The
@@ -52,7 +52,7 @@ impl Thresholds {
     /// The capacity of the file cache: half of the descriptors.
     #[must_use]
     pub fn cached_files_max(&self) -> usize {
-        (self.files_max / 2).min(OPEN_FILES_MAX)
+        (self.files_max / 2).min(CACHED_FILES_MAX)
     }
 
     /// The most files that one log hands to a checkpoint. A part of a checkpoint ends once it has

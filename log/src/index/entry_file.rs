@@ -85,6 +85,19 @@ impl<E> EntryFile<E> {
         std::mem::take(&mut self.unsynced)
     }
 
+    /// Marks the file as needing a sync, because an I/O thread is about to write to it.
+    pub(crate) fn expect_write(&mut self) {
+        self.unsynced = true;
+    }
+
+    /// Drops the first `count` entries from memory, because an I/O thread has written them.
+    pub(crate) fn mark_saved(&mut self, count: u32) {
+        // The capacity is freed too, so that an idle partition holds no memory.
+        self.unsaved.drain(..count as usize);
+        self.unsaved.shrink_to_fit();
+        self.saved += count;
+    }
+
     /// Marks the file as needing a sync, if it has entries.
     pub(crate) fn mark_unsynced(&mut self) {
         self.unsynced |= self.saved > 0;

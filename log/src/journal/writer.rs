@@ -419,6 +419,14 @@ impl<D: Disk> Journal<D> {
         self.ring.held_bytes(self.released) > threshold || !self.has_room()
     }
 
+    /// Changes [`JournalOptions::checkpoint_bytes`] and [`JournalOptions::ring_bytes_max`]. The ring
+    /// never shrinks.
+    #[doc(hidden)]
+    pub fn set_limits(&mut self, checkpoint_bytes: u64, ring_bytes_max: u64) {
+        self.options.checkpoint_bytes = checkpoint_bytes;
+        self.options.ring_bytes_max = ring_bytes_max;
+    }
+
     /// A job that adds a chunk, once less than a chunk and a half is free and the limit allows it.
     #[must_use]
     pub fn wants_growth(&mut self) -> Option<GrowJob<D>> {

@@ -92,6 +92,16 @@ impl<D: Disk> ManifestWrite<D> {
             records: self.records,
         }
     }
+
+    /// Gives the commit up without touching the file, so that it may be retried.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn abandon(self, cause: io::Error) -> ManifestWritten<D> {
+        ManifestWritten {
+            result: Err(WriteFailure::Untouched(cause)),
+            records: self.records,
+        }
+    }
 }
 
 fn append<D: Disk>(file: D::File, position: u64, frame: &[u8]) -> Result<Written<D>, WriteFailure> {

@@ -1,5 +1,4 @@
-//! Reads from the write-behind buffer. When the disk is full, consumers and followers get the
-//! newest bytes from there.
+//! Reads from the write-behind buffer, from which consumers and followers get the newest bytes.
 
 use std::io;
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use thalweg_model::Now;
 
 use super::log::DirSync;
-use super::{AppendError, LogState, ObsoleteFile, PartitionLog, ProducerBase};
+use super::{AppendError, LogState, ObsoleteFile, PartitionLog, ProducerBase, RangeWrite};
 use crate::disk::{Disk, DiskFile};
 use crate::index::checksums_path;
 use crate::segment::{FileKind, Segment, SegmentId};
@@ -25,11 +25,16 @@ pub struct Checkpoint<D: Disk> {
     pub state: LogState,
 }
 
+/// A checkpoint, and the write that it leaves to an I/O thread.
+type Prepared<D> = (Checkpoint<D>, Option<RangeWrite<D>>);
+
 /// How much a checkpoint writes to the log's own files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Depth {
     /// As little as possible: buffered data goes into the manifest state.
     Minimal,
+    /// The same, but an I/O thread writes the ends of the active segment's files.
+    Deferred,
     /// Everything, so that the next start needs no scan.
     Complete,
 }
@@ -40,7 +45,27 @@ impl<D: Disk> PartitionLog<D> {
     /// # Errors
     /// The disk is full or failed. The log remains usable, but the journal must not be released.
     pub fn checkpoint(&mut self) -> Result<Checkpoint<D>, AppendError> {
-        Ok(self.checkpoint_to(Depth::Minimal)?)
+        Ok(self.checkpoint_to(Depth::Minimal)?.0)
+    }
+
+    /// As [`Self::checkpoint`], but leaves the writes to the caller if it can. They must succeed
+    /// before the files are synced, and [`Self::collect_writes`] follows them.
+    ///
+    /// # Errors
+    /// As [`Self::checkpoint`].
+    #[doc(hidden)]
+    pub fn checkpoint_with_write(&mut self) -> Result<Prepared<D>, AppendError> {
+        // The files that exceed a part's descriptors are synced at once, which must follow the write.
+        let files_max = self.files.disk().thresholds().checkpoint_files_max();
+        let can_defer = self.takes_range_writes()
+            && files_max >= FileKind::OF_SEGMENT.len()
+            && self.active_bytes() > 0;
+        let depth = if can_defer {
+            Depth::Deferred
+        } else {
+            Depth::Minimal
+        };
+        Ok(self.checkpoint_to(depth)?)
     }
 
     /// Prepares the checkpoint for a clean shutdown, writing all indexes and producer states.
@@ -48,7 +73,7 @@ impl<D: Disk> PartitionLog<D> {
     /// # Errors
     /// As [`Self::checkpoint`].
     pub fn close(mut self, _now: Now) -> Result<Checkpoint<D>, AppendError> {
-        let checkpoint = self.checkpoint_to(Depth::Complete)?;
+        let (checkpoint, _) = self.checkpoint_to(Depth::Complete)?;
         self.files.close_all();
         Ok(checkpoint)
     }
@@ -75,6 +100,7 @@ impl<D: Disk> PartitionLog<D> {
     /// can now remove. Some may not exist.
     pub fn checkpointed(&mut self, state: &LogState) -> Vec<PathBuf> {
         self.checkpoint_dir_sync = DirSync::Synced;
+        self.note_named_segment(state);
         for segment in &mut self.segments {
             if let Ok(at) = state
                 .segments
@@ -108,7 +134,7 @@ impl<D: Disk> PartitionLog<D> {
         paths
     }
 
-    fn checkpoint_to(&mut self, depth: Depth) -> io::Result<Checkpoint<D>> {
+    fn checkpoint_to(&mut self, depth: Depth) -> io::Result<Prepared<D>> {
         assert!(
             !self.recovering,
             "recovery ends before a checkpoint is taken"
@@ -122,20 +148,26 @@ impl<D: Disk> PartitionLog<D> {
         })
     }
 
-    fn try_checkpoint(&mut self, depth: Depth) -> io::Result<Checkpoint<D>> {
-        self.write_out()?;
+    fn try_checkpoint(&mut self, depth: Depth) -> io::Result<Prepared<D>> {
+        self.create_deferred_files()?;
+        if depth != Depth::Deferred {
+            self.write_out()?;
+        }
         self.save_producers(depth)?;
 
         let last = self.segments.len().saturating_sub(1);
-        let mut written = Vec::new();
+        let (mut written, mut indexes) = (Vec::new(), None);
         let mut has_new_files = false;
-        for (at, segment) in self.segments.iter_mut().enumerate() {
-            if at == last {
-                save(segment, &self.files, depth)?;
-            } else {
-                // Recovery may have found them after it had sealed the segment.
-                segment.save_aborted(&self.files)?;
+        // The active segment comes first, so that its files are among those that the caller syncs.
+        for (at, segment) in self.segments.iter_mut().enumerate().rev() {
+            match depth {
+                Depth::Complete if at == last => segment.seal(&self.files)?,
+                Depth::Minimal if at == last => segment.save_due_indexes(&self.files)?,
+                Depth::Deferred if at == last => indexes = segment.index_appends(&self.files)?,
+                Depth::Complete | Depth::Minimal | Depth::Deferred => {}
             }
+            // Recovery may have found aborted transactions after it had sealed the segment.
+            segment.save_aborted(&self.files)?;
             has_new_files |= std::mem::take(&mut segment.has_new_files);
             let id = segment.id();
             written.extend(unsynced(segment).into_iter().map(|kind| (id, kind)));
@@ -148,9 +180,24 @@ impl<D: Disk> PartitionLog<D> {
         let snapshots = self.unsynced_snapshots.iter();
         let snapshots = snapshots.filter(|&&at| self.needs_snapshot(at));
         written.extend(snapshots.map(|&at| (SegmentId::plain(at), FileKind::Snapshot)));
-        let files = self.files_to_sync(&written)?;
+        let mut files = self.files_to_sync(&written)?;
         if depth == Depth::Complete && self.dir_sync != DirSync::NoDirectory {
             self.write_epochs()?;
+        }
+
+        let mut state = self.state();
+        if let Some((appends, segment)) = indexes.as_ref().zip(state.segments.last_mut()) {
+            state.tail.drain(..appends.apply_to(segment));
+        }
+        let has_write = indexes.is_some() || self.write_behind.bytes > 0;
+        let write = has_write.then(|| self.prepare_write(self.active_bytes(), indexes));
+        let write = write.transpose()?;
+        if let Some(write) = &write {
+            let active = self.segments[last].id();
+            self.files.mark_clean(active, FileKind::Log);
+            if !written.contains(&(active, FileKind::Log)) {
+                files.push(write.own.file.clone());
+            }
         }
 
         self.unsynced_snapshots.clear();
@@ -158,11 +205,8 @@ impl<D: Disk> PartitionLog<D> {
         let blocks = std::mem::replace(&mut self.block_dir_sync, DirSync::Synced);
         let taken = self.take_dir_sync().min(blocks);
         self.checkpoint_dir_sync = self.checkpoint_dir_sync.min(taken);
-        Ok(Checkpoint {
-            files,
-            dirs: self.dirs_to_sync(taken),
-            state: self.state(),
-        })
+        let dirs = self.dirs_to_sync(taken);
+        Ok((Checkpoint { files, dirs, state }, write))
     }
 
     /// Opens the written files for the caller to sync. If they need too many descriptors, the rest
@@ -198,7 +242,7 @@ impl<D: Disk> PartitionLog<D> {
         std::mem::replace(&mut self.dir_sync, DirSync::Synced)
     }
 
-    fn dirs_to_sync(&self, dir_sync: DirSync) -> Vec<PathBuf> {
+    pub(super) fn dirs_to_sync(&self, dir_sync: DirSync) -> Vec<PathBuf> {
         let dir = self.files.dir().to_path_buf();
         match dir_sync {
             DirSync::NoDirectory | DirSync::Synced => Vec::new(),
@@ -266,24 +310,6 @@ impl<D: Disk> PartitionLog<D> {
         let later: u64 = self.segments[at + 1..].iter().map(|s| s.bytes).sum();
         Ok(self.segments[at].bytes - from.position + later)
     }
-}
-
-fn save<D: Disk>(
-    active: &mut Segment,
-    files: &crate::partition_files::PartitionFiles<D>,
-    depth: Depth,
-) -> io::Result<()> {
-    if depth == Depth::Complete {
-        return active.seal(files);
-    }
-    let thresholds = files.disk().thresholds();
-    if active.entries.unsaved().len() > thresholds.unsaved_entries_max {
-        active.save_entries(files)?;
-    }
-    if active.offsets.unsaved().len() > thresholds.unsaved_index_entries_max {
-        active.save_indexes(files)?;
-    }
-    active.save_aborted(files)
 }
 
 fn unsynced(segment: &mut Segment) -> Vec<FileKind> {

@@ -29,7 +29,8 @@ impl<D: Disk> PartitionLog<D> {
     #[doc(hidden)]
     #[must_use]
     pub fn active_path(&self) -> Option<PathBuf> {
-        let active = self.segments.last().filter(|active| active.bytes > 0)?;
+        let active = self.segments.last();
+        let active = active.filter(|active| active.bytes > 0 && !self.lacks_directory())?;
         // A segment whose batches are all buffered may have no file yet.
         Some(if active.bytes > self.write_behind.bytes {
             self.files.path(active.id(), FileKind::Log)

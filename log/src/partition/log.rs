@@ -35,8 +35,10 @@ pub struct PartitionLog<D: Disk> {
     pub(super) segments: Vec<Segment>,
     /// The unwritten end of the active segment. It must be flushed before the end of the file is
     /// accessed or the file is handed out.
-    pub(super) write_behind: WriteBehind,
+    pub(super) write_behind: WriteBehind<D::File>,
     pub(super) anchor: Anchor,
+    /// The newest segment whose name is durable, as are all bytes of the segments before it.
+    pub(super) named_segment: Option<Offset>,
     /// Entry records from before any segment exists. The first segment takes them over.
     pub(super) segmentless_entries: EntryFile<EntryRecord>,
     pub(super) internal: BTreeMap<LogIndex, Bytes>,
@@ -52,6 +54,8 @@ pub struct PartitionLog<D: Disk> {
     /// Snapshots that were written since the last checkpoint.
     pub(super) unsynced_snapshots: Vec<Offset>,
     pub(super) dir_sync: DirSync,
+    /// See [`Self::defer_files`].
+    pub(super) defers_files: bool,
     /// Directory syncs taken by an uncommitted checkpoint. A caller that needs them sooner repeats
     /// them.
     pub(super) checkpoint_dir_sync: DirSync,

@@ -17,6 +17,7 @@ mod file_check;
 mod log;
 mod mirror;
 mod open;
+mod pending_write;
 mod portable;
 mod range_write;
 mod read;
@@ -37,7 +38,6 @@ mod times;
 mod truncate;
 mod verify;
 mod write_behind;
-mod write_lease;
 
 pub use append::{Appended, LogEntry, entry_checksum};
 pub use bulk::{BulkWrite, BulkWritten};

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use thalweg_model::batch::{HEADER_BYTES, StoredBatch};
 use thalweg_model::defect::{self, Defect};
 
-use super::bulk::Anchor;
+use super::bulk::{Anchor, named_segment};
 use super::log::DirSync;
 use super::write_behind::WriteBehind;
 use super::{LogState, OpenError, PartitionLog, Removals};
@@ -22,7 +22,16 @@ impl<D: Disk> PartitionLog<D> {
     /// An empty log. Touches no disk: the directory is made by the first append.
     #[must_use]
     pub fn create(files: PartitionFiles<D>, config: LogConfig) -> Self {
-        Self::restore(files, config, &LogState::default())
+        let mut log = Self::restore(files, config, &LogState::default());
+        log.anchor = Anchor::Anchored;
+        log
+    }
+
+    /// Makes a new log create its directory only when it first writes to it, and not with its first
+    /// append. The directory must not exist.
+    #[doc(hidden)]
+    pub fn defer_files(&mut self) {
+        self.defers_files = true;
     }
 
     /// Opens the log as of a checkpoint, without I/O. The caller then replays later journal entries
@@ -36,6 +45,7 @@ impl<D: Disk> PartitionLog<D> {
         if !state.segments.is_empty() {
             log.dir_sync = DirSync::Synced;
         }
+        log.named_segment = named_segment(state);
         // Obsolete files wait for the next checkpoint, because this state may not be durable yet.
         log.changed = !log.obsolete.is_empty();
         log
@@ -49,6 +59,7 @@ impl<D: Disk> PartitionLog<D> {
         if !state.segments.is_empty() {
             log.dir_sync = DirSync::NewDirectory;
         }
+        log.named_segment = None;
         log.changed = true;
         log
     }
@@ -96,6 +107,7 @@ impl<D: Disk> PartitionLog<D> {
             segments,
             write_behind: WriteBehind::default(),
             anchor: Anchor::Unanchored,
+            named_segment: None,
             segmentless_entries,
             internal: state.internal.iter().cloned().collect::<BTreeMap<_, _>>(),
             epochs: LeaderEpochs::restore(&state.epochs),
@@ -108,6 +120,7 @@ impl<D: Disk> PartitionLog<D> {
             last_folder: 0,
             unsynced_snapshots: Vec::new(),
             dir_sync: DirSync::NoDirectory,
+            defers_files: false,
             checkpoint_dir_sync: DirSync::Synced,
             block_dir_sync: DirSync::Synced,
             changed: false,

@@ -1,24 +1,20 @@
-//! Range writes: an I/O thread flushes a large part of the write-behind buffer to the segment.
+//! Range writes: an I/O thread writes the write-behind buffer, or a part of it, to the segment.
 //!
-//! They bypass the page cache unless the log has consumers (ADR 0055). Filling pages that are never
-//! read costs up to two CPU seconds per GB in a virtual machine (ADR 0011).
-//!
-//! Only one thread writes the end of a file at a time. The log revokes a range write in flight when
-//! it needs the end itself: to truncate, to sync or to serve a read.
+//! They go through the page cache, from which a new consumer then reads the newest records (ADR
+//! 0055).
 
-use std::io::{self, IoSlice};
-use std::sync::Arc;
-
-use bytes::Bytes;
+use std::io;
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
 
 use super::PartitionLog;
-use super::write_behind::length;
-use super::write_lease::WriteLease;
+use super::pending_write::PendingWrite;
 use crate::aligned::AlignedBuf;
 use crate::disk::{DIRECT_ALIGNMENT, Disk, DiskFile};
-use crate::segment::{FileKind, Segment};
+use crate::limits::{RESERVED_BYTES_MAX, RESERVED_FROM_BYTES, WRITE_BACK_BYTES_MIN};
+use crate::segment::{FileKind, IndexAppends};
 
-/// Whether written bytes stay in the page cache.
+/// Whether written bytes should stay in the page cache. It has no effect, because all of them do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caching {
     /// A consumer is expected to read them.
@@ -30,130 +26,58 @@ pub enum Caching {
 /// A write of buffered bytes to the active segment.
 #[derive(Debug)]
 pub struct RangeWrite<D: Disk> {
-    lease: Arc<WriteLease>,
-    file: D::File,
-    /// The same file opened for direct I/O, if that is cheaper.
-    direct: Option<D::File>,
-    position: u64,
-    pieces: Vec<Bytes>,
-    bytes: u64,
+    /// The pending writes that must precede it.
+    earlier: Vec<Arc<PendingWrite<D::File>>>,
+    pub(super) own: Arc<PendingWrite<D::File>>,
 }
 
-/// The result of a [`RangeWrite`].
+/// Shows that a [`RangeWrite`] has ended. The log knows its result.
 #[derive(Debug)]
-pub struct RangeWritten {
-    pub(super) lease: Arc<WriteLease>,
-    pub(super) bytes: u64,
-    pub(super) result: io::Result<()>,
-}
+pub struct RangeWritten(());
 
 impl<D: Disk> RangeWrite<D> {
-    /// Writes the range unless its lease was revoked. A direct write is staged in `buffer`.
-    pub fn perform(self, buffer: &mut AlignedBuf) -> RangeWritten {
-        let result = self.lease.write(self.bytes, |_none| self.write(buffer));
-        RangeWritten {
-            lease: self.lease,
-            bytes: self.bytes,
-            result: result.map(drop),
+    /// Writes the range, unless the log has done so meanwhile. The buffer is not used.
+    pub fn perform(self, _buffer: &mut AlignedBuf) -> RangeWritten {
+        self.write_back();
+        RangeWritten(())
+    }
+
+    /// Writes the range, and starts its write-back if it is long. Dirty pages cannot be reclaimed,
+    /// and a checkpoint that flushed them all at once would delay the journal.
+    #[doc(hidden)]
+    pub fn write_back(&self) {
+        let own = &self.own;
+        if self.complete().is_ok() && own.bytes >= WRITE_BACK_BYTES_MIN {
+            own.file.start_write_back(own.position, own.bytes);
         }
     }
 
-    /// Whether it bypasses the page cache.
+    /// Puts the range into the page cache, unless another thread has done so.
+    ///
+    /// # Errors
+    /// This write or an earlier one failed. The log still has the bytes.
+    #[doc(hidden)]
+    pub fn complete(&self) -> io::Result<()> {
+        let mut writes = self.earlier.iter().chain([&self.own]);
+        let result = writes.try_for_each(|write| write.complete());
+        result.map_err(|error| io::Error::new(error.kind(), error.to_string()))
+    }
+
+    /// Whether it bypasses the page cache, which no write does.
     #[must_use]
     pub fn is_direct(&self) -> bool {
-        self.direct.is_some()
+        false
     }
-
-    fn write(&self, buffer: &mut AlignedBuf) -> io::Result<()> {
-        let Some(direct) = &self.direct else {
-            write_pieces(&self.file, &self.pieces, self.position)?;
-            // Dirty pages cannot be reclaimed, and a checkpoint that flushed them all at once would
-            // delay the journal.
-            self.file.start_write_back(self.position, self.bytes);
-            return Ok(());
-        };
-        write_directly(&self.file, direct, &self.pieces, self.position, buffer)
-    }
-}
-
-/// Writes the whole blocks of `pieces` to `direct` by way of `buffer`, and the partial ones at both
-/// ends through the page cache.
-pub(super) fn write_directly<F: DiskFile>(
-    file: &F,
-    direct: &F,
-    pieces: &[Bytes],
-    start: u64,
-    buffer: &mut AlignedBuf,
-) -> io::Result<()> {
-    let end = start + pieces.iter().map(length).sum::<u64>();
-    let mut position = start.next_multiple_of(BLOCK).min(end);
-    let (head, rest) = split(pieces.iter(), position - start);
-    let (body, tail) = split(rest.iter(), (end - position) / BLOCK * BLOCK);
-    write_pieces(file, &head, start)?;
-
-    buffer.clear();
-    for mut piece in body.iter().map(Bytes::as_ref) {
-        while !piece.is_empty() {
-            let room = buffer.capacity() - buffer.len();
-            let (front, back) = piece.split_at(room.min(piece.len()));
-            buffer.extend(front);
-            piece = back;
-            if buffer.len() == buffer.capacity() {
-                direct.write_all_at(buffer, position)?;
-                position += length_of(buffer);
-                buffer.clear();
-            }
-        }
-    }
-    if !buffer.is_empty() {
-        direct.write_all_at(buffer, position)?;
-    }
-
-    if tail.is_empty() {
-        return Ok(());
-    }
-    write_pieces(file, &tail, position + length_of(buffer))
 }
 
 const BLOCK: u64 = DIRECT_ALIGNMENT as u64;
-
-fn length_of(bytes: &[u8]) -> u64 {
-    u64::try_from(bytes.len()).expect("a length fits 64 bits")
-}
-
-/// Splits the pieces after their first `bytes` bytes.
-pub(super) fn split<'a>(
-    pieces: impl Iterator<Item = &'a Bytes>,
-    bytes: u64,
-) -> (Vec<Bytes>, Vec<Bytes>) {
-    let mut remaining = bytes;
-    let (mut first, mut rest) = (Vec::new(), Vec::new());
-    for piece in pieces {
-        let taken = remaining.min(length(piece));
-        remaining -= taken;
-        let part = usize::try_from(taken).expect("at most a length in memory");
-        let (front, back) = (piece.slice(..part), piece.slice(part..));
-        first.extend((!front.is_empty()).then_some(front));
-        rest.extend((!back.is_empty()).then_some(back));
-    }
-    (first, rest)
-}
-
-pub(super) fn write_pieces<F: DiskFile>(
-    file: &F,
-    pieces: &[Bytes],
-    position: u64,
-) -> io::Result<()> {
-    let slices: Vec<_> = pieces.iter().map(|piece| IoSlice::new(piece)).collect();
-    file.write_vectored_at(&slices, position)
-}
 
 impl<D: Disk> PartitionLog<D> {
     /// Buffered bytes available for a range write. 0 while a write is in flight, and after a
     /// failure, which the next append handles.
     #[must_use]
     pub fn waiting_bytes(&self) -> u64 {
-        if self.write_behind.lease.is_some() || self.write_behind.failed {
+        if self.is_range_write_in_flight() || self.write_behind.failed {
             return 0;
         }
         self.write_behind.bytes
@@ -162,12 +86,20 @@ impl<D: Disk> PartitionLog<D> {
     /// Whether an I/O thread has a write for this log.
     #[must_use]
     pub fn is_range_write_in_flight(&self) -> bool {
-        self.write_behind.lease.is_some()
+        !self.write_behind.pending.is_empty()
     }
 
     #[doc(hidden)]
     pub fn is_stretch_under_way(&self) -> bool {
         self.is_range_write_in_flight()
+    }
+
+    /// Whether an I/O thread may get a write. After a failure, and while file descriptors are
+    /// short, only [`Self::write_out`] writes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn takes_range_writes(&self) -> bool {
+        !self.write_behind.failed && !self.files.disk().is_short_of_files()
     }
 
     /// Whether enough bytes are buffered for a range write.
@@ -188,8 +120,7 @@ impl<D: Disk> PartitionLog<D> {
     ///
     /// # Errors
     /// The segment's file cannot be opened or written.
-    pub fn range_write(&mut self, caching: Caching) -> io::Result<Option<RangeWrite<D>>> {
-        let start = self.active_bytes() - self.write_behind.bytes;
+    pub fn range_write(&mut self, _caching: Caching) -> io::Result<Option<RangeWrite<D>>> {
         let target_bytes = u64::from(self.config.write_behind_bytes);
         // End a long range at a multiple of the target size, to avoid an extra write for the
         // remainder.
@@ -199,42 +130,73 @@ impl<D: Disk> PartitionLog<D> {
             BLOCK
         };
         let end = self.active_bytes() / step * step;
-        if self.waiting_bytes() == 0 || end <= start {
+        if self.waiting_bytes() == 0 || end <= self.file_end() {
             return Ok(None);
         }
+        self.write_until(end)
+    }
 
-        if self.files.disk().is_short_of_files() {
-            let written = self.write_out();
-            self.write_behind.failed = written.is_err();
-            return written.map(|()| None);
-        }
-
-        let Some(id) = self.segments.last().map(Segment::id) else {
+    /// As [`Self::range_write`], but up to the log end, and also while other writes are in flight.
+    /// `None` if the file has all bytes.
+    ///
+    /// # Errors
+    /// The segment's file cannot be opened or written.
+    #[doc(hidden)]
+    pub fn write_to_end(&mut self) -> io::Result<Option<RangeWrite<D>>> {
+        if self.write_behind.bytes == 0 {
             return Ok(None);
-        };
-        let file = self.files.file_to_write(id, FileKind::Log)?;
-        let bytes = end - start;
-        let is_long = bytes >= u64::from(self.config.write_behind_bytes / 8);
-        let direct = if is_long && caching == Caching::Skip {
-            Some(self.files.file_to_write_directly(id)?)
+        }
+        self.write_until(self.active_bytes())
+    }
+
+    fn write_until(&mut self, end: u64) -> io::Result<Option<RangeWrite<D>>> {
+        let write = if self.takes_range_writes() {
+            self.prepare_write(end, None).map(Some)
         } else {
-            None
+            self.write_out().map(|()| None)
         };
+        self.write_behind.failed |= write.is_err();
+        write
+    }
 
-        let lease = Arc::new(WriteLease::default());
-        self.write_behind.lease = Some(Arc::clone(&lease));
-        Ok(Some(RangeWrite {
-            lease,
+    /// Prepares the write of the bytes before position `end` that no pending write covers.
+    pub(super) fn prepare_write(
+        &mut self,
+        end: u64,
+        indexes: Option<IndexAppends<D::File>>,
+    ) -> io::Result<RangeWrite<D>> {
+        self.create_deferred_files()?;
+        let active = self.segments.last().expect("bytes are in a segment");
+        let file = self.files.file_to_write(active.id(), FileKind::Log)?;
+        let covered = self.write_behind.pending_bytes();
+        let position = self.file_end() + covered;
+        let own = Arc::new(PendingWrite {
             file,
-            direct,
-            position: start,
-            pieces: split(
-                self.write_behind.pieces.iter().map(|piece| &piece.bytes),
-                bytes,
-            )
-            .0,
-            bytes,
-        }))
+            position,
+            pieces: self.write_behind.slices(covered, end - position),
+            bytes: end - position,
+            reserve: self.next_reservation(position..end),
+            indexes,
+            outcome: OnceLock::new(),
+        });
+        let earlier = self.write_behind.pending.clone();
+        self.write_behind.pending.push(Arc::clone(&own));
+        Ok(RangeWrite { earlier, own })
+    }
+
+    /// The range to preallocate for a write. Only long writes get any, and it grows with the file,
+    /// so that it adds at most a quarter to the space of the active segment.
+    fn next_reservation(&mut self, write: Range<u64>) -> Range<u64> {
+        let segment_bytes = u64::from(self.config.segment_bytes);
+        let active = self.segments.last_mut().expect("bytes are in a segment");
+        let is_long = write.end - write.start >= WRITE_BACK_BYTES_MIN;
+        if !is_long || write.end < RESERVED_FROM_BYTES || write.end <= active.reserved_bytes {
+            return 0..0;
+        }
+        let start = active.reserved_bytes.max(write.start);
+        let ahead = (write.end / 4).min(RESERVED_BYTES_MAX);
+        active.reserved_bytes = (write.end + ahead).min(segment_bytes);
+        start..active.reserved_bytes
     }
 
     #[doc(hidden)]
@@ -242,26 +204,10 @@ impl<D: Disk> PartitionLog<D> {
         self.range_write(Caching::Skip)
     }
 
-    /// Handles the result of a range write. After a failure, the next append retries the write and
+    /// Handles the end of a range write. After a failure, the next append retries the write and
     /// reports any error.
-    pub fn range_written(&mut self, written: RangeWritten) {
-        let RangeWritten {
-            lease,
-            bytes,
-            result,
-        } = written;
-        let is_current = |in_flight: &Arc<WriteLease>| Arc::ptr_eq(in_flight, &lease);
-        if !self.write_behind.lease.as_ref().is_some_and(is_current) {
-            return; // The lease was revoked.
-        }
-        self.write_behind.lease = None;
-        match result {
-            Ok(()) => {
-                self.write_behind.advance(bytes);
-                self.update_file_end();
-            }
-            Err(_) => self.write_behind.failed = true,
-        }
+    pub fn range_written(&mut self, _written: RangeWritten) {
+        self.collect_writes();
     }
 
     #[doc(hidden)]

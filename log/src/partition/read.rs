@@ -38,7 +38,7 @@ pub struct LogRead<F> {
     pub bytes: u64,
     /// Where they are, in order.
     pub extents: Vec<Extent<F>>,
-    /// The batches themselves, if they are still buffered and cannot be written to the file.
+    /// The batches themselves, if they are still buffered.
     pub waiting: Option<Bytes>,
 }
 
@@ -112,7 +112,27 @@ impl<D: Disk> PartitionLog<D> {
         Ok(read)
     }
 
-    /// Serves a read from the write-behind buffer when the disk is full.
+    /// As [`Self::read`], but copies the batches if they are buffered, instead of writing them.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    #[doc(hidden)]
+    pub fn read_without_writing(
+        &mut self,
+        from: Offset,
+        max_bytes: u64,
+        up_to: Offset,
+        at_least_one: bool,
+    ) -> Result<LogRead<D::File>, ReadError> {
+        let start = self.log_start.max(self.local_start);
+        let is_readable = (start..up_to.min(self.next_offset)).contains(&from);
+        if is_readable && self.unwritten_from().is_some_and(|first| first <= from) {
+            return self.read_from_memory(from, max_bytes, up_to, at_least_one);
+        }
+        self.read(from, max_bytes, up_to, at_least_one)
+    }
+
+    /// Serves a read from the write-behind buffer.
     fn read_from_memory(
         &self,
         from: Offset,

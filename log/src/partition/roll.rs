@@ -7,11 +7,10 @@ use thalweg_model::defect::{self, Defect};
 use thalweg_model::{LogIndex, Now, Timestamp, Uuid};
 
 use super::append::{first_timestamp, span};
-use super::bulk::Anchor;
 use super::log::DirSync;
 use super::{AppendError, LogEntry, ObsoleteFile, PartitionLog};
 use crate::disk::{Disk, DiskFile, OpenMode};
-use crate::segment::{FileKind, Segment, SegmentId};
+use crate::segment::{FileKind, Segment, SegmentId, Snapshot};
 
 const METADATA_FILE: &str = "partition.metadata";
 const EPOCHS_FILE: &str = "leader-epoch-checkpoint";
@@ -69,6 +68,13 @@ impl<D: Disk> PartitionLog<D> {
                     self.mark_dir_dirty(); // Its file may not be there yet.
                 }
             }
+            None if self.defers_files && self.dir_sync == DirSync::NoDirectory => {
+                let mut first = Segment::begin(self.next_offset, self.first_index(), now);
+                first.snapshot = Snapshot::Empty;
+                first.entries = std::mem::take(&mut self.segmentless_entries);
+                self.segments.push(first);
+                self.changed = true;
+            }
             None => self.begin_segment(ExistingFile::Truncate, now)?,
         }
         Ok(self.segments.last().expect("a segment was begun"))
@@ -81,7 +87,6 @@ impl<D: Disk> PartitionLog<D> {
         now: Timestamp,
     ) -> io::Result<()> {
         let base = self.next_offset;
-        self.anchor = Anchor::Unanchored;
         if defect::is_on(Defect::RollLosesWriteBehind) {
             self.write_behind.clear();
         }
@@ -91,6 +96,7 @@ impl<D: Disk> PartitionLog<D> {
         let first_index = match self.segments.last_mut() {
             Some(active) => {
                 active.seal(&self.files)?;
+                active.release_reserved(&self.files);
                 self.last.index.next()
             }
             None => self.before_first.index.next(),
@@ -131,6 +137,26 @@ impl<D: Disk> PartitionLog<D> {
         self.mark_dir_dirty();
         self.changed = true;
         Ok(())
+    }
+
+    /// Whether the log has a segment, and [`Self::defer_files`] has left it without a directory.
+    pub(super) fn lacks_directory(&self) -> bool {
+        self.dir_sync == DirSync::NoDirectory && !self.segments.is_empty()
+    }
+
+    /// Creates the files that were deferred. Call before anything is written.
+    pub(super) fn create_deferred_files(&mut self) -> io::Result<()> {
+        let Some(first) = self.segments.first().filter(|_| self.lacks_directory()) else {
+            return Ok(());
+        };
+        let id = first.id();
+        self.make_directory()?;
+        let created = self.files.file_to_write(id, FileKind::Log);
+        let created = created.and_then(|_| self.write_epochs());
+        if created.is_err() {
+            self.dir_sync = DirSync::NoDirectory; // The next write tries again.
+        }
+        created
     }
 
     fn make_directory(&mut self) -> io::Result<()> {

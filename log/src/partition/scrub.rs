@@ -134,8 +134,7 @@ impl Scrubbed {
 }
 
 impl<F: DiskFile> Repair<F> {
-    /// Writes and syncs the copies. Must not run concurrently with a direct write to the same file,
-    /// because write-back of a shared page could overwrite that write.
+    /// Writes and syncs the copies.
     ///
     /// # Errors
     /// The disk is full or failed.

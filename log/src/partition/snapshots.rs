@@ -33,6 +33,7 @@ impl<D: Disk> PartitionLog<D> {
     /// The manifest may refer to an existing file of this name, so that file is either left alone
     /// or replaced atomically.
     pub(super) fn write_snapshot_bytes(&mut self, at: Offset, bytes: &[u8]) -> io::Result<()> {
+        self.create_deferred_files()?;
         let id = SegmentId::plain(at);
         let file = self.files.file_to_write(id, FileKind::Snapshot)?;
         if LaterDefect::SnapshotRewrittenInPlace.is_on() {

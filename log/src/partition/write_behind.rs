@@ -5,7 +5,7 @@
 //! unaligned one of 16 KiB 0.4 or more (`docs/internals/produce-path.md`).
 
 use std::collections::VecDeque;
-use std::io::{self, IoSlice};
+use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
@@ -13,7 +13,7 @@ use thalweg_model::Offset;
 use thalweg_model::batch::StoredBatch;
 
 use super::PartitionLog;
-use super::write_lease::WriteLease;
+use super::pending_write::{PendingWrite, write_pieces};
 use crate::disk::{Disk, DiskFile};
 use crate::segment::FileKind;
 
@@ -31,16 +31,28 @@ pub(super) enum WriteWhen {
 }
 
 /// The bytes that follow the end of the active segment's file, in order.
-#[derive(Debug, Default)]
-pub(super) struct WriteBehind {
+#[derive(Debug)]
+pub(super) struct WriteBehind<F> {
     pub(super) pieces: VecDeque<Piece>,
     pub(super) bytes: u64,
     /// Bytes of the first piece's batch that are in the file already.
     pub(super) front_written: u64,
-    /// The lease of the write in flight, if any.
-    pub(super) lease: Option<Arc<WriteLease>>,
+    /// The writes that I/O threads have. They cover the first bytes, one after the other.
+    pub(super) pending: Vec<Arc<PendingWrite<F>>>,
     /// The last background write failed.
     pub(super) failed: bool,
+}
+
+impl<F> Default for WriteBehind<F> {
+    fn default() -> Self {
+        Self {
+            pieces: VecDeque::new(),
+            bytes: 0,
+            front_written: 0,
+            pending: Vec::new(),
+            failed: false,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -50,7 +62,7 @@ pub(super) struct Piece {
     pub(super) bytes: Bytes,
 }
 
-impl WriteBehind {
+impl<F: DiskFile> WriteBehind<F> {
     fn push(&mut self, first: Offset, batch: &StoredBatch) {
         self.bytes += length(batch.bytes());
         self.pieces.push_back(Piece {
@@ -89,18 +101,35 @@ impl WriteBehind {
         front_written + length(&self.pieces[at].bytes)
     }
 
-    /// Discards the buffer and cancels any pending write.
-    pub(super) fn clear(&mut self) {
-        self.revoke_lease();
-        *self = Self::default();
+    /// Bytes that the pending writes cover.
+    pub(super) fn pending_bytes(&self) -> u64 {
+        self.pending.iter().map(|write| write.bytes).sum()
     }
 
-    /// Regains exclusive access to the end of the file. A queued write is cancelled and a running
-    /// one is waited for. The bytes it wrote leave the buffer.
-    fn revoke_lease(&mut self) {
-        if let Some(lease) = self.lease.take() {
-            self.advance(lease.revoke());
+    /// The pieces that make up a range of the buffered bytes.
+    pub(super) fn slices(&self, mut skipped: u64, mut wanted: u64) -> Vec<Bytes> {
+        let index = |byte| usize::try_from(byte).expect("at most a length in memory");
+        let mut slices = Vec::new();
+        for Piece { bytes, .. } in &self.pieces {
+            if wanted == 0 {
+                break;
+            }
+            let from = skipped.min(length(bytes));
+            let taken = wanted.min(length(bytes) - from);
+            if taken > 0 {
+                slices.push(bytes.slice(index(from)..index(from + taken)));
+            }
+            (skipped, wanted) = (skipped - from, wanted - taken);
         }
+        slices
+    }
+
+    /// Discards the buffer and cancels the pending writes.
+    pub(super) fn clear(&mut self) {
+        for write in &self.pending {
+            write.cancel();
+        }
+        *self = Self::default();
     }
 }
 
@@ -117,9 +146,8 @@ impl<D: Disk> PartitionLog<D> {
     /// The disk is full or failed. Nothing is lost: what was not written stays in memory, and the
     /// next call tries again.
     pub fn write_out(&mut self) -> io::Result<()> {
-        self.revoke_lease();
-        let end = self.active_bytes();
-        self.write_between(end - self.write_behind.bytes, end)
+        self.complete_pending_writes();
+        self.write_buffer(self.file_end())
     }
 
     /// Adds an entry's batches to the buffer, before they are counted in the active segment.
@@ -137,7 +165,7 @@ impl<D: Disk> PartitionLog<D> {
             && !self.write_behind.failed
             && self.write_behind.bytes + bytes < bytes_max;
         if !may_buffer {
-            self.revoke_lease();
+            self.complete_pending_writes();
         }
 
         let (kept, pieces) = (self.write_behind.bytes, self.write_behind.pieces.len());
@@ -152,18 +180,45 @@ impl<D: Disk> PartitionLog<D> {
         }
 
         let start = self.active_bytes() - kept;
-        let end = self.active_bytes() + bytes;
-        self.write_between(start, end).inspect_err(|_failed| {
+        self.write_buffer(start).inspect_err(|_failed| {
             self.write_behind.pieces.truncate(pieces);
             self.write_behind.bytes = kept;
         })
     }
 
-    fn revoke_lease(&mut self) {
-        if self.write_behind.lease.is_some() {
-            self.write_behind.revoke_lease();
-            self.update_file_end();
+    /// Regains exclusive access to the end of the file. After a failure, the bytes stay buffered.
+    fn complete_pending_writes(&mut self) {
+        let mut pending = self.write_behind.pending.iter();
+        let _stays_buffered = pending.try_for_each(|write| write.complete());
+        self.collect_writes();
+    }
+
+    /// Takes the bytes of the writes that I/O threads have completed out of the buffer.
+    #[doc(hidden)]
+    pub fn collect_writes(&mut self) {
+        let buffer = &mut self.write_behind;
+        let Some(active) = self
+            .segments
+            .last_mut()
+            .filter(|_| !buffer.pending.is_empty())
+        else {
+            return;
+        };
+        while let Some(outcome) = (buffer.pending.first()).and_then(|write| write.outcome.get()) {
+            if outcome.is_err() {
+                // No later write has begun. A checkpoint may have counted the file as synced.
+                buffer.pending.clear();
+                buffer.failed = true;
+                active.unsynced = true;
+                break;
+            }
+            let write = buffer.pending.remove(0);
+            buffer.advance(write.bytes);
+            if let Some(indexes) = &write.indexes {
+                active.on_indexes_written(indexes);
+            }
         }
+        self.update_file_end();
     }
 
     /// Records in the active segment where its fully written batches end.
@@ -179,28 +234,16 @@ impl<D: Disk> PartitionLog<D> {
         self.segments.last().map_or(0, |active| active.bytes)
     }
 
-    /// Writes the buffered bytes for `start..end`. `start` must be the end of the file.
-    fn write_between(&mut self, start: u64, end: u64) -> io::Result<()> {
-        if end <= start {
-            return Ok(());
+    /// Writes all buffered bytes. `start` must be the end of the file.
+    fn write_buffer(&mut self, start: u64) -> io::Result<()> {
+        debug_assert!(self.write_behind.pending.is_empty(), "no job has a write");
+        self.create_deferred_files()?;
+        if let Some(active) = self.segments.last().filter(|_| self.write_behind.bytes > 0) {
+            let file = self.files.file_to_write(active.id(), FileKind::Log)?;
+            let pieces = self.write_behind.pieces.iter().map(|piece| &piece.bytes);
+            write_pieces(&file, pieces, start)?;
+            self.write_behind.advance(self.write_behind.bytes);
         }
-        debug_assert!(self.write_behind.lease.is_none(), "the lease was revoked");
-        let active = self.segments.last().expect("bytes are in a segment");
-        let file = self.files.file_to_write(active.id(), FileKind::Log)?;
-
-        let mut remaining = usize::try_from(end - start).map_err(io::Error::other)?;
-        let mut slices = Vec::with_capacity(self.write_behind.pieces.len());
-        for piece in &self.write_behind.pieces {
-            let taken = remaining.min(piece.bytes.len());
-            slices.push(IoSlice::new(&piece.bytes[..taken]));
-            remaining -= taken;
-            if remaining == 0 {
-                break;
-            }
-        }
-
-        file.write_vectored_at(&slices, start)?;
-        self.write_behind.advance(end - start);
         self.write_behind.failed = false;
         self.update_file_end();
         Ok(())

@@ -9,6 +9,7 @@ use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::index::{
     AbortedTxn, Checked, EntryFile, FixedEntry, check_aborted, is_absent, write_checksums,
 };
+use crate::limits::RESERVED_FROM_BYTES;
 use crate::partition_files::PartitionFiles;
 
 /// The end of a segment after a truncation.
@@ -89,6 +90,15 @@ impl Segment {
         self.save_indexes(files)?;
         self.save_aborted(files)?;
         self.trim(files)
+    }
+
+    /// Frees the space that this process or an earlier one has preallocated behind the end.
+    pub(crate) fn release_reserved<D: Disk>(&self, files: &PartitionFiles<D>) {
+        if self.bytes.max(self.reserved_bytes) >= RESERVED_FROM_BYTES
+            && let Ok(file) = files.file(self.id(), FileKind::Log)
+        {
+            file.release_reserved();
+        }
     }
 
     /// Writes the indexes to new files that `create` opens, and returns those for the caller to

@@ -5,6 +5,7 @@ mod file_name;
 mod files;
 mod find;
 mod id;
+mod index_appends;
 mod range_checksums;
 mod scan;
 mod state;
@@ -16,6 +17,7 @@ pub use file_name::FileKind;
 pub(crate) use files::TruncationPoint;
 pub(crate) use find::BatchBoundary;
 pub use id::SegmentId;
+pub(crate) use index_appends::IndexAppends;
 
 pub(crate) use id::{folder_number, folder_path};
 pub(crate) use range_checksums::RangeChecksums;
@@ -87,6 +89,8 @@ pub(crate) struct Segment {
     /// The position and offset after the last fully written batch, if later ones are still
     /// buffered.
     pub(crate) file_end: Option<(u64, Offset)>,
+    /// The position up to which this process has preallocated the log file.
+    pub(crate) reserved_bytes: u64,
     /// Size of the log file when the log was opened. These bytes must be validated before they are
     /// served.
     pub(crate) opened_bytes: u64,
@@ -128,6 +132,7 @@ impl Segment {
             has_new_files: true,
             needs_trim: false,
             file_end: None,
+            reserved_bytes: 0,
             opened_bytes: 0,
             verified: VerifiedRanges::default(),
             aborted_verified: VerifiedRanges::default(),

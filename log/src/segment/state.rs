@@ -135,6 +135,7 @@ impl Segment {
             has_new_files: false,
             needs_trim: true,
             file_end: None,
+            reserved_bytes: 0,
             opened_bytes: state.bytes,
             verified: VerifiedRanges::default(),
             aborted_verified: VerifiedRanges::default(),

@@ -5,8 +5,10 @@ use std::process::{Child, Command, Stdio};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
+use crate::bulk::{IO_URING, PARTITIONS, REQUESTS, append, assert_appended};
 use crate::device::{Records, assert_kept, produce, start};
-use crate::harness::{Broker, eventually};
+use crate::harness::{Broker, batch, eventually};
+use crate::metrics::{ANY_PORT, MetricsPage};
 
 /// Makes a system call of a process fail or wait, until dropped.
 struct SyscallFault(Child);
@@ -82,7 +84,8 @@ fn failed_journal_write_is_not_acknowledged_and_stops_the_node() {
 
 #[test]
 fn failed_sync_stops_the_node() {
-    let (_dir, broker) = start(&["log.retention.check.interval.ms=200"]);
+    // `strace` cannot make a sync in a ring fail.
+    let (_dir, broker) = start(&["log.retention.check.interval.ms=200", IO_URING[1]]);
     let mut client = broker.connect();
     let mut acked = Records::new();
     produce(&mut client, &mut acked, 20);
@@ -95,6 +98,41 @@ fn failed_sync_stops_the_node() {
     drop(fault);
     // The failure hit either the segment's sync or, if that came just before, the manifest's write.
     assert_exits_with_error(broker, &acked, "Input/output error");
+}
+
+#[test]
+fn bulk_writes_continue_when_io_uring_is_refused() {
+    let (_dir, broker) = start(&[&format!("num.partitions={PARTITIONS}")]);
+    let mut client = broker.connect();
+    append(&mut client, 0, 200_000);
+    let fault = SyscallFault::inject(&broker, "io_uring_setup,io_uring_enter", "error=EPERM");
+    (1..=REQUESTS).for_each(|offset| append(&mut client, offset, 200_000));
+    drop(fault);
+    assert_appended(&Broker::start(&broker.kill().0), 200_000);
+}
+
+#[test]
+fn a_cached_burst_beyond_the_cache_file_survives_kill_nine_without_any_sync() {
+    // The burst has 58 MB.
+    const RECORD_BYTES: usize = 300_000;
+    let partitions = format!("num.partitions={PARTITIONS}");
+    let caching = ["log.write.caching=true", "log.flush.interval.ms=600000"];
+    let (_dir, broker) = start(&[ANY_PORT, &partitions, caching[0], caching[1], IO_URING[1]]);
+    let mut client = broker.connect();
+    append(&mut client, 0, 100);
+    // A replica caches once the history file has its name.
+    let cached = || MetricsPage::scrape(&broker).count("thalweg_write_cache_batches_total");
+    broker.connect().create_topic("u").unwrap();
+    let one = || batch(&[vec![1]], None);
+    assert!(eventually(
+        || client.produce("u", 0, one()).is_ok() && cached() > 0
+    ));
+
+    let fault = SyscallFault::inject(&broker, "pwritev2,fdatasync", "delay_enter=60000000");
+    (1..=REQUESTS).for_each(|offset| append(&mut client, offset, RECORD_BYTES));
+    broker.signal("KILL");
+    drop(fault);
+    assert_appended(&Broker::start(&broker.kill().0), RECORD_BYTES);
 }
 
 #[test]

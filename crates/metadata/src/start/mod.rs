@@ -31,6 +31,8 @@ pub use own::{
 };
 pub use problem::Problem;
 pub use quorum::{QuorumSettings, Seed, quorum_settings};
+#[doc(hidden)]
+pub use resources::io_uring_enabled;
 pub use resources::{ResourceSettings, resource_settings};
 pub use settings::{DATA_DEFAULT, Origin, Setting, Settings};
 pub(crate) use telemetry::AUDIT;

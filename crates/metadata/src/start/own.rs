@@ -110,6 +110,11 @@ const OWN: &[OwnSetting] = &[
         meaning: "Free space of a log directory below which [producers are refused](failures.md#a-disk-is-full-hangs-or-is-slow). `auto`: 256 MiB, or a twentieth of a smaller volume. With `0`, writes go on until they fail.",
     },
     OwnSetting {
+        name: resources::IO_URING,
+        default: "true",
+        meaning: "Whether several files are synced with one system call, through `io_uring`. With `false`, and where the kernel or a container forbids it, threads sync them.",
+    },
+    OwnSetting {
         name: edge::BUDGET,
         default: "1073741824",
         meaning: "Disk space of all topics that an [edge node](edge.md) forwards, at least 1048576.",

@@ -5,6 +5,7 @@ use super::settings::Settings;
 
 pub(super) const BULK_BYTES: &str = "thalweg.disk.bulk.bytes.min";
 pub(super) const FREE_BYTES: &str = "thalweg.disk.free.bytes.min";
+pub(super) const IO_URING: &str = "thalweg.disk.io.uring.enable";
 pub(super) const MEMORY_BYTES: &str = "thalweg.memory.bytes";
 pub(super) const QUORUM_WAIT: &str = "thalweg.quorum.absent.voter.wait.ms";
 pub(super) const SCRUB_RATE: &str = "thalweg.scrub.bytes.per.second";
@@ -50,5 +51,21 @@ pub fn resource_settings(settings: &Settings) -> Result<ResourceSettings, Proble
         memory_bytes: unless_auto(MEMORY_BYTES)?,
         quorum_wait_ms: number(QUORUM_WAIT, "milliseconds")?,
         scrub_bytes_per_second: number(SCRUB_RATE, "bytes")?,
+    })
+}
+
+/// Whether the node may use `io_uring`.
+///
+/// # Errors
+/// The setting is not a boolean.
+#[doc(hidden)]
+pub fn io_uring_enabled(settings: &Settings) -> Result<bool, Problem> {
+    let text = settings.get(IO_URING).unwrap_or_default().trim();
+    text.to_ascii_lowercase().parse().map_err(|_malformed| {
+        settings.problem(
+            IO_URING,
+            format!("{text} is not valid"),
+            "use true or false",
+        )
     })
 }

@@ -62,6 +62,9 @@ impl<D: Disk> Shard<D> {
         };
 
         let replica = self.replicas.get_mut(&group).expect("it was just found");
+        if replica.in_file_bytes > 0 {
+            replica.group.forget_entries(index);
+        }
         let Role::Leader(leader) = &mut replica.role else {
             return;
         };

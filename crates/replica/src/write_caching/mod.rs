@@ -4,10 +4,15 @@
 //! entry -> write cache -> report to the leader -> acknowledged, and readable without `read_committed`
 //!       \-> journal or bulk write, as always ---> committed -> released from the cache
 //! ```
+//! The cache gets a copy of an entry. In a burst, the entry is written to its segment instead, and
+//! the cache only lists it (`in_file.rs`).
+//!
 //! Caching is only a shortcut beside the synced path. Whenever it is not possible, an append is
 //! completed by its commit.
 
 mod acknowledge;
+mod fill;
+mod in_file;
 mod restore;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -15,13 +20,16 @@ use std::collections::{BTreeSet, VecDeque};
 use thalweg_consensus::Role as RaftRole;
 use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
-use thalweg_log::write_cache::{CachedEntry, EntryId, WriteCache};
-use thalweg_model::{BrokerId, LogIndex, Now, ReplicaId, Term, Tick};
+use thalweg_log::write_cache::WriteCache;
+use thalweg_model::{BrokerId, LogIndex, ReplicaId, Term, Tick};
 
 pub(crate) use self::acknowledge::CachedProgress;
-use crate::limits::{CACHE_RETRY_MS, CACHE_WINDOW_MS};
+use self::fill::Extension;
+pub(crate) use self::in_file::EntryInFile;
+pub(crate) use self::restore::{Restored, restore_cached};
+use crate::limits::CACHE_WINDOW_MS;
 use crate::partition::Replica;
-use crate::{Effect, PeerMessage, Shard, ShardConfig};
+use crate::{Shard, ShardConfig};
 
 /// How far a partition's acknowledgements may be ahead of its syncs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,12 +61,28 @@ pub struct CacheScope {
     pub nodes: BTreeSet<BrokerId>,
 }
 
+/// Consecutive entries of a replica that are in the cache.
+#[derive(Clone, Copy, Debug)]
+struct CachedRun {
+    group: GroupId,
+    term: Term,
+    last: LogIndex,
+    count: u64,
+    bytes: u64,
+}
+
 /// The write caching of a shard.
 #[derive(Debug)]
 pub(crate) struct WriteCaching<D: Disk> {
     cache: WriteCache<D>,
     /// The entries in the cache that are not released, oldest first.
-    unsynced: VecDeque<(GroupId, Term, LogIndex)>,
+    unsynced: VecDeque<CachedRun>,
+    /// The bytes of their batches.
+    unsynced_bytes: u64,
+    /// The entries of the job in flight, if there is one.
+    in_flight: Vec<Extension>,
+    /// How many jobs were started.
+    jobs: u64,
     /// The replicas whose topics have write caching.
     enabled: BTreeSet<GroupId>,
     /// See [`Shard::permit_caching`].
@@ -78,6 +102,9 @@ impl<D: Disk> WriteCaching<D> {
         Self {
             cache: WriteCache::new(disk, &config.dir, config.seed),
             unsynced: VecDeque::new(),
+            unsynced_bytes: 0,
+            in_flight: Vec::new(),
+            jobs: 0,
             enabled: BTreeSet::new(),
             permitted: CacheScope::default(),
             changed: BTreeSet::new(),
@@ -92,6 +119,16 @@ impl<D: Disk> WriteCaching<D> {
         if replica.cache_limits.is_some() {
             self.changed.insert(replica.id);
         }
+    }
+
+    /// The number of the job in flight.
+    pub(crate) fn awaited_job(&self) -> Option<u64> {
+        (!self.in_flight.is_empty()).then_some(self.jobs)
+    }
+
+    fn add_unsynced(&mut self, run: CachedRun) {
+        self.unsynced_bytes += run.bytes;
+        self.unsynced.push_back(run);
     }
 
     /// The replica's limits, if it may cache now.
@@ -156,119 +193,18 @@ impl<D: Disk> Shard<D> {
         self.caching.acknowledgements
     }
 
-    /// Puts the new entries of all caching replicas into the cache, and acknowledges or reports them.
-    pub(crate) fn cache_writes(&mut self, now: Now) {
-        self.release_durable();
-        if self.caching.changed.is_empty() || self.failed.is_some() {
-            return;
-        }
-
-        let is_paused = self.caching.retry_from.is_some_and(|at| now.tick < at);
-        let mut room = if is_paused {
-            0
-        } else {
-            self.caching.cache.room()
-        };
-        let changed = std::mem::take(&mut self.caching.changed);
-        let mut entries = Vec::new();
-        for &group in &changed {
-            self.collect_uncached(group, &mut room, &mut entries, now);
-        }
-
-        let written = self.write_to_cache(&entries, now.tick);
-        let mut extended = BTreeSet::new();
-        for (id, _) in &entries[..written] {
-            let group = self.by_partition[&id.partition];
-            let replica = self.replicas.get_mut(&group).expect("it was just found");
-            replica.last_cached = (id.term, id.index);
-            self.caching.unsynced.push_back((group, id.term, id.index));
-            extended.insert(group);
-        }
-
-        for group in extended {
-            let replica = &self.replicas[&group];
-            if let RaftRole::Follower { leader: Some(to) } = replica.group.role() {
-                let report = replica.group.cache_report(to, replica.cached_index());
-                self.send(group, PeerMessage::Raft(report));
-            }
-        }
-        for group in changed {
-            self.acknowledge_cached(group);
-        }
-    }
-
     /// Releases the oldest cached entries, as far as they are durable or no longer in their logs.
     fn release_durable(&mut self) {
-        while let Some(&(group, term, index)) = self.caching.unsynced.front() {
-            let raft = self.replicas.get(&group).map(|replica| &replica.group);
-            if raft.is_some_and(|raft| raft.durable_index() < index && raft.has_entry(index, term))
+        while let Some(&run) = self.caching.unsynced.front() {
+            if let Some(replica) = self.replicas.get(&run.group)
+                && replica.awaits_sync_of(run)
             {
                 return;
             }
             self.caching.unsynced.pop_front();
-            self.caching.cache.release_oldest();
+            self.caching.unsynced_bytes -= run.bytes;
+            self.caching.cache.release(run.count);
         }
-    }
-
-    /// Adds a replica's entries that are neither durable nor cached, as far as there is room. A
-    /// leader first proposes its pending batches, which would otherwise wait for the journal.
-    fn collect_uncached(
-        &mut self,
-        group: GroupId,
-        room: &mut usize,
-        entries: &mut Vec<CachedEntry>,
-        now: Now,
-    ) {
-        let replica = self.replicas.get(&group);
-        let Some(replica) = replica.filter(|replica| self.caching.limits_of(replica).is_some())
-        else {
-            return;
-        };
-        if *room > 0 && replica.has_pending() && replica.may_propose_ahead() {
-            let room = *room;
-            self.propose(group, |bytes| bytes <= room, now);
-            self.process_ready(group);
-        }
-
-        let replica = &self.replicas[&group];
-        for entry in replica.group.cacheable_after(replica.cached_index()) {
-            let bytes = entry.data.len();
-            if bytes > *room || !self.caching.cache.takes(bytes) {
-                break;
-            }
-            *room -= bytes;
-            let id = EntryId {
-                partition: replica.spec.topic_partition(),
-                replica: replica.spec.replica,
-                term: entry.term,
-                index: entry.index,
-            };
-            entries.push((id, entry.data));
-        }
-    }
-
-    /// Returns how many of the first entries are now in the cache.
-    fn write_to_cache(&mut self, entries: &[CachedEntry], now: Tick) -> usize {
-        let mut written = 0;
-        while written < entries.len() {
-            match self.caching.cache.write(&entries[written..]) {
-                Ok(0) => break,
-                Ok(count) => {
-                    written += count;
-                    self.caching.retry_from = None;
-                }
-                Err(error) => {
-                    let retry_from = now.after_ms(CACHE_RETRY_MS);
-                    if self.caching.retry_from.replace(retry_from).is_none() {
-                        self.effects.push(Effect::Warning(format!(
-                            "cannot write to the write cache, so writes wait for their syncs: {error}"
-                        )));
-                    }
-                    break;
-                }
-            }
-        }
-        written
     }
 }
 
@@ -285,10 +221,10 @@ impl<D: Disk> Replica<D> {
         self.group.durable_index().max(cached.unwrap_or_default())
     }
 
-    /// Whether batches can go into the log before their turn in the journal. Every earlier entry has
-    /// to be in the log, and cached or durable, so the size of the cache limits their memory.
-    fn may_propose_ahead(&self) -> bool {
-        let last = self.group.last_index();
-        self.log.last_entry().index == last && self.cached_index() == last && !self.rejects_appends
+    /// Whether the log has an entry of a run that is not durable. A later leader may have replaced
+    /// only the end of the run, so the first such entry decides.
+    fn awaits_sync_of(&self, run: CachedRun) -> bool {
+        let first = LogIndex(run.last.0 + 1 - run.count).max(self.group.durable_index().next());
+        first <= run.last && self.group.has_entry(first, run.term)
     }
 }

@@ -61,7 +61,7 @@ impl SimNode {
         match job {
             Job::Block(job) => running.shard.block_written(job.perform()),
             Job::Bulk(job) => running.shard.bulk_written(job.perform()),
-            Job::RangeWrite(job) => running.shard.ranges_written(job.perform()),
+            Job::RangeWrite(job) => running.shard.ranges_written_at(job.perform(), now),
             Job::Checkpoint(job) => running.shard.checkpointed(job.perform()),
             Job::Grow(job) => running.shard.journal_grown(job.perform()),
             Job::Copy(job) => running.shard.copied(job.perform()),
@@ -74,6 +74,12 @@ impl SimNode {
             }
             Job::RemoveLog(removal) => running.shard.log_removed(removal.perform()),
         }
+    }
+
+    /// Whether a job only fills the page cache for write caching, and so does not wait for the disk.
+    pub(crate) fn is_caching_job(&self, job: u64) -> bool {
+        let job = (self.running.as_ref()).and_then(|running| running.jobs.get(&job));
+        matches!(job, Some(Job::RangeWrite(job)) if job.is_caching())
     }
 
     /// Bytes synced in segments instead of the journal, over all of the node's incarnations.

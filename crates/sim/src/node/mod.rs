@@ -26,6 +26,7 @@ use thalweg_model::{
     BrokerId, LeaderEpoch, LogIndex, Now, Offset, ReplicaId, Term, Tick, Timestamp, TopicPartition,
     Uuid,
 };
+use thalweg_replica::limits::WRITE_BEHIND_BYTES_MAX;
 use thalweg_replica::{
     Effect, OpenError, PartitionSpec, PeerMessage, ReplicaGauges, Shard, ShardConfig, Ticket,
     WaiterId,
@@ -330,6 +331,13 @@ impl SimNode {
         shard.limit_tail(self.tail_bytes_max);
         if self.is_eager {
             shard.replicate_eagerly();
+        } else if self.thresholds.write_behind_divisor > 1 {
+            shard.limit_campaigns(1 + self.thresholds.write_behind_divisor % 3);
+        }
+        if !self.is_eager && self.id.0 % 2 == 0 {
+            // The node behaves as if it had 6,000 replicas.
+            shard.allow_write_behind(12 * WRITE_BEHIND_BYTES_MAX);
+            shard.set_buffer_per_replica(usize::MAX);
         }
         Ok(shard)
     }

@@ -93,17 +93,23 @@ on_both_disks! {
         assert_eq!(log.bases(0), [0, 1, 2]);
     }
 
-    fn cached_and_direct_range_writes_can_alternate(disk, home) {
+    fn writes_in_flight_complete_in_order_whichever_runs_first(disk, home) {
         let mut log = Fixture::new(disk, home, config());
-        for caching in [Caching::Keep, Caching::Skip, Caching::Keep, Caching::Skip] {
+        let mut writes = Vec::new();
+        for _ in 0..3 {
             for _ in 0..20 {
                 log.append(vec![batch(&[1], 900)]);
             }
-            let range = log.log.range_write(caching).unwrap().unwrap();
-            assert_eq!(range.is_direct(), caching == Caching::Skip);
-            log.log.range_written(range.perform(&mut AlignedBuf::with_capacity(8_192)));
+            writes.push(log.log.write_to_end().unwrap().unwrap());
         }
-        assert_eq!(log.bases(0), (0..80).collect::<Vec<_>>());
+        let size = || disk.open(&home.join(LOG), OpenMode::Read).unwrap().len().unwrap();
+        for (at, thirds) in [(1, 2), (0, 2), (2, 3)] {
+            writes[at].complete().unwrap();
+            log.log.collect_writes();
+            assert_eq!(size(), log.log.size_bytes() / 3 * thirds);
+        }
+        assert_eq!(log.log.unwritten_from(), None);
+        assert_eq!(log.bases(0), (0..60).collect::<Vec<_>>());
     }
 
     fn failed_range_write_fails_the_next_append(disk, home) {

@@ -37,6 +37,7 @@ use self::streams::{Kind, Stream};
 use self::transformed::Charges;
 use super::require_root;
 use crate::bucket::Bucket;
+use crate::bulk::IO_URING;
 use crate::harness::{Broker, env_number, eventually, eventually_within};
 use crate::trio::{COMBINED, TestCluster};
 
@@ -149,6 +150,7 @@ impl Site {
         let interval = self.random.pick(&[150, 700, 300_000]).unwrap();
         let mut settings = self.bucket.settings();
         settings.push(format!("log.retention.check.interval.ms={interval}"));
+        settings.push((*self.random.pick(&IO_URING).unwrap()).to_owned());
         let descriptors = self.random.pick(&[256, 1_024]).unwrap();
 
         let nodes = self

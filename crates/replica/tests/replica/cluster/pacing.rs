@@ -44,11 +44,16 @@ fn messages_of_records(eager_nodes: &[usize], interval_ms: u64) -> usize {
 
 #[test]
 fn record_needs_fewer_messages_at_every_rate() {
-    // The interval, the messages now, and those of release 0.4.0.
-    for (interval_ms, sparing, eager) in [(1_000, 1_400, 2_800), (50, 800, 900), (5, 536, 816)] {
+    // The interval, and the messages now, with followers of release 0.4.0, and in that release.
+    let rates = [
+        (1_000, 600, 1_400, 2_800),
+        (50, 600, 800, 900),
+        (5, 468, 536, 816),
+    ];
+    for (interval_ms, sparing, mixed, eager) in rates {
         assert_eq!(messages_of_records(&[0, 1, 2], interval_ms), eager);
         assert_eq!(messages_of_records(&[], interval_ms), sparing);
-        assert_eq!(messages_of_records(&[1, 2], interval_ms), sparing);
+        assert_eq!(messages_of_records(&[1, 2], interval_ms), mixed);
     }
 }
 
@@ -88,4 +93,32 @@ fn follower_that_has_missed_an_append_gets_heartbeats_and_catches_up() {
     cluster.blocked_links.clear();
     cluster.run(500);
     assert_eq!(high_watermarks(&cluster, group), [2; 3]);
+}
+
+/// The most partitions that get a leader within a millisecond, after the leader of 60 has died.
+fn simultaneous_elections(campaigns_max: usize) -> usize {
+    let mut cluster = Cluster::new();
+    let groups = Vec::from_iter((0..60).map(|partition| cluster.add(partition, 1)));
+    let led = |cluster: &Cluster| groups.iter().filter_map(|&it| cluster.leader(it)).count();
+    cluster.run(3_000);
+    for node in &mut cluster.nodes {
+        node.shard.limit_campaigns(campaigns_max);
+    }
+    cluster.kill(0, true);
+    assert_eq!(led(&cluster), 0);
+
+    let (mut before, mut most) = (0, 0);
+    for _ in 0..1_000 {
+        cluster.run(1);
+        most = most.max(led(&cluster) - before);
+        before = led(&cluster);
+    }
+    assert_eq!(before, 60);
+    most
+}
+
+#[test]
+fn a_node_runs_a_limited_number_of_campaigns_until_all_partitions_have_a_leader() {
+    assert!(simultaneous_elections(256) >= 30);
+    assert!(simultaneous_elections(4) <= 2 * 4);
 }

@@ -85,7 +85,6 @@ fn long_bulk_writes_begin_and_end_anywhere_in_a_block() {
     let mut node = Node::new(SimDisk::new(1));
     let group = anchored(&mut node, "orders");
     let mut expected = vec!["first".to_owned()];
-    // Below, at and above the size of the buffer for direct writes.
     for (letter, bytes) in [("a", 300_001), ("b", 512 << 10), ("c", 900_000)] {
         let value = letter.repeat(bytes);
         assert!(is_written_once(&mut node, group, &value));
@@ -130,42 +129,49 @@ fn a_partition_waits_for_a_free_job() {
 }
 
 #[test]
-fn new_segment_and_restarted_node_use_the_journal_until_a_checkpoint() {
+fn new_partitions_and_segments_take_bulk_writes_at_once() {
     let mut node = Node::new(SimDisk::new(1));
     let mut spec = spec("orders");
-    spec.config.segment_bytes = u32::try_from(BULK_BYTES_MIN * 7 / 2).unwrap();
+    spec.config.segment_bytes = u32::try_from(BULK_BYTES_MIN * 5 / 2).unwrap();
     let group = node.shard.add(spec, NOW);
     node.settle();
-    let value = bulk("a");
-    assert!(!is_written_once(&mut node, group, &value));
-    checkpoint(&mut node);
-    let once = [(); 4].map(|()| is_written_once(&mut node, group, &value));
-    assert_eq!(once, [true, true, false, false]);
-    checkpoint(&mut node);
-    assert!(is_written_once(&mut node, group, &value));
+    let mut expected = Vec::new();
+    for letter in ["a", "b", "c", "d", "e"] {
+        assert!(is_written_once(&mut node, group, &bulk(letter)));
+        assert!(!is_written_once(&mut node, group, letter));
+        expected.extend([bulk(letter), letter.to_owned()]);
+        for seed in 0..4 {
+            assert!(records_after_crash(&node, "orders", seed) == expected);
+        }
+    }
+}
 
+/// A node that has restarted with these partitions.
+fn restarted(names: &[&str]) -> Node {
+    let mut node = Node::new(SimDisk::new(1));
+    for name in names {
+        anchored(&mut node, name);
+    }
     node.disk.crash(1);
-    let mut node = Node::new(node.disk);
-    let group = node.add("orders");
-    assert_eq!(node.values(group).len(), 6);
-    assert!(!is_written_once(&mut node, group, &value));
-    checkpoint(&mut node);
-    assert!(is_written_once(&mut node, group, &value));
+    Node::new(node.disk)
 }
 
 #[test]
-fn missed_bulk_writes_bring_every_other_checkpoint_forward() {
-    let mut node = Node::new(SimDisk::new(1));
-    let value = bulk("a");
-    let first_bulk_write = |node: &mut Node, name| {
-        let group = node.add(name);
-        (0..34).position(|_| is_written_once(node, group, &value))
-    };
-    assert_eq!(first_bulk_write(&mut node, "a"), Some(32));
-    assert!(records_after_crash(&node, "a", 1) == [value.as_str(); 33]);
-    assert_eq!(first_bulk_write(&mut node, "b"), None);
+fn restarted_node_uses_the_journal_until_a_checkpoint() {
+    let mut node = restarted(&["orders"]);
+    let group = node.add("orders");
+    assert!(!is_written_once(&mut node, group, &bulk("a")));
     checkpoint(&mut node);
-    assert_eq!(first_bulk_write(&mut node, "c"), Some(32));
+    assert!(is_written_once(&mut node, group, &bulk("a")));
+}
+
+#[test]
+fn missed_bulk_writes_bring_a_checkpoint_forward() {
+    let mut node = restarted(&["orders"]);
+    let (group, value) = (node.add("orders"), bulk("a"));
+    let first_bulk_write = (0..34).position(|_| is_written_once(&mut node, group, &value));
+    assert_eq!(first_bulk_write, Some(32));
+    assert!(records_after_crash(&node, "orders", 1)[1..] == [value.as_str(); 33]);
 }
 
 /// For each piece of a read that prefers extents: whether it is one, and its batches' offsets.
@@ -202,8 +208,7 @@ fn committed_records_in_the_page_cache_are_offered_as_extents() {
     let mut node = Node::new(SimDisk::new(1));
     let group = anchored(&mut node, "orders");
     assert!(is_written_once(&mut node, group, &bulk("a")));
-    // It was written before the first read, past the page cache.
-    assert_eq!(pieces(&mut node, group, 1, ALL), [(false, vec![1])]);
+    assert_eq!(pieces(&mut node, group, 1, ALL), [(true, vec![1])]);
 
     assert!(is_written_once(&mut node, group, &bulk("b")));
     assert!(is_written_once(&mut node, group, &bulk("c")));

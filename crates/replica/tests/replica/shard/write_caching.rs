@@ -3,18 +3,19 @@
 use thalweg_log::GroupId;
 use thalweg_log::disk::SimDisk;
 use thalweg_log::disk::sim::PowerCut;
+use thalweg_log::limits::BULK_BYTES_MIN;
 use thalweg_log::producers::{Outcome, ProducerError};
 use thalweg_model::{Now, Offset};
-use thalweg_replica::{AppendError, BlockJob, CacheLimits, Deletion, Effect, Isolation, Ticket};
+use thalweg_replica::{AppendError, CacheLimits, Deletion, Effect, Isolation, Ticket};
 
 use super::node::{NOW, Node, batch, produced, sequence};
 use super::transactions::in_transaction;
 
-/// A node whose journal writes hang.
+/// A node whose syncs hang.
 struct Stalled {
     node: Node,
     group: GroupId,
-    blocks: Vec<BlockJob<SimDisk>>,
+    syncs: Vec<Effect<SimDisk>>,
 }
 
 impl Stalled {
@@ -23,26 +24,27 @@ impl Stalled {
         let group = node.add("orders");
         let limits = CacheLimits::of(flush_ms, flush_messages);
         node.shard.set_write_caching(group, limits);
-        let blocks = Vec::new();
-        Self {
-            node,
-            group,
-            blocks,
-        }
+        let syncs = Vec::new();
+        Self { node, group, syncs }
     }
 
     /// Whether a ticket is completed after a flush at `ms`.
     fn completes(&mut self, ticket: Ticket, ms: u64) -> bool {
         let tick = NOW.tick.after_ms(ms);
-        self.node.shard.flush(Now { tick, ..NOW });
-        for effect in self.node.shard.take_effects() {
-            if let Effect::WriteBlock(job) = effect {
-                self.blocks.push(job);
-            } else {
-                self.node.perform(effect);
+        loop {
+            self.node.shard.flush(Now { tick, ..NOW });
+            let effects = self.node.shard.take_effects();
+            if effects.is_empty() {
+                return self.node.results.contains_key(&ticket);
+            }
+            for effect in effects {
+                if matches!(effect, Effect::WriteBlock(_) | Effect::WriteBulk(_)) {
+                    self.syncs.push(effect);
+                } else {
+                    self.node.perform(effect);
+                }
             }
         }
-        self.node.results.contains_key(&ticket)
     }
 
     fn is_acknowledged(&mut self, value: &str, ms: u64) -> bool {
@@ -51,8 +53,8 @@ impl Stalled {
     }
 
     fn sync(&mut self) {
-        for job in self.blocks.drain(..) {
-            self.node.shard.block_written(job.perform());
+        for effect in self.syncs.drain(..) {
+            self.node.perform(effect);
         }
         self.node.settle();
     }
@@ -186,4 +188,42 @@ fn without_room_for_the_cache_writes_are_synced() {
 
     stalled.node.disk.set_free_bytes(None);
     assert!(stalled.is_acknowledged("c", 1_000));
+}
+
+/// Acknowledges more than the write cache could copy, with small records in between.
+fn cache_burst(stalled: &mut Stalled) -> Vec<String> {
+    let value = |at: usize| {
+        at.to_string()
+            .repeat(if at % 5 == 4 { 1 } else { 2 * BULK_BYTES_MIN })
+    };
+    let values = Vec::from_iter((0..60).map(value));
+    assert!(values.iter().map(String::len).sum::<usize>() > 30 << 20);
+    assert!(values.iter().all(|value| stalled.is_acknowledged(value, 0)));
+    values
+}
+
+#[test]
+fn burst_is_cached_in_its_segment_and_written_once() {
+    let mut stalled = Stalled::new(None, None);
+    let values = cache_burst(&mut stalled);
+    assert!(stalled.node.values(stalled.group) == values);
+    stalled.sync();
+    assert!(stalled.node.shard.gauges().bulk_bytes > 30 << 20);
+    let (mut node, group) = stalled.restart(PowerCut::LosesUnsynced);
+    assert!(node.values(group) == values);
+}
+
+#[test]
+fn burst_survives_repeated_kills_and_is_then_synced() {
+    let mut stalled = Stalled::new(None, None);
+    let values = cache_burst(&mut stalled);
+    stalled.node.disk.restart(PowerCut::KeepsUnsynced);
+    drop(Node::new(stalled.node.disk.clone()));
+
+    let (mut node, group) = stalled.restart(PowerCut::KeepsUnsynced);
+    assert!(node.values(group) == values);
+    node.disk.restart(PowerCut::LosesUnsynced);
+    let mut node = Node::new(node.disk);
+    let group = node.add("orders");
+    assert!(node.values(group) == values);
 }
