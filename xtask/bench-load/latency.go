@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -50,6 +51,25 @@ func latency(ctx context.Context, l *load) (*report, error) {
 	}, nil
 }
 
+// javaLinger is the default linger.ms of Kafka's Java producer and of librdkafka.
+const javaLinger = 5 * time.Millisecond
+
+// trickle writes at a fixed rate and reads nothing. The records of each linger time go out together.
+func trickle(ctx context.Context, l *load) (*report, error) {
+	producer, err := l.producer(kgo.ProducerLinger(javaLinger))
+	if err != nil {
+		return nil, err
+	}
+	defer producer.Close()
+	interval := time.Duration(float64(l.size) / l.rate * float64(time.Second))
+	count := int64(l.seconds * float64(time.Second) / float64(interval))
+	started := time.Now()
+	if err := l.sendOnTime(ctx, producer, started, interval, count); err != nil {
+		return nil, err
+	}
+	return &report{Records: count, Bytes: count * int64(l.size), Seconds: time.Since(started).Seconds()}, nil
+}
+
 func (l *load) tail() (*kgo.Client, error) {
 	offsets := make(map[int32]kgo.Offset)
 	for partition := range l.partitions {
@@ -93,7 +113,10 @@ func (l *load) sendOnTime(ctx context.Context, producer *kgo.Client, started tim
 	for sent := range count {
 		due := time.Duration(sent) * interval
 		if wait := due - time.Since(started); wait > 0 {
-			time.Sleep(wait)
+			// Go's own timers wake up to a millisecond late, which would be charged to the broker.
+			pause := syscall.NsecToTimespec(wait.Nanoseconds())
+			for errors.Is(syscall.Nanosleep(&pause, &pause), syscall.EINTR) {
+			}
 		}
 		record := l.record(values, sent)
 		record.Value = append(make([]byte, 0, l.size), record.Value...)

@@ -58,6 +58,7 @@ var commands = map[string]command{
 	"fetch":    {"read the topic again and again, without decoding records", fetch},
 	"sync":     {"produce one record at a time, waiting for each", produceSync},
 	"latency":  {"produce at a fixed rate, measure from the planned time to the consumer", latency},
+	"trickle":  {"produce at a fixed rate with a linger time, round robin over the partitions", trickle},
 	"transact": {"commit small transactions, one record in every partition", transact},
 	"formed":   {"wait until three nodes that start are a cluster, and write to it", formed},
 	"lead":     {"report the leader of a partition as soon as its replicas are in sync", lead},

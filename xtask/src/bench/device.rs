@@ -10,7 +10,7 @@ use rustix::fs::{Mode, OFlags};
 use thalweg_testkit::concurrently;
 
 use super::metric::{Metric, Sample};
-use super::{page_cache, statistics};
+use super::{memory, page_cache, statistics};
 use crate::stopwatch::Stopwatch;
 
 const SYNCS: usize = 200;
@@ -93,6 +93,16 @@ pub(super) fn probe(folder: &Path) -> Result<Sample> {
         (Metric::ProbeWriteRate, written),
         (Metric::ProbeReadRate, read),
     ]))
+}
+
+/// The MB/s at which a new file of this size is written and synced.
+pub(super) fn synced_write_rate(folder: &Path, megabytes: u64) -> Result<f64> {
+    let path = folder.join("device-probe");
+    let chunks = u32::try_from((megabytes * 1_000_000).div_ceil(CHUNK_BYTES as u64))?;
+    memory::touch_megabytes(megabytes);
+    let written = rate(chunks, || write(&mut File::create(&path)?, chunks))?;
+    fs::remove_file(path)?;
+    Ok(written)
 }
 
 /// The MB/s at which a new file of this size is read: through the page cache or directly,

@@ -84,7 +84,7 @@ impl Scenario {
             outcome.conditions.push(format!("duration: {seconds} s"));
         }
         if let Work::BenchLoad {
-            command: "sync" | "transact",
+            command: "sync" | "transact" | "trickle",
             ..
         } = self.work
         {
@@ -129,6 +129,21 @@ impl Scenario {
             let target = self.target(system, round);
             let replicas = format!("--replicas={}", system.node_count());
             generators.run_bench_load(&target, "create", &[replicas])?;
+            if matches!(
+                self.work,
+                Work::BenchLoad {
+                    command: "trickle",
+                    ..
+                }
+            ) {
+                // The first write to a partition has its own cost, which `disk/first-writes` shows.
+                let flags = [
+                    format!("--records={}", self.partitions),
+                    "--size=100".to_owned(),
+                ];
+                generators.run_bench_load(&target, "produce", &flags)?;
+                system.settle()?;
+            }
             let measured = measure::under_load(&pids, || load(&target))?;
             generators.run_bench_load(&target, "delete", &[])?;
             Ok(measured)

@@ -12,7 +12,7 @@ use super::deployment::{Contender, Deployment, Topology};
 use super::generator::Generators;
 use super::machine::Machine;
 use super::options::{Options, Subject};
-use super::outcome::Outcome;
+use super::outcome::{Baseline, Outcome};
 use super::programs::{self, Program};
 use super::report;
 use super::results::{Store, StoredResult};
@@ -20,6 +20,13 @@ use super::suites::{Suite, worker};
 use crate::kafka;
 
 const PORTS_PER_SYSTEM: usize = 10;
+
+/// Kafka, and Thalweg without and with write caching.
+pub(super) const BOTH_MODES: [Subject; 3] =
+    [Subject::Kafka, Subject::Thalweg, Subject::ThalwegCached];
+
+/// The name of Thalweg with write caching.
+pub(super) const CACHED_LABEL: &str = "Thalweg, cached";
 
 /// One run of a suite.
 #[derive(Debug)]
@@ -97,7 +104,7 @@ impl<'a> Session<'a> {
             Subject::Kafka => ("Kafka", None),
             Subject::KafkaSync => ("Kafka, synced", None),
             Subject::Thalweg => ("Thalweg", Some(self.broker()?.to_owned())),
-            Subject::ThalwegCached => ("Thalweg, cached", Some(self.broker()?.to_owned())),
+            Subject::ThalwegCached => (CACHED_LABEL, Some(self.broker()?.to_owned())),
             Subject::Before => {
                 let named = self.options.before.as_deref();
                 let binary = programs::existing(named.context("`before` needs --before BINARY")?)?;
@@ -183,6 +190,11 @@ impl<'a> Session<'a> {
             for flag in &self.options.load {
                 outcome.conditions.push(format!("`--load={flag}`"));
             }
+        }
+
+        if outcome.systems().last() == Some(&CACHED_LABEL) {
+            // Both modes are compared with the peer.
+            outcome.baseline = Baseline::First;
         }
 
         println!("{}", report::render_full(self.suite, &outcome));

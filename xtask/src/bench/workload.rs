@@ -13,7 +13,7 @@ use super::rounds::Rounds;
 use super::session::Session;
 use super::suites::Entry;
 
-/// Partitions of every topic.
+/// Partitions of a topic, unless its workload has another number.
 pub(super) const PARTITIONS: u32 = 16;
 /// The size of the unmeasured writes before a sustained run, in percent of `--megabytes`.
 pub(super) const LEAD_IN_PERCENT: u64 = 200;
@@ -36,6 +36,7 @@ pub(super) struct Workload {
     /// Its size in percent of `--megabytes`, so that all take a similar time.
     pub(super) percent: u64,
     pub(super) record_bytes: u64,
+    pub(super) partitions: u32,
     /// Flags of `bench-load`, after 16 connections with a 16 KiB batch for each partition in a
     /// request.
     pub(super) flags: &'static [&'static str],
@@ -66,6 +67,7 @@ pub(super) const PLAIN: Workload = Workload {
     phase: Phase::Stream,
     percent: 100,
     record_bytes: 1024,
+    partitions: PARTITIONS,
     flags: &[],
 };
 /// Compressed writes.
@@ -89,6 +91,16 @@ pub(super) const REPLICAS: Workload = Workload {
     topology: Topology::Three,
     percent: 50,
     ..PLAIN
+};
+/// Small batches on three nodes.
+pub(super) const SMALL_BATCHES: Workload = Workload {
+    name: "small-batches",
+    description: "Batches of two 100 B records on 96 partitions with three replicas, 32 in each request",
+    percent: 4,
+    record_bytes: 100,
+    partitions: 96,
+    flags: &["--connections=12", "--batch=216", "--spread=32"],
+    ..REPLICAS
 };
 /// Writes that five groups read.
 pub(super) const GROUPS: Workload = Workload {
@@ -185,7 +197,7 @@ impl Run<'_> {
         let topic = |suffix: &str| Target {
             address: system.address,
             topic: format!("{}-{round}{suffix}", self.workload.name),
-            partitions: PARTITIONS,
+            partitions: self.workload.partitions,
         };
         let mut topics = vec![topic("")];
         if self.workload.phase == Phase::Sustained {

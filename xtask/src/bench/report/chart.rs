@@ -3,6 +3,7 @@
 use super::figure;
 use crate::bench::metric::Metric;
 use crate::bench::outcome::{Case, Outcome};
+use crate::bench::session::CACHED_LABEL;
 use crate::bench::suites::Suite;
 
 /// The name and the colour of the two bars of a row.
@@ -30,7 +31,14 @@ pub(super) fn draw(sections: &[(&Suite, Vec<&Outcome>)]) -> Option<String> {
     for (suite, outcomes) in sections.iter().filter(|(suite, _)| suite.is_charted) {
         for outcome in outcomes {
             let name = format!("{}/{}", suite.name, outcome.scenario);
-            rows.extend(outcome.cases.iter().filter_map(|case| row(&name, case)));
+            for (ours, _) in outcome.pairs().into_iter().filter(|&(_, peer)| peer == 0) {
+                rows.extend(
+                    outcome
+                        .cases
+                        .iter()
+                        .filter_map(|case| row(&name, case, ours)),
+                );
+            }
         }
     }
     let exponents = || {
@@ -93,11 +101,9 @@ pub(super) fn draw(sections: &[(&Suite, Vec<&Outcome>)]) -> Option<String> {
     ))
 }
 
-/// Compares the last system with the first.
-fn row(scenario: &str, case: &Case) -> Option<Row> {
-    let [peer, .., ours] = &case.series[..] else {
-        return None;
-    };
+/// Compares a system with the first.
+fn row(scenario: &str, case: &Case, system: usize) -> Option<Row> {
+    let (peer, ours) = (case.series.first()?, case.series.get(system)?);
     let ratio = |metric| ours.ratio(peer, metric).map(|ratio| ratio.median);
     let per_gigabyte = ratio(Metric::CpuSecondsPerGigabyte).map(f64::recip);
     let ratios = [
@@ -110,7 +116,12 @@ fn row(scenario: &str, case: &Case) -> Option<Row> {
         .filter_map(|(bar, ratio)| Some((bar, ratio.filter(|ratio| ratio.is_normal())?)));
     let bars = Vec::from_iter(bars);
     let name = format!("{scenario} {}", case.name);
-    let label = format!("{} beside {}", name.trim_end(), peer.system);
+    let mode = if ours.system == CACHED_LABEL {
+        ", cached,"
+    } else {
+        ""
+    };
+    let label = format!("{}{mode} beside {}", name.trim_end(), peer.system);
     (!bars.is_empty()).then_some(Row { label, bars })
 }
 

@@ -2,19 +2,24 @@
 
 use anyhow::Result;
 
+use super::replicated::SPARSE;
 use super::{Entry, Suite};
 use crate::bench::deployment::Topology;
 use crate::bench::options::Subject;
-use crate::bench::scenario::{Scenario, Work};
+use crate::bench::scenario::{self, Scenario, Work};
 use crate::bench::session::Session;
-use crate::bench::workload::{PLAIN, Run};
+use crate::bench::workload::{PLAIN, Run, SMALL_BATCHES};
 
 pub(in crate::bench) const SUITE: Suite = Suite {
     name: "builds",
     title: "Beside an older build",
     method: include_str!("builds.md"),
     is_charted: false,
-    scenarios: || vec![Entry::new(LATENCY.name, LATENCY.description), PLAIN.entry()],
+    scenarios: || {
+        let [latency, sparse] =
+            [LATENCY, SPARSE].map(|load| Entry::new(load.name, load.description));
+        vec![latency, PLAIN.entry(), sparse, SMALL_BATCHES.entry()]
+    },
     run,
 };
 
@@ -45,6 +50,15 @@ fn run(session: &Session<'_>, names: &[&str]) -> Result<()> {
             ..PLAIN.sized(session, MEGABYTES)
         };
         session.record(run.compare(&systems)?)?;
+    }
+    drop(systems);
+
+    let systems = session.start_all(&contenders, Topology::Three)?;
+    if names.contains(&SPARSE.name) {
+        session.record(SPARSE.compare(session, &systems, scenario::ROUNDS)?)?;
+    }
+    if names.contains(&SMALL_BATCHES.name) {
+        session.record(SMALL_BATCHES.sized(session, MEGABYTES).compare(&systems)?)?;
     }
     Ok(())
 }

@@ -18,7 +18,17 @@ pub(super) const SUITE: Suite = Suite {
     method: include_str!("disk.md"),
     is_charted: true,
     scenarios: || {
-        Vec::from([DEVICE_BYTES, COLD_READ, SUSTAINED, SLOW_DISK].map(|workload| workload.entry()))
+        Vec::from(
+            [
+                DEVICE_BYTES,
+                FIRST_WRITES,
+                MANY_PARTITIONS,
+                COLD_READ,
+                SUSTAINED,
+                SLOW_DISK,
+            ]
+            .map(|workload| workload.entry()),
+        )
     },
     run,
 };
@@ -37,6 +47,21 @@ const DEVICE_BYTES: Workload = Workload {
     phase: Phase::Flushed,
     percent: 200,
     ..PLAIN
+};
+const FIRST_WRITES: Workload = Workload {
+    name: "first-writes",
+    description: "The first writes to 10,000 partitions, in batches of one record. They are fewer than \
+            the node keeps in its journal, so the partitions get their files only afterwards",
+    percent: 11,
+    partitions: 10_000,
+    flags: &["--connections=4", "--batch=1032", "--spread=100"],
+    ..DEVICE_BYTES
+};
+const MANY_PARTITIONS: Workload = Workload {
+    name: "many-partitions",
+    description: "The same with enough records for three checkpoints",
+    percent: 100,
+    ..FIRST_WRITES
 };
 const COLD_READ: Workload = Workload {
     name: "cold-read",
@@ -68,7 +93,14 @@ fn run(session: &Session<'_>, names: &[&str]) -> Result<()> {
     if is_selected(DEVICE_BYTES) || is_selected(COLD_READ) {
         let systems = session.start_all(&contenders, Topology::Single)?;
         if is_selected(DEVICE_BYTES) {
-            session.record(DEVICE_BYTES.sized(session, MEGABYTES).compare(&systems)?)?;
+            let run = DEVICE_BYTES.sized(session, MEGABYTES);
+            session.record(run.compare_with(&systems, |measured| {
+                let rate = device::synced_write_rate(session.home, run.megabytes())?;
+                let share = measured.sample[&Metric::MegabytesPerSecond] / rate;
+                measured.sample.insert(Metric::SyncedWriteRate, rate);
+                measured.sample.insert(Metric::ShareOfSyncedWrite, share);
+                Ok(())
+            })?)?;
         }
         if is_selected(COLD_READ) {
             let run = COLD_READ.sized(session, MEGABYTES);
@@ -80,6 +112,15 @@ fn run(session: &Session<'_>, names: &[&str]) -> Result<()> {
                 Ok(())
             })?)?;
         }
+    }
+    for workload in [FIRST_WRITES, MANY_PARTITIONS]
+        .into_iter()
+        .filter(|&it| is_selected(it))
+    {
+        // Kafka needs minutes to create and to delete so many partitions.
+        let systems =
+            session.start_all(&session.contenders(&[Subject::Thalweg])?, Topology::Single)?;
+        session.record(workload.sized(session, MEGABYTES).compare(&systems)?)?;
     }
     if is_selected(SUSTAINED) {
         session.record(run_in_cgroups(

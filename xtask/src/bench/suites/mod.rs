@@ -20,10 +20,10 @@ use super::session::Session;
 
 /// In the order of the report.
 pub(super) const SUITES: [&Suite; 11] = [
+    &replicated::SUITE,
     &workloads::SUITE,
     &disk::SUITE,
     &node::SUITE,
-    &replicated::SUITE,
     &cluster::SUITE,
     &balancing::SUITE,
     &scale::SUITE,
@@ -34,7 +34,11 @@ pub(super) const SUITES: [&Suite; 11] = [
 ];
 
 /// The scenarios that `headline` selects. They take about an hour on two cores.
-pub(super) const HEADLINE: [&str; 10] = [
+pub(super) const HEADLINE: [&str; 14] = [
+    "replicated",
+    "workloads/plain",
+    "workloads/read-back",
+    "workloads/connections-200",
     "workloads/tls",
     "workloads/zstd",
     "workloads/groups",

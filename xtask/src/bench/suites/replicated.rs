@@ -4,23 +4,55 @@ use anyhow::Result;
 
 use super::{Entry, Suite};
 use crate::bench::deployment::Topology;
-use crate::bench::options::Subject;
 use crate::bench::scenario::{ROUNDS, Scenario, Work};
-use crate::bench::session::Session;
+use crate::bench::session::{BOTH_MODES, Session};
+use crate::bench::workload::{REPLICAS, SMALL_BATCHES, Workload};
 
 pub(super) const SUITE: Suite = Suite {
     name: "replicated",
-    title: "Replicated writes",
+    title: "Three replicas",
     method: include_str!("replicated.md"),
     is_charted: true,
-    scenarios: || Vec::from(LOADS.map(|load| Entry::new(load.name, load.description))),
+    scenarios: || {
+        let loads = LOADS.map(|load| Entry::new(load.name, load.description));
+        let all = loads
+            .into_iter()
+            .chain(WORKLOADS.map(|workload| workload.entry()));
+        Vec::from_iter(all.map(|entry| entry.on_request_if(&["replicated-latency"])))
+    },
     run,
 };
 
-const LOADS: [Scenario; 3] = [
+const MEGABYTES: u64 = 1000;
+const WORKLOADS: [Workload; 2] = [REPLICAS, SMALL_BATCHES];
+
+/// Many partitions that get little.
+pub(super) const SPARSE: Scenario = Scenario {
+    name: "sparse",
+    description: "franz-go writes a record of 100 B a second to each of 1,000 partitions with three \
+            replicas, with the Java client's linger time of 5 ms",
+    partitions: 1000,
+    thalweg: &[],
+    work: Work::BenchLoad {
+        command: "trickle",
+        flags: &["--size=100", "--rate=1e5"],
+    },
+};
+
+const LOADS: [Scenario; 5] = [
+    Scenario {
+        name: "latency",
+        description: "End-to-end latency at 500 batches of 10 KiB a second, in an open loop",
+        partitions: 16,
+        thalweg: &[],
+        work: Work::BenchLoad {
+            command: "latency",
+            flags: &["--size=10240", "--rate=5.12e6"],
+        },
+    },
     Scenario {
         name: "replicated-java-16",
-        description: "Kafka's producer",
+        description: "Kafka's producer with its default settings",
         partitions: 16,
         thalweg: &[],
         work: Work::JavaProduce {
@@ -48,13 +80,17 @@ const LOADS: [Scenario; 3] = [
             flags: &["--rate=10e6"],
         },
     },
+    SPARSE,
 ];
 
 fn run(session: &Session<'_>, names: &[&str]) -> Result<()> {
-    let contenders = session.contenders(&[Subject::Kafka, Subject::Thalweg])?;
+    let contenders = session.contenders(&BOTH_MODES)?;
     let systems = session.start_all(&contenders, Topology::Three)?;
     for load in LOADS.iter().filter(|load| names.contains(&load.name)) {
         session.record(load.compare(session, &systems, ROUNDS)?)?;
+    }
+    for workload in WORKLOADS.iter().filter(|load| names.contains(&load.name)) {
+        session.record(workload.sized(session, MEGABYTES).compare(&systems)?)?;
     }
     Ok(())
 }

@@ -4,8 +4,7 @@ use anyhow::Result;
 
 use super::Suite;
 use crate::bench::deployment::Topology;
-use crate::bench::options::Subject;
-use crate::bench::session::Session;
+use crate::bench::session::{BOTH_MODES, Session};
 use crate::bench::workload::{GROUPS, PLAIN, Phase, REPLICAS, TLS, Workload, ZSTD};
 
 pub(super) const SUITE: Suite = Suite {
@@ -14,31 +13,50 @@ pub(super) const SUITE: Suite = Suite {
     method: include_str!("workloads.md"),
     is_charted: true,
     scenarios: || {
-        Vec::from(WORKLOADS.map(|workload| workload.entry().on_request_if(&[PLAIN.name])))
+        Vec::from(WORKLOADS.map(|workload| workload.entry().on_request_if(&[REPLICAS.name])))
     },
     run,
 };
 
 const MEGABYTES: u64 = 1000;
 
-const WORKLOADS: [Workload; 10] = [
+const CONNECTIONS: Workload = Workload {
+    name: "connections",
+    description: "Writes on 2,000 connections, each with one request of ten 100 B records in flight",
+    percent: 10,
+    record_bytes: 100,
+    flags: &[
+        "--connections=2000",
+        "--batch=1080",
+        "--spread=1",
+        "--inflight=1",
+    ],
+    ..PLAIN
+};
+
+const WORKLOADS: [Workload; 12] = [
     PLAIN,
+    Workload {
+        name: "small-records",
+        description: "Uncompressed writes of 100 B records",
+        record_bytes: 100,
+        ..PLAIN
+    },
     TLS,
     ZSTD,
     GROUPS,
     Workload {
-        name: "connections",
-        description: "Writes on 2,000 connections, each with one request of ten 100 B records in flight",
-        percent: 10,
-        record_bytes: 100,
+        name: "connections-200",
+        description: "Writes on 200 connections, each with one request of ten 100 B records in flight",
         flags: &[
-            "--connections=2000",
+            "--connections=200",
             "--batch=1080",
             "--spread=1",
             "--inflight=1",
         ],
-        ..PLAIN
+        ..CONNECTIONS
     },
+    CONNECTIONS,
     Workload {
         name: "share",
         description: "Writes, until a share group of four franz-go members has received them. The \
@@ -76,7 +94,7 @@ const WORKLOADS: [Workload; 10] = [
 ];
 
 fn run(session: &Session<'_>, names: &[&str]) -> Result<()> {
-    let contenders = session.contenders(&[Subject::Kafka, Subject::Thalweg])?;
+    let contenders = session.contenders(&BOTH_MODES)?;
     let selected = WORKLOADS
         .iter()
         .filter(|workload| names.contains(&workload.name));
