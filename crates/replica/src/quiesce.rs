@@ -85,6 +85,8 @@ impl<D: Disk> Shard<D> {
         let is_done = replica.idle_ticks >= QUIESCE_TICKS - QUIESCE_SOON_TICKS
             && replica.peers.values().all(|&node| !self.links.is_new(node))
             && replica.corruption.is_none()
+            // The cluster looks at each tick whether a pair has to end a takeover.
+            && replica.group.partners().is_none()
             && self.disk_problem().is_none()
             && replica.may_quiesce(&self.links);
         if is_done {

@@ -53,6 +53,18 @@ fn three_nodes_agree_and_keep_acknowledged_records() {
     }
 }
 
+/// A pair quiesced before its leader had noticed a grant to the other replica, so it could not
+/// continue alone later.
+#[test]
+fn a_pair_stays_awake_until_it_has_ended_a_takeover() {
+    let plan = Plan {
+        workload: Workload::Pairs,
+        seconds_max: Plan::WITHOUT_END,
+        ..plan(38, 3)
+    };
+    assert_no_violation(plan, run(plan));
+}
+
 /// Seeds 5 and 10 have nodes of both kinds.
 #[test]
 fn leaders_that_save_messages_survive_every_workload() {
