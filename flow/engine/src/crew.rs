@@ -64,14 +64,18 @@ impl Crew {
         tasks: Vec<Task>,
         work: impl Fn(&mut T, Task) -> R + Sync,
     ) -> Vec<R> {
-        if tasks.len() < 2 {
+        let count = tasks.len();
+        if count < 2 {
             return Vec::from_iter(tasks.into_iter().map(|task| work(&mut owned[0], task)));
         }
         let mut results = Vec::from_iter(tasks.iter().map(|_| None));
         let queue = Mutex::new(tasks.into_iter().zip(&mut results));
         let next = || lock(&queue).next();
-        self.each(owned, |own| {
-            while let Some((task, result)) = next() {
+        let mut owned = Vec::from_iter(owned.iter_mut().map(|own| (own, usize::MAX)));
+        // The caller waits for a late helper anyway, and has all the work between two calls.
+        owned[0].1 = count.div_ceil(self.size());
+        self.each(&mut owned, |(own, tasks_max)| {
+            for (task, result) in std::iter::from_fn(next).take(*tasks_max) {
                 *result = Some(work(own, task));
             }
         });

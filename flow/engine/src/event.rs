@@ -1,5 +1,7 @@
 //! What flows between operators.
 
+use std::hint::black_box;
+
 use flow_model::Row;
 
 /// A row or a watermark, with the input row that caused it and the input on which it arrives.
@@ -32,3 +34,24 @@ impl Event {
 
 /// The origin of the event that failed, and the cause.
 pub(crate) type Failure = (usize, String);
+
+/// So many rows are [touched](touch) at once.
+pub(crate) const TOUCHED_ROWS: usize = 32;
+
+/// Reads the values of rows that another thread may have made, and their text. The cache misses then
+/// overlap, and do not stall each row in turn.
+pub(crate) fn touch(events: &[Event]) {
+    let values = || {
+        events.iter().flat_map(|event| match &event.body {
+            Body::Row(row) => &row.values[..],
+            Body::Watermark(_) => &[],
+        })
+    };
+    // The first pass has no branch that depends on a miss.
+    black_box(values().filter(|value| value.is_null()).count());
+    let ends = values().map(|value| match value.as_bytes() {
+        [first, .., last] => first | last,
+        _ => 0,
+    });
+    black_box(ends.fold(0, |all, byte| all | byte));
+}

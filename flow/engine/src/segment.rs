@@ -121,26 +121,29 @@ pub(crate) struct Segment {
     compares_rows: bool,
 }
 
+/// Whether a node can be part of the segment of its input.
+pub(crate) fn is_member(plan: &Plan, node: &Node, shared: &SharedTables, index: usize) -> bool {
+    let is_stateless = match &node.operator {
+        Operator::Project(exprs) => exprs.iter().all(Expr::is_isolated),
+        Operator::Filter(expr) | Operator::Unnest(expr, _) => expr.is_isolated(),
+        Operator::Union | Operator::Windows(..) => true,
+        Operator::Sink(sink) => !shared.shares(*sink),
+        _ => false,
+    };
+    is_stateless && plan.skipped_null_times(index) == [None]
+}
+
 fn branches(plan: &Plan, nodes: &[Node], shared: &SharedTables, input: usize) -> Vec<Branch> {
     let mut found = Vec::new();
     for (index, node) in nodes.iter().enumerate() {
         for side in (0..node.inputs.len()).filter(|side| node.inputs[*side] == input) {
-            let is_plain = plan.skipped_null_times(index) == [None];
-            let step = match &node.operator {
-                _ if !is_plain => Step::Exit(side),
-                Operator::Project(exprs) if exprs.iter().all(Expr::is_isolated) => {
-                    stateless::prepare(nodes, index).map_or(Step::Exit(side), Step::Project)
-                }
-                Operator::Filter(expr) | Operator::Unnest(expr, _) if expr.is_isolated() => {
-                    Step::Stateless
-                }
-                Operator::Union | Operator::Windows(..) => Step::Stateless,
-                Operator::Sink(sink) if !shared.shares(*sink) => Step::Sink(*sink),
-                _ => Step::Exit(side),
-            };
-            let readers = match step {
-                Step::Exit(_) => Vec::new(),
-                _ => branches(plan, nodes, shared, index),
+            let (step, readers) = if !is_member(plan, node, shared, index) {
+                (Step::Exit(side), Vec::new())
+            } else if let Operator::Sink(sink) = node.operator {
+                (Step::Sink(sink), Vec::new())
+            } else {
+                let step = stateless::prepare(nodes, index).map_or(Step::Stateless, Step::Project);
+                (step, branches(plan, nodes, shared, index))
             };
             found.push(Branch {
                 node: index,

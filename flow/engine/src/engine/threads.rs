@@ -1,19 +1,19 @@
 //! Spreads the chunks of a batch over the job's threads, and puts their results back in order.
 
 use flow_model::{Changelog, Row};
-use flow_plan::{Node, Operator, Plan};
+use flow_plan::{Node, Plan};
 
 use super::{Engine, EngineError, source_node};
 use crate::Activity;
 use crate::crew::Crew;
-use crate::event::{Event, Failure};
+use crate::event::{Event, Failure, touch};
 use crate::operators::sink::SharedTables;
-use crate::segment::{CHUNK_ROWS, Encoded, Encoder, Outlet, Prepared, Route, Segment};
+use crate::segment::{CHUNK_ROWS, Encoded, Encoder, Outlet, Prepared, Route, Segment, is_member};
 
 /// Fewer rows are done before another thread has woken up.
 const SHARED_ROWS_MIN: usize = 3 * CHUNK_ROWS;
 
-/// Returns the segment behind each node that is not part of one. One thread needs none.
+/// Returns the segment behind each node at which one starts. One thread needs none.
 pub(super) fn segments(
     plan: &Plan,
     nodes: &[Node],
@@ -21,13 +21,16 @@ pub(super) fn segments(
     threads: usize,
 ) -> Vec<Option<Segment>> {
     let behind = |(index, node): (usize, &Node)| {
-        let is_root = node.inputs.len() > 1
-            || node.operator.is_batched()
-            || matches!(
-                node.operator,
-                Operator::Source(..) | Operator::Keyed { .. } | Operator::Lookup(_)
-            );
-        (is_root && threads > 1 && !plan.is_dataflow())
+        // Of the readers of one node, some may end in sinks although others have state.
+        let has_sibling = || {
+            nodes
+                .iter()
+                .filter(|it| it.inputs.contains(&node.inputs[0]))
+                .count()
+                > 1
+        };
+        let is_root = || !is_member(plan, node, shared, index) || has_sibling();
+        (threads > 1 && !plan.is_dataflow() && is_root())
             .then(|| Segment::behind(index, plan, nodes, shared))
     };
     nodes.iter().enumerate().map(behind).collect()
@@ -187,6 +190,7 @@ impl Engine {
         let chunks = segment.cut(&mut stage.output);
         let done = self.crew.share(&mut self.lanes, chunks, |lane, events| {
             lane.begin(now_ms, clock);
+            touch(&events);
             route.run(lane, events)
         });
         for outlets in done {

@@ -5,9 +5,9 @@ use std::vec::IntoIter;
 use flow_model::Row;
 use smallvec::SmallVec;
 
-use super::{KeyedOperator, Run, Shard};
+use super::{KeyedOperator, Run, Shard, Shared};
 use crate::crew::Crew;
-use crate::event::{Body, Event, Failure};
+use crate::event::{Body, Event, Failure, TOUCHED_ROWS};
 
 /// Fewer events are processed before another thread has woken up.
 const PARALLEL_EVENTS_MIN: usize = 256;
@@ -59,6 +59,21 @@ fn merge_timers(shards: &mut [Emitted], origin: usize, events: &mut Vec<Event>) 
     }
 }
 
+impl Shared {
+    /// Does what [`crate::event::touch`] does, for the key columns only. The other values may be for
+    /// another thread.
+    fn touch_keys(&self, events: &[Event]) {
+        let nulls = events.iter().map(|event| match &event.body {
+            Body::Row(row) => {
+                let columns = self.keys[event.side].iter();
+                columns.filter(|at| row.values[**at].is_null()).count()
+            }
+            Body::Watermark(_) => 0,
+        });
+        std::hint::black_box(nulls.sum::<usize>());
+    }
+}
+
 impl KeyedOperator {
     pub(super) fn process_in_parallel(
         &mut self,
@@ -71,7 +86,12 @@ impl KeyedOperator {
         let tasks = self.shards.iter_mut();
         let mut tasks = Vec::from_iter(tasks.map(|it| (it, Vec::with_capacity(share), Ok(()))));
         let (mut steps, mut key) = (Vec::with_capacity(count), Vec::new());
-        for event in events {
+        let mut events = events.into_iter();
+        for index in 0..count {
+            if index % TOUCHED_ROWS == 0 {
+                shared.touch_keys(&events.as_slice()[..events.len().min(TOUCHED_ROWS)]);
+            }
+            let event = events.next().expect("they were counted");
             match &event.body {
                 Body::Watermark(time) => {
                     steps.push((event.origin, Step::Watermark(shared.delayed(*time))));

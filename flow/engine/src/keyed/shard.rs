@@ -4,7 +4,7 @@ use flow_model::Row;
 use flow_plan::Clock;
 
 use super::{Run, Shard, Shared};
-use crate::event::{Body, Event, Failure};
+use crate::event::{Body, Event, Failure, TOUCHED_ROWS, touch};
 use crate::state::decode_int;
 
 /// What is read ahead for more rows would leave the cache before its use.
@@ -24,7 +24,11 @@ impl Shard {
         while events.len() > 0 {
             let count = events.len().min(READ_AHEAD_ROWS_MAX);
             self.read_ahead(shared, &events.as_slice()[..count]);
-            for event in events.by_ref().take(count) {
+            for index in 0..count {
+                if index % TOUCHED_ROWS == 0 {
+                    touch(&events.as_slice()[..events.len().min(TOUCHED_ROWS)]);
+                }
+                let event = events.next().expect("they were counted");
                 let before = self.scope.output.len();
                 self.on_event(shared, event)?;
                 self.counts.push(self.scope.output.len() - before);

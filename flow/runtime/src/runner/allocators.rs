@@ -78,7 +78,7 @@ impl Demand {
 /// A running job's part in the decision to keep freed pages.
 ///
 /// A backfill reuses its buffers for fetches, results and state changes several times a second. If
-/// their pages go back to the kernel between two uses, the faults take up to a quarter of its CPU time.
+/// their pages go back to the kernel between two uses, the faults are its largest single cost.
 pub(super) struct KeptPages {
     bytes_max: usize,
 }

@@ -37,7 +37,7 @@ fn results_and_dead_letters_keep_their_order() {
         6 => format!("[{},{}]", good(at), good(at + 1)),
         _ => good(at),
     });
-    let run = |threads: usize| {
+    let run = |threads: usize, memory: &str| {
         let [copy, sums, dead] = ["copy", "sums", "dead"].map(|it| format!("{it}{threads}"));
         [&copy, &sums, &dead]
             .into_iter()
@@ -56,7 +56,8 @@ fn results_and_dead_letters_keep_their_order() {
                 END;"
             );
         let workspace = Workspace::new(&script);
-        let arguments = format!("run job.sql --name job{threads} --threads {threads}");
+        let arguments =
+            format!("run job.sql --name job{threads} --threads {threads} --memory {memory}");
         workspace.flow(&arguments).succeeds();
         [copy, sums, dead].map(|topic| {
             broker.read(&topic, |it| {
@@ -65,11 +66,12 @@ fn results_and_dead_letters_keep_their_order() {
             })
         })
     };
-    let one = run(1);
+    let one = run(1, "512MB");
     assert_eq!([one[1].len(), one[2].len()], [RECORDS - 3, 13]);
     assert_eq!(one[0][0].1, r#"{"k":21,"v":4}"#);
-    for threads in [2, 5] {
-        assert!(run(threads) == one, "{threads} threads");
+    // The small limit has no room for the rows of the largest batch.
+    for (threads, memory) in [(2, "512MB"), (3, "16MB"), (5, "512MB")] {
+        assert!(run(threads, memory) == one, "{threads} threads");
     }
 }
 

@@ -40,6 +40,8 @@ const GROUP_COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// How often unchanged positions are committed again. The group offsets, transactional id and local
 /// store of an idle job would expire.
 const RENEWAL_INTERVAL_MS: u64 = 3_600_000;
+/// Threads prepare all rows of a read at once. A larger record batch is read chunk by chunk.
+const PREPARED_CHUNKS_MAX: usize = 4;
 
 /// The fetched records and the read position of one partition.
 struct Partition {
@@ -314,7 +316,9 @@ impl KafkaSource {
         let partition = split.partition.clone();
         let are_insertions =
             self.old_rows.is_none() && self.change_events.is_none() && self.repairs.is_none();
+        let records = batches.iter().map(|it| it.header().record_count as usize);
         if are_insertions
+            && records.sum::<usize>() <= PREPARED_CHUNKS_MAX * self.chunk_rows
             && let Some((engine, at)) = intake.engine()
             && engine.can_prepare(at.0)
         {
