@@ -185,6 +185,9 @@ pub(crate) const RESPONSE_BYTES_HIGH: usize = 32 << 10;
 /// only. It is twice the tail cache, whose buffers most responses share.
 pub(crate) const RESPONSE_MEMORY_BYTES_MAX: usize = 64 << 20;
 
+/// How long a shutdown waits for the syncs of cached records, before it transfers leaderships.
+pub(crate) const SHUTDOWN_CACHE_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Memory for records that wait for their segments, which 16,384 replicas reach. The journal holds as
 /// much between two checkpoints, and a start after a crash replays it.
 pub(crate) const MANY_PARTITIONS_BUFFER_BYTES_MAX: usize = 512 << 20;

@@ -108,6 +108,9 @@ fn run(options: &StartOptions, clock: Clock) -> anyhow::Result<()> {
     crate::tiered::check_data_supported(&mut shard, config.node_id())?;
     shard.limit_tail(config.memory().tail_cache());
     shard.allow_write_behind(config.memory().write_behind());
+    if !config.extra_data_dirs().is_empty() {
+        shard.create_directories_at_once();
+    }
 
     let runtime = crate::runtime::build("blocking", COLD_READERS_MAX)?;
     LocalSet::new().block_on(&runtime, serve(config, data, shard, clock))

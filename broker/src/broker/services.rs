@@ -177,7 +177,13 @@ impl Services {
         self.peers.shut_down();
         let save_history = self.cluster.stop_guard();
         housekeeping::final_checkpoint(&self.partitions).await;
-        save_history.await;
+        // Otherwise the next start must find out whether a power loss has cost cached entries.
+        if !self
+            .partitions
+            .with_shard(|shard| shard.has_unsynced_cache())
+        {
+            save_history.await;
+        }
     }
 
     pub(super) fn exporter(&self) -> Exporter {

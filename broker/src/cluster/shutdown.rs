@@ -2,17 +2,19 @@
 
 use std::time::Duration;
 
+use thalweg_replica::Shard;
 use tokio::time::{Instant, sleep};
 
 use super::Cluster;
-use crate::limits::SHUTDOWN_TRANSFER_TIMEOUT;
+use crate::limits::{SHUTDOWN_CACHE_TIMEOUT, SHUTDOWN_TRANSFER_TIMEOUT};
 
 impl Cluster {
     /// Transfers the leadership of all replicated partitions, within a time limit. Returns when it
     /// began, if there was any to transfer.
     pub(crate) async fn transfer_leadership(&self) -> Option<Instant> {
+        self.with_guard(|guard| guard.begin_stop(self.clock.now().tick));
+        self.await_cached_syncs().await;
         let now = self.clock.now();
-        self.with_guard(|guard| guard.begin_stop(now.tick));
         let led = self.partitions.with_shard(|shard| {
             let all = shard.partitions();
             let led = all.filter(|(group, _)| shard.leader_epoch(*group).is_some());
@@ -40,5 +42,18 @@ impl Cluster {
         }
 
         is_transferring.then_some(started)
+    }
+
+    /// Ends write caching and waits for its syncs, because a transfer needs committed entries.
+    async fn await_cached_syncs(&self) {
+        self.partitions.with_shard(Shard::stop_caching);
+        let deadline = Instant::now() + SHUTDOWN_CACHE_TIMEOUT;
+        while self
+            .partitions
+            .with_shard(|shard| shard.has_unsynced_cache())
+            && Instant::now() < deadline
+        {
+            sleep(Duration::from_millis(2)).await;
+        }
     }
 }

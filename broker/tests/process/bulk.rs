@@ -2,6 +2,7 @@
 //! journal (ADR 0056).
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 
 use crate::harness::{Broker, Client, batch, eventually, produce_request, topic_produce_data};
 use crate::metrics::{ANY_PORT, MetricsPage};
@@ -122,4 +123,21 @@ fn the_shard_thread_writes_neither_records_nor_checkpoints() {
 fn without_bulk_writes_records_are_written_twice() {
     let percent = written_percent(&["thalweg.disk.bulk.bytes.min=0"], 200_000, 190);
     assert!(percent >= 190, "{percent} %");
+}
+
+#[test]
+fn a_clean_shutdown_frees_preallocated_space() {
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let mut broker = Broker::start_with(dir.path(), &[&format!("num.partitions={PARTITIONS}")]);
+    let mut client = broker.connect();
+    client.create_topic("t").unwrap();
+    // The sixth record is the first above 1 MiB.
+    (0..6).for_each(|offset| append(&mut client, offset, 200_000));
+    let surplus = || {
+        let file = fs::metadata(dir.path().join("t-0/00000000000000000000.log")).unwrap();
+        (file.blocks() * 512).saturating_sub(file.len())
+    };
+    assert!(surplus() > 200_000, "{}", surplus());
+    assert!(broker.terminate().success());
+    assert!(surplus() < 70_000, "{}", surplus());
 }

@@ -163,6 +163,12 @@ impl<D: Disk> Shard<D> {
     /// Sets which volumes are below the free-space threshold. Produce requests to them are
     /// rejected.
     pub fn set_low_space(&mut self, low_space: LowSpace, now: Now) {
+        if low_space != self.health.low_space {
+            for replica in self.replicas.values_mut() {
+                let has_room = !low_space.affects(replica.id);
+                replica.log.allow_preallocation(has_room);
+            }
+        }
         self.health.low_space = low_space;
         self.check_disk_health(now);
     }

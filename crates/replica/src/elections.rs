@@ -48,8 +48,9 @@ impl<D: Disk> Shard<D> {
     }
 
     fn schedule_campaign_after(&mut self, group: GroupId, delay_ms: u64, tries: u32, now: Now) {
-        self.schedule
-            .add_campaign(group, now.tick.after_ms(delay_ms), tries);
+        let is_urgent = self.replicas.get(&group).is_some_and(Replica::is_internal);
+        let at = now.tick.after_ms(delay_ms);
+        self.schedule.add_campaign(group, at, tries, is_urgent);
     }
 
     /// Starts the campaigns that are due, in groups that still have no leader.
@@ -64,7 +65,9 @@ impl<D: Disk> Shard<D> {
                 replica.group.campaign();
             }
             // A campaign that cannot succeed would only keep others waiting.
-            if (replica.group).has_quorum(|id| replica.is_reachable(&self.links, id)) {
+            if replica.group.role() == RaftRole::Candidate
+                && (replica.group).has_quorum(|id| replica.is_reachable(&self.links, id))
+            {
                 self.schedule.begin_campaign(group);
             }
             self.wake_group(group);
@@ -80,9 +83,10 @@ impl<D: Disk> Shard<D> {
     pub(crate) fn waits_for_campaigns(&self, group: GroupId) -> bool {
         self.schedule.is_crowded()
             && !self.schedule.is_campaigning(group)
-            && self.replicas.get(&group).is_some_and(|replica| {
-                !replica.knows_leader() && !replica.spec.topic_name.starts_with("__")
-            })
+            && self
+                .replicas
+                .get(&group)
+                .is_some_and(|replica| !replica.knows_leader() && !replica.is_internal())
     }
 
     /// Changes how many campaigns may run at a time. The simulator has few partitions.
@@ -98,6 +102,10 @@ impl<D: Disk> Replica<D> {
         let initial_voters = self.spec.voters.iter().map(|&(replica, _)| replica);
         let initial_voters = initial_voters.filter(|_| self.target_replicas.is_empty());
         self.target_replicas.iter().copied().chain(initial_voters)
+    }
+
+    fn is_internal(&self) -> bool {
+        self.spec.topic_name.starts_with("__")
     }
 
     pub(crate) fn knows_leader(&self) -> bool {

@@ -238,6 +238,10 @@ pub(crate) const CACHE_WINDOW_MS: u64 = 1_000;
 /// has to write them, and the disk's other writes wait behind it.
 pub(crate) const CACHED_IN_FILE_BYTES_MAX: u64 = 64 << 20;
 
+/// How long a cached entry may have waited for its sync before replicated partitions stop caching
+/// bursts: half an election timeout. A vote is stored only after the entries before it.
+pub(crate) const CACHED_LAG_MS_MAX: u64 = 500;
+
 /// Bytes that all replicas together may have cached. A start after `kill -9` reads and syncs them.
 pub(crate) const CACHED_BYTES_MAX: u64 = 1 << 30;
 

@@ -14,6 +14,8 @@ use crate::limits::{REPLICA_BUFFER_BYTES, WRITE_BEHIND_BYTES_MAX};
 pub(crate) struct BufferLimits {
     per_replica: usize,
     total: usize,
+    /// A new partition may get its directory later.
+    defers_files: bool,
 }
 
 impl Default for BufferLimits {
@@ -21,6 +23,7 @@ impl Default for BufferLimits {
         Self {
             per_replica: REPLICA_BUFFER_BYTES,
             total: WRITE_BEHIND_BYTES_MAX,
+            defers_files: true,
         }
     }
 }
@@ -35,6 +38,17 @@ impl<D: Disk> Shard<D> {
         self.buffer_limits.total = total;
     }
 
+    /// Gives each partition its directory with its first record. With several log directories, that
+    /// is when it is placed, and clients may ask where it is.
+    #[doc(hidden)]
+    pub fn create_directories_at_once(&mut self) {
+        self.buffer_limits.defers_files = false;
+    }
+
+    pub(crate) fn defers_files(&self) -> bool {
+        self.buffer_limits.defers_files && self.has_many_partitions()
+    }
+
     /// Changes the budget for each replica. The simulator has few partitions.
     #[doc(hidden)]
     pub fn set_buffer_per_replica(&mut self, bytes: usize) {
@@ -43,7 +57,9 @@ impl<D: Disk> Shard<D> {
 
     /// The write-behind budget, before the simulator divides it.
     pub(crate) fn write_behind_bytes_max(&self) -> usize {
-        let BufferLimits { per_replica, total } = self.buffer_limits;
+        let BufferLimits {
+            per_replica, total, ..
+        } = self.buffer_limits;
         let wanted = self.replicas.len().saturating_mul(per_replica);
         wanted.min(total).max(WRITE_BEHIND_BYTES_MAX)
     }

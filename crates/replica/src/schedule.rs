@@ -16,6 +16,8 @@ pub(crate) struct RaftSchedule {
     awake: BTreeSet<GroupId>,
     /// Scheduled campaigns by time, with the number of earlier attempts.
     campaigns: BTreeMap<(Tick, GroupId), u32>,
+    /// The same for internal topics, which never wait for their turn.
+    urgent_campaigns: BTreeMap<(Tick, GroupId), u32>,
     /// The campaigns that count towards the limit, each with the ticks since it began.
     running: BTreeMap<GroupId, u32>,
     pub(crate) running_max: usize,
@@ -28,6 +30,7 @@ impl Default for RaftSchedule {
             replicated: BTreeSet::new(),
             awake: BTreeSet::new(),
             campaigns: BTreeMap::new(),
+            urgent_campaigns: BTreeMap::new(),
             running: BTreeMap::new(),
             running_max: CAMPAIGNS_MAX,
             next_tick: Tick(0),
@@ -83,14 +86,19 @@ impl RaftSchedule {
         self.next_tick = self.next_tick.max(until);
     }
 
-    pub(crate) fn add_campaign(&mut self, group: GroupId, at: Tick, tries: u32) {
-        self.campaigns.insert((at, group), tries);
+    pub(crate) fn add_campaign(&mut self, group: GroupId, at: Tick, tries: u32, is_urgent: bool) {
+        if is_urgent {
+            self.urgent_campaigns.insert((at, group), tries);
+        } else {
+            self.campaigns.insert((at, group), tries);
+        }
     }
 
-    /// When the next campaign may begin. `None` also while too many are running.
+    /// When the next campaign may begin. While too many are running, only urgent ones count.
     pub(crate) fn next_campaign(&self) -> Option<Tick> {
-        let first = self.campaigns.keys().next().map(|&(at, _)| at);
-        first.filter(|_| !self.is_crowded())
+        let usual = self.campaigns.keys().next().filter(|_| !self.is_crowded());
+        let first = usual.into_iter().chain(self.urgent_campaigns.keys().next());
+        first.map(|&(at, _)| at).min()
     }
 
     /// Whether as many campaigns are running as may.
@@ -123,7 +131,11 @@ impl RaftSchedule {
         if self.next_campaign()? > now {
             return None;
         }
-        let ((_, group), tries) = self.campaigns.pop_first()?;
+        let urgent = self.urgent_campaigns.first_entry();
+        let ((_, group), tries) = match urgent.filter(|first| first.key().0 <= now) {
+            Some(first) => first.remove_entry(),
+            None => self.campaigns.pop_first()?,
+        };
         Some((group, tries))
     }
 }

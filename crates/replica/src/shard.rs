@@ -206,7 +206,7 @@ impl<D: Disk> Shard<D> {
         let path = self.config.dir.join(&dir);
         let home = PartitionFiles::new(self.disk.clone(), path, spec.topic, &self.files);
         let mut log = PartitionLog::create(home, spec.config.clone());
-        if self.has_many_partitions() {
+        if self.defers_files() {
             log.defer_files();
         }
         self.by_partition.insert(spec.topic_partition(), group);

@@ -161,7 +161,10 @@ impl<D: Disk> PartitionLog<D> {
         // The active segment comes first, so that its files are among those that the caller syncs.
         for (at, segment) in self.segments.iter_mut().enumerate().rev() {
             match depth {
-                Depth::Complete if at == last => segment.seal(&self.files)?,
+                Depth::Complete if at == last => {
+                    segment.seal(&self.files)?;
+                    segment.release_reserved(&self.files);
+                }
                 Depth::Minimal if at == last => segment.save_due_indexes(&self.files)?,
                 Depth::Deferred if at == last => indexes = segment.index_appends(&self.files)?,
                 Depth::Complete | Depth::Minimal | Depth::Deferred => {}

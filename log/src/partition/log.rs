@@ -56,6 +56,8 @@ pub struct PartitionLog<D: Disk> {
     pub(super) dir_sync: DirSync,
     /// See [`Self::defer_files`].
     pub(super) defers_files: bool,
+    /// See [`Self::allow_preallocation`].
+    pub(super) preallocates: bool,
     /// Directory syncs taken by an uncommitted checkpoint. A caller that needs them sooner repeats
     /// them.
     pub(super) checkpoint_dir_sync: DirSync,

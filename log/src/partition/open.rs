@@ -121,6 +121,7 @@ impl<D: Disk> PartitionLog<D> {
             unsynced_snapshots: Vec::new(),
             dir_sync: DirSync::NoDirectory,
             defers_files: false,
+            preallocates: true,
             checkpoint_dir_sync: DirSync::Synced,
             block_dir_sync: DirSync::Synced,
             changed: false,

@@ -184,13 +184,26 @@ impl<D: Disk> PartitionLog<D> {
         Ok(RangeWrite { earlier, own })
     }
 
+    /// Turns preallocation on or off. Turning it off frees the space behind the end of the log.
+    #[doc(hidden)]
+    pub fn allow_preallocation(&mut self, is_allowed: bool) {
+        let was_allowed = std::mem::replace(&mut self.preallocates, is_allowed);
+        if was_allowed && !is_allowed {
+            self.complete_pending_writes();
+            if let Some(active) = self.segments.last_mut() {
+                active.release_reserved(&self.files);
+                active.reserved_bytes = 0;
+            }
+        }
+    }
+
     /// The range to preallocate for a write. Only long writes get any, and it grows with the file,
     /// so that it adds at most a quarter to the space of the active segment.
     fn next_reservation(&mut self, write: Range<u64>) -> Range<u64> {
         let segment_bytes = u64::from(self.config.segment_bytes);
         let active = self.segments.last_mut().expect("bytes are in a segment");
-        let is_long = write.end - write.start >= WRITE_BACK_BYTES_MIN;
-        if !is_long || write.end < RESERVED_FROM_BYTES || write.end <= active.reserved_bytes {
+        let is_wanted = self.preallocates && write.end - write.start >= WRITE_BACK_BYTES_MIN;
+        if !is_wanted || write.end < RESERVED_FROM_BYTES || write.end <= active.reserved_bytes {
             return 0..0;
         }
         let start = active.reserved_bytes.max(write.start);

@@ -157,6 +157,10 @@ impl<D: Disk> PartitionLog<D> {
             self.save_all_producers()?;
         }
 
+        if count == self.segments.len() {
+            // A checkpoint may depend on a write, and would take its cancellation for a disk error.
+            self.complete_pending_writes();
+        }
         for segment in self.segments.drain(..count) {
             self.obsolete.push(ObsoleteFile::Segment(segment.id()));
         }

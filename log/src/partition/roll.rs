@@ -68,7 +68,10 @@ impl<D: Disk> PartitionLog<D> {
                     self.mark_dir_dirty(); // Its file may not be there yet.
                 }
             }
-            None if self.defers_files && self.dir_sync == DirSync::NoDirectory => {
+            None if self.defers_files
+                && self.dir_sync == DirSync::NoDirectory
+                && self.producers.is_empty() =>
+            {
                 let mut first = Segment::begin(self.next_offset, self.first_index(), now);
                 first.snapshot = Snapshot::Empty;
                 first.entries = std::mem::take(&mut self.segmentless_entries);

@@ -187,7 +187,7 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// Regains exclusive access to the end of the file. After a failure, the bytes stay buffered.
-    fn complete_pending_writes(&mut self) {
+    pub(super) fn complete_pending_writes(&mut self) {
         let mut pending = self.write_behind.pending.iter();
         let _stays_buffered = pending.try_for_each(|write| write.complete());
         self.collect_writes();

@@ -85,6 +85,10 @@ impl Segment {
         files: &PartitionFiles<D>,
     ) -> io::Result<Option<IndexAppends<D::File>>> {
         let ((entries_are_due, sparse_are_due), id) = (self.due_indexes(files), self.id());
+        if entries_are_due || sparse_are_due {
+            // A later trim would not know of these entries, and cut them off again.
+            self.trim(files)?;
+        }
         let mut appends = IndexAppends {
             writes: Vec::new(),
             counts: [0; 3],

@@ -26,6 +26,8 @@ pub(super) struct Extension {
 struct NextJob<D: Disk> {
     /// The bytes that further records may take.
     room: usize,
+    /// The bytes of all entries that would then be cached.
+    unsynced_bytes: u64,
     entries: Vec<CachedEntry>,
     ranges: Vec<(GroupId, RangeWrite<D>)>,
     extensions: Vec<Extension>,
@@ -48,6 +50,7 @@ impl<D: Disk> Shard<D> {
             } else {
                 0
             },
+            unsynced_bytes: self.caching.unsynced_bytes,
             entries: Vec::new(),
             ranges: Vec::new(),
             extensions: Vec::new(),
@@ -86,7 +89,11 @@ impl<D: Disk> Shard<D> {
             && replica.log.takes_range_writes()
             && (self.config.journal.bulk_bytes_min)
                 .is_some_and(|min| replica.has_bulk_backlog(min));
-        if is_in_file && replica.in_file_bytes >= CACHED_IN_FILE_BYTES_MAX {
+        let is_too_far_ahead = replica.in_file_bytes >= CACHED_IN_FILE_BYTES_MAX
+            || job.unsynced_bytes >= CACHED_BYTES_MAX
+            || !replica.group.is_alone() && self.caching.is_lagging(now.tick);
+        // The entries of a stalled replica would not be synced soon.
+        if is_in_file && is_too_far_ahead || replica.is_stalled() {
             return true;
         }
         self.append_for_cache(group, is_in_file, job.room, now);
@@ -109,13 +116,16 @@ impl<D: Disk> Shard<D> {
             job.ranges.push((group, range));
         }
         let in_file = || Vec::from_iter(entries.iter().map(EntryInFile::of));
+        let bytes = entries.iter().map(|entry| u64::from(entry.bytes)).sum();
+        job.unsynced_bytes += bytes;
         job.extensions.push(Extension {
             run: CachedRun {
                 group,
                 term: last.id.term,
                 last: last.id.index,
                 count: entries.len() as u64,
-                bytes: entries.iter().map(|entry| u64::from(entry.bytes)).sum(),
+                bytes,
+                cached_at: now.tick,
             },
             in_file: is_in_file.then(|| (in_file(), replica.log.log_end())),
         });
@@ -172,6 +182,12 @@ impl<D: Disk> Shard<D> {
             if let RaftRole::Follower { leader: Some(to) } = replica.group.role() {
                 let report = replica.group.cache_report(to, replica.cached_index());
                 self.send(group, PeerMessage::Raft(report));
+            } else if replica.group.role() == RaftRole::Leader
+                && replica.in_file_bytes > 0
+                && self.caching.unsynced_bytes > CACHED_IN_FILE_BYTES_MAX
+            {
+                // Slow followers get the entries from the log, so that memory stays bounded.
+                replica.group.forget_entries(replica.cached_index());
             }
             self.acknowledge_cached(group);
         }

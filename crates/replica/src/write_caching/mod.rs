@@ -27,7 +27,7 @@ pub(crate) use self::acknowledge::CachedProgress;
 use self::fill::Extension;
 pub(crate) use self::in_file::EntryInFile;
 pub(crate) use self::restore::{Restored, restore_cached};
-use crate::limits::CACHE_WINDOW_MS;
+use crate::limits::{CACHE_WINDOW_MS, CACHED_LAG_MS_MAX};
 use crate::partition::Replica;
 use crate::{Shard, ShardConfig};
 
@@ -69,6 +69,7 @@ struct CachedRun {
     last: LogIndex,
     count: u64,
     bytes: u64,
+    cached_at: Tick,
 }
 
 /// The write caching of a shard.
@@ -95,6 +96,8 @@ pub(crate) struct WriteCaching<D: Disk> {
     is_unreadable: bool,
     /// See [`Shard::cached_acknowledgements`].
     acknowledgements: u64,
+    /// See [`Shard::stop_caching`].
+    is_stopped: bool,
 }
 
 impl<D: Disk> WriteCaching<D> {
@@ -111,6 +114,7 @@ impl<D: Disk> WriteCaching<D> {
             retry_from: None,
             is_unreadable: false,
             acknowledgements: 0,
+            is_stopped: false,
         }
     }
 
@@ -124,6 +128,12 @@ impl<D: Disk> WriteCaching<D> {
     /// The number of the job in flight.
     pub(crate) fn awaited_job(&self) -> Option<u64> {
         (!self.in_flight.is_empty()).then_some(self.jobs)
+    }
+
+    /// Whether the disk is so far behind that more entries would delay elections.
+    fn is_lagging(&self, now: Tick) -> bool {
+        let oldest = self.unsynced.front();
+        oldest.is_some_and(|run| now >= run.cached_at.after_ms(CACHED_LAG_MS_MAX))
     }
 
     fn add_unsynced(&mut self, run: CachedRun) {
@@ -143,7 +153,8 @@ impl<D: Disk> WriteCaching<D> {
             }
             RaftRole::Candidate => false,
         };
-        (replica.cache_limits).filter(|_| !replica.is_mirror() && is_permitted())
+        (replica.cache_limits)
+            .filter(|_| !self.is_stopped && !replica.is_mirror() && is_permitted())
     }
 
     /// Whether the replica may acknowledge cached entries together with `other`.
@@ -177,6 +188,22 @@ impl<D: Disk> Shard<D> {
     #[doc(hidden)]
     pub fn permit_caching(&mut self, scope: CacheScope) {
         self.caching.permitted = scope;
+    }
+
+    /// Ends write caching before a shutdown, so that the syncs catch up.
+    #[doc(hidden)]
+    pub fn stop_caching(&mut self) {
+        self.caching.is_stopped = true;
+    }
+
+    /// Whether any entry is only in the write cache.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_unsynced_cache(&self) -> bool {
+        self.caching.unsynced.iter().any(|&run| {
+            let replica = self.replicas.get(&run.group);
+            replica.is_some_and(|replica| replica.awaits_sync_of(run))
+        })
     }
 
     /// How many entries were put into the write cache, and how many of the first are durable now.

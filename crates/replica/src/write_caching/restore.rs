@@ -12,7 +12,7 @@ use thalweg_log::partition::{Recovered, RecoveredEntry};
 use thalweg_log::write_cache::{CachedEntry, EntryId, WriteCache};
 use thalweg_log::{GroupId, PartitionLog};
 use thalweg_model::defect::LaterDefect;
-use thalweg_model::{LogIndex, Now, Offset};
+use thalweg_model::{LogIndex, Now, Offset, Tick};
 
 use super::{CachedRun, EntryInFile};
 use crate::follow::FollowError;
@@ -195,6 +195,7 @@ impl<D: Disk> Replica<D> {
         let last = Some(self.group.last_index()).filter(|&last| last > durable)?;
         self.last_cached = (term, last);
         Some(CachedRun {
+            cached_at: Tick(0),
             group: self.id,
             term,
             last,

@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use thalweg_log::disk::{Disk, SimDisk};
 use thalweg_log::journal::GrowJob;
 use thalweg_log::partition::LogRemoval;
-use thalweg_model::Tick;
+use thalweg_model::{Now, Tick};
 use thalweg_replica::{
-    BlockJob, BulkJob, CheckpointJob, CompactJob, CopyJob, LowSpace, RangeWriteJob,
+    BlockJob, BulkDone, BulkJob, CheckpointJob, Checkpointed, CompactJob, CopyJob, LowSpace,
+    RangeWriteJob, RangesWritten, Shard,
 };
 
 use super::SimNode;
@@ -28,6 +29,19 @@ pub(super) enum Job {
     Compact(Box<CompactJob<SimDisk>>),
     Remove(Vec<PathBuf>),
     RemoveLog(LogRemoval<SimDisk>),
+    /// A result that is on its way to the shard, which goes on working meanwhile.
+    Done(JobResult),
+}
+
+/// The result of a job that writes to files which the shard uses too.
+#[derive(Debug)]
+pub(super) enum JobResult {
+    Bulk(BulkDone),
+    Ranges {
+        written: RangesWritten,
+        is_caching: bool,
+    },
+    Checkpoint(Box<Checkpointed<SimDisk>>),
 }
 
 impl Job {
@@ -41,28 +55,50 @@ impl Job {
             Self::Grow(job) => drop(job.perform()),
             Self::Copy(job) => drop(job.perform()),
             Self::Compact(job) => drop(job.perform(&mut |_| ())),
-            Self::Remove(_) => {}
+            Self::Remove(_) | Self::Done(_) => {}
             Self::RemoveLog(removal) => drop(removal.perform()),
         }
     }
 }
 
+impl JobResult {
+    fn report(self, shard: &mut Shard<SimDisk>, now: Now) {
+        match self {
+            Self::Bulk(done) => shard.bulk_written(done),
+            Self::Ranges { written, .. } => shard.ranges_written_at(written, now),
+            Self::Checkpoint(done) => shard.checkpointed(*done),
+        }
+    }
+}
+
 impl SimNode {
-    /// Performs a job and reports the result to the shard.
+    /// Performs a job and reports the result to the shard, at once or after a further delay.
     pub(crate) fn perform(&mut self, job: u64, at: Tick) {
         let now = self.clock(at);
         let Some(running) = &mut self.running else {
             return;
         };
+        let is_late = job.is_multiple_of(3);
         let Some(job) = running.jobs.remove(&job) else {
             return;
         };
 
+        let mut finish = |result| {
+            if is_late {
+                running.start(Job::Done(result));
+            } else {
+                result.report(&mut running.shard, now);
+            }
+        };
         match job {
             Job::Block(job) => running.shard.block_written(job.perform()),
-            Job::Bulk(job) => running.shard.bulk_written(job.perform()),
-            Job::RangeWrite(job) => running.shard.ranges_written_at(job.perform(), now),
-            Job::Checkpoint(job) => running.shard.checkpointed(job.perform()),
+            Job::Bulk(job) => finish(JobResult::Bulk(job.perform())),
+            Job::RangeWrite(job) => finish(JobResult::Ranges {
+                is_caching: job.is_caching(),
+                written: job.perform(),
+            }),
+            Job::Checkpoint(job) => finish(JobResult::Checkpoint(Box::new(job.perform()))),
+            Job::Done(result) => result.report(&mut running.shard, now),
             Job::Grow(job) => running.shard.journal_grown(job.perform()),
             Job::Copy(job) => running.shard.copied(job.perform()),
             Job::Compact(job) => running.shard.compacted(job.perform(&mut |_| ()), now),
@@ -79,7 +115,11 @@ impl SimNode {
     /// Whether a job only fills the page cache for write caching, and so does not wait for the disk.
     pub(crate) fn is_caching_job(&self, job: u64) -> bool {
         let job = (self.running.as_ref()).and_then(|running| running.jobs.get(&job));
-        matches!(job, Some(Job::RangeWrite(job)) if job.is_caching())
+        match job {
+            Some(Job::RangeWrite(job)) => job.is_caching(),
+            Some(Job::Done(JobResult::Ranges { is_caching, .. })) => *is_caching,
+            _ => false,
+        }
     }
 
     /// Bytes synced in segments instead of the journal, over all of the node's incarnations.

@@ -1,6 +1,7 @@
 //! Tests of write caching on three nodes whose disks take ten seconds for a write.
 
 use thalweg_log::GroupId;
+use thalweg_log::limits::BULK_BYTES_MIN;
 use thalweg_model::{BrokerId, Offset};
 use thalweg_replica::{CacheLimits, CacheScope};
 
@@ -69,4 +70,35 @@ fn both_nodes_need_permission_for_each_other() {
     assert!(!is_acknowledged(&mut cluster, group));
     let (mut cluster, group) = stalled(1, [&[2], &[1], &[]]);
     assert!(is_acknowledged(&mut cluster, group));
+}
+
+#[test]
+fn a_burst_is_not_cached_while_the_disk_is_half_an_election_timeout_behind() {
+    let (mut cluster, group) = stalled(2, [&[2, 3], &[1], &[1]]);
+    let limits = CacheLimits::of(Some(60_000), None);
+    for node in &mut cluster.nodes {
+        node.shard.set_write_caching(group, limits);
+    }
+    let mut is_acknowledged_after = |ms| {
+        cluster.run(ms);
+        let ticket = cluster.append(0, group, &"b".repeat(BULK_BYTES_MIN));
+        cluster.run(20);
+        cluster.outcome(0, ticket).is_some()
+    };
+    let acknowledged = [0, 400, 100].map(&mut is_acknowledged_after);
+    assert_eq!(acknowledged, [true, true, false]);
+}
+
+#[test]
+fn a_node_that_stops_caching_knows_when_its_cache_is_synced() {
+    let (mut cluster, group) = stalled(2, [&[2, 3], &[1], &[1]]);
+    for node in &mut cluster.nodes {
+        node.disk_ms = 100;
+    }
+    assert!(is_acknowledged(&mut cluster, group));
+    cluster.nodes[0].shard.stop_caching();
+    assert!(!is_acknowledged(&mut cluster, group));
+    assert!(cluster.nodes[0].shard.has_unsynced_cache());
+    cluster.run(100);
+    assert!(!cluster.nodes[0].shard.has_unsynced_cache());
 }

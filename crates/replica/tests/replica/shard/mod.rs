@@ -1,6 +1,7 @@
 //! A shard of single-voter partitions over a disk that can lose power.
 
 mod bulk;
+mod during_checkpoint;
 mod many_partitions;
 mod node;
 mod transactions;
