@@ -245,7 +245,8 @@ impl<D: Disk> WriteCache<D> {
             used: 0,
         });
         // Nothing may follow a partial record in its chunk.
-        let chunk = begun.or(self.current.take()).expect("there is room");
+        let current = self.current.take();
+        let chunk = begun.or(current).expect("there is room");
         CacheWrite {
             disk: self.disk.clone(),
             path: self.path.clone(),

@@ -4,14 +4,11 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
-use crate::harness::{Broker, Client, batch, eventually, produce_request, topic_produce_data};
+use crate::harness::{
+    Broker, Client, IO_URING, batch, eventually, produce_request, topic_produce_data,
+};
 use crate::metrics::{ANY_PORT, MetricsPage};
 
-/// Both ways to sync several files.
-pub(crate) const IO_URING: [&str; 2] = [
-    "thalweg.disk.io.uring.enable=true",
-    "thalweg.disk.io.uring.enable=false",
-];
 pub(crate) const PARTITIONS: i32 = 16;
 pub(crate) const REQUESTS: i64 = 12;
 

@@ -30,6 +30,12 @@ use crate::time_limit;
 
 pub(crate) const THREADS: &str = "thalweg.network.threads";
 
+/// Both ways to sync several files.
+pub(crate) const IO_URING: [&str; 2] = [
+    "thalweg.disk.io.uring.enable=true",
+    "thalweg.disk.io.uring.enable=false",
+];
+
 /// In a long test run, a broker may replay a large journal on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 

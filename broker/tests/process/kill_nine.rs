@@ -11,8 +11,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread;
 use std::time::Duration;
 
-use crate::bulk::IO_URING;
-use crate::harness::{Broker, Client, env_number, eventually, eventually_within};
+use crate::harness::{Broker, Client, IO_URING, env_number, eventually, eventually_within};
 use crate::history::{REQUEST_TIMED_OUT, Recorder};
 use crate::member::{Member, committed, resume_offsets};
 use crate::metrics::{ANY_PORT, MetricsPage};

@@ -14,10 +14,7 @@ use crate::partition::Replica;
 #[derive(Debug)]
 pub(crate) struct Replicas<D: Disk> {
     ids: Vec<GroupId>,
-    #[expect(
-        clippy::vec_box,
-        reason = "a removal would move kilobytes for each later replica"
-    )]
+    /// Without the boxes, a removal would move kilobytes for each later replica.
     replicas: Vec<Box<Replica<D>>>,
 }
 

@@ -65,6 +65,17 @@ fn a_pair_stays_awake_until_it_has_ended_a_takeover() {
     assert_no_violation(plan, run(plan));
 }
 
+/// After a copy of segments, every checkpoint failed because the active segment had no file yet.
+#[test]
+fn a_checkpoint_creates_the_file_that_its_thread_writes() {
+    let plan = Plan {
+        workload: Workload::Compaction,
+        seconds_max: Plan::WITHOUT_END,
+        ..plan(222, 3)
+    };
+    assert_no_violation(plan, run(plan));
+}
+
 /// Seeds 5 and 10 have nodes of both kinds.
 #[test]
 fn leaders_that_save_messages_survive_every_workload() {

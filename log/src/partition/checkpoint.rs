@@ -150,8 +150,11 @@ impl<D: Disk> PartitionLog<D> {
 
     fn try_checkpoint(&mut self, depth: Depth) -> io::Result<Prepared<D>> {
         self.create_deferred_files()?;
-        if depth != Depth::Deferred {
+        if depth == Depth::Minimal || depth == Depth::Complete {
             self.write_out()?;
+        } else if let Some(active) = self.segments.last().filter(|_| self.file_end() == 0) {
+            // The segment that follows copied ones gets its file with its first write.
+            self.files.file_to_write(active.id(), FileKind::Log)?;
         }
         self.save_producers(depth)?;
 

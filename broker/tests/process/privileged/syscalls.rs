@@ -5,9 +5,9 @@ use std::process::{Child, Command, Stdio};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use crate::bulk::{IO_URING, PARTITIONS, REQUESTS, append, assert_appended};
+use crate::bulk::{PARTITIONS, REQUESTS, append, assert_appended};
 use crate::device::{Records, assert_kept, produce, start};
-use crate::harness::{Broker, batch, eventually};
+use crate::harness::{Broker, IO_URING, batch, eventually};
 use crate::metrics::{ANY_PORT, MetricsPage};
 
 /// Makes a system call of a process fail or wait, until dropped.

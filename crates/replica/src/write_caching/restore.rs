@@ -56,7 +56,8 @@ pub(crate) fn restore_cached<'a, D: Disk + 'a>(
     for own in entries.chunk_by(|a, b| replica_of(a) == replica_of(b)) {
         let (group, log) = logs.get_mut(&replica_of(&own[0])).expect("it was wanted");
         let restored: &mut Restored = all.entry(*group).or_default();
-        result = result.and(restored.continue_log(log, own, now));
+        let continued = restored.continue_log(log, own, now);
+        result = result.and(continued);
     }
     (all, result)
 }

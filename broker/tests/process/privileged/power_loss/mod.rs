@@ -37,8 +37,7 @@ use self::streams::{Kind, Stream};
 use self::transformed::Charges;
 use super::require_root;
 use crate::bucket::Bucket;
-use crate::bulk::IO_URING;
-use crate::harness::{Broker, env_number, eventually, eventually_within};
+use crate::harness::{Broker, IO_URING, env_number, eventually, eventually_within};
 use crate::trio::{COMBINED, TestCluster};
 
 const EXT4: &str = "mkfs.ext4 -q -b 4096 -N 16384 -J size=16 -E nodiscard,lazy_itable_init=0";
