@@ -1,6 +1,6 @@
 // Sorts and exports the result of a query. Values are text throughout, so none is rounded.
 
-import { csvCell, download } from "./export";
+import { csvCell, download, isNumberInSpreadsheet } from "./export";
 import type { Result, Row } from "./sql";
 import { workbook } from "./workbook";
 
@@ -32,7 +32,10 @@ export function sortedRows({ columns, rows }: Result, sort: string | null): Row[
 }
 
 function csv({ columns, rows }: Result): string {
-  const lines = [columns.map(([name]) => name), ...rows].map((row) => `${row.map(csvCell).join()}\r\n`);
+  const cell = (text: string | null, column: number): string =>
+    columns[column]?.[1] && isNumberInSpreadsheet(text ?? "") ? `"${text}"` : csvCell(text);
+  const cells = [columns.map(([name]) => csvCell(name)), ...rows.map((row) => row.map(cell))];
+  const lines = cells.map((row) => `${row.join()}\r\n`);
   return `\ufeff${lines.join("")}`;
 }
 

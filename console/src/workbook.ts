@@ -1,7 +1,7 @@
 // A result as an XLSX file. Unlike CSV, it has a type for each cell, so text never becomes a date, a number or a formula.
 
 import { strToU8, zipSync } from "fflate";
-import { isExactInSpreadsheet } from "./export";
+import { isNumberInSpreadsheet } from "./export";
 import type { Result } from "./sql";
 
 /** Excel cuts a longer text. */
@@ -34,7 +34,7 @@ function escaped(text: string): string {
 
 function cell(text: string | null, isNumber: boolean): string {
   if (text === null) return "<c/>";
-  if (isNumber && isExactInSpreadsheet(text)) return `<c><v>${text}</v></c>`;
+  if (isNumber && isNumberInSpreadsheet(text)) return `<c><v>${text}</v></c>`;
   if (text.length > CELL_CHARACTERS_MAX) {
     throw new Error("A value has more than 32,767 characters, which a spreadsheet cannot hold. Export it as JSON.");
   }

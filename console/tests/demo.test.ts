@@ -98,6 +98,13 @@ test("exported text stays text, and numbers keep their digits", async () => {
   assert.deepEqual(cells, ["=a", "b", "=1+1", "9007199254740993", "007", -1, "2024-01-02", -2, escaped, -3]);
 });
 
+test("exported fractions are numbers, and no part of a text begins a formula", async () => {
+  await run("SELECT 'x;=1+1' AS a, CAST(100 AS DOUBLE) / 3 AS b");
+  assert.equal((await exported("CSV")).toString(), `\ufeff"a","b"\r\n"x;'=1+1","33.333333333333336"\r\n`);
+  const sheet = strFromU8(unzipSync(await exported("XLSX"))["xl/sheet.xml"]);
+  assert.match(sheet, /<c><v>33\.333333333333336<\/v><\/c>/);
+});
+
 test("the history brings back an earlier query", async () => {
   await click("History");
   await page.getByLabel("SELECT n FROM").check();

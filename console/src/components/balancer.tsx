@@ -13,6 +13,8 @@ interface Plan {
   moves: Move[];
   stalls: string[];
   refusal: string | null;
+  /** The minimum replication factor of a rebalance, whose default depends on the brokers that are up. */
+  replicas?: number;
 }
 
 interface Changes {
@@ -55,7 +57,7 @@ function Planned({ label, title, route, primary, option, changed, children }: Pl
   const run = async (values: Values): Promise<unknown> => {
     const isChecked = Boolean(values.option);
     const body = isChecked ? option[1] : {};
-    if (shown?.isChecked === isChecked) return request("POST", route, body);
+    if (shown?.isChecked === isChecked) return request("POST", route, { ...body, replicas: shown.plan.replicas });
     const plan = await request<Plan>("POST", route, { ...body, dry_run: true });
     if (plan.refusal) throw new Error(plan.refusal);
     show({ plan, isChecked });

@@ -78,6 +78,7 @@ function Brokers({ nodes, changed }: { nodes: NodeLoad[]; changed: (warnings?: s
         <>
           <Maintenance id={of.id} isOn={of.in_maintenance} changed={changed} />
           <Drain id={of.id} isOn={of.cordoned} changed={changed} />
+          {of.state === "cordoned" && of.replicas > 0 && <Drain id={of.id} isOn={false} changed={changed} />}
         </>
       ),
       "buttons",

@@ -64,6 +64,9 @@ pub(super) struct MovePlan {
     stalls: Vec<String>,
     /// Why the request would be refused. Only a dry run has this.
     refusal: Option<String>,
+    /// The minimum replication factor of a rebalance.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replicas: Option<u8>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -97,7 +100,8 @@ pub(super) async fn rebalance(
         replicas_min: replicas_min.into(),
         ..request("rebalance", None)
     };
-    let plan = plan(&client, &request).await?;
+    let mut plan = plan(&client, &request).await?;
+    plan.replicas = Some(replicas_min);
     if !dry_run {
         alter(&client, &request).await?;
     }
@@ -238,6 +242,7 @@ async fn plan(client: &Client, request: &AlterBalanceRequest) -> ApiResult<MoveP
         moves: moves.map(ReplicaMove::from).collect(),
         stalls: response.stalls.into_iter().map(String::from).collect(),
         refusal: None,
+        replicas: None,
     })
 }
 
