@@ -37,7 +37,8 @@ if [[ "${programs[0]:-}" = *.tar.gz ]]; then
         echo "The archive has no notices of its libraries, so the images have none." >&2
     programs=("$work"/bin/thalweg*)
 elif [[ ! -e Cargo.toml && $# -eq 0 ]]; then
-    programs=("$top"/thalweg*)
+    programs=("$top/thalweg")
+    [ ! -f "$top/thalweg-flow" ] || programs+=("$top/thalweg-flow")
 elif [[ ! -e Cargo.toml && "$*" = --broker-only ]]; then
     programs=("$top/thalweg")
 fi

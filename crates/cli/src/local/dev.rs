@@ -128,7 +128,10 @@ async fn serve(
         demo::deploy(&layout.worker_program, &layout.bootstrap, &layout.directory).await?;
     }
     if layout.is_exposed {
-        out.notice("warning: nothing asks for credentials, so publish the ports on 127.0.0.1 only");
+        out.notice(
+            "warning: nothing asks for credentials, so publish the ports on 127.0.0.1 only, and do not \
+             use the host's network: whoever reaches them can read all data and run code",
+        );
     }
     out.bytes(layout.summary(is_demo).as_bytes())?;
     out.flush()?;
