@@ -344,7 +344,10 @@ impl Store for LocalStore {
         // One iterator keeps its files and blocks from each range to the next.
         let mut iterator = self.db.raw_iterator_opt(within_prefix());
         for (index, &[from, to]) in ranges.iter().enumerate() {
-            if !has_one_prefix(from, to) {
+            // That iterator stops only at the end of a prefix. Within one, it would skip the
+            // tombstones of other keys too.
+            let is_whole_prefix = key_prefix(from).is_some_and(|it| from.len() <= it.len() + 1);
+            if !is_whole_prefix || !has_one_prefix(from, to) {
                 self.scan(from, to, &mut |key, value| {
                     visit(index, key, value);
                     true

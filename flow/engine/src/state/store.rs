@@ -80,6 +80,7 @@ pub trait Store: Send + Sync {
 
     /// Scans each of these ranges, which ascend. `visit` also gets the position of the range.
     #[doc(hidden)]
+    #[expect(clippy::type_complexity, reason = "an alias would be a public name")]
     fn scan_many(
         &self,
         ranges: &[[&[u8]; 2]],
