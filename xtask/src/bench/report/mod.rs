@@ -23,7 +23,10 @@ const RELATED_PAGES: [(&str, &str); 4] = [
     ("running the benchmarks", "../internals/benchmarking.md"),
     ("the cost of transforms", "../internals/transform-cost.md"),
     ("HTTP and the console", "../internals/http-cost.md"),
-    ("a profile of the produce path", "../internals/produce-path.md"),
+    (
+        "a profile of the produce path",
+        "../internals/produce-path.md",
+    ),
 ];
 
 /// Writes the page, and the chart beside it.

@@ -33,7 +33,7 @@ pub(super) const SUITES: [&Suite; 11] = [
     &worker::SUITE,
 ];
 
-/// The scenarios that `headline` selects. They take about an hour on two cores.
+/// The scenarios that `headline` selects. They take several hours on two cores.
 pub(super) const HEADLINE: [&str; 14] = [
     "replicated",
     "workloads/plain",
