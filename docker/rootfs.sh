@@ -8,7 +8,9 @@ into=$(realpath -m "$1")
 scripts/setup.sh image
 if [ "${2:---broker-only}" = --broker-only ]; then
     scripts/setup.sh build
-    binary=$(cargo run --package xtask -- dist --broker-only | tail -n 1)
+    options=(--broker-only)
+    [ $# -eq 2 ] || options+=(--worker-notices)
+    binary=$(cargo run --package xtask -- dist "${options[@]}" | tail -n 1)
 else
     binary=$(realpath -e "$2")
 fi
@@ -60,6 +62,7 @@ cd "$OLDPWD"
 
 if [ $# -ne 2 ]; then
     docker/rootfs-flow.sh "$into/flow" "${@:3:1}"
+    [ $# -ne 1 ] || install -m 644 -t "$into/flow/program/usr/share/doc/thalweg" "${binary%/*}/THIRD-PARTY-LICENSES.txt"
     install -m 755 -t "$root/usr/bin" "$into/flow/program/usr/bin/thalweg-flow"
     add_libraries "$root/usr/bin/thalweg-flow" "$root"
 fi

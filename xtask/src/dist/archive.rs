@@ -44,6 +44,13 @@ pub(super) fn write(
     }
     let destination = std::path::absolute(&staged)?;
     let destination = destination.to_str().context("the path is not UTF-8")?;
+    // A checkout may have other files in those folders, such as settings with passwords.
+    let tracked;
+    if paths::workspace_root().join(".git").exists() {
+        let args = [&["ls-files", "-z", "--"], &files[..]].concat();
+        tracked = output(paths::workspace_root(), "git", &args)?;
+        files = tracked.split_terminator('\0').collect();
+    }
     let args = [&["-RP", "--parents", "-t", destination], &files[..]].concat();
     output(paths::workspace_root(), "cp", &args)?;
     fs::write(staged.join(licenses::FILE), notices)?;

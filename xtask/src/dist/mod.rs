@@ -30,6 +30,9 @@ pub(crate) struct Options {
     /// Build only the broker
     #[arg(long = "broker-only")]
     is_broker_only: bool,
+    /// Also give the worker's notices, for an image whose worker is built separately
+    #[arg(long = "worker-notices", requires = "is_broker_only")]
+    has_worker_notices: bool,
     /// Build only the broker, without tiered storage
     #[arg(long = "edge")]
     is_edge: bool,
@@ -132,7 +135,7 @@ fn pack(options: &Options) -> Result<(PathBuf, PathBuf)> {
 
     let name = format!("{}-{VERSION}-{target}", options.product());
     let folder = paths::target_dir().join("archives");
-    let notices = licenses::notices(&target, worker.is_some())?;
+    let notices = licenses::notices(&target, worker.is_some() || options.has_worker_notices)?;
     let archive = archive::write(&broker, worker.as_deref(), &notices, &folder, &name)?;
     println!("{}", archive.display());
 
