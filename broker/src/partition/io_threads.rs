@@ -57,7 +57,7 @@ enum SegmentWrite {
 
 #[derive(Debug)]
 enum BackgroundJob {
-    Checkpoint(CheckpointJob<RealDisk>),
+    Checkpoint(Box<CheckpointJob<RealDisk>>),
     Grow(GrowJob<RealDisk>),
 }
 
@@ -146,7 +146,7 @@ impl IoThreads {
     }
 
     pub(crate) fn checkpoint(&self, job: CheckpointJob<RealDisk>) {
-        let job = BackgroundJob::Checkpoint(job);
+        let job = BackgroundJob::Checkpoint(Box::new(job));
         self.background
             .send(job)
             .expect("the checkpoint thread lives as long as this handle");

@@ -110,7 +110,7 @@ async fn handle_io_completions(
                     shard.flush(partitions.clock.now());
                 }
                 IoCompletion::Ranges(written) => {
-                    shard.ranges_written_at(written, partitions.clock.now())
+                    shard.ranges_written_at(written, partitions.clock.now());
                 }
                 IoCompletion::Checkpoint(result, elapsed) => {
                     partitions.metrics.journal.checkpointed(elapsed);
