@@ -176,12 +176,8 @@ impl Services {
         // Replication traffic would keep the journal busy.
         self.peers.shut_down();
         let save_history = self.cluster.stop_guard();
-        housekeeping::final_checkpoint(&self.partitions).await;
-        // Otherwise the next start must find out whether a power loss has cost cached entries.
-        if !self
-            .partitions
-            .with_shard(|shard| shard.has_unsynced_cache())
-        {
+        // If entries are still only cached, the next start must check for a power loss.
+        if housekeeping::final_checkpoint(&self.partitions).await {
             save_history.await;
         }
     }

@@ -33,12 +33,14 @@ pub(crate) async fn reclaim_space_loop(partitions: Rc<Partitions>) {
 }
 
 /// Waits for pending writes and takes a checkpoint, so that the next start has nothing to replay.
-pub(crate) async fn final_checkpoint(partitions: &Rc<Partitions>) {
+/// Returns whether all cached entries are synced.
+pub(crate) async fn final_checkpoint(partitions: &Rc<Partitions>) -> bool {
     // Poll, because pending work may need no write, and then no I/O completion signals its end.
     while !partitions.with_shard(|shard| shard.is_quiet()) {
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     checkpoint(partitions).await;
+    !partitions.with_shard(|shard| shard.has_unsynced_cache())
 }
 
 /// Takes a checkpoint, which also persists the state that is not in the journal, such as log start

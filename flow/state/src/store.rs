@@ -567,7 +567,7 @@ mod tests {
             let mut key = vec![1, 2, 3, 4, rng.u8(..2)];
             let column = match rng.u16(..6_000) {
                 ..100 => Value::Null,
-                number @ ..3_000 => Value::string(&number.to_string()),
+                number @ ..3_000 => Value::string(number.to_string()),
                 number => Value::Int(i64::from(number) - 4_500),
             };
             codec::put(&mut key, &column);

@@ -13,9 +13,10 @@ fn begin_checkpoint(node: &mut Node) -> CheckpointJob<SimDisk> {
     node.shard.start_checkpoint();
     let mut job = None;
     for effect in node.shard.take_effects() {
-        match effect {
-            Effect::Checkpoint(part) => job = Some(part),
-            other => node.perform(other),
+        if let Effect::Checkpoint(part) = effect {
+            job = Some(part);
+        } else {
+            node.perform(effect);
         }
     }
     job.unwrap()
