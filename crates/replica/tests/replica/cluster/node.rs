@@ -74,7 +74,7 @@ pub(crate) enum NetworkEvent {
 
 pub(crate) struct Node {
     pub(crate) shard: Shard<SimDisk>,
-    disk: SimDisk,
+    pub(crate) disk: SimDisk,
     pub(crate) is_up: bool,
     writes: VecDeque<(u64, BlockJob<SimDisk>)>,
     /// How long a write takes.
