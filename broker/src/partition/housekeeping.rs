@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use thalweg_log::GroupId;
+use thalweg_replica::Shard;
 
 use super::Partitions;
 use crate::limits::{DIRECTORY_CHECK, DIRECTORY_CHECK_PARTITIONS};
@@ -39,6 +40,7 @@ pub(crate) async fn final_checkpoint(partitions: &Rc<Partitions>) -> bool {
     while !partitions.with_shard(|shard| shard.is_quiet()) {
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
+    partitions.with_shard(Shard::end_preallocation);
     checkpoint(partitions).await;
     !partitions.with_shard(|shard| shard.has_unsynced_cache())
 }

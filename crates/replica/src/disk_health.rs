@@ -173,6 +173,14 @@ impl<D: Disk> Shard<D> {
         self.check_disk_health(now);
     }
 
+    /// Frees the preallocated space of all logs, before a shutdown.
+    #[doc(hidden)]
+    pub fn end_preallocation(&mut self) {
+        for replica in self.replicas.values_mut() {
+            replica.log.allow_preallocation(false);
+        }
+    }
+
     pub(crate) fn check_disk_health(&mut self, now: Now) {
         let is_busy = self.group_commit.blocks_in_flight() > 0 || self.health.is_journal_blocked;
         let awaited = [
