@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use thalweg_model::ErrorCode;
-use thalweg_wire::messages::{MetadataRequest, ProduceRequest};
+use thalweg_wire::messages::{ElectLeadersRequest, MetadataRequest, ProduceRequest};
 
 use super::require_root;
 use crate::commands::run_ok;
@@ -173,6 +173,19 @@ impl Nodes {
         ];
         for (topic, brokers) in topics {
             create_on(&self.cluster, topic, brokers);
+            // On a slow disk, the preferred replica can lose the first election.
+            assert!(eventually(|| {
+                let mut client = connect_any(&self.cluster);
+                let leader = client.leader_and_epoch(topic).map(|(leader, _)| leader);
+                if leader.is_some_and(|leader| leader != brokers[0]) {
+                    let preferred = ElectLeadersRequest {
+                        topic_partitions: None,
+                        ..ElectLeadersRequest::default()
+                    };
+                    client.call(&preferred, 2).unwrap();
+                }
+                leader == Some(brokers[0])
+            }));
         }
         topics.map(|(topic, _)| topic)
     }
