@@ -283,7 +283,7 @@ impl<D: Disk> Replica<D> {
 
     /// Internal topics keep their second copy: without one of their replicas a node may not start.
     pub(crate) fn may_bypass_journal(&self) -> bool {
-        !self.rejects_appends && !self.spec.topic_name.starts_with("__")
+        !self.rejects_appends && !self.is_internal()
     }
 
     /// Whether the records that wait for the journal are enough for a bulk write.

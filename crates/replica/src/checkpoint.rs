@@ -476,7 +476,7 @@ impl<D: Disk> Shard<D> {
     #[must_use]
     pub fn needs_space(&self) -> bool {
         let needs_space = |replica: &Replica<D>| {
-            let is_internal = replica.spec.topic_name.starts_with("__");
+            let is_internal = replica.is_internal();
             replica.has_obsolete_files
                 || replica.has_failed_retention
                 || is_internal && replica.rejects_appends

@@ -246,7 +246,7 @@ impl<D: Disk> Shard<D> {
         self.health.low_space.affects(group)
             && self.replicas.get(&group).is_some_and(|replica| {
                 matches!(replica.group.role(), RaftRole::Follower { leader: Some(_) })
-                    && !replica.spec.topic_name.starts_with("__")
+                    && !replica.is_internal()
                     && replica
                         .group
                         .is_quorum(|id| replica.is_healthy(&self.links, id))

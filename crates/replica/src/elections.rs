@@ -104,10 +104,6 @@ impl<D: Disk> Replica<D> {
         self.target_replicas.iter().copied().chain(initial_voters)
     }
 
-    fn is_internal(&self) -> bool {
-        self.spec.topic_name.starts_with("__")
-    }
-
     pub(crate) fn knows_leader(&self) -> bool {
         match self.group.role() {
             RaftRole::Leader => true,

@@ -26,7 +26,7 @@ impl Pacing {
 
     /// Internal topics announce each commit at once, because nodes act on their followers' logs.
     pub(crate) fn configure<D: Disk>(&self, replica: &mut Replica<D>) {
-        let is_internal = replica.spec.topic_name.starts_with("__");
+        let is_internal = replica.is_internal();
         replica.group.send_sparingly(!self.is_eager && !is_internal);
     }
 

@@ -282,6 +282,11 @@ pub(crate) struct Replica<D: Disk> {
 }
 
 impl<D: Disk> Replica<D> {
+    /// Whether it belongs to one of the broker's own topics.
+    pub(crate) fn is_internal(&self) -> bool {
+        self.spec.topic_name.starts_with("__")
+    }
+
     pub(crate) fn new(
         id: GroupId,
         spec: PartitionSpec,

@@ -164,8 +164,7 @@ impl<D: Disk> Shard<D> {
     /// Whether a replica must wait before it appends. A later flush then queues it again. Internal
     /// topics never wait, because the cluster needs them to react to a sick disk.
     pub(crate) fn pauses_for_segments(&mut self, group: GroupId) -> bool {
-        let pauses =
-            self.is_too_far_behind() && !self.replicas[&group].spec.topic_name.starts_with("__");
+        let pauses = self.is_too_far_behind() && !self.replicas[&group].is_internal();
         self.write_behind.paused.extend(pauses.then_some(group));
         pauses
     }
