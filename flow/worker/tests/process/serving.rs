@@ -4,7 +4,7 @@ use std::net::TcpListener;
 use std::process::Command;
 
 use crate::broker::{Broker, batches, record};
-use crate::harness::{Process, Workspace, free_port, wait_until};
+use crate::harness::{Process, Workspace, wait_until};
 use crate::totals::{Totals, script};
 
 pub(crate) fn url(server: &Process, scheme: &str) -> String {
@@ -240,13 +240,12 @@ fn listeners_skip_taken_ports_and_enforce_tls_and_passwords() {
     // No machine has this address, so the process gets as far as binding it.
     serve("--postgres 192.0.2.1:0").fails_with("not a loopback address");
     serve("--postgres 192.0.2.1:0 --query-unprotected").fails_with("cannot listen on 192.0.2.1");
-    let taken = TcpListener::bind(("127.0.0.1", free_port())).unwrap();
+    // The server takes the second port of the range, which another test must not have reserved.
+    let first = thalweg_testkit::free_ports([0, 1]).unwrap();
+    let taken = TcpListener::bind(("127.0.0.1", first)).unwrap();
     let address = taken.local_addr().unwrap();
     serve(&format!("--postgres {address}")).fails_with("cannot listen");
-    let server = serve(&format!(
-        "--postgres {address}-{} {tls} {users}",
-        address.port() + 50
-    ));
+    let server = serve(&format!("--postgres {address}-{} {tls} {users}", first + 1));
     python(&[
         "secured",
         &url(&server, "postgresql"),
