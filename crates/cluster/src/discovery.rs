@@ -3,8 +3,8 @@
 //!
 //! It joins the cluster that any of those nodes belongs to. It founds one only if all of them
 //! respond, have no data and list the same addresses. An unreachable node might hold the data, so
-//! all nodes wait for it. The node with the lowest id founds the cluster alone, and the others join
-//! it.
+//! all nodes wait for it. The listed node with the lowest id founds the cluster alone, and the
+//! others join it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -173,7 +173,9 @@ impl Discovery {
 
     /// Decides which node founds the cluster, given that all have responded and have no data.
     fn bootstrap(&self) -> Step {
-        let mut lowest = self.node;
+        // The listed nodes do not know of an unlisted one, and would found a second cluster.
+        let is_listed = self.probes.values().any(|it| *it == ProbeResult::Itself);
+        let mut candidates = Vec::from_iter(is_listed.then_some(self.node));
         for probe in self.probes.values() {
             let ProbeResult::Seeking(node, config) = probe else {
                 continue;
@@ -195,9 +197,10 @@ impl Discovery {
                     "node {node} has another cluster id than this one: the cluster cannot bootstrap until they match"
                 ));
             }
-            lowest = lowest.min(*node);
+            candidates.push(*node);
         }
 
+        let lowest = candidates.into_iter().min().unwrap_or(self.node);
         if lowest == self.node {
             Step::Found
         } else {
@@ -297,6 +300,14 @@ mod tests {
         assert!(matches!(discovery.next(), Step::Wait(reason) if reason.contains("told to join")));
         discovery.record("a", member(9, 1));
         assert_eq!(discovery.next(), Step::Join(BrokerId(9)));
+    }
+
+    #[test]
+    fn unlisted_node_never_bootstraps() {
+        let mut unlisted = Discovery::new(BrokerId(1), config(&["a"]));
+        unlisted.record("a", ProbeResult::Seeking(BrokerId(2), config(&["a"])));
+        let expected = Step::Wait("node 2 bootstraps the cluster".to_owned());
+        assert_eq!(unlisted.next(), expected);
     }
 
     #[test]
