@@ -12,7 +12,7 @@ use crate::config::BrokerConfig;
 use crate::lifecycle::exec_again;
 use crate::random::random_bytes;
 use crate::repair;
-use crate::storage::data_dir::DataDir;
+use crate::storage::data_dir::{DataDir, has_identity};
 use crate::storage::extra_dirs::{self, ExtraDirs};
 use crate::storage::set_aside;
 
@@ -23,7 +23,11 @@ pub(super) fn open(
 ) -> Result<(DataDir, ExtraDirs, Shard<RealDisk>)> {
     let fresh_id = || random_bytes().map(Uuid::from_random);
     let (node, cluster_id) = (config.node_id(), config.cluster_id());
+    let is_new = !has_identity(config.data());
     let mut data = DataDir::open(config.data(), node, cluster_id, fresh_id()?)?;
+    if is_new && config.has_automatic_id() {
+        data.set_provisional_id(node)?;
+    }
     set_aside::resume(&mut data, config.extra_data_dirs(), fresh_id()?)?;
     let ids = config.extra_data_dirs().iter().map(|_| fresh_id());
     let ids = ids.collect::<Result<_, _>>()?;

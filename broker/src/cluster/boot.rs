@@ -50,6 +50,9 @@ pub(crate) enum BootError {
     /// The cluster id cannot be stored in the data directory.
     #[error(transparent)]
     Data(#[from] DataDirError),
+    /// The process cannot be replaced with one that has the node's new id.
+    #[error("the node has stored its node.id, but cannot restart itself; start it again")]
+    Restart(#[source] std::io::Error),
     /// The users of `--add-scram` cannot be read.
     #[error(transparent)]
     Users(#[from] initial_users::UnreadableUsers),

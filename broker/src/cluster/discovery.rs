@@ -22,9 +22,9 @@ use thalweg_replica::PartitionSpec;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::Cluster;
 use super::boot::BootError;
-use crate::limits::{CONTROLLER_TIMEOUT, PEER_REDIAL_MAX};
+use super::{Cluster, node_ids};
+use crate::limits::{CONTROLLER_TIMEOUT, MAINTENANCE_INTERVAL, PEER_REDIAL_MAX};
 use crate::peers::{ClusterName, Identity, RequestError, subjects};
 use crate::storage::data_dir::DataDir;
 
@@ -44,7 +44,7 @@ pub(super) async fn join_or_bootstrap(
     let founding = metadata_log::spec(FOUNDING_REPLICA, own);
     let quorum = cluster.config.quorum();
     if !quorum.has_others(own) && data.founding_id.is_none() {
-        wait_while_expected(cluster).await;
+        prepare_founding(cluster, data).await?;
         return Ok(founding);
     }
 
@@ -75,7 +75,7 @@ pub(super) async fn join_or_bootstrap(
                 }
             }
             Step::Found => {
-                wait_while_expected(cluster).await;
+                prepare_founding(cluster, data).await?;
                 tracing::info!(
                     "all nodes are reachable and empty: this node bootstraps the cluster"
                 );
@@ -94,6 +94,19 @@ pub(super) async fn join_or_bootstrap(
 
         sleep(PROBE_INTERVAL).await;
     }
+}
+
+/// Returns once this node may found a cluster under the id that it has.
+async fn prepare_founding(cluster: &Cluster, data: &DataDir) -> Result<(), BootError> {
+    let is_provisional = node_ids::is_provisional(cluster, data);
+    // The process that stored the founder's id has waited already.
+    if !is_provisional || cluster.broker != node_ids::FOUNDER {
+        wait_while_expected(cluster).await;
+    }
+    if is_provisional {
+        node_ids::adopt(cluster, data, node_ids::FOUNDER)?;
+    }
+    Ok(())
 }
 
 /// Keeps a node whose `--join` names only itself from founding a cluster while the members of an
@@ -242,6 +255,15 @@ async fn join(
     let Some(address) = search.borrow().address_of(member) else {
         return Ok(None);
     };
+
+    // The node asks before each attempt, because another one may have taken a reserved id.
+    if node_ids::is_provisional(cluster, data) {
+        let Some(node) = node_ids::request(cluster, data, &address).await else {
+            sleep(MAINTENANCE_INTERVAL).await;
+            return Ok(None);
+        };
+        node_ids::adopt(cluster, data, node)?;
+    }
 
     let own = cluster.config.peer_address();
     let request = Question {

@@ -20,6 +20,7 @@ mod lending;
 mod maintenance;
 mod metadata_replay;
 mod native_steps;
+mod node_ids;
 mod offline_partitions;
 mod peer_nodes;
 mod preferred_leader;
@@ -177,6 +178,7 @@ impl Cluster {
         corruption::listen(&cluster);
         give_up::listen(&cluster);
         lending::listen(&cluster);
+        node_ids::listen(&cluster);
         problems::listen(&cluster);
         salvage::listen(&cluster);
         snapshots::listen(&cluster);

@@ -10,7 +10,8 @@ const ORIGIN: Origin = Origin::CommandLine("--join");
 /// The default port of the controller listener.
 const PEERS_PORT: u16 = 9093;
 
-/// The range of generated node ids: clear of hand-picked ones, and still easy to read.
+/// The range of provisional node ids, which is clear of hand-picked ones. A node keeps such an id
+/// only if its cluster assigns none.
 const RANDOM_IDS: std::ops::Range<u32> = 10_000..100_000;
 
 /// Sets the bootstrap servers to these addresses, and fills in the other required settings unless
@@ -60,6 +61,11 @@ pub(super) fn join(settings: &mut Settings, addresses: &[String]) {
 /// Whether [`join`] was applied to these settings.
 pub(super) fn is_given(settings: &Settings) -> bool {
     settings.origin(SEEDS) == Some(&ORIGIN)
+}
+
+/// Whether [`join`] has set the node id.
+pub(super) fn has_set_id(settings: &Settings) -> bool {
+    settings.origin("node.id") == Some(&ORIGIN)
 }
 
 /// The node id in a data directory's `meta.properties`, if any.

@@ -89,6 +89,7 @@ pub(crate) struct BrokerConfig {
     role: Role,
     quorum: QuorumSettings,
     has_join_flag: bool,
+    has_automatic_id: bool,
     /// The listener for other nodes.
     peer_listener: Option<Listener>,
     node_security: NodeSecurity,
@@ -197,6 +198,8 @@ impl BrokerConfig {
 
         let mut config =
             Self::from_settings(settings, &environment, cluster_id, jaas_file.as_deref())?;
+        // A new id needs a restart, at which a pipe would yield no settings.
+        config.has_automatic_id &= options.properties.as_deref().is_none_or(Path::is_file);
         config.initial_users = users;
         config.report.notices.extend_from_slice(&options.notices);
         config.report.notices.extend(warnings);
@@ -372,6 +375,7 @@ impl BrokerConfig {
             id: BrokerId(i32::try_from(id).expect("the value was checked as an int")),
             unsupported_classes: UnsupportedClasses::from_settings(&settings),
             has_join_flag: join::is_given(&settings),
+            has_automatic_id: join::has_set_id(&settings),
             static_configs: settings.into_static(),
             listeners,
             listener_security: security,
@@ -504,6 +508,11 @@ impl BrokerConfig {
     /// Whether the quorum settings come from `--join`.
     pub(crate) fn has_join_flag(&self) -> bool {
         self.has_join_flag
+    }
+
+    /// Whether the settings leave the choice of the node id to the cluster.
+    pub(crate) fn has_automatic_id(&self) -> bool {
+        self.has_automatic_id
     }
 
     /// The controller quorum settings.

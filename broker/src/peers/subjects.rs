@@ -85,6 +85,8 @@ subjects! {
     LEND = 71;
     /// Requests the `ControllerAddress` that a node knows. The request is empty.
     CONTROLLER_ADDRESS = 72;
+    /// Reserves an id for a node that joins without one: a `NodeIdRequest` and a `NodeIdResponse`.
+    NODE_ID = 73;
 }
 
 #[cfg(test)]

@@ -16,6 +16,8 @@ pub(super) const META: &str = "meta.properties";
 pub(super) const LOCK: &str = ".lock";
 /// The key in [`META`] of a directory whose node has always refused unsupported security classes.
 const CLASSES_CHECKED: &str = "security.classes.checked";
+/// The key in [`META`] of a directory whose node id may change until it belongs to a cluster.
+const PROVISIONAL: &str = "node.id.provisional";
 
 /// An open data directory. Dropping it releases the lock.
 #[derive(Debug)]
@@ -190,6 +192,20 @@ impl DataDir {
             .map_err(|cause| failure(&self.path, cause))
     }
 
+    /// Whether the stored node id comes from [`Self::set_provisional_id`].
+    pub(crate) fn has_provisional_id(&self) -> bool {
+        let meta = fs::read_to_string(self.path.join(META));
+        meta.is_ok_and(|text| value(&text, PROVISIONAL).is_some())
+    }
+
+    /// Stores the node id for the next start of a directory that belongs to no cluster.
+    /// [`Self::set_cluster`] makes it final.
+    pub(crate) fn set_provisional_id(&self, node: BrokerId) -> Result<(), DataDirError> {
+        let identity = identity_text(&self.path, node, self.cluster_id.as_deref(), None, self.id);
+        write_meta(&self.path, &format!("{identity}{PROVISIONAL}=true\n"))
+            .map_err(|cause| failure(&self.path, cause))
+    }
+
     /// Stores which cluster the directory belongs to. Its node then never bootstraps another.
     pub(crate) fn set_cluster(&self, cluster_id: &str, founding: Uuid) -> Result<(), DataDirError> {
         if self.founding_id == Some(founding) && self.cluster_id.as_deref() == Some(cluster_id) {
@@ -268,6 +284,11 @@ pub(crate) fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
     }
 }
 
+/// Whether the directory was opened or formatted before.
+pub(crate) fn has_identity(path: &Path) -> bool {
+    path.join(META).exists()
+}
+
 /// Whether a node has written here.
 pub(super) fn holds_data(path: &Path) -> bool {
     ["journal", "manifest"]
@@ -321,6 +342,16 @@ pub(super) fn write_identity(
     founding: Option<Uuid>,
     id: Uuid,
 ) -> io::Result<()> {
+    write_meta(dir, &identity_text(dir, node, cluster_id, founding, id))
+}
+
+fn identity_text(
+    dir: &Path,
+    node: BrokerId,
+    cluster_id: Option<&str>,
+    founding: Option<Uuid>,
+    id: Uuid,
+) -> String {
     let mut text = format!("version=1\nnode.id={node}\ndirectory.id={id}\n");
     if let Some(cluster_id) = cluster_id {
         text.push_str(&format!("cluster.id={cluster_id}\n"));
@@ -331,7 +362,7 @@ pub(super) fn write_identity(
     if !predates_class_check(dir) {
         text.push_str(&format!("{CLASSES_CHECKED}=true\n"));
     }
-    write_meta(dir, &text)
+    text
 }
 
 /// Whether the directory has data of a release that ignored unsupported security classes.

@@ -191,7 +191,14 @@ fn open_one(path: &Path, data: &DataDir, fresh_id: Uuid) -> Result<File, DataDir
         Ok(text) if value(&text, PRIMARY_ID).is_some_and(|stored| stored != first) => {
             return Err(DataDirError::OtherPrimary(path.display().to_string()));
         }
-        Ok(text) if value(&text, PRIMARY_ID).is_some() => {}
+        Ok(text) if value(&text, PRIMARY_ID).is_some() => {
+            // The node had a provisional id when it created the directory.
+            let own = data.node().to_string();
+            if let Some(old) = value(&text, "node.id").filter(|stored| *stored != own) {
+                let text = text.replace(&format!("node.id={old}"), &format!("node.id={own}"));
+                write_meta(path, &text).map_err(failed)?;
+            }
+        }
         Ok(_) | Err(_) => {
             let text = format!(
                 "version=1\nnode.id={}\ndirectory.id={fresh_id}\n{PRIMARY_ID}={first}\n",

@@ -65,6 +65,7 @@ mod moves_failures;
 mod moving_clock;
 mod network_threads;
 mod node_configs;
+mod node_ids;
 mod node_sasl;
 mod old_backups;
 mod old_data;

@@ -31,6 +31,8 @@ pub mod majority_time;
 pub mod message;
 pub mod metadata_log;
 pub mod missing_voters;
+#[doc(hidden)]
+pub mod node_ids;
 pub mod peer;
 pub mod preferred;
 pub mod quorum_loss;
