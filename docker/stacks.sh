@@ -5,6 +5,7 @@
 #   docker/stacks.sh [--if-engine] [STACK…]    --if-engine: without an engine, says so and is content
 set -euo pipefail
 cd "$(dirname "$0")/stacks"
+source ../compose.sh
 # Debian's docker-compose hands builds to the command line, which may lack the newer builder.
 export DOCKER_BUILDKIT="${DOCKER_BUILDKIT:-0}" COMPOSE_DOCKER_CLI_BUILD=0
 image="${THALWEG_IMAGE:-thalweg}"
@@ -54,7 +55,7 @@ settled() {
     local id state
     for _ in $(seq 90); do
         local waiting=""
-        for id in $(compose ps -q); do
+        for id in $(compose ps -a -q); do
             state="$(docker inspect --format \
                 '{{.Config.Image}} {{if .State.Health}}{{.State.Health.Status}}{{else}}{{.State.Status}} {{.State.ExitCode}}{{end}}' "$id")"
             case "$state" in

@@ -5,6 +5,7 @@
 # with its own socket and data, and ends it again.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source docker/compose.sh
 
 as_root=()
 [ "$(id -u)" -eq 0 ] || as_root=(sudo)
@@ -123,7 +124,7 @@ echo "the demo serves live totals to the console, psql and kcat, and continues a
 # Whether all containers of the compose file, or of one service, have this health.
 are() {
     local id
-    for id in $("${compose[@]}" ps -q "${@:2}"); do
+    for id in $("${compose[@]}" ps -a -q "${@:2}"); do
         [ "$(docker inspect --format '{{.State.Health.Status}}' "$id")" = "$1" ] || return 1
     done
 }
@@ -131,7 +132,7 @@ healthy() { patiently are healthy; }
 # Ends the compose file, and checks that only its named volumes were in use.
 down() {
     # shellcheck disable=SC2046
-    docker inspect --format '{{range .Mounts}}{{println .Name}}{{end}}' $("${compose[@]}" ps -q) >"$work/volumes"
+    docker inspect --format '{{range .Mounts}}{{println .Name}}{{end}}' $("${compose[@]}" ps -a -q) >"$work/volumes"
     expect "" "$(grep -v -e '^thalweg-test_' -e '^$' "$work/volumes")"
     "${compose[@]}" down --volumes
 }

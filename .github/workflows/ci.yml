@@ -54,15 +54,15 @@ jobs:
     needs: test
     strategy:
       matrix:
-        # The worker needs the glibc of the machine that builds it. This one is older than that of Debian 12.
-        runner: [ubuntu-22.04, ubuntu-22.04-arm]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 300
     steps:
       - uses: actions/checkout@v4
       - run: rustup default 1.95
-      - run: cargo xtask dist --all --tag "$GITHUB_REF_NAME"
+      - run: scripts/release.sh --tag "$GITHUB_REF_NAME"
       - run: sudo scripts/test-release.sh target/archives/thalweg-[0-9]*.tar.gz
+      - run: docker/test.sh target/archives/thalweg-[0-9]*.tar.gz
       - uses: actions/upload-artifact@v4
         with:
           name: release-${{ matrix.runner }}
