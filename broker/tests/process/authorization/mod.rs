@@ -4,6 +4,7 @@
 #[macro_use]
 mod fill;
 
+mod acls;
 mod audit;
 #[cfg(feature = "http-api")]
 mod audit_http;

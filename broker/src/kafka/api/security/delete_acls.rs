@@ -88,7 +88,9 @@ fn result(removed: Result<Vec<Arc<Acl>>, Refusal>) -> DeleteAclsFilterResult {
         }
     };
 
+    // The messages default to an empty string, but Kafka sends null for a success.
     let matching = removed.iter().map(|acl| DeleteAclsMatchingAcl {
+        error_message: None,
         resource_type: acl.resource.number(),
         resource_name: Str::from(&*acl.name),
         pattern_type: acl.pattern.number(),
@@ -99,6 +101,7 @@ fn result(removed: Result<Vec<Arc<Acl>>, Refusal>) -> DeleteAclsFilterResult {
         ..DeleteAclsMatchingAcl::default()
     });
     DeleteAclsFilterResult {
+        error_message: None,
         matching_acls: matching.collect(),
         ..DeleteAclsFilterResult::default()
     }
