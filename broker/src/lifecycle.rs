@@ -64,11 +64,10 @@ impl Lifecycle {
 /// Replaces the process with a new run of the same command. Returns only if that fails.
 pub(crate) fn exec_again() -> std::io::Error {
     let mut args = std::env::args_os();
-    match std::env::current_exe() {
-        Ok(program) => Command::new(program)
-            .arg0(args.next().unwrap_or_default())
-            .args(args)
-            .exec(),
-        Err(error) => error,
-    }
+    // An upgrade may have replaced the file. The path is preferred, because it names the process.
+    let path = std::env::current_exe().ok().filter(|path| path.exists());
+    Command::new(path.unwrap_or_else(|| "/proc/self/exe".into()))
+        .arg0(args.next().unwrap_or_default())
+        .args(args)
+        .exec()
 }
