@@ -15,7 +15,7 @@ use crate::peers::{RequestError, subjects};
 use crate::storage::data_dir::DataDir;
 
 /// The id of a node that founds a cluster.
-pub(super) const FOUNDER: BrokerId = BrokerId(1);
+pub(super) const FOUNDER: BrokerId = node_ids::FIRST;
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct NodeIdRequest {

@@ -83,7 +83,7 @@ fn nodes_that_start_together_get_consecutive_ids() {
     let machines = [(); 4].map(|()| Machine::new());
     let seeds = [&machines[0], &machines[1]];
     let nodes = machines.each_ref().map(|it| it.spawn(&seeds, &[]));
-    await_brokers(&nodes.each_ref(), [1, 2, 3, 4]);
+    await_brokers(&nodes.each_ref(), [1001, 1002, 1003, 1004]);
     cli(&nodes[3], "cluster health --wait");
 }
 
@@ -91,18 +91,18 @@ fn nodes_that_start_together_get_consecutive_ids() {
 fn ids_of_stopped_and_removed_nodes_are_not_given_out() {
     let [a, b, c, d, e] = [(); 5].map(|()| Machine::new());
     let (first, second, third) = (a.start(&a), b.start(&a), c.start(&b));
-    await_brokers(&[&first, &second], [1, 2, 3]);
+    await_brokers(&[&first, &second], [1001, 1002, 1003]);
 
     third.kill();
     let fourth = d.start(&b);
-    assert_eq!(d.stored("node.id"), "4");
+    assert_eq!(d.stored("node.id"), "1004");
     let third = c.start(&a);
-    assert_eq!(c.stored("node.id"), "3");
+    assert_eq!(c.stored("node.id"), "1003");
 
     fourth.kill();
-    cli(&first, "cluster remove 4");
+    cli(&first, "cluster remove 1004");
     let fifth = e.start(&c);
-    await_brokers(&[&first, &third, &fifth], [1, 2, 3, 5]);
+    await_brokers(&[&first, &third, &fifth], [1001, 1002, 1003, 1005]);
 }
 
 #[test]
@@ -114,11 +114,11 @@ fn a_node_that_is_killed_while_it_joins_starts_again() {
 
     let first = a.start(&a);
     let renamed = b.spawn(&[&a], &[]);
-    await_log(&renamed, "this node gets node.id 2");
+    await_log(&renamed, "this node gets node.id 1002");
     renamed.kill();
 
     let second = b.start(&a);
-    await_brokers(&[&first, &second], [1, 2]);
+    await_brokers(&[&first, &second], [1001, 1002]);
     cli(&second, "cluster health --wait");
 }
 
@@ -130,7 +130,21 @@ fn an_id_that_was_stored_before_is_kept() {
     waiting.kill();
 
     let (first, second) = (a.start(&a), b.start(&a));
-    await_brokers(&[&first, &second], [1, 15176]);
+    await_brokers(&[&first, &second], [1001, 15176]);
+}
+
+#[test]
+fn chosen_ids_do_not_meet_assigned_ones() {
+    let [a, b, c, d] = [(); 4].map(|()| Machine::new());
+    let (first, second) = (a.start(&a), b.start(&a));
+    let chosen = [
+        c.spawn(&[&a], &["node.id=1"]),
+        d.spawn(&[&a], &["node.id=2"]),
+    ];
+    await_brokers(
+        &[&first, &second, &chosen[0], &chosen[1]],
+        [1, 2, 1001, 1002],
+    );
 }
 
 #[test]

@@ -5,11 +5,15 @@ use thalweg_metadata::record::NodeLeft;
 use thalweg_metadata::{Controller, MetadataRecord};
 use thalweg_model::{BrokerId, Uuid};
 
+/// The lowest id that is assigned. Hand-picked ids are nearly always below it, and an empty node
+/// that was given the id of a stopped one would replace that.
+pub const FIRST: BrokerId = BrokerId(1001);
+
 /// Reserves an id for a data directory whose node calls itself `current` so far. A directory that
 /// asks again gets the same id, unless another one has joined under it meanwhile.
 ///
-/// The id is the first that was never used above those of the present nodes and the `configured`
-/// ones. If there is none, the node keeps `current`.
+/// The id is the first from [`FIRST`] on that was never used, and is above those of the present
+/// nodes and the `configured` ones. If there is none, the node keeps `current`.
 #[must_use]
 pub fn reserve(
     controller: &Controller<'_>,
@@ -29,7 +33,8 @@ pub fn reserve(
 
     let present = quorum.members().map(|(node, _)| node);
     let present = present.chain(image.nodes().map(|node| node.id));
-    let highest = present.chain(configured).max().map_or(0, |node| node.0);
+    let taken = present.chain(configured).map(|node| node.0);
+    let highest = taken.fold(FIRST.0 - 1, i32::max);
     let mut above = (highest..=i32::MAX).skip(1).map(BrokerId);
     let Some(node) = above.find(|&node| holder(node).is_none_or(|id| id == directory)) else {
         return unchanged(current);
@@ -104,30 +109,31 @@ mod tests {
     #[test]
     fn each_directory_gets_one_id_and_is_no_member_yet() {
         let mut cluster = Cluster::of(&[1, 3]);
-        assert_eq!(cluster.reserve(RANDOM, 1), 4);
-        assert_eq!(cluster.reserve(RANDOM, 2), 5);
-        assert_eq!(cluster.reserve(RANDOM, 1), 4);
+        assert_eq!(cluster.reserve(RANDOM, 1), 1001);
+        assert_eq!(cluster.reserve(RANDOM, 2), 1002);
+        assert_eq!(cluster.reserve(RANDOM, 1), 1001);
         assert_eq!(cluster.image.quorum().members().count(), 2);
-        cluster.join(5, 2);
-        assert_eq!(cluster.reserve(4, 1), 4);
-        assert_eq!(cluster.reserve(5, 2), 5);
+        cluster.join(1002, 2);
+        assert_eq!(cluster.reserve(1001, 1), 1001);
+        assert_eq!(cluster.reserve(1002, 2), 1002);
     }
 
     #[test]
     fn ids_of_removed_and_configured_nodes_are_skipped() {
-        let mut cluster = Cluster::of(&[1, 2]);
-        cluster.apply(&[MetadataRecord::NodeLeft(NodeLeft { node: BrokerId(2) })]);
-        assert_eq!(cluster.reserve(RANDOM, 1), 3);
-        cluster.configured = Some(BrokerId(7));
-        assert_eq!(cluster.reserve(RANDOM, 2), 8);
+        let mut cluster = Cluster::of(&[1001, 1002]);
+        let node = BrokerId(1002);
+        cluster.apply(&[MetadataRecord::NodeLeft(NodeLeft { node })]);
+        assert_eq!(cluster.reserve(RANDOM, 1), 1003);
+        cluster.configured = Some(BrokerId(1007));
+        assert_eq!(cluster.reserve(RANDOM, 2), 1008);
     }
 
     #[test]
     fn a_reservation_does_not_displace_a_node_that_took_its_id() {
         let mut cluster = Cluster::of(&[1]);
-        assert_eq!(cluster.reserve(RANDOM, 1), 2);
-        cluster.join(2, 9);
-        assert_eq!(cluster.reserve(2, 1), 3);
+        assert_eq!(cluster.reserve(RANDOM, 1), 1001);
+        cluster.join(1001, 9);
+        assert_eq!(cluster.reserve(1001, 1), 1002);
     }
 
     #[test]
