@@ -2,7 +2,10 @@
 
 use std::hint::black_box;
 
-use flow_model::Row;
+use flow_model::{Row, Value};
+
+/// Measuring every row would take a noticeable part of a simple job's time.
+const SAMPLED_EVENTS: usize = 16;
 
 /// A row or a watermark, with the input row that caused it and the input on which it arrives.
 #[derive(Debug, Clone)]
@@ -34,6 +37,33 @@ impl Event {
 
 /// The origin of the event that failed, and the cause.
 pub(crate) type Failure = (usize, String);
+
+/// About the memory of a row.
+pub(crate) fn row_bytes(values: &[Value]) -> usize {
+    let behind = |value: &Value| match value {
+        Value::List(values) => row_bytes(values),
+        Value::Map(entries) => {
+            let parts = entries.iter().flat_map(|(key, value)| [key, value]);
+            parts
+                .map(|part| row_bytes(std::slice::from_ref(part)))
+                .sum()
+        }
+        other => other.as_bytes().len(),
+    };
+    size_of_val(values) + values.iter().map(behind).sum::<usize>()
+}
+
+/// About the memory of events, judged by a sample of them.
+pub(crate) fn events_bytes(events: &[Event]) -> usize {
+    // An odd step does not pick the same half of alternating events each time.
+    let sample = events.iter().step_by((events.len() / SAMPLED_EVENTS) | 1);
+    let count = sample.len().max(1);
+    let rows = sample.map(|event| match &event.body {
+        Body::Row(row) => row_bytes(&row.values),
+        Body::Watermark(_) => 0,
+    });
+    size_of_val(events) + rows.sum::<usize>() / count * events.len()
+}
 
 /// So many rows are [touched](touch) at once.
 pub(crate) const TOUCHED_ROWS: usize = 32;

@@ -19,10 +19,12 @@ mod watermarks;
 
 #[doc(hidden)]
 pub use crew::Crew;
+#[doc(hidden)]
+pub use engine::Prepared;
 pub use engine::{Engine, EngineError, OperatorStats};
 pub use operators::lookup::{LookupTable, Matches};
 #[doc(hidden)]
-pub use segment::{CHUNK_ROWS, Encoded, Encoder, Prepared};
+pub use segment::{CHUNK_ROWS, Encoded, Encoder};
 pub use services::{Progress, Services, Table};
 #[doc(hidden)]
 pub use state::key_prefix;

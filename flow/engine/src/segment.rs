@@ -10,7 +10,7 @@ use flow_expr::{Context, Expr};
 use flow_model::{Changelog, Row};
 use flow_plan::{Node, Operator, Plan};
 
-use crate::event::{Body, Event, Failure};
+use crate::event::{Body, Event, Failure, events_bytes};
 use crate::operators::sink::{self, SharedTables};
 use crate::operators::{Projection, stateless};
 use crate::watermarks::time_and_delay;
@@ -31,6 +31,8 @@ pub(crate) struct Lane {
     pub(crate) encoders: Vec<Option<Encoder>>,
     /// By node, since the engine has last taken them.
     pub(crate) counters: Vec<Counters>,
+    /// About the memory of the rows that it has made, since this was last taken.
+    pub(crate) made_bytes: usize,
     clock: Option<(fn() -> Instant, Instant)>,
 }
 
@@ -49,6 +51,7 @@ impl Lane {
             context: Context::new(plan.settings.zone, 0),
             encoders: plan.sinks.iter().map(|_| None).collect(),
             counters: vec![Counters::default(); plan.nodes.len()],
+            made_bytes: 0,
             clock: None,
         }
     }
@@ -81,19 +84,14 @@ pub(crate) enum Outlet {
 }
 
 /// A chunk of a source's rows behind its segment. Origins count from the start of the chunk.
-pub struct Prepared {
+pub(crate) struct Passed {
     pub(crate) rows: usize,
     /// The first row and each that raises the partition's watermark within the chunk, with that
     /// watermark.
     pub(crate) leaders: Vec<(usize, i64)>,
     pub(crate) outlets: Result<Vec<Outlet>, Failure>,
-}
-
-impl Prepared {
-    /// Returns the number of the source's rows.
-    pub fn rows(&self) -> usize {
-        self.rows
-    }
+    /// About the memory of the rows that the segment has made of it.
+    pub(crate) bytes: usize,
 }
 
 /// A node that reads the rows of a segment, with those that read its own.
@@ -208,16 +206,18 @@ pub(crate) struct Route<'a> {
 
 impl Route<'_> {
     /// Takes insertions of the source at the root through the segment.
-    pub(crate) fn prepare(self, lane: &mut Lane, rows: Vec<Row>) -> Prepared {
+    pub(crate) fn prepare(self, lane: &mut Lane, rows: Vec<Row>) -> Passed {
         let (count, mut leaders) = (rows.len(), vec![(0, i64::MIN)]);
         let found = self.find_leaders(lane, &rows, &mut leaders);
         let events = rows.into_iter().enumerate();
         let events = Vec::from_iter(events.map(|(origin, row)| Event::new(origin, Body::Row(row))));
         lane.count(self.segment.root, count, count);
-        Prepared {
+        let outlets = found.and_then(|()| self.run(lane, events));
+        Passed {
             rows: count,
             leaders,
-            outlets: found.and_then(|()| self.run(lane, events)),
+            outlets,
+            bytes: std::mem::take(&mut lane.made_bytes),
         }
     }
 
@@ -260,6 +260,9 @@ impl Route<'_> {
         let (count, zone) = (shared.len(), self.plan.settings.zone);
         for (position, branch) in readers.iter().enumerate().filter(|_| count > 0) {
             let (node, is_last) = (&self.nodes[branch.node], position + 1 == readers.len());
+            if matches!(branch.step, Step::Exit(_) | Step::Sink(_)) {
+                lane.made_bytes += events_bytes(&shared);
+            }
             let mut input = || match is_last {
                 true => std::mem::take(&mut shared),
                 false => shared.clone(),
@@ -296,6 +299,8 @@ impl Route<'_> {
                 }
                 (Step::Stateless, _) => stateless::process(node, input(), &mut lane.context, zone)?,
             };
+            // A later filter may drop these rows, but until then they all take memory.
+            lane.made_bytes += events_bytes(output.get(count..).unwrap_or_default());
             lane.count(branch.node, count, output.len());
             self.feed(&branch.readers, lane, output, outlets)?;
         }

@@ -1,5 +1,6 @@
 //! Moves batches of events through the graph.
 
+mod prepared;
 mod threads;
 
 use std::sync::Arc;
@@ -9,8 +10,9 @@ use flow_expr::{Context, Expr};
 use flow_model::{Changelog, Kind, Row};
 use flow_plan::{Keyed, Node, Operator, Plan, Ties, UnknownRows};
 
+pub use self::prepared::Prepared;
 use crate::crew::Crew;
-use crate::event::{Body, Event, Failure};
+use crate::event::{Body, Event, Failure, events_bytes};
 use crate::keyed::KeyedOperator;
 use crate::operators::lookup::{self, LookupTable};
 use crate::operators::{Projection, sink, stateless, temporal_join, upsert};
@@ -132,6 +134,10 @@ pub struct Engine {
     clock: Option<fn() -> Instant>,
     /// About the memory that each operator may use for one slice of a release.
     slice_bytes: usize,
+    /// For each source, the rows that its next [round](Self::push_prepared) takes.
+    round_rows: Vec<usize>,
+    /// With threads, about the memory of the rows that the current round has made.
+    made_bytes: usize,
     /// Made by the first eviction.
     filter: Option<Arc<KeyFilter>>,
     filter_bytes: usize,
@@ -230,6 +236,8 @@ impl Engine {
             encoded: plan.sinks.iter().map(|_| Vec::new()).collect(),
             lanes: (0..crew.size()).map(|_| Lane::new(&plan)).collect(),
             segments: threads::segments(&plan, &nodes, &shared_tables, crew.size()),
+            round_rows: vec![prepared::FIRST_ROUND_ROWS * crew.size(); plan.sources.len()],
+            made_bytes: 0,
             crew,
             shared_tables,
             nodes,
@@ -298,7 +306,8 @@ impl Engine {
 
     /// Makes a watermark release rows in slices of about this much memory. While the engine [is
     /// releasing](Self::is_releasing), the caller then [resumes](Self::resume) it and may end
-    /// epochs. Folded updates are emitted when they reach this size too.
+    /// epochs. Folded updates are emitted when they reach this size too, and threads take
+    /// their input in rounds that make about as much.
     pub fn release_in_slices(&mut self, bytes: usize) {
         self.slice_bytes = bytes.max(1);
     }
@@ -734,6 +743,10 @@ impl Engine {
                 .iter()
                 .any(|event| matches!(event.body, Body::Row(_)));
             stage.idle &= !stage.is_releasing && !has_rows;
+            if self.lanes.len() > 1 {
+                // An operator consumes its input, so the largest output counts.
+                self.made_bytes = self.made_bytes.max(events_bytes(&stage.output));
+            }
             stage.busy += started.map_or(Duration::ZERO, |(clock, started)| clock() - started);
             self.finish_on_threads(index)?;
         }

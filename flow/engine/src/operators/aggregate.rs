@@ -7,8 +7,8 @@ use flow_model::{Kind, Row, Value};
 use flow_plan::{Clock, Time};
 
 use super::accumulators::Ticket;
-use super::{Accumulators, Logic, Result, Scope, held, windows};
-use crate::event::{Body, Event};
+use super::{Accumulators, Logic, Result, Scope, windows};
+use crate::event::{Body, Event, row_bytes};
 use crate::state::{decode, decode_into};
 
 /// The operator of `GROUP BY`.
@@ -102,7 +102,7 @@ impl GroupBy {
             } else {
                 values.resize(width + 1, Value::Null);
             }
-            scope.held.bytes += held::size(&values);
+            scope.held.bytes += row_bytes(&values);
         }
         if !row.kind.adds() && values[0].as_int() <= 1 {
             return self.settle(scope, values).map(|()| false);

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use flow_model::aggregation::{Entries, Entry, SharedFunction, Step, Visit};
 use flow_model::{Value, codec};
 
-use super::{Result, held};
+use super::Result;
+use crate::event::row_bytes;
 use crate::state::{Sorted, concat, decode};
 
 /// An accumulator is sent with this many entries. The function asks for each further one.
@@ -144,7 +145,7 @@ impl Deferred {
         }
 
         if let Step::Accumulate(arguments) | Step::Retract(arguments) = &step {
-            self.bytes += held::size(arguments.as_list());
+            self.bytes += row_bytes(arguments.as_list());
         }
         self.steps += 1;
         queue.visits[visit].steps.push(step);

@@ -17,19 +17,6 @@ pub(crate) struct Held {
     pub(crate) bytes: usize,
 }
 
-/// About the memory of a row.
-pub(super) fn size(values: &[Value]) -> usize {
-    let behind = |value: &Value| match value {
-        Value::List(values) => size(values),
-        Value::Map(entries) => {
-            let parts = entries.iter().flat_map(|(key, value)| [key, value]);
-            parts.map(|part| size(std::slice::from_ref(part))).sum()
-        }
-        other => other.as_bytes().len(),
-    };
-    size_of_val(values) + values.iter().map(behind).sum::<usize>()
-}
-
 impl Held {
     /// Takes the values of a key, which are empty if nothing is held. Also returns where to
     /// [put](Self::put) them.

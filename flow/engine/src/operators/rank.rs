@@ -15,7 +15,8 @@ use flow_plan::{Identity, Rank};
 use super::identity::superseded;
 use super::scope::{Entry, entry};
 use super::sort::{compare, sort_key, sort_key_of_encoded};
-use super::{Logic, Result, Scope, held, windows};
+use super::{Logic, Result, Scope, windows};
+use crate::event::row_bytes;
 use crate::state::{Bytes, decode, decode_into};
 
 /// The operator of top-N and deduplication.
@@ -101,7 +102,7 @@ impl TopN {
         if wins {
             values.reserve_exact(1);
             values.push(existed.into());
-            scope.held.bytes = scope.held.bytes + held::size(&values) - held::size(&best);
+            scope.held.bytes = scope.held.bytes + row_bytes(&values) - row_bytes(&best);
             std::mem::swap(&mut best, &mut values);
         }
         Value::clear(&mut values);
@@ -136,7 +137,7 @@ impl TopN {
         }
         let earlier = change[0].as_int() as usize;
         change[0] = Value::Int(first.min(earlier) as i64);
-        scope.held.bytes += (1 + earlier.saturating_sub(first)) * held::size(row);
+        scope.held.bytes += (1 + earlier.saturating_sub(first)) * row_bytes(row);
         scope.held.put(place, change);
     }
 

@@ -1,10 +1,11 @@
 //! Any number of threads gives the rows, errors, watermarks and counters of one. `FLOW_SEEDS` sets
 //! the number of seeds.
 
+use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use fastrand::Rng;
-use flow_engine::{Encoded, EngineError};
+use flow_engine::{CHUNK_ROWS, Encoded, Engine, EngineError, Prepared};
 use flow_model::{Kind, Row};
 
 use crate::job::{Job, row};
@@ -36,6 +37,8 @@ struct Threaded {
     sinks: Vec<Vec<Row>>,
     /// How many rows were prepared and how many were encoded.
     shared: [usize; 2],
+    /// The most rows that one operator has emitted in one round.
+    round_rows_max: u64,
 }
 
 impl Threaded {
@@ -51,6 +54,7 @@ impl Threaded {
             job,
             sinks,
             shared: [0; 2],
+            round_rows_max: 0,
         }
     }
 
@@ -66,7 +70,15 @@ impl Threaded {
             return Ok(None);
         };
         let (engine, now_ms) = (&mut self.job.engine, self.job.now_ms);
-        if engine.can_prepare(source) && rng.u8(..4) > 0 {
+        if engine.crew().size() == 1 {
+            engine.push(source, "0", rows.to_vec(), now_ms)?;
+            return Ok(engine.leading_row(source));
+        }
+
+        let emitted =
+            |engine: &Engine| Vec::from_iter(engine.operators().iter().map(|it| it.rows_out));
+        let mut before = emitted(engine);
+        let mut chunks = if engine.can_prepare(source) && rng.u8(..4) > 0 {
             let (tasks, size) = (rows.chunks(rng.usize(1..400)).collect(), rng.usize(1..200));
             let decoders = &mut vec![(); engine.crew().size()];
             let (_, chunks) =
@@ -74,11 +86,29 @@ impl Threaded {
                     rows.chunks(size).for_each(|rows| emit(rows.to_vec()));
                 });
             self.shared[0] += rows.len();
-            engine.push_prepared((source, now_ms), "0", chunks)?;
+            chunks.into()
         } else {
-            engine.push(source, "0", rows.to_vec(), now_ms)?;
+            VecDeque::from_iter(Prepared::waiting(rows.to_vec()))
+        };
+        let (mut done, mut leading_row) = (0, None);
+        while !chunks.is_empty() {
+            let pushed = engine.push_prepared((source, now_ms), "0", &mut chunks);
+            let count = pushed.map_err(|error| EngineError {
+                row: error.row.map(|row| done + row),
+                ..error
+            })?;
+            leading_row = engine
+                .leading_row(source)
+                .map(|row| done + row)
+                .or(leading_row);
+            done += count;
+            for (before, after) in before.iter_mut().zip(emitted(engine)) {
+                let rows = after - std::mem::replace(before, after);
+                self.round_rows_max = self.round_rows_max.max(rows);
+            }
         }
-        Ok(engine.leading_row(source))
+        assert_eq!(done, rows.len());
+        Ok(leading_row)
     }
 
     fn end_epoch(&mut self) {
@@ -152,6 +182,95 @@ fn threads_give_the_rows_watermarks_and_counters_of_one() {
         }
     }
     assert!(shared.iter().all(|rows| *rows > 10_000), "{shared:?}");
+}
+
+/// Pushes rows with 1, 2 and 4 threads and slices of 64 KiB, and compares the results. Returns the
+/// most rows that an operator has emitted in one round.
+fn largest_round(query: &str, table: &str, rows: &[Row]) -> u64 {
+    let [one, two, four] = [1, 2, 4].map(|threads| {
+        let mut it = Threaded::new(query, threads);
+        it.job.engine.release_in_slices(64 << 10);
+        let rng = &mut Rng::with_seed(1);
+        for rows in rows.chunks(1_000) {
+            it.push(table, rows, rng).unwrap();
+        }
+        it.end_epoch();
+        it
+    });
+    for many in [&two, &four] {
+        assert!(
+            !one.sinks[0].is_empty() && many.sinks == one.sinks,
+            "{query}"
+        );
+        assert_eq!(many.counters(), one.counters(), "{query}");
+    }
+    two.round_rows_max.max(four.round_rows_max)
+}
+
+#[test]
+fn a_round_is_bounded_by_the_rows_that_it_makes() {
+    let rows = Vec::from_iter((0..2_000).map(|at| row(at % 50, 29, at)));
+    let elements = "CROSS JOIN UNNEST(SPLIT(REPEAT('x,', v), ',')) AS t (x)";
+    let queries = [
+        ("a", format!("SELECT k, x FROM a {elements}")),
+        (
+            "a",
+            format!("SELECT k FROM a {elements} WHERE x = '' AND k < v"),
+        ),
+        (
+            "a",
+            format!("SELECT k, MIN(x) FROM a {elements} GROUP BY k"),
+        ),
+        (
+            "a",
+            format!(
+                "SELECT k, x FROM (SELECT k, ts, MAX(v) AS v FROM a GROUP BY k, ts) {elements}"
+            ),
+        ),
+        (
+            "a",
+            "SELECT x.ts, y.ts FROM a x JOIN a y ON x.k = y.k".to_owned(),
+        ),
+        ("keyless", format!("SELECT k, x FROM keyless {elements}")),
+    ];
+    for (table, query) in queries {
+        // One push makes at least 20,000 rows.
+        let largest = largest_round(&query, table, &rows);
+        assert!(largest < 4_000, "{largest} rows: {query}");
+    }
+    let largest = largest_round("SELECT REPEAT('x', v * 100) FROM a", "a", &rows);
+    assert!(largest < 100, "{largest} rows of 2,900 bytes");
+}
+
+#[test]
+fn threads_stop_when_the_rows_of_a_read_suddenly_multiply() {
+    let rows = Vec::from_iter((0..2_000).map(|at| row(at, at / 1_000 * 29, at)));
+    let query = "SELECT k FROM a CROSS JOIN UNNEST(SPLIT(REPEAT('x,', v), ',')) AS t (x)";
+    // Each thread finishes the rows that it has begun.
+    assert!(largest_round(query, "a", &rows) <= 4 * CHUNK_ROWS as u64 * 30 + 1_000);
+}
+
+#[test]
+fn rounds_keep_the_halves_of_an_update_together() {
+    let mut rows = Vec::from_iter((0..50).map(|k| row(k, 0, 0)));
+    for at in 0..475 {
+        for (kind, v) in [
+            (Kind::UpdateBefore, at / 50),
+            (Kind::UpdateAfter, at / 50 + 1),
+        ] {
+            rows.push(Row {
+                kind,
+                ..row(at % 50, v, 0)
+            });
+        }
+    }
+    for width in [100, 300, 700] {
+        let query = format!(
+            "CREATE TABLE texts (k INT PRIMARY KEY NOT ENFORCED, v STRING);
+            INSERT INTO texts SELECT k, REPEAT('x', v * {width}) FROM cdc"
+        );
+        largest_round(&query, "cdc", &rows);
+    }
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! Pushes the rows of one read of a partition into the engine.
 
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use flow_connector_api::table::Intake;
-use flow_engine::{Engine, Prepared};
+use flow_engine::{Engine, EngineError, Prepared};
 use flow_model::Row;
 use flow_state::{Result, clock};
 
@@ -49,6 +50,26 @@ impl<'a> EngineIntake<'a> {
         self.downstream += started.elapsed();
         Ok(())
     }
+
+    /// The sinks take the output of each round before the next one makes more.
+    fn push_in_rounds(
+        &mut self,
+        mut chunks: VecDeque<Prepared>,
+        (mut started, now_ms): (Instant, i64),
+    ) -> Result<()> {
+        let mut done = 0;
+        while !chunks.is_empty() {
+            let pushed =
+                (self.engine).push_prepared((self.source, now_ms), self.partition, &mut chunks);
+            let count = pushed.map_err(|error| EngineError {
+                row: error.row.map(|row| done + row),
+                ..error
+            })?;
+            self.finish_push(count, started)?;
+            (done, started) = (done + count, clock::now());
+        }
+        Ok(())
+    }
 }
 
 impl Intake for EngineIntake<'_> {
@@ -64,18 +85,16 @@ impl Intake for EngineIntake<'_> {
         let (count, started) = (rows.len(), clock::now());
         if count == 0 {
             return Ok(());
+        } else if self.engine.crew().size() > 1 {
+            let chunks = VecDeque::from_iter(Prepared::waiting(rows));
+            return self.push_in_rounds(chunks, (started, clock::now_ms()));
         }
         (self.engine).push(self.source, self.partition, rows, clock::now_ms())?;
         self.finish_push(count, started)
     }
 
     fn push_prepared(&mut self, chunks: Vec<Prepared>) -> Result<()> {
-        let (started, now_ms) = self.lent_at.expect("the engine has prepared them");
-        let count = chunks.iter().map(Prepared::rows).sum();
-        if count == 0 {
-            return Ok(());
-        }
-        (self.engine).push_prepared((self.source, now_ms), self.partition, chunks)?;
-        self.finish_push(count, started)
+        let lent_at = self.lent_at.expect("the engine has prepared them");
+        self.push_in_rounds(chunks.into(), lent_at)
     }
 }

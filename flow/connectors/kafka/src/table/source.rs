@@ -40,7 +40,7 @@ const GROUP_COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// How often unchanged positions are committed again. The group offsets, transactional id and local
 /// store of an idle job would expire.
 const RENEWAL_INTERVAL_MS: u64 = 3_600_000;
-/// Threads prepare all rows of a read at once. A larger record batch is read chunk by chunk.
+/// Threads decode all rows of a read at once. A larger record batch is read chunk by chunk.
 const PREPARED_CHUNKS_MAX: usize = 4;
 
 /// The fetched records and the read position of one partition.
