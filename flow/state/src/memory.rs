@@ -90,6 +90,12 @@ impl MemoryBudget {
         (self.0 as u64 / 8).clamp(8 << 20, 64 << 20)
     }
 
+    /// The level below RocksDB's level 0, which is on disk. Each compaction of level 0 rewrites all
+    /// of it, so it is not much larger than the ten memtables that start one.
+    pub(crate) fn base_level(self) -> u64 {
+        (16 * self.memtable() as u64).min(256 << 20)
+    }
+
     /// Fetched records that wait to be decoded.
     #[doc(hidden)]
     pub fn input(self) -> usize {

@@ -30,7 +30,7 @@ pub(crate) fn options(budget: MemoryBudget) -> Options {
     options.set_level_compaction_dynamic_level_bytes(true);
     // The defaults are for files of 64 MB in level 0, and would rewrite the next level too often.
     options.set_level_zero_file_num_compaction_trigger(10);
-    options.set_max_bytes_for_level_base(256 << 20);
+    options.set_max_bytes_for_level_base(budget.base_level());
     // Syncing a whole table file at once would delay the commits of a broker on the same disk.
     options.set_bytes_per_sync(1 << 20);
     options.set_max_open_files(open_files_max(getrlimit(Resource::Nofile).current));
