@@ -55,6 +55,16 @@ pub(crate) fn row_bytes(values: &[Value]) -> usize {
 
 /// About the memory of events, judged by a sample of them.
 pub(crate) fn events_bytes(events: &[Event]) -> usize {
+    sampled_bytes(events, row_bytes)
+}
+
+/// About the memory of events whose strings and collections belong to other rows too, as the array
+/// does that `UNNEST` leaves in each of its rows.
+pub(crate) fn shared_events_bytes(events: &[Event]) -> usize {
+    sampled_bytes(events, size_of_val)
+}
+
+fn sampled_bytes(events: &[Event], row_bytes: impl Fn(&[Value]) -> usize) -> usize {
     // An odd step does not pick the same half of alternating events each time.
     let sample = events.iter().step_by((events.len() / SAMPLED_EVENTS) | 1);
     let count = sample.len().max(1);

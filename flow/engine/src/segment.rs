@@ -10,7 +10,7 @@ use flow_expr::{Context, Expr};
 use flow_model::{Changelog, Row};
 use flow_plan::{Node, Operator, Plan};
 
-use crate::event::{Body, Event, Failure, events_bytes};
+use crate::event::{Body, Event, Failure, events_bytes, shared_events_bytes};
 use crate::operators::sink::{self, SharedTables};
 use crate::operators::{Projection, stateless};
 use crate::watermarks::time_and_delay;
@@ -300,7 +300,7 @@ impl Route<'_> {
                 (Step::Stateless, _) => stateless::process(node, input(), &mut lane.context, zone)?,
             };
             // A later filter may drop these rows, but until then they all take memory.
-            lane.made_bytes += events_bytes(output.get(count..).unwrap_or_default());
+            lane.made_bytes += shared_events_bytes(output.get(count..).unwrap_or_default());
             lane.count(branch.node, count, output.len());
             self.feed(&branch.readers, lane, output, outlets)?;
         }

@@ -157,6 +157,11 @@ impl SourceWatermark {
         self.due_ms = i64::MIN;
     }
 
+    /// Whether the watermark is periodic, and its period is over.
+    pub(crate) fn is_due(&self, now_ms: i64) -> bool {
+        self.interval_ms.is_some() && (now_ms >= self.due_ms || self.rows >= PERIOD_ROWS_MAX)
+    }
+
     /// Follows the partitions, unless the period is not over. With none active, the furthest one
     /// counts.
     pub(crate) fn refresh(&mut self, now_ms: i64) -> i64 {

@@ -12,7 +12,7 @@ use flow_plan::{Keyed, Node, Operator, Plan, Ties, UnknownRows};
 
 pub use self::prepared::Prepared;
 use crate::crew::Crew;
-use crate::event::{Body, Event, Failure, events_bytes};
+use crate::event::{Body, Event, Failure, events_bytes, shared_events_bytes};
 use crate::keyed::KeyedOperator;
 use crate::operators::lookup::{self, LookupTable};
 use crate::operators::{Projection, sink, stateless, temporal_join, upsert};
@@ -321,6 +321,13 @@ impl Engine {
     /// Whether watermarks have passed results that are not emitted yet.
     pub fn is_releasing(&self) -> bool {
         self.stages.iter().any(|stage| stage.is_releasing)
+    }
+
+    /// Whether the next push would begin by advancing a periodic watermark. A caller that
+    /// [resumes](Self::resume) instead lets no row arrive in the middle of the release.
+    #[doc(hidden)]
+    pub fn has_due_watermark(&self, now_ms: i64) -> bool {
+        self.services.is_none() && self.sources.iter().any(|source| source.is_due(now_ms))
     }
 
     /// Follows the watermarks, and emits the next slice of what they have passed.
@@ -744,8 +751,14 @@ impl Engine {
                 .any(|event| matches!(event.body, Body::Row(_)));
             stage.idle &= !stage.is_releasing && !has_rows;
             if self.lanes.len() > 1 {
+                let bytes = match node.operator {
+                    Operator::Unnest(..) | Operator::Windows(..) | Operator::Filter(_) => {
+                        shared_events_bytes(&stage.output)
+                    }
+                    _ => events_bytes(&stage.output),
+                };
                 // An operator consumes its input, so the largest output counts.
-                self.made_bytes = self.made_bytes.max(events_bytes(&stage.output));
+                self.made_bytes = self.made_bytes.max(bytes);
             }
             stage.busy += started.map_or(Duration::ZERO, |(clock, started)| clock() - started);
             self.finish_on_threads(index)?;

@@ -30,6 +30,7 @@ const SIZE_KEY: &[u8] = b"size";
 
 /// A stateful operator, with its keys divided among shards.
 pub(crate) struct KeyedOperator {
+    plan: flow_plan::Keyed,
     shared: Shared,
     shards: Vec<Shard>,
     /// The key and the last written value of the watermark, which is ahead of a source's while that
@@ -109,7 +110,12 @@ impl KeyedOperator {
         ties: Ties,
     ) -> Result<Self, StoreError> {
         let node = &plan.nodes[state.node];
-        let Operator::Keyed { keys, ttl_ms, .. } = &node.operator else {
+        let Operator::Keyed {
+            logic,
+            keys,
+            ttl_ms,
+        } = &node.operator
+        else {
             unreachable!("only keyed operators have state")
         };
         // One process runs the functions of all keys, so more threads would only wait for it.
@@ -157,10 +163,10 @@ impl KeyedOperator {
                 runs: Vec::new(),
             })
         };
-        let logic = operators::create(plan, state.node, ties);
+        let created = operators::create(plan, state.node, ties);
         let shared = Shared {
-            ttl_ms: ttl_ms.filter(|_| !logic.expires_rows()),
-            logic,
+            ttl_ms: ttl_ms.filter(|_| !created.expires_rows()),
+            logic: created,
             keys: keys.clone(),
             shard_count: threads,
         };
@@ -169,6 +175,7 @@ impl KeyedOperator {
             stored_watermark,
             state_bytes,
             is_releasing: true,
+            plan: logic.clone(),
             has_user_aggregate,
             shared,
             shards: (0..threads).map(shard).collect::<Result<_, _>>()?,
@@ -216,17 +223,46 @@ impl KeyedOperator {
             return self.process_alone(events, now_ms, budget_bytes);
         }
 
-        // Threads cannot stop at the same timer, so the last watermark is left to this one.
+        // Threads cannot stop at the same timer. So this one takes each watermark that continues a
+        // release, which also decides whether the rows behind it are late, and the last watermark.
+        let mut output = Vec::new();
+        if self.is_releasing {
+            let mut input = std::mem::take(&mut events).into_iter();
+            while self.is_releasing
+                && let Some(event) = input.next()
+            {
+                if matches!(event.body, Body::Row(_)) && !self.must_follow_release(&event) {
+                    events.push(event);
+                    continue;
+                }
+                output.extend(self.process_in_parallel(
+                    crew,
+                    std::mem::take(&mut events),
+                    now_ms,
+                )?);
+                if let Body::Watermark(time) = event.body {
+                    self.release((event.origin, time), &mut budget_bytes, &mut output)?;
+                } else {
+                    self.finish_release(event.origin, &mut output)?;
+                    events.push(event);
+                }
+            }
+            events.extend(input);
+        }
         let last = events.last().map_or(0, |event| event.origin);
         let mut deferred = None;
         events.retain(|event| match event.body {
-            Body::Watermark(time) if event.origin == last || self.is_releasing => {
+            Body::Watermark(time) if event.origin == last => {
                 deferred = Some((last, time));
                 false
             }
             _ => true,
         });
-        let mut output = self.process_in_parallel(crew, events, now_ms)?;
+        let rest = self.process_in_parallel(crew, events, now_ms)?;
+        match output.is_empty() {
+            true => output = rest,
+            false => output.extend(rest),
+        }
         if let Some(watermark) = deferred {
             self.release(watermark, &mut budget_bytes, &mut output)?;
         }
@@ -247,6 +283,9 @@ impl KeyedOperator {
         for event in events {
             origin = event.origin;
             self.shards[0].scope.deferred.origin = origin;
+            if self.must_follow_release(&event) {
+                self.finish_release(origin, &mut output)?;
+            }
             match event.body {
                 Body::Watermark(time) => {
                     self.release((origin, time), &mut budget_bytes, &mut output)?

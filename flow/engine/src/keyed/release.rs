@@ -2,9 +2,13 @@
 //!
 //! The timers that a slice leaves stay in the state, so an epoch may end between two slices. Until
 //! the last one, the operator's output watermark stays below the next timer.
+//!
+//! Rows may arrive between two slices. Results must not depend on that, so a late row that could
+//! meet the state of a due timer makes the release finish first, whatever memory that takes.
 
 use super::KeyedOperator;
 use crate::event::{Body, Event, Failure};
+use crate::operators::meets_due_timers;
 
 /// What a timer or an emitted row is taken to cost.
 const ITEM_BYTES: usize = 512;
@@ -32,6 +36,26 @@ impl KeyedOperator {
             origin,
             Body::Watermark(self.shared.delayed(reached)),
         ));
+        Ok(())
+    }
+
+    /// Whether the event is a row whose result could differ if it overtook the timers that are left.
+    #[inline]
+    pub(super) fn must_follow_release(&self, event: &Event) -> bool {
+        self.is_releasing
+            && matches!(&event.body, Body::Row(row)
+                if meets_due_timers(&self.plan, &self.shards[0].scope, event.side, &row.values))
+    }
+
+    /// Fires all timers that are left. The output watermark follows with the next watermark.
+    pub(super) fn finish_release(
+        &mut self,
+        origin: usize,
+        output: &mut Vec<Event>,
+    ) -> Result<(), Failure> {
+        let mut unlimited = usize::MAX;
+        let fired = self.fire_slice(origin, &mut unlimited, output);
+        self.is_releasing = fired.map_err(|cause| (origin, cause))?.is_some();
         Ok(())
     }
 

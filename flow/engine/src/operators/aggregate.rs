@@ -27,17 +27,20 @@ impl GroupBy {
     fn update(&self, scope: &mut Scope, row: &Row, values: &mut Vec<Value>) -> Result {
         let width = self.accumulators.width();
         let announces = self.window.is_none() && !self.waits_for_end;
+        // A closed window keeps its state until a slice of the release has reached it.
+        let closing = |it: Time| (it.clock, windows::deadline(it, &row.values, scope.zone));
+        let timer = self.window.map(closing);
+        if timer.is_some_and(|(clock, deadline)| scope.has_passed(clock, deadline)) {
+            scope.late_rows += u64::from(row.kind.adds());
+            return Ok(());
+        }
         match scope.cells.get(&scope.key)? {
             Some(state) => decode_into(values, state),
             // The retracted row has expired.
             None if !row.kind.adds() => return Ok(()),
             None => {
-                if let Some(window) = self.window {
-                    let deadline = windows::deadline(window, &row.values, scope.zone);
-                    if scope.drops_late(window.clock, deadline) {
-                        return Ok(());
-                    }
-                    scope.set_timer(window.clock, deadline);
+                if let Some((clock, deadline)) = timer {
+                    scope.set_timer(clock, deadline);
                 } else if self.waits_for_end {
                     scope.set_timer(Clock::Event, i64::MAX);
                 }

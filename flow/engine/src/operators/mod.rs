@@ -34,7 +34,7 @@ use accumulators::Accumulators;
 pub(crate) use decoded_rows::DecodedRows;
 pub(crate) use deferred::Deferred;
 use flow_model::{Row, Value};
-use flow_plan::{Aggregate, Clock, Frame, Keyed, Operator, Plan, Ties};
+use flow_plan::{Aggregate, Clock, Frame, Keyed, Operator, Plan, Ties, Time, WindowShape};
 pub(crate) use held::Held;
 pub(crate) use packed_rows::Packer;
 pub(crate) use projection::Projection;
@@ -76,6 +76,47 @@ pub(crate) trait Logic: Send + Sync {
     /// Whether it applies the time to live itself, row by row.
     fn expires_rows(&self) -> bool {
         false
+    }
+}
+
+/// Whether a row could read or change state that timers behind the watermark have yet to emit.
+pub(crate) fn meets_due_timers(
+    logic: &Keyed,
+    scope: &Scope,
+    side: usize,
+    values: &[Value],
+) -> bool {
+    let has_passed = |time: Time, margin_ms: i64| match values.get(time.column) {
+        Some(Value::Timestamp(at)) => {
+            scope.has_passed(time.clock, at.millis.saturating_sub(margin_ms))
+        }
+        _ => false,
+    };
+    match logic {
+        Keyed::EarlyAggregate(_, window, _) => {
+            scope.has_passed(window.clock, windows::deadline(*window, values, scope.zone))
+        }
+        // A row at the very end of a session would continue it.
+        Keyed::Sessions(time, _) => has_passed(*time, 1),
+        Keyed::MergedWindows(windows) => {
+            let is_session = matches!(windows.shape, WindowShape::Sessions(_));
+            has_passed(windows.time, is_session.into())
+        }
+        Keyed::Pattern(pattern) => has_passed(pattern.time, 0),
+        Keyed::Over(time, ..) | Keyed::Sort(Some(time), _) => has_passed(*time, 0),
+        Keyed::IntervalJoin(_, times, Some(_)) | Keyed::TemporalJoin(_, times) => {
+            has_passed(times[side], 0)
+        }
+        // These drop each row whose window the watermark has passed, or have no event time.
+        Keyed::Aggregate(..)
+        | Keyed::Rank(_)
+        | Keyed::IntervalJoin(_, _, None)
+        | Keyed::Sort(None, _)
+        | Keyed::SortedOver(_)
+        | Keyed::Join(_)
+        | Keyed::Normalize
+        | Keyed::Materialize
+        | Keyed::OldRows(_) => false,
     }
 }
 

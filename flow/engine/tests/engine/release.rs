@@ -1,5 +1,6 @@
 //! One watermark that passes a whole backfill releases it in slices.
 
+use fastrand::Rng;
 use flow_engine::Activity;
 
 use crate::job::{Job, row};
@@ -59,6 +60,54 @@ fn slices_have_bounded_memory_and_survive_evictions_and_restarts() {
             }
             assert_eq!(rows, expected, "{query}");
         }
+    }
+}
+
+#[test]
+fn late_rows_get_the_same_results_with_any_slices() {
+    for query in [
+        "SELECT k, SUM(v) FROM a GROUP BY k, TUMBLE(ts, INTERVAL '2' SECOND)",
+        "SELECT k, SUM(v) FROM periodic GROUP BY k, TUMBLE(ts, INTERVAL '2' SECOND)",
+        "SELECT k, SUM(v) FROM a GROUP BY k, HOP(ts, INTERVAL '1' SECOND, INTERVAL '3' SECOND)",
+        "SELECT k, SUM(v) FROM CUMULATE(TABLE a, DESCRIPTOR(ts), INTERVAL '1' SECOND, INTERVAL '4' SECOND) GROUP BY k, window_start, window_end",
+        "SELECT k, SUM(v) FROM a GROUP BY k, SESSION(ts, INTERVAL '0.5' SECOND)",
+        "SELECT k, SUM(v) FROM tight GROUP BY k, SESSION(ts, INTERVAL '0.5' SECOND)",
+        "SELECT k, v, window_end FROM SESSION(TABLE tight PARTITION BY k, DESCRIPTOR(ts), INTERVAL '0.5' SECOND)",
+        "SET 'table.exec.emit.late-fire.enabled' = 'true'; SET 'table.exec.emit.late-fire.delay' = '0s';
+        SET 'table.exec.emit.allow-lateness' = '1s';
+        SELECT k, SUM(v) FROM a GROUP BY k, TUMBLE(ts, INTERVAL '2' SECOND)",
+        "SELECT k, v FROM TUMBLE(TABLE a, DESCRIPTOR(ts), INTERVAL '2' SECOND)
+        QUALIFY ROW_NUMBER() OVER (PARTITION BY k, window_start, window_end ORDER BY v) = 1",
+        "SELECT k, SUM(v) OVER (PARTITION BY k ORDER BY ts ROWS 2 PRECEDING) FROM a",
+        "SELECT k, SUM(v) OVER (PARTITION BY k ORDER BY ts) FROM tight",
+        "SELECT v FROM a ORDER BY ts",
+        "SELECT a.v, b.v FROM a FULL JOIN b ON a.k = b.k AND b.ts BETWEEN a.ts AND a.ts + INTERVAL '0.3' SECOND",
+        "SELECT a.v, u.v FROM a JOIN u FOR SYSTEM_TIME AS OF a.ts ON a.k = u.k",
+        "SELECT * FROM a MATCH_RECOGNIZE (PARTITION BY k ORDER BY ts MEASURES x.v AS xv, y.v AS yv
+        AFTER MATCH SKIP PAST LAST ROW PATTERN (x y) DEFINE y AS y.v > x.v)",
+    ] {
+        let [expected, sliced @ ..] = [(1, usize::MAX), (1, 1), (3, 2_000)].map(|(threads, bytes)| {
+            let (mut job, mut rng) = (Job::new(query), Rng::with_seed(1));
+            job.slice_bytes = bytes;
+            job.restart(threads);
+            for step in 0..8 {
+                for table in ["a", "b", "u", "tight", "periodic"] {
+                    let make = |at: i64| {
+                        let delay = if rng.u8(..10) == 0 { rng.i64(0..40) } else { 0 };
+                        row(rng.i64(0..12), rng.i64(0..1_000), (step * 30 + at / 3 - delay) * 100)
+                    };
+                    let rows = Vec::from_iter((0..90).map(make));
+                    job.now_ms += 300;
+                    job.push(table, &rows);
+                }
+            }
+            let mut rows = job.finish();
+            rows.sort();
+            let operators = job.engine.operators().into_iter();
+            (rows, operators.map(|it| it.late_rows).sum::<u64>())
+        });
+        assert!(expected.0.len() > 50, "{query}");
+        assert!(sliced.iter().all(|it| *it == expected), "{query}");
     }
 }
 

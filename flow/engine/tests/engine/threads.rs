@@ -251,6 +251,46 @@ fn threads_stop_when_the_rows_of_a_read_suddenly_multiply() {
 }
 
 #[test]
+fn an_array_is_not_counted_for_each_of_its_elements() {
+    let rows = Vec::from_iter((0..200).map(|at| row(at, 99, at)));
+    let query = "SELECT k, x FROM (SELECT k, SPLIT(REPEAT('x,', v), ',') AS parts FROM a)
+        CROSS JOIN UNNEST(parts) AS t (x)";
+    let mut it = Threaded::new(query, 2);
+    it.job.engine.release_in_slices(1 << 20);
+    it.push("a", &rows[..100], &mut Rng::with_seed(1)).unwrap();
+    let mut chunks = VecDeque::from_iter(Prepared::waiting(rows[100..].to_vec()));
+    let taken = it.job.engine.push_prepared((0, 0), "0", &mut chunks);
+    assert!(taken.as_ref().unwrap() > &10, "{taken:?}");
+}
+
+#[test]
+fn rows_are_late_also_while_a_release_is_unfinished() {
+    let query =
+        "SELECT k, window_end, SUM(v) FROM TUMBLE(TABLE tight, DESCRIPTOR(ts), INTERVAL '1' SECOND)
+        GROUP BY k, window_start, window_end";
+    // The first window takes several slices. The row at 1,500 is behind the watermark of 2,500.
+    let mut first = Vec::from_iter((0..1_000).map(|k| row(k, 1, 0)));
+    first.push(row(0, 1, 1_200));
+    let second = [row(0, 1, 2_500), row(0, 100, 1_500), row(0, 1, 2_600)];
+    let [one, two] = [1, 2].map(|threads| {
+        let mut it = Threaded::new(query, threads);
+        it.job.engine.release_in_slices(64 << 10);
+        it.push("tight", &first, &mut Rng::with_seed(1)).unwrap();
+        assert!(it.job.engine.is_releasing());
+        it.push("tight", &second, &mut Rng::with_seed(1)).unwrap();
+        it.job.engine.finish_source(0);
+        while it.job.engine.is_releasing() {
+            it.job.engine.resume(it.job.now_ms).unwrap();
+        }
+        it.end_epoch();
+        it
+    });
+    let late: u64 = two.counters().iter().map(|it| it.2).sum();
+    assert_eq!(late, 1);
+    assert!(two.sinks == one.sinks);
+}
+
+#[test]
 fn rounds_keep_the_halves_of_an_update_together() {
     let mut rows = Vec::from_iter((0..50).map(|k| row(k, 0, 0)));
     for at in 0..475 {

@@ -323,6 +323,7 @@ impl<'a> Pipeline<'a> {
                     has_input = true;
                     self.release()?;
                 }
+                Next::Read(..) if self.begins_release()? => has_input = true,
                 Next::Read(source, partition) => {
                     if !std::mem::replace(&mut has_input, true) {
                         // Time spent idle does not count as being behind.
@@ -443,6 +444,14 @@ impl<'a> Pipeline<'a> {
         self.inputs
             .with_source(source, |it| it.on_replayed(outcome))?;
         Ok(true)
+    }
+
+    /// Advances the watermarks that are due. Returns whether their results take further slices.
+    fn begins_release(&mut self) -> Result<bool> {
+        if self.engine.has_due_watermark(clock::now_ms()) {
+            self.release()?;
+        }
+        Ok(self.engine.is_releasing())
     }
 
     fn release(&mut self) -> Result<()> {
