@@ -157,9 +157,12 @@ impl SourceWatermark {
         self.due_ms = i64::MIN;
     }
 
-    /// Whether the watermark is periodic, and its period is over.
-    pub(crate) fn is_due(&self, now_ms: i64) -> bool {
-        self.interval_ms.is_some() && (now_ms >= self.due_ms || self.rows >= PERIOD_ROWS_MAX)
+    /// Follows the partitions, unless the watermark is periodic.
+    pub(crate) fn refresh_within_period(&mut self, now_ms: i64) -> i64 {
+        match self.interval_ms {
+            Some(_) => self.current,
+            None => self.refresh(now_ms),
+        }
     }
 
     /// Follows the partitions, unless the period is not over. With none active, the furthest one

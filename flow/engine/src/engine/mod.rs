@@ -91,6 +91,9 @@ struct Stage {
     idle: bool,
     /// Whether this or an earlier operator has more rows for its current watermark.
     is_releasing: bool,
+    /// Whether a union or a join follows. A held-back watermark would let late rows of their other
+    /// inputs pass, so a push finishes the releases of this operator.
+    feeds_several_inputs: bool,
     /// The node and input that may take the output without a copy.
     last_consumer: (usize, usize),
     output: Vec<Event>,
@@ -134,6 +137,10 @@ pub struct Engine {
     clock: Option<fn() -> Instant>,
     /// About the memory that each operator may use for one slice of a release.
     slice_bytes: usize,
+    /// See [`Self::advance_between_reads`].
+    advances_between_reads: bool,
+    /// Whether the rows of a source are passing the operators.
+    is_pushing: bool,
     /// For each source, the rows that its next [round](Self::push_prepared) takes.
     round_rows: Vec<usize>,
     /// With threads, about the memory of the rows that the current round has made.
@@ -194,6 +201,7 @@ impl Engine {
                 watermark: i64::MIN,
                 idle: false,
                 is_releasing: false,
+                feeds_several_inputs: false,
                 last_consumer: (0, 0),
                 output: Vec::new(),
                 arrived: vec![Vec::new(); node.inputs.len()],
@@ -201,6 +209,12 @@ impl Engine {
                 rows_out: 0,
                 busy: Duration::ZERO,
             });
+        }
+        for (index, node) in plan.nodes.iter().enumerate().rev() {
+            let feeds = node.inputs.len() > 1 || stages[index].feeds_several_inputs;
+            for input in &node.inputs {
+                stages[*input].feeds_several_inputs |= feeds;
+            }
         }
         let is_keyed = |node: usize| matches!(plan.nodes[node].operator, Operator::Keyed { .. });
         for state in plan
@@ -248,6 +262,8 @@ impl Engine {
             now_ms: None,
             clock: None,
             slice_bytes: usize::MAX,
+            advances_between_reads: false,
+            is_pushing: false,
             filter: None,
             filter_bytes: FILTER_BYTES,
         })
@@ -323,15 +339,16 @@ impl Engine {
         self.stages.iter().any(|stage| stage.is_releasing)
     }
 
-    /// Whether the next push would begin by advancing a periodic watermark. A caller that
-    /// [resumes](Self::resume) instead lets no row arrive in the middle of the release.
+    /// Promises that the caller [resumes](Self::resume) the engine between its reads. Pushes then
+    /// leave periodic watermarks where they are, so that no row arrives in the middle of a release.
     #[doc(hidden)]
-    pub fn has_due_watermark(&self, now_ms: i64) -> bool {
-        self.services.is_none() && self.sources.iter().any(|source| source.is_due(now_ms))
+    pub fn advance_between_reads(&mut self) {
+        self.advances_between_reads = true;
     }
 
     /// Follows the watermarks, and emits the next slice of what they have passed.
     pub fn resume(&mut self, now_ms: i64) -> Result<(), EngineError> {
+        self.is_pushing = false;
         self.advance(now_ms, self.slice_bytes, self.slice_bytes)
     }
 
@@ -364,6 +381,7 @@ impl Engine {
         now_ms: i64,
     ) -> Result<(), EngineError> {
         self.sources[source].set(partition, Activity::Active);
+        self.is_pushing = true;
         self.advance(now_ms, self.budget_bytes(), self.slice_bytes)?;
         if let Some(attached) = &mut self.services {
             let started = self.clock.map(|clock| (clock, clock()));
@@ -459,6 +477,7 @@ impl Engine {
 
     /// Fires due timers and returns the state changes since the last call.
     pub fn finish_epoch(&mut self, now_ms: i64) -> Result<Changes, EngineError> {
+        self.is_pushing = false;
         self.advance(now_ms, self.budget_bytes(), 0)?;
         let mut changes = Changes::default();
         self.stages
@@ -618,7 +637,11 @@ impl Engine {
             stage.watermark = match node.operator {
                 Operator::Source(source, _) => {
                     stage.idle = self.sources[source].is_idle();
-                    self.sources[source].refresh(stage.context.now_ms)
+                    let (source, now_ms) = (&mut self.sources[source], stage.context.now_ms);
+                    match self.is_pushing && self.advances_between_reads {
+                        true => source.refresh_within_period(now_ms),
+                        false => source.refresh(now_ms),
+                    }
                 }
                 Operator::Start if is_start => {
                     stage
@@ -721,6 +744,10 @@ impl Engine {
                 stage.output = match &mut stage.keyed {
                     None if is_filtered => events,
                     Some(keyed) => {
+                        let budget_bytes = match self.is_pushing && stage.feeds_several_inputs {
+                            true => usize::MAX,
+                            false => budget_bytes,
+                        };
                         let mut output = keyed.process(
                             &self.crew,
                             events,

@@ -218,6 +218,7 @@ impl Engine {
             passed.push(chunk);
         }
         self.sources[source].set(partition, Activity::Active);
+        self.is_pushing = true;
         self.advance(now_ms, self.budget_bytes(), self.slice_bytes)?;
         self.read_prepared(source, partition, passed)
             .and_then(|()| self.run(self.budget_bytes(), usize::MAX))

@@ -41,6 +41,8 @@ pub(crate) struct KeyedOperator {
     pub(crate) state_bytes: i64,
     /// Whether timers that the watermark has passed may be left.
     pub(crate) is_releasing: bool,
+    /// The input's watermark when the last slice fired.
+    releasing_to: i64,
     has_user_aggregate: bool,
 }
 
@@ -98,6 +100,15 @@ impl Shared {
     fn owner(&self, key: &[u8]) -> usize {
         twox_hash::XxHash32::oneshot(0, key) as usize % self.shard_count
     }
+}
+
+/// Returns the index of the first watermark with the origin of the last event, or else the length.
+fn last_watermarks(events: &[Event]) -> usize {
+    let last = events.last().map(|event| event.origin);
+    let indexed = events.iter().enumerate().rev();
+    let of_last = indexed.take_while(|(_, event)| Some(event.origin) == last);
+    let watermarks = of_last.filter(|(_, event)| matches!(event.body, Body::Watermark(_)));
+    watermarks.last().map_or(events.len(), |(index, _)| index)
 }
 
 impl KeyedOperator {
@@ -175,6 +186,7 @@ impl KeyedOperator {
             stored_watermark,
             state_bytes,
             is_releasing: true,
+            releasing_to: i64::MIN,
             plan: logic.clone(),
             has_user_aggregate,
             shared,
@@ -223,48 +235,34 @@ impl KeyedOperator {
             return self.process_alone(events, now_ms, budget_bytes);
         }
 
-        // Threads cannot stop at the same timer. So this one takes each watermark that continues a
-        // release, which also decides whether the rows behind it are late, and the last watermark.
-        let mut output = Vec::new();
-        if self.is_releasing {
-            let mut input = std::mem::take(&mut events).into_iter();
-            while self.is_releasing
-                && let Some(event) = input.next()
-            {
-                if matches!(event.body, Body::Row(_)) && !self.must_follow_release(&event) {
-                    events.push(event);
-                    continue;
-                }
-                output.extend(self.process_in_parallel(
-                    crew,
-                    std::mem::take(&mut events),
-                    now_ms,
-                )?);
-                if let Body::Watermark(time) = event.body {
-                    self.release((event.origin, time), &mut budget_bytes, &mut output)?;
-                } else {
-                    self.finish_release(event.origin, &mut output)?;
-                    events.push(event);
-                }
-            }
-            events.extend(input);
-        }
-        let last = events.last().map_or(0, |event| event.origin);
-        let mut deferred = None;
-        events.retain(|event| match event.body {
-            Body::Watermark(time) if event.origin == last => {
-                deferred = Some((last, time));
-                false
-            }
-            _ => true,
+        // Threads cannot stop at the same timer. So this one takes the watermarks of the last origin,
+        // and all that may continue a release.
+        let tail = events.split_off(if self.is_releasing {
+            0
+        } else {
+            last_watermarks(&events)
         });
-        let rest = self.process_in_parallel(crew, events, now_ms)?;
-        match output.is_empty() {
-            true => output = rest,
-            false => output.extend(rest),
+        let mut output = self.process_in_parallel(crew, events, now_ms)?;
+        let mut rows = Vec::new();
+        for event in tail {
+            let is_row = matches!(event.body, Body::Row(_));
+            if is_row && !self.must_follow_release(&event) {
+                rows.push(event);
+                continue;
+            }
+            if !rows.is_empty() {
+                let before = std::mem::take(&mut rows);
+                output.extend(self.process_in_parallel(crew, before, now_ms)?);
+            }
+            if let Body::Watermark(time) = event.body {
+                self.release((event.origin, time), &mut budget_bytes, &mut output)?;
+            } else {
+                self.finish_release(event.origin, &mut output)?;
+                rows.push(event);
+            }
         }
-        if let Some(watermark) = deferred {
-            self.release(watermark, &mut budget_bytes, &mut output)?;
+        if !rows.is_empty() {
+            output.extend(self.process_in_parallel(crew, rows, now_ms)?);
         }
         Ok(output)
     }

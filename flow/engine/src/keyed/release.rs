@@ -3,7 +3,7 @@
 //! The timers that a slice leaves stay in the state, so an epoch may end between two slices. Until
 //! the last one, the operator's output watermark stays below the next timer.
 //!
-//! Rows may arrive between two slices. Results must not depend on that, so a late row that could
+//! Rows arrive between two slices if watermarks follow each row. Results must not depend on that, so a late row that could
 //! meet the state of a due timer makes the release finish first, whatever memory that takes.
 
 use super::KeyedOperator;
@@ -29,7 +29,7 @@ impl KeyedOperator {
             }
             let next = self.fire_slice(origin, budget_bytes, output);
             let next = next.map_err(|cause| (origin, cause))?;
-            self.is_releasing = next.is_some();
+            (self.is_releasing, self.releasing_to) = (next.is_some(), time);
             reached = next.map_or(time, |next| time.min(next.saturating_sub(1)));
         }
         output.push(Event::new(
@@ -47,16 +47,14 @@ impl KeyedOperator {
                 if meets_due_timers(&self.plan, &self.shards[0].scope, event.side, &row.values))
     }
 
-    /// Fires all timers that are left. The output watermark follows with the next watermark.
+    /// Fires all timers that are left, and emits the watermark that they have held back.
     pub(super) fn finish_release(
         &mut self,
         origin: usize,
         output: &mut Vec<Event>,
     ) -> Result<(), Failure> {
         let mut unlimited = usize::MAX;
-        let fired = self.fire_slice(origin, &mut unlimited, output);
-        self.is_releasing = fired.map_err(|cause| (origin, cause))?.is_some();
-        Ok(())
+        self.release((origin, self.releasing_to), &mut unlimited, output)
     }
 
     /// Returns the time of the first due timer that is left.

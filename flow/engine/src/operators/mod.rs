@@ -90,6 +90,8 @@ pub(crate) fn meets_due_timers(
         Some(Value::Timestamp(at)) => {
             scope.has_passed(time.clock, at.millis.saturating_sub(margin_ms))
         }
+        // A tombstone has no time, and ends the latest version of its key.
+        Some(Value::Null) => true,
         _ => false,
     };
     match logic {
@@ -103,6 +105,8 @@ pub(crate) fn meets_due_timers(
             has_passed(windows.time, is_session.into())
         }
         Keyed::Pattern(pattern) => has_passed(pattern.time, 0),
+        // Any row keeps the state of its key from expiring.
+        Keyed::Over(_, Frame::Range(Some(_)), _) => true,
         Keyed::Over(time, ..) | Keyed::Sort(Some(time), _) => has_passed(*time, 0),
         Keyed::IntervalJoin(_, times, Some(_)) | Keyed::TemporalJoin(_, times) => {
             has_passed(times[side], 0)

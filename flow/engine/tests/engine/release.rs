@@ -2,6 +2,7 @@
 
 use fastrand::Rng;
 use flow_engine::Activity;
+use flow_model::{Kind, Row, Value};
 
 use crate::job::{Job, row};
 
@@ -80,6 +81,12 @@ fn late_rows_get_the_same_results_with_any_slices() {
         QUALIFY ROW_NUMBER() OVER (PARTITION BY k, window_start, window_end ORDER BY v) = 1",
         "SELECT k, SUM(v) OVER (PARTITION BY k ORDER BY ts ROWS 2 PRECEDING) FROM a",
         "SELECT k, SUM(v) OVER (PARTITION BY k ORDER BY ts) FROM tight",
+        "SELECT k, SUM(v) OVER (PARTITION BY k ORDER BY ts RANGE INTERVAL '0.2' SECOND PRECEDING) FROM a",
+        "SELECT k, COUNT(*) FROM (SELECT a.k, a.ts FROM a LEFT JOIN b ON a.k = b.k AND b.ts BETWEEN a.ts AND a.ts + INTERVAL '0.3' SECOND)
+        GROUP BY k, TUMBLE(ts, INTERVAL '1' SECOND)",
+        "SELECT k, COUNT(*) FROM (
+            SELECT k, ts FROM a UNION ALL SELECT k, ts FROM a QUALIFY ROW_NUMBER() OVER (PARTITION BY v ORDER BY ts) = 1
+        ) GROUP BY k, TUMBLE(ts, INTERVAL '1' SECOND)",
         "SELECT v FROM a ORDER BY ts",
         "SELECT a.v, b.v FROM a FULL JOIN b ON a.k = b.k AND b.ts BETWEEN a.ts AND a.ts + INTERVAL '0.3' SECOND",
         "SELECT a.v, u.v FROM a JOIN u FOR SYSTEM_TIME AS OF a.ts ON a.k = u.k",
@@ -109,6 +116,38 @@ fn late_rows_get_the_same_results_with_any_slices() {
         assert!(expected.0.len() > 50, "{query}");
         assert!(sliced.iter().all(|it| *it == expected), "{query}");
     }
+}
+
+#[test]
+fn a_tombstone_does_not_overtake_the_rows_that_wait_for_its_version() {
+    let mut job = Job::new("SELECT a.v, u.v FROM a JOIN u FOR SYSTEM_TIME AS OF a.ts ON a.k = u.k");
+    job.slice_bytes = 1;
+    job.restart(1);
+    job.push("u", &[row(0, 7, 10), row(1, 0, 100_000)]);
+    job.push("a", &[row(0, 1, 20), row(0, 2, 30), row(2, 0, 100_000)]);
+    assert!(job.engine.is_releasing());
+    let values = vec![Value::Int(0), Value::Null, Value::Null];
+    job.push(
+        "u",
+        &[Row {
+            kind: Kind::Delete,
+            values,
+        }],
+    );
+    assert_eq!(job.finish(), ["+I[1, 7]", "+I[2, 7]"]);
+}
+
+#[test]
+fn a_periodic_watermark_can_wait_for_the_end_of_a_read() {
+    let mut job =
+        Job::new("SELECT k, COUNT(*) FROM periodic GROUP BY k, TUMBLE(ts, INTERVAL '1' SECOND)");
+    job.engine.advance_between_reads();
+    job.push("periodic", &[row(0, 0, 0), row(0, 0, 5_000)]);
+    job.now_ms += 1_000;
+    job.push("periodic", &[row(0, 0, 0)]);
+    job.engine.resume(job.now_ms).unwrap();
+    job.push("periodic", &[row(0, 0, 0)]);
+    assert_eq!(job.take(), ["+I[0, 2]"]);
 }
 
 #[test]

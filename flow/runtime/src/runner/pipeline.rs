@@ -288,6 +288,7 @@ impl<'a> Pipeline<'a> {
         self.engine.measure_with(clock::now);
         self.outputs.lend_encoders(&self.plan, &mut self.engine);
         self.engine.release_in_slices(self.memory.output());
+        self.engine.advance_between_reads();
         self.engine.filter_keys_in(self.memory.key_filter());
         // The later rounds of a replay are too short to profit from a full cache.
         let preloaded = if self.goal.is_some() {
@@ -446,11 +447,9 @@ impl<'a> Pipeline<'a> {
         Ok(true)
     }
 
-    /// Advances the watermarks that are due. Returns whether their results take further slices.
+    /// Advances the watermarks before a read. Returns whether their results take further slices.
     fn begins_release(&mut self) -> Result<bool> {
-        if self.engine.has_due_watermark(clock::now_ms()) {
-            self.release()?;
-        }
+        self.release()?;
         Ok(self.engine.is_releasing())
     }
 
