@@ -61,34 +61,24 @@ impl Program {
     }
 }
 
-/// The broker that the user has named, or else a build with the package, features and profile of
-/// `scripts/install.sh`.
+/// The broker that the user has named, or else the one that `scripts/install.sh` builds.
 pub(super) fn broker(options: &Options) -> Result<PathBuf> {
     let from_environment = || std::env::var_os("THALWEG_BIN").map(PathBuf::from);
-    if let Some(path) = options.thalweg.clone().or_else(from_environment) {
-        return existing(&path);
-    }
-    let cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    build(cargo, "thalweg-broker", "thalweg")
+    let named = options.thalweg.clone().or_else(from_environment);
+    named_or_built(named.as_deref(), "thalweg-broker", "thalweg")
 }
 
-/// The binary that the user has named, or else a build of a package of `flow/`. It uses
-/// `scripts/flow.sh`, which finds RocksDB.
-pub(super) fn flow_binary(named: Option<&Path>, package: &str, binary: &str) -> Result<PathBuf> {
+/// The binary that the user has named, or else a build of it. Packages that are built together share
+/// their features, so this selects both programs, as `scripts/install.sh` does. `scripts/flow.sh`
+/// finds RocksDB.
+pub(super) fn named_or_built(named: Option<&Path>, package: &str, binary: &str) -> Result<PathBuf> {
     if let Some(path) = named {
         return existing(path);
     }
-    let mut cargo = Command::new(paths::workspace_root().join("scripts/flow.sh"));
-    cargo.arg("cargo");
-    build(cargo, package, binary)
-}
-
-/// One package at a time, because packages that are built together share their features.
-fn build(mut cargo: Command, package: &str, binary: &str) -> Result<PathBuf> {
-    let status = cargo
-        .args(["build", "--locked", "--release", "--package", package])
+    let status = Command::new(paths::workspace_root().join("scripts/flow.sh"))
+        .args(["cargo", "build", "--locked", "--release", "--bin", binary])
+        .args(["thalweg-broker", "flow-worker", package].map(|name| format!("--package={name}")))
         .env("CARGO_TARGET_DIR", paths::target_dir())
-        .current_dir(paths::workspace_root())
         .status()
         .context("cannot run cargo")?;
     ensure!(status.success(), "{package} does not build");

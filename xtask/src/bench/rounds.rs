@@ -12,10 +12,14 @@ use super::outcome::{Outcome, Series};
 use super::report::figure;
 use super::session::Session;
 use super::statistics;
+use super::thread_cpu::Threads;
 use crate::stopwatch::Stopwatch;
 
 /// A JVM is warm when its compilers take less than this share of a run's CPU time.
 const WARM_COMPILER_PERCENT: f64 = 5.0;
+
+/// The priority of a JVM's compilers during its warm-up.
+const WARM_UP_NICENESS: i32 = -15;
 
 /// The number of figures in a progress line.
 const LOGGED_FIGURES: usize = 3;
@@ -47,7 +51,9 @@ impl<'a> Rounds<'a> {
         for (index, system) in systems.iter().enumerate() {
             // The nodes share the cores, so three need three times as long.
             let limit = Duration::from_secs(self.session.options.warm_up * system.node_count());
-            let started = Stopwatch::start();
+            let (started, threads) = (Stopwatch::start(), Threads::read(&system.pids())?);
+            // A load that takes all cores would starve the compilers.
+            threads.renice_compilers(WARM_UP_NICENESS);
             for attempt in 1.. {
                 let round = format!("warm-up-{attempt}");
                 let sample = self
@@ -59,6 +65,7 @@ impl<'a> Rounds<'a> {
                     break;
                 }
             }
+            threads.renice_compilers(0);
         }
 
         let mut outcome = self.alternate(systems.iter().map(|system| system.label.clone()), run)?;

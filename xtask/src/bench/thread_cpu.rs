@@ -60,6 +60,15 @@ impl Threads {
         Ok(Self(threads))
     }
 
+    /// Sets the niceness of the JIT compilers, as far as this user may.
+    pub(super) fn renice_compilers(&self, niceness: i32) {
+        let compilers = self.0.iter().filter(|(_, thread)| thread.is_compiler());
+        for id in compilers.filter_map(|(&id, _)| rustix::process::Pid::from_raw(id)) {
+            // Only root may raise a priority. The report says if a JVM has not become warm.
+            let _ = rustix::process::setpriority_process(Some(id), niceness);
+        }
+    }
+
     /// Each thread's CPU time since an earlier reading.
     pub(super) fn since(mut self, before: &Self) -> Self {
         for (id, thread) in &mut self.0 {

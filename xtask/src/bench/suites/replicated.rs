@@ -86,11 +86,12 @@ const LOADS: [Scenario; 5] = [
 fn run(session: &Session<'_>, names: &[&str]) -> Result<()> {
     let contenders = session.contenders(&BOTH_MODES)?;
     let systems = session.start_all(&contenders, Topology::Three)?;
-    for load in LOADS.iter().filter(|load| names.contains(&load.name)) {
-        session.record(load.compare(session, &systems, ROUNDS)?)?;
-    }
     for workload in WORKLOADS.iter().filter(|load| names.contains(&load.name)) {
         session.record(workload.sized(session, MEGABYTES).compare(&systems)?)?;
+    }
+    // Latency comes last, because its few requests would take very long to warm a JVM up.
+    for load in LOADS.iter().rev().filter(|load| names.contains(&load.name)) {
+        session.record(load.compare(session, &systems, ROUNDS)?)?;
     }
     Ok(())
 }

@@ -161,8 +161,9 @@ enum Line {
 
 fn run(session: &Session<'_>, names: &[&str]) -> Result<()> {
     let options = session.options;
-    let worker = programs::flow_binary(options.worker.as_deref(), "flow-worker", WORKER)?;
-    let driver = programs::flow_binary(options.flow_bench.as_deref(), "flow-bench", "flow-bench")?;
+    let worker = programs::named_or_built(options.worker.as_deref(), "flow-worker", WORKER)?;
+    let driver =
+        programs::named_or_built(options.flow_bench.as_deref(), "flow-bench", "flow-bench")?;
     session.record_program("`thalweg-flow`", Program::read(&worker)?);
 
     // A failed scenario does not stop the others.
