@@ -60,12 +60,14 @@ impl Threads {
         Ok(Self(threads))
     }
 
-    /// Sets the niceness of the JIT compilers, as far as this user may.
+    /// Sets the niceness of the JIT compilers. Only root may raise their priority.
     pub(super) fn renice_compilers(&self, niceness: i32) {
         let compilers = self.0.iter().filter(|(_, thread)| thread.is_compiler());
         for id in compilers.filter_map(|(&id, _)| rustix::process::Pid::from_raw(id)) {
-            // Only root may raise a priority. The report says if a JVM has not become warm.
-            let _ = rustix::process::setpriority_process(Some(id), niceness);
+            if let Err(error) = rustix::process::setpriority_process(Some(id), niceness) {
+                eprintln!("the JVM's compilers keep their priority, and may need longer: {error}");
+                return;
+            }
         }
     }
 
