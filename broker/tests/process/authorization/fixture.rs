@@ -95,11 +95,9 @@ impl SecuredBroker {
     }
 }
 
-/// Replaces all ACLs through a super user's connection.
-pub(crate) fn grant_through(mut admin: Client, user: &str, host: &str, rights: &[Permission]) {
+/// A request that deletes every ACL.
+pub(crate) fn delete_all_acls() -> DeleteAclsRequest {
     const ANY: i8 = 1;
-    const LITERAL: i8 = 3;
-    const ALLOW: i8 = 3;
     let filters = vec![DeleteAclsFilter {
         resource_type_filter: ANY,
         resource_name_filter: None,
@@ -109,7 +107,14 @@ pub(crate) fn grant_through(mut admin: Client, user: &str, host: &str, rights: &
         operation: ANY,
         permission_type: ANY,
     }];
-    let deleted = admin.call(&DeleteAclsRequest { filters }, 3).unwrap();
+    DeleteAclsRequest { filters }
+}
+
+/// Replaces all ACLs through a super user's connection.
+pub(crate) fn grant_through(mut admin: Client, user: &str, host: &str, rights: &[Permission]) {
+    const LITERAL: i8 = 3;
+    const ALLOW: i8 = 3;
+    let deleted = admin.call(&delete_all_acls(), 3).unwrap();
     assert_eq!(deleted.filter_results[0].error_code, 0);
     let creations = rights.iter().map(|&(operation, kind, name)| AclCreation {
         resource_type: kind.number(),
