@@ -8,6 +8,9 @@ use rustix::fs::statvfs;
 use rustix::process::{Pid, Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
+/// The unit of the CPU times in `/proc`.
+pub(crate) const CLOCK_TICK: Duration = Duration::from_millis(10);
+
 /// Resource usage of this process. Unavailable values are 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Process {
@@ -59,6 +62,14 @@ pub(crate) fn own_thread_delay() -> Duration {
     Duration::from_nanos(nanos.unwrap_or(0))
 }
 
+/// The time for which the machine's cores have had nothing to run, if the kernel reports it. Some
+/// sandboxes report zero.
+pub(crate) fn machine_idle_time() -> Option<Duration> {
+    let stat = fs::read_to_string("/proc/stat").ok()?;
+    // `idle` and `iowait` are the fourth and fifth fields after the name.
+    Some(sum_of_ticks(stat.split_whitespace().skip(4).take(2))).filter(|idle| !idle.is_zero())
+}
+
 /// CPU time of a thread of this process as of its last scheduler tick; zero if the kernel does not
 /// report it.
 pub(crate) fn scheduled_time(thread: Pid) -> Duration {
@@ -74,8 +85,13 @@ pub(crate) fn thread_cpu(thread: Pid) -> Duration {
     let stat = fs::read_to_string(path).unwrap_or_default();
     // `utime` and `stime` are the 12th and 13th fields after the name.
     let fields = stat.rsplit(')').next().unwrap_or_default();
-    let ticks = fields.split_whitespace().skip(11).take(2);
-    Duration::from_millis(10 * ticks.filter_map(|it| it.parse::<u64>().ok()).sum::<u64>())
+    sum_of_ticks(fields.split_whitespace().skip(11).take(2))
+}
+
+fn sum_of_ticks<'a>(fields: impl Iterator<Item = &'a str>) -> Duration {
+    let ticks: u64 = fields.filter_map(|it| it.parse::<u64>().ok()).sum();
+    let tick_ms = u64::from(CLOCK_TICK.subsec_millis());
+    Duration::from_millis(ticks.saturating_mul(tick_ms))
 }
 
 /// The volume that a folder is on.

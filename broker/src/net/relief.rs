@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::limits::{RELIEF_BUSY_PERCENT, RELIEF_STEPS, RELIEF_WINDOW};
-use crate::metrics::process::own_thread_cpu;
+use crate::metrics::process::{CLOCK_TICK, machine_idle_time, own_thread_cpu};
 
 /// Measures the shard thread in short windows. Only that thread may call it.
 #[derive(Debug, Default)]
@@ -21,8 +21,29 @@ pub(super) struct Relief {
 struct Window {
     at: Instant,
     shard: Duration,
-    /// It is read only while the shard thread is saturated.
-    network: Option<Duration>,
+    saturation: Option<Saturation>,
+}
+
+/// What is read only while the shard thread is saturated.
+#[derive(Clone, Copy, Debug)]
+struct Saturation {
+    network: Duration,
+    /// When the saturation began, and the [`OtherCore::available`] time by then.
+    began: (Instant, Duration),
+}
+
+/// The CPU time of the network thread, and the machine's idle time if the kernel reports it.
+#[derive(Clone, Copy)]
+struct OtherCore {
+    network: Duration,
+    idle: Option<Duration>,
+}
+
+impl OtherCore {
+    /// The time that the network thread has used, or could have used.
+    fn available(self) -> Duration {
+        self.network + self.idle.unwrap_or_default()
+    }
 }
 
 impl Relief {
@@ -30,36 +51,54 @@ impl Relief {
     pub(super) fn admits(&self, open: usize, network_cpu: impl FnOnce() -> Duration) -> bool {
         let (now, window) = (Instant::now(), self.window.get());
         if window.is_none_or(|window| now >= window.at + RELIEF_WINDOW) {
-            self.end_window(now, own_thread_cpu(), network_cpu, open);
+            let other_core = || OtherCore {
+                network: network_cpu(),
+                idle: machine_idle_time(),
+            };
+            self.end_window(now, own_thread_cpu(), other_core, open);
         }
         let moves = self.moves.get();
         self.moves.set(moves.saturating_sub(1));
         moves > 0
     }
 
-    /// A few connections move if the shard thread has had a core nearly all the time, and the network
-    /// thread has done less. A thread that mostly waits for a core would gain nothing.
+    /// A few connections move if the shard thread has had a core nearly all the time, the network
+    /// thread has done less, and other programs have left half a core. The handoff costs CPU time,
+    /// so a thread that mostly waits for a core would only lose.
     fn end_window(
         &self,
         at: Instant,
         shard: Duration,
-        network_cpu: impl FnOnce() -> Duration,
+        other_core: impl FnOnce() -> OtherCore,
         open: usize,
     ) {
+        self.moves.set(0);
         let saturated = self.window.get().filter(|start| {
             shard.saturating_sub(start.shard) * 100 >= (at - start.at) * RELIEF_BUSY_PERCENT
         });
-        let network = saturated.map(|_| network_cpu());
-        let has_room = saturated.zip(network).is_some_and(|(start, network)| {
-            let used = start.network.map(|before| network.saturating_sub(before));
-            used.is_some_and(|used| used < shard.saturating_sub(start.shard) * 7 / 8)
+        let saturation = saturated.map(|start| {
+            let other = other_core();
+            let before = start.saturation;
+            let began = before.map_or((at, other.available()), |before| before.began);
+            let does_less = before.is_some_and(|before| {
+                other.network.saturating_sub(before.network)
+                    < shard.saturating_sub(start.shard) * 7 / 8
+            });
+            // The idle time is rounded to clock ticks.
+            let available = other.available().saturating_sub(began.1 + CLOCK_TICK);
+            if does_less && (other.idle.is_none() || available * 2 >= at - began.0) {
+                self.moves.set(open.div_ceil(RELIEF_STEPS));
+            }
+            Saturation {
+                network: other.network,
+                began,
+            }
         });
-        (self.moves).set(if has_room {
-            open.div_ceil(RELIEF_STEPS)
-        } else {
-            0
-        });
-        self.window.set(Some(Window { at, shard, network }));
+        self.window.set(Some(Window {
+            at,
+            shard,
+            saturation,
+        }));
     }
 }
 
@@ -67,16 +106,19 @@ impl Relief {
 mod tests {
     use super::*;
 
-    /// The moves after windows in which the shard and the network thread were this busy, in percent.
-    fn moves(windows: &[(u32, u32)]) -> Vec<usize> {
+    /// The moves after windows in which the shard thread, the network thread and other programs
+    /// took these percentages of a core.
+    fn moves(windows: &[(u32, u32, u32)]) -> Vec<usize> {
         let (relief, mut at) = (Relief::default(), Instant::now());
-        let (mut shard, mut network) = (Duration::ZERO, Duration::ZERO);
-        relief.end_window(at, shard, || network, 100);
-        let after = windows.iter().map(|&(shard_percent, network_percent)| {
+        let [mut shard, mut network, mut idle] = [Duration::ZERO; 3];
+        relief.end_window(at, shard, || unreachable!("nothing is saturated"), 100);
+        let after = windows.iter().map(|&(of_shard, of_network, of_others)| {
             at += RELIEF_WINDOW;
-            shard += RELIEF_WINDOW * shard_percent / 100;
-            network += RELIEF_WINDOW * network_percent / 100;
-            relief.end_window(at, shard, || network, 100);
+            shard += RELIEF_WINDOW * of_shard / 100;
+            network += RELIEF_WINDOW * of_network / 100;
+            idle += RELIEF_WINDOW * (200 - of_shard - of_network - of_others) / 100;
+            let idle = Some(idle);
+            relief.end_window(at, shard, || OtherCore { network, idle }, 100);
             relief.moves.get()
         });
         after.collect()
@@ -84,8 +126,15 @@ mod tests {
 
     #[test]
     fn connections_move_only_while_the_shard_is_saturated_and_the_other_thread_is_not() {
-        assert_eq!(moves(&[(50, 0), (95, 0), (50, 0), (95, 0)]), [0; 4]);
-        let lasting = [(95, 0), (95, 0), (95, 50), (95, 90), (60, 50)];
-        assert_eq!(moves(&lasting), [0, 13, 13, 0, 0]);
+        assert_eq!(moves(&[(50, 0, 0), (95, 0, 0)].repeat(2)), [0; 4]);
+        let lasting = [0, 0, 0, 50, 90].map(|network| (95, network, 0));
+        let windows = [&lasting[..], &[(60, 50, 0)]].concat();
+        assert_eq!(moves(&windows), [0, 0, 13, 13, 0, 0]);
+    }
+
+    #[test]
+    fn no_connection_moves_while_other_programs_take_most_of_the_second_core() {
+        assert_eq!(moves(&[(95, 0, 65); 50]), [0; 50]);
+        assert_eq!(moves(&[(95, 0, 25); 6]), [0, 0, 0, 13, 13, 13]);
     }
 }
