@@ -208,7 +208,10 @@ impl<D: Disk> PartitionLog<D> {
         }
         let start = active.reserved_bytes.max(write.start);
         let ahead = (write.end / 4).min(RESERVED_BYTES_MAX);
-        active.reserved_bytes = (write.end + ahead).min(segment_bytes);
+        // The kernel reads a large folio that spans two extents block by block, which doubles the
+        // CPU time of a read from the disk. So a reservation ends at a multiple of a power of two.
+        let step = 1 << ahead.ilog2();
+        active.reserved_bytes = ((write.end + ahead) / step * step).min(segment_bytes);
         start..active.reserved_bytes
     }
 
