@@ -213,7 +213,7 @@ async fn probe_seeds(
                 if refusals.insert(reason.clone()) {
                     tracing::warn!("{reason}");
                 }
-                search.forget(&address);
+                search.record_refusal(&address, reason);
             }
             Err(RequestError::NotSent | RequestError::NotHandled | RequestError::Lost) => {
                 search.forget(&address);

@@ -156,3 +156,17 @@ fn a_node_with_a_lower_id_than_its_seed_founds_no_cluster() {
     await_brokers(&[&first, &second], [2, 7]);
     assert_eq!(a.stored("founding.id"), b.stored("founding.id"));
 }
+
+#[test]
+fn a_node_with_the_id_of_its_seed_is_told_so_and_joins_with_another() {
+    let [a, b, c] = [(); 3].map(|()| Machine::new());
+    let first = a.start(&a);
+    let twin = b.spawn(&[&a], &["node.id=1001"]);
+    await_log(&twin, "it cannot connect to localhost:");
+    await_log(&twin, "two running nodes have node.id 1001");
+    assert!(!twin.log().contains("unreachable"), "{}", twin.log());
+    twin.kill();
+
+    let second = c.spawn(&[&a], &["node.id=2"]);
+    await_brokers(&[&first, &second], [2, 1001]);
+}

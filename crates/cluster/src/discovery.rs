@@ -53,6 +53,8 @@ pub struct Discovery {
     node: BrokerId,
     config: Wish,
     probes: BTreeMap<String, ProbeResult>,
+    /// Why the latest connection to an address was refused, although a node runs there.
+    refusals: BTreeMap<String, String>,
 }
 
 impl Discovery {
@@ -63,6 +65,7 @@ impl Discovery {
             node,
             config,
             probes: BTreeMap::new(),
+            refusals: BTreeMap::new(),
         }
     }
 
@@ -88,7 +91,15 @@ impl Discovery {
 
     /// Records the response from an address.
     pub fn record(&mut self, address: &str, probe: ProbeResult) {
+        self.refusals.remove(address);
         self.probes.insert(address.to_owned(), probe);
+    }
+
+    /// Records why the handshake with the node at an address has failed.
+    #[doc(hidden)]
+    pub fn record_refusal(&mut self, address: &str, reason: String) {
+        self.probes.remove(address);
+        self.refusals.insert(address.to_owned(), reason);
     }
 
     #[doc(hidden)]
@@ -98,6 +109,7 @@ impl Discovery {
 
     /// Forgets an address that no longer responds.
     pub fn forget(&mut self, address: &str) {
+        self.refusals.remove(address);
         self.probes.remove(address);
     }
 
@@ -111,6 +123,10 @@ impl Discovery {
     pub fn next(&self) -> Step {
         if let Some(step) = self.join() {
             return step;
+        }
+
+        if let Some(reason) = self.refusals.values().next() {
+            return Step::Wait(format!("it cannot connect to {reason}"));
         }
 
         let unreachable: Vec<_> = self
@@ -241,6 +257,20 @@ mod tests {
     fn member(node: i32, founding: u8) -> ProbeResult {
         let founding = Uuid::from_bytes([founding; 16]);
         ProbeResult::Member(BrokerId(node), "x".to_owned(), founding)
+    }
+
+    #[test]
+    fn a_node_that_refuses_the_handshake_is_not_called_unreachable() {
+        let mut search = discovery(1);
+        search.record("b", empty(2));
+        search.record_refusal("c", "c: two running nodes have node.id 1".to_owned());
+        let reason = "it cannot connect to c: two running nodes have node.id 1";
+        assert_eq!(search.next(), Step::Wait(reason.to_owned()));
+        search.forget("c");
+        assert!(matches!(search.next(), Step::Wait(reason) if reason.contains("for c:")));
+        search.record_refusal("c", "c: wrong password".to_owned());
+        search.record("c", empty(3));
+        assert_eq!(search.next(), Step::Found);
     }
 
     #[test]
