@@ -35,6 +35,14 @@ impl Event {
     }
 }
 
+/// The times of the watermarks among the events.
+pub(crate) fn watermarks(events: &[Event]) -> impl Iterator<Item = i64> {
+    events.iter().filter_map(|event| match event.body {
+        Body::Watermark(time) => Some(time),
+        Body::Row(_) => None,
+    })
+}
+
 /// The origin of the event that failed, and the cause.
 pub(crate) type Failure = (usize, String);
 

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use flow_expr::{Context, Expr};
 use flow_model::{Changelog, Kind, Row};
-use flow_plan::{Keyed, Node, Operator, Plan, Ties, UnknownRows};
+use flow_plan::{Keyed, MergedWindows, Node, Operator, Plan, Ties, UnknownRows, WindowShape};
 
 pub use self::prepared::Prepared;
 use crate::crew::Crew;
-use crate::event::{Body, Event, Failure, events_bytes, shared_events_bytes};
+use crate::event::{Body, Event, Failure, events_bytes, shared_events_bytes, watermarks};
 use crate::keyed::KeyedOperator;
 use crate::operators::lookup::{self, LookupTable};
 use crate::operators::{Projection, sink, stateless, temporal_join, upsert};
@@ -91,9 +91,9 @@ struct Stage {
     idle: bool,
     /// Whether this or an earlier operator has more rows for its current watermark.
     is_releasing: bool,
-    /// Whether a union or a join follows. A held-back watermark would let late rows of their other
-    /// inputs pass, so a push finishes the releases of this operator.
-    feeds_several_inputs: bool,
+    /// Whether a later node [needs prompt input](needs_prompt_input), so that a push finishes the
+    /// releases of this operator.
+    releases_at_once: bool,
     /// The node and input that may take the output without a copy.
     last_consumer: (usize, usize),
     output: Vec<Event>,
@@ -167,11 +167,22 @@ fn count_rows(events: &[Event]) -> u64 {
         .count() as u64
 }
 
-fn watermarks(events: &[Event]) -> impl Iterator<Item = i64> {
-    events.iter().filter_map(|event| match event.body {
-        Body::Watermark(time) => Some(time),
-        Body::Row(_) => None,
-    })
+/// Whether a node gives other results if an input skips watermarks, or falls behind another one.
+fn needs_prompt_input(node: &Node, shared_tables: &sink::SharedTables) -> bool {
+    match &node.operator {
+        Operator::Sink(sink) => shared_tables.shares(*sink),
+        // A row at the very end of a session continues it, unless a watermark came first.
+        Operator::Keyed {
+            logic:
+                Keyed::Sessions(..)
+                | Keyed::MergedWindows(MergedWindows {
+                    shape: WindowShape::Sessions(_),
+                    ..
+                }),
+            ..
+        } => true,
+        _ => node.inputs.len() > 1,
+    }
 }
 
 impl Engine {
@@ -201,7 +212,7 @@ impl Engine {
                 watermark: i64::MIN,
                 idle: false,
                 is_releasing: false,
-                feeds_several_inputs: false,
+                releases_at_once: false,
                 last_consumer: (0, 0),
                 output: Vec::new(),
                 arrived: vec![Vec::new(); node.inputs.len()],
@@ -210,10 +221,12 @@ impl Engine {
                 busy: Duration::ZERO,
             });
         }
+        let shared_tables = sink::SharedTables::new(&plan);
         for (index, node) in plan.nodes.iter().enumerate().rev() {
-            let feeds = node.inputs.len() > 1 || stages[index].feeds_several_inputs;
+            let is_needed =
+                needs_prompt_input(node, &shared_tables) || stages[index].releases_at_once;
             for input in &node.inputs {
-                stages[*input].feeds_several_inputs |= feeds;
+                stages[*input].releases_at_once |= is_needed;
             }
         }
         let is_keyed = |node: usize| matches!(plan.nodes[node].operator, Operator::Keyed { .. });
@@ -244,7 +257,6 @@ impl Engine {
             )?);
         }
         let crew = Crew::start(threads).map_err(StoreError)?;
-        let shared_tables = sink::SharedTables::new(&plan);
         Ok(Self {
             outputs: vec![Vec::new(); plan.sinks.len()],
             encoded: plan.sinks.iter().map(|_| Vec::new()).collect(),
@@ -744,7 +756,7 @@ impl Engine {
                 stage.output = match &mut stage.keyed {
                     None if is_filtered => events,
                     Some(keyed) => {
-                        let budget_bytes = match self.is_pushing && stage.feeds_several_inputs {
+                        let budget_bytes = match self.is_pushing && stage.releases_at_once {
                             true => usize::MAX,
                             false => budget_bytes,
                         };

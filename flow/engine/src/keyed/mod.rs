@@ -102,15 +102,6 @@ impl Shared {
     }
 }
 
-/// Returns the index of the first watermark with the origin of the last event, or else the length.
-fn last_watermarks(events: &[Event]) -> usize {
-    let last = events.last().map(|event| event.origin);
-    let indexed = events.iter().enumerate().rev();
-    let of_last = indexed.take_while(|(_, event)| Some(event.origin) == last);
-    let watermarks = of_last.filter(|(_, event)| matches!(event.body, Body::Watermark(_)));
-    watermarks.last().map_or(events.len(), |(index, _)| index)
-}
-
 impl KeyedOperator {
     pub(crate) fn new(
         plan: &Plan,
@@ -219,9 +210,9 @@ impl KeyedOperator {
     pub(crate) fn process(
         &mut self,
         crew: &Crew,
-        mut events: Vec<Event>,
+        events: Vec<Event>,
         now_ms: i64,
-        mut budget_bytes: usize,
+        budget_bytes: usize,
     ) -> Result<Vec<Event>, Failure> {
         if self.has_user_aggregate {
             let output = self.process_alone(events, now_ms, budget_bytes);
@@ -234,37 +225,7 @@ impl KeyedOperator {
         } else if self.shards.len() == 1 {
             return self.process_alone(events, now_ms, budget_bytes);
         }
-
-        // Threads cannot stop at the same timer. So this one takes the watermarks of the last origin,
-        // and all that may continue a release.
-        let tail = events.split_off(if self.is_releasing {
-            0
-        } else {
-            last_watermarks(&events)
-        });
-        let mut output = self.process_in_parallel(crew, events, now_ms)?;
-        let mut rows = Vec::new();
-        for event in tail {
-            let is_row = matches!(event.body, Body::Row(_));
-            if is_row && !self.must_follow_release(&event) {
-                rows.push(event);
-                continue;
-            }
-            if !rows.is_empty() {
-                let before = std::mem::take(&mut rows);
-                output.extend(self.process_in_parallel(crew, before, now_ms)?);
-            }
-            if let Body::Watermark(time) = event.body {
-                self.release((event.origin, time), &mut budget_bytes, &mut output)?;
-            } else {
-                self.finish_release(event.origin, &mut output)?;
-                rows.push(event);
-            }
-        }
-        if !rows.is_empty() {
-            output.extend(self.process_in_parallel(crew, rows, now_ms)?);
-        }
-        Ok(output)
+        self.process_on_threads(crew, events, now_ms, budget_bytes)
     }
 
     /// The only shard emits in order, so nothing has to be merged.

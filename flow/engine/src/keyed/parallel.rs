@@ -1,13 +1,15 @@
 //! Gives each thread the rows of its shard, and merges what they emit into the order of one shard.
 
+use std::mem::take;
 use std::vec::IntoIter;
 
 use flow_model::Row;
 use smallvec::SmallVec;
 
+use super::release::ITEM_BYTES;
 use super::{KeyedOperator, Run, Shard, Shared};
 use crate::crew::Crew;
-use crate::event::{Body, Event, Failure, TOUCHED_ROWS};
+use crate::event::{Body, Event, Failure, TOUCHED_ROWS, watermarks};
 
 /// Fewer events are processed before another thread has woken up.
 const PARALLEL_EVENTS_MIN: usize = 256;
@@ -29,9 +31,9 @@ struct Emitted {
 impl Emitted {
     fn take(shard: &mut Shard) -> Self {
         Self {
-            rows: std::mem::take(&mut shard.scope.output).into_iter(),
-            counts: std::mem::take(&mut shard.counts).into_iter(),
-            runs: std::mem::take(&mut shard.runs).into_iter(),
+            rows: take(&mut shard.scope.output).into_iter(),
+            counts: take(&mut shard.counts).into_iter(),
+            runs: take(&mut shard.runs).into_iter(),
         }
     }
 
@@ -75,12 +77,65 @@ impl Shared {
 }
 
 impl KeyedOperator {
-    pub(super) fn process_in_parallel(
+    /// Threads cannot stop at the same timer. So the calling thread takes each watermark whose
+    /// release may need slices, and those of the last origin.
+    pub(super) fn process_on_threads(
+        &mut self,
+        crew: &Crew,
+        mut events: Vec<Event>,
+        now_ms: i64,
+        mut budget_bytes: usize,
+    ) -> Result<Vec<Event>, Failure> {
+        for shard in &mut self.shards {
+            shard.begin(&self.shared, now_ms)?;
+        }
+        let last = events.last().map_or(0, |event| event.origin);
+        let highest = watermarks(&events).max().unwrap_or(i64::MIN);
+        let is_serial = |operator: &Self, event: &Event, horizon| match event.body {
+            Body::Watermark(time) => time >= horizon || event.origin == last,
+            Body::Row(_) => operator.must_follow_release(event),
+        };
+
+        let mut horizon = self.horizon(highest, budget_bytes);
+        let first = events.iter().position(|it| is_serial(self, it, horizon));
+        let mut output = Vec::new();
+        for event in events.split_off(first.unwrap_or(events.len())) {
+            if !is_serial(self, &event, horizon) {
+                events.push(event);
+                continue;
+            }
+            let released = self.process_in_parallel(crew, take(&mut events), &mut output)?;
+            budget_bytes = budget_bytes.saturating_sub(released * ITEM_BYTES);
+            if let Body::Watermark(time) = event.body {
+                self.release((event.origin, time), &mut budget_bytes, &mut output)?;
+            } else {
+                self.finish_release(event.origin, &mut output)?;
+                events.push(event);
+            }
+            horizon = self.horizon(highest, budget_bytes);
+        }
+        self.process_in_parallel(crew, events, &mut output)?;
+
+        // The wall clock closes a window only after all its rows in the batch.
+        for shard in &mut self.shards {
+            shard.end(&self.shared)?;
+            shard.counts.push(shard.scope.output.len());
+        }
+        let mut shards = Vec::from_iter(self.shards.iter_mut().map(Emitted::take));
+        merge_timers(&mut shards, last, &mut output);
+        Ok(output)
+    }
+
+    /// Returns the number of rows that the watermarks among the events have released.
+    fn process_in_parallel(
         &mut self,
         crew: &Crew,
         events: Vec<Event>,
-        now_ms: i64,
-    ) -> Result<Vec<Event>, Failure> {
+        output: &mut Vec<Event>,
+    ) -> Result<usize, Failure> {
+        if events.is_empty() {
+            return Ok(0);
+        }
         let (shared, count) = (&self.shared, events.len());
         let share = (2 * count / self.shards.len()).min(count);
         let tasks = self.shards.iter_mut();
@@ -109,7 +164,7 @@ impl KeyedOperator {
         }
 
         let work = |(shard, input, result): &mut (&mut Shard, Vec<Event>, Result<(), Failure>)| {
-            *result = shard.process(shared, std::mem::take(input), now_ms);
+            *result = shard.process(shared, take(input));
         };
         if count >= PARALLEL_EVENTS_MIN {
             crew.each(&mut tasks, work);
@@ -117,7 +172,9 @@ impl KeyedOperator {
             tasks.iter_mut().for_each(work);
         }
         let failures = tasks.into_iter().filter_map(|(_, _, result)| result.err());
-        failures.min().map_or_else(|| Ok(self.merge(&steps)), Err)
+        failures
+            .min()
+            .map_or_else(|| Ok(self.merge(&steps, output)), Err)
     }
 
     pub(super) fn settle_in_parallel(
@@ -140,27 +197,29 @@ impl KeyedOperator {
         Ok(())
     }
 
-    fn merge(&mut self, steps: &[(usize, Step)]) -> Vec<Event> {
+    /// Returns the number of rows that timers have emitted.
+    fn merge(&mut self, steps: &[(usize, Step)], events: &mut Vec<Event>) -> usize {
         let mut shards = Vec::from_iter(self.shards.iter_mut().map(Emitted::take));
-        let mut events = Vec::with_capacity(shards.iter().map(|it| it.rows.len()).sum());
+        events.reserve(shards.iter().map(|it| it.rows.len()).sum());
+        let mut released = 0;
         for (origin, step) in steps {
             match *step {
                 Step::Row(shard) => {
                     let count = shards[shard].next_count();
-                    shards[shard].move_rows(count, *origin, &mut events);
+                    shards[shard].move_rows(count, *origin, events);
                 }
                 Step::Watermark(time) => {
-                    merge_timers(&mut shards, *origin, &mut events);
+                    let before = events.len();
+                    merge_timers(&mut shards, *origin, events);
+                    released += events.len() - before;
                     events.push(Event::new(*origin, Body::Watermark(time)));
                 }
             }
         }
-        let last = steps.last().map_or(0, |(origin, _)| *origin);
-        merge_timers(&mut shards, last, &mut events);
         assert!(
             shards.iter().all(|shard| shard.rows.len() == 0),
             "each emitted row belongs to an event or a timer"
         );
-        events
+        released
     }
 }

@@ -1,17 +1,21 @@
 //! Fires the timers that a watermark has passed, in slices of bounded memory.
 //!
-//! The timers that a slice leaves stay in the state, so an epoch may end between two slices. Until
-//! the last one, the operator's output watermark stays below the next timer.
+//! The timers that a slice leaves stay in the state, so an epoch may end between two slices. Only
+//! the last one passes the watermark on. An earlier watermark, which the input never had, could end
+//! a later operator's session too soon.
 //!
-//! Rows arrive between two slices if watermarks follow each row. Results must not depend on that, so a late row that could
-//! meet the state of a due timer makes the release finish first, whatever memory that takes.
+//! Rows arrive between two slices if watermarks follow each row. Results must not depend on that, so
+//! a row that could meet the state of a due timer, or overtake its result, makes the release finish
+//! first, whatever memory that takes.
+
+use flow_plan::{Keyed, WindowShape};
 
 use super::KeyedOperator;
 use crate::event::{Body, Event, Failure};
 use crate::operators::meets_due_timers;
 
 /// What a timer or an emitted row is taken to cost.
-const ITEM_BYTES: usize = 512;
+pub(super) const ITEM_BYTES: usize = 512;
 
 impl KeyedOperator {
     /// Advances to the watermark `time`, as far as `budget_bytes` allows.
@@ -21,7 +25,6 @@ impl KeyedOperator {
         budget_bytes: &mut usize,
         output: &mut Vec<Event>,
     ) -> Result<(), Failure> {
-        let mut reached = time;
         let current = self.shards[0].scope.context.watermark;
         if time > current || time == i64::MAX || self.is_releasing {
             for shard in &mut self.shards {
@@ -30,13 +33,42 @@ impl KeyedOperator {
             let next = self.fire_slice(origin, budget_bytes, output);
             let next = next.map_err(|cause| (origin, cause))?;
             (self.is_releasing, self.releasing_to) = (next.is_some(), time);
-            reached = next.map_or(time, |next| time.min(next.saturating_sub(1)));
         }
-        output.push(Event::new(
-            origin,
-            Body::Watermark(self.shared.delayed(reached)),
-        ));
+        if !self.is_releasing {
+            output.push(Event::new(
+                origin,
+                Body::Watermark(self.shared.delayed(time)),
+            ));
+        }
         Ok(())
+    }
+
+    /// Returns the lowest watermark, up to `highest`, that may fire more timers than `budget_bytes`
+    /// allows.
+    pub(super) fn horizon(&self, highest: i64, budget_bytes: usize) -> i64 {
+        if self.is_releasing {
+            return i64::MIN;
+        }
+        let count = budget_bytes / ITEM_BYTES / self.shards.len();
+        let shards = self.shards.iter();
+        let by_count = shards.filter_map(|it| it.scope.event_timers.time_behind(count, highest));
+        // The timer of such a window sets the next one, so a leap of the watermark fires many.
+        let by_step = match &self.plan {
+            Keyed::MergedWindows(merged) => match merged.shape {
+                WindowShape::Panes(it) | WindowShape::Growing(it) | WindowShape::Sliding(it) => {
+                    Some(
+                        self.shards[0]
+                            .scope
+                            .context
+                            .watermark
+                            .saturating_add(it.step),
+                    )
+                }
+                WindowShape::Sessions(_) => None,
+            },
+            _ => None,
+        };
+        by_count.chain(by_step).min().unwrap_or(i64::MAX)
     }
 
     /// Whether the event is a row whose result could differ if it overtook the timers that are left.

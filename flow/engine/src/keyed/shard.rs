@@ -12,14 +12,8 @@ const READ_AHEAD_ROWS_MAX: usize = 512;
 
 impl Shard {
     /// Processes its part of a batch, and counts what each event emits.
-    pub(super) fn process(
-        &mut self,
-        shared: &Shared,
-        events: Vec<Event>,
-        now_ms: i64,
-    ) -> Result<(), Failure> {
-        self.begin(shared, now_ms)?;
-        self.counts.reserve(events.len() + 1);
+    pub(super) fn process(&mut self, shared: &Shared, events: Vec<Event>) -> Result<(), Failure> {
+        self.counts.reserve(events.len());
         let mut events = events.into_iter();
         while events.len() > 0 {
             let count = events.len().min(READ_AHEAD_ROWS_MAX);
@@ -34,9 +28,6 @@ impl Shard {
                 self.counts.push(self.scope.output.len() - before);
             }
         }
-        let before = self.scope.output.len();
-        self.end(shared)?;
-        self.counts.push(self.scope.output.len() - before);
         Ok(())
     }
 

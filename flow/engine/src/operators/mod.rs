@@ -79,7 +79,8 @@ pub(crate) trait Logic: Send + Sync {
     }
 }
 
-/// Whether a row could read or change state that timers behind the watermark have yet to emit.
+/// Whether a row could read or change state that timers behind the watermark have yet to emit, or
+/// emit a result that belongs behind theirs.
 pub(crate) fn meets_due_timers(
     logic: &Keyed,
     scope: &Scope,
@@ -95,6 +96,9 @@ pub(crate) fn meets_due_timers(
         _ => false,
     };
     match logic {
+        // Both the rows and the timers of these emit results.
+        Keyed::IntervalJoin(join, ..) if join.kind.keeps(0) || join.kind.keeps(1) => true,
+        Keyed::EarlyAggregate(_, _, delay_ms) if *delay_ms < i64::MAX => true,
         Keyed::EarlyAggregate(_, window, _) => {
             scope.has_passed(window.clock, windows::deadline(*window, values, scope.zone))
         }

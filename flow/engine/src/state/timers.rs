@@ -73,6 +73,18 @@ impl Timers {
             .filter(|(time, _)| *time <= now))
     }
 
+    /// Returns the first time up to `highest` by which more than about `count` timers may be due.
+    pub(crate) fn time_behind(&self, count: usize, highest: i64) -> Option<i64> {
+        let behind = |timers: &BTreeSet<Timer>| {
+            let times = timers.iter().map(|(time, _)| *time);
+            let mut due = times.take_while(|time| *time <= highest);
+            (timers.len() > count / 2).then(|| due.nth(count / 2))?
+        };
+        let unread = self.unread.as_ref().map(|(time, _)| *time);
+        let times = [behind(&self.new), behind(&self.stored), unread];
+        times.into_iter().flatten().min()
+    }
+
     /// Removes the timer that [`Self::peek`] has just returned.
     pub(crate) fn pop_peeked(&mut self) -> Timer {
         let timer = match self.first() {

@@ -65,7 +65,7 @@ fn slices_have_bounded_memory_and_survive_evictions_and_restarts() {
 }
 
 #[test]
-fn late_rows_get_the_same_results_with_any_slices() {
+fn results_and_their_order_are_the_same_with_any_slices_and_threads() {
     for query in [
         "SELECT k, SUM(v) FROM a GROUP BY k, TUMBLE(ts, INTERVAL '2' SECOND)",
         "SELECT k, SUM(v) FROM periodic GROUP BY k, TUMBLE(ts, INTERVAL '2' SECOND)",
@@ -87,13 +87,27 @@ fn late_rows_get_the_same_results_with_any_slices() {
         "SELECT k, COUNT(*) FROM (
             SELECT k, ts FROM a UNION ALL SELECT k, ts FROM a QUALIFY ROW_NUMBER() OVER (PARTITION BY v ORDER BY ts) = 1
         ) GROUP BY k, TUMBLE(ts, INTERVAL '1' SECOND)",
+        "SELECT k, SUM(n) FROM (
+            SELECT k, TUMBLE_ROWTIME(ts, INTERVAL '0.2' SECOND) t, COUNT(*) n FROM a GROUP BY k, TUMBLE(ts, INTERVAL '0.2' SECOND)
+        ) GROUP BY k, SESSION(t, INTERVAL '0.2' SECOND)",
+        "SELECT k, SUM(n) OVER (PARTITION BY k ORDER BY t ROWS 2 PRECEDING) FROM (
+            SELECT k, HOP_ROWTIME(ts, INTERVAL '0.2' SECOND, INTERVAL '1' SECOND) t, COUNT(*) n
+            FROM a GROUP BY k, HOP(ts, INTERVAL '0.2' SECOND, INTERVAL '1' SECOND)
+        )",
+        "SET 'table.exec.emit.early-fire.enabled' = 'true'; SET 'table.exec.emit.early-fire.delay' = '500 ms';
+        SELECT k, SUM(v) FROM a GROUP BY k, TUMBLE(ts, INTERVAL '2' SECOND)",
+        "SELECT a.k, LAST_VALUE(COALESCE(b.v, -1)) FROM a LEFT JOIN b ON a.k = b.k AND b.ts BETWEEN a.ts AND a.ts + INTERVAL '0.3' SECOND
+        GROUP BY a.k",
+        "SELECT x.v, y.v FROM TUMBLE(TABLE a, DESCRIPTOR(ts), INTERVAL '0.5' SECOND) x FULL JOIN TUMBLE(TABLE b, DESCRIPTOR(ts), INTERVAL '0.5' SECOND) y
+        ON x.k = y.k AND x.window_start = y.window_start AND x.window_end = y.window_end",
+        "SELECT a.v, b.v FROM a JOIN b ON a.k = b.k AND b.ts BETWEEN a.ts AND a.ts + INTERVAL '0.3' SECOND",
         "SELECT v FROM a ORDER BY ts",
         "SELECT a.v, b.v FROM a FULL JOIN b ON a.k = b.k AND b.ts BETWEEN a.ts AND a.ts + INTERVAL '0.3' SECOND",
         "SELECT a.v, u.v FROM a JOIN u FOR SYSTEM_TIME AS OF a.ts ON a.k = u.k",
         "SELECT * FROM a MATCH_RECOGNIZE (PARTITION BY k ORDER BY ts MEASURES x.v AS xv, y.v AS yv
         AFTER MATCH SKIP PAST LAST ROW PATTERN (x y) DEFINE y AS y.v > x.v)",
     ] {
-        let [expected, sliced @ ..] = [(1, usize::MAX), (1, 1), (3, 2_000)].map(|(threads, bytes)| {
+        let [expected, sliced @ ..] = [(1, usize::MAX), (1, 1), (3, 2_000), (2, 30_000)].map(|(threads, bytes)| {
             let (mut job, mut rng) = (Job::new(query), Rng::with_seed(1));
             job.slice_bytes = bytes;
             job.restart(threads);
@@ -101,20 +115,24 @@ fn late_rows_get_the_same_results_with_any_slices() {
                 for table in ["a", "b", "u", "tight", "periodic"] {
                     let make = |at: i64| {
                         let delay = if rng.u8(..10) == 0 { rng.i64(0..40) } else { 0 };
-                        row(rng.i64(0..12), rng.i64(0..1_000), (step * 30 + at / 3 - delay) * 100)
+                        // Some watermarks lie just before, or at, the last millisecond of a window.
+                        let time = (step * 30 + at / 3 - delay) * 100 - rng.i64(0..3);
+                        row(rng.i64(0..12), rng.i64(0..1_000), time)
                     };
                     let rows = Vec::from_iter((0..90).map(make));
                     job.now_ms += 300;
                     job.push(table, &rows);
                 }
             }
-            let mut rows = job.finish();
-            rows.sort();
+            let rows = job.finish();
             let operators = job.engine.operators().into_iter();
             (rows, operators.map(|it| it.late_rows).sum::<u64>())
         });
         assert!(expected.0.len() > 50, "{query}");
-        assert!(sliced.iter().all(|it| *it == expected), "{query}");
+        for (variant, actual) in sliced.iter().enumerate() {
+            let differs = (actual.0.iter().zip(&expected.0)).position(|(a, b)| a != b);
+            assert!(*actual == expected, "{query}: {variant} at row {differs:?}");
+        }
     }
 }
 
@@ -178,4 +196,63 @@ fn rows_that_an_idle_input_is_still_releasing_are_not_late_behind_a_union() {
         job.engine.resume(0).unwrap();
     }
     assert_eq!(job.take(), ["+I[1000]"]);
+}
+
+#[test]
+fn slices_do_not_split_the_sessions_of_a_later_operator() {
+    let query = "SELECT k, SUM(n) FROM (
+        SELECT k, TUMBLE_ROWTIME(ts, INTERVAL '0.2' SECOND) t, COUNT(*) n FROM a GROUP BY k, TUMBLE(ts, INTERVAL '0.2' SECOND)
+    ) GROUP BY k, SESSION(t, INTERVAL '0.2' SECOND)";
+    let rows = backfill(query, 1, SLICE_BYTES).finish();
+    assert_eq!(rows, ["+I[0, 1500]", "+I[1, 1500]"]);
+}
+
+#[test]
+fn a_punctual_pair_does_not_overtake_the_padded_rows_of_an_outer_join() {
+    let mut job = Job::new(
+        "SELECT l.k, r.v FROM (SELECT * FROM a WHERE v = 1) l LEFT JOIN (SELECT * FROM a WHERE v = 2) r
+        ON l.k = r.k AND r.ts BETWEEN l.ts AND l.ts + INTERVAL '1' SECOND",
+    );
+    job.slice_bytes = 1;
+    job.restart(1);
+    let early = [row(0, 1, 0), row(1, 1, 0), row(0, 0, 60_000)];
+    job.push(
+        "a",
+        &[&early[..], &[row(1, 1, 61_000), row(1, 2, 61_000)]].concat(),
+    );
+    assert_eq!(job.finish(), ["+I[0, null]", "+I[1, null]", "+I[1, 2]"]);
+}
+
+#[test]
+fn threads_release_in_slices_in_the_middle_of_a_push() {
+    let cumulated = "SELECT k, COUNT(*) FROM CUMULATE(TABLE a, DESCRIPTOR(ts), INTERVAL '1' SECOND, INTERVAL '5' MINUTE)
+        GROUP BY k, window_start, window_end";
+    let tumbled = "SELECT v, COUNT(*) FROM a GROUP BY v, TUMBLE(ts, INTERVAL '1' SECOND)";
+    for (query, results) in [(cumulated, 3_300), (tumbled, 3_001)] {
+        let mut job = Job::new(query);
+        job.slice_bytes = SLICE_BYTES;
+        job.restart(2);
+        job.push("a", &Vec::from_iter((0..3_000).map(|v| row(v % 10, v, 0))));
+        job.push("a", &[row(0, 0, 3_600_000), row(0, 0, 3_600_001)]);
+        let first = job.take().len();
+        assert!(first <= 2 * SLICE_BYTES / 512, "{query}: {first} rows");
+        assert_eq!(first + job.finish().len(), results, "{query}");
+    }
+}
+
+#[test]
+fn the_wall_clock_closes_a_window_behind_the_rows_of_both_inputs() {
+    let counts = "(SELECT k, window_start, window_end, COUNT(*) n
+        FROM TUMBLE(TABLE a, DESCRIPTOR(pt), INTERVAL '1' SECOND) GROUP BY k, window_start, window_end)";
+    let sums = counts.replace("COUNT(*)", "SUM(v)");
+    for threads in [1, 2] {
+        let mut job = Job::new(&format!(
+            "SELECT x.k, x.n, y.n FROM {counts} x JOIN {sums} y
+            ON x.k = y.k AND x.window_start = y.window_start AND x.window_end = y.window_end"
+        ));
+        job.restart(threads);
+        job.push("a", &[row(1, 5, 0), row(1, 6, 0)]);
+        job.now_ms += 2_000;
+        assert_eq!(job.take(), ["+I[1, 2, 11]"], "{threads} threads");
+    }
 }
