@@ -68,7 +68,7 @@ pub(super) fn page() -> Result<String> {
     let groups = Vec::from_iter(groups.iter().map(name_and_default));
     writeln!(text, "{}.", groups.join(",\n"))?;
 
-    text.push_str("\n## Known, without effect\n\nKafka's other broker settings have no effect. A node logs those that are set when it starts.\n");
+    text.push_str("\n## Known, without effect\n\nKafka's other broker settings have no effect. A node logs those that are set when it starts, and refuses [custom Java classes](security.md#custom-java-classes).\n");
     Ok(text)
 }
 
@@ -100,8 +100,8 @@ fn broker_section(
 ) -> Result<()> {
     text.push_str(
         "\n## Broker\n\nUnlike Kafka, Thalweg has defaults for `node.id` (1), `process.roles` (`broker,controller`) and `log.dirs` (`./thalweg-data`).\n\
-         `--data DIR` overrides `log.dirs`. `cordoned.log.dirs` cordons the whole node. The headings give Kafka's update modes, but\n\
-         security settings always need a restart.\n",
+         `--data DIR` overrides `log.dirs`. `cordoned.log.dirs` cordons the whole node. The headings give Kafka's update modes, of which\n\
+         `read-only` needs a restart. So do all settings of TLS, SASL and authorization.\n",
     );
     let mut modes: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     for broker in brokers {
