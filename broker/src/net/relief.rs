@@ -79,7 +79,7 @@ impl Relief {
         let saturation = saturated.map(|start| {
             let other = other_core();
             let before = start.saturation;
-            let began = before.map_or((at, other.available()), |before| before.began);
+            let began = before.map_or_else(|| (at, other.available()), |before| before.began);
             let does_less = before.is_some_and(|before| {
                 other.network.saturating_sub(before.network)
                     < shard.saturating_sub(start.shard) * 7 / 8
