@@ -131,19 +131,9 @@ impl Writer {
 
     /// Sends a record with this value.
     pub(super) fn write(&mut self, partition: usize, value: Vec<u8>) {
-        self.write_all(partition, [value]);
-    }
-
-    /// Sends records with these values, and hands them to the client at once.
-    pub(super) fn write_all(
-        &mut self,
-        partition: usize,
-        values: impl IntoIterator<Item = Vec<u8>>,
-    ) {
-        let line = |value| value_record(value).to_input(partition) + "\n";
-        let lines = String::from_iter(values.into_iter().map(line));
+        let line = value_record(value).to_input(partition) + "\n";
         if let Some(input) = &mut self.input
-            && input.write_all(lines.as_bytes()).is_err()
+            && input.write_all(line.as_bytes()).is_err()
         {
             self.input = None; // The client reports the cause when it exits.
         }

@@ -122,12 +122,9 @@ fn run_with(client: &Client, kind: &Kind, count: usize, node: &mut Node) -> Resu
     create(node, topic, 1, &configs)?;
     let before = cpu_seconds(node)?;
     let mut writer = Writer::start(client, node, topic, &SETTINGS)?;
-    // Record by record, this process and the client would wake each other all the time. Each
-    // wake-up preempts the modules' threads, which have a low priority, and is charged to them.
-    writer.write_all(
-        0,
-        (0..count).map(|number| (kind.value)(number).into_bytes()),
-    );
+    for number in 0..count {
+        writer.write(0, (kind.value)(number).into_bytes());
+    }
     writer.finish()?;
     let speed = speed(count, cpu_seconds(node)? - before);
     let expected = (kind.native)(&mut (0..count).map(kind.value));
