@@ -12,7 +12,7 @@ use thalweg_testkit::thalweg::Banner;
 use thalweg_testkit::{Pid, loopback};
 
 use super::thread_cpu::Threads;
-use super::{generator, page_cache};
+use super::{device, generator, page_cache};
 use crate::brokers::{BrokerSpec, RunningBroker, System, owned};
 use crate::three_node_cluster::{REPLICATED, ThreeNodeCluster};
 
@@ -200,8 +200,7 @@ impl Deployment {
     /// Waits for background work to end and syncs, so that the next run does not pay for either.
     pub(super) fn settle(&self) -> Result<()> {
         self.await_idle()?;
-        rustix::fs::sync();
-        Ok(())
+        device::settle(&self.homes[0])
     }
 
     /// Waits a few seconds at most for background work to end.

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use rustix::fs::{Mode, OFlags};
@@ -21,6 +22,10 @@ const PROBE_CHUNKS: u32 = 256;
 const READERS: u32 = 8;
 /// The unit of the kernel's counters, whatever the device's own is.
 const SECTOR_BYTES: f64 = 512.0;
+/// The position of the completed discards among those counters.
+const DISCARDS_FIELD: usize = 11;
+const QUIET_WINDOW: Duration = Duration::from_millis(200);
+const QUIET_WINDOWS_MAX: usize = 300;
 
 /// The block device that holds a directory.
 #[derive(Debug)]
@@ -60,6 +65,25 @@ impl Device {
     }
 }
 
+/// Syncs, and waits until the device of `folder` has discarded the blocks of deleted files. A file
+/// system may do that for seconds after a sync, and only a broker that syncs would pay for it.
+pub(super) fn settle(folder: &Path) -> Result<()> {
+    let device = Device::of(folder)?;
+    let discards = || {
+        let counters = fs::read_to_string(device.as_ref()?.directory.join("stat")).ok()?;
+        (counters.split_whitespace().nth(DISCARDS_FIELD)).map(str::to_owned)
+    };
+    for _ in 0..QUIET_WINDOWS_MAX {
+        let before = discards();
+        rustix::fs::sync();
+        std::thread::sleep(QUIET_WINDOW);
+        if discards() == before {
+            break;
+        }
+    }
+    Ok(())
+}
+
 fn parse_counters(text: &str) -> Option<Transferred> {
     let bytes =
         |field| Some(text.split_whitespace().nth(field)?.parse::<f64>().ok()? * SECTOR_BYTES);
@@ -71,7 +95,7 @@ fn parse_counters(text: &str) -> Option<Transferred> {
 
 /// Measures syncs, writes and reads in `folder`, in about a second.
 pub(super) fn probe(folder: &Path) -> Result<Sample> {
-    rustix::fs::sync();
+    settle(folder)?;
     let path = folder.join("device-probe");
 
     let mut file = File::create(&path)?;
@@ -87,7 +111,9 @@ pub(super) fn probe(folder: &Path) -> Result<Sample> {
     page_cache::evict(&path)?;
     let read = rate(PROBE_CHUNKS, || read_buffered(&path, PROBE_CHUNKS))?;
 
+    drop(file);
     fs::remove_file(path)?;
+    settle(folder)?;
     Ok(Sample::from([
         (Metric::ProbeSyncMs, statistics::median(&syncs)),
         (Metric::ProbeWriteRate, written),
@@ -102,6 +128,7 @@ pub(super) fn synced_write_rate(folder: &Path, megabytes: u64) -> Result<f64> {
     memory::touch_megabytes(megabytes);
     let written = rate(chunks, || write(&mut File::create(&path)?, chunks))?;
     fs::remove_file(path)?;
+    settle(folder)?;
     Ok(written)
 }
 
@@ -115,6 +142,7 @@ pub(super) fn sequential_read_rate(folder: &Path, megabytes: u64) -> Result<f64>
     let direct = rate(chunks, || read_direct(&path, chunks))?;
     let buffered = rate(chunks, || read_buffered(&path, chunks))?;
     fs::remove_file(path)?;
+    settle(folder)?;
     Ok(direct.max(buffered))
 }
 
