@@ -128,8 +128,8 @@ fn a_clean_shutdown_frees_preallocated_space() {
     let mut broker = Broker::start_with(dir.path(), &[&format!("num.partitions={PARTITIONS}")]);
     let mut client = broker.connect();
     client.create_topic("t").unwrap();
-    // The sixth record is the first above 1 MiB.
-    (0..6).for_each(|offset| append(&mut client, offset, 200_000));
+    // The eighth record begins a preallocated range, which ends at 1.75 MiB.
+    (0..8).for_each(|offset| append(&mut client, offset, 200_000));
     let surplus = || {
         let file = fs::metadata(dir.path().join("t-0/00000000000000000000.log")).unwrap();
         (file.blocks() * 512).saturating_sub(file.len())

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use thalweg_cluster::rollback::STATUS_INTERVAL_MS;
 use thalweg_log::crc32c;
 
 use crate::disasters::configure_as_sole_voter;
@@ -100,6 +101,9 @@ fn assert_restore_keeps_records(roles: &[&str], kind: Backup, medium: Medium) {
     }
 
     written.write(&nodes, 20);
+    // A witness learns of these writes from the next status. Until then, it cannot tell the restore
+    // from a crash at the time of the snapshot.
+    std::thread::sleep(Duration::from_millis(2 * STATUS_INTERVAL_MS));
     create_on(&nodes, "later", &[1, 2]);
     nodes.kill(RESTORED);
     nodes.kill(COMPLETE);
