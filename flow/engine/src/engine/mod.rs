@@ -1,6 +1,7 @@
 //! Moves batches of events through the graph.
 
 mod prepared;
+mod slicing;
 mod threads;
 
 use std::sync::Arc;
@@ -8,9 +9,10 @@ use std::time::{Duration, Instant};
 
 use flow_expr::{Context, Expr};
 use flow_model::{Changelog, Kind, Row};
-use flow_plan::{Keyed, MergedWindows, Node, Operator, Plan, Ties, UnknownRows, WindowShape};
+use flow_plan::{Keyed, Node, Operator, Plan, Ties, UnknownRows};
 
 pub use self::prepared::Prepared;
+use self::slicing::Slicing;
 use crate::crew::Crew;
 use crate::event::{Body, Event, Failure, events_bytes, shared_events_bytes, watermarks};
 use crate::keyed::KeyedOperator;
@@ -91,9 +93,7 @@ struct Stage {
     idle: bool,
     /// Whether this or an earlier operator has more rows for its current watermark.
     is_releasing: bool,
-    /// Whether a later node [needs prompt input](needs_prompt_input), so that a push finishes the
-    /// releases of this operator.
-    releases_at_once: bool,
+    slicing: Slicing,
     /// The node and input that may take the output without a copy.
     last_consumer: (usize, usize),
     output: Vec<Event>,
@@ -167,24 +167,6 @@ fn count_rows(events: &[Event]) -> u64 {
         .count() as u64
 }
 
-/// Whether a node gives other results if an input skips watermarks, or falls behind another one.
-fn needs_prompt_input(node: &Node, shared_tables: &sink::SharedTables) -> bool {
-    match &node.operator {
-        Operator::Sink(sink) => shared_tables.shares(*sink),
-        // A row at the very end of a session continues it, unless a watermark came first.
-        Operator::Keyed {
-            logic:
-                Keyed::Sessions(..)
-                | Keyed::MergedWindows(MergedWindows {
-                    shape: WindowShape::Sessions(_),
-                    ..
-                }),
-            ..
-        } => true,
-        _ => node.inputs.len() > 1,
-    }
-}
-
 impl Engine {
     /// Resumes from what `store` holds. `seed` is for `RAND` and `UUID`.
     pub fn new(
@@ -194,6 +176,8 @@ impl Engine {
         seed: u64,
     ) -> Result<Self, EngineError> {
         let nodes = plan.fused_nodes();
+        let shared_tables = sink::SharedTables::new(&plan);
+        let slicing = Slicing::of_nodes(&plan, &shared_tables);
         let mut stages: Vec<Stage> = Vec::new();
         for (index, (node, ties)) in plan.nodes.iter().zip(plan.ties()).enumerate() {
             node.inputs
@@ -212,7 +196,7 @@ impl Engine {
                 watermark: i64::MIN,
                 idle: false,
                 is_releasing: false,
-                releases_at_once: false,
+                slicing: slicing[index],
                 last_consumer: (0, 0),
                 output: Vec::new(),
                 arrived: vec![Vec::new(); node.inputs.len()],
@@ -220,14 +204,6 @@ impl Engine {
                 rows_out: 0,
                 busy: Duration::ZERO,
             });
-        }
-        let shared_tables = sink::SharedTables::new(&plan);
-        for (index, node) in plan.nodes.iter().enumerate().rev() {
-            let is_needed =
-                needs_prompt_input(node, &shared_tables) || stages[index].releases_at_once;
-            for input in &node.inputs {
-                stages[*input].releases_at_once |= is_needed;
-            }
         }
         let is_keyed = |node: usize| matches!(plan.nodes[node].operator, Operator::Keyed { .. });
         for state in plan
@@ -756,9 +732,9 @@ impl Engine {
                 stage.output = match &mut stage.keyed {
                     None if is_filtered => events,
                     Some(keyed) => {
-                        let budget_bytes = match self.is_pushing && stage.releases_at_once {
-                            true => usize::MAX,
-                            false => budget_bytes,
+                        let budget_bytes = match stage.slicing.is_allowed(self.is_pushing) {
+                            true => budget_bytes,
+                            false => usize::MAX,
                         };
                         let mut output = keyed.process(
                             &self.crew,

@@ -101,6 +101,9 @@ fn results_and_their_order_are_the_same_with_any_slices_and_threads() {
         "SELECT x.v, y.v FROM TUMBLE(TABLE a, DESCRIPTOR(ts), INTERVAL '0.5' SECOND) x FULL JOIN TUMBLE(TABLE b, DESCRIPTOR(ts), INTERVAL '0.5' SECOND) y
         ON x.k = y.k AND x.window_start = y.window_start AND x.window_end = y.window_end",
         "SELECT a.v, b.v FROM a JOIN b ON a.k = b.k AND b.ts BETWEEN a.ts AND a.ts + INTERVAL '0.3' SECOND",
+        "SELECT k, CURRENT_WATERMARK(t) FROM (
+            SELECT k, TUMBLE_ROWTIME(ts, INTERVAL '0.2' SECOND) t FROM a GROUP BY k, TUMBLE(ts, INTERVAL '0.2' SECOND)
+        )",
         "SELECT v FROM a ORDER BY ts",
         "SELECT a.v, b.v FROM a FULL JOIN b ON a.k = b.k AND b.ts BETWEEN a.ts AND a.ts + INTERVAL '0.3' SECOND",
         "SELECT a.v, u.v FROM a JOIN u FOR SYSTEM_TIME AS OF a.ts ON a.k = u.k",
@@ -255,4 +258,25 @@ fn the_wall_clock_closes_a_window_behind_the_rows_of_both_inputs() {
         job.now_ms += 2_000;
         assert_eq!(job.take(), ["+I[1, 2, 11]"], "{threads} threads");
     }
+}
+
+#[test]
+fn a_filter_on_the_watermark_keeps_the_results_of_a_release_across_a_restart() {
+    let mut job = Job::new(
+        "SELECT v FROM (
+            SELECT v, TUMBLE_ROWTIME(ts, INTERVAL '1' SECOND) t FROM periodic GROUP BY v, TUMBLE(ts, INTERVAL '1' SECOND)
+        ) WHERE t > CURRENT_WATERMARK(t)",
+    );
+    job.slice_bytes = 1;
+    job.restart(1);
+    for rows in [
+        Vec::from_iter((0..10).map(|v| row(0, v, 0))),
+        vec![row(0, 0, 5_000)],
+    ] {
+        job.push("periodic", &rows);
+        job.now_ms += 1_000;
+        job.end_epoch();
+    }
+    job.restart(1);
+    assert_eq!(job.take().len(), 10);
 }
