@@ -53,16 +53,11 @@ impl KeyedOperator {
         let shards = self.shards.iter();
         let by_count = shards.filter_map(|it| it.scope.event_timers.time_behind(count, highest));
         // The timer of such a window sets the next one, so a leap of the watermark fires many.
+        let current = self.shards[0].scope.context.watermark;
         let by_step = match &self.plan {
             Keyed::MergedWindows(merged) => match merged.shape {
                 WindowShape::Panes(it) | WindowShape::Growing(it) | WindowShape::Sliding(it) => {
-                    Some(
-                        self.shards[0]
-                            .scope
-                            .context
-                            .watermark
-                            .saturating_add(it.step),
-                    )
+                    Some(current.saturating_add(it.step))
                 }
                 WindowShape::Sessions(_) => None,
             },
