@@ -157,11 +157,20 @@ fn attach(expr: &mut Expr, replay: &Arc<Mutex<Replay>>, rows: usize) {
     });
 }
 
+const WATERMARK: &str = "CURRENT_WATERMARK";
+
 impl Expr {
     /// Whether it calls a [`BatchFunction`].
     pub fn is_batched(&self) -> bool {
         matches!(&self.kind, ExprKind::Call(function, _) if function.batched.is_some())
             || self.children().iter().any(Self::is_batched)
+    }
+
+    /// Whether its value depends on the watermark.
+    #[doc(hidden)]
+    pub fn reads_watermark(&self) -> bool {
+        matches!(&self.kind, ExprKind::Call(function, _) if function.name == WATERMARK)
+            || self.children().iter().any(Self::reads_watermark)
     }
 
     /// Whether its value depends neither on other rows nor on the watermark, so that any thread can
@@ -171,7 +180,7 @@ impl Expr {
         let is_tied = |function: &Function| {
             function.batched.is_some()
                 || function.aggregate.is_some()
-                || function.name == "CURRENT_WATERMARK"
+                || function.name == WATERMARK
                 || UNREPEATABLE.contains(&function.name)
         };
         !matches!(&self.kind, ExprKind::Call(function, _) if is_tied(function))

@@ -229,6 +229,33 @@ impl Operator {
         }
     }
 
+    /// Whether any of its expressions depends on the watermark of its inputs.
+    #[doc(hidden)]
+    pub fn reads_watermark(&self) -> bool {
+        match self {
+            Self::Project(exprs) => exprs.iter().any(Expr::reads_watermark),
+            Self::Filter(expr) | Self::Unnest(expr, _) => expr.reads_watermark(),
+            Self::Lookup(lookup) => lookup.expressions().any(Expr::reads_watermark),
+            Self::Keyed { logic, .. } => match logic {
+                Keyed::Join(join)
+                | Keyed::IntervalJoin(join, ..)
+                | Keyed::TemporalJoin(join, _) => join.condition.iter().any(Expr::reads_watermark),
+                Keyed::Pattern(pattern) => {
+                    let conditions = pattern.variables.iter().flat_map(|it| &it.condition);
+                    let arguments = pattern.references.iter().flat_map(|it| &it.arguments);
+                    conditions.chain(arguments).any(Expr::reads_watermark)
+                }
+                _ => false,
+            },
+            Self::Source(..)
+            | Self::Start
+            | Self::Union
+            | Self::Windows(..)
+            | Self::Sink(_)
+            | Self::Service(_) => false,
+        }
+    }
+
     /// Whether it only transforms each row of its inputs.
     pub(crate) fn is_stateless(&self) -> bool {
         match self {

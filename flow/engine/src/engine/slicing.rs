@@ -1,6 +1,5 @@
 //! Decides which operators may release a watermark's results in slices, so that no later node can tell.
 
-use flow_expr::{Expr, ExprKind};
 use flow_plan::{Keyed, MergedWindows, Node, Operator, Plan, WindowShape};
 
 use crate::operators::sink::SharedTables;
@@ -16,10 +15,14 @@ pub(super) enum Slicing {
 }
 
 impl Slicing {
-    /// Returns what the nodes behind each node allow.
+    /// Returns what each node and the nodes behind it allow.
     pub(super) fn of_nodes(plan: &Plan, shared_tables: &SharedTables) -> Vec<Self> {
         let mut all = vec![Self::Always; plan.nodes.len()];
         for (index, node) in plan.nodes.iter().enumerate().rev() {
+            // Its own timers would see later watermarks too.
+            if node.operator.reads_watermark() {
+                all[index] = Self::Never;
+            }
             let strictest = Self::of_inputs(node, shared_tables).max(all[index]);
             for input in &node.inputs {
                 all[*input] = all[*input].max(strictest);
@@ -30,10 +33,6 @@ impl Slicing {
 
     fn of_inputs(node: &Node, shared_tables: &SharedTables) -> Self {
         match &node.operator {
-            Operator::Project(exprs) if exprs.iter().any(reads_watermark) => Self::Never,
-            Operator::Filter(expr) | Operator::Unnest(expr, _) if reads_watermark(expr) => {
-                Self::Never
-            }
             Operator::Sink(sink) if shared_tables.shares(*sink) => Self::BetweenReads,
             // A row at the very end of a session continues it, unless a watermark came first.
             Operator::Keyed {
@@ -53,9 +52,4 @@ impl Slicing {
     pub(super) fn is_allowed(self, is_pushing: bool) -> bool {
         self == Self::Always || (self == Self::BetweenReads && !is_pushing)
     }
-}
-
-fn reads_watermark(expr: &Expr) -> bool {
-    matches!(&expr.kind, ExprKind::Call(function, _) if function.name() == "CURRENT_WATERMARK")
-        || expr.children().iter().any(reads_watermark)
 }

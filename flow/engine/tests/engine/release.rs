@@ -104,6 +104,16 @@ fn results_and_their_order_are_the_same_with_any_slices_and_threads() {
         "SELECT k, CURRENT_WATERMARK(t) FROM (
             SELECT k, TUMBLE_ROWTIME(ts, INTERVAL '0.2' SECOND) t FROM a GROUP BY k, TUMBLE(ts, INTERVAL '0.2' SECOND)
         )",
+        "SELECT x.k, b.v FROM (
+            SELECT k, TUMBLE_ROWTIME(ts, INTERVAL '0.2' SECOND) t FROM a GROUP BY k, TUMBLE(ts, INTERVAL '0.2' SECOND)
+        ) x JOIN b ON x.k = b.k AND b.ts BETWEEN x.t AND x.t + INTERVAL '0.3' SECOND
+            AND b.ts > CURRENT_WATERMARK(x.t) + INTERVAL '0.3' SECOND",
+        "SELECT * FROM (
+            SELECT k, TUMBLE_ROWTIME(ts, INTERVAL '0.2' SECOND) t FROM a GROUP BY k, TUMBLE(ts, INTERVAL '0.2' SECOND)
+        ) MATCH_RECOGNIZE (
+            PARTITION BY k ORDER BY t MEASURES x.t AS found PATTERN (x)
+            DEFINE x AS MOD(x.k + EXTRACT(MILLISECOND FROM CURRENT_WATERMARK(x.t)), 3) > 0
+        )",
         "SELECT v FROM a ORDER BY ts",
         "SELECT a.v, b.v FROM a FULL JOIN b ON a.k = b.k AND b.ts BETWEEN a.ts AND a.ts + INTERVAL '0.3' SECOND",
         "SELECT a.v, u.v FROM a JOIN u FOR SYSTEM_TIME AS OF a.ts ON a.k = u.k",
