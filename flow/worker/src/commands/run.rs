@@ -200,7 +200,8 @@ fn shutdown_signal(notice: &'static str) -> Result<impl Future<Output = ()>> {
                 _ = terminate.recv() => {}
             }
             if sender.take().is_none() {
-                std::process::exit(1);
+                // `process::exit` would destroy RocksDB's globals while its threads use them.
+                signal_hook::low_level::exit(1);
             }
             tracing::info!("{notice}; a second signal exits at once");
         }
