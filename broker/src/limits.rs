@@ -198,6 +198,9 @@ pub(crate) const RELIEF_WINDOW: Duration = Duration::from_millis(15);
 /// The share of a window from which that thread counts as saturated. The disk threads interrupt it.
 pub(crate) const RELIEF_BUSY_PERCENT: u32 = 80;
 
+/// The longest time over which the load of the second core is averaged.
+pub(crate) const RELIEF_MEMORY: Duration = Duration::from_secs(1);
+
 /// The windows that it takes to move all connections.
 pub(crate) const RELIEF_STEPS: usize = 8;
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rustix::fs::statvfs;
 use rustix::process::{Pid, Resource, getrlimit};
+use rustix::thread::{CpuSet, sched_getaffinity};
 use rustix::time::{ClockId, clock_gettime};
 
 /// The unit of the CPU times in `/proc`.
@@ -62,12 +63,22 @@ pub(crate) fn own_thread_delay() -> Duration {
     Duration::from_nanos(nanos.unwrap_or(0))
 }
 
-/// The time for which the machine's cores have had nothing to run, if the kernel reports it. Some
-/// sandboxes report zero.
-pub(crate) fn machine_idle_time() -> Option<Duration> {
+/// The time for which the cores that this thread may use have had nothing to run, if the kernel
+/// reports it. Some sandboxes report zero.
+pub(crate) fn idle_time() -> Option<Duration> {
     let stat = fs::read_to_string("/proc/stat").ok()?;
-    // `idle` and `iowait` are the fourth and fifth fields after the name.
-    Some(sum_of_ticks(stat.split_whitespace().skip(4).take(2))).filter(|idle| !idle.is_zero())
+    Some(idle_time_of(&stat, &sched_getaffinity(None).ok()?)).filter(|idle| !idle.is_zero())
+}
+
+fn idle_time_of(stat: &str, cores: &CpuSet) -> Duration {
+    let own = stat.lines().filter_map(|line| {
+        let (number, times) = line.strip_prefix("cpu")?.split_once(' ')?;
+        let number: usize = number.parse().ok()?;
+        // `idle` and `iowait` are the fourth and fifth times.
+        (number < CpuSet::MAX_CPU && cores.is_set(number))
+            .then(|| times.split_whitespace().skip(3).take(2))
+    });
+    sum_of_ticks(own.flatten())
 }
 
 /// CPU time of a thread of this process as of its last scheduler tick; zero if the kernel does not
@@ -125,6 +136,14 @@ fn field(status: &str, name: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn idle_time_counts_only_the_permitted_cores() {
+        let stat = "cpu  9 9 9 110 11 9\ncpu0 9 9 9 100 10 9\ncpu1 9 9 9 10 1 9\nintr 9 9 9 9 9\n";
+        let mut cores = CpuSet::new();
+        cores.set(1);
+        assert_eq!(idle_time_of(stat, &cores), CLOCK_TICK * 11);
+    }
 
     #[test]
     fn thread_cpu_time_is_read_by_thread_id() {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::limits::{RELIEF_BUSY_PERCENT, RELIEF_STEPS, RELIEF_WINDOW};
-use crate::metrics::process::{CLOCK_TICK, machine_idle_time, own_thread_cpu};
+use crate::limits::{RELIEF_BUSY_PERCENT, RELIEF_MEMORY, RELIEF_STEPS, RELIEF_WINDOW};
+use crate::metrics::process::{CLOCK_TICK, idle_time, own_thread_cpu};
 
 /// Measures the shard thread in short windows. Only that thread may call it.
 #[derive(Debug, Default)]
@@ -28,11 +28,11 @@ struct Window {
 #[derive(Clone, Copy, Debug)]
 struct Saturation {
     network: Duration,
-    /// When the saturation began, and the [`OtherCore::available`] time by then.
+    /// From when the [`OtherCore::available`] time is averaged, and its value then.
     began: (Instant, Duration),
 }
 
-/// The CPU time of the network thread, and the machine's idle time if the kernel reports it.
+/// The CPU time of the network thread, and the cores' idle time if the kernel reports it.
 #[derive(Clone, Copy)]
 struct OtherCore {
     network: Duration,
@@ -53,7 +53,7 @@ impl Relief {
         if window.is_none_or(|window| now >= window.at + RELIEF_WINDOW) {
             let other_core = || OtherCore {
                 network: network_cpu(),
-                idle: machine_idle_time(),
+                idle: idle_time(),
             };
             self.end_window(now, own_thread_cpu(), other_core, open);
         }
@@ -91,7 +91,11 @@ impl Relief {
             }
             Saturation {
                 network: other.network,
-                began,
+                began: if at < began.0 + RELIEF_MEMORY {
+                    began
+                } else {
+                    (at, other.available())
+                },
             }
         });
         self.window.set(Some(Window {
@@ -136,5 +140,11 @@ mod tests {
     fn no_connection_moves_while_other_programs_take_most_of_the_second_core() {
         assert_eq!(moves(&[(95, 0, 65); 50]), [0; 50]);
         assert_eq!(moves(&[(95, 0, 25); 6]), [0, 0, 0, 13, 13, 13]);
+    }
+
+    #[test]
+    fn connections_move_soon_after_other_programs_have_ended() {
+        let windows = [vec![(95, 0, 100); 10_000], vec![(95, 0, 0); 100]].concat();
+        assert_eq!(moves(&windows).last(), Some(&13));
     }
 }
