@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Upgrades three nodes from an earlier release one by one, with TLS and ACLs, while a Java client writes and copies in transactions.
 # No write may fail or be lost. Everything listens on loopback.
+# 0.4.0 must then refuse the write cache of a killed node, and serve its records once the node was stopped cleanly.
 #   scripts/test-upgrade.sh [RELEASE]    the default is 0.2.0
 # It builds the old binary unless THALWEG_OLD_BIN is set, and the new one unless THALWEG_BIN is.
 set -euo pipefail
@@ -97,3 +98,27 @@ done
 exec 3>&-
 wait "$load"
 tail -n 1 load.log
+
+[ "$release" = 0.4.0 ] || exit 0
+admin topic create cached --partitions 3 --replicas 3 -c write.caching=true
+for first in 1 1001 2001; do
+    seq "$first" $((first + 999)) | admin produce cached
+    sleep 1
+done
+kill -9 "${nodes[@]}"
+wait
+for node in 0 1 2; do
+    start "$node" "$old"
+    timeout 30 tail --pid "${nodes[node]}" -f /dev/null
+    tail -n 3 "node-$node.log" | grep -q 'written by a later release'
+done
+for node in 0 1 2; do start "$node" "$new"; done
+await_health
+for node in 0 1 2; do
+    kill "${nodes[node]}"
+    wait "${nodes[node]}"
+    start "$node" "$old"
+    await_health
+done
+diff <(timeout 60 "$new" consume cached --from-beginning -n 3000 --command-config node.properties | sort -n) <(seq 3000)
+echo "all nodes are downgraded"

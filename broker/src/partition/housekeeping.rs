@@ -42,6 +42,11 @@ pub(crate) async fn final_checkpoint(partitions: &Rc<Partitions>) -> bool {
     }
     partitions.with_shard(Shard::end_preallocation);
     checkpoint(partitions).await;
+    if partitions.with_shard(|shard| shard.has_cache_mark()) {
+        tracing::info!(
+            "the write cache may still be needed, so releases before 0.5.0 refuse this directory"
+        );
+    }
     !partitions.with_shard(|shard| shard.has_unsynced_cache())
 }
 

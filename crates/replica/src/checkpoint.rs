@@ -42,8 +42,8 @@ pub(crate) struct Checkpoints {
 /// What a checkpoint captures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scope {
-    /// No partition. It only makes the state found at recovery durable.
-    Recovered,
+    /// It only makes the state found at recovery durable, and stores the write cache's mark.
+    NoPartition,
     /// The partitions with bulk writes. It releases no journal block.
     BulkWriters,
     All,
@@ -179,6 +179,13 @@ impl<D: Disk> Shard<D> {
         if may_checkpoint && self.journal.wants_settling() {
             self.settle();
         }
+        if may_checkpoint && self.caching.wants_mark() && !self.is_checkpointing() {
+            if self.checkpoints.has_failed {
+                self.start_checkpoint();
+            } else {
+                self.checkpoint_no_partition();
+            }
+        }
         self.scale_journal();
         if may_checkpoint && !self.is_checkpointing() {
             let needs_all = self.journal.wants_checkpoint()
@@ -209,12 +216,16 @@ impl<D: Disk> Shard<D> {
         if self.is_checkpointing() || self.failed.is_some() || !self.journal.is_unsettled() {
             return;
         }
+        self.checkpoint_no_partition();
+    }
+
+    fn checkpoint_no_partition(&mut self) {
         self.checkpoints.progress = Some(CheckpointProgress {
             up_to: self.journal.released(),
             remaining: VecDeque::new(),
             removed: 0,
             is_aborted: false,
-            scope: Scope::Recovered,
+            scope: Scope::NoPartition,
             anchoring: Vec::new(),
             referenced_bytes: self.bulk.checkpointed_bytes,
         });
@@ -347,7 +358,8 @@ impl<D: Disk> Shard<D> {
             dirs.push(self.journal.dir().to_path_buf());
         }
 
-        let write = self.manifest.prepare(&changes);
+        let is_marked = self.needs_cache_mark();
+        let write = self.manifest.prepare_with_cache_mark(&changes, is_marked);
         let disk = self.disk.clone();
         self.checkpoints.progress = Some(progress);
         self.effects.push(Effect::Checkpoint(CheckpointJob {
@@ -433,6 +445,7 @@ impl<D: Disk> Shard<D> {
             }
             return;
         }
+        self.on_manifest_committed();
         let mut paths = Vec::new();
         for CapturedLog {
             group,
@@ -529,7 +542,7 @@ impl<D: Disk> Shard<D> {
         self.checkpoints.completed += u64::from(progress.scope == Scope::All);
         self.journal.release(progress.up_to);
         match progress.scope {
-            Scope::Recovered => {}
+            Scope::NoPartition => {}
             Scope::BulkWriters => self.bulk.checkpointed_bytes = progress.referenced_bytes,
             Scope::All => self.bulk.on_checkpoint_end(progress.referenced_bytes),
         }

@@ -178,6 +178,7 @@ impl<D: Disk> Shard<D> {
                 path: opened.config.dir.display().to_string(),
                 source,
             })?;
+        opened.inherit_cache_mark();
         Ok(opened)
     }
 

@@ -24,6 +24,7 @@ pub struct ManifestState {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Records {
     pub(super) clean_shutdown: bool,
+    pub(super) is_cache_in_use: bool,
     pub(super) checkpoint: BlockSequence,
     pub(super) groups: BTreeMap<GroupId, Bytes>,
     /// Sum of the groups' bytes.
@@ -46,6 +47,7 @@ impl Records {
             Record::Checkpoint(up_to) => self.checkpoint = up_to,
             Record::CleanShutdown => self.clean_shutdown = true,
             Record::Opened => {}
+            Record::CacheInUse(is_in_use) => self.is_cache_in_use = is_in_use,
         }
     }
 
@@ -60,6 +62,7 @@ impl Records {
         for (id, group) in &self.groups {
             Record::Group(*id, group.clone()).encode(&mut body);
         }
+        Record::CacheInUse(self.is_cache_in_use).encode(&mut body);
         Record::Checkpoint(self.checkpoint).encode(&mut body);
         if self.clean_shutdown {
             Record::CleanShutdown.encode(&mut body);

@@ -200,6 +200,27 @@ impl<D: Disk> Manifest<D> {
         self.start(changes.iter().map(Record::from).collect())
     }
 
+    /// Like [`Self::prepare`], and also sets or removes the mark that keeps releases without a
+    /// write cache from opening the directory.
+    #[doc(hidden)]
+    pub fn prepare_with_cache_mark(
+        &mut self,
+        changes: &[ManifestChange],
+        is_marked: bool,
+    ) -> ManifestWrite<D> {
+        let mark = (is_marked != self.has_cache_mark()).then_some(Record::CacheInUse(is_marked));
+        let records = mark.into_iter().chain(changes.iter().map(Record::from));
+        self.start(records.collect())
+    }
+
+    /// Whether the last commit has left that mark. After a crash, only the next commit makes sure
+    /// that it is durable.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_cache_mark(&self) -> bool {
+        self.records.is_cache_in_use
+    }
+
     fn start(&mut self, records: Vec<Record>) -> ManifestWrite<D> {
         assert_eq!(self.phase, Phase::Idle, "only one commit is in flight");
         self.phase = Phase::Writing;
@@ -211,7 +232,8 @@ impl<D: Disk> Manifest<D> {
         }
         // Every commit is stored twice.
         let content = u64::try_from(2 * self.records.bytes()).expect("a length fits 64 bits");
-        if self.end > self.bytes_min.max(MANIFEST_SLACK * content) {
+        let removes_mark = matches!(records.first(), Some(Record::CacheInUse(false)));
+        if removes_mark || self.end > self.bytes_min.max(MANIFEST_SLACK * content) {
             let mut all = self.records.clone();
             for record in &records {
                 all.apply(record.clone());

@@ -1,10 +1,13 @@
 //! Directories in the formats that only some features lead to.
 
+use std::fs;
+
 use tempfile::TempDir;
 
 use super::{KEEP_ALL, stored, tar, unpack};
 use crate::commands::run_ok;
 use crate::harness::{Broker, eventually};
+use crate::metrics::{ANY_PORT, MetricsPage};
 
 /// Commands, and what each prints of the stored data.
 const CONTENT: [(&str, &str); 3] = [
@@ -76,4 +79,40 @@ fn directories_with_a_metadata_snapshot_and_a_link_open_intact() {
         let all = cli(&broker, "consume kept --from-beginning -n 3", "");
         assert_eq!(all, "one\ntwo\nfour\n");
     }
+}
+
+/// Leaves a directory as a kill does when the last record is only in the write cache.
+fn record_cached(release: &str) {
+    let [dir, before] = [(); 2].map(|()| TempDir::new().unwrap());
+    let archive = stored(&format!("{release}-format-5"), "tar.gz");
+    let settings = [KEEP_ALL, &[ANY_PORT]].concat();
+    let broker = Broker::start_with(dir.path(), &settings);
+    cli(&broker, "topic create kept -c write.caching=true", "");
+    assert!(eventually(|| {
+        cli(&broker, "produce kept", "synced\n");
+        MetricsPage::scrape(&broker).count("thalweg_write_cache_batches_total") > 0
+    }));
+    cli(&broker, "topic create later", "");
+    tar(&["--sparse", "-czf"], &archive, dir.path());
+    tar(&["-xzf"], &archive, before.path());
+
+    cli(&broker, "produce kept", "cached\n");
+    broker.kill();
+    let [from, to] = [&dir, &before].map(|dir| dir.path().join("write-cache"));
+    fs::copy(from, to).unwrap();
+    tar(&["--sparse", "-czf"], &archive, before.path());
+}
+
+#[test]
+fn directory_with_a_write_cache_opens_intact() {
+    if let Ok(release) = std::env::var("THALWEG_KEEP_DATA") {
+        record_cached(&release);
+    }
+    let dir = TempDir::new().unwrap();
+    unpack("0.5.0-format-5", dir.path());
+    let broker = Broker::start_with(dir.path(), KEEP_ALL);
+    let records = broker.connect().read_all("kept", 0).unwrap();
+    let (last, earlier) = records.split_last().unwrap();
+    assert_eq!(last.1, b"cached");
+    assert!(!earlier.is_empty() && earlier.iter().all(|(_, value)| value == b"synced"));
 }

@@ -37,6 +37,7 @@ impl<D: Disk> Shard<D> {
     /// Starts a job with the new entries of all caching replicas, unless one is in flight.
     pub(crate) fn cache_writes(&mut self, now: Now) {
         self.release_durable();
+        self.request_cache_mark();
         let is_busy = !self.caching.in_flight.is_empty();
         if self.caching.changed.is_empty() || is_busy || self.failed.is_some() {
             return;

@@ -13,6 +13,7 @@
 mod acknowledge;
 mod fill;
 mod in_file;
+mod mark;
 mod restore;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -26,6 +27,7 @@ use thalweg_model::{BrokerId, LogIndex, ReplicaId, Term, Tick};
 pub(crate) use self::acknowledge::CachedProgress;
 use self::fill::Extension;
 pub(crate) use self::in_file::EntryInFile;
+use self::mark::Mark;
 pub(crate) use self::restore::{Restored, restore_cached};
 use crate::limits::{CACHE_WINDOW_MS, CACHED_LAG_MS_MAX};
 use crate::partition::Replica;
@@ -98,6 +100,7 @@ pub(crate) struct WriteCaching<D: Disk> {
     acknowledgements: u64,
     /// See [`Shard::stop_caching`].
     is_stopped: bool,
+    mark: Mark,
 }
 
 impl<D: Disk> WriteCaching<D> {
@@ -115,6 +118,7 @@ impl<D: Disk> WriteCaching<D> {
             is_unreadable: false,
             acknowledgements: 0,
             is_stopped: false,
+            mark: Mark::Unneeded,
         }
     }
 
@@ -143,6 +147,11 @@ impl<D: Disk> WriteCaching<D> {
 
     /// The replica's limits, if it may cache now.
     fn limits_of(&self, replica: &Replica<D>) -> Option<CacheLimits> {
+        (self.limits_if_marked(replica)).filter(|_| self.mark == Mark::Durable)
+    }
+
+    /// The replica's limits, if only the manifest's mark could keep it from caching.
+    fn limits_if_marked(&self, replica: &Replica<D>) -> Option<CacheLimits> {
         let is_permitted = || match replica.group.role() {
             RaftRole::Leader => {
                 self.permitted.groups.contains(&replica.id)
@@ -173,6 +182,7 @@ impl<D: Disk> Shard<D> {
         if let Some(replica) = self.replicas.get_mut(&group) {
             replica.cache_limits = limits;
             self.caching.enabled.extend(limits.map(|_| group));
+            self.caching.note_change(replica);
         }
     }
 
@@ -187,6 +197,7 @@ impl<D: Disk> Shard<D> {
     /// that it knows after a power loss for whom they must wait. A sole voter needs no permission.
     #[doc(hidden)]
     pub fn permit_caching(&mut self, scope: CacheScope) {
+        self.caching.changed.extend(&scope.groups);
         self.caching.permitted = scope;
     }
 

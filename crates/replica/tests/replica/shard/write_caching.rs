@@ -1,14 +1,14 @@
 //! Tests of write caching on a sole voter: its limits, what readers see, and what a crash costs.
 
 use thalweg_log::GroupId;
-use thalweg_log::disk::SimDisk;
 use thalweg_log::disk::sim::PowerCut;
+use thalweg_log::disk::{Disk, SimDisk};
 use thalweg_log::limits::BULK_BYTES_MIN;
 use thalweg_log::producers::{Outcome, ProducerError};
 use thalweg_model::{Now, Offset};
-use thalweg_replica::{AppendError, CacheLimits, Deletion, Effect, Isolation, Ticket};
+use thalweg_replica::{AppendError, CacheLimits, Deletion, Effect, Isolation, Shard, Ticket};
 
-use super::node::{NOW, Node, batch, produced, sequence};
+use super::node::{NOW, Node, batch, config, produced, sequence};
 use super::transactions::in_transaction;
 
 /// A node whose syncs hang.
@@ -226,4 +226,91 @@ fn burst_survives_repeated_kills_and_is_then_synced() {
     let mut node = Node::new(node.disk);
     let group = node.add("orders");
     assert!(node.values(group) == values);
+}
+
+/// Returns whether the mark is left after the checkpoint of a shutdown.
+fn shut_down(node: &mut Node) -> bool {
+    node.shard.stop_caching();
+    node.shard.start_checkpoint();
+    for effect in node.shard.take_effects() {
+        node.perform(effect);
+    }
+    node.shard.has_cache_mark()
+}
+
+#[test]
+fn nothing_is_cached_before_the_manifest_has_the_mark() {
+    let mut node = Node::new(SimDisk::new(1));
+    let group = node.add("orders");
+    node.shard.start_checkpoint();
+    node.settle();
+    assert!(!node.shard.has_cache_mark());
+
+    let limits = CacheLimits::of(None, None);
+    node.shard.set_write_caching(group, limits);
+    for _ in 0..3 {
+        node.append(group, batch(&["a"]));
+        node.shard.flush(NOW);
+        for effect in node.shard.take_effects() {
+            if !matches!(effect, Effect::Checkpoint(_)) {
+                node.perform(effect);
+            }
+        }
+    }
+    assert_eq!(node.shard.cache_counts().0, 0);
+    assert_eq!(node.values(group), ["a", "a", "a"]);
+}
+
+#[test]
+fn the_mark_stays_until_a_shutdown_with_all_entries_synced() {
+    let mut stalled = Stalled::new(None, None);
+    assert!(stalled.is_acknowledged("a", 0));
+    assert!(shut_down(&mut stalled.node));
+
+    // The next process has not seen the topic's config yet.
+    let (mut node, group) = stalled.restart(PowerCut::KeepsUnsynced);
+    node.shard.start_checkpoint();
+    node.settle();
+    assert!(node.shard.has_cache_mark());
+    assert!(!shut_down(&mut node));
+    assert_eq!(node.values(group), ["a"]);
+}
+
+#[test]
+fn the_mark_stays_while_a_replica_may_have_lost_its_cache() {
+    let mut stalled = Stalled::new(None, None);
+    assert!(stalled.is_acknowledged("a", 0));
+    stalled.sync();
+    stalled.node.shard.hold_replica(stalled.group);
+    assert!(shut_down(&mut stalled.node));
+}
+
+#[test]
+fn cached_records_of_a_damaged_replica_return_with_its_files() {
+    let mut stalled = Stalled::new(None, None);
+    let other = stalled.node.add("other");
+    assert!(stalled.is_acknowledged("synced", 0));
+    stalled.sync();
+    stalled.node.shard.start_checkpoint();
+    stalled.node.settle();
+    assert!(stalled.is_acknowledged("cached", 0));
+
+    let (mut node, disk) = (Node::new(SimDisk::new(2)), stalled.node.disk);
+    disk.restart(PowerCut::KeepsUnsynced);
+    let [present, away] = ["orders-0", "away"].map(|name| config().dir.join(name));
+    disk.rename(&present, &away).unwrap();
+    node.shard = Shard::open_around_damage(disk.clone(), config(), NOW, |_, _| true).unwrap();
+    assert_eq!(node.shard.damaged().count(), 1);
+    assert_eq!(node.add("other"), other);
+    (node.shard).set_write_caching(other, CacheLimits::of(None, None));
+    for _ in 0..3 {
+        node.append(other, batch(&["later"]));
+        node.settle();
+    }
+    assert!(shut_down(&mut node));
+
+    disk.rename(&away, &present).unwrap();
+    let mut node = Node::new(disk);
+    let orders = node.add("orders");
+    assert_eq!(node.values(orders), ["synced", "cached"]);
 }
