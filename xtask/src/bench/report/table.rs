@@ -68,6 +68,7 @@ fn by_case(outcome: &Outcome, metrics: &BTreeSet<Metric>, columns: &[Column]) ->
                 headings.push(match column {
                     Column::Values(_) if columns.len() == 1 => metric.label().to_owned(),
                     Column::Values(_) => format!("{}: {}", column.heading(outcome), metric.label()),
+                    Column::Ratio(..) if outcome.pairs().len() > 1 => column.heading(outcome),
                     Column::Ratio(..) => "ratio".to_owned(),
                 });
             }
@@ -253,6 +254,8 @@ mod tests {
         assert!(lines(&outcome)[2].ends_with("| **6.00** | **3.00** |"));
         outcome.baseline = Baseline::First;
         assert!(lines(&outcome)[2].ends_with("| **2.00** | **6.00** |"));
+        "q0".clone_into(&mut outcome.cases[0].name);
+        assert!(lines(&outcome)[0].ends_with("| B / A | C / A |"));
     }
 
     #[test]
