@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Builds the images and tests them in a real engine: the small one, the demo, the project's compose files, and those of docker/stacks.
 #   docker/test.sh [ARCHIVE | BROKER [WORKER]]    a program that is not given is built
+#   docker/test.sh thalweg-images-*.tar.gz        loads the images of a release instead
 # Installs Debian's docker.io and docker-compose if they are missing. Without a running engine it starts one of its own,
 # with its own socket and data, and ends it again.
 set -euo pipefail
@@ -60,7 +61,13 @@ if [[ $# -eq 1 && "$1" != *.tar.gz ]]; then
     scripts/flow.sh install --no-track --root "$work"
     set -- "$1" "$work/bin/thalweg-flow"
 fi
-docker/build.sh "$@"
+if [[ "$(basename "${1:-}")" = thalweg-images-* ]]; then
+    docker load --quiet --input "$1"
+    docker tag thalweg:latest "$THALWEG_IMAGE"
+    docker tag thalweg-flow:latest "$THALWEG_FLOW_IMAGE"
+else
+    docker/build.sh "$@"
+fi
 
 expect() {
     if [ "$1" != "$2" ]; then

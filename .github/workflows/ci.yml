@@ -62,7 +62,7 @@ jobs:
       - run: rustup default 1.95
       - run: scripts/release.sh --tag "$GITHUB_REF_NAME"
       - run: sudo scripts/test-release.sh target/archives/thalweg-[0-9]*.tar.gz
-      - run: docker/test.sh target/archives/thalweg-[0-9]*.tar.gz
+      - run: docker/test.sh target/archives/thalweg-images-*.tar.gz
       - uses: actions/upload-artifact@v4
         with:
           name: release-${{ matrix.runner }}
