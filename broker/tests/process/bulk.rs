@@ -3,6 +3,9 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 
 use crate::harness::{
     Broker, Client, IO_URING, batch, eventually, produce_request, topic_produce_data,
@@ -88,10 +91,21 @@ fn shard_writes(broker: &Broker) -> String {
     line.unwrap().to_owned()
 }
 
+/// Keeps reads from updating the access times of the files that are later created in `dir`. On ext4
+/// without a journal, the kernel counts such an update as a block that the reader has written.
+fn disable_access_times(dir: &Path) {
+    let dir = fs::File::open(dir).unwrap();
+    // Not every file system has this flag, but ext4 does.
+    if let Ok(flags) = ioctl_getflags(&dir) {
+        let _unsupported = ioctl_setflags(&dir, flags | IFlags::NOATIME);
+    }
+}
+
 #[test]
 fn the_shard_thread_writes_neither_records_nor_checkpoints() {
     for mode in ["log.write.caching=false", "log.write.caching=true"] {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        disable_access_times(dir.path());
         let partitions = format!("num.partitions={PARTITIONS}");
         let checkpoints = "log.retention.check.interval.ms=200";
         let broker = Broker::start_with(dir.path(), &[ANY_PORT, &partitions, checkpoints, mode]);
