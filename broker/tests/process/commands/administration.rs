@@ -317,6 +317,8 @@ fn views_are_marked_with_their_source() {
 fn a_smartmodule_is_described_as_json() {
     let (broker, _data) = single_node();
     let file = "../smartmodule-host/tests/modules/filter.wasm.gz";
-    cli(&broker, &format!("smartmodule create f --wasm-file {file}"));
+    // A debug build compiles slowly, and at a low priority.
+    let create = format!("--timeout 300s smartmodule create f --wasm-file {file}");
+    cli(&broker, &create);
     assert_eq!(document(&broker, "smartmodule describe f")[0]["name"], "f");
 }
