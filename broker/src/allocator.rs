@@ -2,7 +2,10 @@
 
 #![expect(unsafe_code, reason = "mimalloc is configured through C")]
 
-use std::ffi::{c_int, c_long};
+use std::ffi::{c_int, c_long, c_void};
+use std::{io, process, ptr, thread};
+
+use rustix::io::Errno;
 
 use crate::memory::MemoryLimit;
 
@@ -20,6 +23,21 @@ const LITTLE_MEMORY_BYTES: usize = 2 << 30;
 
 unsafe extern "C" {
     safe fn mi_option_set(option: c_int, value: c_long);
+    safe fn mi_register_error(handler: extern "C" fn(c_int, *mut c_void), argument: *mut c_void);
+}
+
+/// Ends the process when a thread that panics runs out of memory. With `RUST_BACKTRACE`, it would
+/// otherwise hang: the standard library reports the failed allocation under a lock that the thread
+/// already holds to print its backtrace.
+pub(crate) fn abort_when_a_panic_lacks_memory() {
+    extern "C" fn on_error(code: c_int, _: *mut c_void) {
+        if code == Errno::NOMEM.raw_os_error() && thread::panicking() {
+            // This neither allocates nor takes a lock.
+            let _closed = rustix::io::write(io::stderr(), b"out of memory during a panic\n");
+            process::abort();
+        }
+    }
+    mi_register_error(on_error, ptr::null_mut());
 }
 
 /// With little memory, very large buffers come from the kernel and return to it when they are
@@ -33,7 +51,11 @@ pub(crate) fn adapt_to(memory: MemoryLimit) {
 
 #[cfg(test)]
 mod tests {
-    use std::ffi::{CStr, c_char, c_void};
+    use std::ffi::{CStr, c_char};
+    use std::os::unix::process::ExitStatusExt;
+    use std::process::Command;
+
+    use rustix::process::{Resource, Rlimit, Signal, setrlimit};
 
     use super::*;
 
@@ -49,6 +71,50 @@ mod tests {
         // SAFETY: mimalloc passes on the argument that it was given, which is a string.
         let listing = unsafe { &mut *listing.cast::<String>() };
         listing.push_str(&text.to_string_lossy());
+    }
+
+    fn panic_without_memory() {
+        abort_when_a_panic_lacks_memory();
+        // The first panic reads `RUST_BACKTRACE`, which would fail before the lock is taken.
+        std::panic::catch_unwind(|| panic!("a first panic")).unwrap_err();
+        for resource in [Resource::Core, Resource::As] {
+            let nothing = Rlimit {
+                current: Some(0),
+                maximum: Some(0),
+            };
+            setrlimit(resource, nothing).unwrap();
+        }
+        for bytes in (0..28).rev().map(|bits| 1 << bits) {
+            let mut block = Vec::<u8>::new();
+            while block.try_reserve_exact(bytes).is_ok() {
+                std::mem::take(&mut block).leak();
+            }
+        }
+        panic!("no memory is left");
+    }
+
+    /// The test runs itself as a child process, which `timeout` kills if it hangs.
+    #[test]
+    fn a_panic_without_memory_for_its_backtrace_ends_the_process() {
+        const IS_CHILD: &str = "THALWEG_TEST_PANIC";
+        if std::env::var_os(IS_CHILD).is_some() {
+            panic_without_memory();
+        }
+        let output = Command::new("timeout")
+            .arg("60")
+            .arg(std::env::current_exe().unwrap())
+            .args(["--nocapture", "--exact", thread::current().name().unwrap()])
+            .envs([(IS_CHILD, "1"), ("RUST_BACKTRACE", "1")])
+            .output()
+            .unwrap();
+        let log = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(
+            output.status.signal(),
+            Some(Signal::ABORT.as_raw()),
+            "{log}"
+        );
+        assert!(log.contains("no memory is left"), "{log}");
+        assert!(log.contains("out of memory during a panic"), "{log}");
     }
 
     /// Another version of mimalloc may number its options differently.

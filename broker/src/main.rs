@@ -46,6 +46,7 @@ const _: () = assert!(
 );
 
 fn main() -> ExitCode {
+    allocator::abort_when_a_panic_lacks_memory();
     if let Some(exit_code) =
         transform::compiler::serve().or_else(thalweg_smartmodule_host::native::serve)
     {

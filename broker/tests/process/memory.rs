@@ -60,7 +60,9 @@ fn running_out_of_memory_loses_no_acknowledged_record() {
         let limit = program_kib(&broker) + limit;
 
         let (data, port) = broker.kill();
-        let limited = Broker::start_limited(&data, port, &format!("ulimit -v {limit}"));
+        // Printing a backtrace takes memory too.
+        let line = format!("export RUST_BACKTRACE=1; ulimit -v {limit}");
+        let limited = Broker::start_limited(&data, port, &line);
         let acked = match limited {
             Err(log) => {
                 exits += 1;
