@@ -248,7 +248,8 @@ pub(crate) const HTTP_HEAD_BYTES_MAX: usize = 64 << 10;
 /// milliseconds, and Kubernetes waits a second for the response.
 pub(crate) const READINESS_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How long an HTTP connection may be idle, or its client not read.
+/// How long an HTTP connection may be idle, its client not read, or its client send after the last
+/// response.
 pub(crate) const HTTP_STALL_MAX: Duration = Duration::from_secs(30);
 
 /// An empty journal block is written this long after the newest one, unless another follows first.

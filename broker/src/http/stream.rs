@@ -1,5 +1,5 @@
 //! The byte stream of one HTTP connection. It counts towards the connection limit even after a
-//! WebSocket upgrade, and fails when its client stops reading.
+//! WebSocket upgrade, fails when its client stops reading, and lingers when it is closed.
 
 use std::io;
 use std::pin::Pin;
@@ -16,6 +16,8 @@ pub(super) struct LimitedStream {
     stream: TcpStream,
     /// Runs while a write waits.
     stall: Option<Pin<Box<Sleep>>>,
+    /// Runs from the end of our output until the end of the client's.
+    linger: Option<Pin<Box<Sleep>>>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -24,6 +26,7 @@ impl LimitedStream {
         Self {
             stream,
             stall: None,
+            linger: None,
             _permit: permit,
         }
     }
@@ -73,7 +76,22 @@ impl AsyncWrite for LimitedStream {
         Pin::new(&mut self.stream).poll_flush(context)
     }
 
+    /// Ends the output, and discards the input until it ends too. Closing a socket with unread input
+    /// resets the connection, so a client that is still sending would not see why it was refused.
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        let Self { stream, linger, .. } = &mut *self;
+        if linger.is_none() {
+            ready!(Pin::new(&mut *stream).poll_shutdown(context))?;
+        }
+        let linger = linger.get_or_insert_with(|| Box::pin(sleep(HTTP_STALL_MAX)));
+        let mut bytes = [0; 16 << 10];
+        while linger.as_mut().poll(context).is_pending() {
+            let mut discarded = ReadBuf::new(&mut bytes);
+            let read = ready!(Pin::new(&mut *stream).poll_read(context, &mut discarded));
+            if read.is_err() || discarded.filled().is_empty() {
+                break;
+            }
+        }
+        Poll::Ready(Ok(()))
     }
 }

@@ -18,6 +18,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{copy, sink};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -32,7 +33,7 @@ type Frames = BoxStream<'static, Result<Frame<Bytes>>>;
 type Refusal = (StatusCode, String);
 
 pub(crate) async fn serve(
-    socket: TcpStream,
+    mut socket: TcpStream,
     engine: Arc<Engine>,
     access: Access,
 ) -> io::Result<()> {
@@ -46,18 +47,21 @@ pub(crate) async fn serve(
         .header_read_timeout(HANDSHAKE_TIMEOUT);
     let served = match tls {
         Some(tls) => {
-            let socket = timeout(HANDSHAKE_TIMEOUT, tls.accept(socket)).await??;
+            let socket = timeout(HANDSHAKE_TIMEOUT, tls.accept(&mut socket)).await??;
             builder
                 .serve_connection(TokioIo::new(socket), service)
                 .await
         }
         None => {
             builder
-                .serve_connection(TokioIo::new(socket), service)
+                .serve_connection(TokioIo::new(&mut socket), service)
                 .await
         }
     };
-    served.map_err(io::Error::other)
+    served.map_err(io::Error::other)?;
+    // Unread input would reset the connection before a refused client has its response.
+    let _ended = timeout(HANDSHAKE_TIMEOUT, copy(&mut socket, &mut sink())).await;
+    Ok(())
 }
 
 async fn respond(

@@ -1,6 +1,6 @@
 //! Requests that are too large, too deep or too slow.
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use serde_json::json;
@@ -136,6 +136,22 @@ fn oversized_and_deep_requests_are_refused_within_bounded_memory() {
 
     let grown = status_kib(&broker, "VmHWM:") - before;
     assert!(grown < 96 << 10, "{grown} KiB");
+}
+
+/// Most HTTP libraries read the response only after they have sent the whole request.
+#[test]
+fn a_client_that_sends_all_of_a_refused_body_gets_the_response() {
+    let (broker, _data) = single_node();
+    let body = vec![b'x'; 40 << 20];
+    let mut stream = TcpStream::connect(broker.metrics.as_ref().unwrap()).unwrap();
+    let length = format!("Content-Length: {}", body.len());
+    let head = format!("{RECORDS} HTTP/1.1\r\nHost: localhost\r\n{length}\r\n\r\n");
+    stream.write_all(head.as_bytes()).unwrap();
+    stream.write_all(&body).unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
+    assert!(response.contains("exceeds 16777216 bytes"), "{response}");
 }
 
 #[test]

@@ -213,6 +213,8 @@ def arrow(url: str) -> None:
         urlopen(url, b"SELECT 1 / (value - 19999) FROM range(20000)").read()
     with raises(HTTPError, "400"):
         urlopen(url, b"DROP TABLE things")
+    with raises(HTTPError, "413"):
+        urlopen(url, b" " * (40 << 20))
     for headers in [
         {"Host": "rebound.example"},
         {"Origin": "null"},

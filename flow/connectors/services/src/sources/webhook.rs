@@ -24,7 +24,8 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use subtle::ConstantTimeEq;
-use tokio::net::TcpListener;
+use tokio::io::{copy, sink};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
@@ -102,12 +103,20 @@ impl Source for Webhook {
         server
             .timer(TokioTimer::new())
             .header_read_timeout(READ_TIMEOUT);
+        let serve = async |mut socket: TcpStream| {
+            let connection =
+                server.serve_connection(TokioIo::new(&mut socket), service_fn(respond));
+            if connection.await.is_ok() {
+                // Unread input would reset the connection before a refused sender has its response.
+                let _ended = timeout(READ_TIMEOUT, copy(&mut socket, &mut sink())).await;
+            }
+        };
         let mut connections = FuturesUnordered::new();
         loop {
             tokio::select! {
                 Some(_) = connections.next() => {}
                 accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                    Ok((socket, _)) => connections.push(server.serve_connection(TokioIo::new(socket), service_fn(respond))),
+                    Ok((socket, _)) => connections.push(serve(socket)),
                     // Most likely there is no free file descriptor.
                     Err(_) => sleep(Duration::from_millis(50)).await,
                 },

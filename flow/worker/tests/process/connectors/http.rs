@@ -139,7 +139,10 @@ webhook: {{listen: '{address}', token: '${{{{ secrets.PASSWORD }}}}', outputPart
         Some(401)
     );
     assert_eq!(post(&url, "{broken"), Some(400));
-    assert_ne!(post(&url, &"1".repeat(3 << 20)), Some(200));
+    // The second is more than the sockets' buffers hold.
+    for bytes in [3 << 20, 40 << 20] {
+        assert_eq!(post(&url, &"1".repeat(bytes)), Some(413));
+    }
     assert_eq!(post(&url, "{\n\"n\": 1.10}"), Some(200));
     let values = rig.broker.values("hook");
     assert!(values.len() == 1 && !values[0].contains(PASSWORD));
