@@ -114,6 +114,11 @@ impl Broker {
         self.node.take().unwrap().stop(TIME_LIMIT).unwrap();
     }
 
+    pub(crate) fn signal(&self, name: &str) {
+        let signal = thalweg_testkit::signal_named(name).unwrap();
+        self.node.as_ref().unwrap().signal(signal).unwrap();
+    }
+
     pub(crate) fn controller_address(&self) -> String {
         loopback(self.config.controller_port).to_string()
     }

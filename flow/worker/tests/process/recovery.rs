@@ -32,6 +32,25 @@ fn group_by_is_exact_after_kill_9() {
     }
 }
 
+#[test]
+fn a_second_signal_exits_at_once_and_the_next_run_is_exact() {
+    let (broker, workspace, mut totals) = setup(100);
+    let job = workspace.run();
+    totals.feed(&broker, 1000);
+    totals.verify(&broker);
+    totals.feed(&broker, 3000);
+    // A clean stop waits for the broker, and the job finds both signals when it continues.
+    broker.signal("STOP");
+    for signal in ["STOP", "INT", "TERM", "CONT"] {
+        job.signal(signal);
+    }
+    job.fails_with("a second signal exits at once");
+    broker.signal("CONT");
+    let _job = workspace.run();
+    totals.feed(&broker, 500);
+    totals.verify(&broker);
+}
+
 /// `FLOW_KILLS` and `FLOW_SEED` make a longer or a different campaign.
 #[test]
 fn random_kills_of_job_and_broker_do_not_change_the_output() {
