@@ -156,6 +156,39 @@ fn the_metadata_quorum_waits_although_no_node_has_witnessed_the_loss() {
     assert_restore_keeps_records(&[COMBINED; 3], Backup::RunningNodeLater, Medium::Files);
 }
 
+#[test]
+fn a_restore_is_remembered_until_the_files_of_a_replica_are_back() {
+    let mut nodes = TestCluster::start_roles(&[BROKER, BROKER, BROKER, CONTROLLER]);
+    create_on(&nodes, "t", &[1, 2, 3]);
+    let mut written = TrackedProducer::new(&nodes);
+    written.write(&nodes, 5);
+    await_replicas(&nodes, &[1, 2, 3]);
+    stop(&mut nodes, RESTORED);
+    let backup = snapshot(&nodes.settings[RESTORED].0, Medium::Files);
+    nodes.start_one(RESTORED);
+    written.write(&nodes, 1);
+    await_replicas(&nodes, &[1, 2, 3]);
+    stop(&mut nodes, BEHIND);
+    written.write(&nodes, 5);
+    nodes.kill(RESTORED);
+    nodes.kill(COMPLETE);
+    restore(backup);
+
+    nodes.start_one(BEHIND);
+    run_without_files(&mut nodes);
+    nodes.start_one(RESTORED);
+    let warning = "Committed records may exist only on node 1: do not wipe";
+    let waits = eventually(|| nodes.node(RESTORED).log().contains(warning));
+    assert!(waits, "{}", nodes.node(RESTORED).log());
+    let log = nodes.node(RESTORED).log();
+    assert!(!log.contains("stopped uncleanly"), "{log}");
+    assert!(!has_new_leader(&nodes, "t"));
+
+    nodes.start_one(COMPLETE);
+    written.write(&nodes, 1);
+    assert_eq!(nodes.records(), written.values);
+}
+
 /// Three nodes with records, which then crash at the same moment.
 pub(crate) fn crash_all() -> (TestCluster, TrackedProducer) {
     let mut nodes = TestCluster::start_roles(&[COMBINED; 3]);
@@ -172,9 +205,56 @@ pub(crate) fn crash_all() -> (TestCluster, TrackedProducer) {
     (nodes, written)
 }
 
-/// The third node has seen the second one stop, which is enough for a synced topic.
 #[test]
 fn after_a_power_loss_only_cached_topics_wait_for_an_absent_node() {
+    assert_only_cached_topics_wait(lose_power);
+}
+
+#[test]
+fn a_power_loss_is_remembered_until_the_files_of_a_replica_are_back() {
+    assert_only_cached_topics_wait(|nodes| {
+        lose_power(nodes);
+        run_without_files(nodes);
+    });
+}
+
+#[test]
+fn a_clean_shutdown_does_not_vouch_for_the_cache_of_a_damaged_replica() {
+    assert_only_cached_topics_wait(|nodes| {
+        run_without_files(nodes);
+        lose_power(nodes);
+    });
+}
+
+fn lose_power(nodes: &mut TestCluster) {
+    let data = &nodes.settings[RESTORED].0;
+    fs::remove_file(data.join("write-cache")).unwrap();
+    reboot(data);
+}
+
+/// Whether a partition has another leader than the node that is down.
+fn has_new_leader(nodes: &TestCluster, topic: &str) -> bool {
+    let partitions = partitions_of(nodes, topic);
+    partitions.first().is_some_and(|it| it.leader_id > 1)
+}
+
+/// Runs the second node for a while without its replica of `t`.
+fn run_without_files(nodes: &mut TestCluster) {
+    let data = nodes.settings[RESTORED].0.clone();
+    let (present, away) = (data.join("t-0"), data.with_extension("away"));
+    fs::rename(&present, &away).unwrap();
+    nodes.start_one(RESTORED);
+    let log = nodes.node(RESTORED).log();
+    assert!(log.contains("this replica is offline"), "{log}");
+    // The node needs a few rounds to find that all its open replicas have caught up.
+    std::thread::sleep(Duration::from_millis(20 * STATUS_INTERVAL_MS));
+    stop(nodes, RESTORED);
+    fs::rename(away, present).unwrap();
+}
+
+/// Two nodes are killed, and the second returns after `meanwhile`. The third node has seen it stop,
+/// which is enough for a synced topic.
+fn assert_only_cached_topics_wait(meanwhile: impl Fn(&mut TestCluster)) {
     const TOPIC: i8 = 2;
     let mut nodes = TestCluster::start_roles(&[BROKER, BROKER, BROKER, CONTROLLER]);
     create_on(&nodes, "t", &[1, 2, 3]);
@@ -182,8 +262,14 @@ fn after_a_power_loss_only_cached_topics_wait_for_an_absent_node() {
     let mut client = connect_any(&nodes);
     assert_eq!(client.set_config(TOPIC, "t", "write.caching", "true"), 0);
 
-    // The node that loses power must have been a partner in a cached write.
+    // After a shutdown, the journal alone cannot rebuild the replica.
     let mut written = TrackedProducer::new(&nodes);
+    written.write(&nodes, 1);
+    await_replicas(&nodes, &[1, 2, 3]);
+    stop(&mut nodes, RESTORED);
+    nodes.start_one(RESTORED);
+
+    // The node that loses power must have been a partner in a cached write.
     await_replicas(&nodes, &[1, 2, 3]);
     nodes.node(BEHIND).signal("STOP");
     assert!(eventually(|| {
@@ -200,15 +286,10 @@ fn after_a_power_loss_only_cached_topics_wait_for_an_absent_node() {
 
     nodes.kill(RESTORED);
     nodes.kill(COMPLETE);
-    let data = &nodes.settings[RESTORED].0;
-    fs::remove_file(data.join("write-cache")).unwrap();
-    reboot(data);
+    meanwhile(&mut nodes);
     nodes.start_one(RESTORED);
 
-    let is_led = |topic| {
-        let partitions = partitions_of(&nodes, topic);
-        partitions.first().is_some_and(|it| it.leader_id > 1)
-    };
+    let is_led = |topic| has_new_leader(&nodes, topic);
     assert!(eventually(|| is_led("synced")));
     let advice = ["may have lost its write cache", "thalweg cluster give-up 1"];
     let mut health = String::new();

@@ -38,6 +38,15 @@ pub struct DamagedReplica {
     pub(crate) unsaved: Vec<ReplayedEntry>,
 }
 
+impl DamagedReplica {
+    /// The group that it has again if its files return.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn group(&self) -> GroupId {
+        self.group
+    }
+}
+
 /// Why one partition's log does not open.
 pub(crate) enum OpenFailure {
     /// Its files are missing or corrupt.

@@ -36,6 +36,13 @@ impl StoredScope {
         }
     }
 
+    /// The part with the selected replicas, unless there are none.
+    pub(super) fn of_groups(&self, is_selected: impl Fn(GroupId) -> bool) -> Option<Self> {
+        let mut part = self.clone();
+        part.groups.retain(|&group| is_selected(GroupId(group)));
+        Some(part).filter(|part| !part.groups.is_empty())
+    }
+
     fn retain(&mut self, other: &Self) {
         (self.groups).retain(|group| other.groups.binary_search(group).is_ok());
         self.nodes.retain(|node| other.nodes.contains(node));

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
+use thalweg_log::GroupId;
 use thalweg_model::{BrokerId, Timestamp, Uuid};
 
 use super::caching::StoredScope;
@@ -202,6 +203,10 @@ pub(super) struct History {
     /// The scopes of caches that were lost, until the replicas have caught up.
     #[prost(message, optional, tag = "24")]
     pub(super) lost_cache: Option<StoredScope>,
+    /// The replicas that were damaged while the disk was in doubt, and whether it showed signs of a
+    /// restore. If their files return, they still have to catch up.
+    #[prost(btree_map = "uint64, bool", tag = "25")]
+    missed_surveys: BTreeMap<u64, bool>,
 }
 
 /// A history as it was found at a start.
@@ -280,10 +285,10 @@ impl History {
         history
     }
 
-    /// Notes at a start whether the write cache has lost entries. After a clean shutdown it had none.
-    pub(super) fn check_cache(&mut self, may_be_lost: bool) {
-        let scope = self.cache_scope.as_ref();
-        if let Some(scope) = scope.filter(|_| may_be_lost && !self.was_stopped) {
+    /// Notes at a start which replicas may lose cached entries. After a clean shutdown they had none.
+    pub(super) fn check_cache(&mut self, may_be_lost: impl Fn(GroupId) -> bool) {
+        let scope = self.cache_scope.as_ref().filter(|_| !self.was_stopped);
+        if let Some(scope) = scope.and_then(|scope| scope.of_groups(may_be_lost)) {
             self.lost_cache = Some(scope.union(&self.lost_cache.take().unwrap_or_default()));
         }
     }
@@ -453,15 +458,36 @@ impl History {
         self.is_unwitnessed || self.lacks_start
     }
 
-    /// Clears all suspicion of a rollback, because all replicas have caught up.
-    pub(super) fn settle(&mut self) {
+    /// Whether a replica was damaged when the others were compared with their peers.
+    pub(super) fn has_missed_survey(&self, group: GroupId) -> bool {
+        self.missed_surveys.contains_key(&group.0)
+    }
+
+    /// Whether the disk then showed signs of a restore.
+    pub(super) fn was_restored_while_damaged(&self, group: GroupId) -> bool {
+        self.missed_surveys.get(&group.0) == Some(&true)
+    }
+
+    /// Clears all suspicion of a rollback, because all open replicas have caught up. The `damaged`
+    /// ones keep theirs.
+    pub(super) fn settle(&mut self, damaged: &BTreeSet<GroupId>) {
+        let is_damaged = |group| damaged.contains(&group);
+        (self.missed_surveys).retain(|&group, _| is_damaged(GroupId(group)));
+        let is_restored = self.may_be_restored();
+        let awaits = !self.awaited.is_empty() || !self.strictly_awaited.is_empty();
+        if is_restored || awaits || self.is_in_doubt() {
+            for group in damaged {
+                *self.missed_surveys.entry(group.0).or_default() |= is_restored;
+            }
+        }
+        self.lost_cache = (self.lost_cache.take()).and_then(|lost| lost.of_groups(is_damaged));
+
         self.awaited.clear();
         self.strictly_awaited.clear();
         (self.is_rolled_back, self.is_copy, self.lacks_start) = (false, false, false);
         self.is_unwitnessed = false;
         self.pending_witnesses.clear();
         self.copy_doubts = None;
-        self.lost_cache = None;
 
         for sighting in self.sightings.values_mut().filter(|item| item.has_crashed) {
             for node in &self.contacts {
@@ -654,7 +680,7 @@ mod tests {
             let mut witness = restart(&witness, false, 6, 2);
             witness.set_contacts(&BTreeSet::from([ABSENT]));
             if has_caught_up {
-                witness.settle();
+                witness.settle(&BTreeSet::new());
             }
 
             let mut second = restart(&first, false, 2, 11);
@@ -674,7 +700,7 @@ mod tests {
         assert_eq!(waits(&second), [false, false]);
         second.check_registration(Some(id(9)));
         assert_eq!(waits(&second), [false, true]);
-        second.settle();
+        second.settle(&BTreeSet::new());
         assert_eq!(waits(&second), [false, false]);
     }
 
@@ -754,5 +780,25 @@ mod tests {
         assert!(first.sighting(WITNESS).unwrap().has_left);
         assert_eq!(waits(&restart(&first, false, 2, 11)), [false, false]);
         assert_eq!(waits(&restart(&first, true, 2, 11)), [true, true]);
+    }
+
+    #[test]
+    fn only_a_damaged_replica_keeps_the_doubts_of_its_node() {
+        let (damaged, open) = (GroupId(7), GroupId(8));
+        let mut history = restart(&running(), true, 2, 5);
+        assert_eq!(waits(&history), [true, true]);
+        history.settle(&BTreeSet::from([damaged]));
+        history.stop();
+
+        let mut history = restart(&history, false, 3, 9);
+        history.settle(&BTreeSet::from([damaged]));
+        assert_eq!(waits(&history), [false, false]);
+        assert!(!history.may_be_restored() && !history.has_missed_survey(open));
+        assert!(history.was_restored_while_damaged(damaged));
+
+        // It has returned and caught up. Later damage alone is no reason for doubt.
+        history.settle(&BTreeSet::new());
+        history.settle(&BTreeSet::from([damaged]));
+        assert!(!history.has_missed_survey(damaged));
     }
 }

@@ -23,7 +23,7 @@ use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
 use thalweg_model::defect::{self, Defect};
 use thalweg_model::{BrokerId, LogIndex, Now, Term, Tick, Timestamp, TopicPartition, Uuid};
-use thalweg_replica::{DiskProblem, Shard};
+use thalweg_replica::{DamagedReplica, DiskProblem, Shard};
 
 use self::caching::CachePermits;
 pub use self::history::StoredHistory;
@@ -200,6 +200,8 @@ pub struct Guard {
     cache_permits: CachePermits,
     /// A replica waits for a node because this one has lost its write cache.
     awaits_cached: bool,
+    /// A replica waits that was damaged when this node started from a restored disk.
+    awaits_restored: bool,
 }
 
 impl Guard {
@@ -216,7 +218,9 @@ impl Guard {
 
         let mut history = History::start(stored, directory, incarnation, shard.durable_block());
         let may_be_reverted = stored.is_some_and(|item| item.is_copy || !item.has_stayed_mounted);
-        history.check_cache(may_be_reverted || shard.is_cache_unreadable());
+        // Nothing syncs the cached entries of a replica that is not open.
+        let may_be_lost = may_be_reverted || shard.is_cache_unreadable();
+        history.check_cache(|group| may_be_lost || shard.partition_of(group).is_none());
         Self {
             node,
             started: now,
@@ -253,6 +257,7 @@ impl Guard {
             },
             cache_permits: CachePermits::new(shard),
             awaits_cached: false,
+            awaits_restored: false,
         }
     }
 
@@ -386,12 +391,16 @@ impl Guard {
     #[doc(hidden)]
     #[must_use]
     pub fn cause(&self) -> HoldCause {
-        if !self.history.may_be_restored() && self.have_witnesses_crashed == Some(true) {
+        if self.history.may_be_restored() {
+            self.history.cause()
+        } else if self.awaits_restored {
+            HoldCause::Copied
+        } else if self.have_witnesses_crashed == Some(true) {
             HoldCause::AllCrashed
-        } else if !self.history.may_be_restored() && self.awaits_cached {
+        } else if self.awaits_cached {
             HoldCause::LostCache
         } else {
-            self.history.cause()
+            HoldCause::Crashed
         }
     }
 
@@ -504,6 +513,7 @@ impl Guard {
             ..Waiting::default()
         };
         (self.limits, self.awaits_cached) = (HoldLimits::default(), false);
+        self.awaits_restored = false;
         // For each node: the partitions to query, and whether a response about one is still
         // missing.
         let mut queries = BTreeMap::<BrokerId, (Vec<TopicPartition>, bool)>::new();
@@ -551,6 +561,7 @@ impl Guard {
             for &node in &awaited {
                 let end = Some(self.wait_end(node, &survey));
                 self.awaits_cached |= self.may_have_lost_cached(node, &survey);
+                self.awaits_restored |= self.history.was_restored_while_damaged(group);
                 if is_metadata {
                     self.limits.metadata = self.limits.metadata.max(end);
                 }
@@ -574,7 +585,8 @@ impl Guard {
         }
 
         if is_settled {
-            self.history.settle();
+            let damaged = shard.damaged().map(DamagedReplica::group);
+            self.history.settle(&damaged.collect());
             self.history.was_given_up &= now.tick < self.return_ends;
             self.history.keeps_conflicts &= now.tick < self.return_ends;
         } else {
@@ -590,6 +602,7 @@ impl Guard {
         let wait = if self.is_given_up(node) {
             Wait::None
         } else if self.history.is_rolled_back()
+            || self.history.has_missed_survey(survey.group)
             || self.may_have_lost_cached(node, survey)
             || is_strict && survey.partition != METADATA_PARTITION
         {
@@ -609,7 +622,13 @@ impl Guard {
 
     /// Whether the partition may have had terms that none of the responding replicas remembers.
     fn may_have_lost_terms(&self, survey: &Survey<'_>) -> bool {
-        self.history.may_be_restored() && survey.own.votes() && !survey.has_leader()
+        let may_be_restored = self.history.may_be_restored() || self.is_rolled_back(survey);
+        may_be_restored && survey.own.votes() && !survey.has_leader()
+    }
+
+    /// Whether the replica was rolled back, before this start or before one that could not open it.
+    fn is_rolled_back(&self, survey: &Survey<'_>) -> bool {
+        self.history.is_rolled_back() || self.history.was_restored_while_damaged(survey.group)
     }
 
     /// Whether clients may have seen later epochs of the partition although nothing shows a rollback.
@@ -632,7 +651,7 @@ impl Guard {
     fn awaited(&self, survey: &Survey<'_>, now: Tick) -> Vec<BrokerId> {
         let awaits = |&node: &BrokerId| now < self.wait_end(node, survey);
         let missing: Vec<_> = survey.missing.iter().copied().filter(awaits).collect();
-        if missing.is_empty() && self.history.is_rolled_back() {
+        if missing.is_empty() && self.is_rolled_back(survey) {
             survey.ahead().filter(awaits).collect()
         } else if missing.is_empty() {
             // A node that has reported the lost entries may fail before it has sent them.
@@ -653,7 +672,7 @@ impl Guard {
         may_trust: bool,
         now: Now,
     ) {
-        let is_rolled_back = self.history.is_rolled_back();
+        let is_rolled_back = self.is_rolled_back(survey);
         let is_alone = survey.is_alone();
         let needs_none = is_alone && !is_rolled_back && !self.doubts_sole_voter(survey);
         let can_do_without =
