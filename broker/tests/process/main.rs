@@ -106,4 +106,5 @@ mod unacknowledged;
 mod unclean;
 mod validation;
 mod views;
+mod write_cache;
 mod wrong_clock;

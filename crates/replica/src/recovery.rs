@@ -25,7 +25,7 @@ use crate::partition::Replica;
 use crate::saved_entries::ReplayInput;
 use crate::snapshot::{StoredSnapshot, open_from_snapshot};
 use crate::spec_codec::{SpecError, StoredSpec};
-use crate::write_caching::{Restored, restore_cached};
+use crate::write_caching::{Restored, check_restored, restore_cached};
 use crate::{PartitionSpec, Shard, ShardConfig};
 
 /// Why a shard does not open. Nothing was truncated or removed.
@@ -141,6 +141,9 @@ impl<D: Disk> Shard<D> {
         let logs = recovery.groups.iter_mut();
         let logs = logs.map(|(&group, partition)| (group, &partition.spec, &mut partition.log));
         let (cached, cache_result) = restore_cached((&disk, &config), logs, now);
+        if manifest.has_cache_mark() {
+            check_restored(&config, &cache_result)?;
+        }
         recovery.finish()?;
         let Recovery {
             groups,

@@ -10,6 +10,7 @@ use thalweg_log::disk::Disk;
 use thalweg_log::journal::{EntryKind, ReplayedEntry, Saved};
 use thalweg_log::manifest::GroupManifest;
 use thalweg_log::partition::is_marked_for_deletion;
+use thalweg_log::write_cache::{EntryId, WriteCache};
 use thalweg_model::batch::StoredBatch;
 use thalweg_model::{TopicPartition, Uuid};
 
@@ -198,7 +199,7 @@ impl<D: Disk> Remains<D> {
             && !is_marked_for_deletion(name)
     }
 
-    /// Adds the intact journal entries to a replica's last checkpoint.
+    /// Adds the intact entries of the journal and of the write cache to a replica's last checkpoint.
     fn log_of(&self, replica: &Unopened) -> io::Result<DamagedLog> {
         let saved = Saved::new(self.disk.clone(), self.root.join("journal"));
         let mut entries = replica.unsaved.clone();
@@ -229,11 +230,51 @@ impl<D: Disk> Remains<D> {
                 state.log_start = state.log_start.max(note.start);
             }
         }
+        journaled.extend(self.cached_batches(&replica.stored, &entries)?);
         Ok(DamagedLog {
             dir: self.root.join(&replica.directory),
             state,
             journaled,
         })
+    }
+
+    /// The copies of the cached entries that directly continue a replica's durable log.
+    fn cached_batches(
+        &self,
+        stored: &GroupManifest,
+        entries: &[ReplayedEntry],
+    ) -> io::Result<Vec<StoredBatch>> {
+        let mut last = Some((stored.log.last.term, stored.log.last.index));
+        for entry in entries {
+            match entry.kind {
+                EntryKind::Append { .. } => last = Some((entry.term, entry.index)),
+                // A replica caches again only after a durable entry.
+                EntryKind::Truncate | EntryKind::Begin => last = None,
+                EntryKind::HardState { .. }
+                | EntryKind::Membership
+                | EntryKind::Checkpoint { .. } => {}
+            }
+        }
+        let Some((term, last)) = last else {
+            return Ok(Vec::new());
+        };
+
+        let is_wanted = |id: &EntryId| {
+            (id.partition.topic, id.partition.partition) == (stored.topic, stored.partition)
+                && (id.replica, id.term) == (stored.replica, term)
+                && id.index > last
+        };
+        let cached = WriteCache::new(self.disk.clone(), &self.root, 0).read(is_wanted);
+        let mut cached = unless_damaged(cached)?.unwrap_or_default();
+        cached.sort_unstable_by_key(|entry| (entry.id, entry.batches.is_none()));
+        cached.dedup_by_key(|entry| entry.id);
+
+        let numbered = cached.into_iter().zip(last.0 + 1..);
+        let consecutive = numbered.take_while(|(entry, index)| entry.id.index.0 == *index);
+        let copies = consecutive.filter_map(|(entry, _)| entry.batches);
+        let split =
+            |mut bytes| std::iter::from_fn(move || StoredBatch::split_first(&mut bytes).ok());
+        Ok(copies.flat_map(split).collect())
     }
 }
 

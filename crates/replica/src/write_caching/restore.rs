@@ -4,21 +4,24 @@
 //! append would cut them off. They are not durable, so Raft gets them as new entries.
 
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::io;
 
 use thalweg_consensus::{Entry, EntryKind, GroupState};
 use thalweg_log::disk::Disk;
 use thalweg_log::partition::{Recovered, RecoveredEntry};
-use thalweg_log::write_cache::{CachedEntry, EntryId, WriteCache};
+use thalweg_log::write_cache::{CachedEntry, EntryId, FILE_NAME, WriteCache};
 use thalweg_log::{GroupId, PartitionLog};
 use thalweg_model::defect::LaterDefect;
 use thalweg_model::{LogIndex, Now, Offset, Tick};
 
 use super::{CachedRun, EntryInFile};
+use crate::corrupt::is_unreadable;
+use crate::damaged::is_damage;
 use crate::follow::FollowError;
 use crate::group_commit::BlockAttachments;
 use crate::partition::{EntryEnd, Replica, Unwritten};
-use crate::{Effect, PartitionSpec, Shard, ShardConfig};
+use crate::{Effect, OpenError, PartitionSpec, Shard, ShardConfig};
 
 /// The cached entries that continue a replica's durable log.
 #[derive(Debug, Default)]
@@ -60,6 +63,32 @@ pub(crate) fn restore_cached<'a, D: Disk + 'a>(
         result = result.and(continued);
     }
     (all, result)
+}
+
+/// Fails if cached entries are intact but were not restored, as without a permission. They can only
+/// be restored while the log has not changed, so a start would lose them.
+pub(crate) fn check_restored(
+    config: &ShardConfig,
+    result: &io::Result<()>,
+) -> Result<(), OpenError> {
+    // The error of a segment has the disk's as a cause.
+    let is_lost = |error: &io::Error| {
+        let causes = std::iter::successors(Some(error as &dyn Error), |&error| error.source());
+        let mut causes = causes.filter_map(|cause| cause.downcast_ref());
+        is_damage(error) || causes.any(is_unreadable)
+    };
+    match result {
+        Err(error) if !is_lost(error) => {
+            let text = format!(
+                "cannot restore its records, which may have no other copy: {error}; keep the file, remove the cause and start again"
+            );
+            Err(OpenError::Io {
+                path: config.dir.join(FILE_NAME).display().to_string(),
+                source: io::Error::new(error.kind(), text),
+            })
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
 }
 
 impl Restored {
