@@ -244,8 +244,9 @@ fn run_without_files(nodes: &mut TestCluster) {
     let (present, away) = (data.join("t-0"), data.with_extension("away"));
     fs::rename(&present, &away).unwrap();
     nodes.start_one(RESTORED);
-    let log = nodes.node(RESTORED).log();
-    assert!(log.contains("this replica is offline"), "{log}");
+    let log = || nodes.node(RESTORED).log();
+    let is_offline = eventually(|| log().contains("this replica is offline"));
+    assert!(is_offline, "{}", log());
     // The node needs a few rounds to find that all its open replicas have caught up.
     std::thread::sleep(Duration::from_millis(20 * STATUS_INTERVAL_MS));
     stop(nodes, RESTORED);
@@ -259,8 +260,6 @@ fn assert_only_cached_topics_wait(meanwhile: impl Fn(&mut TestCluster)) {
     let mut nodes = TestCluster::start_roles(&[BROKER, BROKER, BROKER, CONTROLLER]);
     create_on(&nodes, "t", &[1, 2, 3]);
     create_on(&nodes, "synced", &[1, 2, 3]);
-    let mut client = connect_any(&nodes);
-    assert_eq!(client.set_config(TOPIC, "t", "write.caching", "true"), 0);
 
     // After a shutdown, the journal alone cannot rebuild the replica.
     let mut written = TrackedProducer::new(&nodes);
@@ -270,6 +269,8 @@ fn assert_only_cached_topics_wait(meanwhile: impl Fn(&mut TestCluster)) {
     nodes.start_one(RESTORED);
 
     // The node that loses power must have been a partner in a cached write.
+    let mut client = connect_any(&nodes);
+    assert_eq!(client.set_config(TOPIC, "t", "write.caching", "true"), 0);
     await_replicas(&nodes, &[1, 2, 3]);
     nodes.node(BEHIND).signal("STOP");
     assert!(eventually(|| {
