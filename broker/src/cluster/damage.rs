@@ -36,7 +36,7 @@ pub(super) async fn replace_damaged(cluster: Rc<Cluster>) {
         });
         for directory in before.difference(&after) {
             tracing::warn!(
-                "the damaged replica in {directory} was replaced; what is left of that folder can be deleted once the ISR is complete. After an unclean election, keep it: it may have the only copy of some records"
+                "the damaged replica in {directory} was replaced; what is left of that folder can be deleted once the ISR is complete. After an unclean election, or if a node was restored from a backup, keep it: it may have the only copy of some records"
             );
             cluster.partitions.schedule_cleanup();
         }

@@ -2,19 +2,23 @@
 //! Such a node has no rollback guard, and uses the history file only to recognize a copy or a
 //! new mount.
 
-use thalweg_cluster::rollback::{term_after_restore, term_of_clock};
+use thalweg_cluster::rollback::{StoredHistory, term_after_restore, term_of_clock};
 use thalweg_model::{LogIndex, Term};
 
 use super::Cluster;
 use crate::partition::housekeeping::checkpoint;
 use crate::storage::history;
 
+fn may_be_restored(history: &StoredHistory) -> bool {
+    history.is_copy || !history.has_stayed_mounted
+}
+
 impl Cluster {
     /// Raises the terms of all replicas if the data directory is a copy, or its volume may have been
     /// reverted. It must be called before any of them leads.
     pub(super) fn raise_terms_if_restored(&self) {
         let found = history::read(self.config.data());
-        let Some(found) = found.filter(|found| found.is_copy || !found.has_stayed_mounted) else {
+        let Some(found) = found.filter(may_be_restored) else {
             return;
         };
 
@@ -36,8 +40,11 @@ impl Cluster {
 
     /// Makes the data directory the original, against which later copies are recognized.
     pub(super) async fn mark_as_original(&self) {
+        let has_damage = (self.partitions).with_shard(|shard| shard.damaged().next().is_some());
         let bytes = match history::read(self.config.data()) {
             None => Vec::new(),
+            // The terms of damaged replicas have to be raised when their files return.
+            Some(stored) if has_damage && may_be_restored(&stored) => return,
             Some(stored) if stored.is_copy => {
                 // The raised terms have to be durable first.
                 if !checkpoint(&self.partitions).await {

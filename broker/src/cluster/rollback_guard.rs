@@ -89,7 +89,8 @@ pub(super) async fn guard_loop(cluster: Rc<Cluster>) {
             let nodes = guard.waiting()?.nodes.clone();
             Some((nodes, guard.cause(), guard.limits()))
         });
-        let state = state.flatten();
+        // The advice changes when an awaited node starts.
+        let state = state.flatten().zip(Some(cluster.awaits_absent_node()));
         if Instant::now() >= warn_from && state != warned_of {
             match cluster.describe_hold() {
                 Some(hold) => tracing::warn!("{hold}"),

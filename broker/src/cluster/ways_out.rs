@@ -146,7 +146,7 @@ impl Cluster {
         self.config.role() != Role::Broker || self.peer_ids.borrow().iter().any(may_lead)
     }
 
-    fn awaits_absent_node(&self) -> bool {
+    pub(super) fn awaits_absent_node(&self) -> bool {
         let waiting = self.waiting_replicas().unwrap_or_default();
         waiting.nodes.iter().any(|&node| self.is_absent(node))
     }
@@ -167,7 +167,8 @@ impl Cluster {
             return Some(format!(
                 "node {node} does not vote with {count} of its replicas until they have caught up, \
                  because {cause}. Committed records may exist only on {}: do not wipe that data. \
-                 If they cannot catch up, `thalweg cluster health` names the way out",
+                 If files are missing there, put them back and restart that node. If the replicas \
+                 cannot catch up, `thalweg cluster health` names the way out",
                 named(&waiting.nodes)
             ));
         }

@@ -1,7 +1,7 @@
 //! Leader epochs rise after a restore, so that a running consumer notices the truncation.
 
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::UNIX_EPOCH;
 
@@ -11,7 +11,7 @@ use crate::commands::{cli, run_ok};
 use crate::harness::{Broker, eventually};
 use crate::moves::create_on;
 use crate::restore_drill::copy;
-use crate::rollback::{Medium, restore, snapshot, stop};
+use crate::rollback::{Medium, move_files_away, restore, snapshot, stop};
 use crate::trio::{BROKER, COMBINED, CONTROLLER, TestCluster};
 
 /// A librdkafka that validates leader epochs, which the system's may be too old for.
@@ -80,18 +80,19 @@ fn a_running_consumer_gets_the_records_after_a_volume_is_reverted() {
     assert_consumer_continues(Medium::Volume);
 }
 
+/// Runs a single node with the topic `t`, and returns its epoch.
+fn run(data: &Path) -> i32 {
+    let mut broker = Broker::start(data);
+    broker.connect().create_topic("t").unwrap();
+    let epoch = epoch(&broker);
+    assert!(broker.terminate().success());
+    epoch
+}
+
 #[test]
 fn the_epoch_of_a_single_node_rises_after_a_restore() {
     let folder = tempfile::tempdir().unwrap();
     let [data, backup] = ["data", "backup"].map(|name| folder.path().join(name));
-    let run = |data| {
-        let mut broker = Broker::start(data);
-        broker.connect().create_topic("t").unwrap();
-        let epoch = epoch(&broker);
-        assert!(broker.terminate().success());
-        epoch
-    };
-
     run(&data);
     copy(&data, &backup);
     let latest = run(&data).max(run(&data));
@@ -106,6 +107,25 @@ fn the_epoch_of_a_single_node_rises_after_a_restore() {
     assert!(latest > restored);
     await_clock(latest);
     restore(volume);
+    assert!(run(&data) > latest);
+}
+
+#[test]
+fn the_epoch_also_rises_if_the_files_of_a_replica_are_restored_later() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let mut broker = Broker::start(&data);
+    broker.connect().create_topic("t").unwrap();
+    produce(&broker, "kept", 1);
+    assert!(broker.terminate().success());
+
+    let backup = snapshot(&data, Medium::Files);
+    let latest = run(&data).max(run(&data));
+    await_clock(latest);
+    restore(backup);
+    let (present, away) = move_files_away(&data);
+    assert!(Broker::start(&data).terminate().success());
+    fs::rename(away, present).unwrap();
     assert!(run(&data) > latest);
 }
 

@@ -156,12 +156,16 @@ fn the_metadata_quorum_waits_although_no_node_has_witnessed_the_loss() {
     assert_restore_keeps_records(&[COMBINED; 3], Backup::RunningNodeLater, Medium::Files);
 }
 
-#[test]
-fn a_restore_is_remembered_until_the_files_of_a_replica_are_back() {
+/// Returns a running controller and three brokers that are down. Only the first has the last three
+/// records. After a shutdown, the journals of the first two cannot rebuild their replicas.
+fn restore_beside_a_node_that_is_behind() -> (TestCluster, TrackedProducer) {
     let mut nodes = TestCluster::start_roles(&[BROKER, BROKER, BROKER, CONTROLLER]);
     create_on(&nodes, "t", &[1, 2, 3]);
     let mut written = TrackedProducer::new(&nodes);
     written.write(&nodes, 5);
+    await_replicas(&nodes, &[1, 2, 3]);
+    stop(&mut nodes, COMPLETE);
+    nodes.start_one(COMPLETE);
     await_replicas(&nodes, &[1, 2, 3]);
     stop(&mut nodes, RESTORED);
     let backup = snapshot(&nodes.settings[RESTORED].0, Medium::Files);
@@ -169,11 +173,16 @@ fn a_restore_is_remembered_until_the_files_of_a_replica_are_back() {
     written.write(&nodes, 1);
     await_replicas(&nodes, &[1, 2, 3]);
     stop(&mut nodes, BEHIND);
-    written.write(&nodes, 5);
+    written.write(&nodes, 3);
     nodes.kill(RESTORED);
     nodes.kill(COMPLETE);
     restore(backup);
+    (nodes, written)
+}
 
+#[test]
+fn a_restore_is_remembered_until_the_files_of_a_replica_are_back() {
+    let (mut nodes, mut written) = restore_beside_a_node_that_is_behind();
     nodes.start_one(BEHIND);
     run_without_files(&mut nodes);
     nodes.start_one(RESTORED);
@@ -186,6 +195,39 @@ fn a_restore_is_remembered_until_the_files_of_a_replica_are_back() {
 
     nodes.start_one(COMPLETE);
     written.write(&nodes, 1);
+    assert_eq!(nodes.records(), written.values);
+}
+
+/// Starts all brokers while the only complete replica lacks its files. Returns where they belong,
+/// and where they are.
+fn start_without_complete_files(nodes: &mut TestCluster) -> (PathBuf, PathBuf) {
+    let files = move_files_away(&nodes.settings[COMPLETE].0);
+    nodes.start_some(&[COMPLETE, RESTORED, BEHIND]);
+    let advice = "only on node 1: do not wipe that data. If files are missing there, put them back";
+    let log = || nodes.node(RESTORED).log();
+    assert!(eventually(|| log().contains(advice)), "{}", log());
+    assert_waits_for_first_node(nodes);
+    files
+}
+
+#[test]
+fn a_restored_node_waits_for_the_files_of_a_damaged_replica() {
+    let (mut nodes, mut written) = restore_beside_a_node_that_is_behind();
+    let (present, away) = start_without_complete_files(&mut nodes);
+    stop(&mut nodes, COMPLETE);
+    fs::rename(away, present).unwrap();
+    nodes.start_one(COMPLETE);
+    written.write(&nodes, 1);
+    assert_eq!(nodes.records(), written.values);
+}
+
+#[test]
+fn an_unclean_election_ends_the_wait_for_a_damaged_replica() {
+    let (mut nodes, written) = restore_beside_a_node_that_is_behind();
+    start_without_complete_files(&mut nodes);
+    assert_eq!(elect_unclean(nodes.node(BEHIND)), [0]);
+    await_replicas(&nodes, &[1, 2, 3]);
+    // The first node's journal still has the records that the others lack.
     assert_eq!(nodes.records(), written.values);
 }
 
@@ -238,11 +280,16 @@ fn has_new_leader(nodes: &TestCluster, topic: &str) -> bool {
     partitions.first().is_some_and(|it| it.leader_id > 1)
 }
 
-/// Runs the second node for a while without its replica of `t`.
-fn run_without_files(nodes: &mut TestCluster) {
-    let data = nodes.settings[RESTORED].0.clone();
+/// Takes the folder of `t` out of a data directory. Returns its old and its new path.
+pub(crate) fn move_files_away(data: &Path) -> (PathBuf, PathBuf) {
     let (present, away) = (data.join("t-0"), data.with_extension("away"));
     fs::rename(&present, &away).unwrap();
+    (present, away)
+}
+
+/// Runs the second node for a while without its replica of `t`.
+fn run_without_files(nodes: &mut TestCluster) {
+    let (present, away) = move_files_away(&nodes.settings[RESTORED].0);
     nodes.start_one(RESTORED);
     let log = || nodes.node(RESTORED).log();
     let is_offline = eventually(|| log().contains("this replica is offline"));
@@ -342,10 +389,14 @@ fn assert_waits_for_first_node(nodes: &TestCluster) {
 
 /// Starts two nodes whose metadata quorum does not wait for the first node.
 fn start_without_first_node(nodes: &mut TestCluster) {
+    skip_wait_of_metadata_quorum(nodes);
+    nodes.start_some(&[1, 2]);
+}
+
+fn skip_wait_of_metadata_quorum(nodes: &mut TestCluster) {
     for (.., settings) in &mut nodes.settings {
         settings.push("thalweg.quorum.absent.voter.wait.ms=0".to_owned());
     }
-    nodes.start_some(&[1, 2]);
 }
 
 #[test]
@@ -453,12 +504,18 @@ fn a_partition_keeps_its_records_although_the_metadata_log_has_diverged() {
     assert_eq!(nodes.records(), written.values);
 }
 
-#[test]
-fn reverted_sole_voter_waits_for_its_min_isr_partner() {
+/// Returns three nodes that are down. The second is back in a time when it was the only voter of
+/// `t`, and has forgotten the records that it wrote with the first one afterwards.
+fn revert_sole_voter() -> TestCluster {
     let mut nodes = TestCluster::start_roles(&[COMBINED; 3]);
     create_on(&nodes, "t", &[1, 2]);
     let mut written = TrackedProducer::new(&nodes);
     written.write(&nodes, 5);
+    await_replicas(&nodes, &[1, 2]);
+    // After a shutdown, the journal alone cannot rebuild the replica.
+    stop(&mut nodes, RESTORED);
+    nodes.start_one(RESTORED);
+    written.write(&nodes, 1);
     await_replicas(&nodes, &[1, 2]);
     nodes.kill(COMPLETE);
     written.write(&nodes, 1);
@@ -473,8 +530,23 @@ fn reverted_sole_voter_waits_for_its_min_isr_partner() {
     nodes.kill(RESTORED);
     nodes.kill(COMPLETE);
     restore(volume);
+    nodes
+}
 
+#[test]
+fn reverted_sole_voter_waits_for_its_min_isr_partner() {
+    let mut nodes = revert_sole_voter();
     start_without_first_node(&mut nodes);
+    assert_waits_for_first_node(&nodes);
+}
+
+#[test]
+fn reverted_sole_voter_also_waits_after_a_run_without_its_files() {
+    let mut nodes = revert_sole_voter();
+    skip_wait_of_metadata_quorum(&mut nodes);
+    start_no_wait(&mut nodes, BEHIND);
+    run_without_files(&mut nodes);
+    nodes.start_one(RESTORED);
     assert_waits_for_first_node(&nodes);
 }
 

@@ -1,5 +1,7 @@
 //! Chooses the replica that continues a partition without a quorum (ADR 0036).
 
+use std::collections::BTreeMap;
+
 use thalweg_log::disk::Disk;
 use thalweg_metadata::controller::UncleanChoice;
 use thalweg_metadata::image::PartitionImage;
@@ -40,6 +42,9 @@ struct Item {
     is_restrained: bool,
     #[prost(bool, tag = "9")]
     is_corrupt: bool,
+    /// Without an open replica, the one that the node could not open. Release 0.4.0 leaves it out.
+    #[prost(uint64, tag = "10")]
+    damaged: u64,
 }
 
 impl LogEnds {
@@ -58,9 +63,18 @@ impl LogEnds {
                 leads: end.leads,
                 is_restrained: end.is_restrained,
                 is_corrupt: end.is_corrupt,
+                damaged: 0,
             })
         };
-        let items = partitions.iter().map(|id| item(id).unwrap_or_default());
+        let damaged = shard.damaged().map(|it| (it.partition, it.replica.0));
+        let damaged = BTreeMap::from_iter(damaged);
+        let unopened = |partition| Item {
+            damaged: damaged.get(partition).copied().unwrap_or_default(),
+            ..Item::default()
+        };
+        let items = partitions
+            .iter()
+            .map(|id| item(id).unwrap_or_else(|| unopened(id)));
         Self {
             items: items.collect(),
             salvages: true,
@@ -88,6 +102,12 @@ impl LogEnds {
             is_restrained: item.is_restrained,
             is_corrupt: item.is_corrupt,
         })
+    }
+
+    /// The replica of the partition at this position that the node could not open.
+    pub(crate) fn damaged(&self, position: usize) -> Option<ReplicaId> {
+        let item = self.items.get(position).filter(|item| item.damaged != 0)?;
+        Some(ReplicaId(item.damaged))
     }
 }
 

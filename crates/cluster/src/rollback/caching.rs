@@ -139,10 +139,44 @@ impl Guard {
     /// Whether `node` may have entries that this replica has acknowledged and lost with its cache.
     /// Among more than three voters, that may be one with which it had no contact.
     pub(super) fn may_have_lost_cached(&self, node: BrokerId, survey: &Survey<'_>) -> bool {
-        self.history.lost_cache.as_ref().is_some_and(|lost| {
+        self.history.lost_caches().any(|lost| {
             lost.groups.binary_search(&survey.group.0).is_ok()
                 && (lost.nodes.contains(&node.0) || survey.voters_max() > 3)
                 && !LaterDefect::VotesAfterLosingCache.is_on()
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rollback::history::History;
+
+    #[test]
+    fn a_later_power_loss_does_not_spread_the_waits_of_a_damaged_replica() {
+        let (damaged, healthy) = (GroupId(7), GroupId(8));
+        let lose_cache = |history: &mut History, groups: &[GroupId], nodes: &[i32]| {
+            history.cache_scope = Some(StoredScope {
+                groups: groups.iter().map(|group| group.0).collect(),
+                nodes: nodes.to_vec(),
+            });
+            history.check_cache(|_| true);
+        };
+        let awaited = |history: &History, group: GroupId| {
+            let lost = history.lost_caches();
+            let lost = lost.filter(|lost| lost.groups.contains(&group.0));
+            Vec::from_iter(lost.flat_map(|lost| lost.nodes.iter().copied()))
+        };
+
+        let mut history = History::default();
+        lose_cache(&mut history, &[damaged, healthy], &[1, 3]);
+        history.settle(&BTreeSet::from([damaged]));
+        lose_cache(&mut history, &[healthy], &[3]);
+        assert_eq!(awaited(&history, healthy), [3]);
+
+        history.settle(&BTreeSet::from([damaged]));
+        assert_eq!(awaited(&history, damaged), [1, 3]);
+        history.settle(&BTreeSet::new());
+        assert_eq!(history.lost_caches().count(), 0);
     }
 }

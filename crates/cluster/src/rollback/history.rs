@@ -202,11 +202,15 @@ pub(super) struct History {
     pub(super) cache_scope: Option<StoredScope>,
     /// The scopes of caches that were lost, until the replicas have caught up.
     #[prost(message, optional, tag = "24")]
-    pub(super) lost_cache: Option<StoredScope>,
+    lost_cache: Option<StoredScope>,
     /// The replicas that were damaged while the disk was in doubt, and whether it showed signs of a
     /// restore. If their files return, they still have to catch up.
     #[prost(btree_map = "uint64, bool", tag = "25")]
     missed_surveys: BTreeMap<u64, bool>,
+    /// The part of `lost_cache` whose replicas were damaged when the others had caught up. It is
+    /// kept apart, so that other replicas do not wait for its nodes after a later power loss.
+    #[prost(message, optional, tag = "26")]
+    lost_cache_of_damaged: Option<StoredScope>,
 }
 
 /// A history as it was found at a start.
@@ -291,6 +295,11 @@ impl History {
         if let Some(scope) = scope.and_then(|scope| scope.of_groups(may_be_lost)) {
             self.lost_cache = Some(scope.union(&self.lost_cache.take().unwrap_or_default()));
         }
+    }
+
+    /// The scopes of the lost caches whose replicas have not caught up yet.
+    pub(super) fn lost_caches(&self) -> impl Iterator<Item = &StoredScope> {
+        self.lost_cache.iter().chain(&self.lost_cache_of_damaged)
     }
 
     /// Whether the directory is a copy whose replicas have not caught up yet.
@@ -480,7 +489,11 @@ impl History {
                 *self.missed_surveys.entry(group.0).or_default() |= is_restored;
             }
         }
-        self.lost_cache = (self.lost_cache.take()).and_then(|lost| lost.of_groups(is_damaged));
+        let kept = self
+            .lost_caches()
+            .filter_map(|lost| lost.of_groups(is_damaged));
+        self.lost_cache_of_damaged = kept.reduce(|all, lost| all.union(&lost));
+        self.lost_cache = None;
 
         self.awaited.clear();
         self.strictly_awaited.clear();

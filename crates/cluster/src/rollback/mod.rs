@@ -31,7 +31,7 @@ use self::history::{History, Position, Sighting, Wait};
 use self::hold::NEVER;
 #[doc(hidden)]
 pub use self::hold::{HoldCause, HoldLimits};
-use self::survey::{Responses, Survey};
+use self::survey::{Response, Responses, Survey};
 #[doc(hidden)]
 pub use self::terms::{term_after_restore, term_of_clock, term_of_election};
 use crate::Follower;
@@ -377,7 +377,8 @@ impl Guard {
         }
         for (position, &partition) in partitions.iter().enumerate() {
             let responses = self.responses.entry(partition).or_default();
-            responses.insert(from, ends.get(position));
+            let (open, damaged) = (ends.get(position), ends.damaged(position));
+            responses.insert(from, Response { open, damaged });
         }
     }
 
@@ -534,6 +535,10 @@ impl Guard {
             else {
                 continue;
             };
+            // A damaged replica may have the only copy of what a rollback has lost here. The proof
+            // of the rollback comes with a status, which may arrive after the response.
+            let is_rolled_back = self.is_rolled_back(&survey);
+            survey.await_damaged(|node| is_rolled_back || !self.has_status_from(node));
             let may_trust = may_trust
                 && if is_metadata {
                     self.has_majority(&survey)
@@ -643,7 +648,9 @@ impl Guard {
     /// Whether the replica is the only voter, and has to wait for its partner all the same. Alone,
     /// it would refuse `acks=all`, and the two may have acknowledged records since.
     fn doubts_sole_voter(&self, survey: &Survey<'_>) -> bool {
-        survey.is_alone() && survey.needs_partner && self.history.is_in_doubt()
+        let is_in_doubt =
+            self.history.is_in_doubt() || self.history.has_missed_survey(survey.group);
+        survey.is_alone() && survey.needs_partner && is_in_doubt
     }
 
     /// The nodes that a replica waits for because of a rollback, rather than after an ordinary

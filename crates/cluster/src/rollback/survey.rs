@@ -12,8 +12,16 @@ use thalweg_replica::{LogEnd, Shard};
 
 use crate::metadata_log::{METADATA_PARTITION, node_of};
 
-/// The responses about one partition; none for a node without a replica of it.
-pub(super) type Responses = BTreeMap<BrokerId, Option<LogEnd>>;
+/// What a node has of one partition.
+#[derive(Debug)]
+pub(super) struct Response {
+    pub(super) open: Option<LogEnd>,
+    /// A replica that the node could not open. Its files may return.
+    pub(super) damaged: Option<ReplicaId>,
+}
+
+/// The responses about one partition.
+pub(super) type Responses = BTreeMap<BrokerId, Response>;
 
 /// One partition, as far as its other replicas have responded.
 #[derive(Debug)]
@@ -27,6 +35,8 @@ pub(super) struct Survey<'a> {
     pub(super) nodes: BTreeSet<BrokerId>,
     /// Those of them that have not responded.
     pub(super) missing: BTreeSet<BrokerId>,
+    /// Those of them that have responded without a log end, because their replicas are damaged.
+    damaged: Vec<BrokerId>,
     ends: Vec<(BrokerId, &'a LogEnd)>,
 }
 
@@ -43,8 +53,9 @@ impl<'a> Survey<'a> {
     ) -> Option<Self> {
         let own = shard.log_end(group)?;
         let ends = responses.iter();
-        let ends = ends.filter_map(|(&node, end)| Some((node, end.as_ref()?)));
+        let ends = ends.filter_map(|(&node, response)| Some((node, response.open.as_ref()?)));
         let mut ends: Vec<_> = ends.collect();
+        let mut damaged = Vec::new();
 
         let mut nodes = if partition == METADATA_PARTITION {
             metadata_nodes(shard, group, &own, &ends)
@@ -54,13 +65,18 @@ impl<'a> Survey<'a> {
             ends.retain(|(_, end)| replicas.iter().any(|member| member.id == end.replica));
 
             let surviving = replicas.iter().filter(|member| !image.is_lost(member));
+            let unopened = surviving.clone().filter(|member| {
+                let response = responses.get(&member.broker);
+                response.is_some_and(|response| response.damaged == Some(member.id))
+            });
+            damaged.extend(unopened.map(|member| member.broker));
             surviving.map(|member| member.broker).collect()
         } else {
             // Without the metadata, only agreement of all voters shows that the partition was not
             // reassigned. An unclean election replaces the voters without them.
-            let agrees = |end: &Option<LogEnd>| {
-                end.as_ref()
-                    .is_some_and(|end| same_voters(&end.voters, &own.voters))
+            let agrees = |response: &Response| {
+                let end = response.open.as_ref();
+                end.is_some_and(|end| same_voters(&end.voters, &own.voters))
             };
             if own.voters.len() < 2
                 || !responses.values().all(agrees)
@@ -81,9 +97,16 @@ impl<'a> Survey<'a> {
             own,
             needs_partner: partition != METADATA_PARTITION && shard.min_in_sync(group) != Some(1),
             missing: missing.copied().collect(),
+            damaged,
             nodes,
             ends,
         })
+    }
+
+    /// Counts the selected nodes as missing if their replicas are damaged.
+    pub(super) fn await_damaged(&mut self, is_selected: impl Fn(BrokerId) -> bool) {
+        let selected = self.damaged.iter().filter(|&&node| is_selected(node));
+        self.missing.extend(selected);
     }
 
     /// Whether the responses show every entry that was committed, and every term that was won, with
