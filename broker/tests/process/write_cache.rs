@@ -77,3 +77,20 @@ fn a_salvage_includes_the_cached_records() {
     assert!(eventually(|| read().is_ok()));
     assert_eq!(read().unwrap(), records[1..]);
 }
+
+#[test]
+fn after_a_shutdown_a_salvage_does_not_need_the_cache() {
+    let root = TempDir::new().unwrap();
+    let (data, records) = killed_node(&root);
+    assert!(Broker::start(&data).terminate().success());
+    let cache = data.join("write-cache");
+    let _absent = fs::remove_file(&cache);
+    fs::create_dir(cache).unwrap();
+    fs::rename(data.join("t-0"), data.join("t-0.old")).unwrap();
+
+    let broker = Broker::start(&data);
+    cli(&broker, "cluster elect --unclean --topic t --yes");
+    let read = || broker.connect().read_all("t", 0);
+    assert!(eventually(|| read().is_ok()));
+    assert_eq!(read().unwrap(), records);
+}

@@ -10,7 +10,7 @@ use thalweg_log::disk::Disk;
 use thalweg_log::journal::{EntryKind, ReplayedEntry, Saved};
 use thalweg_log::manifest::GroupManifest;
 use thalweg_log::partition::is_marked_for_deletion;
-use thalweg_log::write_cache::{EntryId, WriteCache};
+use thalweg_log::write_cache::EntryId;
 use thalweg_model::batch::StoredBatch;
 use thalweg_model::{TopicPartition, Uuid};
 
@@ -18,6 +18,7 @@ use crate::Shard;
 use crate::corrupt::is_unreadable;
 use crate::log_start::decode_stored_note;
 use crate::recovery::find_superseded;
+use crate::write_caching::{consecutive_after, read_in_order};
 
 /// Begins the name of a folder with the files of an earlier data directory.
 const SET_ASIDE_PREFIX: &str = "damaged.";
@@ -33,6 +34,8 @@ pub struct Remains<D: Disk> {
     /// The directory of the open replica.
     open: Option<PathBuf>,
     unopened: Vec<Unopened>,
+    /// Without the mark, the write cache has no entry that is not durable elsewhere.
+    has_cache_mark: bool,
 }
 
 /// The [`Remains`] of a partition after they were read.
@@ -98,6 +101,7 @@ impl<D: Disk> Shard<D> {
             open: open
                 .and_then(|group| Some(self.config.dir.join(&self.replicas.get(&group)?.dir))),
             unopened: unopened.collect(),
+            has_cache_mark: self.has_cache_mark(),
         }
     }
 }
@@ -255,7 +259,7 @@ impl<D: Disk> Remains<D> {
                 | EntryKind::Checkpoint { .. } => {}
             }
         }
-        let Some((term, last)) = last else {
+        let Some((term, last)) = last.filter(|_| self.has_cache_mark) else {
             return Ok(Vec::new());
         };
 
@@ -264,14 +268,10 @@ impl<D: Disk> Remains<D> {
                 && (id.replica, id.term) == (stored.replica, term)
                 && id.index > last
         };
-        let cached = WriteCache::new(self.disk.clone(), &self.root, 0).read(is_wanted);
-        let mut cached = unless_damaged(cached)?.unwrap_or_default();
-        cached.sort_unstable_by_key(|entry| (entry.id, entry.batches.is_none()));
-        cached.dedup_by_key(|entry| entry.id);
-
-        let numbered = cached.into_iter().zip(last.0 + 1..);
-        let consecutive = numbered.take_while(|(entry, index)| entry.id.index.0 == *index);
-        let copies = consecutive.filter_map(|(entry, _)| entry.batches);
+        let cached = read_in_order(&self.disk, &self.root, is_wanted);
+        let cached = unless_damaged(cached)?.unwrap_or_default();
+        let consecutive = consecutive_after(last, &cached).iter();
+        let copies = consecutive.filter_map(|entry| entry.batches.clone());
         let split =
             |mut bytes| std::iter::from_fn(move || StoredBatch::split_first(&mut bytes).ok());
         Ok(copies.flat_map(split).collect())

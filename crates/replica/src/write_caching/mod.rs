@@ -28,7 +28,9 @@ pub(crate) use self::acknowledge::CachedProgress;
 use self::fill::Extension;
 pub(crate) use self::in_file::EntryInFile;
 use self::mark::Mark;
-pub(crate) use self::restore::{Restored, check_restored, restore_cached};
+pub(crate) use self::restore::{
+    Restored, check_restored, consecutive_after, read_in_order, restore_cached,
+};
 use crate::limits::{CACHE_WINDOW_MS, CACHED_LAG_MS_MAX};
 use crate::partition::Replica;
 use crate::{Shard, ShardConfig};

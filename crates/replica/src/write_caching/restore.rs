@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
+use std::path::Path;
 
 use thalweg_consensus::{Entry, EntryKind, GroupState};
 use thalweg_log::disk::Disk;
@@ -46,23 +47,52 @@ pub(crate) fn restore_cached<'a, D: Disk + 'a>(
         let last = log.map(|(_, log)| log.last_entry());
         last.is_some_and(|last| id.term == last.term && id.index > last.index)
     };
-    let mut entries = match WriteCache::new(disk.clone(), &config.dir, 0).read(is_wanted) {
+    let entries = match read_in_order(disk, &config.dir, is_wanted) {
         Ok(_) if LaterDefect::CacheNotRestored.is_on() => Vec::new(),
         Ok(entries) => entries,
         Err(error) => return (BTreeMap::new(), Err(error)),
     };
-    entries.sort_unstable_by_key(|entry| (entry.id, entry.batches.is_none()));
-    entries.dedup_by_key(|entry| entry.id);
 
-    let (mut all, mut result) = (BTreeMap::new(), Ok(()));
+    let (mut all, mut errors) = (BTreeMap::new(), Vec::new());
     let replica_of = |entry: &CachedEntry| (entry.id.partition, entry.id.replica);
     for own in entries.chunk_by(|a, b| replica_of(a) == replica_of(b)) {
         let (group, log) = logs.get_mut(&replica_of(&own[0])).expect("it was wanted");
         let restored: &mut Restored = all.entry(*group).or_default();
-        let continued = restored.continue_log(log, own, now);
-        result = result.and(continued);
+        errors.extend(restored.continue_log(log, own, now).err());
     }
-    (all, result)
+    (all, deciding_error(errors))
+}
+
+/// The wanted entries of the cache in `dir`, sorted and without duplicates. Of two records of one
+/// entry, that with the batches is kept.
+pub(crate) fn read_in_order<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    is_wanted: impl Fn(&EntryId) -> bool,
+) -> io::Result<Vec<CachedEntry>> {
+    let mut entries = WriteCache::new(disk.clone(), dir, 0).read(is_wanted)?;
+    entries.sort_unstable_by_key(|entry| (entry.id, entry.batches.is_none()));
+    entries.dedup_by_key(|entry| entry.id);
+    Ok(entries)
+}
+
+/// Those of a replica's sorted entries that follow the index `last` without a gap.
+pub(crate) fn consecutive_after(last: LogIndex, entries: &[CachedEntry]) -> &[CachedEntry] {
+    let numbered = entries.iter().zip(last.0 + 1..);
+    let consecutive = numbered.take_while(|(entry, index)| entry.id.index.0 == *index);
+    &entries[..consecutive.count()]
+}
+
+/// Returns one of the replicas' errors. Lost entries of one must not hide intact ones of another.
+fn deciding_error(errors: Vec<io::Error>) -> io::Result<()> {
+    errors.into_iter().min_by_key(is_lost).map_or(Ok(()), Err)
+}
+
+/// Whether an error means that entries are gone for good. That of a segment has the disk's as a cause.
+fn is_lost(error: &io::Error) -> bool {
+    let causes = std::iter::successors(Some(error as &dyn Error), |&error| error.source());
+    let mut causes = causes.filter_map(|cause| cause.downcast_ref());
+    is_damage(error) || causes.any(is_unreadable)
 }
 
 /// Fails if cached entries are intact but were not restored, as without a permission. They can only
@@ -71,12 +101,6 @@ pub(crate) fn check_restored(
     config: &ShardConfig,
     result: &io::Result<()>,
 ) -> Result<(), OpenError> {
-    // The error of a segment has the disk's as a cause.
-    let is_lost = |error: &io::Error| {
-        let causes = std::iter::successors(Some(error as &dyn Error), |&error| error.source());
-        let mut causes = causes.filter_map(|cause| cause.downcast_ref());
-        is_damage(error) || causes.any(is_unreadable)
-    };
     match result {
         Err(error) if !is_lost(error) => {
             let text = format!(
@@ -102,9 +126,7 @@ impl Restored {
         if entries[0].base != log.log_end() {
             return Ok(());
         }
-        let numbered = entries.iter().zip(log.last_entry().index.0 + 1..);
-        let consecutive = numbered.take_while(|(entry, index)| entry.id.index.0 == *index);
-        let entries = &entries[..consecutive.count()];
+        let entries = consecutive_after(log.last_entry().index, entries);
         let last_in_file = entries.iter().rposition(|entry| entry.batches.is_none());
         let (in_file, copies) = entries.split_at(last_in_file.map_or(0, |at| at + 1));
 
@@ -245,5 +267,21 @@ impl<D: Disk> Replica<D> {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use io::ErrorKind::{InvalidData, StorageFull};
+
+    use super::*;
+
+    #[test]
+    fn lost_entries_do_not_hide_an_error_that_must_stop_the_start() {
+        for kinds in [[InvalidData, StorageFull], [StorageFull, InvalidData]] {
+            let error = deciding_error(kinds.map(io::Error::from).into()).unwrap_err();
+            assert_eq!(error.kind(), StorageFull);
+            assert!(!is_lost(&error));
+        }
     }
 }
