@@ -9,16 +9,12 @@ use super::Cluster;
 use crate::partition::housekeeping::checkpoint;
 use crate::storage::history;
 
-fn may_be_restored(history: &StoredHistory) -> bool {
-    history.is_copy || !history.has_stayed_mounted
-}
-
 impl Cluster {
     /// Raises the terms of all replicas if the data directory is a copy, or its volume may have been
     /// reverted. It must be called before any of them leads.
     pub(super) fn raise_terms_if_restored(&self) {
         let found = history::read(self.config.data());
-        let Some(found) = found.filter(may_be_restored) else {
+        let Some(found) = found.filter(StoredHistory::may_be_reverted) else {
             return;
         };
 
@@ -44,7 +40,7 @@ impl Cluster {
         let bytes = match history::read(self.config.data()) {
             None => Vec::new(),
             // The terms of damaged replicas have to be raised when their files return.
-            Some(stored) if has_damage && may_be_restored(&stored) => return,
+            Some(stored) if has_damage && stored.may_be_reverted() => return,
             Some(stored) if stored.is_copy => {
                 // The raised terms have to be durable first.
                 if !checkpoint(&self.partitions).await {

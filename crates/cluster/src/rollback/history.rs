@@ -224,6 +224,15 @@ pub struct StoredHistory {
     pub has_stayed_mounted: bool,
 }
 
+impl StoredHistory {
+    /// Whether the data directory is a copy, or its volume may have been reverted to a snapshot.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_be_reverted(&self) -> bool {
+        self.is_copy || !self.has_stayed_mounted
+    }
+}
+
 impl History {
     /// The history of a node that starts, and has written `block` while it opened its journal.
     pub(super) fn start(

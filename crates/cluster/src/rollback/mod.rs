@@ -217,7 +217,7 @@ impl Guard {
         }
 
         let mut history = History::start(stored, directory, incarnation, shard.durable_block());
-        let may_be_reverted = stored.is_some_and(|item| item.is_copy || !item.has_stayed_mounted);
+        let may_be_reverted = stored.is_some_and(StoredHistory::may_be_reverted);
         // Nothing syncs the cached entries of a replica that is not open.
         let may_be_lost = may_be_reverted || shard.is_cache_unreadable();
         history.check_cache(|group| may_be_lost || shard.partition_of(group).is_none());
