@@ -87,7 +87,7 @@ const OWN: &[OwnSetting] = &[
     OwnSetting {
         name: "thalweg.balancer.mode",
         default: "auto",
-        meaning: "`off`, `repair` or `continuous`; see [balancing](balancing.md#modes). `auto`: `repair`, or `off` in some [upgraded clusters](upgrade-notes.md#data-formats). All balancer settings can change at run time, for the whole cluster.",
+        meaning: "`off`, `repair` or `continuous`; see [balancing](balancing.md#modes). `auto`: `repair`, or `off` in some [upgraded clusters](upgrade-notes.md#mixed-clusters). All balancer settings can change at run time, for the whole cluster.",
     },
     OwnSetting {
         name: "thalweg.balancer.moves.per.node",
@@ -212,7 +212,7 @@ const OWN: &[OwnSetting] = &[
     OwnSetting {
         name: NETWORK_THREADS,
         default: "auto",
-        meaning: "Threads for socket I/O, TLS, checksums and decompression, from 0 to 256; with 0 the shard thread does that work. `auto`: none with one or two cores, otherwise three quarters of the cores and at most 8. CPU affinity and container limits count. See [sizing.md](sizing.md#cpu).",
+        meaning: "Threads for socket I/O, TLS, checksums and decompression, from 0 to 256; with 0 the shard thread does that work. `auto`: three quarters of the cores, rounded down, and at most 8. CPU affinity and container limits count. See [sizing.md](sizing.md#cpu).",
     },
     OwnSetting {
         name: telemetry::OTLP_CA_FILE,
