@@ -11,8 +11,9 @@ use crate::paths;
 
 const FILES: [&str; 3] = ["LICENSE", "README.md", "scripts/install.sh"];
 
-/// The demo, the manual, and what deploys both programs.
-const FILES_WITH_WORKER: [&str; 7] = [
+/// The demo, the manual with the changelog's upgrade steps, and what deploys both programs.
+const FILES_WITH_WORKER: [&str; 8] = [
+    "CHANGELOG.md",
     "deploy",
     "docker",
     "docs",
@@ -96,6 +97,7 @@ mod tests {
         write(program, Some(program), "", folder, "t").unwrap();
         output(folder, "sha256sum", &["--check", "t.tar.gz.sha256"]).unwrap();
         output(folder, "tar", &["-xf", "t.tar.gz"]).unwrap();
+        assert!(folder.join("t/docs/../CHANGELOG.md").is_file());
         for file in [
             "t/thalweg",
             "t/thalweg-flow",
