@@ -30,9 +30,9 @@ pub(crate) struct Lane {
     /// By sink.
     pub(crate) encoders: Vec<Option<Encoder>>,
     /// By node, since the engine has last taken them.
-    pub(crate) counters: Vec<Counters>,
+    counters: Vec<Counters>,
     /// About the memory of the rows that it has made, since this was last taken.
-    pub(crate) made_bytes: usize,
+    made_bytes: usize,
     clock: Option<(fn() -> Instant, Instant)>,
 }
 
@@ -59,6 +59,12 @@ impl Lane {
     /// Starts a task.
     pub(crate) fn begin(&mut self, now_ms: i64, clock: Option<fn() -> Instant>) {
         (self.context.now_ms, self.clock) = (now_ms, clock.map(|clock| (clock, clock())));
+    }
+
+    /// Takes the counters of all nodes, and the memory of the rows made since the last call.
+    pub(crate) fn take_counts(&mut self) -> (Vec<Counters>, usize) {
+        let counters = self.counters.iter_mut().map(std::mem::take).collect();
+        (counters, std::mem::take(&mut self.made_bytes))
     }
 
     /// Counts rows for a node, and the time since the last call.
@@ -92,6 +98,8 @@ pub(crate) struct Passed {
     pub(crate) outlets: Result<Vec<Outlet>, Failure>,
     /// About the memory of the rows that the segment has made of it.
     pub(crate) bytes: usize,
+    /// The work of each node, which counts only if the chunk is pushed.
+    pub(crate) counters: Vec<Counters>,
 }
 
 /// A node that reads the rows of a segment, with those that read its own.
@@ -213,11 +221,13 @@ impl Route<'_> {
         let events = Vec::from_iter(events.map(|(origin, row)| Event::new(origin, Body::Row(row))));
         lane.count(self.segment.root, count, count);
         let outlets = found.and_then(|()| self.run(lane, events));
+        let (counters, bytes) = lane.take_counts();
         Passed {
             rows: count,
             leaders,
             outlets,
-            bytes: std::mem::take(&mut lane.made_bytes),
+            bytes,
+            counters,
         }
     }
 

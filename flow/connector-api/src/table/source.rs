@@ -35,8 +35,12 @@ pub trait Intake {
     fn engine(&mut self) -> Option<(&mut Engine, (usize, i64))>;
     /// Takes a chunk of rows.
     fn push(&mut self, rows: Vec<Row>) -> Result<()>;
-    /// Takes the chunks that the engine has just prepared.
-    fn push_prepared(&mut self, chunks: Vec<Prepared>) -> Result<()>;
+    /// Takes the chunks that the engine has just prepared, and returns the number of rows taken. If
+    /// it becomes full, it stops between two records. `offsets` names the record of each row.
+    fn push_prepared(&mut self, chunks: Vec<Prepared>, offsets: &[i64]) -> Result<usize>;
+    /// Whether the rows of this read have filled the job's memory. A source that can end its read
+    /// early should do so, because the job commits and frees memory only between reads.
+    fn is_full(&self) -> bool;
 }
 
 /// A plain receiver lends no threads.
@@ -49,8 +53,12 @@ impl Intake for &mut Emit<'_> {
         self(rows)
     }
 
-    fn push_prepared(&mut self, _: Vec<Prepared>) -> Result<()> {
+    fn push_prepared(&mut self, _: Vec<Prepared>, _: &[i64]) -> Result<usize> {
         unreachable!("only an engine prepares rows")
+    }
+
+    fn is_full(&self) -> bool {
+        false
     }
 }
 

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::vec::IntoIter;
 
 use flow_model::{Changelog, Kind, Row};
+use flow_plan::{Keyed, Operator, Plan};
 
 use super::{Engine, EngineError, source_node};
 use crate::Activity;
@@ -18,6 +19,8 @@ use crate::segment::{CHUNK_ROWS, Lane, Passed, Route};
 
 /// The rows for each thread in a source's first round, when nothing is known of their results.
 pub(super) const FIRST_ROUND_ROWS: usize = 8;
+/// The most rows of a round in a job with a join. Fewer would not be worth sharing among threads.
+const JOINED_ROUND_ROWS_MAX: usize = 4 * CHUNK_ROWS;
 
 /// Consecutive rows of a source, for [`Engine::push_prepared`].
 pub struct Prepared(Chunk);
@@ -82,7 +85,33 @@ fn take_waiting(chunks: &mut VecDeque<Prepared>, count: usize) -> Option<Vec<Row
     Some(taken)
 }
 
+/// Returns the most rows of a round. With a join, the last round says little about the next: after
+/// any number of rows without a match, each may have thousands.
+fn round_rows_max(plan: &Plan) -> usize {
+    let has_join = plan.nodes.iter().any(|node| match &node.operator {
+        Operator::Keyed { logic, .. } => matches!(logic, Keyed::Join(_) | Keyed::IntervalJoin(..)),
+        _ => false,
+    });
+    if has_join {
+        JOINED_ROUND_ROWS_MAX
+    } else {
+        usize::MAX
+    }
+}
+
 impl Engine {
+    /// Returns about the number of rows that the next round of a source takes.
+    #[doc(hidden)]
+    pub fn round_rows(&self, source: usize) -> usize {
+        self.round_rows[source]
+    }
+
+    /// Lets the next round of a source end as soon as it can after this many rows.
+    #[doc(hidden)]
+    pub fn shorten_round(&mut self, source: usize, rows: usize) {
+        self.round_rows[source] = rows.clamp(1, self.round_rows[source]);
+    }
+
     /// Whether the rows of a source can be [prepared](Self::prepare).
     #[doc(hidden)]
     pub fn can_prepare(&self, source: usize) -> bool {
@@ -97,7 +126,7 @@ impl Engine {
     /// the round is full.
     ///
     /// Returns the result of each task, and the chunks for [`Self::push_prepared`]. It must be given
-    /// all of them, with the same `now_ms`, before any other input.
+    /// them with the same `now_ms`, before any other input. Chunks that are dropped have no effect.
     #[doc(hidden)]
     pub fn prepare<Decoder: Send, Task: Send, R: Send>(
         &mut self,
@@ -172,7 +201,8 @@ impl Engine {
             count
         };
         let row_bytes = self.made_bytes / count.max(1);
-        self.round_rows[source] = (self.slice_bytes / row_bytes.max(1)).max(1);
+        let rows_max = round_rows_max(&self.plan);
+        self.round_rows[source] = (self.slice_bytes / row_bytes.max(1)).clamp(1, rows_max);
         Ok(count)
     }
 
@@ -257,9 +287,9 @@ impl Engine {
         for chunk in chunks {
             let outlets = chunk.outlets.map_err(|(row, cause)| (first + row, cause))?;
             self.accept(outlets, first);
+            self.add_counters(&chunk.counters);
             first += chunk.rows;
         }
-        self.collect_counters();
         Ok(())
     }
 }

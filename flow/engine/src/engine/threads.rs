@@ -6,7 +6,7 @@ use super::Engine;
 use crate::crew::Crew;
 use crate::event::{Event, Failure, touch};
 use crate::operators::sink::SharedTables;
-use crate::segment::{CHUNK_ROWS, Encoded, Encoder, Outlet, Route, Segment, is_member};
+use crate::segment::{CHUNK_ROWS, Counters, Encoded, Encoder, Outlet, Route, Segment, is_member};
 
 /// Fewer rows are done before another thread has woken up.
 const SHARED_ROWS_MIN: usize = 3 * CHUNK_ROWS;
@@ -98,7 +98,11 @@ impl Engine {
         for outlets in done {
             self.accept(outlets?, 0);
         }
-        self.collect_counters();
+        for lane in 0..self.lanes.len() {
+            let (counters, bytes) = self.lanes[lane].take_counts();
+            self.add_counters(&counters);
+            self.made_bytes += bytes;
+        }
         Ok(())
     }
 
@@ -128,16 +132,12 @@ impl Engine {
     }
 
     /// An operator is as busy as the threads are on average.
-    pub(super) fn collect_counters(&mut self) {
+    pub(super) fn add_counters(&mut self, by_node: &[Counters]) {
         let threads = self.lanes.len() as u32;
-        for lane in &mut self.lanes {
-            self.made_bytes += std::mem::take(&mut lane.made_bytes);
-            for (stage, counters) in self.stages.iter_mut().zip(&mut lane.counters) {
-                let counters = std::mem::take(counters);
-                stage.rows_in += counters.rows_in;
-                stage.rows_out += counters.rows_out;
-                stage.busy += counters.busy / threads;
-            }
+        for (stage, counters) in self.stages.iter_mut().zip(by_node) {
+            stage.rows_in += counters.rows_in;
+            stage.rows_out += counters.rows_out;
+            stage.busy += counters.busy / threads;
         }
     }
 }

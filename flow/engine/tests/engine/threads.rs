@@ -251,6 +251,33 @@ fn threads_stop_when_the_rows_of_a_read_suddenly_multiply() {
 }
 
 #[test]
+fn a_round_stays_small_when_a_join_suddenly_finds_matches() {
+    let mut it = Threaded::new("SELECT a.v, b.v FROM a JOIN b ON a.k = b.k", 4);
+    it.job.engine.release_in_slices(8 << 20);
+    for (table, key, count) in [("b", 0, 10), ("a", 1, 500), ("a", 0, 4_000)] {
+        let rows = Vec::from_iter((0..count).map(|at| row(key, at, 0)));
+        it.push(table, &rows, &mut Rng::with_seed(1)).unwrap();
+    }
+    it.end_epoch();
+    assert_eq!(it.sinks[0].len(), 40_000);
+    assert!(it.round_rows_max < 5 * CHUNK_ROWS as u64 * 10);
+}
+
+#[test]
+fn prepared_rows_that_are_dropped_are_neither_counted_nor_written() {
+    let rows = Vec::from_iter((0..500).map(|at| row(at, at, at)));
+    let [mut plain, mut repeated] = [1, 2].map(|threads| Threaded::new(QUERIES[0], threads));
+    let tasks = vec![rows.clone()];
+    drop((repeated.job.engine).prepare((0, 0), &mut [(); 2], tasks, |(), rows, emit| emit(rows)));
+    for it in [&mut plain, &mut repeated] {
+        it.push("a", &rows, &mut Rng::with_seed(1)).unwrap();
+        it.end_epoch();
+    }
+    assert_eq!(repeated.sinks[0].len(), 333);
+    assert_eq!(repeated.counters(), plain.counters());
+}
+
+#[test]
 fn an_array_is_not_counted_for_each_of_its_elements() {
     let rows = Vec::from_iter((0..200).map(|at| row(at, 99, at)));
     let query = "SELECT k, x FROM (SELECT k, SPLIT(REPEAT('x,', v), ',') AS parts FROM a)

@@ -200,12 +200,12 @@ impl Inputs {
     }
 
     /// Pushes a partition's next rows into the engine, and calls `pushed` with the size of each
-    /// chunk. Returns the time spent in the connector.
+    /// chunk, which says whether the read should end. Returns the time spent in the connector.
     pub(super) fn read(
         &mut self,
         (index, partition): (usize, usize),
         engine: &mut Engine,
-        mut pushed: impl FnMut(&mut Engine, usize) -> Result<()>,
+        mut pushed: impl FnMut(&mut Engine, usize) -> Result<bool>,
     ) -> Result<Duration> {
         let input = &mut self.0[index];
         let Some(source) = &mut input.source else {
@@ -216,7 +216,7 @@ impl Inputs {
         let started = clock::now();
         let is_recalling = source.recall(partition, &mut |rows| {
             engine.recall(index, &rows, clock::now_ms())?;
-            pushed(engine, rows.len())
+            pushed(engine, rows.len()).map(drop)
         })?;
         if is_recalling {
             state.last_read = clock::now();

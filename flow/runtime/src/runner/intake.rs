@@ -13,8 +13,9 @@ pub(super) struct EngineIntake<'a> {
     engine: &'a mut Engine,
     source: usize,
     partition: &'a str,
-    /// Gets the number of rows after each push.
-    pushed: &'a mut dyn FnMut(&mut Engine, usize) -> Result<()>,
+    /// Gets the number of rows after each push, and returns whether the read should end.
+    pushed: &'a mut dyn FnMut(&mut Engine, usize) -> Result<bool>,
+    is_full: bool,
     /// When the source has last borrowed the engine, and the wall clock of that moment.
     lent_at: Option<(Instant, i64)>,
     pub(super) rows: usize,
@@ -28,13 +29,14 @@ impl<'a> EngineIntake<'a> {
     pub(super) fn new(
         engine: &'a mut Engine,
         (source, partition): (usize, &'a str),
-        pushed: &'a mut dyn FnMut(&mut Engine, usize) -> Result<()>,
+        pushed: &'a mut dyn FnMut(&mut Engine, usize) -> Result<bool>,
     ) -> Self {
         Self {
             engine,
             source,
             partition,
             pushed,
+            is_full: false,
             lent_at: None,
             rows: 0,
             leading_row: None,
@@ -46,17 +48,19 @@ impl<'a> EngineIntake<'a> {
         let leading_row = self.engine.leading_row(self.source);
         self.leading_row = leading_row.map(|row| self.rows + row).or(self.leading_row);
         self.rows += count;
-        (self.pushed)(self.engine, count)?;
+        self.is_full = (self.pushed)(self.engine, count)?;
         self.downstream += started.elapsed();
         Ok(())
     }
 
-    /// The sinks take the output of each round before the next one makes more.
+    /// The sinks take the output of each round before the next one makes more. Returns the number of
+    /// rows taken. With the `offsets` of the rows, a full job stops at the end of a record.
     fn push_in_rounds(
         &mut self,
         mut chunks: VecDeque<Prepared>,
         (mut started, now_ms): (Instant, i64),
-    ) -> Result<()> {
+        offsets: Option<&[i64]>,
+    ) -> Result<usize> {
         let mut done = 0;
         while !chunks.is_empty() {
             let pushed =
@@ -67,8 +71,14 @@ impl<'a> EngineIntake<'a> {
             })?;
             self.finish_push(count, started)?;
             (done, started) = (done + count, clock::now());
+            if let Some(offsets) = offsets.filter(|_| self.is_full) {
+                match offsets[done..].partition_point(|it| *it == offsets[done - 1]) {
+                    0 => break,
+                    rest_of_record => self.engine.shorten_round(self.source, rest_of_record),
+                }
+            }
         }
-        Ok(())
+        Ok(done)
     }
 }
 
@@ -87,14 +97,19 @@ impl Intake for EngineIntake<'_> {
             return Ok(());
         } else if self.engine.crew().size() > 1 {
             let chunks = VecDeque::from_iter(Prepared::waiting(rows));
-            return self.push_in_rounds(chunks, (started, clock::now_ms()));
+            let pushed = self.push_in_rounds(chunks, (started, clock::now_ms()), None);
+            return pushed.map(drop);
         }
         (self.engine).push(self.source, self.partition, rows, clock::now_ms())?;
         self.finish_push(count, started)
     }
 
-    fn push_prepared(&mut self, chunks: Vec<Prepared>) -> Result<()> {
+    fn push_prepared(&mut self, chunks: Vec<Prepared>, offsets: &[i64]) -> Result<usize> {
         let lent_at = self.lent_at.expect("the engine has prepared them");
-        self.push_in_rounds(chunks.into(), lent_at)
+        self.push_in_rounds(chunks.into(), lent_at, Some(offsets))
+    }
+
+    fn is_full(&self) -> bool {
+        self.is_full
     }
 }

@@ -61,6 +61,13 @@ impl Outputs {
         }
     }
 
+    /// The memory of the rows that wait for the end of the epoch.
+    fn buffered_bytes(&self) -> usize {
+        let in_sinks = self.sinks.iter().map(|(_, sink)| sink.buffered_bytes());
+        let recorded = self.recorder.as_ref().map_or(0, |it| it.bytes);
+        in_sinks.sum::<usize>() + recorded + self.holdback.bytes
+    }
+
     fn drain(&mut self, engine: &mut Engine, load: &mut Load) -> Result<()> {
         for (index, (table, sink)) in self.sinks.iter_mut().enumerate() {
             for (count, rows) in engine.take_encoded(index) {
@@ -297,6 +304,7 @@ impl<'a> Pipeline<'a> {
             self.memory.state_cache() / 2
         };
         self.engine.preload(preloaded)?;
+        self.cache_bytes_at_start = self.engine.cache_bytes();
         self.report(control);
         let (mut epoch_length, mut has_input) = (TICK, false);
         let (kept_pages, mut rows_when_caught_up) = (KeptPages::new(self.memory), 0);
@@ -330,15 +338,7 @@ impl<'a> Pipeline<'a> {
                         // Time spent idle does not count as being behind.
                         self.epoch_started = self.epoch_started.max(clock::now() - EPOCH_MIN);
                     }
-                    let busy = self.inputs.read(
-                        (source, partition),
-                        &mut self.engine,
-                        |engine, rows| {
-                            self.rows_in += rows as u64;
-                            self.outputs.drain(engine, &mut self.load)
-                        },
-                    )?;
-                    self.load.sources[source] += busy;
+                    self.read(source, partition)?;
                 }
                 Next::Behind => {}
                 Next::CaughtUp => (epoch_length, rows_when_caught_up) = (TICK, self.rows_in),
@@ -486,20 +486,32 @@ impl<'a> Pipeline<'a> {
         Ok(())
     }
 
-    fn is_full(&self) -> bool {
-        let output: usize = self
-            .outputs
-            .sinks
-            .iter()
-            .map(|(_, sink)| sink.buffered_bytes())
-            .sum();
-        let output_max = if self.goal.is_some() {
+    /// Reads a partition once. A read ends early at twice the limits of an epoch, which it reaches
+    /// only if it makes a whole epoch's output or state by itself.
+    fn read(&mut self, source: usize, partition: usize) -> Result<()> {
+        let output_max = 2 * self.output_max();
+        let cache_max = self.cache_bytes_at_start + 2 * self.memory.state_growth();
+        let pushed = |engine: &mut Engine, rows: usize| {
+            self.rows_in += rows as u64;
+            self.outputs.drain(engine, &mut self.load)?;
+            Ok(self.outputs.buffered_bytes() > output_max || engine.cache_bytes() > cache_max)
+        };
+        let busy = (self.inputs).read((source, partition), &mut self.engine, pushed)?;
+        self.load.sources[source] += busy;
+        Ok(())
+    }
+
+    /// The output at which an epoch ends.
+    fn output_max(&self) -> usize {
+        if self.goal.is_some() {
             self.memory.collected_rows()
         } else {
             self.memory.output()
-        };
-        let recorded = self.outputs.recorder.as_ref().map_or(0, |it| it.bytes);
-        output + recorded + self.outputs.holdback.bytes + self.inputs.buffered_bytes() > output_max
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.outputs.buffered_bytes() + self.inputs.buffered_bytes() > self.output_max()
             || self.committer.has_enough(self.rows_in + self.outputs.rows)
             || self.engine.cache_bytes() > self.cache_bytes_at_start + self.memory.state_growth()
     }

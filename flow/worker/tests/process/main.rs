@@ -27,6 +27,7 @@ mod dialect;
 mod event_time;
 mod example;
 mod faker;
+mod fan_out;
 mod files;
 mod flink;
 mod flink_functions;

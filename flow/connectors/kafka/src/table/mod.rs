@@ -8,6 +8,7 @@ pub mod history;
 mod latest_rows;
 mod layout;
 mod old_rows;
+mod partition;
 mod pieces;
 mod prefetch;
 mod reader;

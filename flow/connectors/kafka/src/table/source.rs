@@ -1,6 +1,6 @@
 //! Reads topics as a table.
 
-use std::collections::VecDeque;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
@@ -10,14 +10,14 @@ use flow_connector_api::Record;
 use flow_connector_api::table::{
     Availability, Context, Emit, Intake, PartitionOffsets, RepairStep, Source, StoredKeys,
 };
-use flow_engine::CHUNK_ROWS;
+use flow_engine::{CHUNK_ROWS, Prepared};
 use flow_format::{Outcome, RecordError};
 use flow_model::{Changelog, Row};
 use flow_state::epoch::{Epoch, Route};
 use flow_state::names::client_id;
 use flow_state::{Checkpoints, Result, clock};
 use serde::Serialize;
-use thalweg_client::{Fetched, LeaderEpochs, OffsetAt, Offsets, TopicPartition};
+use thalweg_client::{OffsetAt, Offsets, TopicPartition};
 use thalweg_model::batch::{NewRecord, StoredBatch, Unpacked};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
@@ -25,10 +25,11 @@ use super::KafkaTable;
 use super::change_events::{ChangeEvents, EventNotes};
 use super::decoder::{Decoded, Entry, RecordDecoder};
 use super::old_rows::OldRowCheck;
-use super::pieces::{self, corrupt};
+use super::partition::Partition;
+use super::pieces::{self, Notes, corrupt};
 use super::prefetch;
-use super::reader::{self, Event, Reader, Split};
-use super::repair::{Progress, RepairNotes, Repairs, Standing};
+use super::reader::{Event, Reader, Split};
+use super::repair::{Progress, RepairNotes, Repairs};
 use super::scan::Bound;
 use super::second_reading::SecondReading;
 use super::truncation::Truncations;
@@ -42,33 +43,6 @@ const GROUP_COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 const RENEWAL_INTERVAL_MS: u64 = 3_600_000;
 /// Threads decode all rows of a read at once. A larger record batch is read chunk by chunk.
 const PREPARED_CHUNKS_MAX: usize = 4;
-
-/// The fetched records and the read position of one partition.
-struct Partition {
-    split: Split,
-    /// Each with the leader epochs of its offsets, and whether the log lacks records among them.
-    responses: VecDeque<(Fetched, LeaderEpochs, bool)>,
-    /// The number of batches that were read of the first response.
-    batches_read: usize,
-    /// Where the next batch goes on, if the partition was held in the middle of it.
-    resumes_at: Option<i64>,
-    end_offset: Option<i64>,
-    /// The offset, the leader epoch and the notes for repairs of the last checkpoint.
-    checkpointed: Option<(i64, Option<i32>, Option<Standing>)>,
-}
-
-impl Partition {
-    fn new(split: Split) -> Self {
-        Self {
-            split,
-            responses: VecDeque::new(),
-            batches_read: 0,
-            resumes_at: None,
-            end_offset: None,
-            checkpointed: None,
-        }
-    }
-}
 
 /// The checkpoint of a partition. Other readers take it for its position.
 #[derive(Serialize)]
@@ -245,49 +219,6 @@ impl KafkaSource {
             .map_or(Ok(()), |it| it.advance(&progress))
     }
 
-    /// Takes whole batches for about one turn, and moves the position behind them, but not beyond
-    /// `limit`. Also returns the first offset to read.
-    fn take_batches(&mut self, index: usize, limit: i64) -> (Vec<StoredBatch>, i64) {
-        let Partition {
-            split,
-            responses,
-            batches_read,
-            ..
-        } = &mut self.partitions[index];
-        let (mut batches, mut records) = (Vec::new(), 0);
-        let Some((response, leader_epochs, _)) = responses.front() else {
-            return (batches, 0);
-        };
-        split.position.leader_epochs.clone_from(leader_epochs);
-        let mut next_offset = response.offset;
-        while let Some(batch) = response
-            .batches
-            .get(*batches_read)
-            .filter(|_| records < self.turn_rows)
-        {
-            records += batch.header().record_count as usize;
-            next_offset = batch.header().next_offset().value();
-            batches.push(batch.clone());
-            if next_offset > limit {
-                // The rest of this batch is for the next call.
-                break;
-            }
-            *batches_read += 1;
-        }
-        let first_offset = response.offset;
-        if *batches_read == response.batches.len() {
-            next_offset = response.next_offset;
-            // If the task has ended, the next refresh says why.
-            let _ = self
-                .consumed
-                .send((split.partition.clone(), reader::size(response)));
-            responses.pop_front();
-            *batches_read = 0;
-        }
-        split.position.offset = next_offset.min(split.stop_offset);
-        (batches, first_offset)
-    }
-
     /// Emits the next rows. With `recalls_until`, the job has processed them before.
     fn emit_rows(
         &mut self,
@@ -297,11 +228,18 @@ impl KafkaSource {
     ) -> Result<()> {
         self.row_offsets.clear();
         let hold = self.hold(&self.partitions[index].split);
-        let (batches, mut first_offset) = self.take_batches(index, recalls_until.unwrap_or(hold));
+        let own = &mut self.partitions[index];
+        // The read may end early again, and threads would decode the same records each time.
+        let is_resumed = own.resumes_at.is_some();
+        let (batches, mut first_offset) =
+            own.take_batches(self.turn_rows, recalls_until.unwrap_or(hold));
+        if let Some(bytes) = own.take_freed_bytes() {
+            // If the task has ended, the next refresh says why.
+            let _ = self.consumed.send((own.split.partition.clone(), bytes));
+        }
         let Partition {
             split, resumes_at, ..
-        } = &mut self.partitions[index];
-        first_offset = resumes_at.take().unwrap_or(first_offset);
+        } = own;
         if batches
             .last()
             .is_some_and(|last| last.header().next_offset().value() > hold)
@@ -317,7 +255,8 @@ impl KafkaSource {
         let are_insertions =
             self.old_rows.is_none() && self.change_events.is_none() && self.repairs.is_none();
         let records = batches.iter().map(|it| it.header().record_count as usize);
-        if are_insertions
+        let unread = if are_insertions
+            && !is_resumed
             && records.sum::<usize>() <= PREPARED_CHUNKS_MAX * self.chunk_rows
             && let Some((engine, at)) = intake.engine()
             && engine.can_prepare(at.0)
@@ -327,21 +266,65 @@ impl KafkaSource {
                 engine.prepare(at, &mut self.decoders, pieces, |decoder, piece, emit| {
                     piece.decode(decoder, &partition, &wanted, emit)
                 });
-            for notes in notes {
-                let notes = notes?;
-                for (offset, outcome) in notes.tolerated {
-                    self.tolerate(&partition, offset, outcome);
-                }
-                for (record, cause) in notes.rejected {
-                    self.reject(&partition, &record, &cause)?;
-                }
-                self.row_offsets.extend(notes.offsets);
+            self.emit_prepared(&partition, notes, chunks, intake)?
+        } else {
+            self.emit_chunks(index, (&batches, wanted), recalls_until.is_some(), intake)?
+        };
+        self.partitions[index].end_read(unread);
+        Ok(())
+    }
+
+    /// Emits the rows that threads have decoded. If the job becomes full, it returns the offset
+    /// from which the records are left unread.
+    fn emit_prepared(
+        &mut self,
+        partition: &TopicPartition,
+        notes: Vec<Result<Notes>>,
+        chunks: Vec<Prepared>,
+        intake: &mut dyn Intake,
+    ) -> Result<Option<i64>> {
+        let (mut tolerated, mut rejected) = (Vec::new(), Vec::new());
+        for notes in notes {
+            let notes = notes?;
+            if let (None, Some((record, cause))) =
+                (&self.dead_letter_writer, notes.rejected.first())
+            {
+                // This stops the job before any later row reaches a sink.
+                self.reject(partition, record, cause)?;
             }
-            return intake.push_prepared(chunks).map_err(|error| {
-                error.locate(|row| format!("{partition} offset {}", self.row_offsets[row]))
-            });
+            tolerated.extend(notes.tolerated);
+            rejected.extend(notes.rejected);
+            self.row_offsets.extend(notes.offsets);
         }
 
+        let offsets = &self.row_offsets;
+        let taken = intake
+            .push_prepared(chunks, offsets)
+            .map_err(|error| error.locate(|row| format!("{partition} offset {}", offsets[row])))?;
+        let unread = offsets.get(taken).copied();
+        if let Some(unread) = unread {
+            tolerated.retain(|(offset, _)| *offset < unread);
+            rejected.retain(|(record, _)| record.offset < Some(unread));
+        }
+        for (offset, outcome) in tolerated {
+            self.tolerate(partition, offset, outcome);
+        }
+        for (record, cause) in rejected {
+            self.reject(partition, &record, &cause)?;
+        }
+        Ok(unread)
+    }
+
+    /// Decodes and emits the records at the `wanted` offsets, one chunk at a time. If the job becomes
+    /// full, it returns the offset from which the records are left unread.
+    fn emit_chunks(
+        &mut self,
+        index: usize,
+        (batches, wanted): (&[StoredBatch], Range<i64>),
+        is_recall: bool,
+        intake: &mut dyn Intake,
+    ) -> Result<Option<i64>> {
+        let partition = self.partitions[index].split.partition.clone();
         let corrupt = |batch, cause| corrupt(&partition, batch, &cause);
         let unpacked = batches
             .iter()
@@ -355,8 +338,11 @@ impl KafkaSource {
         let mut entries = Vec::with_capacity(self.chunk_rows);
         while readers.peek().is_some() {
             entries.clear();
+            // A read can end only between chunks, so a chunk is at most one round of the threads.
+            let round_rows = intake.engine().map(|(engine, at)| engine.round_rows(at.0));
+            let chunk_rows = self.chunk_rows.min(round_rows.unwrap_or(usize::MAX));
             while let Some((batch, records)) = readers.peek_mut()
-                && entries.len() < self.chunk_rows
+                && entries.len() < chunk_rows
             {
                 match records.next() {
                     Some(Ok(record)) if wanted.contains(&record.offset.value()) => {
@@ -367,8 +353,11 @@ impl KafkaSource {
                     None => _ = readers.next(),
                 }
             }
+            if let Some((first, _)) = entries.first().filter(|_| intake.is_full()) {
+                return Ok(Some(first.offset.value()));
+            }
             let mut decoded = self.decode(&partition, &entries, intake)?;
-            if recalls_until.is_none() {
+            if !is_recall {
                 self.check_old_rows(index, &entries, &decoded.rows, &decoded.offsets)?;
             }
             if let Some(events) = &mut self.change_events {
@@ -393,7 +382,7 @@ impl KafkaSource {
                 mut tolerated,
                 ..
             } = decoded;
-            if recalls_until.is_some() {
+            if is_recall {
                 rejected.clear();
                 tolerated.clear();
             }
@@ -409,7 +398,7 @@ impl KafkaSource {
                 error.locate(|row| format!("{partition} offset {}", offsets[row]))
             })?;
         }
-        Ok(())
+        Ok(None)
     }
 
     fn decode(
@@ -531,10 +520,7 @@ impl Source for KafkaSource {
                         .extend(splits.into_iter().map(Partition::new));
                 }
                 Ok(Event::Fetched(index, fetched, leader_epochs, has_holes)) => {
-                    self.partitions[index].end_offset = Some(fetched.end_offset);
-                    self.partitions[index]
-                        .responses
-                        .push_back((fetched, leader_epochs, has_holes));
+                    self.partitions[index].add(fetched, leader_epochs, has_holes);
                 }
                 Ok(Event::Failed(error)) => return Err(error),
                 Err(TryRecvError::Empty) => {
@@ -553,10 +539,7 @@ impl Source for KafkaSource {
 
     fn availability(&self, partition: usize) -> Availability {
         let Partition {
-            split,
-            responses,
-            end_offset,
-            ..
+            split, end_offset, ..
         } = &self.partitions[partition];
         let is_repairing = self.repairs.as_ref().is_some_and(Repairs::is_active);
         match split.position.offset {
@@ -566,7 +549,7 @@ impl Source for KafkaSource {
                 Some(end) if offset >= *end => Availability::CaughtUp,
                 _ => Availability::Held,
             },
-            _ if !responses.is_empty() => Availability::Ready,
+            _ if self.partitions[partition].has_response() => Availability::Ready,
             offset if end_offset.is_none_or(|end| offset < end) => Availability::Loading,
             _ => Availability::CaughtUp,
         }
@@ -579,20 +562,13 @@ impl Source for KafkaSource {
     fn read_into(&mut self, index: usize, intake: &mut dyn Intake) -> Result<()> {
         self.last_read = index;
         if let Some(repairs) = &mut self.repairs {
-            let Partition {
-                split,
-                responses,
-                batches_read,
-                ..
-            } = &self.partitions[index];
+            let own = &self.partitions[index];
             if repairs.is_active() {
                 self.row_offsets.clear();
                 let offsets = self.partitions.iter().map(|it| it.split.position.offset);
                 return intake.push(repairs.step(index, offsets)?);
-            } else if let Some((.., true)) = responses.front()
-                && *batches_read == 0
-            {
-                repairs.on_hole(&split.partition, split.position.offset)?;
+            } else if own.is_before_holes() {
+                repairs.on_hole(&own.split.partition, own.split.position.offset)?;
             }
         }
         self.emit_rows(index, None, intake)

@@ -1,0 +1,126 @@
+//! The fetched records of one partition, and how far the job has read them.
+
+use std::collections::VecDeque;
+
+use thalweg_client::{Fetched, LeaderEpochs};
+use thalweg_model::batch::StoredBatch;
+
+use super::reader::{self, Split};
+use super::repair::Standing;
+
+/// The part of a fetch response for one partition.
+struct Response {
+    fetched: Fetched,
+    leader_epochs: LeaderEpochs,
+    /// Whether the log lacks records among its offsets.
+    has_holes: bool,
+    /// Its size, until the fetch task is told that there is room for as much again.
+    reserved_bytes: Option<usize>,
+}
+
+/// The fetched records and the read position of one partition.
+pub(super) struct Partition {
+    pub(super) split: Split,
+    responses: VecDeque<Response>,
+    /// The number of batches that were read of the first response.
+    batches_read: usize,
+    /// The offset at which the next read starts, if the last one has ended within its batches.
+    pub(super) resumes_at: Option<i64>,
+    pub(super) end_offset: Option<i64>,
+    /// The offset, the leader epoch and the notes for repairs of the last checkpoint.
+    pub(super) checkpointed: Option<(i64, Option<i32>, Option<Standing>)>,
+}
+
+impl Partition {
+    pub(super) fn new(split: Split) -> Self {
+        Self {
+            split,
+            responses: VecDeque::new(),
+            batches_read: 0,
+            resumes_at: None,
+            end_offset: None,
+            checkpointed: None,
+        }
+    }
+
+    pub(super) fn add(&mut self, fetched: Fetched, leader_epochs: LeaderEpochs, has_holes: bool) {
+        self.end_offset = Some(fetched.end_offset);
+        self.responses.push_back(Response {
+            reserved_bytes: Some(reader::size(&fetched)),
+            fetched,
+            leader_epochs,
+            has_holes,
+        });
+    }
+
+    pub(super) fn has_response(&self) -> bool {
+        !self.responses.is_empty()
+    }
+
+    /// Whether the next read starts a response among whose offsets the log lacks records.
+    pub(super) fn is_before_holes(&self) -> bool {
+        self.batches_read == 0 && self.responses.front().is_some_and(|it| it.has_holes)
+    }
+
+    /// Starts a read. Takes whole batches with about `records_max` records, but none behind `limit`,
+    /// and moves the position behind them. Also returns the first offset to read.
+    pub(super) fn take_batches(
+        &mut self,
+        records_max: usize,
+        limit: i64,
+    ) -> (Vec<StoredBatch>, i64) {
+        let (mut batches, mut records) = (Vec::new(), 0);
+        let Some(response) = self.responses.front() else {
+            return (batches, 0);
+        };
+        let (fetched, position) = (&response.fetched, &mut self.split.position);
+        position.leader_epochs.clone_from(&response.leader_epochs);
+        let mut next_offset = fetched.offset;
+        while records < records_max
+            && let Some(batch) = fetched.batches.get(self.batches_read)
+        {
+            records += batch.header().record_count as usize;
+            next_offset = batch.header().next_offset().value();
+            batches.push(batch.clone());
+            if next_offset > limit {
+                // The rest of this batch is for the next call.
+                break;
+            }
+            self.batches_read += 1;
+        }
+        if self.batches_read == fetched.batches.len() {
+            next_offset = fetched.next_offset;
+        }
+        position.offset = next_offset.min(self.split.stop_offset);
+        (batches, self.resumes_at.take().unwrap_or(fetched.offset))
+    }
+
+    /// Returns the size of a response when its last batch has first been taken. The next fetch then
+    /// overlaps with the work on that batch.
+    pub(super) fn take_freed_bytes(&mut self) -> Option<usize> {
+        let response = self.responses.front_mut()?;
+        let is_taken = self.batches_read == response.fetched.batches.len();
+        response.reserved_bytes.take_if(|_| is_taken)
+    }
+
+    /// Ends a read. `unread` is the offset of its first record that the job has not taken, with
+    /// which the next read starts.
+    pub(super) fn end_read(&mut self, unread: Option<i64>) {
+        let Some(Response {
+            fetched, has_holes, ..
+        }) = self.responses.front_mut()
+        else {
+            return;
+        };
+        if let Some(offset) = unread {
+            let is_read = |batch: &StoredBatch| batch.header().next_offset().value() <= offset;
+            self.batches_read = fetched.batches.partition_point(is_read);
+            (self.split.position.offset, self.resumes_at) = (offset, Some(offset));
+            // The first read of the response has judged its holes.
+            *has_holes = false;
+        } else if self.batches_read == fetched.batches.len() {
+            self.responses.pop_front();
+            self.batches_read = 0;
+        }
+    }
+}
