@@ -97,7 +97,7 @@ mod tests {
         write(program, Some(program), "", folder, "t").unwrap();
         output(folder, "sha256sum", &["--check", "t.tar.gz.sha256"]).unwrap();
         output(folder, "tar", &["-xf", "t.tar.gz"]).unwrap();
-        assert!(folder.join("t/docs/../CHANGELOG.md").is_file());
+        assert!(folder.join("t/CHANGELOG.md").is_file());
         for file in [
             "t/thalweg",
             "t/thalweg-flow",
