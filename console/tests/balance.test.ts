@@ -11,7 +11,10 @@ const PARTITIONS = 8;
 const RECORDS = 3;
 const VALUE = "x".repeat(500_000);
 
-const cluster = await startCluster(4);
+const cluster = await startCluster(4, [
+  "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+  "allow.everyone.if.no.acl.found=true",
+]);
 const { page, open, see, click, shows } = await visit(cluster);
 const dialog = page.getByRole("dialog");
 
@@ -25,6 +28,12 @@ const throttle = (bytes: number): void =>
 async function confirm(...verbs: string[]): Promise<void> {
   for (const verb of verbs) await click(verb, dialog);
   await dialog.waitFor({ state: "detached" });
+}
+
+async function isRefused(...verbs: string[]): Promise<void> {
+  for (const verb of verbs) await click(verb, dialog);
+  await dialog.getByText(/authoriz/i).waitFor();
+  await confirm("Cancel");
 }
 
 async function recordsAreWhole(): Promise<void> {
@@ -109,6 +118,35 @@ test("a drain empties a broker, and one that could never end is refused with a r
   await shows(REPLICAS, ["8", "8", "0", "0"]);
 });
 
+test("without the right to alter the cluster, no drain starts or ends, and a rebalance is not canceled", async () => {
+  throttle(1_024);
+  await cluster.send("DELETE", "/api/v1/brokers/4/drain");
+  await broker(4).getByText("empty").waitFor();
+  await cluster.post("cluster/rebalance", { replicas: 1 });
+  await see("Rebalancing");
+  const right = { principal: "User:ANONYMOUS", resource_type: "cluster", resource_name: "kafka-cluster" };
+  await cluster.post("acls", { ...right, operation: "all" });
+  for (const operation of ["alter_configs", "alter"]) {
+    await cluster.post("acls", { ...right, operation, permission: "deny" });
+  }
+  await eventually(async () => assert.match(await cluster.send("GET", "/api/v1/acls"), /"alter"/i));
+
+  await click("Cancel rebalance");
+  await isRefused("Confirm");
+  await click("End drain", broker(3));
+  await isRefused("Confirm");
+  await click("Drain", broker(1));
+  await dialog.getByLabel("Allow fewer replicas").check();
+  await click("Plan", dialog);
+  await click("Start", dialog);
+  await dialog.getByText("needs ALTER and ALTER_CONFIGS").waitFor();
+  await confirm("Cancel");
+
+  const { rebalancing, nodes } = JSON.parse(await cluster.send("GET", "/api/v1/cluster/balance"));
+  const cordoned = nodes.map((of: { cordoned: boolean }) => of.cordoned);
+  assert.deepEqual([rebalancing, cordoned], [true, [false, false, true, false]]);
+});
+
 test("a user who may describe the cluster sees plans and changes nothing, and the audit topic names each user", async (context) => {
   const secured = await startBroker(() => ["thalweg.audit.enable=true"]);
   context.after(secured.stop);
@@ -119,11 +157,6 @@ test("a user who may describe the cluster sees plans and changes nothing, and th
     await page.request.post(`${secured.url}/api/v1/session`, { data: { username, password: "pw" } });
     await page.goto(`${secured.url}/ui/#/cluster/balance`);
     await page.reload();
-  };
-  const isRefused = async (...verbs: string[]): Promise<void> => {
-    for (const verb of verbs) await click(verb, dialog);
-    await dialog.getByText(/authoriz/i).waitFor();
-    await confirm("Cancel");
   };
   await signIn("viewer");
   await click("Rebalance");

@@ -39,7 +39,7 @@ export async function eventually(check: () => Promise<unknown>): Promise<void> {
 }
 
 /** The nodes run until the tests of the file end. */
-export async function startCluster(size: number): Promise<Cluster> {
+export async function startCluster(size: number, settings: string[] = []): Promise<Cluster> {
   const directory = mkdtempSync(join(tmpdir(), "thalweg-console-"));
   const nodes: { id: number; http: number; kafka: number; peers: number }[] = [];
   const ports = new Set<number>();
@@ -59,6 +59,7 @@ export async function startCluster(size: number): Promise<Cluster> {
       `controller.quorum.voters=${nodes.map((of) => `${of.id}@127.0.0.1:${of.peers}`)}`,
       `thalweg.metrics.listener=127.0.0.1:${http}`,
       "offsets.topic.num.partitions=1",
+      ...settings,
     ];
     writeFileSync(join(directory, `${id}.properties`), properties.join("\n"));
     const options = ["start", "--data", `data-${id}`, "--properties", `${id}.properties`];
