@@ -1,6 +1,7 @@
 //! The fetched records of one partition, and how far the job has read them.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use thalweg_client::{Fetched, LeaderEpochs};
 use thalweg_model::batch::StoredBatch;
@@ -25,7 +26,7 @@ pub(super) struct Partition {
     /// The number of batches that were read of the first response.
     batches_read: usize,
     /// The offset at which the next read starts, if the last one has ended within its batches.
-    pub(super) resumes_at: Option<i64>,
+    resumes_at: Option<i64>,
     pub(super) end_offset: Option<i64>,
     /// The offset, the leader epoch and the notes for repairs of the last checkpoint.
     pub(super) checkpointed: Option<(i64, Option<i32>, Option<Standing>)>,
@@ -62,13 +63,45 @@ impl Partition {
         self.batches_read == 0 && self.responses.front().is_some_and(|it| it.has_holes)
     }
 
-    /// Starts a read. Takes whole batches with about `records_max` records, but none behind `limit`,
-    /// and moves the position behind them. Also returns the first offset to read.
-    pub(super) fn take_batches(
+    /// Whether the last read has ended within its batches.
+    pub(super) fn is_resumed(&self) -> bool {
+        self.resumes_at.is_some()
+    }
+
+    /// Starts a read of about `records_max` records, which goes no further than `hold` or, in a
+    /// recall, `recalls_until`. Returns its batches, and the offsets to read of them.
+    pub(super) fn start_read(
         &mut self,
         records_max: usize,
-        limit: i64,
-    ) -> (Vec<StoredBatch>, i64) {
+        hold: i64,
+        recalls_until: Option<i64>,
+    ) -> (Vec<StoredBatch>, Range<i64>) {
+        let (batches, first) = self.take_batches(records_max, recalls_until.unwrap_or(hold));
+        let end = batches.last().map(|it| it.header().next_offset().value());
+        if end > Some(hold) {
+            self.resume_at(hold);
+        }
+        let position = &mut self.split.position;
+        let wanted = match recalls_until {
+            Some(until) => {
+                position.offset = position.offset.min(until);
+                first..until
+            }
+            None => {
+                first.max(position.recalls_until.unwrap_or(0))..self.split.stop_offset.min(hold)
+            }
+        };
+        (batches, wanted)
+    }
+
+    fn resume_at(&mut self, offset: i64) {
+        self.split.position.offset = offset.min(self.split.stop_offset);
+        self.resumes_at = Some(offset);
+    }
+
+    /// Takes whole batches with about `records_max` records, but none behind `limit`, and moves the
+    /// position behind them. Also returns the first offset to read.
+    fn take_batches(&mut self, records_max: usize, limit: i64) -> (Vec<StoredBatch>, i64) {
         let (mut batches, mut records) = (Vec::new(), 0);
         let Some(response) = self.responses.front() else {
             return (batches, 0);
@@ -115,9 +148,9 @@ impl Partition {
         if let Some(offset) = unread {
             let is_read = |batch: &StoredBatch| batch.header().next_offset().value() <= offset;
             self.batches_read = fetched.batches.partition_point(is_read);
-            (self.split.position.offset, self.resumes_at) = (offset, Some(offset));
             // The first read of the response has judged its holes.
             *has_holes = false;
+            self.resume_at(offset);
         } else if self.batches_read == fetched.batches.len() {
             self.responses.pop_front();
             self.batches_read = 0;

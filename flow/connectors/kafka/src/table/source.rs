@@ -230,28 +230,13 @@ impl KafkaSource {
         let hold = self.hold(&self.partitions[index].split);
         let own = &mut self.partitions[index];
         // The read may end early again, and threads would decode the same records each time.
-        let is_resumed = own.resumes_at.is_some();
-        let (batches, mut first_offset) =
-            own.take_batches(self.turn_rows, recalls_until.unwrap_or(hold));
+        let is_resumed = own.is_resumed();
+        let (batches, wanted) = own.start_read(self.turn_rows, hold, recalls_until);
+        let partition = own.split.partition.clone();
         if let Some(bytes) = own.take_freed_bytes() {
             // If the task has ended, the next refresh says why.
-            let _ = self.consumed.send((own.split.partition.clone(), bytes));
+            let _ = self.consumed.send((partition.clone(), bytes));
         }
-        let Partition {
-            split, resumes_at, ..
-        } = own;
-        if batches
-            .last()
-            .is_some_and(|last| last.header().next_offset().value() > hold)
-        {
-            (split.position.offset, *resumes_at) = (hold.min(split.stop_offset), Some(hold));
-        }
-        match recalls_until {
-            Some(until) => split.position.offset = split.position.offset.min(until),
-            None => first_offset = first_offset.max(split.position.recalls_until.unwrap_or(0)),
-        }
-        let wanted = first_offset..recalls_until.unwrap_or(split.stop_offset.min(hold));
-        let partition = split.partition.clone();
         let are_insertions =
             self.old_rows.is_none() && self.change_events.is_none() && self.repairs.is_none();
         let records = batches.iter().map(|it| it.header().record_count as usize);
@@ -290,7 +275,7 @@ impl KafkaSource {
                 (&self.dead_letter_writer, notes.rejected.first())
             {
                 // This stops the job before any later row reaches a sink.
-                self.reject(partition, record, cause)?;
+                return Err(describe_bad_record(partition, record, cause).into());
             }
             tolerated.extend(notes.tolerated);
             rejected.extend(notes.rejected);
@@ -465,14 +450,8 @@ impl KafkaSource {
     }
 
     fn reject(&mut self, partition: &TopicPartition, record: &Record, cause: &str) -> Result<()> {
-        let offset = record.offset.unwrap_or_default().to_string();
         let Some(writer) = &mut self.dead_letter_writer else {
-            let topic = &partition.topic;
-            return Err(format!(
-                "{partition} offset {offset}: {cause}. To continue past such records, set 'scan.dead-letter-topic' or the format's \
-                 'ignore-parse-errors'. If the table is not declared, repeat the job's statement with a hint: CREATE OR REPLACE TABLE … AS \
-                 SELECT … FROM `{topic}` /*+ OPTIONS('scan.dead-letter-topic' = '{topic}_rejected') */"
-            ).into());
+            return Err(describe_bad_record(partition, record, cause).into());
         };
         if self.holds_at.is_some() {
             self.skipped += 1;
@@ -480,6 +459,7 @@ impl KafkaSource {
         }
 
         let index = partition.partition.to_string();
+        let offset = record.offset.unwrap_or_default().to_string();
         let added = [
             ("flow.error", cause),
             ("flow.topic", &partition.topic),
@@ -501,6 +481,16 @@ impl KafkaSource {
         self.dead_letters += 1;
         Ok(())
     }
+}
+
+/// Returns the message with which a bad record stops a job that has no dead-letter topic.
+fn describe_bad_record(partition: &TopicPartition, record: &Record, cause: &str) -> String {
+    let (topic, offset) = (&partition.topic, record.offset.unwrap_or_default());
+    format!(
+        "{partition} offset {offset}: {cause}. To continue past such records, set 'scan.dead-letter-topic' or the format's \
+         'ignore-parse-errors'. If the table is not declared, repeat the job's statement with a hint: CREATE OR REPLACE TABLE … AS \
+         SELECT … FROM `{topic}` /*+ OPTIONS('scan.dead-letter-topic' = '{topic}_rejected') */"
+    )
 }
 
 /// The offset at which a partition has to wait. One that is newer than the hold waits at once.
