@@ -11,6 +11,7 @@ use thalweg_client::{
     Client, FetchError, Fetched, FetcherConfig, LeaderEpochs, OffsetAt, TopicPartition,
 };
 use thalweg_model::ErrorCode;
+use thalweg_model::batch::StoredBatch;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::sleep;
 
@@ -207,7 +208,8 @@ impl Reader {
                         is_trickle &=
                             fetched.next_offset >= fetched.end_offset && window.bytes < share / 4;
                         consumer.set_paused(&fetched.partition, is_full(window));
-                        let has_holes = consumer.holes_end(&fetched.partition) > fetched.offset;
+                        let has_holes =
+                            has_unread_holes(&fetched, consumer.holes_end(&fetched.partition));
                         send(Event::Fetched(
                             window.number,
                             fetched,
@@ -291,4 +293,20 @@ pub(super) fn size(fetched: &Fetched) -> usize {
         .iter()
         .map(|batch| batch.bytes().len())
         .sum()
+}
+
+/// Whether the log lacks records from the fetch offset on. It lacks none from `holes_end` on.
+///
+/// A job can resume within a batch, and compaction may have removed only records that it has read.
+fn has_unread_holes(fetched: &Fetched, holes_end: i64) -> bool {
+    let has_all_unread = |batch: &StoredBatch| {
+        batch.header().next_offset().value() == holes_end
+            && batch.unpack().is_ok_and(|unpacked| {
+                let records = unpacked.records().map_while(|it| it.ok());
+                let offsets = records.map(|it| it.offset.value());
+                let unread = offsets.skip_while(|it| *it < fetched.offset);
+                unread.eq(fetched.offset..holes_end)
+            })
+    };
+    holes_end > fetched.offset && !fetched.batches.first().is_some_and(has_all_unread)
 }
