@@ -41,3 +41,22 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, consumergroup: billing, topic: orders}
             exp_annotations: {summary: "group billing has a growing consumer lag of 23500 in orders"}
+  - name: the coordinator has a replica of only one of two partitions
+    interval: 1m
+    input_series:
+      - series: kafka_consumergroup_lag{job="thalweg", instance="a:9644", consumergroup="billing", topic="orders", partition="0"}
+        values: 7x40
+      - series: kafka_consumergroup_current_offset{job="thalweg", instance="a:9644", consumergroup="billing", topic="orders", partition="0"}
+        values: 100x40
+      - series: kafka_consumergroup_current_offset{job="thalweg", instance="a:9644", consumergroup="billing", topic="orders", partition="1"}
+        values: 500x40
+      - series: kafka_topic_partition_current_offset{job="thalweg", instance="a:9644", topic="orders", partition="0"}
+        values: 107x40
+      - series: kafka_topic_partition_current_offset{job="thalweg", instance="b:9644", topic="orders", partition="1"}
+        values: 20000+100x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: GroupFallsBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, consumergroup: billing, topic: orders}
+            exp_annotations: {summary: "group billing has a growing consumer lag of 23007 in orders"}

@@ -57,10 +57,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} open file descriptors, over 90 % of its limit"
+      # A coordinator reports lag only for partitions of which it has a replica. For the others, the leader reports the high watermark.
+      - record: partition:consumer_lag:records
+        expr: >-
+          max by (consumergroup, topic, partition) (kafka_consumergroup_lag{job="thalweg"})
+          or clamp_min(
+            max by (topic, partition) (kafka_topic_partition_current_offset{job="thalweg"})
+            - on (topic, partition) group_right ()
+            max by (consumergroup, topic, partition) (kafka_consumergroup_current_offset{job="thalweg"}), 0)
       - alert: GroupFallsBehind
         expr: >-
-          sum by (consumergroup, topic) (kafka_consumergroup_lag{job="thalweg"}) > 10000
-          and sum by (consumergroup, topic) (delta(kafka_consumergroup_lag{job="thalweg"}[15m])) > 0
+          sum by (consumergroup, topic) (partition:consumer_lag:records) > 10000
+          and sum by (consumergroup, topic) (delta(partition:consumer_lag:records[15m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
