@@ -150,7 +150,7 @@ pub(super) struct Resources {
         default_value = "thalweg-flow-state"
     )]
     state_dir: PathBuf,
-    /// The memory limit of each job that does not set 'thalweg.memory'.
+    /// The memory budget of each job that does not set 'thalweg.memory'.
     #[arg(
         long,
         value_name = "SIZE",

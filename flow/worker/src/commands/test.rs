@@ -29,7 +29,7 @@ pub(super) struct TestOptions {
     /// What stands between key and value in a line [default: lines have no keys].
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     key_separator: Option<String>,
-    /// The memory limit of each service.
+    /// The memory budget of each service.
     #[arg(long, value_name = "SIZE", default_value = "512MB")]
     memory: MemoryBudget,
     #[command(flatten)]
