@@ -105,6 +105,10 @@ impl<D: Disk> Shard<D> {
 
         if !message.is_snapshot() {
             if let Err(invalid) = self.replicas[&group].check_entries(&message) {
+                // A deposed leader's entries need not continue those that its successor has committed.
+                if message.term() < self.replicas[&group].group.term() {
+                    return;
+                }
                 // The leader has other entries of the same terms, which only a rollback causes.
                 if matches!(invalid, InvalidEntry::Offset { .. }) {
                     return self.note_divergence(group);

@@ -10,6 +10,7 @@ use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use thalweg_model::{BrokerId, LeaderEpoch, LogIndex, Term, TopicPartition};
 
 use crate::node::{Crash, ReplicaStates, SimNode};
+use crate::violation::Violation;
 use crate::world::{Event, World};
 
 /// The maximum time that another node is isolated, so that every commit needs the node that was
@@ -29,6 +30,15 @@ pub(crate) struct Restore {
 }
 
 impl World {
+    /// Checks a node's warning. A false report of divergence makes operators recover a healthy cluster.
+    pub(crate) fn check_divergence(&self, warning: &str) -> Result<(), Violation> {
+        if self.restores == 0 && warning.contains("has diverged") {
+            let rule = "only a restored disk makes replicas diverge";
+            return Err(Violation::new(rule, warning.to_owned()));
+        }
+        Ok(())
+    }
+
     /// Copies a node's disk, or restores the copy.
     pub(crate) fn back_up_or_restore(&mut self, id: BrokerId, all: &[BrokerId]) {
         self.is_quorum_incomplete &= !self.has_complete_quorum();

@@ -761,6 +761,7 @@ impl World {
                     if !self.node(id).has_injected_damage() {
                         crate::corruption::check_warning(&text)?;
                     }
+                    self.check_divergence(&text)?;
                 }
                 Output::Response {
                     client,

@@ -100,6 +100,30 @@ fn failed_leader_is_replaced_quickly() {
 }
 
 #[test]
+fn late_entries_of_a_paused_leader_are_no_divergence() {
+    let mut cluster = Cluster::new();
+    let group = cluster.add(0, 1);
+    cluster.run(300);
+    cluster.append(0, group, "kept");
+    cluster.run(50);
+    for _ in 0..3 {
+        cluster.append(0, group, &"late".repeat(25_000));
+    }
+    cluster.run(1);
+    cluster.pause(0, 1_500);
+    cluster.run(1_000);
+
+    let leader = cluster.leader(group).unwrap();
+    let ticket = cluster.append(leader, group, "next");
+    cluster.run(50);
+    assert_eq!(cluster.outcome(leader, ticket), Some(Ok(Offset::new(1))));
+    assert_eq!(cluster.nodes[leader].shard.in_sync(group).unwrap().len(), 3);
+    for node in &cluster.nodes {
+        assert_eq!(node.shard.diverged().count(), 0, "{:?}", node.notices);
+    }
+}
+
+#[test]
 fn idle_partitions_send_no_raft_messages() {
     let mut cluster = Cluster::new();
     let groups: Vec<_> = (0..20).map(|partition| cluster.add(partition, 1)).collect();

@@ -269,6 +269,16 @@ impl Cluster {
         }
     }
 
+    /// Pauses a node's process. The messages that it was sending arrive when it resumes.
+    pub(crate) fn pause(&mut self, at: usize, ms: u64) {
+        let unsent;
+        (unsent, self.network) = self.network.drain(..).partition(|it| it.1 == at);
+        self.nodes[at].is_up = false;
+        self.run(ms);
+        self.nodes[at].is_up = true;
+        self.network.extend(unsent);
+    }
+
     /// Cuts a node's power, and starts it again.
     pub(crate) fn restart(&mut self, at: usize) {
         let node = &mut self.nodes[at];
