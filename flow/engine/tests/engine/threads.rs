@@ -3,6 +3,8 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use fastrand::Rng;
 use flow_engine::{CHUNK_ROWS, Encoded, Engine, EngineError, Prepared};
@@ -37,7 +39,9 @@ struct Threaded {
     sinks: Vec<Vec<Row>>,
     /// How many rows were prepared and how many were encoded.
     shared: [usize; 2],
-    /// The most rows that one operator has emitted in one round.
+    /// The rows encoded since the last round. Operators count prepared rows only when they are pushed.
+    newly_encoded: Arc<AtomicU64>,
+    /// The most rows that one operator has emitted, or the threads have encoded, in one round.
     round_rows_max: u64,
 }
 
@@ -46,14 +50,22 @@ impl Threaded {
         let mut job = Job::new(&format!("CREATE TABLE plain (k INT, v INT); {query}"));
         job.restart(threads);
         let sinks = vec![Vec::new(); job.plan.sinks.len()];
+        let newly_encoded = Arc::new(AtomicU64::new(0));
+        let make = || {
+            let count = Arc::clone(&newly_encoded);
+            Some(Box::new(move |rows: Vec<Row>| {
+                count.fetch_add(rows.len() as u64, Relaxed);
+                Box::new(rows) as Encoded
+            }) as _)
+        };
         for sink in 0..sinks.len() {
-            let make = || Some(Box::new(|rows| Box::new(rows) as Encoded) as _);
             job.engine.encode_with(sink, &make);
         }
         Self {
             job,
             sinks,
             shared: [0; 2],
+            newly_encoded,
             round_rows_max: 0,
         }
     }
@@ -91,7 +103,9 @@ impl Threaded {
             VecDeque::from_iter(Prepared::waiting(rows.to_vec()))
         };
         let (mut done, mut leading_row) = (0, None);
+        let take_encoded = || self.newly_encoded.swap(0, Relaxed);
         while !chunks.is_empty() {
+            let ahead = take_encoded();
             let pushed = engine.push_prepared((source, now_ms), "0", &mut chunks);
             let count = pushed.map_err(|error| EngineError {
                 row: error.row.map(|row| done + row),
@@ -102,6 +116,7 @@ impl Threaded {
                 .map(|row| done + row)
                 .or(leading_row);
             done += count;
+            self.round_rows_max = self.round_rows_max.max(ahead).max(take_encoded());
             for (before, after) in before.iter_mut().zip(emitted(engine)) {
                 let rows = after - std::mem::replace(before, after);
                 self.round_rows_max = self.round_rows_max.max(rows);
