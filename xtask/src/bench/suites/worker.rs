@@ -68,8 +68,9 @@ const SCENARIOS: [Entry; 21] = [
     ),
     Entry::new(
         "memory",
-        "The Nexmark queries with the most state, under two values of `--memory`. A job that \
-         exceeds its limit by more than 100 MiB fails the scenario",
+        "The Nexmark queries with the most state, and a join with 200 matches for each row, under \
+         two values of `--memory`. A job that exceeds its limit by more than 100 MiB \
+         fails the scenario",
     ),
     Entry::new(
         "takeover",
