@@ -136,6 +136,17 @@ impl Plan {
         })
     }
 
+    /// Whether the plan has a join in which one row can have any number of matches.
+    #[doc(hidden)]
+    pub fn has_join(&self) -> bool {
+        self.nodes.iter().any(|node| match &node.operator {
+            Operator::Keyed { logic, .. } => {
+                matches!(logic, Keyed::Join(_) | Keyed::IntervalJoin(..))
+            }
+            _ => false,
+        })
+    }
+
     /// Whether it was made from a `dataflow.yaml`.
     pub fn is_dataflow(&self) -> bool {
         let mut operators = self.nodes.iter().map(|node| &node.operator);

@@ -151,6 +151,11 @@ pub trait TableConnector: Sync {
         true
     }
 
+    /// Whether a source ends its read when the job [is full](super::Intake::is_full).
+    fn ends_reads_early(&self) -> bool {
+        false
+    }
+
     /// Whether lookups match text by a collation, in which different strings can be equal.
     fn collates_keys(&self, _table: &Table) -> bool {
         false

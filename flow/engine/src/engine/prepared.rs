@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::vec::IntoIter;
 
 use flow_model::{Changelog, Kind, Row};
-use flow_plan::{Keyed, Operator, Plan};
+use flow_plan::Plan;
 
 use super::{Engine, EngineError, source_node};
 use crate::Activity;
@@ -88,11 +88,7 @@ fn take_waiting(chunks: &mut VecDeque<Prepared>, count: usize) -> Option<Vec<Row
 /// Returns the most rows of a round. With a join, the last round says little about the next: after
 /// any number of rows without a match, each may have thousands.
 fn round_rows_max(plan: &Plan) -> usize {
-    let has_join = plan.nodes.iter().any(|node| match &node.operator {
-        Operator::Keyed { logic, .. } => matches!(logic, Keyed::Join(_) | Keyed::IntervalJoin(..)),
-        _ => false,
-    });
-    if has_join {
+    if plan.has_join() {
         JOINED_ROUND_ROWS_MAX
     } else {
         usize::MAX

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use flow_connect::tables as connectors;
 use flow_connector_api::table::{Availability, Context, PartitionOffsets, RepairStep, Source};
 use flow_engine::{Activity, CHUNK_ROWS, Engine};
-use flow_plan::Plan;
+use flow_plan::{Plan, Table};
 use flow_state::epoch::Epoch;
 use flow_state::{Checkpoints, LocalStore, Result, clock};
 
@@ -90,6 +90,17 @@ struct Input {
     end_key: Option<Vec<u8>>,
 }
 
+/// Returns the context of a source. The sinks hold all results of a read, and a join can multiply
+/// its rows. A source that cannot end a read early then gets the small chunks of one thread.
+fn source_context(plan: &Plan, table: &Table, context: &Context) -> Context {
+    let ends_early = connectors::connector_of(&table.options).is_ok_and(|it| it.ends_reads_early());
+    let mut context = context.clone();
+    if plan.has_join() && !ends_early {
+        context.threads = 1;
+    }
+    context
+}
+
 /// The sources of a job, in the order of its plan.
 pub(super) struct Inputs(Vec<Input>);
 
@@ -113,7 +124,8 @@ impl Inputs {
                 );
                 None
             } else {
-                let mut source = connectors::open_source(planned, context, checkpoints)
+                let context = source_context(plan, table, context);
+                let mut source = connectors::open_source(planned, &context, checkpoints)
                     .map_err(|error| error.in_table(&table.name))?;
                 if context.threads == 1 && !plan.calls_for_each_batch() {
                     source.limit_chunks(CHUNK_ROWS);

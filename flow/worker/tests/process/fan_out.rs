@@ -113,6 +113,40 @@ fn sudden_matches_are_committed_in_parts_and_exactly_once_across_a_failure() {
 }
 
 #[test]
+fn threads_do_not_enlarge_the_commits_of_a_join_over_a_file() {
+    let (broker, note) = (Broker::start(), "x".repeat(NOTE_BYTES));
+    let orders = (0..ORDERS).map(|o| format!(r#"{{"k":0,"v":{o},"note":"{note}"}}"#));
+    let lines = Vec::from_iter(orders.chain((0..3_000).map(|at| customer(0, at))));
+    let matches = |c| (0..ORDERS).map(move |o| (c, o));
+    let expected = (0..3_000).flat_map(matches);
+    let expected = expected.map(|(c, o)| format!(r#"{{"c":{c},"o":{o},"note":"{note}"}}"#));
+    let expected = Vec::from_iter(expected);
+
+    let largest_commits = [1, 4].map(|threads| {
+        let name = format!("out{threads}");
+        broker.create(&name, 1);
+        let workspace = Workspace::new(&format!(
+            "CREATE TABLE src ({WIDE_COLUMNS}) WITH ('connector' = 'filesystem', 'path' = 'rows.json', 'format' = 'json');
+            {}
+            INSERT INTO {name} SELECT c.v, o.v, o.note
+            FROM (SELECT * FROM src WHERE note IS NULL) c JOIN (SELECT * FROM src WHERE note IS NOT NULL) o ON c.k = o.k;",
+            broker.table(&name, "c INT, o INT, note STRING", "")
+        ));
+        workspace.write("rows.json", lines.join("\n"));
+        let arguments = format!("run job.sql --name {name} --threads {threads} --memory 256MB");
+        workspace.flow(&arguments).succeeds();
+
+        assert!(broker.values(&name) == expected, "{threads} threads");
+        largest_commit(&broker, &name) / ORDERS
+    });
+    // About 1,000 customers fill an epoch, and one more read has 512.
+    assert!(
+        largest_commits.iter().all(|customers| *customers < 1_600),
+        "{largest_commits:?}"
+    );
+}
+
+#[test]
 fn a_read_that_loads_much_state_ends_so_that_the_cache_can_shrink() {
     let broker = start_with_orders(1_800);
     send(&broker, (0..1_800).map(|key| customer(key, 1)));

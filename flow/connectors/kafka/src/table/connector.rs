@@ -50,6 +50,10 @@ impl TableConnector for KafkaConnector {
         Ok(Box::new(KafkaSource::open(source, context, checkpoints)?))
     }
 
+    fn ends_reads_early(&self) -> bool {
+        true
+    }
+
     fn open_sink(
         &self,
         table: &Table,
