@@ -44,6 +44,15 @@ pub fn pool() -> &'static Pool {
     &joined().pool
 }
 
+/// The start of a command that a message advises. Without the pool, it would act on a job of the
+/// same name in the default pool.
+pub fn program() -> String {
+    match pool().is_default() {
+        true => "thalweg-flow".to_owned(),
+        false => format!("thalweg-flow --pool {}", pool()),
+    }
+}
+
 /// The topic with a deployment for each job.
 pub fn jobs_topic() -> &'static str {
     &joined().jobs

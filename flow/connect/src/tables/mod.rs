@@ -113,9 +113,12 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
     TABLES.iter().flat_map(|it| it.warnings(plan)).collect()
 }
 
-/// Describes what the job of a script may leave in other systems.
-pub fn leftover(script: &str, job: &str) -> Option<String> {
-    TABLES.iter().find_map(|it| it.leftover(script, job))
+/// Describes what a job may leave in other systems. `is_used` gets the names of the connectors.
+pub fn leftover(job: &str, is_used: impl Fn(&str) -> bool) -> Option<String> {
+    TABLES.iter().find_map(|connector| {
+        let mut used = connector.names().iter().filter(|name| is_used(name));
+        used.find_map(|name| connector.leftover(name, job))
+    })
 }
 
 #[cfg(test)]

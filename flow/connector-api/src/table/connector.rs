@@ -182,8 +182,9 @@ pub trait TableConnector: Sync {
         Vec::new()
     }
 
-    /// Describes what the job of a script may leave in the other system, and how to remove it.
-    fn leftover(&self, _script: &str, _job: &str) -> Option<String> {
+    /// Describes what a job that reads the connector `name` may leave in the other system, and how
+    /// to remove it.
+    fn leftover(&self, _name: &str, _job: &str) -> Option<String> {
         None
     }
 }

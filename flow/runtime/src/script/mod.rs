@@ -109,7 +109,7 @@ impl Script {
     pub fn leftover(&self, job: &str) -> Option<String> {
         match self.plan_connector(Some(job)) {
             Ok(Some(planned)) => planned.connector?.leftover(job),
-            _ => connectors::leftover(&self.text, job),
+            _ => connectors::leftover(job, |name| self.text.contains(&format!("'{name}'"))),
         }
     }
 

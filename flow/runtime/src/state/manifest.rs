@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use flow_connect::tables::{EMIT_STRATEGY, location, source_ids};
+use flow_connect::tables::{EMIT_STRATEGY, leftover, location, source_ids};
 use flow_plan::Plan;
 use flow_state::Result;
 use serde::{Deserialize, Serialize};
@@ -184,6 +184,13 @@ impl Manifest {
     #[doc(hidden)]
     pub fn reads(&self, location: &str) -> bool {
         self.sources.values().any(|it| it == location)
+    }
+
+    /// Describes what the job's sources leave in other systems when it is deleted.
+    #[doc(hidden)]
+    pub fn leftover(&self, job: &str) -> Option<String> {
+        let connectors = || self.sources.values().filter_map(|it| it.split(' ').next());
+        leftover(job, |name| connectors().any(|it| it == name))
     }
 
     pub(crate) fn is_stateless(&self) -> bool {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use flow_state::names::savepoint_prefix;
+use flow_state::names::{program, savepoint_prefix};
 use flow_state::{LocalStore, MemoryBudget, Position, Result, to_json};
 use serde::{Deserialize, Serialize};
 use thalweg_client::{Client, Producer, TopicPartition};
@@ -107,7 +107,8 @@ impl Savepoint {
 
     pub(crate) fn missing(&self) -> String {
         format!(
-            "there is no {self}; `thalweg-flow savepoint list {}` shows those that exist",
+            "there is no {self}; `{} savepoint list {}` shows those that exist",
+            program(),
             self.job
         )
     }
@@ -124,8 +125,10 @@ impl Savepoint {
     pub(crate) async fn check_new(&self, client: &Client) -> Result<()> {
         match client.find_topic(&self.topic()).await? {
             Some(_) => Err(format!(
-                "{self} exists; choose another name, or use `thalweg-flow savepoint delete {} {}`",
-                self.job, self.name
+                "{self} exists; choose another name, or use `{} savepoint delete {} {}`",
+                program(),
+                self.job,
+                self.name
             )
             .into()),
             None => Ok(()),

@@ -7,7 +7,7 @@ use flow_runtime::job::Job;
 use flow_runtime::script::{Purpose, Script};
 use flow_runtime::state::changelog;
 use flow_state::cluster::ClusterConfig;
-use flow_state::names::{jobs_topic, topic_name};
+use flow_state::names::{jobs_topic, program, topic_name};
 use flow_state::{Error, Result, clock};
 
 use super::arguments::{Connection, ScriptFile};
@@ -24,7 +24,11 @@ pub(super) async fn find(registry: &Registry, name: &str) -> Result<Deployment> 
 }
 
 pub(super) fn not_deployed(name: &str) -> Error {
-    format!("job '{name}' is not deployed; `thalweg-flow list` shows those that are").into()
+    format!(
+        "job '{name}' is not deployed; `{} list` shows those that are",
+        program()
+    )
+    .into()
 }
 
 pub(super) async fn deploy(
@@ -69,7 +73,8 @@ async fn store(
     let remark = match (proposal.deployment.is_paused, proposal.plan.replays) {
         (true, _) => "; it stays paused".to_owned(),
         (false, true) => format!(
-            "; the new version takes over when it is ready, as `thalweg-flow describe {name}` shows"
+            "; the new version takes over when it is ready, as `{} describe {name}` shows",
+            program()
         ),
         (false, false) => String::new(),
     };
@@ -155,9 +160,15 @@ pub(super) async fn delete(
             return Err("nothing was deleted".to_owned().into());
         }
     }
-    if let Ok(Some(deployment)) = jobs.get::<Deployment>(name)
-        && let Some(leftover) = deployment.script.leftover(name)
-    {
+    let leftover = match jobs.get::<Deployment>(name) {
+        Ok(Some(deployment)) => deployment.script.leftover(name),
+        // A manifest that cannot be read must not prevent the deletion.
+        _ => match changelog::read_manifest(&registry.client, name).await {
+            Ok(Some(manifest)) => manifest.leftover(name),
+            _ => None,
+        },
+    };
+    if let Some(leftover) = leftover {
         print(format_args!("warning: {leftover}"))?;
     }
     registry.delete(name, keep_state).await?;

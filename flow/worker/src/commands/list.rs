@@ -2,7 +2,7 @@
 
 use comfy_table::{Table, presets};
 use flow_runtime::job::JobStatus;
-use flow_state::names::{jobs_topic, status_topic};
+use flow_state::names::{jobs_topic, program, status_topic};
 use flow_state::{Result, clock};
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
@@ -222,7 +222,10 @@ fn print_jobs(views: &[JobView]) -> Result<()> {
         views.iter().map(row),
     ))?;
     if views.iter().any(|view| view.state == PENDING) {
-        tracing::info!("pending jobs wait for a worker; `thalweg-flow worker` starts one");
+        tracing::info!(
+            "pending jobs wait for a worker; `{} worker` starts one",
+            program()
+        );
     }
     Ok(())
 }

@@ -98,9 +98,7 @@ impl TableConnector for CdcConnector {
         unchecked_copies(plan).map(warning).collect()
     }
 
-    fn leftover(&self, script: &str, job: &str) -> Option<String> {
-        script
-            .contains(&format!("'{POSTGRES}'"))
-            .then(|| PostgresCapture::leftover(job))
+    fn leftover(&self, name: &str, job: &str) -> Option<String> {
+        (name == POSTGRES).then(|| PostgresCapture::leftover(job))
     }
 }

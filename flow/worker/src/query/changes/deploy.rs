@@ -10,7 +10,7 @@ use flow_runtime::change::ChangeFlags;
 use flow_runtime::job::{Job, Phase, legal_name};
 use flow_runtime::script::Purpose;
 use flow_sql::NewJob;
-use flow_state::names::{jobs_topic, status_topic};
+use flow_state::names::{jobs_topic, program, status_topic};
 use flow_state::{Result, clock};
 
 use super::needs::DEPLOY_JOB;
@@ -88,7 +88,7 @@ impl Change {
         }
         match proposal.plan.refusal.take() {
             Some(refusal) if refusal.contains(" --") => {
-                return Err(format!("{refusal}\nTo pass a flag, save the statement as {name}.sql, and run `thalweg-flow deploy {name}.sql`").into());
+                return Err(format!("{refusal}\nTo pass a flag, save the statement as {name}.sql, and run `{} deploy {name}.sql`", program()).into());
             }
             Some(refusal) => return Err(refusal.into()),
             None if has_outdated_rows => proposal.plan.warnings.push(format!(
@@ -170,7 +170,8 @@ impl Change {
         let deployment: Option<Deployment> = registry.read(jobs_topic()).await?.get(name)?;
         let Some(deployment) = deployment.filter(|it| !it.is_paused) else {
             self.notice(format!(
-                "it stays paused; `thalweg-flow resume {name}` starts it"
+                "it stays paused; `{} resume {name}` starts it",
+                program()
             ));
             return Ok(());
         };
@@ -185,7 +186,7 @@ impl Change {
             {
                 match (upgrade, status.phase) {
                     (Some(upgrade), _) if upgrade.error.is_some() => {
-                        return Err(format!("the change of job '{name}' has {upgrade}\nReplace the table again, or withdraw the change with `thalweg-flow cancel {name}`").into());
+                        return Err(format!("the change of job '{name}' has {upgrade}\nReplace the table again, or withdraw the change with `{} cancel {name}`", program()).into());
                     }
                     (Some(upgrade), _) if is_active && progressed.elapsed() > PROGRESS_INTERVAL => {
                         progressed = clock::now();
@@ -213,7 +214,7 @@ impl Change {
                     ASSIGNMENT_TIMEOUT
                 }
             {
-                self.notice(format!("its table does not exist in this version until a worker has started it; `thalweg-flow describe {name}` shows its state"));
+                self.notice(format!("its table does not exist in this version until a worker has started it; `{} describe {name}` shows its state", program()));
                 break;
             }
             tokio::time::timeout(POLL_INTERVAL, reports.advance())

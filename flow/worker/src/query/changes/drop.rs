@@ -5,6 +5,7 @@ use flow_runtime::catalog::created::CreatedTopic;
 use flow_runtime::catalog::{self, TOPICS_SCHEMA};
 use flow_sql::DroppedTable;
 use flow_state::Result;
+use flow_state::names::program;
 use thalweg_model::acl::Operation;
 
 use super::usage::Deployed;
@@ -42,7 +43,7 @@ impl Change {
             is_named || (may_be_topic && it.published.topic() == Some(topic))
         }) {
             let job = &other.job;
-            return Err(format!("`{name}` is written by job '{job}', which DROP leaves alone; `thalweg-flow delete {job}` deletes it").into());
+            return Err(format!("`{name}` is written by job '{job}', which DROP leaves alone; `{} delete {job}` deletes it", program()).into());
         }
         let found = match may_be_topic && topics.iter().any(|it| it == topic) {
             true => registry.client.find_topic(topic).await?,

@@ -8,7 +8,7 @@ use flow_plan::{Plan, Table};
 use flow_runtime::job::Job;
 use flow_runtime::state::changelog;
 use flow_state::cluster::ClusterConfig;
-use flow_state::names::{jobs_topic, status_topic};
+use flow_state::names::{jobs_topic, program, status_topic};
 use flow_state::{Error, Result};
 
 use crate::fleet::registry::{Deployment, FOREGROUND_SUFFIX, Registry, Report};
@@ -96,7 +96,7 @@ impl Deployed {
             Some(&*job.name) != owner && tables.any(|it| kafka::reads(it, cluster, topic))
         };
         let refuse = |name: &str| {
-            Err(format!("job '{name}' uses topic '{topic}'; first drop that job's table, or delete it with `thalweg-flow delete {name}`").into())
+            Err(format!("job '{name}' uses topic '{topic}'; first drop that job's table, or delete it with `{} delete {name}`", program()).into())
         };
         if let Some(job) = self.mentioning(topic).into_iter().find(uses_topic) {
             return refuse(&job.name);

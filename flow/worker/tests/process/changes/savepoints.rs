@@ -116,6 +116,31 @@ fn two_sinks_of_one_query_get_their_own_rows_back() {
 }
 
 #[test]
+fn the_advice_in_a_pool_spares_the_savepoint_of_the_default_pool() {
+    let stage = Stage::new();
+    let script = stage.totals(SUM);
+    let namesake = stage.sales() + &stage.upserts("others", SUM);
+    for (pool, script) in [("", &script), ("--pool sales", &namesake)] {
+        stage.run(pool, script);
+        let create = format!("savepoint create job s {pool}");
+        stage.flow(&create).succeeds();
+    }
+
+    let mut refused = stage.flow("savepoint create job s --pool sales");
+    assert_eq!(refused.exit_code(), Some(1));
+    let message = refused.stderr();
+    let (_, advice) = message.split_once("`thalweg-flow ").unwrap();
+    stage.flow(advice.split('`').next().unwrap()).succeeds();
+    stage.flow("savepoint create job s --pool sales").succeeds();
+
+    stage.sell("a:1");
+    stage.run("", &script);
+    stage.expire("sales", 3);
+    stage.run("--from-savepoint s", &script);
+    assert_eq!(stage.rows("totals"), "a:31 b:5");
+}
+
+#[test]
 fn a_job_of_an_earlier_release_is_saved_after_one_start() {
     let stage = Stage::new();
     let script = stage.totals(SUM);

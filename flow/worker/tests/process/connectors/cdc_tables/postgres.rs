@@ -1,6 +1,7 @@
 //! `postgres-cdc`.
 
-use super::{Database, Stage, snapshots, values};
+use super::super::rig::logs;
+use super::{Database, HAS_READ, Stage, snapshots, values};
 use crate::harness::wait_until;
 
 const TEXT: &str = r#"text COLLATE "en-x-icu""#;
@@ -154,4 +155,40 @@ fn a_slot_advances_and_lasts_only_as_long_as_it_is_needed() {
     let mut total = stage.resume(job);
     stage.reaches(&mut total, "1|20");
     assert!(total.process.stderr().contains("is gone"));
+}
+
+#[test]
+fn the_advice_of_delete_drops_only_the_slot_of_the_job_in_its_own_pool() {
+    let stage = stage("");
+    let Stage { rig, database, .. } = &stage;
+    let default = stage.follow("t", "");
+    let (job, kept) = (default.name, database.sql(LEFTOVERS));
+    default.process.stops();
+
+    // `delete` has the script of a deployed job, and only the stored state of any other.
+    for (pool, is_deployed) in [("sales", true), ("support", false)] {
+        let mut namesake = rig.flow(&format!("run {job}.sql --pool {pool}"));
+        logs(&mut namesake, HAS_READ);
+        namesake.stops();
+        assert_eq!(database.sql(LEFTOVERS).lines().count(), 2);
+        if is_deployed {
+            rig.flow(&format!("deploy {job}.sql --pool {pool}"))
+                .succeeds();
+        }
+
+        let printed = rig.flow(&format!("delete {job} --pool {pool}")).succeeds();
+        let (_, advice) = printed.split_once("until you run: ").unwrap();
+        wait_until("no slot is in use", || {
+            database.sql("SELECT count(*) FROM pg_replication_slots WHERE active") == "0"
+        });
+        let dropped = database.sql(advice.lines().next().unwrap());
+        let slot = dropped.trim_end_matches('|');
+        database.sql(&format!("DROP PUBLICATION {slot}"));
+        assert_eq!(database.sql(LEFTOVERS), kept, "{pool}");
+    }
+
+    database.sql("DELETE FROM t WHERE id = 1");
+    let mut total = stage.resume(job);
+    stage.reaches(&mut total, "1|20");
+    assert!(!total.process.stderr().contains("is gone"));
 }

@@ -51,8 +51,9 @@ impl PostgresCapture {
     /// What a job leaves in the database, and how to remove it.
     pub fn leftover(job: &str) -> String {
         format!(
-            "PostgreSQL keeps all new WAL until you run: SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name LIKE '{PREFIX}%_{:08x}'",
-            stable_hash(job)
+            "PostgreSQL keeps any publications with the names of the job's slots, and keeps all new WAL until you run: \
+             SELECT slot_name, pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name LIKE '{PREFIX}%_{:08x}'",
+            job_hash(job)
         )
     }
 
@@ -156,11 +157,15 @@ impl PostgresCapture {
         if self.is_temporary {
             return format!("{TEMPORARY_PREFIX}{process}");
         }
-        let job = external_name(&context.name);
-        let [reader, job] = [&request.id, &job].map(|text| stable_hash(text));
+        let (reader, job) = (stable_hash(&request.id), job_hash(&context.name));
         let length = NAME_BYTES_MAX - PREFIX.len() - SUFFIX_BYTES;
         format!("{PREFIX}{:.length$}_{reader:08x}_{job:08x}", self.slot)
     }
+}
+
+/// Returns the number that ends the names of a job's slots. Jobs of two pools can have one name.
+fn job_hash(job: &str) -> u32 {
+    stable_hash(&external_name(job))
 }
 
 async fn clean_up(session: &Session<'_>) -> Result<()> {
