@@ -233,7 +233,7 @@ pub(super) const LOADS: &[Scenario] = &[
     },
     Scenario {
         name: "compaction",
-        description: "300 MB of updates of 1,000 keys, until three quarters of the topic are gone",
+        description: "300 MB of updates of 1,000 keys, from the change of `cleanup.policy` until three quarters of the topic are gone",
         partitions: 1,
         thalweg: &[],
         work: Work::BenchLoad {
@@ -253,7 +253,7 @@ pub(super) const LOADS: &[Scenario] = &[
     },
     Scenario {
         name: "end-to-end-java",
-        description: "Kafka's EndToEndLatency: one 100 B record at a time, to the consumer",
+        description: "Kafka's EndToEndLatency: one 100 B record at a time, to the consumer. It prints percentiles in whole milliseconds, so its mean stands for p50",
         partitions: 1,
         thalweg: &[],
         work: Work::JavaEndToEnd { records: 5_000 },
