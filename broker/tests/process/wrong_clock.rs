@@ -235,5 +235,7 @@ fn only_the_clocks_of_a_majority_expire_tombstones_and_tiered_segments() {
     }
 
     (0..3).for_each(|node| fixture.set_clock(node, 30));
+    // Until the leader follows the jump, fillers get the old time, and expire before `roll` sees them.
+    assert!(eventually(|| count("led", "tiered") == 0));
     assert!(eventually(|| roll() == [0, 0]));
 }
