@@ -143,6 +143,7 @@ impl Plan {
             Operator::Keyed { logic, .. } => {
                 matches!(logic, Keyed::Join(_) | Keyed::IntervalJoin(..))
             }
+            Operator::Lookup(lookup) => !lookup.is_by_primary_key(),
             _ => false,
         })
     }

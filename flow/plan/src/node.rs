@@ -137,6 +137,12 @@ pub struct Lookup {
 }
 
 impl Lookup {
+    /// Whether the keys include the table's primary key, so that a row has at most one match.
+    pub(crate) fn is_by_primary_key(&self) -> bool {
+        let is_key = |column: &usize| self.keys.iter().any(|(_, key)| key == column);
+        !self.table.primary_key.is_empty() && self.table.primary_key.iter().all(is_key)
+    }
+
     /// Its keys and its condition.
     pub(crate) fn expressions(&self) -> impl Iterator<Item = &Expr> {
         self.keys.iter().map(|(key, _)| key).chain(&self.condition)

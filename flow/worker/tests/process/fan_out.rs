@@ -63,6 +63,13 @@ fn script(broker: &Broker, name: &str, select: &str, condition: &str) -> String 
         )
 }
 
+/// Returns the results of customers who each match all orders.
+fn all_matches(customers: usize) -> Vec<String> {
+    let note = "x".repeat(NOTE_BYTES);
+    let pairs = (0..customers).flat_map(|c| (0..ORDERS).map(move |o| (c, o)));
+    Vec::from_iter(pairs.map(|(c, o)| format!(r#"{{"c":{c},"o":{o},"note":"{note}"}}"#)))
+}
+
 /// Returns the most records of one transaction. Commit markers leave gaps between their offsets.
 fn largest_commit(broker: &Broker, topic: &str) -> usize {
     let offsets = broker.read(topic, |it| it.offset.value());
@@ -117,10 +124,7 @@ fn threads_do_not_enlarge_the_commits_of_a_join_over_a_file() {
     let (broker, note) = (Broker::start(), "x".repeat(NOTE_BYTES));
     let orders = (0..ORDERS).map(|o| format!(r#"{{"k":0,"v":{o},"note":"{note}"}}"#));
     let lines = Vec::from_iter(orders.chain((0..3_000).map(|at| customer(0, at))));
-    let matches = |c| (0..ORDERS).map(move |o| (c, o));
-    let expected = (0..3_000).flat_map(matches);
-    let expected = expected.map(|(c, o)| format!(r#"{{"c":{c},"o":{o},"note":"{note}"}}"#));
-    let expected = Vec::from_iter(expected);
+    let expected = all_matches(3_000);
 
     let largest_commits = [1, 4].map(|threads| {
         let name = format!("out{threads}");
@@ -144,6 +148,38 @@ fn threads_do_not_enlarge_the_commits_of_a_join_over_a_file() {
         largest_commits.iter().all(|customers| *customers < 1_600),
         "{largest_commits:?}"
     );
+}
+
+#[test]
+fn sudden_matches_of_a_lookup_are_committed_in_parts() {
+    let (broker, note) = (Broker::start(), "x".repeat(NOTE_BYTES));
+    broker.create("src", 1);
+    send(&broker, (0..2_000).map(|at| customer(1, at)));
+    send(&broker, (0..1_800).map(|at| customer(0, at)));
+    let orders = String::from_iter((0..ORDERS).map(|o| format!("0,{o},{note}\n")));
+    let expected = all_matches(1_800);
+
+    for threads in [1, 4] {
+        let name = format!("out{threads}");
+        broker.create(&name, 1);
+        let workspace = Workspace::new(&format!(
+            "{}{}
+            CREATE TABLE orders ({WIDE_COLUMNS}) WITH ('connector.type' = 'filesystem', 'connector.path' = 'orders.csv', 'format.type' = 'csv');
+            INSERT INTO {name} SELECT c.v, o.v, o.note FROM src c JOIN orders FOR SYSTEM_TIME AS OF c.p o ON c.k = o.k;",
+            broker.table("src", "k INT, v INT, p AS PROCTIME()", &format!("{EARLIEST}{BOUNDED}")),
+            broker.table(&name, "c INT, o INT, note STRING", "")
+        ));
+        workspace.write("orders.csv", &orders);
+        let arguments = format!("run job.sql --name {name} --threads {threads} --memory 16MB");
+        workspace.flow(&arguments).succeeds();
+
+        assert!(broker.values(&name) == expected, "{threads} threads");
+        let customers = largest_commit(&broker, &name) / ORDERS;
+        assert!(
+            customers < CUSTOMERS_PER_COMMIT_MAX,
+            "{customers} with {threads} threads"
+        );
+    }
 }
 
 #[test]
