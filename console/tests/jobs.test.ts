@@ -308,6 +308,7 @@ test("a user chooses among the pools that it may see, and controls only the job 
   await shows("header option", ["Pool default", "Pool sales"]);
   await page.getByLabel("Pool").selectOption("sales");
   await row("pending").getByRole("link", { name: "count" }).click();
+  await see("start thalweg-flow --pool sales worker");
   await confirm("Pause");
   await page.locator("header").getByText("paused").waitFor();
   for (const [pool, state] of Object.entries({ default: "running", sales: "paused", hr: "pending" })) {

@@ -1,7 +1,7 @@
-// The choice of a pool of workers.
+// The choice of a pool of workers, and commands that act on it.
 
 import type { VNode } from "preact";
-import { choosePool, pools } from "../pool";
+import { choosePool, poolParameter, pools } from "../pool";
 
 export function PoolChoice(): VNode | null {
   const { names, current } = pools();
@@ -15,4 +15,10 @@ export function PoolChoice(): VNode | null {
       ))}
     </select>
   );
+}
+
+/** A command of the worker. Without `--pool` it would act on the default pool. */
+export function FlowCommand({ words }: { words: string }): VNode {
+  const { pool } = poolParameter();
+  return <code>{pool ? `thalweg-flow --pool ${pool} ${words}` : `thalweg-flow ${words}`}</code>;
 }

@@ -6,7 +6,7 @@ import { type HttpError, path, request, withQuery } from "../api";
 import { Action } from "../components/action";
 import { Graph } from "../components/graph";
 import { Alarm, Badge, Empty, Header, Loaded, Stats, Tabs } from "../components/page";
-import { PoolChoice } from "../components/pool";
+import { FlowCommand, PoolChoice } from "../components/pool";
 import { lagOf, Sources } from "../components/sources";
 import { type Column, List, Table, useListing } from "../components/table";
 import { Trends, useSamples } from "../components/trends";
@@ -136,8 +136,8 @@ export function Jobs(): VNode {
   }, [sql]);
   const hint = (
     <>
-      Start <code>thalweg-flow worker</code>, then deploy a script from the <a href="#/sql">SQL editor</a>, or run{" "}
-      <code>thalweg-flow deploy FILE</code>.
+      Start <FlowCommand words="worker" />, then deploy a script from the <a href="#/sql">SQL editor</a>, or run{" "}
+      <FlowCommand words="deploy FILE" />.
     </>
   );
   return (
@@ -166,7 +166,7 @@ function Progress({ job }: { job: Job }): VNode {
       <Empty title="The job is paused">It continues from its last commit when you resume it.</Empty>
     ) : (
       <Empty title="The job waits for a worker">
-        If none is running, start <code>thalweg-flow worker</code>.
+        If none is running, start <FlowCommand words="worker" />.
       </Empty>
     );
   }

@@ -3,6 +3,7 @@
 import type { VNode } from "preact";
 import { path } from "../api";
 import { Empty, Loaded } from "../components/page";
+import { FlowCommand } from "../components/pool";
 import { inPool } from "../pool";
 import { useOnce } from "../resource";
 
@@ -32,7 +33,7 @@ export function Plan({ job }: { job: string }): VNode {
           </>
         ) : (
           <Empty title="No stored plan">
-            <code>thalweg-flow explain {job}</code> shows what the job does.
+            <FlowCommand words={`explain ${job}`} /> shows what the job does.
           </Empty>
         )
       }
