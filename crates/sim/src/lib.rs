@@ -56,7 +56,7 @@ pub use power_loss::{PowerLoss, PowerLossOutcome, Progress, power_loss};
 pub use random::Random;
 pub use replacement::replace_replicas;
 #[doc(hidden)]
-pub use reverts::{give_up_after_blackout, give_up_partner};
+pub use reverts::{give_up_after_blackout, give_up_partner, restore_sole_controller};
 pub use reverts::{
     restore_after_blackout, restore_elected_replica, restore_sole_voter,
     restore_to_before_registration, return_from_blackout,

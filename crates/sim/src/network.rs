@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_model::BrokerId;
+use thalweg_model::{BrokerId, Tick};
 
 use crate::Random;
 
@@ -20,6 +20,8 @@ pub(crate) struct Network {
     pub(crate) delay_us_max: u64,
     /// The share of messages that take up to [`LATE_FACTOR`] times the maximum delay.
     pub(crate) late_percent: u64,
+    /// Heartbeats and statuses are dropped before this time, while other messages are delivered.
+    pub(crate) drops_heartbeats_until: Tick,
     /// The (sender, receiver) pairs whose messages are dropped.
     pub(crate) cut_links: BTreeSet<(BrokerId, BrokerId)>,
 }

@@ -2,7 +2,7 @@
 //! faults rarely hit (ADR 0047). The seed decides sizes and delays, and there are no other faults.
 
 use thalweg_metadata::record::Role;
-use thalweg_model::BrokerId;
+use thalweg_model::{BrokerId, Tick};
 
 use crate::clients::{Operator, Producer, ProducerKind};
 use crate::network::Network;
@@ -47,6 +47,40 @@ pub fn restore_sole_voter(seed: u64, is_copy: bool) -> Outcome {
         world.revert(is_copy);
         world.phase(&[THIRD], &[RESTORED])?;
         world.phase(&[], &[THIRD])
+    })
+}
+
+/// The only controller is restored to before a broker's last registration. It reaches the running
+/// brokers after `connect_us`, and gets the statuses that prove the rollback after `status_us`. Its
+/// newest disk is then put back.
+#[must_use]
+pub fn restore_sole_controller(
+    seed: u64,
+    is_copy: bool,
+    connect_us: u64,
+    status_us: u64,
+) -> Outcome {
+    let roles = vec![Role::Controller, Role::Broker, Role::Broker];
+    run_scenario(seed, QUORUM_WAIT_MS, roles, 2, |world| {
+        world.node(FIRST).back_up();
+        world.phase(&[THIRD], &[THIRD])?;
+
+        world.node(FIRST).expect_rollback();
+        world.stop(FIRST, Crash::PowerLoss);
+        world.node(FIRST).swap_with_backup(is_copy);
+        world.restores += 1;
+        world.network.isolate(FIRST, &[RESTORED, THIRD]);
+        world.schedule.after(connect_us, Event::HealNetwork);
+        world.network.drops_heartbeats_until = Tick(world.schedule.now().0 + status_us);
+        world.phase(&[], &[FIRST])?;
+        if !world.node(FIRST).led_partitions().is_empty() {
+            let rule = "a restored controller does not lead while its brokers have more";
+            return Err(Violation::new(rule, format!("{FIRST} leads")));
+        }
+
+        world.stop(FIRST, Crash::PowerLoss);
+        world.node(FIRST).swap_with_backup(is_copy);
+        world.phase(&[], &[FIRST])
     })
 }
 

@@ -716,6 +716,11 @@ impl World {
                         self.schedule.after(delay, arrival);
                     }
                 }
+                Output::Heartbeat { .. }
+                | Output::Control {
+                    message: ControlMessage::Status(_),
+                    ..
+                } if now < self.network.drops_heartbeats_until => {}
                 Output::Heartbeat { to, incarnation } => {
                     for delay in self.network.delivery_delays(id, to, &mut self.random) {
                         let from = id;

@@ -17,20 +17,24 @@ impl Guard {
     #[doc(hidden)]
     #[must_use]
     pub fn conflicts(&self, now: Tick) -> Conflicts {
-        let has_yet_to_report = self.responders.iter().any(|(node, since)| {
-            !self.has_status_from(*node) && now < since.after_ms(RESPONSE_TIMEOUT_MS)
-        });
         let is_undecided = self
             .bypassed_by
             .values()
             .any(|at| now < at.after_ms(RESPONSE_TIMEOUT_MS));
         if self.history.keeps_conflicts {
             Conflicts::Keep
-        } else if has_yet_to_report || is_undecided {
+        } else if self.awaits_responders(now) || is_undecided {
             Conflicts::Postpone
         } else {
             Conflicts::Truncate
         }
+    }
+
+    /// Whether a node has sent its log ends, and has yet to send its status.
+    pub(super) fn awaits_responders(&self, now: Tick) -> bool {
+        self.responders.iter().any(|(node, since)| {
+            !self.has_status_from(*node) && now < since.after_ms(RESPONSE_TIMEOUT_MS)
+        })
     }
 
     /// Notes that a replica votes without the absent nodes.

@@ -507,6 +507,7 @@ impl Guard {
             (self.history).check_registration(previous.filter(|_| may_be_reverted));
         }
         let may_trust = !restrained.is_empty() && self.has_all_reports(shard, now.tick);
+        let awaits_reports = !may_trust || self.awaits_responders(now.tick);
         let (responses, no_responses) = (std::mem::take(&mut self.responses), Responses::new());
 
         let mut waiting = Waiting {
@@ -539,6 +540,7 @@ impl Guard {
             // of the rollback comes with a status, which may arrive after the response.
             let is_rolled_back = self.is_rolled_back(&survey);
             survey.await_damaged(|node| is_rolled_back || !self.has_status_from(node));
+            let awaits_proof = survey.depends_on_proof() && !is_rolled_back && awaits_reports;
             let may_trust = may_trust
                 && if is_metadata {
                     self.has_majority(&survey)
@@ -546,15 +548,15 @@ impl Guard {
                     image.is_some()
                 };
             // A copy from the moments before other voters were added must not lead alone.
-            let is_growing = is_metadata
+            survey.is_growing = is_metadata
                 && (follower.image().quorum().voters().len() > 1 || shard.gains_voters(group));
             let may_trust = may_trust
-                && !(is_growing
+                && !(survey.is_growing
                     && survey.is_alone()
                     && !self.awaited(&survey, now.tick).is_empty());
             // The terms must not be raised among replicas that an unclean election has discarded.
             let raises_term = self.may_have_lost_terms(&survey) || self.starts_cold(&survey);
-            if is_metadata || image.is_some() || !raises_term {
+            if !awaits_proof && (is_metadata || image.is_some() || !raises_term) {
                 self.release_one(shard, group, &survey, may_trust, now);
             }
             if !shard.log_end(group).is_some_and(|end| end.is_restrained) {
@@ -606,6 +608,8 @@ impl Guard {
         let is_strict = self.history.awaits_strictly(node) || self.doubts_sole_voter(survey);
         let wait = if self.is_given_up(node) {
             Wait::None
+        } else if self.is_copied_sole_controller(survey) {
+            Wait::Brief
         } else if self.history.is_rolled_back()
             || self.history.has_missed_survey(survey.group)
             || self.may_have_lost_cached(node, survey)
@@ -653,6 +657,16 @@ impl Guard {
         survey.is_alone() && survey.needs_partner && is_in_doubt
     }
 
+    /// Whether the replica is the only voter of the metadata log, and may be from a backup. Brokers
+    /// that are started with it get the time to prove that.
+    fn is_copied_sole_controller(&self, survey: &Survey<'_>) -> bool {
+        survey.partition == METADATA_PARTITION
+            && survey.is_alone()
+            && !survey.is_growing
+            && self.history.may_be_restored()
+            && !self.is_rolled_back(survey)
+    }
+
     /// The nodes that a replica waits for because of a rollback, rather than after an ordinary
     /// start.
     fn awaited(&self, survey: &Survey<'_>, now: Tick) -> Vec<BrokerId> {
@@ -681,7 +695,10 @@ impl Guard {
     ) {
         let is_rolled_back = self.is_rolled_back(survey);
         let is_alone = survey.is_alone();
-        let needs_none = is_alone && !is_rolled_back && !self.doubts_sole_voter(survey);
+        let needs_none = is_alone
+            && !is_rolled_back
+            && !self.doubts_sole_voter(survey)
+            && !self.is_copied_sole_controller(survey);
         let can_do_without =
             |node| may_trust && (needs_none || now.tick >= self.wait_end(node, survey));
 

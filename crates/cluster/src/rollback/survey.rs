@@ -31,6 +31,8 @@ pub(super) struct Survey<'a> {
     pub(super) own: LogEnd,
     /// `min.insync.replicas` is above 1, or not known yet.
     pub(super) needs_partner: bool,
+    /// The metadata quorum has, or is about to get, more voters than one.
+    pub(super) is_growing: bool,
     /// The other nodes that may have a voter, or the only other copy.
     pub(super) nodes: BTreeSet<BrokerId>,
     /// Those of them that have not responded.
@@ -96,6 +98,7 @@ impl<'a> Survey<'a> {
             partition,
             own,
             needs_partner: partition != METADATA_PARTITION && shard.min_in_sync(group) != Some(1),
+            is_growing: false,
             missing: missing.copied().collect(),
             damaged,
             nodes,
@@ -107,6 +110,13 @@ impl<'a> Survey<'a> {
     pub(super) fn await_damaged(&mut self, is_selected: impl Fn(BrokerId) -> bool) {
         let selected = self.damaged.iter().filter(|&&node| is_selected(node));
         self.missing.extend(selected);
+    }
+
+    /// Whether the proof of a rollback would make the replica wait for another one that has
+    /// responded: a damaged replica, or a learner with a longer log.
+    pub(super) fn depends_on_proof(&self) -> bool {
+        let floor = |is_rolled_back| self.floor(is_rolled_back, |_| true).max(self.own.last);
+        !self.damaged.is_empty() || floor(true) > floor(false)
     }
 
     /// Whether the responses show every entry that was committed, and every term that was won, with

@@ -80,6 +80,15 @@ impl SimNode {
         }
     }
 
+    /// As [`Self::restore_as`], but the disk that is replaced becomes the backup.
+    pub(crate) fn swap_with_backup(&mut self, is_copy: bool) {
+        let older = self.backup.take();
+        self.back_up();
+        let replaced = std::mem::replace(&mut self.backup, older);
+        self.restore_as(is_copy);
+        self.backup = replaced;
+    }
+
     /// Restores only the stopped node's history file, as if no later one had been saved.
     pub(crate) fn restore_history(&mut self) {
         if let (Some(backup), Some(profile)) = (&self.backup, &mut self.profile) {

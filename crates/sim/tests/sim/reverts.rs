@@ -3,8 +3,8 @@
 
 use thalweg_sim::{
     Outcome, give_up_after_blackout, give_up_partner, restore_after_blackout,
-    restore_elected_replica, restore_sole_voter, restore_to_before_registration,
-    return_from_blackout,
+    restore_elected_replica, restore_sole_controller, restore_sole_voter,
+    restore_to_before_registration, return_from_blackout,
 };
 
 fn assert_keeps_all(outcome: &Outcome) {
@@ -21,6 +21,16 @@ fn restored_sole_voter_does_not_lead_with_its_stale_log() {
     for is_copy in [false, true] {
         assert_keeps_all(&restore_sole_voter(1, is_copy));
     }
+}
+
+#[test]
+fn restored_sole_controller_awaits_the_statuses_of_brokers_that_have_more() {
+    assert_keeps_all(&restore_sole_controller(1, false, 0, 3_000_000));
+}
+
+#[test]
+fn copy_of_a_sole_controller_awaits_brokers_that_connect_late() {
+    assert_keeps_all(&restore_sole_controller(1, true, 2_000_000, 0));
 }
 
 /// The replica used to repeat its election with its stale log.
