@@ -9,28 +9,67 @@ use thalweg_cli::{Cell, Listing, RepairOptions};
 use thalweg_cluster::recovery::{self, Survivor, succeeds};
 use thalweg_cluster::remains::{self, Inspection, Report};
 use thalweg_cluster::unclean::{self, Survival};
-use thalweg_cluster::{Follower, damage, metadata_log, rollback};
+use thalweg_cluster::{Follower, committed, damage, metadata_log, rollback};
+use thalweg_log::GroupId;
 use thalweg_log::disk::RealDisk;
 use thalweg_metadata::config::StaticConfigs;
 use thalweg_metadata::controller::UncleanChoice;
 use thalweg_metadata::record::Role;
 use thalweg_metadata::{Controller, MetadataImage};
-use thalweg_model::{BrokerId, Now, TopicPartition};
-use thalweg_replica::{LogEnd, Shard};
+use thalweg_model::{BrokerId, LeaderEpoch, Now, Offset, TopicPartition};
+use thalweg_replica::{LogEnd, ReplicaGauges, Shard};
 
 use crate::clock::Clock;
 use crate::random::random_uuid;
 use crate::repair::{replace_metadata_log, shard_config};
 use crate::storage::data_dir::{DataDir, open_existing};
+use crate::storage::history;
 use crate::storage::marker::Marker;
 
 struct StoppedNode {
     survivor: Survivor,
     data: DataDir,
     shard: Shard<RealDisk>,
+    group: GroupId,
     end: LogEnd,
+    /// How far the node knew its metadata log to be committed. A crash can lose that.
+    committed: u64,
     /// The image of the whole metadata log, including uncommitted records.
     image: MetadataImage,
+}
+
+fn gauges(shard: &Shard<RealDisk>, group: GroupId) -> Result<ReplicaGauges> {
+    let gauges = shard.replica_gauges(group);
+    gauges.context("the metadata log is gone")
+}
+
+impl StoppedNode {
+    /// The leader epoch of the metadata record at this offset, which must be in the log.
+    fn epoch_at(&mut self, offset: u64) -> Result<Option<LeaderEpoch>> {
+        let from = Offset::new(offset.try_into()?);
+        let batches = committed::next(&mut self.shard, self.group, from)?;
+        Ok(batches.first().and_then(|batch| batch.header().epoch()))
+    }
+
+    /// Whether this node has metadata records that were committed, and that `newest` lacks. If
+    /// `newest` was rolled back, any record may have been committed.
+    fn has_diverged_from(&mut self, newest: &mut Self) -> Result<bool> {
+        let own = gauges(&self.shard, self.group)?;
+        let other = gauges(&newest.shard, newest.group)?;
+        let histories = history::read(&newest.data.path).zip(history::read(&self.data.path));
+        let is_rolled_back = histories
+            .is_some_and(|(stored, witness)| stored.shows_rollback(newest.survivor.node, &witness));
+        let end = if is_rolled_back {
+            own.log_end
+        } else {
+            self.committed
+        };
+
+        let is_comparable = end > own.log_start.max(other.log_start)
+            && self.image.quorum().founding_id() == newest.image.quorum().founding_id();
+        Ok(is_comparable
+            && (end > other.log_end || self.epoch_at(end - 1)? != newest.epoch_at(end - 1)?))
+    }
 }
 
 fn open(path: &Path, now: Now) -> Result<StoppedNode> {
@@ -38,6 +77,7 @@ fn open(path: &Path, now: Now) -> Result<StoppedNode> {
     let mut shard = damage::open(RealDisk::default(), shard_config(&data), now)?;
     let (group, spec) =
         metadata_log::find(&shard).context("it has no usable metadata log: leave it out")?;
+    let committed = gauges(&shard, group)?.high_watermark;
     shard.assume_committed(group);
 
     let mut follower = Follower::new(node, random_uuid());
@@ -54,7 +94,9 @@ fn open(path: &Path, now: Now) -> Result<StoppedNode> {
             directory: data.id,
             replica: spec.replica,
         },
+        group,
         end: shard.log_end(group).context("the metadata log is gone")?,
+        committed,
         data,
         shard,
         image,
@@ -117,6 +159,29 @@ fn newest(nodes: &[StoppedNode]) -> Result<&StoppedNode> {
         }
     }
     Ok(best)
+}
+
+/// Refuses to choose between two histories of the metadata. The log of a restored controller that
+/// has led again has the latest term, but lacks what was committed after its backup.
+fn ensure_one_history(nodes: &mut [StoppedNode], source: BrokerId) -> Result<()> {
+    let (mut newest, others): (Vec<_>, Vec<_>) = nodes
+        .iter_mut()
+        .partition(|stopped| stopped.survivor.node == source);
+    let newest = newest.pop().context("no data directory is given")?;
+    let mut diverged = Vec::new();
+    for node in others {
+        if node.has_diverged_from(newest)? {
+            diverged.push(format!("node {}", node.survivor.node));
+        }
+    }
+    ensure!(
+        diverged.is_empty(),
+        "a node was restored from an old copy, so node {source} lacks metadata records of {0}. \
+         To continue with the state of {0}, pass only that data. To continue with the state of \
+         node {source}, leave that data out",
+        diverged.join(", ")
+    );
+    Ok(())
 }
 
 /// Chooses leaders for the partitions that have no quorum among the survivors, and returns a report
@@ -247,13 +312,11 @@ pub(crate) fn recover(options: &RepairOptions) -> Result<Listing> {
         .iter()
         .map(|path| open(path, now).with_context(|| format!("cannot open {}", path.display())));
     let mut nodes = nodes.collect::<Result<Vec<_>>>()?;
-    let best = newest(&nodes)?;
-    let (source, survivors) = (
-        best.survivor.node,
-        nodes.iter().map(|stopped| stopped.survivor),
-    );
+    let source = newest(&nodes)?.survivor.node;
+    ensure_one_history(&mut nodes, source)?;
 
-    let survivors: Vec<_> = survivors.collect();
+    let best = newest(&nodes)?;
+    let survivors: Vec<_> = nodes.iter().map(|stopped| stopped.survivor).collect();
     let mut records = recovery::quorum_records(&best.image, &survivors, now.wall);
     let is_lost = |node| survivors.iter().all(|survivor| survivor.node != node);
     records.extend(recovery::given_up_records(&best.image, is_lost));

@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use thalweg_testkit::{Member, loopback, static_quorum};
+
 use crate::commands::{cli, run};
 use crate::disasters::recover;
 use crate::harness::{Broker, eventually};
@@ -10,7 +12,7 @@ use crate::lost_nodes::{await_serving, output};
 use crate::moves::{await_replicas, create_on};
 use crate::moving_clock::moving_clock;
 use crate::rollback::{Medium, restore, snapshot, start_no_wait, stop};
-use crate::trio::{BROKER, COMBINED, CONTROLLER, TestCluster};
+use crate::trio::{BROKER, COMBINED, CONTROLLER, TestCluster, free_port};
 
 const NEWEST: usize = 2;
 
@@ -201,20 +203,27 @@ fn a_backup_waits_for_a_node_that_an_earlier_recovery_gave_up() {
     assert_eq!(nodes.records(), ["old", "new"]);
 }
 
-#[test]
-fn a_restored_sole_controller_is_recovered_from_its_brokers() {
+/// Two brokers with the record `new`, and a controller that is restored to before its topic. `end`
+/// stops each node.
+fn restored_sole_controller(end: fn(&mut TestCluster, usize)) -> TestCluster {
     let mut nodes = TestCluster::start_roles(&[BROKER, BROKER, CONTROLLER]);
     stop(&mut nodes, 2);
     let backup = snapshot(&nodes.settings[2].0, Medium::Files);
     nodes.start_one(2);
     create_on(&nodes, "t", &[1, 2]);
     produce(&nodes, "new");
-    (0..3).for_each(|node| stop(&mut nodes, node));
+    (0..3).for_each(|node| end(&mut nodes, node));
     restore(backup);
+    nodes
+}
 
+#[test]
+fn a_restored_sole_controller_is_recovered_from_its_brokers() {
+    let mut nodes = restored_sole_controller(stop);
     (0..2).for_each(|node| start_no_wait(&mut nodes, node));
     await_health(nodes.node(0), "Start node 3 with its data");
     start_no_wait(&mut nodes, 2);
+    assert!(eventually(|| nodes.any_logged("has seen a later state")));
     await_health(
         nodes.node(0),
         "If that lasts for a minute, stop all nodes and use `thalweg recover`",
@@ -226,4 +235,43 @@ fn a_restored_sole_controller_is_recovered_from_its_brokers() {
     );
     nodes.start_missing();
     assert_eq!(nodes.records(), ["new"]);
+}
+
+/// The controller starts without its brokers, and its log gets the latest term.
+fn assert_recovery_keeps_the_brokers_metadata(end: fn(&mut TestCluster, usize)) {
+    let mut nodes = restored_sole_controller(end);
+    let no_wait = "thalweg.quorum.absent.voter.wait.ms=0";
+    nodes.settings[2].2.push(no_wait.to_owned());
+    nodes.start_one(2);
+    stop(&mut nodes, 2);
+
+    let data = [0, 1, 2].map(|node| nodes.settings[node].0.clone());
+    let (_, refusal) = recover(&[&data[0], &data[1], &data[2]], &["--yes"]);
+    let advice = "To continue with the state of node 1, node 2, pass only that data";
+    assert!(refusal.contains(advice), "{refusal}");
+    let (_, notices) = recover(&[&data[0], &data[1]], &["--yes"]);
+    let advice = "start node 1 with process.roles=broker,controller";
+    assert!(notices.contains(advice), "{notices}");
+
+    let controller = loopback(free_port());
+    let quorum = static_quorum([controller]);
+    let first = Member {
+        id: 1,
+        broker: Some(loopback(nodes.settings[0].1).to_string()),
+        controller: Some(controller.to_string()),
+    };
+    nodes.settings[0].2.extend(first.settings(&quorum));
+    nodes.settings[1].2.push(quorum);
+    nodes.start_some(&[0, 1]);
+    assert_eq!(nodes.records(), ["new"]);
+}
+
+#[test]
+fn recovery_does_not_prefer_a_restored_controller_that_has_led() {
+    assert_recovery_keeps_the_brokers_metadata(stop);
+}
+
+#[test]
+fn recovery_does_not_prefer_it_to_brokers_that_have_lost_their_commit_index() {
+    assert_recovery_keeps_the_brokers_metadata(TestCluster::kill);
 }

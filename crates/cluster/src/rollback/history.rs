@@ -231,6 +231,18 @@ impl StoredHistory {
     pub fn may_be_reverted(&self) -> bool {
         self.is_copy || !self.has_stayed_mounted
     }
+
+    /// Whether this history of the stopped `node`, or that of a witness, proves a rollback.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shows_rollback(&self, node: BrokerId, witness: &Self) -> bool {
+        let [own, witness] =
+            [self, witness].map(|stored| History::decode(&stored.bytes[..]).unwrap_or_default());
+        let seen = witness.sighting(node).filter(|_| !own.starts.is_empty());
+        own.is_rolled_back
+            || witness.keeps_conflicts
+            || seen.is_some_and(|seen| own.contradicts(&seen.position))
+    }
 }
 
 impl History {
