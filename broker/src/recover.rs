@@ -176,9 +176,9 @@ fn ensure_one_history(nodes: &mut [StoppedNode], source: BrokerId) -> Result<()>
     }
     ensure!(
         diverged.is_empty(),
-        "a node was restored from an old copy, so node {source} lacks metadata records of {0}. \
-         To continue with the state of {0}, pass only that data. To continue with the state of \
-         node {source}, leave that data out",
+        "a node was restored from an old copy, and the metadata of node {source} has diverged from \
+         that of {0}. To keep the state of {0}, leave out node {source}. To keep the state of node \
+         {source}, leave out {0}. Do not wipe the data that you leave out",
         diverged.join(", ")
     );
     Ok(())
@@ -274,7 +274,7 @@ fn notices(image: &MetadataImage, best: BrokerId, nodes: &[StoppedNode]) -> Vec<
     let lost: Vec<_> = lost.map(|node| node.to_string()).collect();
     if !lost.is_empty() {
         notices.push(format!(
-            "these nodes count as lost: {}. Start them with empty directories, or drain and remove them; until then min.insync.replicas may reject writes",
+            "these nodes count as lost: {}. Start them with their data, or with empty directories if it is gone, or drain and remove them; until then min.insync.replicas may reject writes",
             lost.join(", ")
         ));
     }

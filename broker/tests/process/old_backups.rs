@@ -203,10 +203,12 @@ fn a_backup_waits_for_a_node_that_an_earlier_recovery_gave_up() {
     assert_eq!(nodes.records(), ["old", "new"]);
 }
 
-/// Two brokers with the record `new`, and a controller that is restored to before its topic. `end`
-/// stops each node.
+/// Two brokers with a record in `earlier` and in `t`, and a controller that is restored to before
+/// `t`. `end` stops each node.
 fn restored_sole_controller(end: fn(&mut TestCluster, usize)) -> TestCluster {
     let mut nodes = TestCluster::start_roles(&[BROKER, BROKER, CONTROLLER]);
+    create_on(&nodes, "earlier", &[1, 2]);
+    cli(nodes.node(0), "produce earlier -v old");
     stop(&mut nodes, 2);
     let backup = snapshot(&nodes.settings[2].0, Medium::Files);
     nodes.start_one(2);
@@ -237,8 +239,9 @@ fn a_restored_sole_controller_is_recovered_from_its_brokers() {
     assert_eq!(nodes.records(), ["new"]);
 }
 
-/// The controller starts without its brokers, and its log gets the latest term.
-fn assert_recovery_keeps_the_brokers_metadata(end: fn(&mut TestCluster, usize)) {
+/// The controller starts without its brokers, so its log gets the latest term. A recovery from all
+/// directories, which are returned, is then refused.
+fn diverged(end: fn(&mut TestCluster, usize)) -> (TestCluster, [PathBuf; 3]) {
     let mut nodes = restored_sole_controller(end);
     let no_wait = "thalweg.quorum.absent.voter.wait.ms=0";
     nodes.settings[2].2.push(no_wait.to_owned());
@@ -247,8 +250,16 @@ fn assert_recovery_keeps_the_brokers_metadata(end: fn(&mut TestCluster, usize)) 
 
     let data = [0, 1, 2].map(|node| nodes.settings[node].0.clone());
     let (_, refusal) = recover(&[&data[0], &data[1], &data[2]], &["--yes"]);
-    let advice = "To continue with the state of node 1, node 2, pass only that data";
+    let advice = "To keep the state of node 1, node 2, leave out node 3. To keep the state of \
+                  node 3, leave out node 1, node 2. Do not wipe";
     assert!(refusal.contains(advice), "{refusal}");
+    (nodes, data)
+}
+
+/// After a crash, the brokers do not know that their last metadata records are committed.
+#[test]
+fn a_recovery_can_keep_the_metadata_of_crashed_brokers_that_a_restored_controller_lacks() {
+    let (mut nodes, data) = diverged(TestCluster::kill);
     let (_, notices) = recover(&[&data[0], &data[1]], &["--yes"]);
     let advice = "start node 1 with process.roles=broker,controller";
     assert!(notices.contains(advice), "{notices}");
@@ -267,11 +278,19 @@ fn assert_recovery_keeps_the_brokers_metadata(end: fn(&mut TestCluster, usize)) 
 }
 
 #[test]
-fn recovery_does_not_prefer_a_restored_controller_that_has_led() {
-    assert_recovery_keeps_the_brokers_metadata(stop);
-}
+fn a_recovery_can_keep_the_metadata_of_a_restored_controller_and_the_records_of_its_topics() {
+    let (mut nodes, data) = diverged(stop);
+    let (_, notices) = recover(&[&data[2]], &["--yes"]);
+    let advice = "count as lost: 1, 2. Start them with their data";
+    assert!(notices.contains(advice), "{notices}");
 
-#[test]
-fn recovery_does_not_prefer_it_to_brokers_that_have_lost_their_commit_index() {
-    assert_recovery_keeps_the_brokers_metadata(TestCluster::kill);
+    nodes.start_one(2);
+    (0..2).for_each(|node| start_no_wait(&mut nodes, node));
+    await_serving(&nodes);
+    // Node 2 may have continued alone at the shutdown. The restored metadata lacks that grant.
+    cli(nodes.node(0), "cluster elect --unclean --yes");
+    assert_eq!(
+        cli(nodes.node(0), "consume earlier --from-beginning -n 1"),
+        "old\n"
+    );
 }
