@@ -458,7 +458,7 @@ fn node_rejoins_after_its_metadata_replica_was_replaced() {
 /// The bug bank shows the loss without the hold of ADR 0047: `RestoredReplicaVotes`.
 #[test]
 fn restoring_a_node_at_any_moment_loses_no_record() {
-    for seed in [500_263, 500_071] {
+    for seed in [500_268, 500_071] {
         let outcome = production(seed, 5);
         assert!(
             outcome.trace.text().contains("shows a rollback"),
