@@ -3,6 +3,7 @@
 use std::fs;
 
 use super::rig::{DEAD_LETTERS, PASSWORD, Rig, logs};
+use crate::broker::thalweg;
 use crate::harness::{Workspace, free_port, wait_until};
 
 const FILE: &str = "apiVersion: 0.2.0
@@ -158,9 +159,13 @@ fn a_second_process_fences_the_first() {
 fn a_stored_smartmodule_looks_back_and_refuses_records() {
     let rig = Rig::new();
     let module = "../../smartmodule-host/tests/modules/look-back.wasm.gz";
-    rig.broker.admin(&format!(
-        "--timeout 110s smartmodule create rising --wasm-file {module}"
-    ));
+    // The broker compiles at a low priority. Beside other tests, a debug build takes minutes.
+    let stored = thalweg()
+        .args(["-b", &rig.broker.address, "--timeout", "900s"])
+        .args(["smartmodule", "create", "rising", "--wasm-file", module])
+        .output()
+        .unwrap();
+    assert!(stored.status.success(), "{stored:?}");
     rig.broker.produce("numbers", &["9", "5"]);
     let script =
         r#"[sh, -c, 'read start; for n in 4 6 x 6 7; do echo "{\"value\": \"$n\"}"; done']"#;
