@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::sql::sqlparser::ast::{Ident, Statement, VisitMut, VisitorMut, visit_relations};
+use datafusion::sql::sqlparser::ast::{Ident, Statement, VisitorMut};
 use flow_model::{DataType, Field};
 
 use crate::catalog::{resolve, spelling};
+use crate::walk::{visit_relations, walk_mut};
 use crate::{Catalog, Result, syntax};
 
 /// The spellings of the names of tables and columns, by their lower case.
@@ -41,7 +42,7 @@ pub(crate) async fn fold(catalog: &Arc<dyn Catalog>, statement: &mut Statement) 
         spellings.add_fields(table.fields());
         spellings.add_fields(table.typed().as_ref().map_or(&[], |it| it.fields()));
     }
-    let _ = statement.visit(&mut spellings);
+    let _ = walk_mut(statement, &mut spellings);
 }
 
 /// Fails for a qualified sort key in another case, which DataFusion notices only when it runs the plan.

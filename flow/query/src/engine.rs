@@ -14,7 +14,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::prelude::{DataFrame, SQLOptions, SessionConfig, SessionContext};
 use datafusion::sql::parser::Statement as Extended;
-use datafusion::sql::sqlparser::ast::{ObjectName, Statement, visit_relations};
+use datafusion::sql::sqlparser::ast::{ObjectName, Statement};
 use flow_model::Value;
 use flow_model::Zone;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -28,6 +28,7 @@ use crate::provider::Namespace;
 use crate::result_names::{ResultNames, number_all};
 use crate::rewrite::rewrite;
 use crate::top::PushDownTop;
+use crate::walk::visit_relations;
 use crate::{
     Catalog, Error, Result, Rows, Table, case_folding, columns, description, dialect, syntax,
     text_batch,

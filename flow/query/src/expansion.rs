@@ -8,10 +8,11 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Query, Select, SelectItem,
-    SetExpr, Statement, TableAlias, TableFactor, Visit, VisitMut, Visitor, VisitorMut,
+    SetExpr, Statement, TableAlias, TableFactor, Visit, Visitor, VisitorMut,
 };
 
 use crate::error::code;
+use crate::walk::{walk, walk_mut};
 use crate::{Error, Result};
 
 const RELATIONS_MAX: usize = 5_000;
@@ -23,10 +24,7 @@ const CUBE_KEYS_MAX: usize = 12;
 
 /// Refuses a statement whose expanded form is too large. It does not change the statement.
 pub(crate) fn check(statement: &mut Statement) -> Result<()> {
-    if statement
-        .visit(&mut Counter(Vec::new(), Copies::default()))
-        .is_continue()
-    {
+    if walk_mut(statement, &mut Counter(Vec::new(), Copies::default())).is_continue() {
         return Ok(());
     }
     let message = format!(
@@ -172,7 +170,7 @@ impl Weights {
             sum: 0,
             subquery: 0,
         };
-        let _ = part.visit(&mut scale);
+        let _ = walk(part, &mut scale);
         scale.sum.max(scale.subquery)
     }
 }

@@ -4,12 +4,12 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, BinaryOperator, Expr, FunctionArguments, Statement, UnaryOperator, VisitMut,
-    VisitorMut, visit_relations,
+    AccessExpr, BinaryOperator, Expr, FunctionArguments, Statement, UnaryOperator, VisitorMut,
 };
 
 use crate::syntax::{expression, parts};
 use crate::system::key_definitions;
+use crate::walk::{visit_relations, walk_mut};
 use crate::{Catalog, Error, Result};
 
 /// The catalogs that have a row for each primary key.
@@ -32,7 +32,7 @@ pub(crate) async fn replace_functions(
     let definitions = key_definitions(catalog).await?.into_iter();
     let has_keys = definitions.len() > 0;
     let pairs = definitions.map(|(id, text)| format!(", '{id}', '{}'", text.replace('\'', "''")));
-    let visited = statement.visit(&mut Replacer(pairs.collect()));
+    let visited = walk_mut(statement, &mut Replacer(pairs.collect()));
     visited.break_value().map_or(Ok(has_keys), Err)
 }
 

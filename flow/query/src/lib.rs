@@ -27,6 +27,7 @@ mod syntax;
 mod system;
 mod text;
 mod top;
+mod walk;
 mod writer;
 
 pub use access::Access;

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, Ident, JoinOperator, ObjectName, Query, Select,
-    SelectItem, SetExpr, Statement, TableFactor, VisitMut, VisitorMut,
+    SelectItem, SetExpr, Statement, TableFactor, VisitorMut,
 };
 
 use crate::catalog::{DATABASE, DEFAULT_SCHEMA};
@@ -14,6 +14,7 @@ use crate::postgres::SERVER_VERSION;
 use crate::result_names::{numbered, order_by_position};
 use crate::syntax::{expression, parse_one, parts};
 use crate::system::PG_CATALOG;
+use crate::walk::walk_mut;
 use crate::{Error, Result};
 
 /// Catalogs of objects that do not exist here. psql's queries of them use much that DataFusion
@@ -85,8 +86,7 @@ const CONSTRAINTS_WHERE: &str = "
 
 /// `empty` are further catalogs that count as having no rows.
 pub(crate) fn rewrite(statement: &mut Statement, empty: &[&str]) -> Result<()> {
-    statement
-        .visit(&mut Rewriter(empty))
+    walk_mut(statement, &mut Rewriter(empty))
         .break_value()
         .map_or(Ok(()), Err)
 }

@@ -3,15 +3,14 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    Expr, ObjectName, Statement, TableFactor, VisitMut, VisitorMut,
-};
+use datafusion::sql::sqlparser::ast::{Expr, ObjectName, Statement, TableFactor, VisitorMut};
 use datafusion::sql::sqlparser::dialect::{Dialect, GenericDialect, PostgreSqlDialect};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 
 use crate::catalog::DEFAULT_SCHEMA;
 use crate::error::code;
+use crate::walk::walk_mut;
 use crate::{Error, Result, expansion, qualified_operators};
 
 /// The largest request of either protocol.
@@ -111,7 +110,7 @@ fn parse_as(dialect: &dyn Dialect, sql: &str) -> Result<Vec<Statement>> {
     let mut statements = Parser::new(dialect)
         .with_tokens_with_locations(tokens)
         .parse_statements()?;
-    if statements.visit(&mut Depth(0)).is_break() {
+    if walk_mut(&mut statements, &mut Depth(0)).is_break() {
         return Err(Error::new(
             code::LIMIT,
             format!("an expression is nested more than {DEPTH_MAX} levels deep"),

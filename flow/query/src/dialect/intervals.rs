@@ -3,12 +3,13 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, DateTimeField, Expr, Select, SelectItem, Statement, Visit, Visitor, visit_expressions,
+    self, DateTimeField, Expr, Select, SelectItem, Statement, Visitor,
 };
 
 use super::datetime::{HOUR_MICROS, Interval, MINUTE_MICROS};
 use super::{input, invalid};
 use crate::error::code;
+use crate::walk::{visit_expressions, walk};
 use crate::{Error, Result};
 
 /// The units that PostgreSQL knows in this place.
@@ -50,7 +51,7 @@ pub(crate) fn check_units(statement: &Statement) -> Result<()> {
         ControlFlow::Continue(())
     }
 
-    let found = statement.visit(&mut Columns).break_value();
+    let found = walk(statement, &mut Columns).break_value();
     found.map_or(Ok(()), Err)
 }
 

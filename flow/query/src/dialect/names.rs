@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     ExceptSelectItem, Expr, GroupByExpr, Ident, JoinConstraint, JoinOperator, ObjectName,
     OrderByKind, PipeOperator, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
-    TableFactor, Value, VisitMut, VisitorMut, WildcardAdditionalOptions, visit_relations,
+    TableFactor, Value, VisitMut, VisitorMut, WildcardAdditionalOptions,
 };
 
 use super::planner::{CAST, INPUT_COLUMN, UNIFY};
@@ -18,6 +18,7 @@ use super::translate::{arguments, call, take, text};
 use super::unsupported;
 use crate::Result;
 use crate::syntax::parts;
+use crate::walk::{visit_relations, walk_mut};
 
 /// Replaces the unqualified names outside subqueries. Tells whether there was one to replace.
 fn replace_names(node: &mut impl VisitMut, replacement: impl Fn(&Ident) -> Option<Expr>) -> bool {
@@ -55,7 +56,7 @@ fn replace_names(node: &mut impl VisitMut, replacement: impl Fn(&Ident) -> Optio
         depth: 0,
         has_replaced: false,
     };
-    let _ = node.visit(&mut names);
+    let _ = walk_mut(node, &mut names);
     names.has_replaced
 }
 

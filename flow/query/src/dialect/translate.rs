@@ -7,8 +7,8 @@ use datafusion::sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, CeilFloorKind, DateTimeField, Expr, Function, FunctionArg,
     FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, Interval, LimitClause,
     NamedWindowExpr, ObjectName, OrderByExpr, Query, Select, SelectItem, SetExpr, Statement,
-    TableAlias, TableAliasColumnDef, TableFactor, UnaryOperator, Value, Values, VisitMut,
-    VisitorMut, WindowFrameBound, WindowSpec, WindowType, visit_expressions, visit_relations,
+    TableAlias, TableAliasColumnDef, TableFactor, UnaryOperator, Value, Values, VisitorMut,
+    WindowFrameBound, WindowSpec, WindowType,
 };
 
 use super::aggregates::{OF_ONE, OF_TWO};
@@ -21,6 +21,7 @@ use super::series::{self, SERIES};
 use super::{input, intervals, unsupported, varchar};
 use crate::syntax::parts;
 use crate::system::PG_CATALOG;
+use crate::walk::{visit_expressions, visit_relations, walk_mut};
 use crate::{Error, Result};
 
 pub(crate) fn translate(statement: &mut Statement) -> Result<()> {
@@ -35,8 +36,7 @@ pub(crate) fn translate(statement: &mut Statement) -> Result<()> {
         });
         ControlFlow::<()>::Continue(())
     });
-    statement
-        .visit(&mut Translator { names })
+    walk_mut(statement, &mut Translator { names })
         .break_value()
         .map_or(Ok(()), Err)
 }

@@ -4,19 +4,18 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, Query, Statement, Visit, Visitor, visit_expressions,
-};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Query, Statement, Visit, Visitor};
 
 use super::cast::Target;
 use super::text_types::TextType;
 use super::unsupported;
 use crate::Result;
+use crate::walk::{visit_expressions, walk};
 
 /// Refuses a statement in which a `varchar` from elsewhere may be compared with a `char(n)`.
 pub(super) fn check(statement: &Statement) -> Result<()> {
     let is_padded = |it: &Target| TextType::of(&it.data_type) == Some(TextType::Padded);
-    if has_cast(statement, is_padded) && statement.visit(&mut Search { depth: 0 }).is_break() {
+    if has_cast(statement, is_padded) && walk(statement, &mut Search { depth: 0 }).is_break() {
         return Err(unsupported(
             "char(n) beside a varchar from a subquery or a conditional expression, instead of text,",
         ));

@@ -8,7 +8,7 @@ use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast::{
-    CastKind, DataType, ExactNumberInfo, Expr, Statement, Value, visit_expressions_mut,
+    CastKind, DataType, ExactNumberInfo, Expr, Statement, Value,
 };
 use futures::future::BoxFuture;
 use pgwire::api::ClientInfo;
@@ -27,6 +27,7 @@ use super::{decode, encode};
 use crate::erased::Erased;
 use crate::error::code;
 use crate::text::text;
+use crate::walk::visit_expressions_mut;
 use crate::{Error, Result, syntax};
 
 /// A prepared statement, which is planned again for each execution because tables change.

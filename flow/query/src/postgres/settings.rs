@@ -9,7 +9,7 @@ use std::time::Duration;
 use chrono_tz::Tz;
 use datafusion::sql::sqlparser::ast::{
     ContextModifier, Expr, FunctionArguments, Set, Statement, TableFactor, TransactionAccessMode,
-    TransactionIsolationLevel, TransactionMode, Value, VisitMut, VisitorMut,
+    TransactionIsolationLevel, TransactionMode, Value, VisitorMut,
 };
 use flow_model::parse_duration_ms;
 use pgwire::api::ClientInfo;
@@ -20,6 +20,7 @@ use crate::catalog::DEFAULT_SCHEMA;
 use crate::dialect::session_zone;
 use crate::error::code;
 use crate::syntax::{expression, parts, table_factor};
+use crate::walk::walk_mut;
 use crate::{Error, Result, columns};
 
 const TIMEOUT: &str = "statement_timeout";
@@ -168,7 +169,7 @@ impl Settings {
 
     /// Writes the values into each use of `current_setting` and `pg_settings`.
     pub(crate) fn substitute(&self, statement: &mut Statement) -> Result<()> {
-        let visited = statement.visit(&mut Substitution(self));
+        let visited = walk_mut(statement, &mut Substitution(self));
         visited.break_value().map_or(Ok(()), Err)
     }
 
