@@ -1,36 +1,39 @@
 #!/usr/bin/env bash
-# Builds both programs as the tests do. On a terminal, it then runs `thalweg dev --demo` until Ctrl-C: a broker, its console, a worker, and a job on sample data.
-# Elsewhere it runs a Flink SQL job on records that a Kafka client produced, checks the result and exits.
-#   demo.sh [--installed]    --installed uses the programs on PATH instead of building them
-# THALWEG_BIN and THALWEG_FLOW_BIN name programs to use. PORT and CONSOLE_PORT are the first ports that the broker tries.
+# Builds Thalweg without optimization, and runs a Flink SQL job on sample data.
+#   demo.sh [--serve] [--installed]
+#   --serve        runs `thalweg dev --demo` until Ctrl-C or SIGTERM, which is the default on a terminal. The broker and its
+#                  console start first. The worker is built while they run, and then gets the job.
+#   --installed    uses the programs on PATH instead of building them
+# Without --serve and without a terminal, it runs a job on records that a Kafka client produced, checks the result and exits.
+# THALWEG_BIN and THALWEG_FLOW_BIN name programs to use. PORT, CONSOLE_PORT and QUERY_PORT are the first ports that they try.
 set -euo pipefail
 top=$(CDPATH='' cd "$(dirname "$0")/.." && pwd)
-
-# What a first build takes, with the system's RocksDB.
-readonly BUILD_CPU_MINUTES=25
-# The largest crates are compiled one after another, so further cores save little.
-readonly USEFUL_CORES=8
 
 fail() {
     echo "error: $*" >&2
     exit 1
 }
 
-case "$*" in
-    '') ;;
-    --installed)
-        THALWEG_BIN=${THALWEG_BIN:-thalweg}
-        THALWEG_FLOW_BIN=${THALWEG_FLOW_BIN:-thalweg-flow}
-        ;;
-    -h | --help)
-        sed -n '2,/^set /s/^# //p' "$0"
-        exit
-        ;;
-    *)
-        echo "usage: $0 [--installed]" >&2
-        exit 2
-        ;;
-esac
+is_serving=false
+[[ ! -t 0 || ! -t 1 ]] || is_serving=true
+for option in "$@"; do
+    case "$option" in
+        '') ;;
+        --serve) is_serving=true ;;
+        --installed)
+            THALWEG_BIN=${THALWEG_BIN:-thalweg}
+            THALWEG_FLOW_BIN=${THALWEG_FLOW_BIN:-thalweg-flow}
+            ;;
+        -h | --help)
+            sed -n '2,/^set /s/^# //p' "$0"
+            exit
+            ;;
+        *)
+            echo "usage: $0 [--serve] [--installed]" >&2
+            exit 2
+            ;;
+    esac
+done
 # An unpacked release archive has the programs in place of the source.
 if [ ! -e "$top/Cargo.toml" ]; then
     THALWEG_BIN=${THALWEG_BIN:-$top/thalweg}
@@ -44,81 +47,45 @@ locate() {
     realpath -s -- "$path"
 }
 
-if [[ -t 0 && -t 1 ]]; then
-    is_interactive=true groups=() steps=2
-else
-    is_interactive=false groups=(kcat) steps=4
-fi
-programs=() cargo=(cargo)
-if [ -n "${THALWEG_BIN:-}" ]; then
-    THALWEG_BIN=$(locate "$THALWEG_BIN")
-else
-    groups+=(build) programs+=(--bin thalweg)
-fi
-if [ -n "${THALWEG_FLOW_BIN:-}" ]; then
-    THALWEG_FLOW_BIN=$(locate "$THALWEG_FLOW_BIN")
-else
-    groups+=(flow) programs+=(--bin thalweg-flow) cargo=(scripts/flow.sh cargo)
-fi
-[ ${#programs[@]} -eq 0 ] || steps=$((steps + 1))
+[ -z "${THALWEG_BIN:-}" ] || THALWEG_BIN=$(locate "$THALWEG_BIN")
+[ -z "${THALWEG_FLOW_BIN:-}" ] || THALWEG_FLOW_BIN=$(locate "$THALWEG_FLOW_BIN")
 caller_directory=$PWD
 cd "$top"
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
-current_step=0
-step() {
-    current_step=$((current_step + 1))
-    printf '\n[%d/%d] %s\n' "$current_step" "$steps" "$1"
-}
+step() { printf '\n==> %s\n' "$1"; }
 
-# Copies cargo's lines, and shows that the build is alive while one large crate is compiled.
-relay() {
-    local line status began=$SECONDS
-    while true; do
-        status=0
-        IFS= read -r -t 60 line || status=$?
-        printf '%s' "$line"
-        if [ "$status" -eq 0 ]; then
-            echo
-        elif [ "$status" -gt 128 ]; then
-            echo "    Still building, after $(((SECONDS - began) / 60)) min"
-        else
-            return 0
-        fi
-    done
+# The script is sourced so that its traps get the signals that are sent to this process.
+build() {
+    # shellcheck source=scripts/demo-build.sh
+    source scripts/demo-build.sh "$1"
 }
 
 echo "This runs a Flink SQL job against a local Thalweg broker."
-if [[ -z "${THALWEG_FLOW_BIN:-}" && ! -x "$target/debug/thalweg-flow" ]]; then
-    cores=$(nproc)
-    used=$((cores < USEFUL_CORES ? cores : USEFUL_CORES))
-    echo "The first build takes about $(((BUILD_CPU_MINUTES + used - 1) / used)) minutes on this machine (cores: $cores). Later runs take seconds."
-fi
+"$is_serving" || scripts/setup.sh kcat
 
-step "Installing missing packages, if any"
-[ ${#groups[@]} -eq 0 ] || scripts/setup.sh "${groups[@]}"
-
-if [ ${#programs[@]} -gt 0 ]; then
-    step "Building without optimization"
-    # The profile and the features are those of test.sh, so that neither repeats the other's work.
-    export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
-    cargo+=(build --locked --workspace "${programs[@]}" --target-dir "$target")
-    # On a terminal, cargo draws its own progress bar.
-    if [ -t 2 ]; then "${cargo[@]}"; else "${cargo[@]}" 2>&1 | relay; fi
-    echo "This build is not for measuring speed. scripts/install.sh installs the optimized programs."
-    THALWEG_BIN=${THALWEG_BIN:-$target/debug/thalweg}
-    THALWEG_FLOW_BIN=${THALWEG_FLOW_BIN:-$target/debug/thalweg-flow}
+deferred_build=()
+[ -n "${THALWEG_BIN:-}" ] || build thalweg
+if [ -z "${THALWEG_FLOW_BIN:-}" ]; then
+    # A broker from elsewhere may be of a release that lacks the option.
+    if "$is_serving" && [ -z "${THALWEG_BIN:-}" ]; then
+        deferred_build=(--build-worker "$top/scripts/demo-build.sh")
+    else
+        build thalweg-flow
+    fi
 fi
+THALWEG_BIN=${THALWEG_BIN:-$target/debug/thalweg}
+THALWEG_FLOW_BIN=${THALWEG_FLOW_BIN:-$target/debug/thalweg-flow}
 
 # The range of 50 ports from this one.
 ports_from() { echo "$1-$(($1 + 49 < 65535 ? $1 + 49 : 65535))"; }
 
-if "$is_interactive"; then
+if "$is_serving"; then
     step "Running thalweg dev --demo"
     [ "$(type -P thalweg)" -ef "$THALWEG_BIN" ] || echo "To use the programs in another terminal: export PATH=\"${THALWEG_BIN%/*}:\$PATH\""
     cd "$caller_directory"
-    exec "$THALWEG_BIN" dev --demo --worker "$THALWEG_FLOW_BIN" --port "$(ports_from "${PORT:-9092}")" \
-        --http-port "$(ports_from "${CONSOLE_PORT:-9644}")" --postgres-port "$(ports_from 9650)"
+    exec "$THALWEG_BIN" dev --demo --worker "$THALWEG_FLOW_BIN" "${deferred_build[@]}" --port "$(ports_from "${PORT:-9092}")" \
+        --http-port "$(ports_from "${CONSOLE_PORT:-9644}")" --postgres-port "$(ports_from "${QUERY_PORT:-9650}")"
 fi
 
 step "Starting a broker"

@@ -1,4 +1,4 @@
-//! A child process that writes to a log file and cannot outlive this process.
+//! A child process that cannot outlive this process.
 //!
 //! A process can set the parent-death signal only for itself. So each child starts as this program,
 //! sets the signal, and then executes its own program. The signal is sent when the spawning
@@ -78,14 +78,28 @@ pub(super) fn own_program() -> Result<PathBuf, Failure> {
         .map_err(|cause| Failure::new("cannot find this program's file").why(cause.to_string()))
 }
 
+/// A command that runs `program` by way of [`become_child`].
+fn tied_command(program: &Path) -> Command {
+    // Unlike the program's path, this link stays valid when a build replaces the file.
+    let mut command = Command::new("/proc/self/exe");
+    command.args([CHILD_OF, &std::process::id().to_string()]);
+    command.arg(program);
+    command
+}
+
+/// The file that receives a child's output.
+struct Log {
+    path: PathBuf,
+    /// Where the output of this run begins.
+    start: u64,
+}
+
 /// A child process, which is killed on drop.
 pub(super) struct Child {
     /// The name used in messages, such as "the broker".
     name: String,
     process: std::process::Child,
-    log: PathBuf,
-    /// Where the output of this run begins in the log.
-    log_start: u64,
+    log: Option<Log>,
 }
 
 impl Child {
@@ -100,10 +114,9 @@ impl Child {
             let file = OpenOptions::new().create(true).append(true).open(&log)?;
             Ok((file.metadata()?.len(), file.try_clone()?, file))
         };
-        let (log_start, stdout, stderr) = open().map_err(|cause| cannot_write(&log, &cause))?;
-        let mut command = Command::new(own_program()?);
-        command.args([CHILD_OF, &std::process::id().to_string()]);
-        command.arg(program).args(arguments);
+        let (start, stdout, stderr) = open().map_err(|cause| cannot_write(&log, &cause))?;
+        let mut command = tied_command(program);
+        command.args(arguments);
         for (variable, _) in std::env::vars_os() {
             let name = variable.to_string_lossy();
             if name.starts_with("KAFKA_") || FOREIGN_VARIABLES.contains(&&*name) {
@@ -119,6 +132,20 @@ impl Child {
         // Ctrl-C reaches only the parent, which stops its children in order.
         command.process_group(0);
         command.stdin(Stdio::null()).stdout(stdout).stderr(stderr);
+        Self::spawn(name, &mut command, Some(Log { path: log, start }))
+    }
+
+    /// Starts a child that shares this process's output and process group, so that it can show
+    /// progress and prompt on the terminal. Ctrl-C reaches it directly.
+    pub(super) fn start_in_foreground(
+        name: &str,
+        program: &Path,
+        argument: &str,
+    ) -> Result<Self, Failure> {
+        Self::spawn(name, tied_command(program).arg(argument), None)
+    }
+
+    fn spawn(name: &str, command: &mut Command, log: Option<Log>) -> Result<Self, Failure> {
         let process = command
             .spawn()
             .map_err(|cause| Failure::new(format!("cannot start {name}")).why(cause.to_string()))?;
@@ -127,7 +154,6 @@ impl Child {
             name: name.to_owned(),
             process,
             log,
-            log_start,
         })
     }
 
@@ -138,10 +164,12 @@ impl Child {
     /// The child's output so far. A log that cannot be read counts as empty.
     pub(super) fn output(&self) -> String {
         let mut bytes = Vec::new();
-        let _partial = File::open(&self.log).and_then(|mut log| {
-            log.seek(SeekFrom::Start(self.log_start))?;
-            log.read_to_end(&mut bytes)
-        });
+        if let Some(log) = &self.log {
+            let _partial = File::open(&log.path).and_then(|mut file| {
+                file.seek(SeekFrom::Start(log.start))?;
+                file.read_to_end(&mut bytes)
+            });
+        }
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
@@ -157,8 +185,10 @@ impl Child {
     pub(super) fn failure(&self, status: ExitStatus) -> Failure {
         let output = self.output();
         let last = output.lines().rfind(|line| !line.trim().is_empty());
-        let failure = Failure::new(format!("{} exited ({status})", self.name))
-            .fix(format!("read its log, {}", self.log.display()));
+        let mut failure = Failure::new(format!("{} exited ({status})", self.name));
+        if let Some(log) = &self.log {
+            failure = failure.fix(format!("read its log, {}", log.path.display()));
+        }
         // A child that was killed by a signal has logged no reason.
         match last.filter(|_| status.code().is_some_and(|code| code != 0)) {
             Some(last) => failure.why(last.trim().trim_start_matches("error: ")),

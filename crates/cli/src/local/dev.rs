@@ -1,10 +1,11 @@
 //! `thalweg dev`: a broker with its console and schema registry, and a stream worker.
 
+use std::cell::RefCell;
 use std::convert::Infallible;
 use std::ffi::OsStr;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{ExitCode, ExitStatus};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,6 +63,10 @@ pub(crate) struct DevArgs {
     /// The worker's program [default: thalweg-flow beside this program, else on the PATH]
     #[arg(long, value_name = "FILE")]
     worker: Option<PathBuf>,
+    /// For scripts/demo.sh: once the broker serves, run `FILE thalweg-flow` to build the worker. If
+    /// that fails, the broker runs alone
+    #[arg(long, value_name = "FILE", requires = "worker", hide = true)]
+    build_worker: Option<PathBuf>,
 }
 
 /// The validated paths and ports.
@@ -74,19 +79,29 @@ struct Layout {
     is_exposed: bool,
 }
 
+/// The state of the worker when the addresses are printed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Building,
+    BuildFailed,
+    Complete,
+}
+
 /// Runs the broker and the worker until Ctrl-C or SIGTERM, or until one of them exits.
 pub(crate) fn run(args: &DevArgs) -> ExitCode {
     session::local(|out| block_on(dev(args, out)))
 }
 
 async fn dev(args: &DevArgs, out: &mut Output) -> Result<(), Failure> {
-    let layout = Layout::new(args)?;
+    let mut layout = Layout::new(args)?;
     let mut interrupt = Interrupt::listen()?;
 
     let mut children = Vec::new();
     let outcome = tokio::select! {
-        Err(failure) = Box::pin(serve(&layout, args.demo, out, &mut children)) => Err(failure),
+        // Ctrl-C also ends the worker's build, which must not be reported as a failure.
+        biased;
         () = interrupt.wait() => Ok(()),
+        Err(failure) = Box::pin(serve(&mut layout, args, out, &mut children)) => Err(failure),
     };
     if outcome.is_ok() {
         out.notice("Stopping; a second Ctrl-C stops at once.");
@@ -106,8 +121,8 @@ async fn dev(args: &DevArgs, out: &mut Output) -> Result<(), Failure> {
 }
 
 async fn serve(
-    layout: &Layout,
-    is_demo: bool,
+    layout: &mut Layout,
+    args: &DevArgs,
     out: &mut Output,
     children: &mut Vec<Child>,
 ) -> Result<Infallible, Failure> {
@@ -116,16 +131,9 @@ async fn serve(
     let bootstrap = vec![layout.bootstrap.clone()];
     let client = Arc::new(Client::new(bootstrap, REQUEST_TIMEOUT, Security::default()));
     remove_earlier_workers(&client).await?;
-    let mut background = JoinSet::new();
-    background.spawn_local(prepare_console_queries(Arc::clone(&client)));
-    children.push(layout.start_worker()?);
     let mut orders = None;
-    if is_demo {
+    if args.demo {
         orders = Some(Orders::open(&client, &layout.http_url()).await?);
-    }
-    until_last_prints(children, WORKER_READY).await?;
-    if is_demo {
-        demo::deploy(&layout.worker_program, &layout.bootstrap, &layout.directory).await?;
     }
     if layout.is_exposed {
         out.notice(
@@ -133,22 +141,74 @@ async fn serve(
              use the host's network: whoever reaches them can read all data and run code",
         );
     }
-    out.bytes(layout.summary(is_demo).as_bytes())?;
-    out.flush()?;
 
+    let out = RefCell::new(out);
     let produce = async {
         if let Some(orders) = orders {
             let Err(failure) = orders.produce().await;
-            out.failure(
+            out.borrow_mut().failure(
                 &failure.partly_done("the sample data has stopped; the rest keeps running"),
             );
         }
         std::future::pending().await
     };
     tokio::select! {
-        exit = first_exit(children) => Err(exit),
+        exit = Box::pin(add_worker(layout, args, client, &out, children)) => exit,
         never = produce => Ok(never),
     }
+}
+
+/// Adds the worker and the demo's job to the running broker, and then waits until a child exits.
+async fn add_worker(
+    layout: &mut Layout,
+    args: &DevArgs,
+    client: Arc<Client>,
+    out: &RefCell<&mut Output>,
+    children: &mut Vec<Child>,
+) -> Result<Infallible, Failure> {
+    let announce = |layout: &Layout, stage: Stage| -> Result<(), Failure> {
+        let mut out = out.borrow_mut();
+        out.bytes(layout.summary(stage, args.demo).as_bytes())?;
+        out.flush()?;
+        Ok(())
+    };
+    if let Some(builder) = &args.build_worker {
+        announce(layout, Stage::Building)?;
+        if !build_worker(builder, children).await?.success() {
+            announce(layout, Stage::BuildFailed)?;
+            return Err(first_exit(children).await);
+        }
+        // Another program may have taken the port during the build.
+        layout.postgres_port =
+            Reservation::default().take(&args.postgres_port, "--postgres-port")?;
+    }
+
+    let mut background = JoinSet::new();
+    background.spawn_local(prepare_console_queries(client));
+    children.push(layout.start_worker()?);
+    until_last_prints(children, WORKER_READY).await?;
+    if args.demo {
+        demo::deploy(&layout.worker_program, &layout.bootstrap, &layout.directory).await?;
+    }
+    announce(layout, Stage::Complete)?;
+    Err(first_exit(children).await)
+}
+
+/// Runs the builder, which reports its own errors. It is one of `children` meanwhile, so that it is
+/// stopped with them.
+async fn build_worker(builder: &Path, children: &mut Vec<Child>) -> Result<ExitStatus, Failure> {
+    children.push(Child::start_in_foreground(
+        "the build",
+        builder,
+        "thalweg-flow",
+    )?);
+    let (build, servers) = children.split_last_mut().expect("the build was just added");
+    let status = tokio::select! {
+        exit = first_exit(servers) => return Err(exit),
+        status = build.wait() => status,
+    };
+    children.pop();
+    Ok(status)
 }
 
 async fn until_last_prints(children: &mut [Child], text: &str) -> Result<(), Failure> {
@@ -201,11 +261,13 @@ async fn remove_earlier_workers(client: &Client) -> Result<(), ClientError> {
     Ok(())
 }
 
-fn worker_program(named: Option<&Path>) -> Result<PathBuf, Failure> {
-    match named {
+fn worker_program(args: &DevArgs) -> Result<PathBuf, Failure> {
+    match &args.worker {
         None => flow::find(),
         // A bare file name would be looked up on the PATH.
-        Some(path) if path.is_file() => Ok(Path::new(".").join(path)),
+        Some(path) if path.is_file() || args.build_worker.is_some() => {
+            Ok(Path::new(".").join(path))
+        }
         Some(path) => Err(Failure::new(format!("{} is not a file", path.display()))
             .fix("give --worker the path of thalweg-flow")),
     }
@@ -213,7 +275,7 @@ fn worker_program(named: Option<&Path>) -> Result<PathBuf, Failure> {
 
 impl Layout {
     fn new(args: &DevArgs) -> Result<Self, Failure> {
-        let worker_program = worker_program(args.worker.as_deref())?;
+        let worker_program = worker_program(args)?;
         let mut reservation = Reservation::default();
         let bootstrap = Address {
             host: "127.0.0.1".to_owned(),
@@ -287,29 +349,43 @@ impl Layout {
         Child::start("the worker", &self.worker_program, &arguments, log)
     }
 
-    fn summary(&self, is_demo: bool) -> String {
+    fn summary(&self, stage: Stage, is_demo: bool) -> String {
         let (url, bootstrap) = (self.http_url(), &self.bootstrap);
         let psql = format!("psql -h 127.0.0.1 -p {}", self.postgres_port);
         let mut rows = vec![
             ("Console", format!("{url}/ui")),
             ("Bootstrap", bootstrap.to_string()),
             ("Schema registry", url.clone()),
-            ("Queries", psql.clone()),
-            ("Data and logs", self.directory.display().to_string()),
         ];
+        if stage == Stage::Complete {
+            rows.push(("Queries", psql.clone()));
+        }
+        rows.push(("Data and logs", self.directory.display().to_string()));
         if bootstrap.port != DEFAULT_PORT || self.http_port != DEFAULT_HTTP_PORT {
             let export =
                 format!("export {BOOTSTRAP_VARIABLE}={bootstrap} {REGISTRY_VARIABLE}={url}");
             rows.push(("Other terminals", export));
         }
-        if is_demo {
+        if is_demo && stage == Stage::Complete {
             let job = demo::JOB;
             rows.push(("Live result", format!("{url}/ui/#/jobs/{job}/tables")));
             rows.push(("Its updates", format!("{url}/ui/#/topics/{job}?live=true")));
             rows.push(("Its result", format!("{psql} -c 'SELECT * FROM {job}'")));
+        } else if is_demo {
+            let kcat = format!(r"kcat -C -b {bootstrap} -t orders -c 3 -f '%k\n'");
+            rows.push((
+                "Sample records",
+                format!("{url}/ui/#/topics/orders?live=true"),
+            ));
+            rows.push(("Their keys", kcat));
         }
 
-        let mut text = "Thalweg is running.\n\n".to_owned();
+        let headline = match stage {
+            Stage::Building => "The broker is running. SQL follows when the worker is built.",
+            Stage::BuildFailed => "The broker keeps running, without the worker and its SQL.",
+            Stage::Complete => "Thalweg is running.",
+        };
+        let mut text = format!("{headline}\n\n");
         for (label, value) in rows {
             writeln!(text, "  {label:<17}{value}").expect("writing to a String cannot fail");
         }

@@ -1,5 +1,7 @@
 //! `thalweg dev`, which runs a broker and this worker.
 
+mod script;
+
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
@@ -82,13 +84,33 @@ impl Dev {
         sold.unwrap()
     }
 
-    /// The ids of the processes that run in the directory: the command, the broker and the worker.
+    /// Without new orders, the job's total reaches that of the topic, in which each id occurs once.
+    fn assert_total_of_all_orders(&self) {
+        let http = self.ports[1];
+        let orders = self.client(&format!(
+            "consume orders --from-beginning --decode --registry http://127.0.0.1:{http}"
+        ));
+        let field = |name: &str| -> Vec<i64> {
+            let value =
+                |line| serde_json::from_str::<serde_json::Value>(line).unwrap()[name].as_i64();
+            orders.lines().map(|line| value(line).unwrap()).collect()
+        };
+        let mut ids = field("id");
+        ids.sort_unstable();
+        assert!(ids.is_sorted_by(|a, b| a < b), "{ids:?}");
+        let total: i64 = field("quantity").iter().sum();
+        assert_eq!(self.sold_above(total - 1), total);
+    }
+
+    /// The ids of the processes that run in or below the directory, such as the broker.
     fn processes(&self) -> Vec<String> {
         let own = self.directory.path().canonicalize().unwrap();
         let all = fs::read_dir("/proc").unwrap().flatten();
-        all.filter(|entry| fs::read_link(entry.path().join("cwd")).is_ok_and(|cwd| cwd == own))
-            .map(|entry| entry.file_name().into_string().unwrap())
-            .collect()
+        all.filter(|entry| {
+            fs::read_link(entry.path().join("cwd")).is_ok_and(|cwd| cwd.starts_with(&own))
+        })
+        .map(|entry| entry.file_name().into_string().unwrap())
+        .collect()
     }
 
     fn log(&self, name: &str) -> String {
@@ -137,22 +159,10 @@ fn the_demo_continues_after_a_stop_and_a_kill_and_leaves_no_process() {
     });
     assert_eq!(dev.processes(), [""; 0]);
 
-    // Without new orders, the job's total reaches that of the topic, in which each id occurs once.
     let third = dev.start(&[]);
     let members = dev.client("group describe thalweg-flow.workers --members -o json");
     assert!(members.matches("\"member_id\"").count() <= 1, "{members}");
-    let orders = dev.client(&format!(
-        "consume orders --from-beginning --decode --registry http://127.0.0.1:{http}"
-    ));
-    let field = |name: &str| -> Vec<i64> {
-        let value = |line| serde_json::from_str::<serde_json::Value>(line).unwrap()[name].as_i64();
-        orders.lines().map(|line| value(line).unwrap()).collect()
-    };
-    let mut ids = field("id");
-    ids.sort_unstable();
-    assert!(ids.is_sorted_by(|a, b| a < b), "{ids:?}");
-    let total: i64 = field("quantity").iter().sum();
-    assert_eq!(dev.sold_above(total - 1), total);
+    dev.assert_total_of_all_orders();
     third.stops();
     assert_eq!(dev.processes(), [""; 0]);
 }
