@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs thalweg and thalweg-flow.
+# Installs thalweg and thalweg-flow. A build installs the broker first, which stays if the worker fails.
 #   install.sh [--broker-only] [--edge] [OPTIONS OF CARGO INSTALL]
 #       builds them from this checkout, or with --git URL from there, and installs them in cargo's bin directory
 #   install.sh ARCHIVE [--broker-only] [--root DIRECTORY]
@@ -85,15 +85,26 @@ cargo_settings_move_files() {
         grep -qsE '^\s*((install\.)?root|(build\.)?target)\s*=' "${CARGO_HOME:-$HOME/.cargo}"/config{,.toml} .cargo/config.toml
 }
 
-# `cargo install` builds one package at a time, which compiles many libraries twice and leaves cores idle.
+# `cargo install` resolves features for one package at a time, which compiles many libraries twice.
+# Both of these builds select both packages, so the second reuses the libraries of the first.
 build_both() {
-    scripts/setup.sh wasm || echo "Continuing. Before you use Rust operators, run: rustup target add wasm32-wasip1" >&2
-    scripts/flow.sh cargo build --locked --release --package thalweg-broker --package flow-worker "${build_options[@]}"
+    local build=(cargo build --locked --release --package thalweg-broker --package flow-worker "${build_options[@]}")
     root=${root:-${CARGO_INSTALL_ROOT:-${CARGO_HOME:-$HOME/.cargo}}}
-    options=()
-    install_binaries "$CARGO_TARGET_DIR/release"
+    "${build[@]}" --bin thalweg
+    install_programs "$CARGO_TARGET_DIR/release" thalweg
     register thalweg-broker thalweg
+
+    announce_worker
+    scripts/setup.sh wasm || echo "Continuing. Before you use Rust operators, run: rustup target add wasm32-wasip1" >&2
+    scripts/flow.sh "${build[@]}" --bin thalweg-flow
+    install_programs "$CARGO_TARGET_DIR/release" thalweg-flow
     register flow-worker thalweg-flow
+}
+
+# Says that the broker is installed, now and again after any later failure.
+announce_worker() {
+    echo "The broker is installed, and 'thalweg start' runs it. The worker is built next."
+    trap '[ $? -eq 0 ] || echo "The broker stays installed, but the worker failed. Correct the error above, and run this command again." >&2' EXIT
 }
 
 # Adds a package and its program to cargo's list, so that `cargo install` can replace it and `cargo uninstall` can remove it.
@@ -112,7 +123,9 @@ install_from_source() {
         echo "With $broker_option, only the broker is installed. scripts/flow.sh install installs thalweg-flow."
         with_worker=false
     fi
-    if "$with_worker"; then scripts/setup.sh flow; else scripts/setup.sh build; fi
+    # The worker's packages are installed now, so that sudo does not wait for a password in the middle of the build.
+    ! "$with_worker" || scripts/setup.sh flow || echo "Continuing with the broker, which needs fewer packages." >&2
+    scripts/setup.sh build
     CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
     export CARGO_TARGET_DIR
     if "$with_worker" && "$is_one_build" && ! cargo_settings_move_files; then
@@ -123,7 +136,9 @@ install_from_source() {
     local package=(--path broker)
     ! "$is_git" || package=(thalweg-broker)
     cargo install --locked "${package[@]}" "${options[@]}"
-    ! "$with_worker" || scripts/flow.sh install "${options[@]}"
+    "$with_worker" || return 0
+    announce_worker
+    scripts/flow.sh install "${options[@]}"
 }
 
 verify_checksum() {
@@ -139,10 +154,9 @@ verify_checksum() {
     echo "The checksum is correct."
 }
 
-# Installs the programs of the archive, or else those in the given directory.
-# Replaces nothing unless all programs start on this machine.
-install_binaries() {
-    local option listing program found programs=(thalweg)
+# Installs the programs of the named archive, or else of the unpacked one that contains this script.
+install_archive() {
+    local option listing programs=(thalweg)
     for option in "${options[@]}"; do
         [[ "$option" =~ ^(-f|--force)$ ]] || fail "an archive is already built, and takes only --root and --broker-only"
     done
@@ -151,7 +165,7 @@ install_binaries() {
         listing=$(tar -tz <"$archive" 2>/dev/null) || fail "$archive is not a complete .tar.gz file"
         grep -qxE '[^/]+/thalweg' <<<"$listing" || fail "$archive is not an archive of 'cargo xtask dist': it has no thalweg"
     else
-        listing=$(cd "$1" && printf '%s\n' ./thalweg*)
+        listing=$(cd "$top" && printf '%s\n' ./thalweg*)
     fi
     if "$with_worker"; then
         if grep -qxE '[^/]+/thalweg-flow' <<<"$listing"; then
@@ -164,7 +178,13 @@ install_binaries() {
     if [ -z "$root" ]; then
         if [ "$(id -u)" -eq 0 ]; then root=/usr/local; else root=$HOME/.local; fi
     fi
-    local bin=${root%/}/bin
+    install_programs "$top" "${programs[@]}"
+}
+
+# install_programs DIRECTORY PROGRAM…: takes them from the archive if one is named, and else from the directory.
+# It replaces nothing unless all of them start on this machine. It is a subshell, so that it has its own trap.
+install_programs() (
+    local program found programs=("${@:2}") bin=${root%/}/bin
     # Beside the destination, because a rename also replaces a running program, and /tmp may forbid execution.
     staging=$(mkdir -p "$bin" && mktemp -d "$bin/.thalweg-XXXXXX") || fail "cannot write to $bin; choose another directory with --root"
     trap 'rm -rf "$staging"' EXIT
@@ -191,16 +211,16 @@ install_binaries() {
 
     if [[ ":$PATH:" != *":$bin:"* && ":$PATH:" != *":$bin/:"* ]]; then
         echo "$bin is not on PATH. Add it with: export PATH=\"$bin:\$PATH\""
-        return
+        exit
     fi
     for program in "${programs[@]}"; do
         found=$(command -v "$program")
         [ "$found" -ef "$bin/$program" ] || echo "$found comes earlier on PATH, and hides the new $program."
     done
-}
+)
 
 if [ -n "$archive" ] || [[ -f "$top/thalweg" && ! -e "$top/Cargo.toml" ]]; then
-    install_binaries "$top"
+    install_archive
 else
     install_from_source
 fi

@@ -1,5 +1,5 @@
-//! Tests `scripts/install.sh` with stubs for the programs and for cargo, so that nothing is built
-//! or downloaded.
+//! Tests `scripts/install.sh` with stubs for the programs, and mostly for cargo too, so that the
+//! product is not built and nothing is downloaded.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,6 +12,24 @@ use crate::paths;
 
 const ARCHIVE: &str = "my downloads/release.tar.gz";
 const BOTH: [&str; 2] = ["thalweg", "thalweg-flow"];
+
+const CREATE_WORKSPACE: &str = r#"set -e
+cd checkout
+package() {
+    mkdir -p $1/src/bin
+    printf '[package]\nname = "%s"\nversion = "9.0.0"\nedition = "2024"\n%b\n' $2 "$3" >$1/Cargo.toml
+}
+package shared shared '[features]\nsql = []'
+package broker thalweg-broker '[dependencies]\nshared.path = "../shared"'
+package flow/worker flow-worker '[dependencies]\nshared = { path = "../../shared", features = ["sql"] }'
+touch shared/src/lib.rs
+echo 'fn main() {}' >broker/src/bin/thalweg.rs
+echo 'fn main() { include_str!(concat!(env!("HOME"), "/fix")); }' >flow/worker/src/bin/thalweg-flow.rs
+echo 'workspace = { resolver = "3", members = ["broker", "flow/worker"] }' >Cargo.toml
+cargo generate-lockfile --offline
+git init
+git add .
+git -c user.name=test -c user.email=test@example.com commit -m test"#;
 
 /// A directory with a space in its name, and with copies of the scripts in `checkout/`.
 struct Machine(TempDir);
@@ -29,6 +47,20 @@ impl Machine {
             "tools/cargo",
             r#"echo "$CARGO_TARGET_DIR: $*" >>"$HOME/calls""#,
         );
+        machine
+    }
+
+    /// A machine with the real cargo. Its checkout is a Git repository of two empty programs and a
+    /// library, of which only the worker enables a feature. The worker compiles once `~/fix` exists.
+    fn with_workspace() -> Self {
+        let machine = Self::new();
+        let toolchain = Path::new(env!("CARGO")).parent().unwrap().display();
+        machine.program(
+            "tools/cargo",
+            &format!(r#"PATH="{toolchain}:$PATH" exec cargo "$@""#),
+        );
+        machine.program("create", CREATE_WORKSPACE);
+        machine.run("create", &[]).unwrap();
         machine
     }
 
@@ -135,15 +167,52 @@ fn both_programs_are_one_build_and_cargo_can_uninstall_them() {
     for _ in 0..2 {
         machine.install(&["-j", "1", "--force"]).unwrap();
     }
+    let build = "build --locked --release --package thalweg-broker --package flow-worker -j 1";
     assert_eq!(
         fs::read_to_string(machine.path("calls")).unwrap(),
-        "build --locked --release --package thalweg-broker --package flow-worker -j 1\n".repeat(2)
+        format!("{build} --bin thalweg\n{build} --bin thalweg-flow\n").repeat(2)
     );
     assert_eq!(machine.installed(), BOTH);
 
     let uninstall = ["uninstall", "--root", "my root", "flow-worker"];
     output(machine.0.path(), env!("CARGO"), &uninstall).unwrap();
     assert_eq!(machine.installed(), ["thalweg"]);
+}
+
+/// Installs with a worker that does not compile, and again after its repair. Returns all output.
+fn install_twice(machine: &Machine, args: &[&str]) -> String {
+    let first = machine.install(args).unwrap_err();
+    assert!(first.contains("The broker stays installed"), "{first}");
+    assert_eq!(machine.installed(), ["thalweg"]);
+
+    fs::write(machine.path("fix"), "").unwrap();
+    let second = machine.install(args).unwrap();
+    assert!(!second.contains("failed"), "{second}");
+    assert_eq!(machine.installed(), BOTH);
+    first + &second
+}
+
+#[test]
+fn the_broker_outlasts_a_failed_worker_and_no_library_is_compiled_twice() {
+    let printed = install_twice(&Machine::with_workspace(), &[]);
+    assert_eq!(printed.matches("Compiling shared").count(), 1, "{printed}");
+}
+
+#[test]
+fn a_local_git_url_installs_the_broker_first() {
+    let machine = Machine::with_workspace();
+    let url = format!("file://{}", machine.path("checkout").display());
+    install_twice(&machine, &["--git", &url]);
+}
+
+#[test]
+fn the_broker_is_installed_without_the_packages_of_the_worker() {
+    let machine = Machine::with_workspace();
+    machine.program(
+        "checkout/scripts/setup.sh",
+        "[ $1 != flow ] || [ -e ~/fix ]",
+    );
+    install_twice(&machine, &[]);
 }
 
 #[test]
