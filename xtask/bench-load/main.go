@@ -57,6 +57,7 @@ var commands = map[string]command{
 	"batches":  {"produce pre-encoded batches as fast as possible", produceBatches},
 	"fetch":    {"read the topic again and again, without decoding records", fetch},
 	"sync":     {"produce one record at a time, waiting for each", produceSync},
+	"crowded":  {"produce one record at a time, alone and then beside 1,000 slow clients", crowded},
 	"latency":  {"produce at a fixed rate, measure from the planned time to the consumer", latency},
 	"trickle":  {"produce at a fixed rate with a linger time, round robin over the partitions", trickle},
 	"transact": {"commit small transactions, one record in every partition", transact},

@@ -18,18 +18,18 @@ pub(super) struct LoadResult {
     pub(super) bytes: f64,
     pub(super) seconds: f64,
     pub(super) latency_ms: Option<LatencyMs>,
-    pub(super) compaction: Option<CompactionResult>,
+    pub(super) interference: Option<Interference>,
     /// The CPU time of a generator that is still running.
     pub(super) generator_cpu_seconds: Option<f64>,
 }
 
-/// Extra figures of a run that measures one topic's latency while another topic is compacted.
+/// Extra figures of a run that measures a producer's latency beside compaction or slow clients.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct CompactionResult {
-    /// The baseline latency, without compaction.
+pub(super) struct Interference {
+    /// The baseline latency, without the interference.
     pub(super) quiet_ms: LatencyMs,
     /// Bytes that compaction kept.
-    pub(super) retained_bytes: f64,
+    pub(super) retained_bytes: Option<f64>,
 }
 
 /// Latencies in milliseconds.
@@ -250,20 +250,17 @@ fn parse_bench_load(text: &str) -> Result<LoadResult> {
         }))
     };
 
-    let compaction = match percentiles(&report["quiet_us"])? {
-        Some(quiet_ms) => Some(CompactionResult {
-            quiet_ms,
-            retained_bytes: number(&report["left"])?,
-        }),
-        None => None,
-    };
+    let interference = percentiles(&report["quiet_us"])?.map(|quiet_ms| Interference {
+        quiet_ms,
+        retained_bytes: report["left"].as_f64(),
+    });
 
     Ok(LoadResult {
         records: number(&report["records"])?,
         bytes: number(&report["bytes"])?,
         seconds: number(&report["seconds"])?,
         latency_ms: percentiles(&report["latency_us"])?,
-        compaction,
+        interference,
         generator_cpu_seconds: report["cpu_seconds"].as_f64(),
     })
 }
@@ -301,7 +298,7 @@ fn parse_producer_performance(text: &str, size: f64) -> Result<LoadResult> {
         bytes: records * size,
         seconds: records / rate,
         latency_ms: Some(latency_ms),
-        compaction: None,
+        interference: None,
         generator_cpu_seconds: None,
     })
 }
@@ -320,7 +317,7 @@ fn parse_consumer_performance(text: &str) -> Result<LoadResult> {
         bytes: field(2)? * 1024.0 * 1024.0,
         seconds: field(7)? / 1000.0,
         latency_ms: None,
-        compaction: None,
+        interference: None,
         generator_cpu_seconds: None,
     })
 }
@@ -347,7 +344,7 @@ fn parse_end_to_end(text: &str, records: u64) -> Result<LoadResult> {
         bytes: records * 100.0,
         seconds: records * average / 1000.0,
         latency_ms: Some(latency_ms),
-        compaction: None,
+        interference: None,
         generator_cpu_seconds: None,
     })
 }
@@ -373,7 +370,7 @@ mod tests {
             bytes: 5.12e8,
             seconds: 10.0,
             latency_ms: Some(latency),
-            compaction: None,
+            interference: None,
             generator_cpu_seconds: None,
         };
         assert_eq!(load, expected);
@@ -419,10 +416,10 @@ mod tests {
         let text = r#"{"records":2,"bytes":2048,"seconds":1.5,"left":1000,
             "latency_us":{"p50":1500,"p99":2000,"p999":3000},
             "quiet_us":{"p50":500,"p99":1000,"p999":1500}}"#;
-        let compaction = parse_bench_load(text).unwrap().compaction.unwrap();
+        let interference = parse_bench_load(text).unwrap().interference.unwrap();
         assert!(
-            (compaction.quiet_ms.p99 - 1.0).abs() < 1e-9
-                && (compaction.retained_bytes - 1000.0).abs() < 1e-9
+            (interference.quiet_ms.p99 - 1.0).abs() < 1e-9
+                && (interference.retained_bytes.unwrap() - 1000.0).abs() < 1e-9
         );
     }
 }

@@ -82,11 +82,13 @@ pub(super) fn under_load(
         sample.insert(Metric::LatencyP50, latency.p50);
         sample.insert(Metric::LatencyP99, latency.p99);
         sample.insert(Metric::LatencyP999, latency.p999);
-        if let Some(compaction) = load_result.compaction {
-            let quiet = compaction.quiet_ms.p99;
+        if let Some(interference) = load_result.interference {
+            let quiet = interference.quiet_ms.p99;
             sample.insert(Metric::QuietLatencyP99, quiet);
             sample.insert(Metric::LatencyP99ByQuiet, latency.p99 / quiet);
-            sample.insert(Metric::LeftMegabytes, compaction.retained_bytes / 1e6);
+            if let Some(bytes) = interference.retained_bytes {
+                sample.insert(Metric::LeftMegabytes, bytes / 1e6);
+            }
         }
     }
 

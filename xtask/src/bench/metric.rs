@@ -80,8 +80,8 @@ metrics! {
     LatencyP99: Main, "latency p99, ms";
     LatencyP999: Main, "latency p99.9, ms";
     LatencyMax: Main, "highest latency, ms";
-    QuietLatencyP99: Main, "latency p99 before compaction, ms";
-    LatencyP99ByQuiet: Detail, "latency p99 during compaction / before it";
+    QuietLatencyP99: Main, "latency p99 undisturbed, ms";
+    LatencyP99ByQuiet: Detail, "latency p99 disturbed / undisturbed";
     UsualLatencyP99: Main, "latency p99 without moves, ms";
     LatencyP99ByUsual: Main, "latency p99 during the moves / without them";
     RebalanceSeconds: Condition, "rebalanced after, s";

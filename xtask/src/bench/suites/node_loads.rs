@@ -222,6 +222,16 @@ pub(super) const LOADS: &[Scenario] = &[
         },
     },
     Scenario {
+        name: "slow-clients",
+        description: "As `sync-1`, beside 1,000 connections that are idle, stall in a request, trickle bytes or read no responses",
+        partitions: 1,
+        thalweg: &[],
+        work: Work::BenchLoad {
+            command: "crowded",
+            flags: &[],
+        },
+    },
+    Scenario {
         name: "transactions",
         description: "8 producers, transactions of two 100 B records in 2 partitions; records are transactions",
         partitions: 2,
