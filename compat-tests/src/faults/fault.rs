@@ -8,7 +8,6 @@ use anyhow::Result;
 use super::harness::Harness;
 use super::injection::SmallDisk;
 use super::node::Node;
-use super::stall_detector::StallDetector;
 use crate::outcome::Outcome;
 use crate::toolchain::Program;
 
@@ -20,9 +19,6 @@ pub(crate) struct Client {
     pub(crate) version: String,
     pub(crate) program: Program,
 }
-
-/// The maximum number of attempts on a machine that keeps stalling.
-const ATTEMPTS_MAX: usize = 3;
 
 /// The storage for the broker's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,21 +67,6 @@ pub(crate) struct ClientOutcome {
 impl Fault {
     /// Runs the scenario with these clients, keeping its files in `folder`.
     pub(crate) fn run(&self, broker: &Path, clients: &[Client], folder: &Path) -> FaultOutcome {
-        // If the host pauses the machine, clients time out for an unrelated reason, so retry.
-        let attempts = (0..ATTEMPTS_MAX)
-            .map(|attempt| self.run_once(broker, clients, &folder.join(attempt.to_string())));
-        let mut last = None;
-        for (outcome, stalled) in attempts {
-            let is_conclusive = !stalled || outcome.failures() == 0;
-            last = Some(outcome);
-            if is_conclusive {
-                break;
-            }
-        }
-        last.expect("there is an attempt")
-    }
-
-    fn run_once(&self, broker: &Path, clients: &[Client], folder: &Path) -> (FaultOutcome, bool) {
         let mut outcome = FaultOutcome {
             name: self.name,
             title: self.title,
@@ -93,10 +74,9 @@ impl Fault {
             run_result: Outcome::Skipped("not played".to_owned()),
             clients: Vec::new(),
         };
-        let detector = StallDetector::start();
         let run_result = self.run_into(&mut outcome, broker, clients, folder);
         outcome.run_result = Outcome::from_result(run_result.map(|()| String::new()));
-        (outcome, detector.stalled())
+        outcome
     }
 
     fn run_into(

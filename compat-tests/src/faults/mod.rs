@@ -11,7 +11,6 @@ mod ledger;
 mod node;
 mod report;
 mod scenarios;
-mod stall_detector;
 
 use std::path::Path;
 

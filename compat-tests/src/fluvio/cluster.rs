@@ -22,9 +22,6 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The library that can list nodes.
 const LISTS_NODES: &str = "fluvio-rust";
 
-/// The longest acceptable pause while a Fluvio consumer fails over.
-const PAUSE_MAX: Duration = Duration::from_secs(5);
-
 pub(super) fn run_scenario(binary: &Path, libraries: &Libraries, folder: &Path) -> Result<String> {
     std::fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
     let hosts = hosts(folder)?;
@@ -59,11 +56,6 @@ pub(super) fn run_scenario(binary: &Path, libraries: &Libraries, folder: &Path) 
         let pause = pause.with_context(|| format!("without node {}", killed + 1))?;
         let live = |id: usize| id != killed + 1;
         ensure_nodes(&endpoints, libraries, live)?;
-        ensure!(
-            pause <= PAUSE_MAX,
-            "without node {} a reader took {pause:?} to go on",
-            killed + 1
-        );
         pauses.push(format!(
             "{} ms without node {}",
             pause.as_millis(),

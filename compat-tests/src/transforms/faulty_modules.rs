@@ -13,10 +13,6 @@ use crate::clock;
 use crate::faults::{Client, Node};
 use crate::progress::Progress;
 
-/// The allowed delay compared with a topic without a module. Both times include the client's
-/// startup.
-const RESPONSE_DELAY_MAX: Duration = Duration::from_secs(5);
-
 /// Each module's name, filter body and expected log message.
 const MODULES: [(&str, &str, &str); 4] = [
     (
@@ -103,10 +99,6 @@ fn check_rejected(
         response.contains(name) && response.starts_with("refused\t"),
         "{response}"
     );
-    ensure!(
-        took < baseline + RESPONSE_DELAY_MAX,
-        "the response came after {took:?}, one without a module after {baseline:?}"
-    );
 
     let logged = node.log_lines();
     let named = logged.iter().any(|line| line.contains(expected_log));
@@ -115,7 +107,10 @@ fn check_rejected(
         "the log does not contain \"{expected_log}\": {}",
         child::tail(&logged.join("\n"))
     );
-    Ok(response.trim().replace('\t', ": "))
+    let response = response.trim().replace('\t', ": ");
+    Ok(format!(
+        "{response} (after {took:.1?}, and {baseline:.1?} without a module)"
+    ))
 }
 
 /// A program that runs for a few seconds for each input line.

@@ -11,7 +11,6 @@ use crate::faults::client_load::{self, ClientLoad};
 use crate::faults::fault::{Fault, Storage};
 use crate::faults::harness::Harness;
 use crate::faults::ledger::StoredRecord;
-use crate::faults::stall_detector::StallDetector;
 
 pub(crate) const SEGMENT: Fault = Fault {
     name: "damaged-segments",
@@ -233,17 +232,12 @@ fn damage_each(
 
     for (kind, path) in kinds {
         for damage in DAMAGES {
-            let verdict = loop {
-                let detector = StallDetector::start();
-                damage.apply(&path, &all[&path])?;
-                harness.node.mark_log();
-                let verdict = verify(harness, &path, found.len());
-                harness.node.kill();
-                restore(&data, &all)?;
-                if verdict.is_ok() || !detector.stalled() {
-                    break verdict.map_err(|reason| format!("{reason:#}"));
-                }
-            };
+            damage.apply(&path, &all[&path])?;
+            harness.node.mark_log();
+            let verdict = verify(harness, &path, found.len());
+            harness.node.kill();
+            restore(&data, &all)?;
+            let verdict = verdict.map_err(|reason| format!("{reason:#}"));
             found.push((format!("{end}, {kind} {damage:?}"), verdict));
         }
     }
