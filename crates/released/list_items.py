@@ -1,4 +1,4 @@
-"""Writes a use of every public item, from rustdoc's JSON of a release.
+"""Appends a use of every public item that has none yet, from rustdoc's JSON of a release.
 
     list_items.py DIRECTORY_OF_JSON_FILES OUTPUT_DIRECTORY
 
@@ -151,6 +151,9 @@ class Crate:
         """Returns a function that calls this one with the released types of its arguments and result."""
         generics, conditions = self.generics(*outer, function["generics"])
         types = [self.type(type_) for _, type_ in function["sig"]["inputs"]]
+        if any("(impl _)" in text for text in types):
+            # The bound is a trait without a public path, so no argument can be declared or inferred.
+            return ""
         declared = ", ".join(f"a{n}: {text}" for n, text in enumerate(types) if is_complete(text))
         passed = ", ".join(f"a{n}" if is_complete(text) else "any()" for n, text in enumerate(types))
         named = [p["name"] for p in function["generics"]["params"] if not p["name"].startswith(("'", "impl "))]
@@ -231,8 +234,10 @@ def main() -> None:
     crates = [Crate(file, public_paths) for file in sorted(source.glob("*.json"))]
     output.mkdir(parents=True, exist_ok=True)
     for crate in crates:
-        lines = [f"const _: () = {{ {use} }};\n" for path, id_ in crate.exports for use in crate.uses(path, id_)]
-        (output / f"{crate.name}.in").write_text("".join(lines))
+        lines = [f"const _: () = {{ {use} }};\n" for path, id_ in crate.exports for use in crate.uses(path, id_) if use]
+        file = output / f"{crate.name}.in"
+        earlier = file.read_text().splitlines(keepends=True) if file.exists() else []
+        file.write_text("".join(dict.fromkeys(earlier + lines)))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-//! Uses every public item of release 0.4.0. Compiling this file is the test.
+//! Uses every public item of releases 0.4.0 and 0.5.0. Compiling this file is the test.
 
 /// Stands for an argument whose type is inferred.
 fn any<T>() -> T {
@@ -7,16 +7,25 @@ fn any<T>() -> T {
 
 include!("items/flow_cdc.in");
 include!("items/flow_connect.in");
+include!("items/flow_connector_api.in");
+include!("items/flow_database.in");
 include!("items/flow_dataflow.in");
 include!("items/flow_engine.in");
 include!("items/flow_expr.in");
+include!("items/flow_files.in");
 include!("items/flow_format.in");
+include!("items/flow_generators.in");
 include!("items/flow_guest.in");
 include!("items/flow_iceberg.in");
+include!("items/flow_kafka.in");
 include!("items/flow_model.in");
 include!("items/flow_plan.in");
 include!("items/flow_query.in");
+include!("items/flow_runtime.in");
+include!("items/flow_search.in");
+include!("items/flow_services.in");
 include!("items/flow_sql.in");
+include!("items/flow_state.in");
 include!("items/flow_transforms.in");
 include!("items/flow_udf.in");
 include!("items/flow_worker.in");
