@@ -4,7 +4,7 @@ use std::fs;
 
 use tempfile::TempDir;
 
-use super::{KEEP_ALL, stored, tar, unpack};
+use super::{KEEP_ALL, dump, fill, stored, tar, unpack};
 use crate::commands::run_ok;
 use crate::harness::{Broker, eventually};
 use crate::metrics::{ANY_PORT, MetricsPage};
@@ -81,12 +81,17 @@ fn directories_with_a_metadata_snapshot_and_a_link_open_intact() {
     }
 }
 
-/// Leaves a directory as a kill does when the last record is only in the write cache.
+/// Leaves a full directory as a kill does when the last record is only in the write cache.
 fn record_cached(release: &str) {
     let [dir, before] = [(); 2].map(|()| TempDir::new().unwrap());
-    let archive = stored(&format!("{release}-format-5"), "tar.gz");
+    let [archive, dumped] =
+        ["tar.gz", "txt"].map(|end| stored(&format!("{release}-format-5"), end));
     let settings = [KEEP_ALL, &[ANY_PORT]].concat();
+    let mut broker = Broker::start_with(dir.path(), &settings);
+    fill::first_half(&mut broker.connect());
+    assert!(broker.terminate().success());
     let broker = Broker::start_with(dir.path(), &settings);
+    fill::second_half(&mut broker.connect());
     cli(&broker, "topic create kept -c write.caching=true", "");
     assert!(eventually(|| {
         cli(&broker, "produce kept", "synced\n");
@@ -97,9 +102,9 @@ fn record_cached(release: &str) {
     tar(&["-xzf"], &archive, before.path());
 
     cli(&broker, "produce kept", "cached\n");
-    broker.kill();
     let [from, to] = [&dir, &before].map(|dir| dir.path().join("write-cache"));
     fs::copy(from, to).unwrap();
+    fs::write(dumped, dump::of(&mut broker.connect())).unwrap();
     tar(&["--sparse", "-czf"], &archive, before.path());
 }
 

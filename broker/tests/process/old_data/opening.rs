@@ -74,7 +74,14 @@ fn assert_opens_intact(dir: &Path, expected: &str) {
 
 #[test]
 fn directories_of_earlier_builds_open_intact() {
-    for name in ["0.1.0-clean", "0.1.0-killed", "0.4.0-clean", "0.4.0-killed"] {
+    for name in [
+        "0.1.0-clean",
+        "0.1.0-killed",
+        "0.4.0-clean",
+        "0.4.0-killed",
+        "0.5.0-clean",
+        "0.5.0-format-5",
+    ] {
         let dir = TempDir::new().unwrap();
         unpack(name, dir.path());
         let expected = fs::read_to_string(stored(name, "txt")).unwrap();
