@@ -199,3 +199,18 @@ impl Repair<'_, '_> {
         Ok(deletions.len())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The JSON was serialized from the types of that release. Never change it.
+    #[test]
+    fn a_position_of_release_0_5_0_keeps_its_repair_pending() {
+        let stored = r#"{"holes":[1],"lacks_deletions":true,"until":{"0":7,"1":9}}"#;
+        let doubt: Doubt = serde_json::from_str(stored).unwrap();
+        assert_eq!(doubt.holes, BTreeSet::from([1]));
+        assert!(doubt.lacks_deletions);
+        assert_eq!(doubt.until, Offsets::from([(0, 7), (1, 9)]));
+    }
+}

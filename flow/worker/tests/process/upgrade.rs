@@ -1,8 +1,9 @@
 //! Jobs that earlier releases left in mid-stream continue with exact results.
 //!
 //! Each `job_format_N.tar.gz` holds the broker's directory and the job's local state after the
-//! first half of the input. Release 0.3.0 wrote format 1, and 0.4.0 format 3. With
-//! `FLOW_RELEASED_BIN` set to such a worker, the selected test records its archive again.
+//! first half of the input. Release 0.3.0 wrote format 1, 0.4.0 format 3, and 0.5.0 format 4. With
+//! `FLOW_RELEASED_BIN` set to such a worker and `THALWEG_BIN` to its broker, the selected test
+//! records its archive again.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,14 +20,21 @@ const HALF: i64 = 60;
 const WINDOW: &str = "DESCRIPTOR(ts), INTERVAL '5' SECOND";
 const BOUNDS: &str = "window_start, window_end";
 
-/// Between them they have every stateful operator. Each has two columns.
-fn queries() -> Vec<String> {
+/// The settings under which the query with a group window fires early and late.
+const FIRING: &str = "
+    SET 'table.exec.emit.early-fire.enabled' = 'true'; SET 'table.exec.emit.early-fire.delay' = '1 s';
+    SET 'table.exec.emit.late-fire.enabled' = 'true'; SET 'table.exec.emit.late-fire.delay' = '0 s';
+    SET 'table.exec.emit.allow-lateness' = '1 min';";
+
+/// Returns the queries of a stored job, each with two columns. Those of format 4 have every stateful
+/// operator.
+fn queries(format: u32) -> Vec<String> {
     let tumble = format!("TUMBLE(TABLE events, {WINDOW})");
     let overlapping =
         format!("(TABLE events, {WINDOW}, INTERVAL '20' SECOND) GROUP BY k, {BOUNDS}");
     let sessions = format!("SESSION(TABLE events PARTITION BY k, {WINDOW})");
     let first = |order: &str| format!("QUALIFY ROW_NUMBER() OVER ({order}) <= ");
-    vec![
+    let mut queries = vec![
         "SELECT k, COUNT(DISTINCT v) FROM events GROUP BY k".to_owned(),
         "SELECT v, MIN(k) FROM upserts GROUP BY v".to_owned(),
         "SELECT v, SUM(k) FROM changes WHERE v > 0 GROUP BY v".to_owned(),
@@ -56,13 +64,22 @@ fn queries() -> Vec<String> {
         "SELECT k, v FROM (SELECT k, v, ts FROM events ORDER BY ts)".to_owned(),
         "SELECT n, MAX(SIGN(t)) FROM (SELECT COUNT(*) AS n, UNIX_TIMESTAMP() / 100000000 AS t FROM events) GROUP BY n".to_owned(),
         "VALUES (1, 2)".to_owned(),
-    ]
+    ];
+    let added = [
+        "SELECT k, n FROM events MATCH_RECOGNIZE (PARTITION BY k ORDER BY ts, v MEASURES SUM(a.s) AS n
+        PATTERN (a+ b) DEFINE a AS v > 0, b AS v = 0)",
+        "SELECT k, SUM(v) FROM events GROUP BY k, TUMBLE(ts, INTERVAL '25' SECOND)",
+    ];
+    if format >= 4 {
+        queries.extend(added.map(str::to_owned));
+    }
+    queries
 }
 
 /// Writes upserts with another key than that of the input, and with the same.
 const UPSERT_QUERIES: [&str; 2] = ["SELECT v, k FROM upserts", "SELECT k, v FROM upserts"];
 
-fn script(broker: &Broker, prefix: &str, options: &str) -> String {
+fn script(broker: &Broker, format: u32, prefix: &str, options: &str) -> String {
     let debezium = |table: String| table.replace("'json'", "'debezium-json'");
     let timed = "k BIGINT, v BIGINT, s BIGINT, ts AS TO_TIMESTAMP_LTZ(s, 0), WATERMARK FOR ts AS ts - INTERVAL '3' SECOND";
     let (keyed, from_start) = (
@@ -77,8 +94,11 @@ fn script(broker: &Broker, prefix: &str, options: &str) -> String {
             &format!("{keyed}, position BIGINT METADATA FROM 'offset'"),
             &from_start,
         ));
-    for (index, query) in queries().iter().enumerate() {
+    for (index, query) in queries(format).iter().enumerate() {
         script += &debezium(broker.table(&format!("{prefix}{index}"), "k BIGINT, v BIGINT", ""));
+        if query.contains("TUMBLE(ts") {
+            script += FIRING;
+        }
         script += &format!("INSERT INTO {prefix}{index} {query};\n");
     }
     for (index, query) in UPSERT_QUERIES.iter().enumerate() {
@@ -167,7 +187,7 @@ fn send(broker: &Broker, half: i64) -> i64 {
 }
 
 /// What is left in each sink after all changes.
-fn results(broker: &Broker, prefix: &str) -> Vec<BTreeMap<String, i64>> {
+fn results(broker: &Broker, format: u32, prefix: &str) -> Vec<BTreeMap<String, i64>> {
     let counted = |index| {
         let mut counts = BTreeMap::new();
         for change in broker.values(&format!("{prefix}{index}")) {
@@ -195,7 +215,7 @@ fn results(broker: &Broker, prefix: &str) -> Vec<BTreeMap<String, i64>> {
             .map(|row| (row, 1))
             .collect()
     };
-    (0..queries().len())
+    (0..queries(format).len())
         .map(counted)
         .chain((0..UPSERT_QUERIES.len()).map(latest))
         .collect()
@@ -213,20 +233,46 @@ fn tar(workspace: &Workspace, format: u32, mode: &str, members: &[&str]) {
     Process::spawn(tar.current_dir(workspace.path(""))).succeeds();
 }
 
+fn manifest(broker: &Broker) -> Value {
+    let manifests = broker.read("_flow-job-changelog", |record| {
+        (record.key == Some(b"manifest")).then(|| crate::broker::text(record.value))
+    });
+    manifests
+        .into_iter()
+        .flatten()
+        .next_back()
+        .unwrap()
+        .parse()
+        .unwrap()
+}
+
 fn record_first_half(released: &Path, format: u32, options: &str) {
     let mut broker = Broker::start();
     let records = send(&broker, 0);
-    let workspace = Workspace::new(&script(&broker, "out", options));
-    let mut worker = Command::new(released);
-    worker
-        .args(["run", "job.sql"])
-        .env("TZ", "UTC")
-        .envs(crate::harness::FREE_QUERY_PORTS);
-    let job = Process::spawn(worker.current_dir(workspace.path("")));
+    let workspace = Workspace::new(&script(&broker, format, "out", options));
+    let start = |flags: &[&str]| {
+        let mut worker = Command::new(released);
+        worker
+            .args(["run", "job.sql"])
+            .args(flags)
+            .env("TZ", "UTC")
+            .envs(crate::harness::FREE_QUERY_PORTS);
+        Process::spawn(worker.current_dir(workspace.path("")))
+    };
+    let job = start(&[]);
     wait_until("the job has committed all input", || {
         broker.committed("thalweg-flow-job") == records
     });
     job.stops();
+    if format == 4 {
+        // A job keeps format 3 until a change gives its states other prefixes.
+        let mut job = start(&["--rebuild", "--allow-inexact"]);
+        wait_until("the job is rebuilt", || {
+            assert!(job.is_running());
+            manifest(&broker)["format"] == format
+        });
+        job.stops();
+    }
 
     broker.copy_directory("data", workspace.path("broker").to_str().unwrap());
     tar(
@@ -249,6 +295,11 @@ fn every_stateful_operator_continues_from_format_3_with_and_without_local_state(
 }
 
 #[test]
+fn every_stateful_operator_continues_from_format_4_with_and_without_local_state() {
+    assert_continues(4, ON_EVENT);
+}
+
+#[test]
 fn a_job_of_format_3_is_edited_or_rebuilt_at_its_first_start() {
     // One query reads the clock.
     for flags in ["", "--rebuild --allow-inexact"] {
@@ -259,7 +310,7 @@ fn a_job_of_format_3_is_edited_or_rebuilt_at_its_first_start() {
         savepoint().fails_with("start job 'job' first");
         send(&broker, 1);
         for (name, prefix, flags) in [("job", "out", flags), ("fresh", "fresh", "")] {
-            let edited = script(&broker, prefix, &format!("{BOUNDED}{ON_EVENT}"))
+            let edited = script(&broker, 3, prefix, &format!("{BOUNDED}{ON_EVENT}"))
                 .replace("SUM(v)", "MAX(v)");
             workspace.write(
                 "job.sql",
@@ -271,7 +322,7 @@ fn a_job_of_format_3_is_edited_or_rebuilt_at_its_first_start() {
                 .flow(&format!("run job.sql --name {name} {flags}"))
                 .succeeds();
         }
-        let (continued, fresh) = (results(&broker, "out"), results(&broker, "fresh"));
+        let (continued, fresh) = (results(&broker, 3, "out"), results(&broker, 3, "fresh"));
         for (index, (continued, fresh)) in continued.iter().zip(&fresh).enumerate() {
             assert_eq!(continued, fresh, "query {index} with '{flags}'");
         }
@@ -286,7 +337,7 @@ fn a_job_of_format_1_that_cannot_recall_its_old_rows_starts_over_as_advised() {
     broker.copy_directory(workspace.path("broker").to_str().unwrap(), "data");
     let run = |prefix: &str, flags: &str| {
         let start = ", 'scan.startup.mode' = 'timestamp', 'scan.startup.timestamp-millis' = '0'";
-        let text = script(&broker, prefix, &format!("{BOUNDED}{ON_EVENT}"));
+        let text = script(&broker, 1, prefix, &format!("{BOUNDED}{ON_EVENT}"));
         workspace.write("job.sql", text.replace(EARLIEST, start));
         let mut job = workspace.flow(&format!("run job.sql {flags}"));
         assert_eq!(job.exit_code(), Some(0));
@@ -299,7 +350,7 @@ fn a_job_of_format_1_that_cannot_recall_its_old_rows_starts_over_as_advised() {
     send(&broker, 1);
     run("out", "--reset");
     run("fresh", "--name fresh");
-    assert_eq!(results(&broker, "out"), results(&broker, "fresh"));
+    assert_eq!(results(&broker, 1, "out"), results(&broker, 1, "fresh"));
 }
 
 /// `options` are those that the stored job has on its source tables.
@@ -309,16 +360,23 @@ fn assert_continues(format: u32, options: &str) {
     }
     for keeps_local_state in [true, false] {
         let mut broker = Broker::start();
-        let workspace = Workspace::new(&script(&broker, "out", &format!("{BOUNDED}{options}")));
+        let workspace = Workspace::new(&script(
+            &broker,
+            format,
+            "out",
+            &format!("{BOUNDED}{options}"),
+        ));
         tar(&workspace, format, "-xzf", &[]);
         broker.copy_directory(workspace.path("broker").to_str().unwrap(), "data");
+        let stored = manifest(&broker);
+        assert_eq!(stored["format"], format);
         if !keeps_local_state {
             workspace.wipe_state();
         }
 
         // The migration is committed by a run of its own, so that the last one starts from the
         // current format.
-        workspace.write("idle.sql", script(&broker, "out", options));
+        workspace.write("idle.sql", script(&broker, format, "out", options));
         // The comparison of the first start may replace states, so one round goes without it.
         let flag = if keeps_local_state { "" } else { "--no-replay" };
         let idle = workspace.flow(&format!("run idle.sql --name job {flag}"));
@@ -331,12 +389,19 @@ fn assert_continues(format: u32, options: &str) {
         });
         idle.stops();
         workspace.run().succeeds();
+        if format >= 4 {
+            // A replay would give the same results without reading the stored states.
+            assert_eq!(manifest(&broker)["states"], stored["states"]);
+        }
 
         // The old job keeps its watermark strategy, and so drops the late event.
         let options = format!("{BOUNDED}{ON_EVENT}");
-        workspace.write("fresh.sql", script(&broker, "fresh", &options));
+        workspace.write("fresh.sql", script(&broker, format, "fresh", &options));
         workspace.flow("run fresh.sql").succeeds();
-        let (continued, fresh) = (results(&broker, "out"), results(&broker, "fresh"));
+        let (continued, fresh) = (
+            results(&broker, format, "out"),
+            results(&broker, format, "fresh"),
+        );
         for (index, (continued, fresh)) in continued.iter().zip(&fresh).enumerate() {
             assert!(!fresh.is_empty(), "query {index}");
             assert_eq!(continued, fresh, "query {index}");

@@ -347,3 +347,25 @@ impl<'a> CompactionWatch<'a> {
         Ok(policy.is_compacted)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The JSON was serialized from the types of that release. Never change it.
+    #[test]
+    fn a_checkpoint_and_a_table_of_release_0_5_0_keep_their_repair_pending() {
+        let checkpoint = r#"{"was_compacted":true,"has_keyed_truncations":true,"holes":{"replacing-until":{"0":8,"1":9},"uncompared":{"0":{"start":3,"end":8},"1":{"start":4,"end":9}},"replaced":[1],"backfill-ends":{"0":2,"1":1},"has-other-rows":true}}"#;
+        let property = r#"{"replacing-until":{"0":8,"1":9},"uncompared":{"0":{"start":3,"end":8},"1":{"start":4,"end":9}},"replaced":[1],"backfill-ends":{"0":2,"1":1},"has-other-rows":true}"#;
+        let history: History = serde_json::from_str(checkpoint).unwrap();
+        assert_eq!(history.was_compacted, Some(true));
+        assert!(history.has_keyed_truncations);
+        for holes in [history.holes, serde_json::from_str(property).unwrap()] {
+            assert_eq!(holes.replacing_until, Offsets::from([(0, 8), (1, 9)]));
+            assert_eq!(holes.uncompared, BTreeMap::from([(0, 3..8), (1, 4..9)]));
+            assert_eq!(holes.replaced, BTreeSet::from([1]));
+            assert_eq!(holes.backfill_ends, Some(Offsets::from([(0, 2), (1, 1)])));
+            assert!(holes.has_other_rows);
+        }
+    }
+}

@@ -438,3 +438,25 @@ impl Repairs {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The JSON was serialized from the types of that release. Never change it.
+    #[test]
+    fn notes_of_release_0_5_0_keep_their_repair_pending() {
+        let stored = r#"{"doubts":{"lacks_records":true,"is_overdue":true,"is_truncated":true,"may_share_keys":true},"current_at_ms":1700000000000,"ordered_until":3,"floor":2}"#;
+        let notes: RepairNotes = serde_json::from_str(stored).unwrap();
+        let doubts = notes.doubts.unwrap();
+        assert!(doubts.lacks_records && doubts.is_overdue);
+        assert!(doubts.is_truncated && doubts.may_share_keys);
+        assert_eq!(notes.current_at_ms, Some(1_700_000_000_000));
+        assert_eq!((notes.ordered_until, notes.floor), (Some(3), Some(2)));
+
+        let only_order = r#"{"doubts":{"lacks_records":false,"is_overdue":false,"is_truncated":false,"may_share_keys":false},"current_at_ms":null,"ordered_until":0}"#;
+        let notes: RepairNotes = serde_json::from_str(only_order).unwrap();
+        assert!(notes.doubts == Some(Doubts::default()));
+        assert_eq!((notes.ordered_until, notes.floor), (Some(0), None));
+    }
+}
