@@ -4,6 +4,7 @@
 mod batches;
 mod changes;
 mod evictions;
+mod fingerprints;
 mod folding;
 mod guards;
 mod hot_keys;
