@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Lets an earlier worker start a job of each connector, kills it in mid-stream, and checks that this worker continues with exact results.
-#   scripts/test-job-upgrade.sh 0.3.0|0.4.0
+#   scripts/test-job-upgrade.sh 0.3.0|0.4.0|0.5.0
 # It builds the earlier worker unless FLOW_PREVIOUS_BIN is set.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -20,7 +20,7 @@ tests=(
 )
 case "$release" in
     0.3.0) features=(--no-default-features) ;;
-    0.4.0)
+    0.4.0 | 0.5.0)
         features=()
         tests+=(
             connectors::cdc_tables::mysql::snapshots_are_exact_with_gtids
@@ -35,7 +35,7 @@ case "$release" in
         )
         ;;
     *)
-        echo "usage: $0 0.3.0|0.4.0" >&2
+        echo "usage: $0 0.3.0|0.4.0|0.5.0" >&2
         exit 2
         ;;
 esac

@@ -2,7 +2,7 @@
 # Upgrades three nodes from an earlier release one by one, with TLS and ACLs, while a Java client writes and copies in transactions.
 # No write may fail or be lost. Everything listens on loopback.
 # 0.4.0 must then refuse the write cache of a killed node, and serve its records once the node was stopped cleanly.
-#   scripts/test-upgrade.sh [RELEASE]    the default is 0.2.0
+#   scripts/test-upgrade.sh [0.2.0|0.3.0|0.4.0|0.5.0]    the default is 0.2.0
 # It builds the old binary unless THALWEG_OLD_BIN is set, and the new one unless THALWEG_BIN is.
 set -euo pipefail
 cd "$(dirname "$0")/.."
