@@ -84,6 +84,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn file_of_release_0_5_0_is_read() {
+        let recorded = "../crates/cluster/tests/golden/history-0.5.0/rolled-back";
+        let content = fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(recorded)).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("history"), &content).unwrap();
+        let stored = read(dir.path()).unwrap();
+        assert_eq!((&stored.bytes[..], stored.is_copy), (&content[44..], true));
+    }
+
+    #[test]
     fn copy_is_detected_and_damaged_file_is_ignored() {
         let [original, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         write(original.path(), b"content").unwrap();

@@ -14,6 +14,8 @@ mod history;
 mod hold;
 mod survey;
 mod terms;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

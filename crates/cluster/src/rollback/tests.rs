@@ -1,0 +1,94 @@
+//! The waits in the `history` files of release 0.5.0 are still pending after a start.
+//! `tests/golden/history-0.5.0/README.md` describes the files.
+
+use prost::Message;
+use thalweg_log::GroupId;
+use thalweg_model::{BrokerId, Timestamp, Uuid};
+
+use super::history::{History, Wait};
+use super::{HoldCause, StoredHistory};
+
+const ABSENT: BrokerId = BrokerId(1);
+const WITNESS: BrokerId = BrokerId(3);
+const DAMAGED: GroupId = GroupId(7);
+const HEALTHY: GroupId = GroupId(8);
+const SAVED_AT_MS: i64 = 1_800_000_000_000;
+
+/// The broker writes a checksum and the identity of the file before the history.
+const HEADER_BYTES: usize = 44;
+
+/// Starts from an original file on a volume that has stayed mounted, which adds no suspicion.
+fn start(name: &str) -> History {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/history-0.5.0");
+    let file = std::fs::read(format!("{folder}/{name}")).unwrap();
+    let stored = StoredHistory {
+        bytes: file[HEADER_BYTES..].to_vec(),
+        is_copy: false,
+        has_stayed_mounted: true,
+    };
+    let [directory, incarnation] = [2, 99].map(|byte| Uuid::from_bytes([byte; 16]));
+    let mut history = History::start(Some(&stored), directory, incarnation, 100);
+    history.check_age(Timestamp(SAVED_AT_MS));
+    assert_eq!(history.known_nodes(), [ABSENT, WITNESS], "{name}");
+    history
+}
+
+#[test]
+fn waits_for_an_absent_node_are_still_pending() {
+    for (name, cause, wait, is_strict) in [
+        ("stopped", HoldCause::Crashed, Wait::None, false),
+        ("caching", HoldCause::Crashed, Wait::Unlimited, false),
+        ("crashed", HoldCause::Crashed, Wait::Unlimited, false),
+        ("power-loss", HoldCause::Crashed, Wait::None, true),
+        ("copied", HoldCause::Copied, Wait::Unlimited, false),
+        ("moved", HoldCause::Copied, Wait::Limited, false),
+        ("all-moved", HoldCause::Copied, Wait::Brief, false),
+        ("unknown-start", HoldCause::UnknownStart, Wait::None, true),
+        ("rolled-back", HoldCause::RolledBack, Wait::Unlimited, true),
+    ] {
+        let history = start(name);
+        assert_eq!(history.cause(), cause, "{name}");
+        assert_eq!(history.wait_for(ABSENT), wait, "{name}");
+        assert_eq!(history.awaits_strictly(ABSENT), is_strict, "{name}");
+        // Only the witness of `moved` has an original disk that shows the end of the copied run.
+        let is_in_doubt = is_strict || matches!(name, "copied" | "all-moved");
+        assert_eq!(history.is_in_doubt(), is_in_doubt, "{name}");
+    }
+}
+
+#[test]
+fn lost_write_caches_still_await_their_nodes() {
+    // A `StoredScope` has private fields, so these compare its encoding: the groups, then the nodes.
+    const BOTH: &[u8] = &[10, 2, 7, 8, 18, 2, 1, 3];
+    const ONLY_DAMAGED: &[u8] = &[10, 1, 7, 18, 2, 1, 3];
+    for (name, expected) in [
+        ("caching", BOTH),
+        ("lost-cache", BOTH),
+        ("damaged", ONLY_DAMAGED),
+    ] {
+        let mut history = start(name);
+        history.check_cache(|_| name == "caching");
+        let lost: Vec<_> = history.lost_caches().map(Message::encode_to_vec).collect();
+        assert_eq!(lost, [expected], "{name}");
+    }
+}
+
+#[test]
+fn damaged_replicas_still_have_to_catch_up() {
+    for (name, is_restored) in [("damaged", false), ("damaged-copy", true)] {
+        let history = start(name);
+        assert!(history.has_missed_survey(DAMAGED) && !history.has_missed_survey(HEALTHY));
+        assert_eq!(history.was_restored_while_damaged(DAMAGED), is_restored);
+    }
+}
+
+#[test]
+fn nodes_are_still_given_up_or_bypassed() {
+    let history = start("gave-up");
+    assert_eq!(history.given_up, [ABSENT.0]);
+    assert_eq!(history.applied_recovery, [5; 16]);
+    assert_eq!(history.bypassed, [(ABSENT.0, true)].into());
+    assert_eq!(start("bypassed").bypassed, [(ABSENT.0, false)].into());
+    assert!(start("was-given-up").was_given_up);
+    assert!(start("was-bypassed").keeps_conflicts);
+}
