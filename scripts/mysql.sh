@@ -10,6 +10,12 @@ if [ "$1" = client ]; then
     exec mariadb --no-defaults -h 127.0.0.1 -P "$2" -u root --default-character-set=utf8mb4 -BNr "${@:3}"
 fi
 
+require_server() {
+    command -v "$server" >/dev/null && return
+    echo "$server is missing; scripts/setup.sh mysql installs it" >&2
+    exit 1
+}
+
 # create_data COMMAND…: it takes seconds, so its result is kept for the next server of that version.
 create_data() (
     empty="$cache/mysql-data-$("$server" --no-defaults --version | cksum | cut -d ' ' -f 1).tar"
@@ -29,12 +35,14 @@ options=(--no-defaults --datadir="$PWD/data" --tmpdir="$PWD" --user="$(id -un)" 
 case "$1" in
     mysql)
         server="${MYSQL_BIN:-$cache/mysqld/bin}/mysqld"
+        require_server
         options+=(--loose-mysqlx=OFF --innodb-flush-method=nosync --loose-innodb-redo-log-capacity=32M --loose-innodb-log-writer-threads=OFF)
         [ -d data ] || create_data "$server" "${options[@]}" --initialize-insecure
         options+=(--gtid-mode=ON --enforce-gtid-consistency=ON)
         ;;
     mariadb)
         server=mariadbd
+        require_server
         options+=(--innodb-log-file-size=16M)
         [ -d data ] || create_data mariadb-install-db "${options[@]}" --auth-root-authentication-method=normal --skip-test-db >/dev/null
         options+=(--binlog-format=ROW --character-set-server=utf8mb4)
