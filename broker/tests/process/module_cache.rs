@@ -4,26 +4,19 @@
 //! so beside other tests it can exceed its timeout. The test
 //! `error_for_a_grown_batch_names_the_exceeded_setting` covers compiling with an empty cache.
 
-use std::collections::BTreeMap;
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, Once};
+#[path = "../../../smartmodule-host/tests/host/cache.rs"]
+mod cache;
 
-use thalweg_smartmodule_host::{Allocation, Engine, Module, unpack};
+use std::path::Path;
+
+use thalweg_smartmodule_host::{Allocation, Engine};
 
 use crate::harness::Broker;
-
-/// The tests of `smartmodule-host` compile the same modules into this directory.
-fn directory() -> PathBuf {
-    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("modules");
-    fs::create_dir_all(&directory).unwrap();
-    directory
-}
 
 /// Makes a broker use the cache, and compiles these files of `smartmodule-host/tests/modules` into
 /// it. The broker must not have loaded a module yet.
 pub(crate) fn share(broker: &Broker, files: &[&str]) {
-    std::os::unix::fs::symlink(directory(), broker.data.join("smartmodules")).unwrap();
+    std::os::unix::fs::symlink(cache::directory(), broker.data.join("smartmodules")).unwrap();
     for file in files {
         precompile(file, Allocation::Pooled);
     }
@@ -31,17 +24,7 @@ pub(crate) fn share(broker: &Broker, files: &[&str]) {
 
 /// Compiles a module into the cache, or waits for the test that is compiling it.
 pub(crate) fn precompile(file: &str, allocation: Allocation) {
-    static COMPILED: Mutex<BTreeMap<String, Arc<Once>>> = Mutex::new(BTreeMap::new());
-    let key = format!("{file} {allocation:?}");
-    let mut compiled = COMPILED.lock().unwrap();
-    let once = Arc::clone(compiled.entry(key).or_insert_with(|| Arc::new(Once::new())));
-    drop(compiled);
-
-    once.call_once(|| {
-        let modules =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("../smartmodule-host/tests/modules");
-        let bytes = unpack(&fs::read(modules.join(file)).unwrap()).unwrap();
-        let engine = Engine::compiling_for(Some(&directory()), allocation).unwrap();
-        Module::compile(&engine, &bytes).unwrap();
-    });
+    let modules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../smartmodule-host/tests/modules");
+    let engine = Engine::compiling_for(Some(&cache::directory()), allocation).unwrap();
+    cache::compile(&engine, &modules.join(file));
 }

@@ -2,39 +2,33 @@
 
 #![expect(clippy::unwrap_used, reason = "a setup failure fails the test")]
 
+mod cache;
 mod hostile;
 mod kinds;
 mod native;
 mod state;
 mod wasi;
 
-use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use thalweg_model::Timestamp;
 use thalweg_smartmodule_host::{
     Chain, ChainOutput, Engine, Fault, Item, LookBack, Module, OnRefusal, Parameters, Session,
-    Step, unpack,
+    Step,
 };
 
 /// An engine shared by all tests, whose cache persists between runs.
 fn engine() -> &'static Engine {
     static ENGINE: OnceLock<Engine> = OnceLock::new();
-    let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("modules");
+    let cache = cache::directory();
     ENGINE.get_or_init(|| Engine::new(Some(&cache)).unwrap().with_log(wasi::log))
 }
 
 /// A module of `tests/guests`.
 fn module(name: &str) -> Module {
-    // Compiling takes seconds. A test that needs the same module waits, and finds it in the cache.
-    static LOCKS: Mutex<BTreeMap<String, Arc<Mutex<()>>>> = Mutex::new(BTreeMap::new());
-    let lock = Arc::clone(LOCKS.lock().unwrap().entry(name.to_owned()).or_default());
-    let _compiling = lock.lock().unwrap();
-
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/modules/{name}.wasm.gz"));
-    let bytes = unpack(&std::fs::read(path).unwrap()).unwrap();
-    Module::compile(engine(), &bytes).unwrap()
+    cache::compile(engine(), &path)
 }
 
 fn step(name: &str, module: Module, parameters: &[(&str, &str)]) -> Step {
