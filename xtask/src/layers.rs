@@ -337,6 +337,7 @@ pub(crate) const TEST_EDGES: &[(&str, &str)] = &[
     ("flow/engine", "flow/sql"),
     ("flow/worker", "flow/cdc"),
     ("flow/worker", "flow/connectors/iceberg"),
+    ("flow/worker", "smartmodule-host"),
     ("flow/worker", "testkit"),
 ];
 

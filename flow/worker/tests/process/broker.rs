@@ -119,6 +119,10 @@ impl Broker {
         self.node.as_ref().unwrap().signal(signal).unwrap();
     }
 
+    pub(crate) fn data(&self) -> PathBuf {
+        self.directory.path().join("data")
+    }
+
     pub(crate) fn controller_address(&self) -> String {
         loopback(self.config.controller_port).to_string()
     }

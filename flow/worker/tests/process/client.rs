@@ -12,7 +12,7 @@ use thalweg_model::Timestamp;
 use thalweg_model::batch::NewRecord;
 
 use crate::broker::{Broker, batches, record};
-use crate::harness::wait_until;
+use crate::harness::{wait_until, watch_until};
 
 #[test]
 fn only_committed_records_and_offsets_are_visible() {
@@ -74,7 +74,7 @@ fn pipelined_batches_arrive_once_and_in_order_across_a_broker_kill() {
     let sending = broker
         .runtime
         .spawn(async { Producer::idempotent(client).await?.send(all).await });
-    crate::harness::wait_until("records arrive", || !broker.values("t").is_empty());
+    watch_until("records arrive", || !broker.values("t").is_empty());
     broker.restart();
     broker.runtime.block_on(sending).unwrap().unwrap();
     let stored = broker.values("t");

@@ -7,7 +7,7 @@ use apache_avro::{Codec, Decimal, Schema, Writer};
 use walkdir::WalkDir;
 
 use crate::broker::{Broker, EARLIEST};
-use crate::harness::{Workspace, wait_until};
+use crate::harness::{Workspace, wait_until, watch_until};
 
 fn table(name: &str, partitioning: &str, format: &str) -> String {
     format!(
@@ -135,7 +135,7 @@ fn files_are_copied_exactly_once_across_kills() {
                 .collect::<String>(),
         );
         let _job = start();
-        wait_until("a part is written", || {
+        watch_until("a part is written", || {
             contents(&workspace, "dst").contains(&format!("\"{round}\",\"v\":{}}}", round * 2000))
         });
     }

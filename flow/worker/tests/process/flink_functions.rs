@@ -1,11 +1,12 @@
 //! Functions in Java classes and PyFlink modules, with what `scripts/setup.sh functions` installs.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::LazyLock;
 
 use crate::broker::{Broker, EARLIEST};
+use crate::cache;
 use crate::connectors::installed;
 use crate::harness::{Process, Workspace, wait_until};
 
@@ -22,21 +23,22 @@ pub(crate) fn flink_home() -> PathBuf {
     std::env::var_os("FLINK_HOME").map_or_else(|| installed("pyflink/flink"), PathBuf::from)
 }
 
+fn files(directory: &Path) -> BTreeSet<PathBuf> {
+    let entries = fs::read_dir(directory).expect("`scripts/setup.sh functions` installs Flink");
+    entries.map(|entry| entry.unwrap().path()).collect()
+}
+
 pub(crate) fn add_samples(workspace: &Workspace) {
-    static FILES: LazyLock<[(&str, Vec<u8>); 2]> = LazyLock::new(|| {
-        let scratch = Workspace::new("");
-        let mut build = Command::new(source("flink/functions/build.sh"));
-        Process::spawn(
-            build
-                .arg(flink_home().join("lib/*"))
-                .current_dir(scratch.path("")),
-        )
-        .succeeds();
-        ["samples.jar", "samples.py"].map(|name| (name, fs::read(scratch.path(name)).unwrap()))
+    let (sources, lib) = (source("flink/functions"), flink_home().join("lib"));
+    let texts = Vec::from_iter(files(&sources).iter().map(|it| fs::read(it).ok()));
+    // The names of the jars have Flink's version.
+    let built = cache::directory("flink-samples", (texts, files(&lib)), |directory| {
+        let mut build = Command::new(sources.join("build.sh"));
+        Process::spawn(build.arg(lib.join("*")).current_dir(directory)).succeeds();
     });
-    FILES
-        .iter()
-        .for_each(|(name, content)| workspace.write(name, content));
+    for name in ["samples.jar", "samples.py"] {
+        workspace.write(name, fs::read(built.join(name)).unwrap());
+    }
 }
 
 fn flow(workspace: &Workspace, arguments: &str) -> Process {

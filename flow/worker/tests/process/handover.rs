@@ -9,7 +9,7 @@ use thalweg_client::{Producer, TopicPartition};
 use tiny_http::{Response, Server};
 
 use crate::broker::{Broker, batches, record};
-use crate::harness::{Process, TIME_LIMIT, Workspace, free_port, wait_until};
+use crate::harness::{Process, TIME_LIMIT, Workspace, free_port, wait_until, watch_until};
 use crate::sales::{
     self, COPIES, CUMULATING, DISTINCT, HOPPING, Output, RUNNING, TOTALS, TUMBLING,
 };
@@ -140,7 +140,7 @@ fn a_takeover_in_the_middle_of_batches_survives_kills() {
         sales::produce(&rig.broker, id..id + 1);
         let before = commits();
         let job = rig.workspace.flow(&format!("{TAKE_OVER} --allow-inexact"));
-        wait_until("the job commits", || commits() > before);
+        watch_until("the job commits", || commits() > before);
         drop(job);
         rig.workspace.wipe_state();
         // Reading the changelog would wait for the open transaction.

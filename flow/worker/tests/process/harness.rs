@@ -16,15 +16,31 @@ pub(crate) const FREE_QUERY_PORTS: [(&str, &str); 2] = [
     ("THALWEG_FLOW_ARROW", "127.0.0.1:0"),
 ];
 
+const PAUSE_MIN: Duration = Duration::from_millis(25);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Waits for a state that lasts. The more the condition costs, the less often it is checked.
 #[track_caller]
-pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+pub(crate) fn wait_until(what: &str, condition: impl FnMut() -> bool) {
+    poll(what, PAUSE_MAX, condition);
+}
+
+/// Waits without backing off, for a state that passes or for the moment of a kill.
+#[track_caller]
+pub(crate) fn watch_until(what: &str, condition: impl FnMut() -> bool) {
+    poll(what, PAUSE_MIN, condition);
+}
+
+#[track_caller]
+fn poll(what: &str, pause_max: Duration, mut condition: impl FnMut() -> bool) {
     let started = Instant::now();
-    while !condition() {
-        assert!(
-            started.elapsed() < TIME_LIMIT,
-            "timed out waiting until {what}"
-        );
-        std::thread::sleep(Duration::from_millis(25));
+    while let attempt = Instant::now()
+        && !condition()
+    {
+        let (cost, waited) = (attempt.elapsed(), started.elapsed());
+        assert!(waited < TIME_LIMIT, "timed out waiting until {what}");
+        // The checks take a twentieth of a long wait, and a short wait grows by at most a half.
+        std::thread::sleep((cost * 20).min(waited / 2).clamp(PAUSE_MIN, pause_max));
     }
 }
 
@@ -48,7 +64,9 @@ impl Process {
             .stdout(stdout.reopen().unwrap())
             .stderr(stderr.reopen().unwrap());
         Self {
-            child: thalweg_testkit::Process::spawn(command).unwrap(),
+            child: thalweg_testkit::Process::spawn(command).unwrap_or_else(|error| {
+                panic!("{error}; scripts/setup.sh installs the tools of the tests")
+            }),
             stdout,
             stderr,
         }
@@ -72,7 +90,7 @@ impl Process {
 
     #[track_caller]
     pub(crate) fn exit_code(&mut self) -> Option<i32> {
-        wait_until("the process exits", || !self.is_running());
+        watch_until("the process exits", || !self.is_running());
         self.child.wait().unwrap().code()
     }
 

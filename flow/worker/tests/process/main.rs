@@ -12,6 +12,7 @@
 mod aws;
 mod binlog_json;
 mod broker;
+mod cache;
 mod changes;
 mod client;
 mod commands;
@@ -40,6 +41,8 @@ mod iceberg;
 mod kafka;
 mod legacy_csv;
 mod mock;
+#[path = "../../../../smartmodule-host/tests/host/cache.rs"]
+mod module_cache;
 mod no_transactions;
 mod operators;
 mod other_clusters;
@@ -64,6 +67,7 @@ mod statements;
 #[cfg(all(feature = "query", feature = "iceberg"))]
 mod teams;
 mod threads;
+mod tools;
 #[cfg(feature = "query")]
 mod topic_scans;
 #[cfg(feature = "query")]

@@ -2,12 +2,12 @@
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use crate::broker::{BOUNDED, Broker, EARLIEST, text};
 use crate::harness::{Process, Workspace, free_port, wait_until};
+use crate::tools;
 
 const ORDER: &str = r#"{"type": "record", "name": "Mine", "fields": [
     {"name": "id", "type": "long", "aliases": ["number"]},
@@ -47,7 +47,7 @@ fn confluents_serializers_and_jobs_read_each_others_records() {
     let url = format!("http://{address}");
     let python = |action: &str, topics: &[&str]| {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/serializers.py");
-        let mut command = Command::new(std::env::var_os("FLOW_PYTHON").unwrap_or("python3".into()));
+        let mut command = tools::python();
         command.env("no_proxy", "*");
         Process::spawn(
             command

@@ -1,10 +1,10 @@
 //! The query listeners, with psql, psycopg and Polars.
 
 use std::net::TcpListener;
-use std::process::Command;
 
 use crate::broker::{Broker, batches, record};
 use crate::harness::{Process, Workspace, wait_until};
+use crate::tools;
 use crate::totals::{Totals, script};
 
 pub(crate) fn url(server: &Process, scheme: &str) -> String {
@@ -21,7 +21,7 @@ pub(crate) fn url(server: &Process, scheme: &str) -> String {
 
 pub(crate) fn psql(url: &str, sql: &str) -> Process {
     Process::spawn(
-        Command::new("psql")
+        tools::psql()
             .args(["-XAtw", url, "-c", sql])
             .env("LC_ALL", "C.UTF-8"),
     )
@@ -29,9 +29,8 @@ pub(crate) fn psql(url: &str, sql: &str) -> Process {
 
 /// Runs one function of `query_clients.py`.
 pub(crate) fn python(arguments: &[&str]) {
-    let python = std::env::var_os("FLOW_PYTHON").unwrap_or("python3".into());
     Process::spawn(
-        Command::new(python)
+        tools::python()
             .arg("tests/process/query_clients.py")
             .args(arguments)
             .env("no_proxy", "*"),

@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use crate::cache;
 use crate::harness::{Process, Workspace};
 
 pub(crate) const LANGUAGES: [&str; 3] = ["rust", "javascript", "python"];
@@ -49,6 +50,9 @@ pub(crate) fn with_tools(command: &mut Command) -> &mut Command {
     };
     command
         .envs(std::env::vars().filter(|(name, _)| is_needed(name)))
+        // These would have an example's script compile again what `build` has compiled.
+        .env_remove("RUSTC_WORKSPACE_WRAPPER")
+        .env_remove("CARGO_INCREMENTAL")
         .env(
             "THALWEG_FLOW_CACHE",
             concat!(env!("CARGO_TARGET_TMPDIR"), "/operators"),
@@ -58,7 +62,11 @@ pub(crate) fn with_tools(command: &mut Command) -> &mut Command {
 /// Compiles first, without the time limit of a test's processes: an empty cache takes minutes on a
 /// busy machine.
 pub(crate) fn build(workspace: &Workspace, file: &str) {
-    let output = with_tools(&mut workspace.command(&format!("build {file}")))
+    run_unlimited(workspace, &format!("build {file}"));
+}
+
+fn run_unlimited(workspace: &Workspace, arguments: &str) {
+    let output = with_tools(&mut workspace.command(arguments))
         .output()
         .unwrap();
     assert!(
@@ -76,6 +84,11 @@ pub(crate) fn flow(workspace: &Workspace, arguments: &str) -> Process {
 pub(crate) fn shop(language: &str) -> Workspace {
     let workspace = workspace(&text(language));
     build(&workspace, "dataflow.yaml");
+    if language == "rust" {
+        // The first run puts the module's machine code into the cache, and other tests wait for it.
+        let _lock = cache::lock("shop");
+        run_unlimited(&workspace, "test . -i commands=/dev/null");
+    }
     workspace
 }
 

@@ -66,7 +66,6 @@ impl Fleet {
     fn await_standby(&self, id: &str) {
         let since_ms = UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
         wait_until("the standby has caught up", || {
-            std::thread::sleep(Duration::from_millis(200));
             let standby = &self.describe()["standbys"][0];
             standby["worker"] == id
                 && standby["lag"] == 0

@@ -1,6 +1,5 @@
 //! Topics and the tables of jobs, used by name in queries and jobs.
 
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use thalweg_model::batch::NewRecord;
 
 use crate::broker::{Broker, batches, record, text};
 use crate::harness::{Process, Workspace, wait_until};
+use crate::tools;
 
 /// A broker without an HTTP listener, and a directory.
 struct Cluster {
@@ -113,7 +113,7 @@ fn schema_ids_in_headers_are_read_like_prefixes() {
 fn read_confluents_records(action: &str) {
     let (broker, address) = crate::registry::start("");
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/serializers.py");
-    let mut python = Command::new(std::env::var_os("FLOW_PYTHON").unwrap_or("python3".into()));
+    let mut python = tools::python();
     let arguments = [
         script,
         action,

@@ -1,6 +1,6 @@
 """Stands in for AWS on loopback. AWS's own SDK, botocore, decides whether a signature is right.
 
-    mock.py HTTP_PORT [MSK_PORT BROKER_PORT]
+    mock.py LIFETIME_SECONDS HTTP_PORT [MSK_PORT BROKER_PORT]
 
 The HTTP port serves STS, a container's credentials, the instance metadata service, an Iceberg
 catalog, a search cluster, and a bucket. The bucket has Object Lock, requires a KMS key, and
@@ -25,7 +25,6 @@ from botocore.auth import S3SigV4Auth, SigV4Auth, SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-LIFETIME_SECONDS = 3
 REGION = "eu-west-1"
 MODIFIED = "Thu, 01 Jan 2026 00:00:00 GMT"
 serials, uploads = itertools.count(), itertools.count()
@@ -38,7 +37,7 @@ def log(line):
 
 
 def issue(origin):
-    serial, expiry = next(serials), time.time() + LIFETIME_SECONDS
+    serial, expiry = next(serials), time.time() + lifetime_seconds
     credentials = Credentials(f"ASIA{serial}", f"key/{serial}", f"token+{serial}/=")
     issued[credentials.access_key] = credentials, expiry
     log(f"issued {origin}")
@@ -209,7 +208,7 @@ def serve_msk(listener, broker_port):
         threading.Thread(target=relay, args=(listener.accept()[0], broker_port), daemon=True).start()
 
 
-http_port, *msk_ports = map(int, sys.argv[1:])
+lifetime_seconds, http_port, *msk_ports = map(int, sys.argv[1:])
 if msk_ports:
     arguments = socket.create_server(("127.0.0.1", msk_ports[0])), msk_ports[1]
     threading.Thread(target=serve_msk, args=arguments, daemon=True).start()

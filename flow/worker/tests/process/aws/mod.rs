@@ -1,9 +1,8 @@
-//! Jobs with a role of AWS, against a mock whose credentials expire every three seconds.
-
-use std::process::Command;
+//! Jobs with a role of AWS, against a mock that issues and checks their credentials.
 
 use crate::broker::{BOUNDED, Broker, EARLIEST};
 use crate::harness::{Process, Workspace, free_port, wait_until};
+use crate::tools;
 
 const KMS: &str = "'s3.sse.type' = 'kms', 's3.sse.key' = 'alias/lake'";
 
@@ -25,12 +24,18 @@ struct Aws {
 
 impl Aws {
     fn start(msk_ports: &[u16]) -> Self {
+        Self::start_with(3600, msk_ports)
+    }
+
+    /// Its credentials expire after `lifetime_seconds`.
+    fn start_with(lifetime_seconds: u16, msk_ports: &[u16]) -> Self {
         let port = free_port();
-        let mut python = Command::new(std::env::var_os("FLOW_PYTHON").unwrap_or("python3".into()));
+        let mut python = tools::python();
         python.arg(concat!(
             env!("CARGO_MANIFEST_DIR"),
             "/tests/process/aws/mock.py"
         ));
+        python.arg(lifetime_seconds.to_string());
         let mut mock =
             Process::spawn(python.args([&[port], msk_ports].concat().iter().map(u16::to_string)));
         wait_until("the mock is ready", || {
@@ -137,7 +142,7 @@ fn each_kind_of_role_reaches_a_bucket_and_the_instance_only_if_allowed() {
 #[cfg(feature = "iceberg")]
 #[test]
 fn a_backfill_outlasts_its_credentials_and_the_throttling() {
-    let aws = Aws::start(&[]);
+    let aws = Aws::start_with(3, &[]);
     let catalog = format!(
         "CREATE CATALOG lake WITH ('type' = 'iceberg', 'catalog-type' = 'hadoop', 'warehouse' = 's3://bucket/lake', {KMS});"
     );

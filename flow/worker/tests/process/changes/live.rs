@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::stage::{LARGE_SUMS, REPLAYS, SUM, Stage};
 use crate::broker::BOUNDED;
 use crate::connectors::rig::logs;
-use crate::harness::wait_until;
+use crate::harness::{wait_until, watch_until};
 
 /// Returns a stage, a script, and an edit of it whose replay crawls until the file `open` exists.
 pub(super) fn gated() -> (Stage, String, String) {
@@ -53,7 +53,7 @@ fn a_second_run_takes_over_only_when_it_has_caught_up() {
 
     stage.workspace.write("open", "");
     let mut total = 32;
-    wait_until("the new version has taken over", || {
+    watch_until("the new version has taken over", || {
         stage.sell("a:1");
         total += 1;
         second.stderr().contains("resumes from")

@@ -21,8 +21,9 @@ fn in_copy(server: &Postgres, sql: &str) -> String {
 
 #[track_caller]
 fn becomes_equal(server: &Postgres) {
+    let [copy, source] = ["copy", "postgres"].map(|name| server.connect(name));
     wait_until("the copy is equal", || {
-        in_copy(server, DIGEST) == server.sql(DIGEST)
+        copy.sql(DIGEST) == source.sql(DIGEST)
     });
 }
 

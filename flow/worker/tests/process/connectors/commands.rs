@@ -1,10 +1,14 @@
 //! Connectors under the commands of all jobs, the templates, and SmartModules.
 
 use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
 
-use super::rig::{DEAD_LETTERS, PASSWORD, Rig, logs};
-use crate::broker::thalweg;
+use thalweg_smartmodule_host::{Allocation, Engine};
+
+use super::rig::{CACHE, DEAD_LETTERS, PASSWORD, Rig, logs};
 use crate::harness::{Workspace, free_port, wait_until};
+use crate::module_cache;
 
 const FILE: &str = "apiVersion: 0.2.0
 meta:
@@ -159,13 +163,18 @@ fn a_second_process_fences_the_first() {
 fn a_stored_smartmodule_looks_back_and_refuses_records() {
     let rig = Rig::new();
     let module = "../../smartmodule-host/tests/modules/look-back.wasm.gz";
-    // The broker compiles at a low priority. Beside other tests, a debug build takes minutes.
-    let stored = thalweg()
-        .args(["-b", &rig.broker.address, "--timeout", "900s"])
-        .args(["smartmodule", "create", "rising", "--wasm-file", module])
-        .output()
-        .unwrap();
-    assert!(stored.status.success(), "{stored:?}");
+    // Beside other tests, the broker and the worker could not compile it within their time limits.
+    let cache = module_cache::directory();
+    let of_worker = Path::new(CACHE).join("smartmodules");
+    for engine in [
+        Engine::new(Some(&cache)),
+        Engine::compiling_for(Some(&of_worker), Allocation::OnDemand),
+    ] {
+        module_cache::compile(&engine.unwrap(), module.as_ref());
+    }
+    symlink(cache, rig.broker.data().join("smartmodules")).unwrap();
+    rig.broker
+        .admin(&format!("smartmodule create rising --wasm-file {module}"));
     rig.broker.produce("numbers", &["9", "5"]);
     let script =
         r#"[sh, -c, 'read start; for n in 4 6 x 6 7; do echo "{\"value\": \"$n\"}"; done']"#;

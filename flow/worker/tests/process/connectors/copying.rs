@@ -2,7 +2,7 @@
 
 use super::postgres::Postgres;
 use super::rig::{Rig, output};
-use crate::harness::{Process, wait_until};
+use crate::harness::Process;
 
 pub(super) struct Copying {
     pub(super) rig: Rig,
@@ -45,9 +45,7 @@ impl Copying {
     #[track_caller]
     pub(super) fn agree_on(&self, query: &str) {
         let expected = self.server.sql(query);
-        wait_until(&format!("`{query}` gives {expected} in the copy"), || {
-            self.in_copy(query) == expected
-        });
+        self.server.connect("copy").shows(query, &expected);
     }
 
     /// A table of SQL jobs on the topic of changes.

@@ -27,11 +27,6 @@ impl MySql {
 
     /// With assignments of the shell, such as that of `MYSQL_BIN`.
     pub(crate) fn start_in(variables: &str, flavor: Flavor, options: &str, schema: &str) -> Self {
-        // Otherwise the mistake would show only on a machine that has never run the other tiers.
-        assert!(
-            std::env::var_os("FLOW_TEST_SETUP").is_none_or(|it| it != "test"),
-            "this tier does not install MySQL; list the test in xtask's FLOW_PEER_TESTS"
-        );
         let flavor = format!("{flavor:?}").to_lowercase();
         let script = format!("exec env {variables} {SCRIPT} {flavor} my $PORT {options}");
         let server = Self(Server::start(&script, "KILL"));

@@ -2,8 +2,12 @@
 
 use std::process::Command;
 
+use tokio::runtime::{Builder, Runtime};
+use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
+
 use super::rig::{PASSWORD, Server, installed, output};
-use crate::harness::{Process, Workspace, wait_until};
+use crate::harness::{Process, TIME_LIMIT, Workspace, wait_until};
+use crate::tools;
 
 pub(crate) struct Postgres(pub(crate) Server);
 
@@ -93,7 +97,7 @@ impl Postgres {
     }
 
     pub(crate) fn psql(&self, database: &str, sql: &str) -> Command {
-        let mut command = Command::new("psql");
+        let mut command = tools::psql();
         command.args(["-XqAt", "-d", &self.url(database), "-c", sql]);
         command.env("PGCLIENTENCODING", "UTF8").env("PGTZ", "UTC");
         command
@@ -102,6 +106,43 @@ impl Postgres {
     #[track_caller]
     pub(crate) fn sql(&self, sql: &str) -> String {
         output(&mut self.psql("postgres", sql))
+    }
+
+    pub(crate) fn connect(&self, database: &str) -> Connection {
+        let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+        let url = format!("{}?options=-cTimeZone%3DUTC", self.url(database));
+        let (client, socket) = runtime
+            .block_on(tokio_postgres::connect(&url, NoTls))
+            .unwrap();
+        runtime.spawn(socket);
+        Connection { client, runtime }
+    }
+
+    #[track_caller]
+    pub(crate) fn shows(&self, sql: &str, expected: &str) {
+        self.connect("postgres").shows(sql, expected);
+    }
+}
+
+/// A connection for polling, which saves two processes for each query.
+pub(crate) struct Connection {
+    client: Client,
+    runtime: Runtime,
+}
+
+impl Connection {
+    /// Returns the same text as [`Postgres::sql`].
+    #[track_caller]
+    pub(crate) fn sql(&self, sql: &str) -> String {
+        let query = async { tokio::time::timeout(TIME_LIMIT, self.client.simple_query(sql)).await };
+        let mut lines = Vec::new();
+        for message in self.runtime.block_on(query).expect(sql).expect(sql) {
+            if let SimpleQueryMessage::Row(row) = message {
+                let values = (0..row.len()).map(|index| row.get(index).unwrap_or_default());
+                lines.push(Vec::from_iter(values).join("|"));
+            }
+        }
+        lines.join("\n").trim_end().to_owned()
     }
 
     #[track_caller]

@@ -11,6 +11,8 @@ use crate::harness::{Process, Workspace, free_port, wait_until};
 /// The value of the secret `PASSWORD`.
 pub(crate) const PASSWORD: &str = "hunter2-very-secret";
 pub(crate) const DEAD_LETTERS: &str = ", dead-letter-topic: dead";
+/// The worker's cache, which outlasts the test.
+pub(super) const CACHE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/connectors");
 
 /// What `scripts/setup.sh` has installed.
 pub(crate) fn installed(path: &str) -> PathBuf {
@@ -75,7 +77,11 @@ impl Server {
             .current_dir(self.directory.path(""));
         let mut process = Process::spawn(&mut command);
         wait_until("the server listens", || {
-            assert!(process.is_running());
+            assert!(
+                process.is_running(),
+                "`{}` has ended; scripts/setup.sh installs the servers of the tests",
+                self.script
+            );
             TcpStream::connect(("127.0.0.1", self.port)).is_ok()
         });
         self.process = Some(process);
@@ -128,10 +134,7 @@ impl Rig {
         let mut command = self.workspace.command(arguments);
         command
             .env("PATH", std::env::var_os("PATH").unwrap())
-            .env(
-                "THALWEG_FLOW_CACHE",
-                concat!(env!("CARGO_TARGET_TMPDIR"), "/connectors"),
-            )
+            .env("THALWEG_FLOW_CACHE", CACHE)
             .env("THALWEG_BOOTSTRAP", &self.broker.address)
             .env(
                 "THALWEG_DUCKDB_LIBRARY",

@@ -9,10 +9,11 @@ use std::process::Command;
 use crate::broker::Broker;
 use crate::harness::{FREE_QUERY_PORTS, Process, Workspace};
 use crate::serving::{psql, url};
+use crate::tools;
 
 fn python(script: &str) -> Command {
-    let mut command = Command::new(std::env::var_os("FLOW_PYTHON").unwrap_or("python3".into()));
-    command.args(["-B", &format!("tests/process/dialect/{script}")]);
+    let mut command = tools::python();
+    command.arg(format!("tests/process/dialect/{script}"));
     command
 }
 

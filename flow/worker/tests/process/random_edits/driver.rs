@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::broker::Broker;
-use crate::harness::{Process, TIME_LIMIT, Workspace, wait_until};
+use crate::harness::{Process, TIME_LIMIT, Workspace, wait_until, watch_until};
 
 const REFUSED: &str = "cannot be changed";
 const REPLAYS: &str = "replays its input";
@@ -157,10 +157,10 @@ impl<'a> Driver<'a> {
         } else {
             PAUSES
         };
-        wait_until("the replay starts", || {
+        watch_until("the replay starts", || {
             self.log().contains(REPLAYS) || self.has_switched() != Ok(false)
         });
-        // A phase can be shorter than the interval of `wait_until`.
+        // A phase can be shorter than the interval of `watch_until`.
         let started = Instant::now();
         while let log = self.log()
             && log.contains(REPLAYS)

@@ -28,7 +28,7 @@ use flow_model::Zone;
 
 use crate::broker::Broker;
 use crate::connectors::postgres::Postgres;
-use crate::harness::{TIME_LIMIT, wait_until};
+use crate::harness::{TIME_LIMIT, wait_until, watch_until};
 use batch::Table;
 use driver::{Driver, Phase};
 use history::History;
@@ -240,7 +240,7 @@ impl Case<'_> {
         let mut outcome = Ok(false);
         let readers =
             [1, 0].map(|less| self.reader_of(&self.versions[..self.versions.len() - less]));
-        wait_until("the new version has taken over", || {
+        watch_until("the new version has taken over", || {
             std::thread::sleep(POLL_INTERVAL);
             outcome = driver.has_switched();
             let is_done = tables.is_none_or(|[before, after]| {

@@ -1,11 +1,12 @@
 //! What SQL tools ask of the PostgreSQL listener. The text files have the responses of PostgreSQL 15
 //! for the same tables.
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use crate::broker::Broker;
 use crate::connectors::installed;
-use crate::harness::{Process, Workspace, wait_until};
+use crate::harness::{Workspace, wait_until};
 use crate::serving::{psql, url};
 
 /// Runs `test` with the listener's URL.
@@ -48,11 +49,21 @@ fn statements_get_the_responses_of_postgresql() {
     });
 }
 
+/// Finds the driver's own jar, since Java's compiler would index all others on its class path.
+fn driver() -> PathBuf {
+    let jars = std::fs::read_dir(installed("iceberg/jars"))
+        .into_iter()
+        .flatten();
+    jars.map(Result::unwrap)
+        .find(|jar| jar.file_name().to_string_lossy().starts_with("postgresql-"))
+        .expect("`scripts/setup.sh iceberg` installs the driver")
+        .path()
+}
+
 /// The driver is the one that `scripts/setup.sh iceberg` installs. `JDBC_CLASSPATH` chooses another.
 #[test]
 fn jdbc_finds_tables_columns_and_keys() {
-    let jars = std::env::var_os("JDBC_CLASSPATH");
-    let jars = jars.unwrap_or_else(|| installed("iceberg/jars").join("*").into());
+    let jars = std::env::var_os("JDBC_CLASSPATH").map_or_else(driver, PathBuf::from);
     with_tables(|url| {
         let address = url.split(['/', '@']).find(|it| it.starts_with("127."));
         let url = format!(
@@ -60,10 +71,16 @@ fn jdbc_finds_tables_columns_and_keys() {
             address.unwrap()
         );
         let mut java = Command::new("java");
+        java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
         java.arg("-cp").arg(jars);
         java.args(["tests/process/sql_tools/Catalog.java", &url]);
+        // A debug build plans these queries for so long that the usual time limit would be a race.
+        let output = java
+            .output()
+            .expect("`scripts/setup.sh iceberg` installs Java");
+        assert!(output.status.success(), "{output:?}");
         assert_eq!(
-            Process::spawn(&mut java).succeeds(),
+            String::from_utf8_lossy(&output.stdout),
             include_str!("catalog.txt")
         );
     });

@@ -11,6 +11,7 @@ use tiny_http::{Response, Server};
 use crate::broker::{Broker, binary};
 use crate::harness::{Process, Workspace, free_port, wait_until};
 use crate::serving::url;
+use crate::tools;
 
 const MANUAL: &str = include_str!("../../../../../docs/reference/flow/pools.md");
 /// Each pool, and its member.
@@ -203,7 +204,7 @@ impl Cluster {
             "{address}?sslmode=verify-full&sslrootcert={}",
             self.certificate
         );
-        let mut psql = Command::new("psql");
+        let mut psql = tools::psql();
         psql.args(["-XAtw", &address, "-U", user, "-c", sql]);
         self.outcome(psql.env("PGPASSWORD", password).env("LC_ALL", "C.UTF-8"))
     }
@@ -213,7 +214,7 @@ impl Cluster {
     }
 
     pub(super) fn arrow_with(&self, login: [&str; 2], pool: &str, sql: &str) -> String {
-        let mut python = Command::new(std::env::var_os("FLOW_PYTHON").unwrap_or("python3".into()));
+        let mut python = tools::python();
         python.args(["tests/process/query_clients.py", "arrow_as"]);
         python.args([
             &url(&self.workers[pool], "https"),

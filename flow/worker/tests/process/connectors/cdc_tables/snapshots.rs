@@ -7,7 +7,7 @@ use fastrand::Rng;
 
 use super::super::rig::logs;
 use super::{Database, HAS_READ, Stage};
-use crate::harness::{Process, wait_until};
+use crate::harness::{Process, wait_until, watch_until};
 
 const ROWS: u32 = 3000;
 const SMALL_CHUNKS: &str = ", 'scan.incremental.snapshot.chunk.size' = '20'";
@@ -99,7 +99,7 @@ pub(super) fn sum_is_exact_through_kills(stage: &mut Stage, text: &str) {
             while remaining > 0 {
                 logs(&mut total.process, "reads the rows");
                 let results = stage.rig.broker.values(&total.name).len();
-                wait_until("the job commits", || {
+                watch_until("the job commits", || {
                     assert!(total.process.is_running());
                     stage.rig.broker.values(&total.name).len() > results
                 });
@@ -189,7 +189,7 @@ pub(super) fn resumes_within_a_transaction(stage: &Stage) {
         (0..15).map(double).collect::<String>()
     ));
 
-    wait_until("the job commits", || {
+    watch_until("the job commits", || {
         stage.rig.broker.values(&total.name).len() > results
     });
     total = stage.resume(total.kill());

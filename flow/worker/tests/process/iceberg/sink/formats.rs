@@ -1,7 +1,5 @@
 //! Each format of `iceberg-sink`, with changing schemas and bad records.
 
-use std::process::Command;
-
 use serde_json::{Value, json};
 
 use super::{catalog, send, sink_file};
@@ -9,6 +7,7 @@ use crate::connectors::rig::{DEAD_LETTERS, Rig, output};
 use crate::harness::Workspace;
 use crate::iceberg::lake::{Lake, Properties};
 use crate::iceberg::scripts::Scripts;
+use crate::tools;
 
 const EXPECTED: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -58,7 +57,7 @@ fn formats_become_columns() {
     drain(["raw", "keyed"], "format: raw", 4);
 
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/serializers.py");
-    let mut python = Command::new(std::env::var_os("FLOW_PYTHON").unwrap_or("python3".into()));
+    let mut python = tools::python();
     let url = format!("http://{registry}");
     output(
         python

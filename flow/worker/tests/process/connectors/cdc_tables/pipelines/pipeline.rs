@@ -305,16 +305,13 @@ impl Pipeline {
             wait_until(&format!("{sink} equals the source"), || {
                 assert!(self.running.values_mut().all(Process::is_running));
                 let rows = lines(read());
-                if rows != expected {
-                    if seen.insert(rows.clone()) {
-                        let [has, lacks] = [(&rows, &expected), (&expected, &rows)]
-                            .map(|(a, b)| Vec::from_iter(a.iter().filter(|it| !b.contains(it))));
-                        self.log.note(format!(
-                            "  {sink}: {} rows, with {has:?} and without {lacks:?}",
-                            rows.len()
-                        ));
-                    }
-                    std::thread::sleep(Duration::from_millis(400));
+                if rows != expected && seen.insert(rows.clone()) {
+                    let [has, lacks] = [(&rows, &expected), (&expected, &rows)]
+                        .map(|(a, b)| Vec::from_iter(a.iter().filter(|it| !b.contains(it))));
+                    self.log.note(format!(
+                        "  {sink}: {} rows, with {has:?} and without {lacks:?}",
+                        rows.len()
+                    ));
                 }
                 rows == expected
             });
