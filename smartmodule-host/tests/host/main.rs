@@ -14,8 +14,7 @@ use std::sync::{Arc, OnceLock};
 
 use thalweg_model::Timestamp;
 use thalweg_smartmodule_host::{
-    Chain, ChainOutput, Engine, Fault, Item, LookBack, Module, OnRefusal, Parameters, Session,
-    Step,
+    Chain, ChainOutput, Engine, Fault, Item, LookBack, Module, OnRefusal, Parameters, Session, Step,
 };
 
 /// An engine shared by all tests, whose cache persists between runs.
