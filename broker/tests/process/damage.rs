@@ -149,8 +149,9 @@ fn verify_reads(broker: &Broker) -> Result<bool, String> {
     Ok(is_refused)
 }
 
-/// The group's committed offset, or `None` while the coordinator returns errors.
-fn committed_offset(broker: &Broker) -> Result<Option<i64>, String> {
+/// The group's committed offset, or `None` if the coordinator does not load. The wait for it ends
+/// when the log names the damaged file.
+fn committed_offset(broker: &Broker, file: &str) -> Result<Option<i64>, String> {
     let request = OffsetFetchRequest {
         group_id: Str::from("g"),
         topics: Some(vec![OffsetFetchRequestTopic {
@@ -159,29 +160,15 @@ fn committed_offset(broker: &Broker) -> Result<Option<i64>, String> {
         }]),
         ..OffsetFetchRequest::default()
     };
-    let mut found = None;
+    let mut found = Ok(None);
     let mut client = broker.connect();
-    // Retry on errors, as a client does.
-    for _ in 0..20 {
-        let response = client
-            .call(&request, 5)
-            .map_err(|error| error.to_string())?;
-        if response.error_code == 0 {
-            found = Some(response.topics[0].partitions[0].committed_offset);
-            break;
-        }
-    }
-    Ok(found)
-}
-
-/// Starts a broker on a free port. If it refuses to start, the error is its log output.
-fn start_on_free_port(dir: &Path) -> Result<Broker, String> {
-    loop {
-        match Broker::start_on(dir, next_port(), &["offsets.topic.num.partitions=1"]) {
-            Err(log) if log.contains("listener PLAINTEXT cannot listen") => {}
-            outcome => return outcome,
-        }
-    }
+    eventually(|| {
+        found = client.call(&request, 5).map(|response| {
+            (response.error_code == 0).then(|| response.topics[0].partitions[0].committed_offset)
+        });
+        !matches!(found, Ok(None)) || broker.log().contains(file)
+    });
+    found.map_err(|error| error.to_string())
 }
 
 /// Checks how a broker handles a damaged file. Returns the verdict, or an error if it is
@@ -190,7 +177,7 @@ fn check_damage(dir: &Path, path: &Path) -> Result<&'static str, String> {
     let name = path.file_name().unwrap().to_string_lossy().into_owned();
     let before = fs::metadata(path).map_or(0, |found| found.len());
 
-    let outcome = match start_on_free_port(dir) {
+    let outcome = match Broker::start_on(dir, next_port(), &["offsets.topic.num.partitions=1"]) {
         Err(log) if log.contains("panicked") => Err(format!("a panic: {log}")),
         Err(log) if log.contains(&name) => Ok("named at the start"),
         Err(log) => Err(format!("not named: {log}")),
@@ -198,7 +185,7 @@ fn check_damage(dir: &Path, path: &Path) -> Result<&'static str, String> {
             true if eventually(|| broker.log().contains(&name)) => Ok("named when it is read"),
             true => Err(format!("refused and not named: {}", broker.log())),
             false if broker.log().contains("panicked") => Err(broker.log()),
-            false => match committed_offset(&broker)? {
+            false => match committed_offset(&broker, &name)? {
                 Some(offset) if offset == END_OFFSET => Ok("harmless"),
                 _ if eventually(|| broker.log().contains(&name)) => {
                     Ok("named when the group is loaded")

@@ -30,6 +30,12 @@ fn debug(args: &[&str]) -> (Vec<Value>, String) {
     (serde_json::from_slice(&out.stdout).unwrap(), stderr)
 }
 
+/// Whether the journal ends with the empty block that confirms the last write.
+pub(crate) fn is_journal_confirmed(data: &Path) -> bool {
+    let (blocks, _) = debug(&["journal", data.to_str().unwrap()]);
+    blocks.last().is_some_and(|block| block["entries"] == 0)
+}
+
 /// The length and modification time of every file in a directory.
 fn fingerprint(dir: &Path) -> BTreeMap<String, (u64, SystemTime)> {
     let mut files = BTreeMap::new();
@@ -139,7 +145,7 @@ fn debug_shows_a_directory_without_changing_it() {
     assert!(eventually(|| {
         let before = fingerprint(dir.path());
         std::thread::sleep(std::time::Duration::from_millis(200));
-        before == fingerprint(dir.path())
+        before == fingerprint(dir.path()) && is_journal_confirmed(dir.path())
     }));
 
     let before = fingerprint(dir.path());

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::TcpStream;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 use thalweg_wire::messages::DeleteRecordsRequest;
@@ -61,16 +61,13 @@ fn suspended_process_resumes() {
     let mut acked = Records::new();
     produce(&mut client, &mut acked, 10);
     broker.signal("STOP");
-    let resume = std::thread::scope(|scope| {
-        scope.spawn(|| {
-            sleep(Duration::from_secs(1));
-            broker.signal("CONT");
-        });
-        let started = Instant::now();
-        produce(&mut client, &mut acked, 10);
-        started.elapsed()
+    assert!(eventually(|| broker.is_stopped()));
+    std::thread::scope(|scope| {
+        let producer = scope.spawn(|| produce(&mut client, &mut acked, 10));
+        sleep(Duration::from_secs(1));
+        assert!(!producer.is_finished(), "a stopped broker has responded");
+        broker.signal("CONT");
     });
-    assert!(resume >= Duration::from_millis(900), "it was stopped");
     assert_eq!(acked.len(), 20, "{}", broker.log());
     assert_kept(&broker, &acked);
 }
@@ -208,7 +205,7 @@ fn delete_records_fails_unless_the_new_log_start_is_durable() {
     produce(&mut client, &mut Records::new(), 200);
     let obstacle = dir.path().join("t-0/00000000000000000000.raft");
     fs::create_dir(&obstacle).unwrap();
-    let request = DeleteRecordsRequest {
+    let request = |timeout_ms| DeleteRecordsRequest {
         topics: vec![DeleteRecordsTopic {
             name: "t".into(),
             partitions: vec![DeleteRecordsPartition {
@@ -216,17 +213,17 @@ fn delete_records_fails_unless_the_new_log_start_is_durable() {
                 offset: 150,
             }],
         }],
-        timeout_ms: 100,
+        timeout_ms,
     };
-    let mut delete = || {
-        let response = client.call(&request, 2).unwrap();
+    let mut delete = |timeout_ms| {
+        let response = client.call(&request(timeout_ms), 2).unwrap();
         let result = &response.topics[0].partitions[0];
         (result.error_code, result.low_watermark)
     };
 
-    assert_eq!(delete(), (KAFKA_STORAGE_ERROR, -1));
+    assert_eq!(delete(100), (KAFKA_STORAGE_ERROR, -1));
     fs::remove_dir(obstacle).unwrap();
-    assert_eq!(delete(), (0, 150));
+    assert_eq!(delete(60_000), (0, 150));
     let broker = Broker::start(&broker.kill().0);
     assert!(broker.connect().read_from("t", 0, 149).is_err());
     assert_eq!(broker.connect().read_from("t", 0, 150).unwrap().len(), 50);

@@ -22,12 +22,7 @@ const TOPICS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
 /// Starts a node with these log directories. If it exits instead, the error is its log output.
 fn start(folders: &[&Path]) -> Result<Broker, String> {
-    loop {
-        match start_on(folders, next_port(), &[]) {
-            Err(log) if log.contains("Address already in use") => {}
-            outcome => return outcome,
-        }
-    }
+    start_on(folders, next_port(), &[])
 }
 
 fn start_on(folders: &[&Path], port: u16, settings: &[&str]) -> Result<Broker, String> {
@@ -80,7 +75,7 @@ fn assert_all_readable(client: &mut Client) {
 fn delete(client: &mut Client, topic: &str) {
     let request = DeleteTopicsRequest {
         topic_names: vec![Str::from(topic)],
-        timeout_ms: 5000,
+        timeout_ms: 60_000,
         ..DeleteTopicsRequest::default()
     };
     assert_eq!(client.call(&request, 5).unwrap().responses[0].error_code, 0);

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use thalweg_model::random::SplitMix64;
 
+use crate::debug::is_journal_confirmed;
 use crate::files::files;
 use crate::harness::{Broker, batch, env_number, eventually, next_port};
 
@@ -45,7 +46,7 @@ pub(crate) fn stop_by_kill(broker: Broker) {
     let quiet = |broker: &Broker| {
         let journal = files(&broker.data.join("journal"));
         sleep(Duration::from_millis(200));
-        journal == files(&broker.data.join("journal"))
+        journal == files(&broker.data.join("journal")) && is_journal_confirmed(&broker.data)
     };
     assert!(eventually(|| quiet(&broker)));
     broker.kill();

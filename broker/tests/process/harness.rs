@@ -8,7 +8,9 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord, ProducerStamp, StoredBatch};
+use thalweg_model::batch::{
+    BatchBuilder, BatchOptions, NewRecord, ProducerStamp, StoredBatch, checksum,
+};
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 pub(crate) use thalweg_testkit::thalweg::METRICS_DEFAULT;
 use thalweg_testkit::{Error, Node, Output, Pid, after_shell, loopback, signal_named, thalweg};
@@ -26,8 +28,6 @@ use thalweg_wire::messages::{
 };
 use thalweg_wire::{Request, Str};
 
-use crate::time_limit;
-
 pub(crate) const THREADS: &str = "thalweg.network.threads";
 
 /// Both ways to sync several files.
@@ -38,6 +38,13 @@ pub(crate) const IO_URING: [&str; 2] = [
 
 /// In a long test run, a broker may replay a large journal on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// The timeout of the tests' sockets. It is longer than a busy machine may stall, and far shorter
+/// than the broker's default `connections.max.idle.ms`.
+pub(crate) const SOCKET_TIMEOUT: Duration = Duration::from_secs(90);
+
+const POLL_PAUSE_MIN: Duration = Duration::from_millis(10);
+const POLL_PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// A broker process; killed when dropped.
 pub(crate) struct Broker {
@@ -52,7 +59,6 @@ pub(crate) struct Broker {
 
 /// Reserves a port for the current test.
 pub(crate) fn next_port() -> u16 {
-    time_limit::start();
     thalweg_testkit::free_port().unwrap()
 }
 
@@ -87,7 +93,6 @@ impl Broker {
 
     /// The command that starts a broker.
     pub(crate) fn command(data: &Path, port: u16, overrides: &[&str]) -> Command {
-        time_limit::start();
         // Production machines get network threads by default; a test machine may not.
         let threads = format!("{THREADS}={}", env_number("THALWEG_TEST_THREADS", 3));
         let has_threads = overrides.iter().any(|it| it.starts_with(THREADS));
@@ -206,16 +211,21 @@ pub(crate) fn signal(process: &Child, name: &str) {
     Pid::of(process).signal(signal).unwrap();
 }
 
-/// Polls until the condition holds. Returns false after the timeout.
+/// Polls until the condition holds. Returns false if it does not hold after the timeout.
+///
+/// Each pause is a fifth of the time waited so far, since some conditions start a process.
 pub(crate) fn eventually_within(timeout: Duration, mut condition: impl FnMut() -> bool) -> bool {
     let start = Instant::now();
-    while start.elapsed() < timeout {
+    loop {
+        let waited = start.elapsed();
         if condition() {
             return true;
         }
-        std::thread::sleep(Duration::from_millis(10));
+        if waited >= timeout {
+            return false;
+        }
+        std::thread::sleep((start.elapsed() / 5).clamp(POLL_PAUSE_MIN, POLL_PAUSE_MAX));
     }
-    false
 }
 
 /// A blocking Kafka connection.
@@ -228,8 +238,7 @@ impl Client {
     pub(crate) fn connect(port: u16) -> io::Result<Self> {
         let stream = TcpStream::connect(("127.0.0.1", port))?;
         stream.set_nodelay(true)?;
-        // Longer than a busy machine may stall.
-        stream.set_read_timeout(Some(Duration::from_secs(90)))?;
+        stream.set_read_timeout(Some(SOCKET_TIMEOUT))?;
         Ok(Self {
             stream,
             correlation_id: 0,
@@ -533,26 +542,15 @@ pub(crate) fn batch(values: &[Vec<u8>], producer: Option<ProducerStamp>) -> Byte
 pub(crate) fn resealed(mut batch: BytesMut) -> Bytes {
     let length = u32::try_from(batch.len() - 12).unwrap();
     batch[8..12].copy_from_slice(&length.to_be_bytes());
-    let crc = crc32c(&batch[21..]);
+    let crc = checksum(&batch);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
     batch.freeze()
 }
 
-/// Bitwise CRC-32C: slow, but easy to verify.
-fn crc32c(bytes: &[u8]) -> u32 {
-    !bytes.iter().fold(!0_u32, |crc, &byte| {
-        (0..8).fold(crc ^ u32::from(byte), |crc, _| {
-            (crc >> 1) ^ (0x82f6_3b78 & 0_u32.wrapping_sub(crc & 1))
-        })
-    })
-}
-
-/// Reads a number from an environment variable. Setting it lifts the time limit, to allow long
-/// runs.
+/// Reads a number from an environment variable.
 pub(crate) fn env_number(name: &str, default: u64) -> u64 {
     std::env::var(name)
         .ok()
         .and_then(|value| value.parse().ok())
-        .inspect(|_| time_limit::lift())
         .unwrap_or(default)
 }

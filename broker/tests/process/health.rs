@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use thalweg_wire::messages::MetadataRequest;
 
-use crate::harness::{Broker, Client, eventually};
+use crate::harness::{Broker, Client, SOCKET_TIMEOUT, eventually};
 use crate::http::get;
 use crate::moves::{
     assert_health_fails, await_replicas, cluster_command, connect_any, create_on, partition,
@@ -33,10 +33,11 @@ fn a_new_node_serves_as_soon_as_it_is_listed() {
         let settings: Vec<_> = settings.iter().map(String::as_str).collect();
         nodes.running[node] = Some(Broker::start_no_wait(data, *port, &settings));
 
-        // A node registers only some milliseconds before it serves.
-        assert!(eventually(
-            || (0..1_000).any(|_| listed(&mut first).contains(&id))
-        ));
+        // A node registers only some milliseconds before it serves, so this loop does not pause.
+        let started = std::time::Instant::now();
+        while !listed(&mut first).contains(&id) {
+            assert!(started.elapsed() < SOCKET_TIMEOUT, "{id} is not listed");
+        }
         assert!(listed(&mut Client::connect(*port).unwrap()).contains(&id));
     }
 }

@@ -3,9 +3,8 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::time::Duration;
 
-use crate::harness::{Broker, Client, batch, resealed, topic_produce_data};
+use crate::harness::{Broker, Client, SOCKET_TIMEOUT, batch, resealed, topic_produce_data};
 use bytes::{BufMut, Bytes, BytesMut};
 use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord};
 use thalweg_model::compression::Compression;
@@ -32,9 +31,7 @@ fn start() -> (tempfile::TempDir, Broker) {
 /// Whether the broker closes the connection without responding.
 fn is_closed(port: u16, bytes: &[u8]) -> bool {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    stream
-        .set_read_timeout(Some(Duration::from_secs(5)))
-        .unwrap();
+    stream.set_read_timeout(Some(SOCKET_TIMEOUT)).unwrap();
     // The peer may close before it has read everything.
     let _refused = stream.write_all(bytes);
     match stream.read(&mut [0; 64]) {

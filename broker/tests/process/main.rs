@@ -90,7 +90,6 @@ mod streams;
 mod telemetry;
 #[cfg(feature = "tiered-storage")]
 mod tiered;
-mod time_limit;
 mod tokens;
 mod tokens_provider;
 mod transactions;

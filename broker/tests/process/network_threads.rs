@@ -17,7 +17,9 @@ use thalweg_wire::messages::{ApiVersionsRequest, ProduceRequest};
 
 use crate::certificates::{borrowed, file, presenting};
 use crate::commands::run_failing;
-use crate::harness::{Broker, THREADS, batch, eventually, next_port, produce_request, resealed};
+use crate::harness::{
+    Broker, SOCKET_TIMEOUT, THREADS, batch, eventually, next_port, produce_request, resealed,
+};
 use crate::metrics::MetricsPage;
 use crate::secure;
 use crate::slow::{connect, fetch_all, fetch_all_within, frame, is_closed};
@@ -360,7 +362,7 @@ fn queued_complete_requests_stay_within_the_memory_budget() {
         let (_dir, broker) = start(threads, &[]);
         let mut streams = [(); 4].map(|()| fetching_connection(&broker));
         for stream in &mut streams {
-            stream.write_all(&fetch_all_within(60_000)).unwrap();
+            stream.write_all(&fetch_all_within(600_000)).unwrap();
         }
         let [waiting @ .., last] = &mut streams;
         for stream in waiting {
@@ -383,8 +385,7 @@ fn queued_complete_requests_stay_within_the_memory_budget() {
 
         let record = produce_request("t", 0, batch(&[b"v".to_vec()], None));
         broker.connect().call(&record, 9).unwrap();
-        last.set_write_timeout(Some(Duration::from_secs(20)))
-            .unwrap();
+        last.set_write_timeout(Some(SOCKET_TIMEOUT)).unwrap();
         last.write_all(rest).unwrap();
         assert!(eventually(|| held() == 0), "{} MiB", held());
     }
@@ -409,9 +410,7 @@ fn close_notify_is_returned_while_the_socket_stays_open() {
     for first in [&versions, &fetch_all()] {
         for last_requests in [0, 1, 2_000] {
             let socket = TcpStream::connect(&address).unwrap();
-            socket
-                .set_read_timeout(Some(Duration::from_secs(20)))
-                .unwrap();
+            socket.set_read_timeout(Some(SOCKET_TIMEOUT)).unwrap();
             let session = ClientConnection::new(config.clone(), "localhost".try_into().unwrap());
             let mut stream = StreamOwned::new(session.unwrap(), socket);
             stream.write_all(first).unwrap();

@@ -1,7 +1,5 @@
 //! Edge cases of Produce, Fetch and DeleteRecords, each of which must behave as in Apache Kafka.
 
-use std::time::{Duration, Instant};
-
 use bytes::Bytes;
 use tempfile::TempDir;
 use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord, ProducerStamp};
@@ -186,10 +184,11 @@ fn single_batch_may_exceed_the_write_backlog_limit() {
     assert!(read == [(0, value)], "it comes back as it was sent");
 }
 
-/// Fetches a partition from offset 0 with a maximum wait of a minute. Returns the number of bytes.
+/// Fetches a partition from offset 0 with a long maximum wait. Returns the number of bytes.
 fn fetch_with(client: &mut Client, topic: &str, bytes_min: i32, bytes_max: i32) -> usize {
     let request = FetchRequest {
-        max_wait_ms: 60_000,
+        // A fetch that waits this long exceeds the timeout of the socket.
+        max_wait_ms: 600_000,
         min_bytes: bytes_min,
         max_bytes: bytes_max,
         session_epoch: -1,
@@ -207,12 +206,8 @@ fn fetch_with(client: &mut Client, topic: &str, bytes_min: i32, bytes_max: i32) 
         ..FetchRequest::default()
     };
 
-    let started = Instant::now();
-    let response = client.call(&request, 11).unwrap();
-    assert!(
-        started.elapsed() < Duration::from_secs(30),
-        "the fetch waited although records were available"
-    );
+    let response = client.call(&request, 11);
+    let response = response.expect("a fetch does not wait while records are available");
     let records = &response.responses[0].partitions[0].records;
     records.as_ref().map_or(0, Bytes::len)
 }

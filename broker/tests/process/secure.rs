@@ -16,16 +16,12 @@ pub(crate) fn store(name: &str) -> PathBuf {
 /// Starts a node with a plaintext and a secured listener. Returns it with the secured listener's
 /// address.
 pub(crate) fn start(data: &Path, protocol: &str, settings: &[&str]) -> (Broker, String) {
-    loop {
-        let (plain, protected) = (next_port(), next_port());
-        let listeners =
-            format!("listeners=PLAINTEXT://127.0.0.1:{plain},{protocol}://127.0.0.1:{protected}");
-        let all = [&[listeners.as_str()], settings].concat();
-        match Broker::start_on(data, plain, &all) {
-            Ok(broker) => return (broker, format!("127.0.0.1:{protected}")),
-            Err(error) => assert!(error.contains("Address already in use"), "{error}"),
-        }
-    }
+    let (plain, protected) = (next_port(), next_port());
+    let listeners =
+        format!("listeners=PLAINTEXT://127.0.0.1:{plain},{protocol}://127.0.0.1:{protected}");
+    let all = [&[listeners.as_str()], settings].concat();
+    let broker = Broker::start_on(data, plain, &all).unwrap_or_else(|log| panic!("{log}"));
+    (broker, format!("127.0.0.1:{protected}"))
 }
 
 /// The command that lists topics over TLS, with more client settings.

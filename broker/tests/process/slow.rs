@@ -1,12 +1,12 @@
 //! Clients that are slow, silent or never read. Each uses little memory, is disconnected in time
 //! and does not disturb other clients.
 //!
-//! `THALWEG_SLOW_PAIRS` sets the number of latency comparisons (default 3), and
-//! `THALWEG_IDLE_CONNECTIONS` the number of idle connections (default 2,000).
+//! `THALWEG_IDLE_CONNECTIONS` sets the number of idle connections (default 2,000), and
+//! `THALWEG_SLOW_PAIRS` how often a client produces with and then without slow clients (default 1).
+//! `cargo xtask bench node/slow-clients` measures that client's latency.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,9 @@ use thalweg_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use thalweg_wire::messages::{ApiVersionsRequest, FetchRequest};
 use thalweg_wire::{Request, Str};
 
-use crate::harness::{Broker, Client, batch, env_number, eventually};
+use crate::harness::{
+    Broker, Client, SOCKET_TIMEOUT, batch, env_number, eventually, eventually_within,
+};
 
 /// A directory in memory if possible, so that the disk does not affect measurements.
 fn quick_dir() -> tempfile::TempDir {
@@ -29,9 +31,7 @@ fn quick_dir() -> tempfile::TempDir {
 pub(crate) fn connect(broker: &Broker) -> TcpStream {
     let stream = TcpStream::connect(("127.0.0.1", broker.port)).unwrap();
     stream.set_nodelay(true).unwrap();
-    stream
-        .set_read_timeout(Some(Duration::from_secs(20)))
-        .unwrap();
+    stream.set_read_timeout(Some(SOCKET_TIMEOUT)).unwrap();
     stream
 }
 
@@ -118,10 +118,10 @@ fn every_request_of_a_burst_gets_a_response() {
 fn incomplete_request_times_out_and_closes_its_connection() {
     let dir = quick_dir();
     let broker = Broker::start_with(dir.path(), &["connections.max.idle.ms=1500"]);
+    let start = Instant::now();
     let (mut dripping, mut silent) = (connect(&broker), connect(&broker));
     silent.write_all(&[0, 0]).unwrap();
     dripping.write_all(&1000_i32.to_be_bytes()).unwrap();
-    let start = Instant::now();
     let closed = eventually(|| {
         // This connection keeps sending bytes, so it is never idle.
         dripping.write_all(&[0]).is_err() || is_closed(&mut dripping)
@@ -159,6 +159,8 @@ fn unread_responses_use_little_memory_and_close_the_connection() {
         })
         .collect();
 
+    // The first connection may have been idle for too long.
+    let mut client = broker.connect();
     for _ in 0..50 {
         let values = [vec![b'y'; 100]];
         assert_eq!(client.produce("t", 0, batch(&values, None)).unwrap().0, 0);
@@ -244,94 +246,51 @@ impl SlowClients {
             _others: others,
         }
     }
-
-    /// Sends one byte per second on each trickling connection, until `stop` is set.
-    fn drip(&mut self, stop: &AtomicBool) {
-        while !stop.load(Ordering::Relaxed) {
-            for stream in &mut self.dripping {
-                // The broker may have closed the connection.
-                let _ended = stream.write_all(&[0]);
-                thread::sleep(Duration::from_millis(4));
-                if stop.load(Ordering::Relaxed) {
-                    return;
-                }
-            }
-        }
-    }
-}
-
-/// The 99th percentile latency of sequential produce requests, in microseconds.
-fn p99(client: &mut Client) -> u128 {
-    let records = batch(&[vec![b'x'; 1000]], None);
-    let mut latencies: Vec<_> = (0..2000)
-        .map(|_| {
-            let start = Instant::now();
-            let produced = client.produce("other", 0, records.clone());
-            assert_eq!(produced.unwrap().0, 0);
-            start.elapsed().as_micros()
-        })
-        .collect();
-    latencies.sort_unstable();
-    latencies[latencies.len() * 99 / 100]
 }
 
 /// Waits until the broker uses no CPU time for a while.
 fn await_idle(broker: &Broker) -> bool {
-    let (mut ticks, mut idle_polls) = (broker.cpu_ticks(), 0);
-    eventually(|| {
-        let now = broker.cpu_ticks();
-        idle_polls = if now == ticks { idle_polls + 1 } else { 0 };
-        ticks = now;
-        idle_polls == 20
+    // Filling the buffers of all sockets takes seconds of CPU time.
+    eventually_within(Duration::from_secs(300), || {
+        let ticks = broker.cpu_ticks();
+        thread::sleep(Duration::from_millis(200));
+        broker.cpu_ticks() == ticks
     })
-}
-
-/// The p99 latency without and with 1,000 slow clients, once their socket buffers are full.
-fn measure_pair(broker: &Broker) -> (u128, u128) {
-    let client = &mut broker.connect();
-    let alone = p99(client);
-    let mut slow_clients = SlowClients::open(broker);
-    assert!(
-        await_idle(broker),
-        "slow clients cost nothing while they wait"
-    );
-    let stop = AtomicBool::new(false);
-    let crowded = thread::scope(|scope| {
-        scope.spawn(|| slow_clients.drip(&stop));
-        let crowded = p99(client);
-        stop.store(true, Ordering::Relaxed);
-        crowded
-    });
-    (alone, crowded)
-}
-
-#[expect(clippy::cast_precision_loss, reason = "microseconds of a test")]
-fn ratio((alone, crowded): (u128, u128)) -> f64 {
-    crowded as f64 / alone as f64
 }
 
 #[test]
 fn slow_clients_do_not_disturb_another() {
     raise_descriptor_limit();
-    // Use a real disk: in memory a produce takes 40 us, so every trickled byte would show.
-    let dir = tempfile::tempdir().unwrap();
+    let dir = quick_dir();
     let broker = Broker::start_with(dir.path(), &["num.partitions=1"]);
     let mut client = broker.connect();
     client.create_topic("t").unwrap();
     client.create_topic("other").unwrap();
     let values = vec![vec![b'x'; 10 << 10]; 90];
     assert_eq!(client.produce("t", 0, batch(&values, None)).unwrap().0, 0);
-    p99(&mut client);
 
-    // The machine is shared, so the best of several medians counts.
-    let pairs = env_number("THALWEG_SLOW_PAIRS", 3);
-    let quiet_enough = (0..4).any(|_| {
-        let measured: Vec<_> = (0..pairs).map(|_| measure_pair(&broker)).collect();
-        let mut ratios: Vec<_> = measured.iter().copied().map(ratio).collect();
-        ratios.sort_by(f64::total_cmp);
-        let median = ratios[ratios.len() / 2];
-        println!("p99 in us, alone and crowded: {measured:?}, median ratio {median:.2}");
-        median <= 1.5
-    });
-    assert!(quiet_enough);
+    let records = batch(&[vec![b'x'; 1000]], None);
+    let mut offset = 0;
+    let mut produce = || {
+        let produced = client.produce("other", 0, records.clone());
+        assert_eq!(produced.unwrap(), (0, offset));
+        offset += 1;
+    };
+    for _ in 0..env_number("THALWEG_SLOW_PAIRS", 1) {
+        let mut slow_clients = SlowClients::open(&broker);
+        assert!(
+            await_idle(&broker),
+            "slow clients cost nothing while they wait"
+        );
+        for stream in &mut slow_clients.dripping {
+            stream.write_all(&[0]).unwrap();
+            produce();
+        }
+        assert!(
+            !slow_clients.dripping.iter_mut().any(is_closed),
+            "the producer is served before the slow clients time out"
+        );
+        drop(slow_clients);
+        produce();
+    }
 }

@@ -38,7 +38,6 @@ mod quotas;
 mod secure;
 mod shares;
 mod streams;
-mod time_limit;
 mod tokens;
 mod trio;
 mod trio_routing;

@@ -121,17 +121,12 @@ impl TokenSigner {
 
 /// Starts a broker with a SASL listener, and returns it with that listener's port.
 pub(crate) fn start(data: &Path, settings: &[&str]) -> (Broker, u16) {
-    loop {
-        let (plain, sasl_port) = (next_port(), next_port());
-        let listeners = format!(
-            "listeners=PLAINTEXT://127.0.0.1:{plain},SASL_PLAINTEXT://127.0.0.1:{sasl_port}"
-        );
-        let all = [&[listeners.as_str()], settings].concat();
-        match Broker::start_on(data, plain, &all) {
-            Ok(broker) => return (broker, sasl_port),
-            Err(output) => assert!(output.contains("Address already in use"), "{output}"),
-        }
-    }
+    let (plain, sasl_port) = (next_port(), next_port());
+    let listeners =
+        format!("listeners=PLAINTEXT://127.0.0.1:{plain},SASL_PLAINTEXT://127.0.0.1:{sasl_port}");
+    let all = [&[listeners.as_str()], settings].concat();
+    let broker = Broker::start_on(data, plain, &all).unwrap_or_else(|log| panic!("{log}"));
+    (broker, sasl_port)
 }
 
 fn handshake(client: &mut Client, mechanism: &str) -> i16 {

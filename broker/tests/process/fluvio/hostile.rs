@@ -15,7 +15,7 @@ use thalweg_wire::fluvio::objects::TopicSpec;
 use thalweg_wire::fluvio::{ErrorCode, encode};
 
 use super::{ADMIN_VERSION, DATA_VERSION, Fluvio, frame, records, start, values};
-use crate::harness::eventually;
+use crate::harness::{SOCKET_TIMEOUT, eventually};
 
 #[test]
 fn hostile_frames_close_only_their_connection() {
@@ -23,8 +23,7 @@ fn hostile_frames_close_only_their_connection() {
     let (mut broker, admin, data) = start(&dir);
     let is_closed = |port, frame: &[u8]| {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        let timeout = Some(Duration::from_secs(10));
-        stream.set_read_timeout(timeout).unwrap();
+        stream.set_read_timeout(Some(SOCKET_TIMEOUT)).unwrap();
         // The peer may close before it has read everything.
         let _refused = stream.write_all(frame);
         match stream.read(&mut [0; 64]) {
@@ -104,9 +103,7 @@ fn wrong_lengths_anywhere_in_a_request_close_only_its_connection() {
                 let mut request = request.clone();
                 request[at..at + 4].copy_from_slice(&length.to_be_bytes());
                 let mut stream = TcpStream::connect(("127.0.0.1", *port)).unwrap();
-                stream
-                    .set_read_timeout(Some(Duration::from_secs(10)))
-                    .unwrap();
+                stream.set_read_timeout(Some(SOCKET_TIMEOUT)).unwrap();
                 // The peer may close before it has read everything.
                 let _refused = stream.write_all(&request);
                 let _closed = stream.shutdown(Shutdown::Write);

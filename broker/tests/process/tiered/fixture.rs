@@ -125,28 +125,18 @@ pub(crate) fn start_joinable(
     seed: Option<u16>,
     bucket: &Bucket,
 ) -> Result<(Broker, u16), String> {
-    loop {
-        let (port, controller_port) = (next_port(), next_port());
-        let mut settings = settings(bucket);
-        settings.extend([
-            format!("node.id={id}"),
-            format!(
-                "listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}"
-            ),
-            "controller.listener.names=CONTROLLER".to_owned(),
-            // Otherwise the metrics listener could also log "Address already in use".
-            "thalweg.metrics.listener=127.0.0.1:0".to_owned(),
-            format!(
-                "controller.quorum.bootstrap.servers=127.0.0.1:{}",
-                seed.unwrap_or(controller_port)
-            ),
-        ]);
-        let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
-        match Broker::start_on(dir.path(), port, &settings) {
-            Ok(broker) => return Ok((broker, controller_port)),
-            // Tests of another build may run beside these.
-            Err(log) if log.contains("Address already in use") => {}
-            Err(log) => return Err(log),
-        }
-    }
+    let (port, controller_port) = (next_port(), next_port());
+    let mut settings = settings(bucket);
+    settings.extend([
+        format!("node.id={id}"),
+        format!("listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}"),
+        "controller.listener.names=CONTROLLER".to_owned(),
+        format!(
+            "controller.quorum.bootstrap.servers=127.0.0.1:{}",
+            seed.unwrap_or(controller_port)
+        ),
+    ]);
+    let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
+    let broker = Broker::start_on(dir.path(), port, &settings)?;
+    Ok((broker, controller_port))
 }

@@ -24,18 +24,12 @@ fn start_with(dir: &TempDir, bucket: &Bucket, more: &[&str], variables: &[(&str,
     settings.push("thalweg.metrics.listener=127.0.0.1:0");
     settings.extend(more);
     let data = dir.path().join("data");
-    loop {
-        let port = next_port();
-        let mut command = Broker::command(&data, port, &settings);
-        command.env_clear().envs(variables.iter().copied());
-        match Broker::await_ready(command, &data, port) {
-            Ok(broker) => {
-                assert_eq!(create(&mut broker.connect(), SMALL), 0);
-                return broker;
-            }
-            Err(log) => assert!(log.contains("Address already in use"), "{log}"),
-        }
-    }
+    let port = next_port();
+    let mut command = Broker::command(&data, port, &settings);
+    command.env_clear().envs(variables.iter().copied());
+    let broker = Broker::await_ready(command, &data, port).unwrap_or_else(|log| panic!("{log}"));
+    assert_eq!(create(&mut broker.connect(), SMALL), 0);
+    broker
 }
 
 const KEYS: [(&str, &str); 2] = [

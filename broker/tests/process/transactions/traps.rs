@@ -53,7 +53,8 @@ fn a_record_that_comes_after_the_abort_is_refused() {
         let topic = format!("v{}", version.end);
         let mut late = Producer::new(broker.connect(), &topic, version);
         late.create_topic(&topic);
-        assert_eq!(late.init_with_timeout(500).unwrap(), 0);
+        // The first write must precede the timeout, even on a busy machine.
+        assert_eq!(late.init_with_timeout(5_000).unwrap(), 0);
         assert_eq!(late.add_partitions(&topic, &[0]).unwrap(), 0);
         assert_eq!(late.write(&topic, 0, "aborted").unwrap().0, 0);
         let mut other = Producer::new(broker.connect(), &format!("{topic}-other"), version);
