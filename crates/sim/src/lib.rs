@@ -52,6 +52,8 @@ pub use balancing::{Model, Thread, check_balancer};
 pub use election_scenarios::{elect_corrupt_replica, elect_damaged_replica, elect_stale_replica};
 pub use late_assignment::commit_assignment_late;
 pub use mirror::{MirrorOutcome, mirror_and_promote};
+#[doc(hidden)]
+pub use power_loss::PowerLossSituations;
 pub use power_loss::{PowerLoss, PowerLossOutcome, Progress, power_loss};
 pub use random::Random;
 pub use replacement::replace_replicas;

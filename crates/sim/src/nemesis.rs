@@ -366,6 +366,7 @@ impl World {
     /// Crashes a node. The caller schedules its restart.
     pub(crate) fn stop(&mut self, id: BrokerId, crash: Crash) {
         let now = self.schedule.now();
+        self.nodes[Self::index(id)].mark_sole_voter(&mut self.trace, now);
         self.trace
             .note(now, || format!("{id} goes down: {crash:?}"));
         self.crashes += 1;

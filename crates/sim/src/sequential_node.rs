@@ -75,6 +75,10 @@ impl SequentialNode {
         self.shard.gauges().bulk_bytes
     }
 
+    pub(crate) fn is_checkpointing(&self) -> bool {
+        self.shard.is_checkpointing()
+    }
+
     pub(crate) fn defer_background(&mut self) {
         self.defers_background = true;
     }

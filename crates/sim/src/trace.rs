@@ -21,6 +21,10 @@ impl Trace {
         }
     }
 
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.enabled
+    }
+
     /// Adds a line.
     pub(crate) fn note(&mut self, at: Tick, line: impl FnOnce() -> String) {
         if self.enabled {

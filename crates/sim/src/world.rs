@@ -218,8 +218,12 @@ impl World {
     }
 
     pub(crate) fn node(&mut self, id: BrokerId) -> &mut SimNode {
-        let at = usize::try_from(id.0 - 1).expect("nodes are numbered from 1");
-        &mut self.nodes[at]
+        &mut self.nodes[Self::index(id)]
+    }
+
+    /// The position of a node in [`Self::nodes`].
+    pub(crate) fn index(id: BrokerId) -> usize {
+        usize::try_from(id.0 - 1).expect("nodes are numbered from 1")
     }
 
     /// Adds a client, which begins at once.
@@ -335,13 +339,21 @@ impl World {
                     return Ok(());
                 }
                 self.trace.note(now, || format!("{node} job {job}"));
+                let ends = self
+                    .trace
+                    .is_enabled()
+                    .then(|| self.node(node).end_offsets());
                 self.node(node).perform(job, now);
                 // The broker may delay a group commit, to gather more for it.
                 let percent = self.swarm.early_checkpoints_percent;
                 if percent > 0 && self.random.percent(percent) {
                     self.node(node).checkpoint();
                 }
-                self.process_outputs(node)
+                self.process_outputs(node)?;
+                if let Some(ends) = ends {
+                    self.nodes[Self::index(node)].mark_truncations(&ends, &mut self.trace, now);
+                }
+                Ok(())
             }
             Event::Tick(node) => {
                 self.schedule.after(TICK_US, Event::Tick(node));
@@ -638,8 +650,7 @@ impl World {
             return Ok(());
         }
 
-        let at = usize::try_from(id.0 - 1).expect("nodes are numbered from 1");
-        let start = self.nodes[at].start(&self.catalog, now)?;
+        let start = self.nodes[Self::index(id)].start(&self.catalog, now)?;
         self.trace.note(now, || format!("{id} starts: {start:?}"));
         match start {
             Start::Up => self.process_outputs(id),

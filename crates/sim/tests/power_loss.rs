@@ -1,6 +1,9 @@
 //! Short runs with a power loss at every disk operation.
 
-use thalweg_sim::{PowerLoss, PowerLossOutcome, Progress, power_loss};
+mod situation;
+
+use situation::search;
+use thalweg_sim::{PowerLoss, PowerLossOutcome, PowerLossSituations, Progress, power_loss};
 
 fn assert_recovers(plan: PowerLoss) -> PowerLossOutcome {
     let progress = Progress::default();
@@ -9,6 +12,18 @@ fn assert_recovers(plan: PowerLoss) -> PowerLossOutcome {
     assert_eq!(progress.operations(), plan.operations);
     assert_eq!(progress.images(), outcome.images);
     outcome
+}
+
+/// Checks a run, and returns the situations that it has reached.
+fn situations(seed: u64, operations: u64) -> PowerLossSituations {
+    let plan = PowerLoss {
+        seed,
+        operations,
+        images: 3,
+        threads: 1,
+    };
+    assert_recovers(plan);
+    PowerLossSituations::of(plan).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
 }
 
 #[test]
@@ -29,11 +44,8 @@ fn acknowledged_data_survives_power_loss_at_every_crash_point() {
 /// only references was acknowledged before they were synced.
 #[test]
 fn batch_outside_the_journal_is_durable_during_a_checkpoint() {
-    assert_recovers(PowerLoss {
-        seed: 337,
-        operations: 12,
-        images: 3,
-        threads: 1,
+    search("a large batch arrives during a checkpoint", [337], |seed| {
+        situations(seed, 12).large_batches_in_checkpoints > 0
     });
 }
 
@@ -52,15 +64,17 @@ fn outcome_is_independent_of_the_thread_count() {
 }
 
 /// Regression: a roll truncated the producer snapshot that the last checkpoint had written at the
-/// same offset. These seeds have many producers, low thresholds and segments that roll by time.
+/// same offset. Every third seed has many producers, low thresholds and segments that roll by time.
 #[test]
 fn files_of_the_manifest_survive_on_both_sides_of_each_threshold() {
-    for seed in [3, 6, 9] {
-        assert_recovers(PowerLoss {
-            seed,
-            operations: 80,
-            images: 3,
-            threads: 1,
-        });
+    search("a segment rolls at a snapshot", [6], |seed| {
+        situations(seed, 80).rolls_at_snapshots > 0
+    });
+}
+
+#[test]
+fn low_thresholds_survive_power_loss() {
+    for seed in [3, 9] {
+        situations(seed, 80);
     }
 }

@@ -1,199 +1,233 @@
 //! Full simulation runs: a sample of the thousands of seeds that `cargo xtask sim` runs. A test's
 //! comment describes the bug that such a run once found.
 //!
-//! Any change to a shard's messages or I/O jobs gives a seed another run. A test that asserts a
-//! situation then needs a new seed that has it, which need not meet the bug's exact timing.
+//! A test searches for the situation that its bug needed. A run with that situation need not meet
+//! the bug's exact timing.
 
+mod situation;
+
+use situation::search;
+use thalweg_sim::Workload::{
+    Balance, Bulk, Compaction, Contest, Groups, Lag, Large, Mixed, Moves, Pairs, Production, Tight,
+};
 use thalweg_sim::{Outcome, Plan, Workload, run, run_eagerly};
 
-fn plan(seed: u64, nodes: u64) -> Plan {
-    Plan {
-        seed,
-        nodes,
-        workload: Workload::Mixed,
-        seconds_max: 4,
-        traced: true,
-    }
+/// The runs of a test, which differ only in their seeds.
+#[derive(Clone, Copy)]
+struct Runs {
+    plan: Plan,
+    run: fn(Plan) -> Outcome,
 }
 
 /// `cargo xtask sim --eager` repeats these runs.
-fn assert_passes(plan: Plan) -> Outcome {
-    assert_no_violation(plan, run_eagerly(plan))
+fn runs(workload: Workload, nodes: u64, seconds_max: u64) -> Runs {
+    let plan = Plan {
+        seed: 0,
+        nodes,
+        workload,
+        seconds_max,
+        traced: false,
+    };
+    Runs {
+        plan,
+        run: run_eagerly,
+    }
 }
 
-fn assert_no_violation(plan: Plan, outcome: Outcome) -> Outcome {
-    if let Some(violation) = &outcome.violation {
-        panic!(
-            "seed {} on {} nodes, {}: {violation}",
-            plan.seed, plan.nodes, plan.workload
-        );
+fn production(nodes: u64) -> Runs {
+    runs(Production, nodes, Plan::WITHOUT_END)
+}
+
+impl Runs {
+    /// `cargo xtask sim` repeats these runs without `--eager`.
+    fn saving_messages(self) -> Self {
+        Self { run, ..self }
     }
-    outcome
+
+    fn traced(mut self) -> Self {
+        self.plan.traced = true;
+        self
+    }
+
+    /// Runs a seed, which must violate no invariant.
+    fn check(self, seed: u64) -> Outcome {
+        let plan = Plan { seed, ..self.plan };
+        let outcome = (self.run)(plan);
+        if let Some(violation) = &outcome.violation {
+            panic!("{plan:?}: {violation}");
+        }
+        outcome
+    }
+
+    /// Searches from each seed for a run that exercises the workload.
+    #[track_caller]
+    fn sample(self, seeds: impl IntoIterator<Item = u64>) {
+        for seed in seeds {
+            search("a batch is acknowledged", [seed], |seed| {
+                self.check(seed).acknowledged > 0
+            });
+        }
+    }
+
+    /// Searches for a run whose trace has these events in this order.
+    #[track_caller]
+    fn reach(self, seeds: &[u64], events: &[&str]) {
+        self.search_traces(seeds, events, |trace, events| {
+            let rest = events
+                .iter()
+                .try_fold(trace, |rest, event| Some(rest.split_once(event)?.1));
+            rest.is_some()
+        });
+    }
+
+    /// Searches for a run that has the second event after the first, and before the third follows.
+    #[track_caller]
+    fn reach_between(self, seeds: &[u64], events: [&str; 3]) {
+        self.search_traces(seeds, &events, |trace, events| {
+            let periods = trace.split(&events[0]).skip(1);
+            let mut periods = periods.filter_map(|rest| rest.split_once(&events[2]));
+            periods.any(|(period, _)| period.contains(&events[1]))
+        });
+    }
+
+    /// In all events, `#` stands for a space and the same node's id. A run does not count if it is
+    /// idle, or if a loss exempts it from checks.
+    #[track_caller]
+    fn search_traces(self, seeds: &[u64], events: &[&str], matches: fn(&str, &[String]) -> bool) {
+        let has_node = events.iter().any(|event| event.contains('#'));
+        let nodes = if has_node { self.plan.nodes } else { 1 };
+        search(&events.join(", then "), seeds.iter().copied(), |seed| {
+            let outcome = self.traced().check(seed);
+            let matches_on = |node| {
+                let events = events.iter().map(|it| it.replace('#', &format!(" {node}")));
+                matches(outcome.trace.text(), &Vec::from_iter(events))
+            };
+            outcome.acknowledged > 0 && !outcome.has_unwitnessed_loss && (1..=nodes).any(matches_on)
+        });
+    }
+}
+
+fn count(outcome: &Outcome, text: &str) -> usize {
+    outcome.trace.text().matches(text).count()
+}
+
+/// The number of logs that began with a copy of segments.
+fn segment_copies(outcome: &Outcome) -> usize {
+    let snapshots = outcome.trace.text().split("after copying ").skip(1);
+    snapshots.filter(|rest| !rest.starts_with('0')).count()
 }
 
 #[test]
 fn single_node_survives_kills_and_power_loss() {
     let mut crashes = 0;
-    for seed in 1..13 {
-        let outcome = assert_passes(plan(seed, 1));
-        assert!(
-            outcome.acknowledged > 0,
-            "seed {seed} exercises the workload"
-        );
+    search("nodes crash three times", 1..13, |seed| {
+        let outcome = runs(Mixed, 1, 4).check(seed);
+        assert!(outcome.acknowledged > 0, "seed {seed} is idle");
         crashes += outcome.crashes;
-    }
-    assert!(crashes > 2, "only {crashes} crashes");
+        crashes > 2
+    });
 }
 
 #[test]
 fn three_nodes_agree_and_keep_acknowledged_records() {
-    for seed in [3, 4, 19] {
-        let outcome = assert_passes(plan(seed, 3));
-        assert!(
-            outcome.acknowledged > 0,
-            "seed {seed} exercises the workload"
-        );
-    }
+    runs(Mixed, 3, 4).sample([3, 4, 19]);
 }
 
 /// A pair quiesced before its leader had noticed a grant to the other replica, so it could not
 /// continue alone later.
 #[test]
 fn a_pair_stays_awake_until_it_has_ended_a_takeover() {
-    let plan = Plan {
-        workload: Workload::Pairs,
-        seconds_max: Plan::WITHOUT_END,
-        ..plan(38, 3)
-    };
-    assert_no_violation(plan, run(plan));
+    let runs = runs(Pairs, 3, Plan::WITHOUT_END).saving_messages();
+    runs.reach(&[38], &["replicas take over", "rests in term"]);
 }
 
 /// After a copy of segments, every checkpoint failed because the active segment had no file yet.
 #[test]
 fn a_checkpoint_creates_the_file_that_its_thread_writes() {
-    let plan = Plan {
-        workload: Workload::Compaction,
-        seconds_max: Plan::WITHOUT_END,
-        ..plan(222, 3)
-    };
-    assert_no_violation(plan, run(plan));
+    let runs = runs(Compaction, 3, Plan::WITHOUT_END).saving_messages();
+    search("a replica copies segments", [222], |seed| {
+        segment_copies(&runs.traced().check(seed)) > 0
+    });
 }
 
 /// Seeds 5 and 10 have nodes of both kinds.
 #[test]
 fn leaders_that_save_messages_survive_every_workload() {
     for (seed, workload) in (1..).zip(Workload::ALL) {
-        let plan = Plan {
-            workload,
-            seconds_max: 2,
-            traced: false,
-            ..plan(seed, if workload == Workload::Balance { 4 } else { 3 })
-        };
-        assert_no_violation(plan, run(plan));
+        let nodes = if workload == Balance { 4 } else { 3 };
+        runs(workload, nodes, 2).saving_messages().check(seed);
     }
 }
 
 #[test]
 fn records_that_are_synced_in_their_segments_survive_power_cuts() {
     let (mut crashes, mut bulk_bytes) = (0, 0);
-    for (seed, nodes) in [(1, 1), (2, 3), (3, 3), (5, 1), (6, 3), (7, 3)] {
-        let outcome = assert_passes(Plan {
-            workload: Workload::Bulk,
-            seconds_max: 3,
-            ..plan(seed, nodes)
-        });
-        crashes += outcome.crashes;
-        bulk_bytes += outcome.bulk_bytes;
-    }
-    assert!(crashes > 5, "only {crashes} crashes");
-    assert!(bulk_bytes > 100_000, "only {bulk_bytes} bytes");
+    search(
+        "nodes crash during bulk loads",
+        [1, 2, 3, 5, 6, 7],
+        |seed| {
+            let nodes = if seed % 4 == 1 { 1 } else { 3 };
+            let outcome = runs(Bulk, nodes, 3).check(seed);
+            crashes += outcome.crashes;
+            bulk_bytes += outcome.bulk_bytes;
+            crashes > 5 && bulk_bytes > 100_000
+        },
+    );
 }
 
 #[test]
 fn cluster_survives_with_low_thresholds_and_few_file_descriptors() {
-    let workloads = [
-        Workload::Mixed,
-        Workload::Contest,
-        Workload::Compaction,
-        Workload::Bulk,
-    ];
-    for (seed, workload) in (1_002..).step_by(3).zip(workloads) {
-        let outcome = assert_passes(Plan {
-            workload,
-            ..plan(seed, 3)
+    // Only every third seed lowers the thresholds.
+    for (seed, workload) in (1_002..).step_by(3).zip([Mixed, Contest, Compaction, Bulk]) {
+        search("a batch is acknowledged", [seed], |seed| {
+            seed.is_multiple_of(3) && runs(workload, 3, 4).check(seed).acknowledged > 0
         });
-        assert!(outcome.acknowledged > 0, "seed {seed}");
     }
-}
-
-fn with_large_entries(seed: u64) -> Outcome {
-    assert_passes(Plan {
-        workload: Workload::Large,
-        seconds_max: 6,
-        ..plan(seed, 3)
-    })
 }
 
 /// Replaying a truncation truncated the files again, which removed later entries that the journal
 /// only references.
 #[test]
 fn replayed_truncation_loses_no_large_entry() {
-    assert!(with_large_entries(20).crashes > 0);
+    runs(Large, 3, 6).reach(&[20, 21], &["# truncates", "# goes down"]);
 }
 
 /// A checkpoint renamed the directory before a journal block had synced it, which stopped the node.
+/// The trace shows the reassignment, but not whether an entry is in flight.
 #[test]
 fn replica_is_removed_while_a_large_entry_is_in_flight() {
-    for seed in [119, 199] {
-        assert!(with_large_entries(seed).acknowledged > 0, "seed {seed}");
-    }
+    runs(Large, 3, 6).reach(&[119, 199], &["has the voters"]);
 }
 
 /// Retention dropped a damaged segment, the check forgot the damage, and a crash brought the
 /// segment back.
 #[test]
 fn flipped_bit_is_tracked_until_its_segment_is_durably_deleted() {
-    let outcome = assert_passes(Plan {
-        workload: Workload::Bulk,
-        seconds_max: Plan::WITHOUT_END,
-        ..plan(10_912, 5)
-    });
-    assert!(outcome.flips > 0);
+    runs(Bulk, 5, Plan::WITHOUT_END).reach(&[10_912], &["a bit flips on#", "# goes down"]);
 }
 
 #[test]
-fn cluster_survives_leader_faults_reassignments_and_full_disks() {
-    for workload in [Workload::Contest, Workload::Moves, Workload::Tight] {
-        for seed in 1..6 {
-            let outcome = assert_passes(Plan {
-                workload,
-                ..plan(seed, 3)
-            });
-            assert!(
-                outcome.acknowledged > 0,
-                "seed {seed} exercises the workload"
-            );
-        }
-    }
+fn cluster_survives_leader_faults() {
+    runs(Contest, 3, 4).sample(1..6);
+}
+
+#[test]
+fn cluster_survives_reassignments() {
+    runs(Moves, 3, 4).sample(1..6);
+}
+
+#[test]
+fn cluster_survives_full_disks() {
+    runs(Tight, 3, 4).sample(1..6);
 }
 
 #[test]
 fn replicas_behind_the_raft_log_copy_segments() {
     let mut copies = 0;
-    for seed in 1..9 {
-        let outcome = assert_passes(Plan {
-            workload: Workload::Lag,
-            ..plan(seed, 3)
-        });
-        let lines = outcome.trace.text();
-        copies += lines
-            .lines()
-            .filter(|line| {
-                line.contains("installed a snapshot") && !line.contains("after 0 segments")
-            })
-            .count();
-    }
-    assert!(copies > 2, "only {copies} logs began with a copy");
+    search("three logs begin with a copy", 1..9, |seed| {
+        copies += segment_copies(&runs(Lag, 3, 4).traced().check(seed));
+        copies > 2
+    });
 }
 
 /// In the third seed, a log continued after a copy that ended with a compacted segment. In the
@@ -201,144 +235,132 @@ fn replicas_behind_the_raft_log_copy_segments() {
 #[test]
 fn replicas_compact_independently_and_copy_compacted_segments() {
     let (mut passes, mut copies) = (0, 0);
-    for seed in [1, 3, 5, 32] {
-        let outcome = assert_passes(Plan {
-            workload: Workload::Compaction,
-            ..plan(seed, 3)
-        });
-        let lines = outcome.trace.text();
-        let count = |text: &str| lines.lines().filter(|line| line.contains(text)).count();
-        passes += count("was compacted from");
-        copies += count("installed a snapshot") - count("after 0 segments");
-    }
-    assert!(
-        passes > 10 && copies > 0,
-        "{passes} passes, {copies} copies"
-    );
+    search("logs are compacted and copied", [1, 3, 5, 32], |seed| {
+        let outcome = runs(Compaction, 3, 4).traced().check(seed);
+        passes += count(&outcome, "was compacted from");
+        copies += segment_copies(&outcome);
+        passes > 10 && copies > 0
+    });
 }
 
 /// The first two seeds read records that were committed on a full disk and were only in memory. The
 /// others truncate a log whose newest bytes a full disk had rejected.
 #[test]
 fn full_disk_blocks_no_reads_and_stops_no_node() {
-    for (nodes, seed) in [(3, 2755), (5, 1763), (3, 701), (3, 40419)] {
-        let outcome = assert_passes(Plan {
-            workload: Workload::Lag,
-            seconds_max: 12,
-            ..plan(seed, nodes)
-        });
-        assert!(
-            outcome.acknowledged > 0,
-            "seed {seed} exercises the workload"
-        );
-    }
+    let rejected = "the disk is full";
+    runs(Lag, 3, 12).reach(&[2755], &[rejected]);
+    runs(Lag, 5, 12).reach(&[1763], &[rejected]);
+    runs(Lag, 3, 12).reach(&[701, 40_419, 40_421], &[rejected, "truncates"]);
 }
 
 #[test]
 fn groups_assign_each_partition_once_and_keep_committed_offsets() {
     for nodes in [1, 3] {
         let mut commits = 0;
-        for seed in 1..6 {
-            let workload = Workload::Groups;
-            let outcome = assert_passes(Plan {
-                workload,
-                ..plan(seed, nodes)
-            });
-            let lines = outcome.trace.text();
-            commits += lines.matches("OffsetCommitReply").count();
-        }
-        assert!(commits > 100, "only {commits} offset commits");
+        search("groups commit over 100 times", 1..6, |seed| {
+            let outcome = runs(Groups, nodes, 4).traced().check(seed);
+            commits += count(&outcome, "OffsetCommitReply");
+            commits > 100
+        });
     }
 }
 
 #[test]
 fn partitions_with_two_replicas_continue_with_one_and_lose_nothing() {
-    let (mut takeovers, mut disks, mut folders) = (0, 0, 0);
-    for (nodes, seeds) in [(2, 1..4), (3, 1..25), (3, 211..212), (5, 1..4)] {
-        for seed in seeds {
-            let outcome = assert_passes(Plan {
-                workload: Workload::Pairs,
-                ..plan(seed, nodes)
-            });
-            let lines = outcome.trace.text();
-            takeovers += lines.matches("replicas take over").count();
-            disks += lines.matches("loses its disk").count();
-            folders += lines.matches("loses the folders").count();
-        }
+    let mut takeovers = 0;
+    search("replicas take over more than ten times", 1..13, |seed| {
+        takeovers += count(
+            &runs(Pairs, 3, 4).traced().check(seed),
+            "replicas take over",
+        );
+        takeovers > 10
+    });
+}
+
+#[test]
+fn pairs_survive_further_seeds() {
+    for seed in 13..25 {
+        runs(Pairs, 3, 4).check(seed);
     }
-    assert!(
-        takeovers > 10 && disks > 0 && folders > 0,
-        "{takeovers} takeovers, {disks} lost disks, {folders} deleted folders"
-    );
+}
+
+#[test]
+fn pairs_survive_on_two_and_on_five_nodes() {
+    for seed in 1..4 {
+        runs(Pairs, 2, 4).check(seed);
+        runs(Pairs, 5, 4).check(seed);
+    }
+}
+
+#[test]
+fn pairs_survive_lost_disks_and_folders() {
+    runs(Pairs, 3, 4).reach(&[1], &["loses its disk"]);
+    runs(Pairs, 3, 4).reach(&[211], &["loses the folders"]);
 }
 
 #[test]
 fn stale_disks_and_faulty_bucket_cause_no_loss_or_orphaned_objects() {
-    let (mut restores, mut reads) = (0, 0);
-    for (seed, seconds_max) in [(21, 4), (280, Plan::WITHOUT_END)] {
-        let outcome = assert_passes(Plan {
-            workload: Workload::Production,
-            seconds_max,
-            traced: false,
-            ..plan(seed, 2 + seed % 4)
-        });
-        restores += outcome.restores;
-        reads += outcome.remote_reads;
-    }
-    assert!(
-        restores > 0 && reads > 0,
-        "{restores} restores, {reads} remote reads"
+    let short = runs(Production, 3, 4).check(21);
+    let (mut restores, mut reads) = (short.restores, short.remote_reads);
+    search(
+        "a disk is restored, and the bucket is read",
+        [280],
+        |seed| {
+            let outcome = production(2 + seed % 4).check(seed);
+            restores += outcome.restores;
+            reads += outcome.remote_reads;
+            restores > 0 && reads > 0
+        },
     );
 }
 
 /// A node received its own heartbeats, and its leaders forgot their own progress.
 #[test]
 fn a_leader_keeps_its_own_progress_when_a_node_returns() {
-    for (nodes, seed) in [(3, 834), (3, 1196), (5, 26)] {
-        let outcome = assert_passes(Plan {
-            workload: Workload::Pairs,
-            ..plan(seed, nodes)
-        });
-        assert!(outcome.simulated_us > 0, "seed {seed} runs");
-    }
+    let events = ["# goes down", "# starts: Up"];
+    runs(Pairs, 3, 4).reach(&[834, 1196], &events);
+    runs(Pairs, 5, 4).reach(&[26], &events);
 }
 
-/// Seeds that once found a bug, as (nodes, seconds of work, seed).
-const REGRESSION_SEEDS: [(u64, u64, u64); 7] = [
-    // An isolated follower returned after the leader had deleted the records that it lacked. Also
-    // seed 118.
-    (3, 5, 442),
-    // A checkpoint freed journal entries that the previous checkpoint had failed to record in the
-    // manifest. A follower, and a single node, lost records that they had acknowledged. Also seeds
-    // 12209 and 12413.
-    (3, 4, 21011),
-    (1, 4, 23377),
-    // A membership change counted as complete when only the leader knew that for certain. The
-    // leader's disk was then lost, and the remaining replicas requested the vote of a removed one.
-    (3, 4, 24994),
-    // After a restart, a replica did not know the node of a replica that was being removed, and no
-    // leader was elected.
-    (3, 8, 60675),
-    // An isolated leader reported a high watermark below a batch that its successor had
-    // acknowledged. That is allowed, because their epochs differ, and the checker now accounts for
-    // it.
-    (3, 4, 12031),
-    (3, 4, 22854),
-];
+/// An isolated follower returned after the leader had deleted the records that it lacked. Seed 118
+/// found that too.
+#[test]
+fn isolated_follower_returns_after_its_records_were_deleted() {
+    runs(Mixed, 3, 5).sample([442]);
+    // The mixed workload rarely needs a snapshot.
+    runs(Lag, 3, 5).reach(&[1], &["is cut off", "installed a snapshot"]);
+}
+
+/// A checkpoint freed journal entries that the previous checkpoint had failed to record in the
+/// manifest. A follower, and a single node, lost records that they had acknowledged. Seeds 12209
+/// and 12413 found that too.
+#[test]
+fn a_crash_after_a_failed_checkpoint_loses_no_record() {
+    let events = [
+        "# notes: writing the manifest failed",
+        "# notes: all partitions are checkpointed again",
+        "# goes down",
+    ];
+    runs(Mixed, 3, 4).sample([21_011]);
+    runs(Mixed, 1, 4).sample([23_377]);
+    // The mixed workload rarely fails a checkpoint.
+    runs(Tight, 3, 4).reach(&[14], &events);
+    runs(Tight, 1, 4).reach(&[1], &events);
+}
 
 #[test]
 fn regression_seeds_pass() {
-    for (nodes, seconds_max, seed) in REGRESSION_SEEDS {
-        let regression = Plan {
-            seconds_max,
-            ..plan(seed, nodes)
-        };
-        let outcome = assert_passes(regression);
-        assert!(
-            outcome.acknowledged > 0,
-            "seed {seed} exercises the workload"
-        );
-    }
+    // A membership change counted as complete when only the leader knew that for certain. The
+    // leader's disk was then lost, and the remaining replicas requested the vote of a removed one.
+    runs(Mixed, 3, 4).reach(&[24_994], &["has the voters", "loses its disk"]);
+    // After a restart, a replica did not know the node of a replica that was being removed, and no
+    // leader was elected.
+    runs(Mixed, 3, 8).reach(&[60_675], &["goes down", "has the voters"]);
+    // An isolated leader reported a high watermark below a batch that its successor had
+    // acknowledged. That is allowed, because their epochs differ, and the checker now accounts for
+    // it.
+    runs(Mixed, 3, 4).sample([12_031, 22_854]);
+    runs(Contest, 3, 4).reach(&[1], &["is cut off", "MsgRequestVote ", "healed"]);
 }
 
 /// In seed 10, the node of a partition's only replica was killed while a second replica was being
@@ -346,85 +368,59 @@ fn regression_seeds_pass() {
 /// not match.
 #[test]
 fn sole_replica_adds_a_follower_after_a_restart() {
-    for seed in [10, 28, 43] {
-        let outcome = assert_passes(Plan {
-            workload: Workload::Groups,
-            seconds_max: 12,
-            ..plan(seed, 3)
-        });
-        assert!(
-            outcome.acknowledged > 0,
-            "seed {seed} exercises the workload"
-        );
-    }
+    runs(Groups, 3, 12).reach(&[10, 28, 43], &["is the sole voter"]);
 }
 
 /// A topic was deleted while a node with a replica of it was starting. The node applied the
 /// creation and the deletion in one read, and kept the replica as one of an unknown topic.
 #[test]
 fn topic_deleted_during_node_startup_is_removed_from_that_node() {
-    let outcome = assert_passes(Plan {
-        workload: Workload::Groups,
-        ..plan(1177, 3)
-    });
-    assert!(outcome.acknowledged > 0, "the seed exercises the workload");
+    runs(Groups, 3, 4).reach(&[1177], &["the start finds a replica of a deleted topic"]);
 }
 
 /// A partition's only voter was killed while replicas were being added, and the reassignment was
 /// reverted before it returned. It never removed its learners.
 #[test]
 fn reassignment_reverted_while_a_node_is_down_completes() {
-    let outcome = assert_passes(Plan {
-        workload: Workload::Groups,
-        ..plan(125, 3)
-    });
-    assert!(outcome.acknowledged > 0, "the seed exercises the workload");
+    runs(Groups, 3, 4).reach_between(&[125], ["# goes down", "brokers: None", "# starts: Up"]);
 }
 
 /// One node's ticks were twice as long as another's. After a broken connection, the faster node
 /// considered it dead for ever, which blocked a reassignment.
 #[test]
 fn a_slow_node_is_trusted_again() {
-    let outcome = assert_passes(Plan {
-        workload: Workload::Groups,
-        seconds_max: 4,
-        ..plan(581, 3)
-    });
-    assert!(outcome.crashes > 0, "the seed exercises the workload");
+    runs(Groups, 3, 4).reach(
+        &[581],
+        &[
+            "has no connection to",
+            "have the replicas that they were to have",
+        ],
+    );
 }
 
 /// The full disk rejected a write that had to precede the transfer, and the leader kept requesting
 /// it.
 #[test]
 fn leader_with_full_disk_survives_a_leadership_transfer() {
-    let outcome = assert_passes(Plan {
-        workload: Workload::Groups,
-        seconds_max: 4,
-        ..plan(198, 5)
-    });
-    assert!(outcome.crashes > 0, "the seed exercises the workload");
+    let events = [
+        "# notes: this node cannot write, because its disk rejects",
+        "MsgTimeoutNow",
+        "# notes: this node can write again",
+    ];
+    runs(Groups, 5, 4).reach_between(&[198, 208], events);
 }
 
 #[test]
 fn same_seed_gives_the_same_trace() {
-    let (one, two) = (run(plan(3, 3)), run(plan(3, 3)));
+    let runs = runs(Mixed, 3, 4).saving_messages().traced();
+    let (one, two) = (runs.check(3), runs.check(3));
     assert!(one.trace.text().lines().count() > 50);
     assert_eq!(one.trace.text(), two.trace.text());
 }
 
 #[test]
 fn the_metadata_log_is_trimmed_under_faults() {
-    let trims = (1..6).map(|seed| {
-        assert_passes(Plan {
-            workload: Workload::Groups,
-            ..plan(seed, 3)
-        })
-        .trace
-        .text()
-        .matches("metadata trimmed")
-        .count()
-    });
-    assert!(trims.sum::<usize>() > 0);
+    runs(Groups, 3, 4).reach(&[1], &["metadata trimmed"]);
 }
 
 #[test]
@@ -432,61 +428,33 @@ fn an_assignment_that_commits_during_a_rebalance_is_not_handed_out() {
     assert_eq!(thalweg_sim::commit_assignment_late(), Ok(()));
 }
 
-fn production(seed: u64, nodes: u64) -> Outcome {
-    assert_passes(Plan {
-        workload: Workload::Production,
-        seconds_max: Plan::WITHOUT_END,
-        ..plan(seed, nodes)
-    })
-}
-
 /// The controller carried out a join request that had timed out, after the node had joined with a
 /// later one.
 #[test]
 fn node_rejoins_after_its_metadata_replica_was_replaced() {
-    let mut restarts = 0;
-    for seed in 1..7 {
-        let outcome = assert_passes(Plan {
-            workload: Workload::Production,
-            ..plan(seed, 2)
-        });
-        restarts += outcome.trace.text().matches("restarts itself").count();
-    }
-    assert!(restarts > 0);
+    runs(Production, 2, 4).reach(&[1, 2, 3, 4, 5, 6], &["restarts itself"]);
 }
 
 /// The bug bank shows the loss without the hold of ADR 0047: `RestoredReplicaVotes`.
 #[test]
 fn restoring_a_node_at_any_moment_loses_no_record() {
     for seed in [500_268, 500_071] {
-        let outcome = production(seed, 5);
-        assert!(
-            outcome.trace.text().contains("shows a rollback"),
-            "seed {seed}"
-        );
+        production(5).reach(&[seed], &["shows a rollback"]);
     }
 }
 
 /// The leader of an idle partition kept probing a learner that had the whole log, and never
-/// promoted it.
+/// promoted it. The trace does not show that situation.
 #[test]
 fn a_learner_that_is_probed_with_the_whole_log_is_promoted() {
-    assert!(production(6510, 4).acknowledged > 0);
-}
-
-fn assert_trace_contains(seed: u64, nodes: u64, lines: &[&str]) {
-    let outcome = production(seed, nodes);
-    assert!(!outcome.has_unwitnessed_loss, "seed {seed}");
-    for line in lines {
-        assert!(outcome.trace.text().contains(line), "seed {seed}: {line}");
-    }
+    production(4).sample([6510]);
 }
 
 /// The founder was the only voter in its backup, and led the metadata log again.
 #[test]
 fn founder_restored_to_sole_voter_waits_for_the_other_voters() {
     for seed in [1165, 500_133] {
-        assert_trace_contains(seed, 3, &["1 is restored", "shows a rollback"]);
+        production(3).reach(&[seed], &["1 is restored", "shows a rollback"]);
     }
 }
 
@@ -494,94 +462,93 @@ fn founder_restored_to_sole_voter_waits_for_the_other_voters() {
 /// the same read. It deleted the partition's only replica 4 s later.
 #[test]
 fn replica_assigned_during_node_startup_is_kept() {
-    assert_trace_contains(500_255, 5, &["replica: None", "has elected"]);
+    production(5).reach(&[500_255], &["replica: None", "has elected"]);
 }
 
 /// The election counted as over before the replica had begun its term, so its epoch stayed low.
 #[test]
 fn uncleanly_elected_sole_replica_leads_in_the_new_term() {
-    assert_trace_contains(1064, 2, &["unclean leader election"]);
+    production(2).reach(&[1064], &["unclean leader election"]);
 }
 
 /// The leader of an idle partition listed the old replica while the new one was empty.
 #[test]
 fn a_replica_that_is_replaced_leaves_the_isr() {
-    assert_trace_contains(500_063, 5, &[".raft is damaged", "Corrupt"]);
+    production(5).reach(&[500_063], &[".raft is damaged", "Corrupt"]);
 }
 
 /// The records of a partition's only replica were damaged in the journal, and the node never
 /// started.
 #[test]
 fn a_node_with_a_damaged_payload_in_its_journal_rejoins() {
-    let outcome = assert_passes(Plan {
-        workload: Workload::Production,
-        seconds_max: 5,
-        ..plan(44, 2)
-    });
-    assert!(outcome.trace.text().contains("NeedsNewDisk"));
+    runs(Production, 2, 5).reach(&[44], &["NeedsNewDisk"]);
 }
 
 #[test]
 fn flipped_bits_are_repaired_or_the_disk_is_replaced() {
-    assert_trace_contains(500_086, 4, &["was repaired with"]);
-    assert_trace_contains(500_072, 2, &["NeedsNewDisk"]);
+    production(4).reach(&[500_086], &["was repaired with"]);
+    production(2).reach(&[500_072], &["NeedsNewDisk"]);
 }
 
 #[test]
 fn unclean_election_loses_only_records_the_elected_replica_lacked() {
-    assert!(production(500_323, 5).batches_given_up > 0);
+    search("an election gives up batches", [500_323], |seed| {
+        production(5).check(seed).batches_given_up > 0
+    });
 }
 
 /// Each election of an empty partition replaced the replica that the one before had created.
 #[test]
 fn repeated_unclean_elections_lead_to_a_leader() {
-    assert_trace_contains(500_159, 5, &["replica: None", "has elected"]);
+    production(5).reach(&[500_159], &["replica: None", "has elected"]);
 }
 
 /// A restored replica and an unclean election without it skipped the same number of terms.
 #[test]
 fn a_restore_and_an_unclean_election_share_no_epoch() {
-    assert_trace_contains(500_292, 2, &["shows a rollback", "has elected"]);
+    production(2).reach(&[500_292], &["shows a rollback", "has elected"]);
 }
 
 /// An heir that was elected kept hiding its commit index, so its next leader left it out of the ISR.
 #[test]
 fn an_elected_heir_returns_to_the_isr() {
-    assert_trace_contains(500_183, 5, &["replica: ReplicaId(7), term: Term(30001)"]);
+    production(5).reach(&[500_183], &["replica: ReplicaId(7), term: Term(30001)"]);
 }
 
 #[test]
 fn partitions_continue_without_a_rack() {
-    assert_trace_contains(29, 3, &["is lost, and [TopicPartition"]);
+    production(3).reach(&[29], &["is lost, and [TopicPartition"]);
 }
 
 #[test]
 fn seed_400506_passes() {
-    assert!(production(400_506, 4).acknowledged > 0);
+    production(4).sample([400_506]);
 }
 
 /// The restored disk lacked the partition's initial replica, to which the partition was being
 /// reassigned. The recreated replica got no ticks, so it sent no heartbeats as leader.
 #[test]
 fn recreated_initial_replica_completes_the_reassignment_to_itself() {
-    assert_trace_contains(500_274, 4, &["4 is restored", "installed a snapshot"]);
+    production(4).reach(&[500_274], &["is restored", "installed a snapshot"]);
 }
 
 /// A follower caught up and lost power between two samples, so the ISR check raised a false alarm.
 #[test]
 fn isr_check_accepts_replica_that_catches_up_just_before_crashing() {
-    assert_trace_contains(500_355, 5, &["3 goes down: PowerLoss"]);
+    production(5).reach(&[500_355], &["goes down: PowerLoss"]);
 }
 
 /// The restored node won a term with a node that had been cut off, and served only after a restart.
 #[test]
 fn a_loss_without_a_witness_is_recognized_after_a_restart() {
-    assert!(production(500_090, 4).has_unwitnessed_loss);
+    search("a loss has no witness", [500_090], |seed| {
+        production(4).check(seed).has_unwitnessed_loss
+    });
 }
 
 /// The leader of an idle partition went from three voters to two, of which one had just lost its
 /// disk.
 #[test]
 fn replica_is_removed_only_after_the_remaining_replicas_have_responded() {
-    assert_trace_contains(500_343, 5, &["1 loses its disk"]);
+    production(5).reach(&[500_343], &["loses its disk"]);
 }

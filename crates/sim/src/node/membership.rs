@@ -805,6 +805,7 @@ impl Running {
             self.failed = Some(error.to_string());
         }
 
+        self.mark_deleted_topics(removed);
         let unknown = drop_removed(&mut self.shard, image, removed);
         let was_restored = self
             .member

@@ -5,6 +5,7 @@ mod balancer;
 mod coordinator;
 mod damage;
 mod io;
+mod marks;
 mod membership;
 mod metadata;
 mod rollback_guard;

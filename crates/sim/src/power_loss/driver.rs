@@ -111,6 +111,10 @@ impl Driver {
         self.node.bulk_bytes()
     }
 
+    pub(super) fn is_checkpointing(&self) -> bool {
+        self.node.is_checkpointing()
+    }
+
     /// Performs the next random operation.
     pub(super) fn run_operation(&mut self) -> Result<InFlight, Violation> {
         if self.background_lag > 0 && self.extra_random.below(self.background_lag) == 0 {

@@ -4,6 +4,7 @@
 mod driver;
 mod expected;
 mod progress;
+mod situations;
 mod worker;
 
 use std::panic::resume_unwind;
@@ -11,6 +12,7 @@ use std::thread;
 
 pub(crate) use driver::journal_options;
 pub use progress::Progress;
+pub use situations::PowerLossSituations;
 use worker::{Failure, FirstFailure, run_worker};
 
 use crate::violation::Violation;

@@ -2,6 +2,8 @@
 
 use thalweg_sim::{Plan, Workload, check_balancer, run, run_eagerly};
 
+use crate::situation::search;
+
 #[test]
 fn balancer_has_its_properties_in_random_clusters() {
     let check =
@@ -13,7 +15,7 @@ fn balancer_has_its_properties_in_random_clusters() {
 #[test]
 fn moves_of_the_balancer_lose_no_acknowledged_record() {
     let mut moves = 0;
-    for seed in 1..=3 {
+    search("the balancer makes four moves", 1..=3, |seed| {
         let outcome = run(Plan {
             seed,
             nodes: 5,
@@ -27,21 +29,27 @@ fn moves_of_the_balancer_lose_no_acknowledged_record() {
             outcome.violation
         );
         moves += outcome.balancer_moves;
-    }
-    assert!(moves > 3, "only {moves} moves");
+        moves > 3
+    });
 }
 
 /// A node was restored to before its unclean election, and the discarded replicas released it. It
 /// repeated the election with an empty log, although a new replica had later records.
 #[test]
 fn restored_replica_waits_for_the_replicas_of_its_unclean_election() {
-    let outcome = run_eagerly(Plan {
-        seed: 1019,
-        nodes: 5,
-        workload: Workload::Balance,
-        seconds_max: Plan::WITHOUT_END,
-        traced: false,
-    });
-    assert!(outcome.violation.is_none(), "{:?}", outcome.violation);
-    assert_eq!(outcome.restores, 1);
+    search(
+        "a run has a restore and an unclean election",
+        [1019],
+        |seed| {
+            let outcome = run_eagerly(Plan {
+                seed,
+                nodes: 5,
+                workload: Workload::Balance,
+                seconds_max: Plan::WITHOUT_END,
+                traced: false,
+            });
+            assert_eq!(outcome.violation, None, "seed {seed}");
+            outcome.restores > 0 && outcome.unclean_elections > 0
+        },
+    );
 }

@@ -8,4 +8,6 @@ mod elections;
 mod history;
 mod replacement;
 mod reverts;
+#[path = "../situation/mod.rs"]
+mod situation;
 mod write_caching;

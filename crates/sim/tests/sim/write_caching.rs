@@ -2,13 +2,15 @@
 
 use thalweg_sim::{Plan, Workload, run_with_write_caching};
 
+use crate::situation::search;
+
 #[test]
 fn cached_records_are_lost_only_with_the_power_of_a_majority() {
     let (mut survivals, mut losses) = (0, 0);
-    for (seed, nodes) in [(1, 1), (2, 3), (3, 3), (6, 3)] {
+    search("caches survive and are lost", [1, 2, 3, 6], |seed| {
         let result = run_with_write_caching(Plan {
             seed,
-            nodes,
+            nodes: if seed == 1 { 1 } else { 3 },
             workload: Workload::Groups,
             seconds_max: 6,
             traced: false,
@@ -17,6 +19,6 @@ fn cached_records_are_lost_only_with_the_power_of_a_majority() {
         assert!(result.cached > 0, "seed {seed} caches nothing");
         survivals += result.survivals;
         losses += result.losses;
-    }
-    assert!(survivals > 0 && losses > 0, "{survivals} and {losses}");
+        survivals > 0 && losses > 0
+    });
 }
