@@ -219,10 +219,8 @@ fn a_killed_process_costs_no_record() {
     let children = children.collect::<String>();
     let children = Vec::from_iter(children.split_whitespace());
     assert_eq!(children.len(), 1);
-    let killed = std::process::Command::new("kill")
-        .args(["-KILL", children[0]])
-        .status();
-    assert!(killed.unwrap().success());
+    let child = thalweg_testkit::Pid::new(children[0].parse().unwrap()).unwrap();
+    child.signal(thalweg_testkit::Signal::KILL).unwrap();
 
     run_ok(&broker, &["produce", "t"], b"1\n2\n");
     assert_eq!(consume(&broker, "t"), "2\n3\n");

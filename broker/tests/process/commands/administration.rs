@@ -317,7 +317,7 @@ fn views_are_marked_with_their_source() {
 fn a_smartmodule_is_described_as_json() {
     let (broker, _data) = single_node();
     let file = "../smartmodule-host/tests/modules/filter.wasm.gz";
-    // A debug build compiles slowly, and at a low priority.
+    crate::module_cache::share(&broker, &["filter.wasm.gz"]);
     let create = format!("--timeout 300s smartmodule create f --wasm-file {file}");
     cli(&broker, &create);
     assert_eq!(document(&broker, "smartmodule describe f")[0]["name"], "f");

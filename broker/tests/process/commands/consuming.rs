@@ -94,7 +94,7 @@ fn partitions_that_are_added_meanwhile_are_consumed_from_their_start() {
 #[test]
 fn smartmodules_transform_what_is_consumed_and_leave_no_topic() {
     let (broker, _data) = single_node();
-    module_cache::share(&broker, &["aggregate.wasm.gz"]);
+    module_cache::share(&broker, &["aggregate.wasm.gz", "init.wasm.gz"]);
     store(&mut broker.connect(), "sum", "aggregate.wasm.gz");
     cli(&broker, "produce a -v 1");
     cli(&broker, "produce a -v 2 -H lang=en");
@@ -156,6 +156,7 @@ fn smartmodules_transform_what_is_consumed_and_leave_no_topic() {
 #[test]
 fn a_record_is_not_committed_until_all_its_outputs_are_printed() {
     let (broker, _data) = single_node();
+    module_cache::share(&broker, &["array-map.wasm.gz"]);
     run_ok(&broker, &["produce", "t"], b"a b\nc d\ne\n");
     let consume = "consume t -g g --from-beginning";
     let module = "--smartmodule-path ../smartmodule-host/tests/modules/array-map.wasm.gz";
