@@ -22,6 +22,8 @@ if [ -z "${ROCKSDB_LIB_DIR:-}${ROCKSDB_COMPILE:-}" ]; then
 fi
 
 target=$(cd "$root" && realpath -m "${CARGO_TARGET_DIR:-target}")
+# The tests run their Python clients with this interpreter, which `setup.sh flow-test` installs.
+export FLOW_PYTHON=${XDG_CACHE_HOME:-$HOME/.cache}/thalweg/flow-python/bin/python
 
 # thalweg-released gives the libraries the features of the whole workspace, so that they are compiled once for both programs.
 packages=(--package 'flow-*' --package thalweg-released)
@@ -54,15 +56,7 @@ case "${1:-}" in
             export THALWEG_BIN
         fi
         scripts/setup.sh flow-test >&2
-        venv=$(mkdir -p "${CARGO_TARGET_DIR:-target}" && cd "${CARGO_TARGET_DIR:-target}" && pwd)/flow-python
-        requirements=flow/worker/tests/process/requirements.txt
-        if ! cmp -s "$requirements" "$venv/requirements.txt"; then
-            python3 -m venv "$venv"
-            "$venv/bin/pip" install --quiet --requirement "$requirements"
-            cp "$requirements" "$venv"
-        fi
         [ "${FLOW_TEST_SETUP:-}" = test ] || scripts/setup.sh connectors >&2
-        export FLOW_PYTHON=$venv/bin/python
         exec cargo test --locked "${packages[@]}" "${@:2}"
         ;;
     lint)

@@ -3,7 +3,7 @@
 #   build          what building the broker needs
 #   flow           what building thalweg-flow needs
 #   wasm           the Rust target for which operators are compiled
-#   kcat           a Kafka client; needs no Rust
+#   kcat, psql     a Kafka client and a PostgreSQL client; they need no Rust
 #   kerberos       MIT Kerberos, and the Kafka clients that are tested with it
 #   dist           what building the release archive needs
 #   image          what the container images contain; needs no Rust
@@ -11,7 +11,8 @@
 #   release        what test-release.sh needs; needs no Rust
 #   actionlint     the linter for workflows; needs micromamba
 #   arm64, armv7   a cross compiler
-#   test           what test.sh needs; the default
+#   nextest        the test runner; it is compiled if there is no micromamba
+#   test           what the process tests need from Debian and PyPI; the default
 #   connectors     all servers that the tests of connectors start; needs micromamba
 #   mysql          MySQL and MariaDB; needs micromamba
 #   opensearch     OpenSearch; needs micromamba
@@ -20,7 +21,7 @@
 #   debezium       Kafka Connect with Debezium
 #   flink-cdc      Apache Flink with Flink CDC, and MySQL 8.0 for it
 #   handover       Java and Maven, which fetches Apache Flink
-#   ci             test, connectors, compat and kerberos
+#   ci             test, connectors, compat, kerberos and nextest
 #   functions      a JDK, and PyFlink with Flink's jars; part of connectors
 #   iceberg        Iceberg's Java library, MinIO and iceberg-readers; part of connectors
 #   iceberg-readers    PyIceberg, and DuckDB with its Iceberg extension
@@ -78,7 +79,7 @@ add_groups() {
     for group in "$@"; do
         ! wants "$group" || continue
         groups+=("$group")
-        [[ "$group" =~ ^(kcat|image|release)$ ]] || add_groups build
+        [[ "$group" =~ ^(kcat|psql|image|release)$ ]] || add_groups build
         case "$group" in
             build)
                 need cc:build-essential git:git
@@ -89,8 +90,9 @@ add_groups() {
                 need_package libclang-dev
                 need_rocksdb
                 ;;
-            wasm | console | opensearch | failover | actionlint) ;;
+            wasm | console | opensearch | failover | actionlint | nextest) ;;
             kcat) need kcat:kcat ;;
+            psql) need psql:postgresql-client ;;
             kerberos)
                 need krb5kdc:krb5-kdc kadmin.local:krb5-admin-server kinit:krb5-user kcat:kcat
                 need "java:$java-jre-headless" mvn:maven
@@ -120,7 +122,7 @@ add_groups() {
                 ;;
             zookeeper | debezium) need "java:$java-jre-headless" mvn:maven ;;
             handover | flink-cdc) need "javac:$java-jdk-headless" mvn:maven ;;
-            ci) add_groups test connectors compat kerberos ;;
+            ci) add_groups test connectors compat kerberos nextest ;;
             functions)
                 need "javac:$java-jdk-headless"
                 need_venv
@@ -232,6 +234,19 @@ if wants connectors; then
 fi
 if wants actionlint; then
     from_conda actionlint actionlint
+fi
+if wants nextest && [ ! -x "$cache/cargo-nextest/bin/cargo-nextest" ]; then
+    version=0.9.132
+    (from_conda cargo-nextest "cargo-nextest=$version" 2>/dev/null) ||
+        env -u RUSTC_WORKSPACE_WRAPPER cargo install --locked --debug --root "$cache/cargo-nextest" "cargo-nextest@$version"
+fi
+if wants flow-test; then
+    requirements="$(dirname "$0")/../flow/worker/tests/process/requirements.txt"
+    if ! cmp -s "$requirements" "$cache/flow-python/requirements.txt"; then
+        python3 -m venv --clear "$cache/flow-python"
+        "$cache/flow-python/bin/pip" install --quiet --no-compile --requirement "$requirements"
+        cp "$requirements" "$cache/flow-python"
+    fi
 fi
 if wants mysql; then
     from_conda mysqld mysql-server

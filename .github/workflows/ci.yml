@@ -21,10 +21,11 @@ jobs:
       matrix:
         include:
           - runner: ubuntu-24.04
-            command: .ci/run
+            # A hosted runner does not know the last source that passed, so it also runs the long tier.
+            command: .ci/run && .ci/run --long
           # The servers and clients of the second tier have been tried only on x86-64.
           - runner: ubuntu-24.04-arm
-            command: scripts/test.sh
+            command: scripts/test.sh --basic
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 300
     container:

@@ -8,8 +8,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::paths;
 use crate::stopwatch::Stopwatch;
+use crate::{cargo, paths};
 
 const TABLE: &str = "docs/internals/bug-bank.md";
 const TABLE_HEADER: &str =
@@ -17,13 +17,13 @@ const TABLE_HEADER: &str =
 const TABLE_SEPARATOR: &str = "|---|---|---|---|---|---|---|";
 
 /// The Cargo arguments that build the bug bank.
-pub(crate) const BUILD: &str =
+const BUILD: &str =
     "build --quiet --profile sim --package thalweg-sim --features defects --bin thalweg-bank";
 
 /// Runs the bug bank. The arguments are defect names, `--seeds N` or `--known`. With `--known`,
 /// each search starts at the seed recorded in the table, and the table is not rewritten.
 pub(crate) fn run(args: &[String]) -> Result<()> {
-    build()?;
+    cargo::run(&mut cargo::command(BUILD))?;
     let started = Stopwatch::start();
 
     let mut child = Command::new(paths::target_dir().join("sim/thalweg-bank"))
@@ -60,7 +60,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// CI's sample: the known seeds of every fourth defect in the table.
+/// The long tier's sample: the known seeds of every fourth defect in the table.
 pub(crate) fn run_sample() -> Result<()> {
     let table = fs::read_to_string(paths::workspace_root().join(TABLE))?;
     let names = table
@@ -68,17 +68,6 @@ pub(crate) fn run_sample() -> Result<()> {
         .filter_map(|line| line.strip_prefix("| `")?.split('`').next());
     let args = std::iter::once("--known").chain(names.step_by(4));
     run(&args.map(str::to_owned).collect::<Vec<_>>())
-}
-
-fn build() -> Result<()> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let built = Command::new(cargo)
-        .args(BUILD.split(' '))
-        .current_dir(paths::workspace_root())
-        .status()
-        .context("cannot run cargo")?;
-    ensure!(built.success(), "the bank was not built");
-    Ok(())
 }
 
 /// Replaces the rows of the defects that were found, and keeps the rest of the document.

@@ -8,6 +8,7 @@
 mod bench;
 mod brokers;
 mod bug_bank;
+mod cargo;
 mod check;
 mod dist;
 mod docs;
@@ -18,15 +19,14 @@ mod import;
 mod kafka;
 mod layers;
 mod paths;
-mod prebuild;
 mod schema;
 mod sim;
 mod soak;
 mod stopwatch;
+mod test_crate;
 mod three_node_cluster;
 mod tidy;
 mod tools_diff;
-mod totals;
 
 use std::process::ExitCode;
 
@@ -38,7 +38,7 @@ use clap::Parser;
 enum Command {
     /// Run benchmark suites and write their report; bench-SUITE is short for bench SUITE
     Bench(Forwarded),
-    /// Run all of CI, one tier (--basic, --peers) or the named steps; --full adds the slow ones
+    /// Run all of CI, a tier (--changed, --long, --full) or the named steps
     Check(Forwarded),
     /// Rewrite the generated sources of wire
     Codegen(Generation),
@@ -62,6 +62,8 @@ enum Command {
         #[arg(long, default_value_t = 30)]
         minutes: u64,
     },
+    /// Run one crate's tests, without compiling its libraries again
+    Test(test_crate::Options),
     /// Check layers, names, documents and tracked text
     Tidy,
     /// Run Kafka's tools against Kafka and Thalweg, and print the differences
@@ -116,6 +118,7 @@ fn run() -> Result<()> {
         Command::Schema => schema::run_schema(),
         Command::Sim(Forwarded { args }) => sim::run(&args),
         Command::Soak { minutes } => soak::run(minutes),
+        Command::Test(options) => test_crate::run(&options),
         Command::Tidy => tidy::run(),
         Command::ToolsDiff(Forwarded { args }) => tools_diff::run(args),
     }

@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use crate::stopwatch::Stopwatch;
-use crate::{bug_bank, paths};
+use crate::{bug_bank, cargo, paths};
 
 /// Entry point of the command. The arguments go to the simulator, or after `--bank` to the bug
 /// bank.
@@ -16,14 +16,9 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         return bug_bank::run(rest);
     }
 
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let built = Command::new(cargo)
-        .args(["build", "--quiet", "--profile", "sim"])
-        .args(["--package", "thalweg-sim"])
-        .current_dir(paths::workspace_root())
-        .status()
-        .context("cannot run cargo")?;
-    ensure!(built.success(), "the simulator was not built");
+    cargo::run(&mut cargo::command(
+        "build --quiet --profile sim --package thalweg-sim",
+    ))?;
     let started = Stopwatch::start();
     let status = Command::new(paths::target_dir().join("sim/thalweg-sim"))
         .args(args)

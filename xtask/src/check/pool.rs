@@ -1,0 +1,122 @@
+//! Chooses the tests that a step gives to nextest.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, ensure};
+
+use super::inventory::{Group, Test};
+use super::source::Change;
+use super::{Mode, Run, nextest};
+
+/// CI runs one in this many of the tests that the change does not select.
+const ROTATION: u64 = 10;
+
+/// Runs the tests of these groups, except those that the run's mode leaves out.
+pub(super) fn run(run: &Run, is_wanted: fn(Group) -> bool) -> Result<()> {
+    let mut tests: Vec<&Test> = run
+        .tests()?
+        .iter()
+        .filter(|it| is_wanted(it.group))
+        .collect();
+    ensure!(!tests.is_empty(), "the step has no test");
+    // Steps overlap, as `pool` and `suites` do in `--full`.
+    let ran = BTreeSet::from_iter(run.log.tests_of_this_run()?.into_iter().map(|it| it.name));
+    tests.retain(|test| !ran.contains(&test.id()));
+
+    let mut failed_earlier = Vec::new();
+    match run.mode {
+        Mode::Whole => {}
+        Mode::Changed => {
+            let reason = match run.change {
+                Some(_) => "the change does not touch it",
+                None => "no source has passed on this machine, so the change is unknown",
+            };
+            // A test that has failed must not drop out of the rotating share before it is fixed.
+            let failing = Vec::from_iter(tests.extract_if(.., |it| run.log.is_failing(&it.id())));
+            for (suite, count) in keep_selected(&mut tests, &run.change, run.source.digest()) {
+                run.leave_out(format!("{count} tests of the suite {suite}: {reason}"));
+            }
+            tests.extend(failing);
+        }
+        Mode::Resumed => {
+            let result = |test: &Test| run.log.earlier_result(&test.id());
+            let done = Vec::from_iter(tests.extract_if(.., |test| result(test).is_some()));
+            run.leave_out(format!("{} tests that have run on this source", done.len()));
+            let failed = done.into_iter().filter(|test| result(test) == Some(false));
+            failed_earlier.extend(failed.map(Test::id));
+        }
+    }
+    nextest::run(&tests, &run.log)?;
+    ensure!(
+        failed_earlier.is_empty(),
+        "these tests have failed on this source, and resuming does not retry them:\n{}\n\
+         If the cause was outside the source, run the step whole, by its name.",
+        failed_earlier.join("\n")
+    );
+    Ok(())
+}
+
+/// Keeps what CI runs, and returns how many tests of each suite it has removed. The rotating share
+/// follows from the source's digest, so a second run cannot pass by choosing other tests.
+fn keep_selected(
+    tests: &mut Vec<&Test>,
+    change: &Change,
+    digest: u64,
+) -> BTreeMap<&'static str, usize> {
+    let mut removed = BTreeMap::new();
+    let mut turn = digest % ROTATION;
+    tests.retain(|test| {
+        let Group::Suite(suite) = test.group else {
+            return true;
+        };
+        turn += 1;
+        let is_kept = turn.is_multiple_of(ROTATION)
+            || suite.always_runs(&test.name)
+            || suite.selected_by(change).is_some();
+        if !is_kept {
+            *removed.entry(suite.name).or_default() += 1;
+        }
+        is_kept
+    });
+    removed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::suites;
+
+    #[test]
+    fn each_test_that_is_not_selected_has_one_turn() {
+        let always = ["recovery::a", "connectors::kafka::a"].map(str::to_owned);
+        let names = always
+            .into_iter()
+            .chain((0..30).map(|it| format!("iceberg::t{it}")));
+        let all: Vec<Test> = names
+            .map(|name| Test {
+                program: suites::PROGRAM.to_owned(),
+                group: suites::group_of(&name),
+                name,
+            })
+            .collect();
+
+        for (path, turns) in [
+            (None, 1),
+            (Some("broker/a.rs"), 1),
+            (Some("Cargo.lock"), ROTATION),
+        ] {
+            let change = path.map(|path| [path.to_owned()].into());
+            let mut runs: BTreeMap<&str, u64> = BTreeMap::new();
+            for digest in 0..ROTATION {
+                let mut tests = all.iter().collect();
+                let removed = keep_selected(&mut tests, &change, digest);
+                assert_eq!(removed.values().sum::<usize>() + tests.len(), all.len());
+                for test in tests {
+                    *runs.entry(&test.name).or_default() += 1;
+                }
+            }
+            let runs: Vec<u64> = all.iter().map(|test| runs[&*test.name]).collect();
+            assert_eq!(runs, [&[ROTATION; 2][..], &[turns; 30]].concat());
+        }
+    }
+}
