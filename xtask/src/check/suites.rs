@@ -98,6 +98,23 @@ const SUITES: &[Suite] = &[
         sample: "connectors::series::carbon_",
         paths: "flow/connectors/services/ ./connectors/series.rs",
     },
+    Suite {
+        name: "postgres",
+        is_basic: true,
+        tests: "connectors::cdc connectors::jdbc connectors::histories:: connectors::hosted::
+            connectors::databases:: changes::databases::",
+        sample: "connectors::cdc_tables::postgres::each_type_",
+        paths: "flow/connectors/database/ flow/cdc/ flow/sql/ ./changes/",
+    },
+    Suite {
+        name: "operators",
+        is_basic: true,
+        tests: "operators:: dataflows:: example::the_sensor_",
+        sample: "operators::each_language_",
+        paths: "flow/dataflow/ flow/guest/ flow/udf/ flow/engine/ flow/sql/ flow/expr/ flow/query/
+            flow/connectors/database/ flow/connectors/services/ examples/sensor-anomalies/
+            ./operators.rs ./dataflows",
+    },
 ];
 
 /// The tests that CI always runs cover these paths. A path that neither this list nor a suite has,
@@ -109,7 +126,7 @@ const COVERED: &str =
     broker/ consensus/ log/ smartmodule-host/ crates/api/ crates/cli/ crates/cluster/ crates/compat/
     crates/coordinator/ crates/fuzz/ crates/kerberos/ crates/link/ crates/metadata/ crates/planner/
     crates/released/ crates/replica/ crates/sim/ crates/tiering/ crates/wire-json/
-    flow/bench/ flow/dataflow/ flow/engine/ flow/guest/ flow/worker/src/query/
+    flow/bench/ flow/worker/src/query/
     ./dev/ ./dialect/ ./guide.rs ./statements/ ./teams/ ./upgrade.rs";
 
 /// Only the long tier runs these, because each starts many or slow programs.
