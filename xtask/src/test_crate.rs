@@ -38,6 +38,8 @@ pub(crate) fn run(Options { name, args }: &Options) -> Result<()> {
     let for_cargo: Vec<_> = args.iter().take_while(|arg| *arg != "--").collect();
     if package.name == "thalweg-broker" && matches!(for_cargo[..], [one] if !one.starts_with('-')) {
         tests.args(["--bins", "--test", "process"]);
+    } else if package.name == "thalweg-sim" && !for_cargo.iter().any(|it| it.starts_with('-')) {
+        tests.args(["--lib", "--bins", "--test", "*"]);
     }
     cargo::run(tests.args(args))
 }

@@ -22,7 +22,7 @@ const EDGE_TESTS: &str = "broker/tests/process/edge.rs";
 pub(super) enum Group {
     /// Plain `cargo test` runs it.
     Quick,
-    /// It is a process test of the broker, or tests a tool.
+    /// It is a process test of the broker, a series of the simulator's seeds, or a test of a tool.
     Broker,
     Worker,
     /// CI selects it by the change, and the long tier runs it otherwise.
