@@ -1,4 +1,4 @@
-//! Checks that the manual stays short, that its commands are tested, and that the pages which
+//! Checks that the guide stays short, that its commands are tested, and that the pages which
 //! programs name exist.
 
 use regex::Regex;
@@ -7,10 +7,9 @@ use super::Finding;
 use super::links::exists;
 use super::tracked::{TextFile, Tracked};
 
-/// The limit for the user pages: the README and every page under `docs/` outside
-/// `docs/internals/`, generated ones included. A word is what `wc -w` counts, so code and the bars
-/// of tables count too.
-const WORDS_MAX: usize = 60_000;
+/// The limit for the README and the guide, which take an hour to read. A word is what `wc -w`
+/// counts, so code and the bars of tables count too.
+const WORDS_MAX: usize = 12_500;
 
 const INDEX: &str = "docs/README.md";
 
@@ -21,10 +20,10 @@ pub(super) fn check(files: &Tracked) -> Vec<Finding> {
     let pages = Vec::from_iter(files.texts.iter().filter(|file| is_user_page(&file.path)));
     let mut findings = named_pages(files);
 
-    let words = pages.iter().flat_map(|page| page.text.split_whitespace());
-    let words = words.count();
+    let guide = pages.iter().filter(|page| !is_reference(&page.path));
+    let words = guide.flat_map(|page| page.text.split_whitespace()).count();
     if words > WORDS_MAX {
-        let message = format!("the user pages have {words} words, and may have {WORDS_MAX}");
+        let message = format!("the guide has {words} words, and may have {WORDS_MAX}");
         findings.push(Finding::new("docs", message));
     }
 
@@ -35,11 +34,15 @@ pub(super) fn check(files: &Tracked) -> Vec<Finding> {
         if path.is_some_and(|path| page.path != INDEX && !index.contains(&format!("]({path})"))) {
             findings.push(Finding::new(&page.path, format!("{INDEX} lacks this page")));
         }
-        if !page.path.starts_with("docs/reference/") {
+        if !is_reference(&page.path) {
             findings.extend(untested_commands(page));
         }
     }
     findings
+}
+
+fn is_reference(path: &str) -> bool {
+    path.starts_with("docs/reference/")
 }
 
 fn is_user_page(path: &str) -> bool {
@@ -101,13 +104,14 @@ mod tests {
     }
 
     #[test]
-    fn the_reference_counts_and_the_internals_do_not() {
+    fn only_the_words_of_the_guide_count() {
         let half = "word ".repeat(WORDS_MAX / 2);
         let with = |page| {
-            let index = (INDEX, "[a](reference/a.md)");
+            let index = (INDEX, "[a](a.md) [a](reference/a.md)");
             locations(&[index, ("README.md", &half), (page, &half)])
         };
-        assert_eq!(with("docs/reference/a.md"), ["docs"]);
+        assert_eq!(with("docs/a.md"), ["docs"]);
+        assert!(with("docs/reference/a.md").is_empty());
         assert!(with("docs/internals/a.md").is_empty());
     }
 
