@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::paths;
+use crate::{cargo, paths};
 
 /// This target is a process test, which CI runs for a few seconds.
 const BROKER: &str = "broker";
@@ -55,15 +55,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     broker.unwrap_or(Ok(()))
 }
 
-fn cargo() -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.current_dir(paths::workspace_root());
-    command
-}
-
 fn functions(options: &Options, names: &[String]) -> Result<()> {
-    let status = cargo()
-        .args(["run", "--quiet", "--profile", "sim"])
+    let status = cargo::command("run --quiet --profile sim")
         .args(["--package", "thalweg-fuzz", "--"])
         .args(["--seconds", &options.seconds.to_string()])
         .args(["--seed", &options.seed.to_string()])
@@ -86,8 +79,8 @@ fn build_guided() -> Result<std::path::PathBuf> {
     let host = host.trim();
 
     // With an explicit target, build scripts and macros are not instrumented.
-    let status = cargo()
-        .args(["build", "--quiet", "--profile", "sim", "--target", host])
+    let status = cargo::command("build --quiet --profile sim")
+        .args(["--target", host])
         .args(["--package", "thalweg-fuzz", "--features", "guided"])
         .args(["--bin", "thalweg-fuzz-guided"])
         .env("RUSTFLAGS", COVERAGE_FLAGS)
@@ -143,8 +136,7 @@ fn guided(options: &Options, names: &[String]) -> Result<()> {
 }
 
 fn broker(options: &Options) -> Result<()> {
-    let status = cargo()
-        .args(["test", "--quiet", "--package", "thalweg-broker"])
+    let status = cargo::command("test --quiet --package thalweg-broker")
         .args(["--test", "process", "--", "--exact", BROKER_TEST])
         .arg("--nocapture")
         .env("THALWEG_SEQUENCE_SECONDS", options.seconds.to_string())

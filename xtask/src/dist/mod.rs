@@ -148,10 +148,10 @@ fn pack(options: &Options) -> Result<(PathBuf, PathBuf)> {
 }
 
 fn build_broker(options: &Options, target: &str) -> Result<PathBuf> {
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    let mut cargo = crate::cargo::command("build --locked --profile dist");
     cargo
         .envs(toolchain::prepare(target, options.cross)?)
-        .args(["build", "--locked", "--profile", "dist", "--target", target])
+        .args(["--target", target])
         .args(["--package", "thalweg-broker", "--bin", "thalweg"])
         .args(options.is_edge.then_some("--no-default-features"));
     build(&mut cargo)?;

@@ -1,14 +1,13 @@
 //! Checks the dependencies between crates, from `cargo metadata`, against `layers.rs`.
 
 use std::path::Path;
-use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use serde_json::Value;
 
 use super::Finding;
 use crate::layers::{ALLOWED_EDGES, RESTRICTED, TEST_EDGES, TEST_ONLY, USES_ALL};
-use crate::paths;
+use crate::{cargo, paths};
 
 /// One line under `[dependencies]`, `[dev-dependencies]` or `[build-dependencies]`.
 #[derive(Debug)]
@@ -25,23 +24,8 @@ pub(super) fn check() -> Result<Vec<Finding>> {
 }
 
 fn metadata() -> Result<Value> {
-    let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-        .args([
-            "metadata",
-            "--format-version",
-            "1",
-            "--no-deps",
-            "--offline",
-        ])
-        .current_dir(paths::workspace_root())
-        .output()
-        .context("cannot run cargo metadata")?;
-    ensure!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-    Ok(serde_json::from_slice(&output.stdout)?)
+    let mut metadata = cargo::command("metadata --format-version 1 --no-deps --offline");
+    Ok(serde_json::from_str(&cargo::output(&mut metadata)?)?)
 }
 
 fn edges(metadata: &Value) -> Result<Vec<Edge>> {
