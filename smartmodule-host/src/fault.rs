@@ -59,7 +59,23 @@ pub enum Cause {
     NoInstance(String),
 }
 
+/// Begins the text of a [`Cause::NoInstance`] that the registry has caused.
+const AWAITING_SCHEMA: &str = "waiting for the schema registry";
+
+impl Fault {
+    /// Whether the run has to be repeated when the registry is available.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaits_schema(&self) -> bool {
+        matches!(&self.cause, Cause::NoInstance(text) if text.starts_with(AWAITING_SCHEMA))
+    }
+}
+
 impl Cause {
+    pub(crate) fn awaiting_schema(reason: &str) -> Self {
+        Self::NoInstance(format!("{AWAITING_SCHEMA}: {reason}"))
+    }
+
     /// Whether the call hit a resource limit.
     pub(crate) fn is_limit(&self) -> bool {
         match self {

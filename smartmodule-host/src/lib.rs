@@ -20,7 +20,10 @@ pub mod native;
 mod pass;
 mod penalty;
 mod printer;
+#[doc(hidden)]
+pub mod schemas;
 mod session;
+mod tally;
 mod wasi;
 
 pub use chain::{Chain, LookBack, Step};
@@ -31,6 +34,8 @@ pub use inspect::{Kind, ModuleError, ModuleFacts, inspect, unpack};
 pub use item::Item;
 pub use module::{Module, ModuleHash, Parameters};
 pub use session::{ChainOutput, OnRefusal, Refused, Session};
+#[doc(hidden)]
+pub use tally::Tally;
 
 // The names of earlier releases.
 #[doc(hidden)]

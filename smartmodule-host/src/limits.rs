@@ -148,3 +148,9 @@ const _: () = assert!(FUNCTION_BYTES_MAX < MODULE_BYTES_MAX);
 pub use self::{
     PENALTY_POINTS_MAX as BAD_MARKS_MAX, PENALTY_POINTS_PER_CALL as BAD_MARKS_PER_CALL,
 };
+
+/// The schemas that a session keeps, so that it need not ask its source for each record.
+pub(crate) const SESSION_SCHEMAS_MAX: usize = 64;
+
+/// The JSON that is decoded before a child process gets it. It can be far larger than its batch.
+pub(crate) const DECODED_BYTES_MAX: usize = 4 << 20;

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use crate::abi;
+use crate::chain::Step;
 use crate::fault::{Cause, Fault};
 use crate::guest::{Guest, InstanceSpec};
 use crate::host_state::HostState;
@@ -10,6 +11,7 @@ use crate::inspect::Kind;
 use crate::item::Item;
 use crate::limits::{CALL_BYTES, FAULTS_PER_RUN_MAX};
 use crate::session::{OnRefusal, Refused};
+use crate::tally::Tally;
 use crate::wasi::Repeatable;
 
 /// A session's state for one step.
@@ -30,6 +32,8 @@ pub(crate) struct Pass<'p, 'a> {
     pub(crate) is_repeatable: bool,
     pub(crate) emitted: Vec<Item<'a>>,
     pub(crate) refused: &'p mut Vec<(Refused, Item<'a>)>,
+    /// The values that `filter-json` dropped without a refusal, because they are not JSON.
+    pub(crate) not_json: usize,
 }
 
 impl<'a> Pass<'_, 'a> {
@@ -37,6 +41,34 @@ impl<'a> Pass<'_, 'a> {
     pub(crate) fn refuse(&mut self, item: &Item<'a>, text: String) -> bool {
         self.record_refusal(item, text, false);
         self.on_refusal == OnRefusal::LeaveOut
+    }
+
+    /// Whether a refusal has ended the run.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.on_refusal == OnRefusal::Stop && !self.refused.is_empty()
+    }
+
+    /// Counts the records that the step dropped of its `inputs`. The refusals from `first_refusal` on
+    /// are its own.
+    pub(crate) fn tally(&self, step: &Step, inputs: usize, first_refusal: usize) -> Tally {
+        let refused = &self.refused[first_refusal..];
+        let failed = refused.len() + self.not_json;
+        // A module's array-map does not say which input an output belongs to.
+        let kept = if matches!(step, Step::Native(_)) && step.multiplies() {
+            self.emitted.chunk_by(|a, b| a.index == b.index).count()
+        } else {
+            self.emitted.len()
+        };
+        let last_error = match refused.last() {
+            Some((last, _)) => Some(last.text.as_str()),
+            None => (self.not_json > 0).then_some("the value is not JSON and has no schema id"),
+        };
+        Tally {
+            filtered: inputs.saturating_sub(kept + failed),
+            failed,
+            last_error: last_error.map(|text| format!("{}: {text}", self.step)),
+            ..Tally::default()
+        }
     }
 
     fn record_refusal(&mut self, item: &Item<'a>, text: String, is_fault: bool) {

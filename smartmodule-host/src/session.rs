@@ -4,12 +4,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::chain::{Chain, LookBack, Step};
-use crate::fault::Fault;
+use crate::fault::{Cause, Fault};
 use crate::guest::InstanceSpec;
 use crate::host_state::{HostState, StateError};
 use crate::inspect::Kind;
 use crate::item::Item;
 use crate::pass::{Pass, StepState};
+use crate::schemas::{SchemaReader, SchemaSource};
+use crate::tally::Tally;
 
 /// The policy for a record that a step refuses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +62,9 @@ pub struct Session {
     is_repeatable: bool,
     /// A reusable buffer for guest input.
     input: Vec<u8>,
+    schemas: SchemaReader,
+    /// The counts since [`Self::take_tally`].
+    tally: Tally,
 }
 
 /// The refusals of a run, each with its record.
@@ -77,6 +82,8 @@ impl Session {
             is_restored: false,
             is_repeatable: false,
             input: Vec::new(),
+            schemas: SchemaReader::default(),
+            tally: Tally::default(),
         }
     }
 
@@ -89,6 +96,18 @@ impl Session {
             is_repeatable: true,
             ..Self::new(chain)
         }
+    }
+
+    /// Sets where the next runs find the schemas of their records.
+    #[doc(hidden)]
+    pub fn set_schemas(&mut self, source: Option<Arc<dyn SchemaSource>>) {
+        self.schemas = SchemaReader::new(source);
+    }
+
+    /// Returns the counts of the runs since the last call.
+    #[doc(hidden)]
+    pub fn take_tally(&mut self) -> Tally {
+        std::mem::take(&mut self.tally)
     }
 
     /// The chain's penalty points, shared with other sessions ([`Chain::penalty_points`]).
@@ -204,6 +223,7 @@ impl Session {
         self.host_states().for_each(HostState::commit);
 
         let mut refusals = Vec::new();
+        let (earlier, read) = (self.take_tally(), items.len());
         let passed = match on_refusal {
             OnRefusal::Stop => {
                 self.run_steps(0..self.states.len(), items, on_refusal, &mut refusals)
@@ -211,7 +231,23 @@ impl Session {
             OnRefusal::LeaveOut => self.run_skipping_refused(items, &mut refusals),
         };
 
-        if passed.is_err() || (on_refusal == OnRefusal::Stop && !refusals.is_empty()) {
+        let is_stopped = on_refusal == OnRefusal::Stop && !refusals.is_empty();
+        let of_steps = std::mem::replace(&mut self.tally, earlier);
+        self.tally.add(match &passed {
+            // These records are counted when the run is repeated.
+            Err(fault) if matches!(fault.cause, Cause::NoInstance(_)) => {
+                Tally::rejected(0, fault.to_string())
+            }
+            Err(fault) => Tally::rejected(read, fault.to_string()),
+            Ok(_) if is_stopped => Tally::rejected(read, of_steps.last_error.unwrap_or_default()),
+            Ok(output) => Tally {
+                read,
+                passed: output.len(),
+                ..of_steps
+            },
+        });
+
+        if passed.is_err() || is_stopped {
             self.host_states()
                 .for_each(|host_state| host_state.undo_to(0));
         }
@@ -310,11 +346,12 @@ impl Session {
             .iter()
             .any(Step::has_private_state)
         {
-            let mut found = Vec::new();
+            let (mut found, before_trial) = (Vec::new(), self.tally.clone());
             let passed = self.run_steps(first..end, items.clone(), policy, &mut found)?;
             if found.is_empty() {
                 return Ok(passed);
             }
+            self.tally = before_trial;
             self.host_states()
                 .for_each(|host_state| host_state.undo_to(0));
         }
@@ -343,16 +380,19 @@ impl Session {
     ) -> Result<Vec<Item<'a>>, Fault> {
         for at in steps {
             let (step, state) = (&self.chain.steps[at], &mut self.states[at]);
-            let before = refusals.len();
+            let (before, inputs) = (refusals.len(), items.len());
             let mut pass = Pass {
                 step: step.name(),
                 on_refusal,
                 is_repeatable: self.is_repeatable,
                 emitted: Vec::with_capacity(items.len()),
                 refused: refusals,
+                not_json: 0,
             };
             match step {
-                Step::Native(native) => native.run(&mut state.host_state, items, &mut pass)?,
+                Step::Native(native) => {
+                    native.run(&mut state.host_state, &mut self.schemas, items, &mut pass)?;
+                }
                 Step::Module {
                     name,
                     module,
@@ -369,11 +409,13 @@ impl Session {
                     state.run(spec, &items, &mut self.input, &mut pass)?;
                 }
             }
+            self.tally.add(pass.tally(step, inputs, before));
             items = pass.emitted;
             for (_, record) in &mut refusals[before..] {
-                for later in &self.chain.steps[at + 1..] {
+                // A mask that refused the record is applied too, in case only its schema objected.
+                for later in &self.chain.steps[at..] {
                     if let Step::Native(native) = later {
-                        native.mask(record);
+                        native.mask(&mut self.schemas, record)?;
                     }
                 }
             }

@@ -9,7 +9,10 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
     ("wire-json", &[]),
     ("log", &["model"]),
     ("consensus", &["model"]),
-    ("smartmodule-host", &["model", "flow/transforms"]),
+    (
+        "smartmodule-host",
+        &["model", "registry", "flow/transforms"],
+    ),
     ("credentials", &[]),
     ("kerberos", &["credentials"]),
     ("registry", &[]),

@@ -1,7 +1,9 @@
 //! Bounds the depth and the work of a walk over types that may refer to each other.
 
 use crate::error::Checked;
-use crate::limits::{COMPARISON_DEPTH_MAX, COMPARISON_STEPS_MAX};
+use crate::limits::{
+    COMPARISON_DEPTH_MAX, COMPARISON_STEPS_MAX, RECORD_STEPS_MIN, RECORD_STEPS_PER_BYTE,
+};
 
 pub(crate) struct Budget {
     depth: usize,
@@ -22,6 +24,14 @@ impl Budget {
             depth: 0,
             steps: 0,
             steps_max: COMPARISON_STEPS_MAX + 8 * bytes,
+        }
+    }
+
+    /// For a walk that a broker makes over every record, so that small records must be cheap.
+    pub(crate) fn for_each_record(bytes: usize) -> Self {
+        Self {
+            steps_max: RECORD_STEPS_MIN + RECORD_STEPS_PER_BYTE * bytes,
+            ..Self::default()
         }
     }
 

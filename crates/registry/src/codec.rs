@@ -1,12 +1,12 @@
 //! Keys and values as JSON, and in the binary form of Confluent's serializers.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use serde::de::IgnoredAny;
 
 use crate::budget::Budget;
 use crate::error::{Checked, Result};
-use crate::format::{Parsed, Style};
+use crate::format::{Import, Parsed, Style};
 use crate::jackson;
 use crate::json::Json;
 use crate::limits::RECORD_TEXT_BYTES_MAX;
@@ -19,20 +19,17 @@ use crate::wire::{Framed, Part, SchemaId};
 #[derive(Debug)]
 pub struct Codec {
     id: i32,
-    parsed: Arc<Parsed>,
+    pub(crate) parsed: Arc<Parsed>,
     /// The Protobuf message that is encoded.
     indexes: Vec<usize>,
+    branch_names: OnceLock<Vec<String>>,
 }
 
 impl Registry {
     /// The codec of a version, whose references must be in this registry.
     pub fn codec(&self, version: &Version) -> Result<Codec> {
         let parsed = self.parse(&version.subject, &version.schema, Style::default());
-        Ok(Codec {
-            id: version.id,
-            parsed: parsed.map_err(invalid)?,
-            indexes: vec![0],
-        })
+        Ok(Codec::new(version.id, parsed.map_err(invalid)?))
     }
 
     /// The versions that a record of this subject can mean.
@@ -45,6 +42,29 @@ impl Registry {
 }
 
 impl Codec {
+    /// Compiles a schema outside a registry. `references` are the name and the text of each schema
+    /// that it imports, directly or not.
+    #[doc(hidden)]
+    pub fn compile(
+        id: i32,
+        format: &str,
+        text: &str,
+        references: &[(String, String)],
+    ) -> Checked<Self> {
+        let imports = Vec::from_iter(references.iter().map(|(name, text)| Import { name, text }));
+        let parsed = Parsed::new(format, text, &imports, Style::default())?;
+        Ok(Self::new(id, Arc::new(parsed)))
+    }
+
+    fn new(id: i32, parsed: Arc<Parsed>) -> Self {
+        Self {
+            id,
+            parsed,
+            indexes: vec![0],
+            branch_names: OnceLock::new(),
+        }
+    }
+
     /// The schema's id.
     pub fn id(&self) -> i32 {
         self.id
@@ -138,11 +158,61 @@ impl Codec {
         }
     }
 
+    /// Returns what replaces a key or a value whose JSON form has changed, or `None` if both texts
+    /// mean the same. The result names its schema in the same way as the original.
+    #[doc(hidden)]
+    pub fn rewrite(
+        &self,
+        original: &Framed<'_>,
+        before: &[u8],
+        after: &[u8],
+    ) -> Checked<Option<Vec<u8>>> {
+        if before.len().max(after.len()) > RECORD_TEXT_BYTES_MAX {
+            return Err(format!("it exceeds {RECORD_TEXT_BYTES_MAX} bytes as JSON"));
+        }
+        let text = str::from_utf8(after).map_err(|_invalid| "it is not UTF-8")?;
+        let (value, budget) = (Json::parse(text)?, Budget::for_record(text.len()));
+        if Json::parse(&String::from_utf8_lossy(before)).is_ok_and(|it| it == value) {
+            return Ok(None);
+        }
+        let payload = match &*self.parsed {
+            Parsed::Avro(it) => it.encode(&value, budget, false)?,
+            Parsed::Json(it) => it.validate(&value, budget).map(|()| after.to_vec())?,
+            Parsed::Protobuf(it) => {
+                let encoded = it.encode_like(&original.payload.concat(), text)?;
+                let outside_header = encoded.strip_prefix(original.payload[0]);
+                outside_header
+                    .ok_or("its schema header is invalid")?
+                    .to_vec()
+            }
+        };
+        Ok(Some([original.prefix, &payload].concat()))
+    }
+
+    /// The sorted names under which the JSON form wraps the values of Avro's unions.
+    #[doc(hidden)]
+    pub fn branch_names(&self) -> &[String] {
+        self.branch_names.get_or_init(|| match &*self.parsed {
+            Parsed::Avro(it) => it.branch_names().into_iter().map(str::to_owned).collect(),
+            Parsed::Protobuf(_) | Parsed::Json(_) => Vec::new(),
+        })
+    }
+
+    /// As [`Self::decode`], but the result may lack the fields that are not on this path of names.
+    #[doc(hidden)]
+    pub fn decode_along(&self, framed: &Framed<'_>, path: &[String]) -> Checked<Vec<u8>> {
+        let [_, data] = framed.payload;
+        match &*self.parsed {
+            Parsed::Avro(it) => it.decode(data, path, Budget::for_each_record(data.len())),
+            Parsed::Protobuf(_) | Parsed::Json(_) => self.decode(framed),
+        }
+    }
+
     /// A key or a value as JSON.
     pub fn decode(&self, framed: &Framed<'_>) -> Checked<Vec<u8>> {
         let [_, data] = framed.payload;
         match &*self.parsed {
-            Parsed::Avro(it) => it.decode(data),
+            Parsed::Avro(it) => it.decode(data, &[], Budget::for_record(data.len())),
             Parsed::Protobuf(it) => it.decode(&framed.payload.concat()),
             Parsed::Json(_) => match serde_json::from_slice::<IgnoredAny>(data) {
                 Ok(_) => Ok(data.to_vec()),

@@ -45,3 +45,8 @@ pub(crate) const ENCODED_BYTES_MAX: usize = 32 << 20;
 
 /// Highest precision of an Avro decimal, as in PostgreSQL.
 pub(crate) const DECIMAL_DIGITS_MAX: usize = 1_000;
+
+/// The steps in which a transform decodes an Avro record. A value takes one, and so do eight bytes
+/// of JSON, so a field of one byte may have a name of 200.
+pub(crate) const RECORD_STEPS_MIN: usize = 1_024;
+pub(crate) const RECORD_STEPS_PER_BYTE: usize = 32;

@@ -75,7 +75,12 @@ impl Part {
         } else {
             [&[], rest]
         };
-        Ok(Framed { schema, payload })
+        let prefix = &data[..data.len() - payload[1].len()];
+        Ok(Framed {
+            schema,
+            prefix,
+            payload,
+        })
     }
 }
 
@@ -102,6 +107,8 @@ impl std::fmt::Display for SchemaId {
 pub struct Framed<'a> {
     /// The schema.
     pub schema: SchemaId,
+    /// The bytes of the data that name the schema. There are none if a header does.
+    pub(crate) prefix: &'a [u8],
     /// The header bytes after the id, and the data.
     pub(crate) payload: [&'a [u8]; 2],
 }

@@ -6,18 +6,44 @@ use serde_json::value::RawValue;
 use super::path::Segment;
 
 /// Visits the raw text of each value at `path`, descending into array elements. Returns whether the
-/// input is valid JSON.
-pub(super) fn each<'j>(json: &'j [u8], path: &[Segment], mut visit: impl FnMut(&'j str)) -> bool {
+/// input is valid JSON. The path may leave out the members that are among the sorted `wrappers`.
+pub(super) fn each<'j>(
+    json: &'j [u8],
+    path: &[Segment],
+    wrappers: &[String],
+    mut visit: impl FnMut(&'j str),
+) -> bool {
     let mut deserializer = serde_json::Deserializer::from_slice(json);
     let seed = Seed {
         path,
+        wrappers,
         visit: &mut visit,
     };
     seed.deserialize(&mut deserializer).is_ok() && deserializer.end().is_ok()
 }
 
+fn is_wrapper(name: &str, wrappers: &[String]) -> bool {
+    wrappers
+        .binary_search_by(|it| it.as_str().cmp(name))
+        .is_ok()
+}
+
+/// The value inside an object whose only member is a wrapper, or else the whole text.
+fn unwrapped<'j>(raw: &'j str, wrappers: &[String]) -> &'j str {
+    let inside = || {
+        let (name, value) = raw
+            .strip_prefix("{\"")?
+            .strip_suffix('}')?
+            .split_once("\":")?;
+        (is_wrapper(name, wrappers) && serde_json::from_str::<IgnoredAny>(value).is_ok())
+            .then_some(value)
+    };
+    inside().unwrap_or(raw)
+}
+
 struct Seed<'p, 'j> {
     path: &'p [Segment],
+    wrappers: &'p [String],
     visit: &'p mut dyn FnMut(&'j str),
 }
 
@@ -27,7 +53,7 @@ impl<'j> DeserializeSeed<'j> for Seed<'_, 'j> {
     fn deserialize<D: Deserializer<'j>>(self, deserializer: D) -> Result<(), D::Error> {
         if self.path.is_empty() {
             let raw: &'j RawValue = serde::Deserialize::deserialize(deserializer)?;
-            (self.visit)(raw.get());
+            (self.visit)(unwrapped(raw.get(), self.wrappers));
             return Ok(());
         }
         deserializer.deserialize_any(self)
@@ -52,9 +78,10 @@ impl<'j> Visitor<'j> for Seed<'_, 'j> {
                 Segment::Index(index) => key == index.to_string(),
                 Segment::Any => true,
             };
-            if matches {
+            if matches || is_wrapper(&key, self.wrappers) {
                 map.next_value_seed(Seed {
-                    path: rest,
+                    path: if matches { rest } else { self.path },
+                    wrappers: self.wrappers,
                     visit: self.visit,
                 })?;
             } else {
@@ -74,6 +101,7 @@ impl<'j> Visitor<'j> for Seed<'_, 'j> {
             let element = match path {
                 Some(path) => elements.next_element_seed(Seed {
                     path,
+                    wrappers: self.wrappers,
                     visit: self.visit,
                 })?,
                 None => elements.next_element::<IgnoredAny>()?.map(drop),

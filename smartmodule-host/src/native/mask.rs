@@ -24,11 +24,15 @@ impl Mask {
     }
 
     /// The value with its field masked; none if it has no such field.
-    pub(super) fn apply(&self, value: &[u8]) -> Result<Option<Vec<u8>>, &'static str> {
+    pub(super) fn apply(
+        &self,
+        value: &[u8],
+        wrappers: &[String],
+    ) -> Result<Option<Vec<u8>>, &'static str> {
         let start = value.as_ptr().addr();
         let mut fields = Vec::new();
         let is_json = self.field.0.iter().all(|path| {
-            json::each(value, path, |raw| {
+            json::each(value, path, wrappers, |raw| {
                 let from = raw.as_ptr().addr() - start;
                 fields.push((from..from + raw.len(), self.masked(raw)));
             })

@@ -17,6 +17,7 @@ mod mask;
 mod parameters;
 mod path;
 mod predicate;
+mod trial;
 
 use std::borrow::Cow;
 
@@ -36,6 +37,7 @@ use crate::inspect::Kind;
 use crate::item::Item;
 use crate::module::Parameters;
 use crate::pass::Pass;
+use crate::schemas::{Content, Frame, SchemaReader};
 
 /// The steps that run in this process, each with what it does. No module can have their names.
 pub const NATIVE_STEPS: [(&str, &str); 5] = [
@@ -73,6 +75,22 @@ enum Operation {
     MaskJson(Mask),
     Dedup(Dedup),
     Isolated(Isolated),
+}
+
+/// What a step in this process does with one record.
+enum Verdict {
+    Keep,
+    Drop,
+    Replace(Vec<u8>),
+    Reject(String),
+    /// The record is dropped and counts as failed, but it does not fail its batch.
+    NotJson,
+}
+
+impl Verdict {
+    fn keep_if(passes: bool) -> Self {
+        if passes { Self::Keep } else { Self::Drop }
+    }
 }
 
 impl Native {
@@ -191,62 +209,135 @@ impl Native {
         }
     }
 
-    /// Masks a record, if this step is a mask and the value is JSON.
-    pub(crate) fn mask(&self, item: &mut Item<'_>) {
-        if let Operation::MaskJson(mask) = &self.operation
-            && let Some(value) = &item.value
-            && let Ok(Some(masked)) = mask.apply(value)
-        {
+    /// The key or the value that this step decodes, if that has a schema id.
+    pub(crate) fn frame<'i>(&self, item: &'i Item<'_>) -> Option<Frame<'i>> {
+        match &self.operation {
+            Operation::FilterJson { .. } | Operation::MaskJson(_) | Operation::Isolated(_) => {
+                Frame::of_value(item)
+            }
+            Operation::FilterKey(predicate) if predicate.reads_content() => Frame::of_key(item),
+            Operation::FilterKey(_) | Operation::FilterHeader { .. } | Operation::Dedup(_) => None,
+        }
+    }
+
+    fn content<'i>(
+        &self,
+        schemas: &mut SchemaReader,
+        item: &'i Item<'_>,
+        path: &[String],
+    ) -> Result<Content<'i>, Fault> {
+        schemas.read(self.frame(item), path).map_err(|cause| Fault {
+            module: self.name.to_owned(),
+            index: None,
+            cause,
+        })
+    }
+
+    /// Masks a refused record, if this step is a mask and the value is readable. The value becomes
+    /// JSON if its schema does not allow the mask.
+    pub(crate) fn mask(
+        &self,
+        schemas: &mut SchemaReader,
+        item: &mut Item<'_>,
+    ) -> Result<(), Fault> {
+        let (Operation::MaskJson(mask), Some(value)) = (&self.operation, &item.value) else {
+            return Ok(());
+        };
+        let masked = match self.content(schemas, item, &[])? {
+            Content::Decoded(decoded) => {
+                let json = mask.apply(&decoded.json, decoded.schema.wrappers());
+                json.ok()
+                    .flatten()
+                    .and_then(|json| decoded.encode(&json).unwrap_or(Some(json)))
+            }
+            Content::Bytes(_) | Content::Unreadable(_) => mask.apply(value, &[]).ok().flatten(),
+        };
+        if let Some(masked) = masked {
             item.value = Some(Cow::Owned(masked));
         }
+        Ok(())
     }
 
     pub(crate) fn run<'a>(
         &self,
         state: &mut HostState,
+        schemas: &mut SchemaReader,
         items: Vec<Item<'a>>,
         pass: &mut Pass<'_, 'a>,
     ) -> Result<(), Fault> {
         if let Operation::Isolated(step) = &self.operation {
-            return step.run(&items, pass);
+            return step.run_decoding(schemas, &items, pass);
         }
+        let path = if let Operation::FilterJson { field, .. } = &self.operation {
+            field.leading_names()
+        } else {
+            Vec::new()
+        };
         for mut item in items {
-            // Tombstones pass the value and header filters, so that deletions are not lost.
-            let passes = match &self.operation {
-                Operation::FilterJson { field, predicate } => match item.value.as_deref() {
-                    Some(value) => predicate.matches_json(value, field),
-                    None => true,
-                },
-                Operation::FilterKey(predicate) => predicate.matches_bytes(item.key.as_deref()),
-                Operation::FilterHeader { header, predicate } => {
-                    item.value.is_none() || {
-                        let headers = item.headers.into_iter().flatten();
-                        let named = headers.filter(|found| found.key == header.as_bytes());
-                        predicate.matches_any(named.map(|found| found.value.unwrap_or_default()))
+            let verdict = self.judge(state, &item, self.content(schemas, &item, &path)?);
+            match verdict {
+                Verdict::Keep => pass.emitted.push(item),
+                Verdict::Drop => {}
+                Verdict::Replace(value) => {
+                    item.value = Some(Cow::Owned(value));
+                    pass.emitted.push(item);
+                }
+                Verdict::Reject(reason) => {
+                    if !pass.refuse(&item, reason) {
+                        break;
                     }
                 }
-                Operation::MaskJson(mask) => {
-                    match item.value.as_deref().map(|value| mask.apply(value)) {
-                        None | Some(Ok(None)) => true,
-                        Some(Ok(Some(masked))) => {
-                            item.value = Some(Cow::Owned(masked));
-                            true
-                        }
-                        Some(Err(text)) => {
-                            if !pass.refuse(&item, text.to_owned()) {
-                                return Ok(());
-                            }
-                            false
-                        }
-                    }
-                }
-                Operation::Dedup(dedup) => dedup.admit(state, &item),
-                Operation::Isolated(_) => unreachable!("it has run the whole batch"),
-            };
-            if passes {
-                pass.emitted.push(item);
+                Verdict::NotJson => pass.not_json += 1,
             }
         }
         Ok(())
+    }
+
+    fn judge(&self, state: &mut HostState, item: &Item<'_>, content: Content<'_>) -> Verdict {
+        let (decoded, unknown_schema) = match content {
+            Content::Bytes(reason) => (None, reason),
+            Content::Decoded(decoded) => (Some(decoded), None),
+            Content::Unreadable(reason) => return Verdict::Reject(reason),
+        };
+        let json = decoded.as_ref().map(|it| &it.json[..]);
+        let wrappers = decoded.as_ref().map(|it| it.schema.wrappers());
+        let wrappers = wrappers.unwrap_or_default();
+
+        match (&self.operation, item.value.as_deref()) {
+            (Operation::Isolated(_), _) => unreachable!("it runs whole batches"),
+            (Operation::Dedup(dedup), _) => Verdict::keep_if(dedup.admit(state, item)),
+            (Operation::FilterKey(predicate), _) => Verdict::keep_if(match json {
+                Some(key) => predicate.matches_whole_json(key),
+                None => predicate.matches_bytes(item.key.as_deref()),
+            }),
+            // Tombstones pass the value and header filters, so that deletions are not lost.
+            (_, None) => Verdict::Keep,
+            (Operation::FilterHeader { header, predicate }, Some(_)) => {
+                let headers = item.headers.into_iter().flatten();
+                let named = headers.filter(|found| found.key == header.as_bytes());
+                Verdict::keep_if(
+                    predicate.matches_any(named.map(|found| found.value.unwrap_or_default())),
+                )
+            }
+            (Operation::FilterJson { field, predicate }, Some(value)) => {
+                match predicate.matches_json(json.unwrap_or(value), field, wrappers) {
+                    Some(passes) => Verdict::keep_if(passes),
+                    None if json.is_some() => {
+                        Verdict::Reject("the decoded value is not valid JSON".to_owned())
+                    }
+                    None => unknown_schema.map_or(Verdict::NotJson, Verdict::Reject),
+                }
+            }
+            (Operation::MaskJson(mask), Some(value)) => {
+                let masked = match (mask.apply(json.unwrap_or(value), wrappers), &decoded) {
+                    (Ok(Some(masked)), Some(decoded)) => decoded.encode(&masked),
+                    (Ok(masked), _) => Ok(masked),
+                    (Err(reason), _) => Err(unknown_schema.unwrap_or_else(|| reason.to_owned())),
+                };
+                masked.map_or_else(Verdict::Reject, |it| {
+                    it.map_or(Verdict::Keep, Verdict::Replace)
+                })
+            }
+        }
     }
 }

@@ -32,6 +32,16 @@ impl Field {
         paths.dedup();
         Ok(Self(paths))
     }
+
+    /// The names with which the path begins. Its literal reading names no other field of an Avro
+    /// record, because those have no punctuation.
+    pub(super) fn leading_names(&self) -> Vec<String> {
+        let names = self.0[0].iter().map_while(|segment| match segment {
+            Segment::Name(name) => Some(name.clone()),
+            Segment::Index(_) | Segment::Any => None,
+        });
+        names.collect()
+    }
 }
 
 fn parse(text: &str) -> Result<Vec<Segment>, &'static str> {

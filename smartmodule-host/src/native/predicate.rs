@@ -83,13 +83,18 @@ impl Predicate {
         found.any(|found| self.is_met(found)) != self.inverted
     }
 
-    /// Evaluates a field of a JSON value. Invalid JSON has no fields.
-    pub(super) fn matches_json(&self, value: &[u8], field: &Field) -> bool {
+    /// Evaluates a field of a JSON value. Returns `None` if the value is not JSON.
+    pub(super) fn matches_json(
+        &self,
+        value: &[u8],
+        field: &Field,
+        wrappers: &[String],
+    ) -> Option<bool> {
         let mut met = false;
         let mut visit = |raw: &str| {
             met |= self.is_met_by_json(raw);
             if raw.starts_with('[') {
-                json::each(raw.as_bytes(), &[Segment::Any], |element| {
+                json::each(raw.as_bytes(), &[Segment::Any], wrappers, |element| {
                     met |= self.is_met_by_json(element);
                 });
             }
@@ -97,8 +102,18 @@ impl Predicate {
         let is_json = field
             .0
             .iter()
-            .all(|path| json::each(value, path, &mut visit));
-        (is_json && met) != self.inverted
+            .all(|path| json::each(value, path, wrappers, &mut visit));
+        is_json.then_some(met != self.inverted)
+    }
+
+    /// Evaluates a whole JSON text. A string is compared without its quotes.
+    pub(super) fn matches_whole_json(&self, json: &[u8]) -> bool {
+        self.is_met_by_json(&String::from_utf8_lossy(json)) != self.inverted
+    }
+
+    /// Whether the result depends on more than the presence of a value.
+    pub(super) fn reads_content(&self) -> bool {
+        self.condition != Condition::Exists
     }
 
     fn is_met_by_json(&self, raw: &str) -> bool {

@@ -6,6 +6,8 @@ mod cache;
 mod hostile;
 mod kinds;
 mod native;
+#[cfg(feature = "schemas")]
+mod schemas;
 mod state;
 mod wasi;
 

@@ -47,7 +47,7 @@ fn records_are_found_by_a_field() {
     );
     assert_eq!(
         passing(&[("field", "country"), ("equals", "DE"), ("not", "true")]),
-        [1, 2, 3, 4]
+        [1, 2, 4]
     );
     assert_eq!(passing(&[("field", "total"), ("above", "12.5")]), [1]);
     assert_eq!(passing(&[("field", "total"), ("below", "13")]), [0]);
@@ -57,10 +57,7 @@ fn records_are_found_by_a_field() {
     );
     assert_eq!(passing(&[("field", "lines.sku"), ("equals", "b")]), [0]);
     assert_eq!(passing(&[("field", "total"), ("exists", "true")]), [0, 1]);
-    assert_eq!(
-        passing(&[("field", "total"), ("exists", "false")]),
-        [2, 3, 4]
-    );
+    assert_eq!(passing(&[("field", "total"), ("exists", "false")]), [2, 4]);
     assert_eq!(passing(&[("field", "country"), ("prefix", "F")]), [1]);
 }
 

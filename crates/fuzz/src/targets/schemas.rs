@@ -107,6 +107,7 @@ fn check_schema(input: &[u8]) {
             .check("seed", &stored.schema, None)
             .expect("a stored schema can be compared");
         let codec = registry.codec(&stored).expect("a stored schema compiles");
+        let _samples = registry.samples(&stored);
         if let Ok(data) = codec.encode(seed(kind).2.as_bytes()) {
             let framed = Part::Value.split(&data, [].into_iter());
             let _decoded = codec.decode(&framed.expect("it has the prefix"));
@@ -135,6 +136,10 @@ fn check_record(input: &[u8]) {
     let decode = |data: &[u8]| codec.decode(&Part::Value.split(data, [].into_iter())?);
     with_memory_limit(MEMORY_BYTES, || {
         let _decoded = decode(bytes);
+        if let Ok(framed) = Part::Value.split(bytes, [].into_iter()) {
+            let _skipped = codec.decode_along(&framed, &[String::new()]);
+            let _rewritten = codec.rewrite(&framed, b"null", seed(kind).2.as_bytes());
+        }
         if let Ok(data) = codec.encode(bytes) {
             let json = decode(&data).expect("an encoded record decodes");
             let again = codec.encode(&json).expect("a decoded record encodes");

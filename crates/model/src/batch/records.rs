@@ -202,7 +202,29 @@ impl<'a> Records<'a> {
     }
 }
 
-impl Headers<'_> {
+impl<'a> Headers<'a> {
+    /// Encodes the headers of a record that is not in a batch, into `buffer`.
+    #[doc(hidden)]
+    pub fn encode<'h>(
+        headers: impl Iterator<Item = (&'h [u8], Option<&'h [u8]>)>,
+        buffer: &'a mut Vec<u8>,
+    ) -> Self {
+        buffer.clear();
+        let mut remaining = 0;
+        for (key, value) in headers {
+            remaining += 1;
+            for field in [Some(key), value] {
+                let length = field.and_then(|it| i64::try_from(it.len()).ok());
+                varint::put(buffer, length.unwrap_or(-1));
+                buffer.extend_from_slice(field.unwrap_or_default());
+            }
+        }
+        Self {
+            remaining,
+            rest: buffer,
+        }
+    }
+
     /// The number of remaining headers.
     #[must_use]
     pub fn count(&self) -> i32 {

@@ -13,10 +13,15 @@ struct Decoder<'a> {
     input: &'a [u8],
     out: Vec<u8>,
     budget: Budget,
+    /// The names that lead from the current value to the only field that is needed.
+    path: &'a [String],
+    /// Whether the current value is only checked, because it is not on that path.
+    is_skipping: bool,
 }
 
 impl Avro {
-    pub(crate) fn decode(&self, input: &[u8]) -> Checked<Vec<u8>> {
+    /// Checks the whole input. The result may lack the fields that are not on `path`.
+    pub(crate) fn decode(&self, input: &[u8], path: &[String], budget: Budget) -> Checked<Vec<u8>> {
         // Confluent's serializers write no length if the bytes are the whole value.
         let mut sized = Vec::new();
         if matches!(self.root, Type::Primitive("bytes", _)) {
@@ -26,8 +31,10 @@ impl Avro {
         let mut decoder = Decoder {
             schema: self,
             input: if sized.is_empty() { input } else { &sized },
-            out: Vec::new(),
-            budget: Budget::for_record(input.len()),
+            out: Vec::with_capacity(64),
+            budget,
+            path,
+            is_skipping: false,
         };
         let read = decoder.value(&self.root);
         decoder.budget.check().and(read)?;
@@ -58,6 +65,9 @@ impl<'a> Decoder<'a> {
     }
 
     fn write(&mut self, value: impl Serialize) -> Checked {
+        if self.is_skipping {
+            return Ok(());
+        }
         let before = self.out.len();
         serde_json::to_writer(&mut self.out, &value).map_err(|error| error.to_string())?;
         self.budget.spend((self.out.len() - before) / 8);
@@ -79,6 +89,9 @@ impl<'a> Decoder<'a> {
     }
 
     fn binary(&mut self, bytes: &[u8], logical: Logical) -> Checked {
+        if self.is_skipping {
+            return Ok(());
+        }
         if let Logical::Decimal { scale, .. } = logical {
             self.budget.spend(scale / 8);
             self.out.extend(show_decimal(bytes, scale)?.bytes());
@@ -98,13 +111,31 @@ impl<'a> Decoder<'a> {
             Type::Map(ty) => self.blocks(*b"{}", |it| {
                 it.string()?;
                 it.out.push(b':');
-                it.value(ty)
+                it.value_along(&[], ty)
             }),
             Type::Union(branches) => self.union(branches),
             Type::Named(index) => self.named(&self.schema.named[*index].shape),
         }?;
         self.budget.ascend();
         Ok(())
+    }
+
+    fn value_along(&mut self, path: &'a [String], ty: &Type) -> Checked {
+        let outer = std::mem::replace(&mut self.path, path);
+        let read = self.value(ty);
+        self.path = outer;
+        read
+    }
+
+    fn skip(&mut self, ty: &Type) -> Checked {
+        let (end, outer) = (
+            self.out.len(),
+            std::mem::replace(&mut self.is_skipping, true),
+        );
+        let read = self.value(ty);
+        self.is_skipping = outer;
+        self.out.truncate(end);
+        read
     }
 
     fn primitive(&mut self, name: &str, logical: Logical) -> Checked {
@@ -118,6 +149,9 @@ impl<'a> Decoder<'a> {
                 let number = varint::read(&mut self.input)?;
                 if name == "int" && i32::try_from(number).is_err() {
                     return Err(format!("{number} is not an int"));
+                }
+                if self.is_skipping {
+                    return Ok(());
                 }
                 match logical.show_number(number) {
                     Some(text) => self.write(text),
@@ -162,7 +196,11 @@ impl<'a> Decoder<'a> {
         if branch.is_null() || !Type::is_choice(branches) {
             return self.value(branch);
         }
-        self.object([(branch.name(&self.schema.named), branch)].into_iter())
+        // A path may or may not name the branch.
+        let outer = std::mem::take(&mut self.path);
+        let read = self.object([(branch.name(&self.schema.named), branch)].into_iter());
+        self.path = outer;
+        read
     }
 
     fn named(&mut self, shape: &Shape) -> Checked {
@@ -186,12 +224,17 @@ impl<'a> Decoder<'a> {
 
     fn object<'t>(&mut self, members: impl Iterator<Item = (&'t str, &'t Type)>) -> Checked {
         self.out.push(b'{');
-        for (at, (name, ty)) in members.enumerate() {
-            self.out.extend((at > 0).then_some(b','));
-            self.write(name)?;
-            self.out.push(b':');
-            self.value(ty)
-                .map_err(|reason| format!("{name:.100}: {reason}"))?;
+        let (start, path) = (self.out.len(), self.path);
+        for (name, ty) in members {
+            let read = if self.is_skipping || path.first().is_some_and(|wanted| wanted != name) {
+                self.skip(ty)
+            } else {
+                self.out.extend((self.out.len() > start).then_some(b','));
+                self.write(name)?;
+                self.out.push(b':');
+                self.value_along(path.get(1..).unwrap_or_default(), ty)
+            };
+            read.map_err(|reason| format!("{name:.100}: {reason}"))?;
         }
         self.out.push(b'}');
         Ok(())

@@ -7,6 +7,7 @@ mod encode;
 mod logical;
 mod parse;
 mod resolution;
+mod sample;
 
 use std::collections::BTreeSet;
 
@@ -64,6 +65,30 @@ impl Avro {
     /// The full name of the outermost type, if it is a named one.
     pub(crate) fn record_name(&self) -> Option<&str> {
         matches!(self.root, Type::Named(_)).then(|| self.root.name(&self.named))
+    }
+
+    /// The names under which the JSON form wraps the values of unions.
+    pub(crate) fn branch_names(&self) -> BTreeSet<&str> {
+        let (mut names, mut pending) = (BTreeSet::new(), vec![&self.root]);
+        for definition in &self.named {
+            if let Shape::Record(fields) = &definition.shape {
+                pending.extend(fields.values().map(|field| &field.ty));
+            }
+        }
+        while let Some(ty) = pending.pop() {
+            match ty {
+                Type::Array(inner) | Type::Map(inner) => pending.push(inner),
+                Type::Union(branches) => {
+                    if Type::is_choice(branches) {
+                        let wrapped = branches.iter().filter(|it| !it.is_null());
+                        names.extend(wrapped.map(|it| it.name(&self.named)));
+                    }
+                    pending.extend(branches);
+                }
+                Type::Primitive(..) | Type::Named(_) => {}
+            }
+        }
+        names
     }
 
     pub(crate) fn has_field(&self, name: &str) -> bool {

@@ -5,12 +5,15 @@ use std::collections::BTreeSet;
 use std::io;
 
 use protox::prost::Message;
-use protox::prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage, SerializeOptions};
+use protox::prost_reflect::{
+    DynamicMessage, Kind, MessageDescriptor, ReflectMessage, SerializeOptions,
+};
 use serde_json::ser::Formatter;
 
 use super::integers::with_plain_integers;
-use super::{MessageIndexes, Protobuf, marks};
+use super::{MessageIndexes, Protobuf, exact, marks};
 use crate::error::Checked;
+use crate::json::Json;
 use crate::limits::NESTING_MAX;
 use crate::varint;
 
@@ -30,11 +33,22 @@ pub(crate) fn read_indexes(input: &mut &[u8]) -> Checked<Vec<usize>> {
     }
 }
 
-fn write_indexes(indexes: &[usize], out: &mut Vec<u8>) {
+pub(super) fn write_indexes(indexes: &[usize], out: &mut Vec<u8>) {
     let listed = if indexes == [0] { &[] } else { indexes };
     for &number in [listed.len()].iter().chain(listed) {
         varint::write(i64::try_from(number).unwrap_or(i64::MAX), out);
     }
+}
+
+fn encode_message(descriptor: MessageDescriptor, json: &str) -> Checked<Vec<u8>> {
+    let mut value = Json::parse(&with_plain_integers(json))?;
+    exact::prepare(&mut value, &Kind::Message(descriptor.clone()))?;
+    let json = value.to_string();
+    let mut reader = serde_json::Deserializer::from_str(&json);
+    let message = DynamicMessage::deserialize(descriptor, &mut reader);
+    let message = message.map_err(|error| error.to_string())?;
+    check_required(&message)?;
+    Ok(message.encode_to_vec())
 }
 
 /// Readers of proto2 refuse a message that lacks a required field.
@@ -141,25 +155,31 @@ impl Protobuf {
     }
 
     pub(crate) fn encode(&self, indexes: &[usize], json: &str) -> Checked<Vec<u8>> {
-        let json = with_plain_integers(json);
-        let mut reader = serde_json::Deserializer::from_str(&json);
-        let message = DynamicMessage::deserialize(self.message(indexes)?, &mut reader);
-        let message = message.map_err(|error| error.to_string())?;
-        check_required(&message)?;
         let mut out = Vec::new();
         write_indexes(indexes, &mut out);
-        out.extend(message.encode_to_vec());
+        out.extend(encode_message(self.message(indexes)?, json)?);
         Ok(out)
     }
 
-    pub(crate) fn decode(&self, mut input: &[u8]) -> Checked<Vec<u8>> {
-        let path = read_indexes(&mut input)?;
-        let descriptor = match &self.indexes.candidates(&self.file, &path, input)[..] {
-            [only] => only.clone(),
-            [first, second] => return Err(MessageIndexes::ambiguity([first, second])),
-            _ => self.message(&path)?,
-        };
+    /// Splits the indexes off a payload, and returns the message that they mean.
+    fn message_of(&self, input: &mut &[u8]) -> Checked<MessageDescriptor> {
+        let path = read_indexes(input)?;
+        match &self.indexes.candidates(&self.file, &path, input)[..] {
+            [only] => Ok(only.clone()),
+            [first, second] => Err(MessageIndexes::ambiguity([first, second])),
+            _ => self.message(&path),
+        }
+    }
 
+    /// Encodes the same message as `original` holds, after the same indexes.
+    pub(crate) fn encode_like(&self, original: &[u8], json: &str) -> Checked<Vec<u8>> {
+        let mut body = original;
+        let encoded = encode_message(self.message_of(&mut body)?, json)?;
+        Ok([&original[..original.len() - body.len()], &encoded].concat())
+    }
+
+    pub(crate) fn decode(&self, mut input: &[u8]) -> Checked<Vec<u8>> {
+        let descriptor = self.message_of(&mut input)?;
         let message =
             DynamicMessage::decode(descriptor, input).map_err(|error| error.to_string())?;
         let options = SerializeOptions::new()

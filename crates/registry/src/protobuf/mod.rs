@@ -2,6 +2,7 @@
 //! never from files.
 
 mod evolution;
+mod exact;
 mod indexes;
 mod integers;
 mod known;
@@ -10,6 +11,7 @@ mod marks;
 mod messages;
 mod options;
 mod print;
+mod sample;
 mod serialized;
 mod sources;
 mod symbols;

@@ -5,6 +5,7 @@
 //! which ends itself at a limit.
 
 mod child;
+mod decoding;
 mod frames;
 #[cfg(feature = "jq")]
 mod jq;
@@ -42,7 +43,7 @@ const STEPS: [(&str, Kind); 9] = [
 pub(super) struct Isolated {
     pub(super) name: &'static str,
     pub(super) kind: Kind,
-    parameters: Parameters,
+    pub(super) parameters: Parameters,
     pub(super) penalty: Penalty,
 }
 
@@ -95,7 +96,7 @@ impl Isolated {
         }
     }
 
-    pub(super) fn run<'a>(&self, items: &[Item<'a>], pass: &mut Pass<'_, 'a>) -> Result<(), Fault> {
+    fn run<'a>(&self, items: &[Item<'a>], pass: &mut Pass<'_, 'a>) -> Result<(), Fault> {
         let mut run = Run {
             rest: items,
             values_max: usize::MAX,

@@ -1,0 +1,229 @@
+//! Built-in steps on records with a schema, and the counts of what they drop.
+
+use std::sync::Arc;
+
+use thalweg_model::batch::Headers;
+use thalweg_smartmodule_host::schemas::{
+    Codec, Lookup, NoSchema, Part, SchemaId, SchemaRef, SchemaSource,
+};
+use thalweg_smartmodule_host::{Item, OnRefusal, Session, Step};
+
+use super::native::native;
+use super::{items, session, texts};
+
+const AVRO: &str = r#"{"type": "record", "name": "Order", "fields": [
+    {"name": "n", "type": "long"}, {"name": "card", "type": "string"}]}"#;
+const PROTOBUF: &str =
+    r#"syntax = "proto3"; message Other {} message Order { int64 n = 1; string card = 2; }"#;
+const JSON: &str = r#"{"properties": {"n": {"type": "integer"}}}"#;
+
+/// The format, the schema, the message indexes, and an order with the card 4111.
+const ORDERS: [(&str, &str, &str, &str); 3] = [
+    ("AVRO", AVRO, "", "\x0e\x084111"),
+    ("PROTOBUF", PROTOBUF, "\x02\x02", "\x08\x07\x12\x044111"),
+    ("JSON", JSON, "", r#"{ "n": 7, "card": "4111" }"#),
+];
+
+/// Has one schema, under the id 1 and under every GUID.
+#[derive(Debug)]
+struct Source(Arc<Codec>);
+
+impl SchemaSource for Source {
+    fn find(&self, schema: SchemaRef) -> Lookup {
+        match schema.id() {
+            SchemaId::Id(1) | SchemaId::Guid(_) => Ok(Arc::<Codec>::clone(&self.0)),
+            SchemaId::Id(2) => Err(NoSchema::Unavailable("no leader".to_owned())),
+            SchemaId::Id(_) => Err(NoSchema::Unknown("not registered".to_owned())),
+        }
+    }
+}
+
+fn with_schema(format: &str, schema: &str, steps: Vec<Step>) -> Session {
+    let codec = Codec::compile(1, format, schema, &[]).unwrap();
+    let mut session = session(steps);
+    session.set_schemas(Some(Arc::new(Source(Arc::new(codec)))));
+    session
+}
+
+fn filter(field: &str, equals: &str, not: &str) -> Step {
+    native(
+        "filter-json",
+        &[("field", field), ("equals", equals), ("not", not)],
+    )
+}
+
+fn mask(field: &str) -> Step {
+    native(
+        "mask-json",
+        &[("field", field), ("with", "**"), ("keep-last", "2")],
+    )
+}
+
+/// The records that were read, passed, filtered and failed.
+fn counts(session: &mut Session) -> [usize; 4] {
+    let tally = session.take_tally();
+    [tally.read, tally.passed, tally.filtered, tally.failed]
+}
+
+#[test]
+fn filters_and_masks_keep_the_format_and_the_place_of_the_id() {
+    for (format, schema, indexes, payload) in ORDERS {
+        for (header, value) in [
+            (None, format!("\0\0\0\0\x01{indexes}{payload}")),
+            (Some(format!("\0\0\0\0\x01{indexes}")), payload.to_owned()),
+            (
+                Some(format!("\x010123456789abcdef{indexes}")),
+                payload.to_owned(),
+            ),
+        ] {
+            let (mut input, mut buffer) = (items(&[&value]), Vec::new());
+            let headers = header
+                .iter()
+                .map(|it| (Part::Value.header(), Some(it.as_bytes())));
+            input[0].headers = Some(Headers::encode(headers, &mut buffer));
+            for (step, expected) in [
+                (filter("card", "4111", "false"), vec![value.clone()]),
+                (filter("card", "4111", "true"), vec![]),
+                (filter("n", "8", "true"), vec![value.clone()]),
+                (mask("other"), vec![value.clone()]),
+                (mask("card"), vec![value.replace("4111", "**11")]),
+            ] {
+                let mut session = with_schema(format, schema, vec![step]);
+                let output = session.run(input.clone(), OnRefusal::Stop).unwrap();
+                assert_eq!(
+                    (texts(&output), output.refused),
+                    (expected, vec![]),
+                    "{value:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn an_unreadable_value_fails_and_passes_no_filter() {
+    for (format, schema, indexes, payload) in ORDERS {
+        let whole = format!("\0\0\0\0\x01{indexes}{payload}");
+        // The cut is after the field that is tested.
+        for (value, refusals) in [
+            (&whole[..whole.len() - 1], 1),
+            ("\0\0\0\0\x09x", 1),
+            ("text", 0),
+            ("", 0),
+        ] {
+            for not in ["false", "true"] {
+                let mut session = with_schema(format, schema, vec![filter("n", "7", not)]);
+                let output = session.run(items(&[value]), OnRefusal::Stop).unwrap();
+                assert_eq!(
+                    (output.items.len(), output.refused.len()),
+                    (0, refusals),
+                    "{value:?}"
+                );
+                assert_eq!(counts(&mut session), [1, 0, 0, 1], "{value:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_program_without_a_registry_rejects_a_value_with_a_schema_id() {
+    let output =
+        session(vec![filter("n", "7", "true")]).run(items(&["\0\0\0\0\x01\x0e"]), OnRefusal::Stop);
+    assert!(
+        output.unwrap().refused[0]
+            .text
+            .contains("no schema registry")
+    );
+}
+
+#[test]
+fn an_unavailable_schema_changes_neither_state_nor_counts() {
+    let steps = vec![
+        native("dedup", &[("count", "9")]),
+        filter("n", "7", "false"),
+    ];
+    let mut session = with_schema("AVRO", AVRO, steps);
+    let good = "\0\0\0\0\x01\x0e\0";
+    let fault = session.run(items(&[good, "\0\0\0\0\x02"]), OnRefusal::LeaveOut);
+    assert!(fault.unwrap_err().awaits_schema());
+    assert_eq!(counts(&mut session), [0; 4]);
+
+    // The refusal makes the session run these records twice.
+    let values = [good, good, "text", "\0\0\0\0\x01"];
+    let output = session.run(items(&values), OnRefusal::LeaveOut).unwrap();
+    assert_eq!(texts(&output), [good]);
+    assert_eq!(counts(&mut session), [4, 1, 1, 2]);
+}
+
+#[test]
+fn a_mask_that_does_not_fit_rejects_the_record_and_still_masks_its_dead_letter() {
+    for (format, schema, indexes, payload) in ORDERS {
+        let value = format!("\0\0\0\0\x01{indexes}{payload}");
+        let mut session = with_schema(format, schema, vec![mask("n"), mask("card")]);
+        let (output, letters) = session
+            .run_keeping_refused(items(&[&value]), OnRefusal::LeaveOut)
+            .unwrap();
+        assert!(output.refused[0].text.contains("does not fit schema 1"));
+        let letter = String::from_utf8_lossy(letters[0].value.as_deref().unwrap());
+        assert_eq!(letter.replace(' ', ""), r#"{"n":"**","card":"**11"}"#);
+    }
+}
+
+#[test]
+fn paths_reach_through_the_unions_arrays_and_maps_of_avro() {
+    let schema = format!(
+        r#"{{"type": "record", "name": "All", "fields": [
+        {{"name": "choice", "type": ["null", "int", {AVRO}]}},
+        {{"name": "scalar", "type": ["int", "string"]}},
+        {{"name": "optional", "type": ["null", "Order"]}},
+        {{"name": "list", "type": {{"type": "array", "items": "Order"}}}},
+        {{"name": "by", "type": {{"type": "map", "values": "Order"}}}}]}}"#
+    );
+    let json = r#"{"choice": {"n": 1, "card": "aa11"}, "scalar": "bb11", "optional": {"n": 2, "card": "cc11"},
+        "list": [{"n": 3, "card": "dd11"}], "by": {"k": {"n": 4, "card": "ee11"}}}"#;
+    let value = Codec::compile(1, "AVRO", &schema, &[])
+        .unwrap()
+        .encode(json.as_bytes());
+    let value = String::from_utf8(value.unwrap()).unwrap();
+    for (field, card) in [
+        ("choice.card", "aa11"),
+        ("choice.Order.card", "aa11"),
+        ("scalar", "bb11"),
+        ("scalar.string", "bb11"),
+        ("/optional/card", "cc11"),
+        ("list.card", "dd11"),
+        ("list[0].card", "dd11"),
+        ("by.k.card", "ee11"),
+        ("by.*.card", "ee11"),
+    ] {
+        let mut session = with_schema(
+            "AVRO",
+            &schema,
+            vec![filter(field, card, "false"), mask(field)],
+        );
+        let output = session.run(items(&[&value]), OnRefusal::Stop).unwrap();
+        assert_eq!(texts(&output), [value.replace(card, "**11")], "{field}");
+    }
+}
+
+#[test]
+fn filter_key_decodes_keys_and_leaves_other_binary_keys_alone() {
+    for (key, test, expected) in [
+        ("\0\0\0\0\x01\x04eu", "equals", [1, 1, 0, 0]),
+        ("\0\0\0\0\x01\x04us", "equals", [1, 0, 1, 0]),
+        ("\0\0\0\0\x01\x06eu", "contains", [1, 0, 0, 1]),
+        ("\0\0\0\x02eu", "contains", [1, 1, 0, 0]),
+    ] {
+        let mut session = with_schema(
+            "AVRO",
+            r#""string""#,
+            vec![native("filter-key", &[(test, "eu")])],
+        );
+        let item = Item {
+            key: Some(key.as_bytes().into()),
+            ..items(&["v"]).remove(0)
+        };
+        session.run(vec![item], OnRefusal::LeaveOut).unwrap();
+        assert_eq!(counts(&mut session), expected, "{key:?}");
+    }
+}
