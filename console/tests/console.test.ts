@@ -166,6 +166,7 @@ test("a SmartModule is uploaded and used in a view", async () => {
   await open("smartmodules");
   await row("letters").getByRole("link", { name: "filtered" }).click();
   await see("View of");
+  await see("Passed");
 });
 
 test("lists are paged and searched", async () => {
@@ -292,6 +293,10 @@ test("a job is deployed from the editor, and shows its operators, its tables and
   await row("running").getByRole("link", { name: "copy" }).waitFor();
   await deploy("n");
   await see("job 'copy' exists");
+  await click("Cancel");
+  await open("topics/t11");
+  await click("Delete topic");
+  await see("Job copy uses it");
   await click("Cancel");
   await open("topics/t12/chart");
   await page.locator("progress").waitFor();

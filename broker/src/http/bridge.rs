@@ -286,6 +286,8 @@ pub(super) fn start(
         .writer
         .schemas
         .get_or_init(|| schemas.clone());
+    let registry = &services.kafka.transforms.registry;
+    registry.get_or_init(|| Box::new(schemas.clone()));
 
     let derivations = Rc::new(Mutex::new(()));
     let (services, policy) = (Rc::clone(services), policy(config));

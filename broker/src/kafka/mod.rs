@@ -74,7 +74,7 @@ pub(crate) struct KafkaApi {
     partitions: Rc<Partitions>,
     cluster: Rc<Cluster>,
     coordinators: Rc<Coordinators>,
-    transforms: Rc<Transforms>,
+    pub(crate) transforms: Rc<Transforms>,
     reader: Rc<Reader>,
     pub(crate) writer: Rc<Writer>,
     shares: Rc<Shares>,

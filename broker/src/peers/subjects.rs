@@ -71,6 +71,9 @@ subjects! {
     /// Reads the transform state topic: a `ReadRequest` and a `ReadResponse`. A node that handles
     /// it supports the topic.
     TRANSFORM_STATE = 42;
+    /// Has a broker try a step on a topic's schema. The request is a JSON array of the topic, the
+    /// step and its parameters, and the response is the reason for a refusal or empty.
+    STEP_TRIAL = 43;
     /// Requests a node's bucket. The response is `YES` and the location; earlier releases give
     /// none.
     BUCKET_LOCATION = 50;

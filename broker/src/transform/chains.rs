@@ -44,6 +44,7 @@ impl Transforms {
 
     pub(crate) fn topic_removed(&self, topic: Uuid) {
         self.produce.borrow_mut().remove(&topic);
+        self.of_clients.borrow_mut().remove(&topic);
         if let Some(chain) = self.views.borrow_mut().remove(&topic) {
             self.view_cache.borrow_mut().forget(chain.share);
         }

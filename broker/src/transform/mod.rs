@@ -7,18 +7,24 @@ mod chains;
 pub(crate) mod compiler;
 pub(crate) mod dry_run;
 pub(crate) mod library;
+#[cfg(feature = "http-api")]
+mod registry;
+mod schemas;
+pub(crate) mod status;
 mod step_check;
 pub(crate) mod threads;
 pub(crate) mod topic;
 pub(crate) mod view_cache;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use thalweg_model::Uuid;
 
 use self::library::Library;
+use self::schemas::Registry;
+use self::status::Counters;
 use self::threads::{ShareId, Threads};
 use self::topic::{ProduceChain, TopicTransforms};
 use self::view_cache::ViewCache;
@@ -45,6 +51,10 @@ pub(crate) struct Transforms {
     views: RefCell<BTreeMap<Uuid, Rc<TopicTransforms>>>,
     /// `produce.transforms` of the topics that have some, by topic id.
     produce: RefCell<BTreeMap<Uuid, ProduceChain>>,
+    /// The counters of the chains that Fluvio clients have sent, by topic id.
+    of_clients: RefCell<BTreeMap<Uuid, Counters>>,
+    /// The edge build and a dedicated controller have none.
+    pub(crate) registry: OnceCell<Box<dyn Registry>>,
 }
 
 impl Transforms {
@@ -66,12 +76,15 @@ impl Transforms {
             shares: Cell::default(),
             views: RefCell::default(),
             produce: RefCell::default(),
+            of_clients: RefCell::default(),
+            registry: OnceCell::new(),
         })
     }
 
-    /// Starts serving modules to other nodes.
+    /// Starts serving modules and trials of steps to other nodes.
     pub(crate) fn start(self: &Rc<Self>) {
         library::listen(self);
+        step_check::listen(self);
     }
 
     pub(crate) fn threads(&self) -> &Threads {

@@ -15,6 +15,7 @@ use thalweg_smartmodule_host::{Chain, LookBack, Step};
 
 use super::Transforms;
 use super::library::LibraryError;
+use super::status::Counters;
 use super::threads::ShareId;
 
 /// This many module failures within [`FAULTS_WINDOW`] stop a chain until its configuration changes.
@@ -57,6 +58,7 @@ impl OnRefused {
 #[derive(Debug)]
 pub(crate) struct TopicTransforms {
     pub(crate) share: ShareId,
+    pub(crate) counters: Counters,
     text: Box<str>,
     modules: Arc<[ModuleUse]>,
     chain: tokio::sync::OnceCell<Arc<Chain>>,
@@ -100,6 +102,7 @@ impl TopicTransforms {
     pub(crate) fn new(text: &str, modules: &Arc<[ModuleUse]>, number: u64) -> Self {
         Self {
             share: ShareId(number),
+            counters: Counters::default(),
             text: text.into(),
             modules: Arc::clone(modules),
             chain: tokio::sync::OnceCell::new(),

@@ -34,6 +34,7 @@ mod directories;
 mod disasters;
 #[cfg(not(feature = "tiered-storage"))]
 mod edge;
+mod erasure;
 mod faults;
 mod fenced;
 mod files;
@@ -77,6 +78,8 @@ mod restore_drill;
 mod restored_epochs;
 mod roles;
 mod rollback;
+#[cfg(all(feature = "http-api", feature = "jq"))]
+mod schema_steps;
 mod secrets;
 mod secure;
 mod sequences;

@@ -8,6 +8,7 @@ import { Sparkline } from "../components/chart";
 import { Configuration } from "../components/configs";
 import { Badge, Header, Loaded, Stats, Tabs } from "../components/page";
 import { type Column, Table, TopicLinks } from "../components/table";
+import { TopicUsers } from "../components/users";
 import { count, size } from "../format";
 import { useRates } from "../rates";
 import { useResource } from "../resource";
@@ -19,6 +20,7 @@ import { Latest } from "./latest";
 import { Produce } from "./produce";
 import { Records } from "./records";
 import { Health, type Topic } from "./topics";
+import { type Transform, TransformStatus } from "./transforms";
 
 export interface Partition {
   partition: number;
@@ -65,7 +67,7 @@ const PARTITION_COLUMNS: Column<Partition>[] = [
 
 export function TopicPage({ name }: { name: string }): VNode {
   const tab = useRoute().segments[2] ?? "records";
-  const topic = useResource<Topic & { partitions: Partition[] }>(path`topics/${name}`);
+  const topic = useResource<Topic & { partitions: Partition[]; transforms?: Transform[] }>(path`topics/${name}`);
   const rates = useRates(topic.data);
   // Each change makes the browser read its records again.
   const [change, setChange] = useState({ outcome: "", round: 0 });
@@ -87,6 +89,7 @@ export function TopicPage({ name }: { name: string }): VNode {
           done={() => location.assign("#/topics")}
         >
           {source ? `The records of ${source} stay.` : "All its records are deleted. This cannot be undone."}
+          <TopicUsers topic={name} />
         </Delete>
         {!source && <DeleteRecords topic={name} done={changed} />}
         {!source && <Produce topic={name} done={changed} />}
@@ -103,6 +106,9 @@ export function TopicPage({ name }: { name: string }): VNode {
                 Replicas: of.replication_factor,
               }}
             />
+            {of.transforms?.map((transform) => (
+              <TransformStatus key={transform.kind} of={transform} />
+            ))}
             <Tabs label="Topic" base={path`#/topics/${name}`} titles={TABS} current={tab} />
             {tab === "records" && <Records key={change.round} topic={name} partitions={of.partition_count} />}
             {tab === "chart" && <Latest topic={name} />}

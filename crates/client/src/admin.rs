@@ -20,7 +20,7 @@ use crate::error::first_error;
 use crate::router::CoordinatorKey;
 use crate::{Client, ClientError, Retry, Topic, check_text};
 
-const RESOURCE_TYPE_TOPIC: i8 = 2;
+pub(crate) const RESOURCE_TYPE_TOPIC: i8 = 2;
 
 /// A topic to create.
 #[derive(Clone, Copy, Debug)]

@@ -17,6 +17,8 @@ mod compaction;
 mod connection;
 mod controller;
 mod error;
+#[doc(hidden)]
+pub mod exported;
 mod fetcher;
 mod group_offsets;
 pub mod groups;
@@ -39,6 +41,8 @@ mod security;
 mod smartmodules;
 pub mod sql;
 mod token;
+#[doc(hidden)]
+pub mod transforms;
 mod users;
 mod versions;
 

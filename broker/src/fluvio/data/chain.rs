@@ -78,6 +78,26 @@ impl Chained {
             .and_then(ChainSession::required_look_back)
     }
 
+    /// As [`Self::run`], for new records of a topic. The chain gets their schemas, and they are counted.
+    pub(super) async fn transform<T: Send + 'static>(
+        &mut self,
+        session: &Session,
+        topic: &str,
+        work: impl FnOnce(&mut ChainSession) -> T + Send + 'static,
+    ) -> Result<T, ErrorCode> {
+        let transforms = &session.fluvio.transforms;
+        let schemas = transforms.schemas(topic);
+        let counted = self.run(session, move |chain| {
+            chain.set_schemas(schemas);
+            let result = work(chain);
+            chain.set_schemas(None);
+            (result, chain.take_tally())
+        });
+        let (result, tally) = counted.await?;
+        transforms.count_for_client(topic, &tally);
+        Ok(result)
+    }
+
     /// Runs `work` with the chain on a transform thread.
     pub(super) async fn run<T: Send + 'static>(
         &mut self,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_model::ErrorCode as KafkaError;
+use thalweg_model::acl::Operation;
 use thalweg_smartmodule_host::Session as ChainSession;
 use thalweg_wire::Str;
 use thalweg_wire::fluvio::ErrorCode;
@@ -86,7 +87,15 @@ pub(super) async fn handle(
                 partitions[at].error = refused.clone();
                 continue;
             }
-            match to_kafka(session, partition.records, &mut chain).await {
+            match to_kafka(
+                session,
+                &topic.name,
+                partition.records,
+                &mut chain,
+                options.deadline,
+            )
+            .await
+            {
                 Ok(Some(batch)) => batches.push((destination, batch)),
                 Ok(None) => {}
                 Err(error) => partitions[at].error = error,
@@ -134,13 +143,30 @@ pub(super) async fn handle(
 /// has kept its index in the batch.
 async fn to_kafka(
     session: &Session,
+    topic: &str,
     sent: Bytes,
     chain: &mut Option<Chained>,
+    deadline: Instant,
 ) -> Result<Option<(Bytes, bool)>, ErrorCode> {
     match (transcoded(sent).await?, chain) {
         (Some(batch), Some(chain)) => {
-            let work = move |chain: &mut ChainSession| transcode::through(&batch, chain);
-            chain.run(session, work).await?
+            // The chain uses the topic's schemas and counters before the append is authorized.
+            let rights = session.kafka.rights_for("Produce");
+            if rights.is_some_and(|rights| !rights.topic(Operation::Write, topic)) {
+                return Err(errors::from_kafka(
+                    KafkaError::TopicAuthorizationFailed.code(),
+                    None,
+                ));
+            }
+            loop {
+                let batch = batch.clone();
+                let work = move |chain: &mut ChainSession| transcode::through(&batch, chain);
+                let output = chain.transform(session, topic, work).await?;
+                if output != Err(transcode::AWAITING_SCHEMA) || Instant::now() >= deadline {
+                    return output;
+                }
+                sleep(RETRY_BACKOFF).await;
+            }
         }
         (batch, _) => Ok(batch.map(|batch| (batch, true))),
     }

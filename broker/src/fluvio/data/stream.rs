@@ -23,7 +23,7 @@ use super::super::errors;
 use super::super::outbox::ReplyTo;
 use super::super::session::{STREAMS_MAX, Session, Stream};
 use super::chain::{self, Chained};
-use super::transcode::{Converted, StoredRecordsError, to_fluvio};
+use super::transcode::{AWAITING_SCHEMA, Converted, StoredRecordsError, to_fluvio};
 use super::{look_back, offsets};
 use crate::kafka::local::RequestError;
 
@@ -158,12 +158,16 @@ async fn next(
         if code != 0 {
             return Err(errors::from_kafka(code, None));
         }
-        let converted = convert(session, &data, offset, chain).await?;
-        let converted = converted.map_err(|error| {
+        let converted = convert(session, &stream.partition.topic, &data, offset, chain).await?;
+        let mut converted = converted.map_err(|error| {
             let PartitionKey { topic, partition } = &stream.partition;
             tracing::error!(%topic, partition, offset, %error, "cannot convert stored records for a Fluvio client");
             ErrorCode::StorageError
         })?;
+        if converted.error == AWAITING_SCHEMA {
+            converted.error = ErrorCode::None;
+            sleep(RETRY_BACKOFF).await;
+        }
         if converted.next > offset || converted.error.is_error() {
             return Ok((data, converted));
         }
@@ -234,6 +238,7 @@ pub(in crate::fluvio) async fn fetch(
 
 async fn convert(
     session: &Session,
+    topic: &str,
     data: &PartitionData,
     from: i64,
     chain: &mut Option<Chained>,
@@ -244,7 +249,7 @@ async fn convert(
     let aborted = AbortedFilter::new(aborted.collect());
     if let Some(chain) = chain {
         let work = move |chain: &mut ChainSession| to_fluvio(stored, aborted, from, Some(chain));
-        return chain.run(session, work).await;
+        return chain.transform(session, topic, work).await;
     }
     if stored.len() < LONG_BYTES {
         return Ok(to_fluvio(stored, aborted, from, None));

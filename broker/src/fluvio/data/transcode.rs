@@ -21,6 +21,9 @@ use thalweg_wire::fluvio::batch::{
 /// MB.
 const UNCOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
+/// The result of a chain that has to run again, when the schema registry is available.
+pub(super) const AWAITING_SCHEMA: ErrorCode = ErrorCode::RequestTimedOut { timeout_ms: 0 };
+
 /// Why produced records are invalid.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SentRecordsError {
@@ -170,6 +173,7 @@ fn apply_chain(chain: &mut Session, items: &mut Vec<Item<'_>>) -> ErrorCode {
     let before = items.clone();
     let done = match chain.run(std::mem::take(items), OnRefusal::LeaveOut) {
         Ok(done) => done,
+        Err(fault) if fault.awaits_schema() => return AWAITING_SCHEMA,
         Err(fault) => return ErrorCode::SmartModuleChainInit(Str::from(fault.to_string())),
     };
     *items = done.items;

@@ -109,6 +109,12 @@ families! {
     LINK_ERRORS Counter "thalweg_link_errors_total" ["link" "topic"] "Failed attempts to copy a partition, including those caused by a leader change.";
     LINK_MISSED Counter "thalweg_link_missed_offsets_total" ["link" "topic"] "Offsets that the source deleted before this node could copy them.";
 
+    TRANSFORM_READ Counter "thalweg_transform_records_read_total" ["topic" "kind"] "Records that entered a [transform](transforms.md#counters). The kind is produce, view or client.";
+    TRANSFORM_PASSED Counter "thalweg_transform_records_passed_total" ["topic" "kind"] "Records that left a transform.";
+    TRANSFORM_FILTERED Counter "thalweg_transform_records_filtered_total" ["topic" "kind"] "Records that a filter or dedup dropped.";
+    TRANSFORM_FAILED Counter "thalweg_transform_records_failed_total" ["topic" "kind"] "Records that a transform could not read, or rejected alone or with their batch.";
+    TRANSFORM_ERROR Gauge "thalweg_transform_last_error_timestamp_seconds" ["topic" "kind"] "Time of a transform's last error, in seconds since 1970, or 0.";
+
     EDGE_BACKLOG Gauge "thalweg_edge_backlog_bytes" [] "On an edge node: bytes that are not forwarded yet.";
     EDGE_BUDGET Gauge "thalweg_edge_budget_bytes" [] "On an edge node: thalweg.edge.budget.bytes.";
     EDGE_FORWARDED Counter "thalweg_edge_forwarded_bytes_total" [] "On an edge node: bytes that the core has confirmed.";

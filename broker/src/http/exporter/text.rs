@@ -5,6 +5,7 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
+use thalweg_client::transforms::TransformStatus;
 use thalweg_metadata::record::Text;
 use thalweg_model::ErrorCode;
 
@@ -33,6 +34,7 @@ pub(super) struct Snapshot {
     pub(super) edge_contacts_ms: BTreeMap<String, i64>,
     /// By link and topic.
     pub(super) links: BTreeMap<(Text, Text), MirrorStats>,
+    pub(super) transforms: Vec<(Text, TransformStatus)>,
     pub(super) telemetry_dropped: Vec<(&'static str, u64)>,
     pub(super) large_requests_bytes: usize,
     /// Bytes received, bytes sent and stalls.
@@ -77,6 +79,7 @@ impl Snapshot {
             edge: exporter.edges.forwarded(None),
             edge_contacts_ms: exporter.edges.contacts_ms(),
             links: exporter.links.stats(),
+            transforms: exporter.kafka.transforms.all_status(),
             telemetry_dropped: exporter.telemetry.dropped(),
             large_requests_bytes: exporter.network.request_bytes(),
             fetch_sessions: exporter.kafka.fetch_session_count(),
@@ -109,6 +112,7 @@ pub(super) fn fill(metrics: &Metrics, snapshot: &Snapshot) -> Exposition {
     compaction(&mut page, snapshot);
     tiered(&mut page, snapshot.tiered);
     links(&mut page, snapshot);
+    transforms(&mut page, snapshot);
     super::edge::fill(&mut page, snapshot);
     page.family(families::TELEMETRY_DROPPED);
     for (kind, count) in &snapshot.telemetry_dropped {
@@ -275,6 +279,22 @@ fn links(page: &mut Exposition, snapshot: &Snapshot) {
     each(families::LINK_RECORDS, |stats| Some(stats.totals.records));
     each(families::LINK_ERRORS, |stats| Some(stats.totals.errors));
     each(families::LINK_MISSED, |stats| Some(stats.totals.missed));
+}
+
+fn transforms(page: &mut Exposition, snapshot: &Snapshot) {
+    let mut fill = |family, value: fn(&TransformStatus) -> u64| {
+        page.family(family);
+        for (topic, status) in &snapshot.transforms {
+            page.sample(&[topic, &status.kind], value(status));
+        }
+    };
+    fill(families::TRANSFORM_READ, |it| it.read);
+    fill(families::TRANSFORM_PASSED, |it| it.passed);
+    fill(families::TRANSFORM_FILTERED, |it| it.filtered);
+    fill(families::TRANSFORM_FAILED, |it| it.failed);
+    fill(families::TRANSFORM_ERROR, |it| {
+        it.last_error_ms.unwrap_or(0).unsigned_abs() / 1_000
+    });
 }
 
 fn cluster(page: &mut Exposition, snapshot: &Snapshot) {

@@ -33,6 +33,8 @@ impl ReadError {
             Self::Access(error) => errors::access(error),
             Self::Tier(error) => error.code(),
             Self::Source(ScanError::Refused(error)) => *error,
+            // Clients of both protocols retry this code.
+            Self::Fault(fault) if fault.awaits_schema() => ErrorCode::NotLeaderOrFollower,
             Self::Chain(_) | Self::Source(_) | Self::Fault(_) | Self::Thread => {
                 ErrorCode::KafkaStorageError
             }

@@ -14,7 +14,8 @@ use thalweg_log::{AbortedTxn, GroupId};
 use thalweg_model::batch::{BatchBuilder, BatchOptions, DerivedRecord, NewRecord, StoredBatch};
 use thalweg_model::{LeaderEpoch, Offset, Tick, Timestamp};
 use thalweg_replica::{Isolation, Piece, ReadRequest};
-use thalweg_smartmodule_host::{Chain, Item, OnRefusal, Refused, Session};
+use thalweg_smartmodule_host::schemas::SchemaSource;
+use thalweg_smartmodule_host::{Cause, Chain, Item, OnRefusal, Refused, Session, Tally};
 
 use super::{ReadError, Reader};
 use crate::partition::scan::{ScanError, batches_of};
@@ -53,6 +54,7 @@ pub(crate) struct ViewReader {
 struct ScanResult {
     batches: Vec<(StoredBatch, Option<StoredBatch>)>,
     refused: Vec<Refused>,
+    tally: Tally,
     error: Option<ReadError>,
 }
 
@@ -248,7 +250,8 @@ impl Source {
     /// to scan.
     async fn step(self, guard: ScanGuard) -> Result<bool, ReadError> {
         let (reader, from) = (&guard.reader, guard.at.1);
-        let chain = self.transforms.chain(&reader.transforms).await?;
+        let chain = self.transforms.chain(&reader.transforms).await;
+        let chain = chain.inspect_err(|error| self.note_error(reader, error))?;
         let request = ReadRequest {
             group: self.group,
             from,
@@ -265,10 +268,10 @@ impl Source {
         }
 
         let threads = reader.transforms.threads();
-        let pieces = read.pieces;
+        let (pieces, schemas) = (read.pieces, reader.transforms.schemas(&self.topic));
         let (share, marks) = (self.transforms.share, chain.penalty_points());
         let scanned = threads
-            .run(share, marks, move || scan(&chain, pieces))
+            .run(share, marks, move || scan(&chain, schemas.as_ref(), pieces))
             .await;
         let scanned = scanned.ok_or(ReadError::Thread)?;
 
@@ -307,6 +310,9 @@ impl Source {
         }
 
         drop(results);
+        self.transforms
+            .counters
+            .add(&scanned.tally, reader.clock.now().wall);
         for refused in &scanned.refused {
             tracing::warn!(view = %self.topic, offset = refused.offset, "the view skipped a record: {refused}");
             if refused.is_fault {
@@ -317,7 +323,10 @@ impl Source {
         match scanned.error {
             None => Ok(()),
             Some(error) => {
-                if let ReadError::Fault(fault) = &error {
+                self.note_error(reader, &error);
+                if let ReadError::Fault(fault) = &error
+                    && !matches!(fault.cause, Cause::NoInstance(_))
+                {
                     self.note_fault(reader, &fault.to_string());
                 }
                 // The batches before the error are served first.
@@ -328,6 +337,14 @@ impl Source {
                 }
             }
         }
+    }
+
+    /// Keeps an error that costs no record, because the read is repeated.
+    fn note_error(&self, reader: &Reader, error: &impl ToString) {
+        let tally = Tally::rejected(0, error.to_string());
+        self.transforms
+            .counters
+            .add(&tally, reader.clock.now().wall);
     }
 
     fn note_fault(&self, reader: &Reader, reason: &str) {
@@ -397,10 +414,15 @@ fn trim_before(batch: &StoredBatch, from: Offset) -> Result<Option<StoredBatch>,
 
 /// Runs the chain over each source batch independently, so that all readers get the same output.
 /// Blocks on the disk.
-fn scan(chain: &Arc<Chain>, pieces: Vec<Piece<RealDisk>>) -> ScanResult {
+fn scan(
+    chain: &Arc<Chain>,
+    schemas: Option<&Arc<dyn SchemaSource>>,
+    pieces: Vec<Piece<RealDisk>>,
+) -> ScanResult {
     let mut scanned = ScanResult {
         batches: Vec::new(),
         refused: Vec::new(),
+        tally: Tally::default(),
         error: None,
     };
     let sources = match batches_of(pieces) {
@@ -412,8 +434,13 @@ fn scan(chain: &Arc<Chain>, pieces: Vec<Piece<RealDisk>>) -> ScanResult {
     };
 
     for source in sources {
-        match transform(chain, &source, &mut scanned.refused) {
-            Ok(output) => scanned.batches.push((source, output)),
+        let mut session = Session::repeatable(chain);
+        session.set_schemas(schemas.cloned());
+        match transform(&mut session, &source, &mut scanned.refused) {
+            Ok(output) => {
+                scanned.tally.add(session.take_tally());
+                scanned.batches.push((source, output));
+            }
             Err(error) => {
                 scanned.error = Some(error);
                 return scanned;
@@ -424,7 +451,7 @@ fn scan(chain: &Arc<Chain>, pieces: Vec<Piece<RealDisk>>) -> ScanResult {
 }
 
 fn transform(
-    chain: &Arc<Chain>,
+    session: &mut Session,
     source: &StoredBatch,
     refused: &mut Vec<Refused>,
 ) -> Result<Option<StoredBatch>, ReadError> {
@@ -445,7 +472,7 @@ fn transform(
     }
 
     let input_count = items.len();
-    let result = Session::repeatable(chain).run(items, OnRefusal::LeaveOut)?;
+    let result = session.run(items, OnRefusal::LeaveOut)?;
     refused.extend(result.refused);
     if result.items.is_empty() {
         return Ok(None);

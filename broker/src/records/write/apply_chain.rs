@@ -5,7 +5,7 @@ use thalweg_model::batch::{
     BatchBuilder, BatchOptions, CheckedBatch, NewRecord, ProducerStamp, Unpacked,
 };
 use thalweg_model::{ErrorCode, Timestamp};
-use thalweg_smartmodule_host::{Cause, Fault, Item, OnRefusal, Refused, Session};
+use thalweg_smartmodule_host::{Cause, Fault, Item, OnRefusal, Refused, Session, Tally};
 
 use super::rejection::Rejection;
 use super::sequences::sequence_before;
@@ -41,6 +41,20 @@ pub(super) struct Transformed {
     pub(super) dead_letters: Vec<DeadLetter>,
     /// How often a module failed.
     pub(super) faults: usize,
+    /// What the chain did with the records, if the batch is not rejected.
+    pub(super) tally: Tally,
+}
+
+impl Transformed {
+    /// The result for a batch that no step has worked on.
+    pub(super) fn new(batch: Result<Output, Rejection>) -> Self {
+        Self {
+            batch,
+            dead_letters: Vec::new(),
+            faults: 0,
+            tally: Tally::default(),
+        }
+    }
 }
 
 /// The chain's output for a batch.
@@ -60,11 +74,7 @@ pub(super) fn run(
     batch: CheckedBatch,
     options: &OutputOptions,
 ) -> Transformed {
-    let refuse = |batch| Transformed {
-        batch: Err(batch),
-        dead_letters: Vec::new(),
-        faults: 0,
-    };
+    let refuse = |rejection| Transformed::new(Err(rejection));
     let unreadable = |reason: String| refuse(Rejection::text(ErrorCode::InvalidRecord, reason));
     let unpacked = match Unpacked::from_checked(&batch) {
         Ok(unpacked) => unpacked,
@@ -79,18 +89,19 @@ pub(super) fn run(
     let items = (0..)
         .zip(&records)
         .map(|(index, record)| Item::new(index, record));
-    let (result, refused_records) =
-        match session.run_keeping_refused(items.collect(), options.on_refusal) {
-            Ok(result) => result,
-            Err(fault) => {
-                session.undo();
-                let is_module_fault = !matches!(fault.cause, Cause::NoInstance(_));
-                return Transformed {
-                    faults: usize::from(is_module_fault),
-                    ..refuse(reject_fault(&fault))
-                };
-            }
-        };
+    let outcome = session.run_keeping_refused(items.collect(), options.on_refusal);
+    let tally = session.take_tally();
+    let (result, refused_records) = match outcome {
+        Ok(result) => result,
+        Err(fault) => {
+            session.undo();
+            let is_module_fault = !matches!(fault.cause, Cause::NoInstance(_));
+            return Transformed {
+                faults: usize::from(is_module_fault),
+                ..refuse(reject_fault(&fault))
+            };
+        }
+    };
 
     let faults = result.refused.iter().filter(|refused| refused.is_fault);
     let faults = faults.count();
@@ -134,6 +145,7 @@ pub(super) fn run(
         batch: output,
         dead_letters,
         faults,
+        tally,
     }
 }
 
@@ -149,6 +161,10 @@ fn reject_record(index: u32, reason: String) -> Rejection {
 
 fn reject_fault(fault: &Fault) -> Rejection {
     match (&fault.cause, fault.index) {
+        // Clients of both protocols try again.
+        _ if fault.awaits_schema() => {
+            Rejection::text(ErrorCode::NotEnoughReplicas, fault.to_string())
+        }
         // The client tries again.
         (Cause::NoInstance(_), _) => {
             Rejection::text(ErrorCode::KafkaStorageError, fault.to_string())

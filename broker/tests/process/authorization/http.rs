@@ -377,6 +377,72 @@ fn lists_show_only_what_the_caller_may_describe() {
     assert_eq!(readable, json!({"rows": [[QUERIES_TOPIC, "open"]]}));
 }
 
+#[cfg(feature = "jq")]
+#[test]
+fn the_reader_of_a_view_gets_its_schema_but_not_what_errors_quote() {
+    let node = SecuredBroker::start(&[]);
+    let call = |user, request: &str, body: &str| send(&node.broker, request, body, &["-u", user]);
+    let schema = json!({"schema": crate::schema_steps::AVRO}).to_string();
+    call("admin:pw", "POST /subjects/secret-value/versions", &schema).ok();
+    let record = json!({"value": "\0\0\0\0\x01\x0e\x0ehunter2"}).to_string();
+    node.create("secret", &[]);
+    node.create(
+        "view",
+        &[
+            ("view.source", "secret"),
+            ("view.transforms", "jq(filter: '.card | error')"),
+        ],
+    );
+    call("admin:pw", "POST /api/v1/topics/secret/records", &record).ok();
+    call(
+        "admin:pw",
+        "GET /api/v1/topics/view/records?offset=earliest",
+        "",
+    )
+    .ok();
+
+    call("alice:pw", "GET /schemas/ids/1", "").assert(403, "not authorized");
+    node.grant(
+        "alice",
+        &[topic(Read, "view"), topic(DescribeConfigs, "view")],
+    );
+    for route in [
+        "GET /schemas/ids/1",
+        "GET /subjects/view-value/versions/latest",
+    ] {
+        assert_eq!(call("alice:pw", route, "").ok()["id"], 1);
+    }
+    call("alice:pw", "GET /subjects/secret-value/versions/1", "").assert(403, "not authorized");
+    // A worker decides by this list whether a user's query may use the schema.
+    assert_eq!(
+        call("admin:pw", "GET /schemas/ids/1/subjects", "").ok(),
+        json!(["secret-value", "view-value"])
+    );
+    for (user, sees_error) in [("admin:pw", true), ("alice:pw", false)] {
+        let shown = call(user, "GET /api/v1/topics/view", "").ok();
+        assert_eq!(shown["transforms"][0]["failed"], 1);
+        assert_eq!(shown.to_string().contains("hunter2"), sees_error, "{shown}");
+    }
+
+    // The transforms of another topic cannot read with the schema, until it is that topic's too.
+    node.create("own", &[("produce.transforms", "mask-json(field: card)")]);
+    let produce = || call("admin:pw", "POST /api/v1/topics/own/records", &record);
+    assert!(
+        produce()
+            .body
+            .contains("register it under the subject own-value")
+    );
+    call("admin:pw", "POST /subjects/own-value/versions", &schema).ok();
+    produce().ok();
+    let page = call(
+        "admin:pw",
+        "GET /api/v1/topics/own/records?offset=earliest",
+        "",
+    )
+    .ok();
+    assert_eq!(page["records"][0]["value"], "\0\0\0\0\x01\x0e\x06***");
+}
+
 #[test]
 fn job_status_hides_the_script_and_denied_deletion_changes_nothing() {
     let node = SecuredBroker::start(&[]);

@@ -7,8 +7,10 @@ use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
+use thalweg_client::transforms::{CHAIN_CONFIGS, TransformStatus};
 use thalweg_client::{Client, check_text};
 use thalweg_metadata::MetadataImage;
+use thalweg_metadata::config::ConfigResource;
 use thalweg_model::acl::Operation;
 use thalweg_wire::messages::CreateTopicsRequest;
 use thalweg_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -54,6 +56,40 @@ pub(super) struct Topic {
     /// Not in lists.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     partitions: Vec<Partition>,
+    /// Not in lists, and only if the caller may describe the topic's configs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    transforms: Vec<Transform>,
+}
+
+/// The records of a transform on all brokers, since it was set or each of them was started.
+#[derive(Serialize, ToSchema)]
+struct Transform {
+    /// `produce`, `view`, or `client` for the chains that Fluvio clients send.
+    kind: String,
+    read: u64,
+    passed: u64,
+    filtered: u64,
+    failed: u64,
+    last_error: Option<String>,
+    /// Milliseconds since 1970.
+    last_error_ms: Option<i64>,
+    /// The brokers that did not report.
+    missing_brokers: Vec<i32>,
+}
+
+impl From<TransformStatus> for Transform {
+    fn from(status: TransformStatus) -> Self {
+        Self {
+            kind: status.kind,
+            read: status.read,
+            passed: status.passed,
+            filtered: status.filtered,
+            failed: status.failed,
+            last_error: status.last_error,
+            last_error_ms: status.last_error_ms,
+            missing_brokers: status.missing_brokers,
+        }
+    }
 }
 
 #[derive(Serialize, ToSchema)]
@@ -182,6 +218,7 @@ async fn describe_topics(
             records: sum(|it| Some(it.end_offset? - it.start_offset?)),
             bytes: sum(|it| it.bytes),
             partitions,
+            transforms: Vec::new(),
             name,
         }
     });
@@ -241,6 +278,15 @@ pub(super) async fn describe(caller: Caller, Path(name): Path<String>) -> ApiRes
     client.topic(&name).await?;
     let topics = leaders::topic_metadata(&client, &[&name]).await?;
     let mut topics = describe_topics(&caller, &client, topics, DETAILS_TIMEOUT).await?;
+    let image = image(&caller)?;
+    let configs = image.configs(&ConfigResource::Topic(name.as_str().into()));
+    if let Some(topic) = topics.last_mut()
+        && CHAIN_CONFIGS.iter().any(|key| configs.contains_key(*key))
+        && allows(&caller, Operation::DescribeConfigs, &name)
+    {
+        let status = client.transform_status(&name).await?;
+        topic.transforms = status.into_iter().map(Transform::from).collect();
+    }
     topics
         .pop()
         .map(Json)

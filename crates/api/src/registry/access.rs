@@ -8,7 +8,7 @@ use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 
 /// A topic has the same subjects in every context.
-fn topic_of(subject: &str) -> &str {
+pub(super) fn topic_of(subject: &str) -> &str {
     let subject = split_context(subject).1;
     let stem = subject
         .strip_suffix("-value")

@@ -12,7 +12,9 @@ mod schemas;
 mod settings;
 mod store;
 mod subjects;
+mod topic_codecs;
 mod validation;
+mod views;
 
 use std::sync::Arc;
 
@@ -25,6 +27,7 @@ use axum::routing::{delete, get, post};
 pub(crate) use self::encoding::{Encoding, SchemaSelection, id_of_text};
 pub(crate) use self::paths::normalize;
 pub(crate) use self::store::Store;
+pub use self::topic_codecs::{NoCodec, TopicCodecs};
 pub use self::validation::{Inspection, Schemas};
 use crate::error::ApiError;
 

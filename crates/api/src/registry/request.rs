@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use thalweg_model::acl::Operation;
 use thalweg_registry::{Selector, Version, split_context};
 
-use super::{Reply, Store, access};
+use super::{Reply, Store, access, views};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::extract::{Query, text};
@@ -63,11 +63,18 @@ impl Call {
     }
 
     /// Brings the state up to date, and follows the subject's alias. The operation must be allowed
-    /// under both names.
+    /// under both names. A lookup in a view's subject then goes to that of its source.
     pub(super) async fn resolve(mut self, store: &Store, operation: Operation) -> ApiResult<Self> {
         access::require(&self.caller, operation, &self.subject)?;
-        self.subject = store.current().await?.registry.unaliased(&self.subject);
+        let state = store.current().await?;
+        self.subject = state.registry.unaliased(&self.subject);
         access::require(&self.caller, operation, &self.subject)?;
+        if operation == Operation::Describe
+            && let Some(source) =
+                views::source_subject(&self.caller, &state.registry, &self.subject)
+        {
+            self.subject = source;
+        }
         Ok(self)
     }
 

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::request::{Call, context_name, describe};
 use super::store::Replayed;
-use super::{Reply, Shared, access};
+use super::{Reply, Shared, access, views};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::offload::offload;
@@ -93,7 +93,10 @@ pub(super) fn visible<'a>(
     let mut all = all.peekable();
     let is_known = all.peek().is_some();
     let mut visible = all
-        .filter(|it| access::can_describe(caller, &it.subject))
+        .filter(|it| {
+            access::can_describe(caller, &it.subject)
+                || !views::view_subjects(caller, &it.subject).is_empty()
+        })
         .peekable();
     match visible.peek() {
         Some(_) => Ok(visible),
@@ -201,7 +204,12 @@ pub(super) async fn text(store: Shared, call: Call) -> ApiResult<String> {
 pub(super) async fn subjects(State(store): Shared, call: Call) -> Reply {
     let state = store.current().await?;
     let listed = matching_versions(&state.registry, &call)?.filter(|it| call.lists(it));
-    call.page(listed.map(|it| &it.subject).collect::<BTreeSet<_>>())
+    let mut subjects = BTreeSet::new();
+    for version in listed {
+        subjects.insert(version.subject.clone());
+        subjects.extend(views::view_subjects(&call.caller, &version.subject));
+    }
+    call.page(subjects)
 }
 
 pub(super) async fn versions(State(store): Shared, call: Call) -> Reply {

@@ -36,7 +36,7 @@ const PRODUCER: ProducerId = ProducerId(1 << 62);
 const IDLE_MAX: Duration = Duration::from_secs(600);
 
 /// The backoff after a write whose outcome is unknown.
-const BACKOFF: Duration = Duration::from_millis(100);
+pub(super) const BACKOFF: Duration = Duration::from_millis(100);
 
 pub(crate) struct Store {
     pub(crate) node: Arc<dyn Node>,
@@ -123,7 +123,13 @@ impl Store {
         client_of(Arc::clone(&self.node), identity)
     }
 
-    fn topic_id(&self) -> Option<Uuid> {
+    /// Whether a link still copies the topic from another cluster.
+    pub(super) fn is_mirrored(&self) -> bool {
+        let image = self.node.image().zip(self.topic_id());
+        image.is_some_and(|(image, topic)| image.mirror(topic).is_some())
+    }
+
+    pub(super) fn topic_id(&self) -> Option<Uuid> {
         Some(self.node.image()?.topic(TOPIC)?.id)
     }
 

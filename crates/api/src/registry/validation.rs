@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use super::Store;
 use super::over_kafka::OverKafka;
 use super::schemas::STALENESS;
+use super::topic_codecs::CodecCache;
 use crate::Node;
 use crate::session::Expiring;
 
@@ -36,6 +37,7 @@ pub struct Schemas {
     accepted: Arc<Expiring<Verdict>>,
     runtime: Arc<OnceLock<Handle>>,
     pub(super) over_kafka: Arc<OverKafka>,
+    pub(super) codecs: Arc<CodecCache>,
 }
 
 impl std::fmt::Debug for Schemas {
@@ -149,6 +151,7 @@ impl Schemas {
             accepted: Arc::new(Expiring::new(VERDICT_TTL)),
             runtime: Arc::default(),
             over_kafka: Arc::default(),
+            codecs: Arc::default(),
         }
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::ValueEnum;
 use serde::Serialize;
+use thalweg_client::transforms::CHAIN_CONFIGS;
 use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
 use thalweg_wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 use thalweg_wire::messages::incremental_alter_configs_request::{
@@ -61,6 +62,11 @@ pub(crate) struct Setting {
 }
 
 impl Setting {
+    /// Whether it is a chain of transform steps that the topic has set.
+    pub(crate) fn is_transform(&self) -> bool {
+        CHAIN_CONFIGS.contains(&self.name.as_str()) && self.source == "topic"
+    }
+
     fn new(described: DescribeConfigsResourceResult) -> Self {
         Self {
             name: described.name.into(),

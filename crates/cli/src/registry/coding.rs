@@ -1,12 +1,14 @@
 //! Encodes and decodes records with schemas that are fetched once.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde_json::Value;
 use thalweg_model::batch::Record;
 use thalweg_registry::{Choice, Codec, Part, Registry, SchemaId, Selector, Version};
+use thalweg_smartmodule_host::schemas::{Lookup, NoSchema, SchemaRef};
 
-use super::{Plain, RegistryAccess};
+use super::{Plain, RegistryAccess, Wanted};
 use crate::client::RegistryError;
 use crate::client::http::Method;
 use crate::failure::Failure;
@@ -110,7 +112,8 @@ async fn codec(client: &RegistryAccess, root: Version) -> Result<Codec, Registry
 /// Turns JSON keys and values into those of Confluent's serializers.
 #[derive(Debug)]
 pub(crate) struct Encoder {
-    codecs: Vec<(Part, Codec)>,
+    /// Each has its subject if no option has named the schema.
+    codecs: Vec<(Part, Codec, Option<String>)>,
     records: u64,
 }
 
@@ -119,11 +122,16 @@ impl Encoder {
     pub(super) async fn load(
         client: RegistryAccess,
         topic: &str,
-        choice: [Option<(&str, Option<&str>)>; 2],
+        choice: [Option<Wanted<'_>>; 2],
     ) -> Result<Self, Failure> {
         let mut codecs = Vec::new();
         for (part, choice) in PARTS.into_iter().zip(choice) {
-            let Some((schema, message)) = choice else {
+            let Some(Wanted {
+                schema,
+                message,
+                is_implied,
+            }) = choice
+            else {
                 continue;
             };
             let invalid = |reason| {
@@ -147,7 +155,7 @@ impl Encoder {
                 .map(|name| codec.select_message(name))
                 .transpose()
                 .map_err(invalid)?;
-            codecs.push((part, codec));
+            codecs.push((part, codec, is_implied.then_some(topic_subject)));
         }
         Ok(Self { codecs, records: 0 })
     }
@@ -155,7 +163,18 @@ impl Encoder {
     /// Encodes the next record. Null stays null.
     pub(crate) fn encode(&mut self, draft: &mut Draft) -> Result<(), Failure> {
         self.records += 1;
-        for (part, codec) in &self.codecs {
+        if draft.is_copy && self.codecs.iter().all(|(.., implied)| implied.is_some()) {
+            return Ok(());
+        }
+        for (part, codec, implied) in &self.codecs {
+            let headers = draft
+                .headers
+                .iter()
+                .map(|(name, value)| (name.as_slice(), value.as_deref()));
+            let data = part.of(&draft.key, &draft.value).as_deref();
+            if implied.is_some() && data.is_none_or(|it| part.split(it, headers).is_ok()) {
+                continue;
+            }
             // Deserializers prefer the header, which a copied record may bring along.
             draft.headers.retain(|(name, _)| name != part.header());
             let data = part.of(&mut draft.key, &mut draft.value);
@@ -165,10 +184,15 @@ impl Encoder {
                 .transpose()
                 .map_err(|reason| {
                     let (number, part, id) = (self.records, part.name(), codec.id());
-                    Failure::new(format!(
-                        "record {number}: the {part} does not match schema {id}"
-                    ))
-                    .why(reason)
+                    let message = format!("record {number}: the {part} does not match schema {id}");
+                    let failure = Failure::new(message).why(reason);
+                    match implied {
+                        Some(subject) => failure.fix(format!(
+                            "write the {part} as JSON that fits `thalweg schema get {subject}`; --{part}-schema none \
+                             stores it as it is, but jobs and deserializers then fail on it"
+                        )),
+                        None => failure,
+                    }
                 })?;
         }
         Ok(())
@@ -182,7 +206,7 @@ pub(crate) struct Decoder {
     /// Whether to decode keys, and whether to decode values.
     parts: [bool; 2],
     /// By id and subject, because an id may be found in the context of that subject.
-    codecs: BTreeMap<(SchemaId, String), Result<Codec, String>>,
+    codecs: BTreeMap<(SchemaId, String), Result<Arc<Codec>, String>>,
 }
 
 impl Decoder {
@@ -228,13 +252,34 @@ impl Decoder {
         Ok(Ok(json_parts))
     }
 
-    async fn codec(&mut self, key: (SchemaId, String)) -> Result<&Result<Codec, String>, Failure> {
+    /// Looks up a schema for a transform step, unless this decoder leaves that part of a record out.
+    pub(crate) async fn for_step(
+        &mut self,
+        topic: &str,
+        schema: SchemaRef,
+    ) -> Result<Option<Lookup>, Failure> {
+        if !schema.part().of(self.parts[0], self.parts[1]) {
+            return Ok(None);
+        }
+        let found = self
+            .codec((schema.id(), schema.part().subject(topic)))
+            .await?;
+        Ok(Some(match found.clone() {
+            Ok(codec) => Ok(codec),
+            Err(reason) => Err(NoSchema::Unknown(reason)),
+        }))
+    }
+
+    async fn codec(
+        &mut self,
+        key: (SchemaId, String),
+    ) -> Result<&Result<Arc<Codec>, String>, Failure> {
         // An unknown ID may have been registered since, so fetch it again.
         if !self.codecs.get(&key).is_some_and(Result::is_ok) {
             let fetch =
                 async { codec(&self.client, by_id(&self.client, key.0, &key.1).await?).await };
             let fetched = match Box::pin(fetch).await {
-                Ok(codec) => Ok(codec),
+                Ok(codec) => Ok(Arc::new(codec)),
                 Err(error) if error.is_missing() || error.status == Some(422) => Err(error.message),
                 Err(error) => return Err(error.into()),
             };

@@ -17,6 +17,7 @@ pub(crate) use self::coding::{Decoder, Encoder};
 use crate::client::http::Method;
 use crate::client::{Address, Client, DEFAULT_PORT, RegistryClient, RegistryError};
 use crate::failure::Failure;
+use crate::output::Output;
 use crate::properties::last;
 
 /// The port of a broker's HTTP listener, unless it is configured.
@@ -96,8 +97,8 @@ impl From<RegistryError> for Failure {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Schemas")]
 pub(crate) struct EncodeArgs {
-    /// Encode JSON values with a schema: `topic` for the latest of TOPIC-value, an id, or
-    /// SUBJECT[@VERSION]
+    /// Encode JSON values with a schema: `topic` for the latest of TOPIC-value, an id,
+    /// SUBJECT[@VERSION], or `none` [default: `topic` if it exists, for values without a schema id]
     #[arg(long, value_name = "SCHEMA")]
     value_schema: Option<String>,
     /// Encode keys likewise; `topic` is the latest of TOPIC-key
@@ -134,58 +135,98 @@ enum Decoded {
 /// A record's decoded key and value, each `None` if unchanged; or the reason why decoding failed.
 pub(crate) type Plain = Result<[Option<Vec<u8>>; 2], String>;
 
+/// The schema of keys or of values.
+#[derive(Clone, Copy, Debug)]
+#[cfg_attr(
+    not(feature = "schemas"),
+    expect(dead_code, reason = "the edge build has no codecs")
+)]
+struct Wanted<'a> {
+    schema: &'a str,
+    message: Option<&'a str>,
+    /// Whether no option names it. Data that has a schema id then stays as it is.
+    is_implied: bool,
+}
+
 impl EncodeArgs {
-    /// Returns a warning for values without a schema id, if the topic has a schema. A registry that
-    /// does not respond gives none, and no address is guessed for it.
-    pub(crate) async fn warning_for_plain_values(
+    /// Returns the schemas of keys and of values. An `implied` part gets that of the topic.
+    fn wanted(&self, implied: [bool; 2]) -> [Option<Wanted<'_>>; 2] {
+        let parts = [
+            (&self.key_schema, &self.key_message, implied[0]),
+            (&self.value_schema, &self.value_message, implied[1]),
+        ];
+        parts.map(|(schema, message, is_implied)| {
+            let schema = is_implied.then_some("topic").or(schema.as_deref());
+            Some(Wanted {
+                schema: schema.filter(|it| *it != "none")?,
+                message: message.as_deref(),
+                is_implied,
+            })
+        })
+    }
+
+    /// No address is guessed for the registry unless an option asks for a schema.
+    fn access(&self, settings: &RegistrySettings) -> Result<RegistryAccess, Failure> {
+        let is_named = self.registry.registry.is_some()
+            || settings.variable.is_some()
+            || last(&settings.properties, "schema.registry.url").is_some()
+            || self.wanted([false; 2]).iter().any(Option::is_some);
+        match settings.cluster.clone().filter(|_| !is_named) {
+            Some(cluster) => Ok(RegistryAccess::Cluster(cluster)),
+            None => settings.client(&self.registry),
+        }
+    }
+
+    /// Returns for keys and for values whether the topic has a schema, although no option chooses
+    /// one. A registry that fails counts as one without schemas.
+    pub(crate) async fn implied(
         &self,
         settings: &RegistrySettings,
         topic: &str,
-    ) -> Option<String> {
-        let is_named = self.registry.registry.is_some()
-            || settings.variable.is_some()
-            || last(&settings.properties, "schema.registry.url").is_some();
-        let registry = match is_named {
-            true => settings.client(&self.registry).ok()?,
-            false => RegistryAccess::Cluster(settings.cluster.clone()?),
+        out: &mut Output,
+    ) -> [bool; 2] {
+        let mut found = [false; 2];
+        let Ok(registry) = self.access(settings) else {
+            return found;
         };
-        let subject = format!("{topic}-value");
-        let path = ["subjects", &subject, "versions", "latest"];
-        let lookup = Box::pin(registry.send(Method::GET, &path, &[], None));
-        tokio::time::timeout(LOOKUP_TIMEOUT, lookup)
-            .await
-            .ok()?
-            .ok()?;
-        Some(format!(
-            "Warning: subject '{subject}' has a schema, but these values are not encoded with it, so jobs and \
-             deserializers will fail on them; pass --value-schema topic."
-        ))
+        let parts = [("key", &self.key_schema), ("value", &self.value_schema)];
+        for ((part, _), found) in parts.iter().zip(&mut found).filter(|it| it.0.1.is_none()) {
+            let subject = format!("{topic}-{part}");
+            let path = ["subjects", &subject, "versions", "latest"];
+            let lookup = Box::pin(registry.send(Method::GET, &path, &[], None));
+            match tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await {
+                Ok(response) => *found = response.is_ok(),
+                Err(_elapsed) => out.notice(format!(
+                    "Warning: the schema registry did not respond, so {part}s are stored as they are."
+                )),
+            }
+        }
+        found
     }
 
     pub(crate) async fn load(
         &self,
         settings: &RegistrySettings,
         topic: &str,
+        implied: [bool; 2],
     ) -> Result<Option<Encoder>, Failure> {
-        if self.key_schema.is_none() && self.value_schema.is_none() {
+        let wanted = self.wanted(implied);
+        if wanted.iter().all(Option::is_none) {
             return Ok(None);
         }
-        let wanted = [
-            (&self.key_schema, &self.key_message),
-            (&self.value_schema, &self.value_message),
-        ];
-        let wanted = wanted.map(|(schema, message)| Some((schema.as_deref()?, message.as_deref())));
-        Box::pin(Encoder::load(
-            settings.client(&self.registry)?,
-            topic,
-            wanted,
-        ))
-        .await
-        .map(Some)
+        Box::pin(Encoder::load(self.access(settings)?, topic, wanted))
+            .await
+            .map(Some)
     }
 }
 
 impl DecodeArgs {
+    /// A decoder for the parts that reach the transform steps undecoded, if there can be one.
+    pub(crate) fn for_steps(&self, settings: &RegistrySettings) -> Option<Decoder> {
+        let parts = [Decoded::Key, Decoded::Value].map(|it| !self.decode.contains(&it));
+        Decoder::new(settings.client(&self.registry).ok()?, parts).ok()
+    }
+
     pub(crate) fn load(&self, settings: &RegistrySettings) -> Result<Option<Decoder>, Failure> {
         let parts = [Decoded::Key, Decoded::Value].map(|it| self.decode.contains(&it));
         (!self.decode.is_empty())

@@ -3,8 +3,9 @@
 use std::future::{Ready, ready};
 
 use thalweg_model::batch::Record;
+use thalweg_smartmodule_host::schemas::{Lookup, SchemaRef};
 
-use super::{Plain, RegistryAccess};
+use super::{Plain, RegistryAccess, Wanted};
 use crate::failure::Failure;
 use crate::record::Draft;
 
@@ -23,7 +24,7 @@ impl Encoder {
     pub(super) fn load(
         _: RegistryAccess,
         _: &str,
-        _: [Option<(&str, Option<&str>)>; 2],
+        _: [Option<Wanted<'_>>; 2],
     ) -> Ready<Result<Self, Failure>> {
         ready(Err(missing()))
     }
@@ -36,6 +37,14 @@ impl Encoder {
 impl Decoder {
     pub(super) fn new(_: RegistryAccess, _: [bool; 2]) -> Result<Self, Failure> {
         Err(missing())
+    }
+
+    pub(crate) fn for_step(
+        &mut self,
+        _: &str,
+        _: SchemaRef,
+    ) -> Ready<Result<Option<Lookup>, Failure>> {
+        match *self {}
     }
 
     pub(crate) fn decode(&mut self, _: &str, _: &Record<'_>) -> Ready<Result<Plain, Failure>> {

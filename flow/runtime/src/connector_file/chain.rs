@@ -9,16 +9,20 @@ use flow_connector_api::source::Positions;
 use flow_connector_api::table_job::{CountStep, Transforms};
 use flow_connector_api::{Context, Record, Result};
 use flow_kafka::client::{Partitions, ReaderOptions, Start, TopicReader};
+use flow_kafka::table::registry;
 use flow_state::clock;
 use flow_transforms::{Transform, short_name};
 use thalweg_client::{Client, ClientError};
 use thalweg_model::Timestamp;
+use thalweg_model::batch::Headers;
 use thalweg_smartmodule_host::native::Native;
+use thalweg_smartmodule_host::schemas::{Part, SchemaSource};
 use thalweg_smartmodule_host::{
     self as host, Allocation, Engine, Item, Module, OnRefusal, Session,
 };
 use thalweg_wire::messages::DescribeSmartModulesRequest;
 
+use super::schemas::StepSchemas;
 use super::{Claim, Runtime};
 use crate::job::cache_directory;
 
@@ -29,6 +33,8 @@ const LOOKBACK_MAX: u64 = 100_000;
 enum Step {
     BuiltIn(Transform),
     Hosted(Session),
+    /// `regex-filter` needs the host, and so a child process, only for values with a schema id.
+    Regex(Transform, Session),
 }
 
 /// The transforms, each with its name.
@@ -74,7 +80,13 @@ impl Step {
         spec: &TransformSpec,
         module: Option<Vec<u8>>,
         context: &Context,
+        schemas: &Arc<dyn SchemaSource>,
     ) -> Result<Self, String> {
+        let session = |step| {
+            let mut session = Session::new(&Arc::new(host::Chain { steps: vec![step] }));
+            session.set_schemas(Some(Arc::clone(schemas)));
+            session
+        };
         let parameters = spec.parameters(Some(&context.secrets))?;
         let step = if let Some(bytes) = module {
             // Each retry loads the chain again, so its machine code is kept if there is a place for
@@ -97,7 +109,12 @@ impl Step {
             // A record can make jolt allocate an array of any length, so it needs the host's limits.
             && short_name(&spec.uses) != "jolt"
         {
-            return Ok(Self::BuiltIn(transform));
+            return Ok(match Native::new(&spec.uses, &parameters) {
+                Ok(Some(native)) if native.name() == "regex-filter" => {
+                    Self::Regex(transform, session(host::Step::Native(native)))
+                }
+                Ok(_) | Err(_) => Self::BuiltIn(transform),
+            });
         } else {
             let native = Native::new(&spec.uses, &parameters).map_err(|cause| cause.to_string())?;
             let native = native.ok_or(
@@ -106,32 +123,63 @@ impl Step {
             native.check().map_err(|cause| cause.to_string())?;
             host::Step::Native(native)
         };
-        let chain = Arc::new(host::Chain { steps: vec![step] });
-        Ok(Self::Hosted(Session::new(&chain)))
+        Ok(Self::Hosted(session(step)))
     }
 
     /// The inner error is a bad record.
     fn apply(&mut self, record: &Record, out: &mut Vec<Record>) -> Result<Result<(), String>> {
-        match (self, &record.value) {
-            (Self::BuiltIn(_), None) => out.push(record.clone()),
-            (Self::BuiltIn(transform), Some(value)) => match transform.apply(value) {
-                Ok(values) => out.extend(values.into_iter().map(|v| record.with_value(Some(v)))),
-                Err(cause) => return Ok(Err(cause)),
-            },
-            (Self::Hosted(session), _) => {
-                let done = session.run(vec![item(0, record)], OnRefusal::LeaveOut);
-                let mut done = done.map_err(|fault| fault.to_string())?;
-                if let Some(refused) = done.refused.pop() {
-                    return Ok(Err(refused.text));
-                }
-                out.extend(done.items.into_iter().map(|item| Record {
-                    key: item.key.map(Cow::into_owned),
-                    ..record.with_value(item.value.map(Cow::into_owned))
-                }));
+        let transform = match self {
+            Self::Hosted(session) => return run_hosted(session, record, out),
+            Self::Regex(_, session) if may_have_schema(record) => {
+                return run_hosted(session, record, out);
             }
+            Self::BuiltIn(transform) | Self::Regex(transform, _) => transform,
+        };
+        match record.value.as_deref().map(|value| transform.apply(value)) {
+            None => out.push(record.clone()),
+            Some(Ok(values)) => out.extend(values.into_iter().map(|v| record.with_value(Some(v)))),
+            Some(Err(cause)) => return Ok(Err(cause)),
         }
         Ok(Ok(()))
     }
+}
+
+fn may_have_schema(record: &Record) -> bool {
+    record
+        .value
+        .as_ref()
+        .is_some_and(|value| value.starts_with(&[0]))
+        || record
+            .headers
+            .iter()
+            .any(|(name, _)| name == Part::Value.header())
+}
+
+/// The inner error is a bad record.
+fn run_hosted(
+    session: &mut Session,
+    record: &Record,
+    out: &mut Vec<Record>,
+) -> Result<Result<(), String>> {
+    let mut buffer = Vec::new();
+    let headers = record
+        .headers
+        .iter()
+        .map(|(name, value)| (&name[..], value.as_deref()));
+    let input = Item {
+        headers: Some(Headers::encode(headers, &mut buffer)),
+        ..item(0, record)
+    };
+    let done = session.run(vec![input], OnRefusal::LeaveOut);
+    let mut done = done.map_err(|fault| fault.to_string())?;
+    if let Some(refused) = done.refused.pop() {
+        return Ok(Err(refused.text));
+    }
+    out.extend(done.items.into_iter().map(|item| Record {
+        key: item.key.map(Cow::into_owned),
+        ..record.with_value(item.value.map(Cow::into_owned))
+    }));
+    Ok(Ok(()))
 }
 
 /// The newest records of the connector's topic: before the offsets in `read`, or else before its
@@ -194,6 +242,8 @@ impl Chain {
                 client, modules, ..
             },
         ) = (runtime.context, &runtime.claim);
+        let registry = registry::of_process(&runtime.environment.cluster, None);
+        let schemas: Arc<dyn SchemaSource> = Arc::new(StepSchemas::new(registry));
         let mut steps = Vec::new();
         for spec in &runtime.file.transforms {
             let name = format!("transform {}", spec.uses);
@@ -203,8 +253,8 @@ impl Chain {
             } else {
                 download(modules, &spec.uses).await?
             };
-            let mut step =
-                Step::new(spec, module, context).map_err(|cause| format!("{name}: {cause}"))?;
+            let mut step = Step::new(spec, module, context, &schemas)
+                .map_err(|cause| format!("{name}: {cause}"))?;
             if let (Step::Hosted(session), Some(lookback)) = (&mut step, spec.lookback) {
                 let records = history(client, &context.topic, lookback, read).await?;
                 let items: Vec<_> = (0..).zip(&records).map(|(at, r)| item(at, r)).collect();

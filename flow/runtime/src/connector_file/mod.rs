@@ -6,6 +6,7 @@ mod deletions;
 mod graph;
 mod order;
 mod repair;
+mod schemas;
 mod sink;
 mod source;
 mod source_host;
@@ -101,9 +102,13 @@ pub(crate) async fn run(
         name: job.name.clone(),
         state,
         topic: file.meta.topic().to_owned(),
-        topic_id: file.meta.create_topics(&claim.client).await?,
+        topic_id: create_topics(file, &claim.client).await?,
         directory: directory.clone(),
-        secrets: Secrets::load(file.meta.secret_names(), options.secrets.as_deref())?,
+        secrets: Secrets::of_job(
+            &job.name,
+            file.meta.secret_names(),
+            options.secrets.as_deref(),
+        )?,
         continues_after_gap: file.meta.continues_after_gap(),
         logger: Box::new(move |line| log.add(&name, "connector", line)),
     };
@@ -147,6 +152,19 @@ pub(crate) async fn run(
     runtime.claim.changelog.close().await;
     runtime.report(0);
     result
+}
+
+/// Returns the id of the connector's topic, unless its source has yet to say what that must keep.
+async fn create_topics(file: &Connector, client: &Client) -> Result<String> {
+    match &file.direction {
+        Direction::Source(it) if it.captures_tables() && !it.has_topic_per_table() => {
+            file.meta.create_dead_letter_topic(client).await?;
+            Ok(String::new())
+        }
+        Direction::Source(_) | Direction::Sink(_) | Direction::Table(_) => {
+            Ok(file.meta.create_topics(client).await?)
+        }
+    }
 }
 
 async fn stopped(control: &Control) {

@@ -74,7 +74,7 @@ pub(super) async fn alter(command: AlterConfigs, caller: &Caller) -> Vec<Altered
             caller
                 .kafka
                 .transforms
-                .check_steps(new_values(update))
+                .check_steps(&update.name, new_values(update))
                 .await,
         );
     }

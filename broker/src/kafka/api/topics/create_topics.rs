@@ -43,7 +43,12 @@ async fn serve(request: CreateTopicsRequest, caller: Caller) -> CreateTopicsResp
     for topic in request.topics.iter().map(new_topic) {
         let configs = topic.configs.iter();
         let configs = configs.filter_map(|(key, value)| Some((key.as_str(), value.as_deref()?)));
-        match caller.kafka.transforms.check_steps(configs.collect()).await {
+        match caller
+            .kafka
+            .transforms
+            .check_steps(&topic.name, configs.collect())
+            .await
+        {
             Ok(()) => topics.push(topic),
             Err(refusal) => refused.push(result(TopicReply {
                 name: topic.name,

@@ -5,12 +5,15 @@
 //! Behaviour: all settings of a resource, or those named; names that are no setting are left out.
 //! Groups and subscriptions need not exist. From 3: the type of each setting; its documentation is
 //! null.
+//! A request that names `thalweg.transforms.status` gets this node's counters of a topic's transforms.
 //! Not done: documentation texts are not returned.
 
 use std::collections::BTreeSet;
 
-use thalweg_metadata::config::{ConfigLayers, ConfigResource, DescribedConfig};
+use thalweg_client::transforms::STATUS_CONFIG;
+use thalweg_metadata::config::{ConfigLayers, ConfigResource, ConfigSource, DescribedConfig};
 use thalweg_metadata::controller::Refusal;
+use thalweg_model::acl::Operation;
 use thalweg_model::{ErrorCode, check_topic_name};
 use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
 use thalweg_wire::messages::describe_configs_response::{
@@ -22,6 +25,7 @@ use thalweg_wire::{ApiKey, Str};
 use super::incremental_alter_configs::BROKER_LOGGER;
 use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
+use crate::kafka::rights::Rights;
 use crate::{errors, logging};
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::DescribeConfigs, 1, 4, handle);
@@ -59,6 +63,7 @@ fn serve(request: &DescribeConfigsRequest, caller: &Caller) -> DescribeConfigsRe
                     .into_iter()
                     .filter(|config| is_requested(&config.name))
                     .map(to_wire)
+                    .chain(transform_status(resource, caller))
                     .collect()
             })
         };
@@ -124,6 +129,44 @@ fn describe(
         }
         ConfigResource::Group(name) => Ok(layers.describe_group(&name)),
     }
+}
+
+fn transform_status(
+    resource: &DescribeConfigsResource,
+    caller: &Caller,
+) -> Option<DescribeConfigsResourceResult> {
+    let mut keys = resource.configuration_keys.iter().flatten();
+    keys.find(|key| key.as_str() == STATUS_CONFIG)?;
+    let Ok(ConfigResource::Topic(name)) =
+        ConfigResource::from_wire(resource.resource_type, &resource.resource_name)
+    else {
+        return None;
+    };
+    let image = caller.kafka.cluster.image();
+    let topic = image.topic(&name)?;
+    let mut all = caller.kafka.transforms.status(topic.id);
+
+    // An error can quote what a transform hides, so it is only for those who could remove the transform.
+    let source = image.source_of(topic.id).unwrap_or(topic);
+    let sees_errors = Rights::new(&caller.kafka, &caller.peer, 0).is_none_or(|rights| {
+        rights.topic(Operation::AlterConfigs, &name) && rights.topic(Operation::Read, &source.name)
+    });
+    if !sees_errors {
+        for error in all.iter_mut().filter_map(|it| it.last_error.as_mut()) {
+            *error = format!(
+                "hidden without ALTER_CONFIGS on '{name}' and READ on '{}'",
+                source.name
+            );
+        }
+    }
+    Some(DescribeConfigsResourceResult {
+        name: STATUS_CONFIG.into(),
+        value: Some(serde_json::to_string(&all).ok()?.into()),
+        read_only: true,
+        config_source: ConfigSource::Default.wire(),
+        documentation: None,
+        ..DescribeConfigsResourceResult::default()
+    })
 }
 
 fn describe_loggers(

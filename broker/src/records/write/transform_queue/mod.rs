@@ -17,7 +17,7 @@ use thalweg_log::producers::{ProducerState, RecentBatch};
 use thalweg_model::batch::{BatchHeader, CheckedBatch};
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use thalweg_replica::{Acks, Isolation, Origin};
-use thalweg_smartmodule_host::{OnRefusal, Session};
+use thalweg_smartmodule_host::{OnRefusal, Session, Tally};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout};
 
@@ -309,6 +309,27 @@ impl Entry {
         self.chain.as_ref().map(|produce| &produce.transforms)
     }
 
+    /// Counts the batch's records, unless their producer will send them again.
+    fn count(&self, writer: &Writer, outcome: Result<&Tally, &Rejection>) {
+        let Some(transforms) = self.transforms() else {
+            return;
+        };
+        let tally = outcome.cloned().unwrap_or_else(|rejection| {
+            let retriable = [ErrorCode::NotEnoughReplicas, ErrorCode::KafkaStorageError];
+            let is_retried = self.acks != Acks::None && retriable.contains(&rejection.error);
+            let records = if is_retried {
+                0
+            } else {
+                self.header.record_count
+            };
+            Tally::rejected(
+                usize::try_from(records).unwrap_or(0),
+                rejection.text.clone().unwrap_or_default(),
+            )
+        });
+        transforms.counters.add(&tally, writer.clock.now().wall);
+    }
+
     async fn store_dead_letters(
         &self,
         writer: &Rc<Writer>,
@@ -372,11 +393,7 @@ impl TransformQueue {
                 .batch
                 .take()
                 .expect("the batch is not transformed yet");
-            let untouched = Transformed {
-                batch: Ok(Output::Aligned(batch)),
-                dead_letters: Vec::new(),
-                faults: 0,
-            };
+            let untouched = Transformed::new(Ok(Output::Aligned(batch)));
             self.finish_batch(writer, first, Some(untouched)).await;
             return;
         };
@@ -385,7 +402,9 @@ impl TransformQueue {
             Ok(chain) => chain,
             Err(error) => {
                 let text = format!("produce.transforms of {}: {error}", first.route.name);
-                first.complete(Err(Rejection::text(error.code(), text)));
+                let rejection = Rejection::text(error.code(), text);
+                first.count(writer, Err(&rejection));
+                first.complete(Err(rejection));
                 return;
             }
         };
@@ -420,6 +439,7 @@ impl TransformQueue {
     /// Runs a stateless chain. It does not wait for the appends to become durable.
     async fn run_stateless(&self, writer: &Rc<Writer>, mut session: Session, mut job: Vec<Entry>) {
         let share = job[0].transforms().expect("the topic has a chain").share;
+        session.set_schemas(writer.transforms.schemas(&job[0].route.name));
         let batches: Vec<_> = job
             .iter_mut()
             .filter_map(|entry| Some((entry.batch.take()?, entry.output_options())))
@@ -497,7 +517,7 @@ impl TransformQueue {
             }
         };
 
-        self.report_failures(writer, &entry, &transformed);
+        self.report(writer, &entry, &transformed);
         let output = match transformed.batch {
             Ok(output) => output,
             Err(rejection) => {
@@ -525,11 +545,15 @@ impl TransformQueue {
         self.append(writer, entry, output);
     }
 
-    /// Logs rejected records and module failures, and counts the failures against the chain.
-    fn report_failures(&self, writer: &Writer, entry: &Entry, transformed: &Transformed) {
+    /// Counts the records, logs those that were rejected, and holds module failures against the chain.
+    fn report(&self, writer: &Writer, entry: &Entry, transformed: &Transformed) {
         let Some(produce) = &entry.chain else {
             return;
         };
+        entry.count(
+            writer,
+            transformed.batch.as_ref().map(|_| &transformed.tally),
+        );
         let (topic, partition) = (&*entry.route.name, entry.partition);
         if let Some(first) = transformed.dead_letters.first() {
             let records = transformed.dead_letters.len();

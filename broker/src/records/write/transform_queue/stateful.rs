@@ -146,7 +146,7 @@ impl TransformQueue {
         // The log fences a former leader only where it appends something.
         let mut needs_fence = false;
         for (entry, (transformed, changes)) in job.iter().zip(done) {
-            self.report_failures(writer, entry, &transformed);
+            self.report(writer, entry, &transformed);
             if let Ok(output) = &transformed.batch {
                 entry
                     .store_dead_letters(writer, transformed.dead_letters)
@@ -266,6 +266,7 @@ impl TransformQueue {
             .collect();
 
         let mut session = state.session;
+        session.set_schemas(writer.transforms.schemas(&job[0].route.name));
         let task = writer.transforms.threads().run(
             state.transforms.share,
             session.penalty_points(),
@@ -274,14 +275,7 @@ impl TransformQueue {
                 let mut batches = batches.into_iter();
                 for (batch, options, arrival) in batches.by_ref() {
                     if arrival == Arrival::Retry {
-                        done.push((
-                            Transformed {
-                                batch: Ok(Output::Empty),
-                                dead_letters: Vec::new(),
-                                faults: 0,
-                            },
-                            Vec::new(),
-                        ));
+                        done.push((Transformed::new(Ok(Output::Empty)), Vec::new()));
                         continue;
                     }
                     let mut transformed = apply_chain::run(&mut session, batch, &options);
@@ -297,6 +291,8 @@ impl TransformQueue {
                         break;
                     }
                 }
+                // An idle partition must not keep an old copy of the registry.
+                session.set_schemas(None);
                 session.release_instances();
                 (session, done, batches)
             },

@@ -136,7 +136,7 @@ pub(crate) async fn execute(session: &mut Session, mut args: ConsumeArgs) -> Res
         args.transform
             .load(&session.client)
             .await?
-            .map(Transform::new),
+            .map(|chain| Transform::new(chain, args.schemas.for_steps(&session.registry))),
     );
     match &args.group {
         Some(group) => {

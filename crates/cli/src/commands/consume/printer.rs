@@ -160,7 +160,7 @@ impl Printer {
         records: &[Record<'_>],
     ) -> Result<Option<i64>, Failure> {
         if self.decoder.is_none() {
-            return self.print_decoded(out, partition, records);
+            return self.print_decoded(out, partition, records).await;
         }
 
         let mut next = None;
@@ -180,7 +180,10 @@ impl Printer {
                         value,
                         ..*record
                     };
-                    next = self.print_decoded(out, partition, &[decoded])?.or(next);
+                    next = self
+                        .print_decoded(out, partition, &[decoded])
+                        .await?
+                        .or(next);
                 }
                 Err(reason) => {
                     self.undecodable += 1;
@@ -195,7 +198,7 @@ impl Printer {
         Ok(next)
     }
 
-    fn print_decoded(
+    async fn print_decoded(
         &mut self,
         out: &mut Output,
         partition: &TopicPartition,
@@ -206,11 +209,10 @@ impl Printer {
             partition: partition.partition,
         };
 
-        let transformed = self
-            .transform
-            .as_mut()
-            .map(|transform| transform.apply(partition, records))
-            .transpose()?;
+        let transformed = match &mut self.transform {
+            Some(transform) => Some(Box::pin(transform.apply(partition, records)).await?),
+            None => None,
+        };
         let mut outputs = transformed
             .iter()
             .flat_map(|transformed| &transformed.items)

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use serde::Serialize;
+use thalweg_client::transforms::TransformStatus;
 use thalweg_model::{Timestamp, Uuid};
 use thalweg_wire::messages::describe_compaction_response::CompactedPartition;
 
@@ -36,6 +37,8 @@ struct TopicDescription {
     /// One row for each compacted partition.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     compaction: Vec<CompactionRow>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    transforms: Vec<TransformStatus>,
     configs: Vec<Setting>,
 }
 
@@ -124,6 +127,32 @@ impl Row for CompactionRow {
     }
 }
 
+impl Row for TransformStatus {
+    const HEADERS: &'static [&'static str] = &[
+        "TRANSFORM",
+        "READ",
+        "PASSED",
+        "FILTERED",
+        "FAILED",
+        "LAST ERROR",
+    ];
+
+    fn cells(&self) -> Vec<String> {
+        let last_error = match (self.last_error_ms, &self.last_error) {
+            (Some(at), Some(text)) => format!("{} {text}", show_time(Timestamp(at))),
+            (None, _) | (_, None) => "-".to_owned(),
+        };
+        vec![
+            self.kind.clone(),
+            self.read.to_string(),
+            self.passed.to_string(),
+            self.filtered.to_string(),
+            self.failed.to_string(),
+            last_error,
+        ]
+    }
+}
+
 pub(crate) async fn execute(session: &mut Session, args: &DescribeArgs) -> Result<(), Failure> {
     let mut all = Vec::new();
     let mut failures = Failures::default();
@@ -175,6 +204,11 @@ async fn describe(
 
     let compaction = client.compaction(name, &with_leader).await?;
     let mut configs = settings::read(client, Kind::Topic, name, &[]).await?;
+    let transforms = if configs.iter().any(Setting::is_transform) {
+        client.transform_status(name).await?
+    } else {
+        Vec::new()
+    };
     if !all_configs {
         configs.retain(|setting| setting.source() == "topic");
     }
@@ -186,6 +220,7 @@ async fn describe(
         view_of: settings::view_sources(client, [name]).await?.remove(name),
         partitions: topic.partitions.iter().map(row).collect(),
         compaction: compaction.values().map(CompactionRow::new).collect(),
+        transforms,
         configs,
     })
 }
@@ -208,6 +243,16 @@ fn show(session: &mut Session, topic: &TopicDescription) -> Result<(), Failure> 
     if !topic.compaction.is_empty() {
         out.blank_line()?;
         out.rows(&topic.compaction)?;
+    }
+    if let Some(first) = topic.transforms.first() {
+        out.blank_line()?;
+        out.rows(&topic.transforms)?;
+        if !first.missing_brokers.is_empty() {
+            out.notice(format!(
+                "The counts lack these brokers, which did not report: {}",
+                list(&first.missing_brokers)
+            ));
+        }
     }
     if !topic.configs.is_empty() {
         out.blank_line()?;

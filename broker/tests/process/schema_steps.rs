@@ -1,0 +1,210 @@
+//! Transforms on topics with schemas: the checks when they are set, and a registry on another node.
+
+use serde_json::{Value, json};
+use thalweg_wire::messages::CreateTopicsRequest;
+use thalweg_wire::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+
+use crate::commands::{cli, run, run_ok, single_node};
+use crate::harness::{Broker, batch, eventually};
+use crate::http::{get, send};
+use crate::trio::{BROKER, CONTROLLER, TestCluster};
+use crate::views::create_view;
+
+const NOT_ENOUGH_REPLICAS: i16 = 19;
+const INVALID_RECORD: i16 = 87;
+
+pub(crate) const AVRO: &str = r#"{"type": "record", "name": "Order", "fields": [
+    {"name": "n", "type": "long"}, {"name": "card", "type": "string"}]}"#;
+const PROTOBUF: &str =
+    r#"syntax = "proto3"; message Order { int64 n = 1; string card = 2; } message Other {}"#;
+const JSON: &str = r#"{"type": "object", "additionalProperties": false,
+    "properties": {"n": {"type": "integer"}, "card": {"type": "string"}}}"#;
+
+fn register(broker: &Broker, topic: &str, format: &str, schema: &str) {
+    let body = json!({"schemaType": format, "schema": schema}).to_string();
+    send(
+        broker,
+        &format!("POST /subjects/{topic}-value/versions"),
+        &body,
+        &[],
+    )
+    .ok();
+}
+
+/// Creates a topic with one partition on each of these brokers.
+fn create_on(broker: &Broker, topic: &str, brokers: &[i32]) {
+    let assignments = (0..)
+        .zip(brokers)
+        .map(|(partition_index, id)| CreatableReplicaAssignment {
+            partition_index,
+            broker_ids: vec![*id],
+        });
+    let request = CreateTopicsRequest {
+        topics: vec![CreatableTopic {
+            name: topic.into(),
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments: assignments.collect(),
+            configs: Vec::new(),
+        }],
+        timeout_ms: 10_000,
+        validate_only: false,
+    };
+    assert!(eventually(|| broker
+        .connect()
+        .call(&request, 7)
+        .unwrap()
+        .topics[0]
+        .error_code
+        == 0));
+}
+
+fn status(broker: &Broker, topic: &str) -> Value {
+    let described = cli(broker, &format!("topic describe {topic} -o json"));
+    serde_json::from_str::<Value>(&described).unwrap()[0]["transforms"][0].take()
+}
+
+fn counts(status: &Value) -> [u64; 4] {
+    ["read", "passed", "filtered", "failed"].map(|name| status[name].as_u64().unwrap())
+}
+
+#[test]
+fn a_step_keeps_the_schema_or_is_refused_when_it_is_set() {
+    let (broker, _data) = single_node();
+    for (topic, schema) in [("AVRO", AVRO), ("PROTOBUF", PROTOBUF), ("JSON", JSON)] {
+        register(&broker, topic, topic, schema);
+        let input = b"{\"n\":7,\"card\":\"4111\"}\n{\"n\":1,\"card\":\"5500\"}";
+        run_ok(
+            &broker,
+            &["produce", topic, "--value-schema", "topic"],
+            input,
+        );
+        let view = format!("{topic}-view");
+        let source = format!("view.source={topic}");
+
+        for steps in [
+            "mask-json(field: n)",
+            "jq(filter: 'select(.n > 3) | {id: .n}')",
+            "xml-json",
+        ] {
+            let (on_read, on_write) = (
+                format!("view.transforms={steps}"),
+                format!("produce.transforms={steps}"),
+            );
+            for command in [
+                &[
+                    "topic", "create", &view, "--config", &source, "--config", &on_read,
+                ][..],
+                &["topic", "alter", topic, "--set", &on_write],
+            ] {
+                let error = run(&broker, command, b"").stderr;
+                assert!(error.contains("'.FIELD = 0'"), "{command:?}: {error}");
+            }
+        }
+
+        let steps =
+            r#"regex-filter(regex: '"card":"4') | jq(filter: '.n = 0') | mask-json(field: card)"#;
+        create_view(&mut broker.connect(), &view, topic, steps);
+        let decoded = cli(
+            &broker,
+            &format!("consume {view} --from-beginning --decode"),
+        );
+        assert_eq!(decoded, "{\"n\":0,\"card\":\"***\"}\n", "{topic}");
+    }
+}
+
+#[test]
+fn a_schema_that_is_registered_later_rejects_what_does_not_fit() {
+    let (broker, _data) = single_node();
+    cli(
+        &broker,
+        "topic create t --config produce.transforms=jq(filter:.card)",
+    );
+    let mut client = broker.connect();
+    let mut assert_rejected = |expected: &str| {
+        let records = batch(&[b"\0\0\0\0\x01\x0e\0".to_vec()], None);
+        assert!(eventually(|| client
+            .produce("t", 0, records.clone())
+            .unwrap()
+            .0
+            == INVALID_RECORD));
+        let shown = cli(&broker, "topic describe t");
+        assert!(shown.contains(expected), "{shown}");
+    };
+    assert_rejected("not in the cluster's schema registry");
+    register(&broker, "t", "AVRO", AVRO);
+    assert_rejected("does not fit schema 1");
+    assert_eq!(counts(&status(&broker, "t")), [2, 0, 0, 2]);
+}
+
+#[test]
+fn a_node_waits_for_the_registry_and_all_nodes_are_counted() {
+    let mut cluster = TestCluster::start_roles(&[BROKER, BROKER, BROKER, CONTROLLER]);
+    for (topic, brokers) in [("_schemas", &[3][..]), ("t", &[1, 2]), ("source", &[1])] {
+        create_on(cluster.node(0), topic, brokers);
+    }
+    cluster.await_topic("source");
+    let filter = "transforms=filter-json(field:n,equals:7)";
+    for command in [
+        "topic alter _schemas --set cleanup.policy=compact",
+        &format!("topic alter t --set produce.errors.tolerance=all --set produce.{filter}"),
+        &format!("topic create view --config view.source=source --config view.{filter}"),
+    ] {
+        cli(cluster.node(0), command);
+    }
+    cluster.await_topic("view");
+    register(cluster.node(2), "t", "AVRO", AVRO);
+    let values = [
+        b"\0\0\0\0\x01\x0e\0",
+        b"\0\0\0\0\x01\x02\0",
+        b"\0\0\0\0\x09\x0e\0",
+    ]
+    .map(|it| it.to_vec());
+    let produce = |broker: &Broker, topic, partition, expected| {
+        let mut client = broker.connect();
+        assert!(eventually(|| {
+            let (error, _) = client
+                .produce(topic, partition, batch(&values, None))
+                .unwrap();
+            assert!(error != 0 || expected == 0, "the batch was acknowledged");
+            error == expected
+        }));
+    };
+    produce(cluster.node(1), "t", 1, 0);
+    produce(cluster.node(0), "source", 0, 0);
+
+    // The first node has never read the registry, whose only replica is now down.
+    cluster.kill(2);
+    produce(cluster.node(0), "t", 0, NOT_ENOUGH_REPLICAS);
+    // Five failures of a module would stop the view.
+    for _ in 0..6 {
+        assert!(cluster.node(0).connect().read_all("view", 0).is_err());
+    }
+
+    cluster.start_missing();
+    produce(cluster.node(0), "t", 0, 0);
+    for (node, topic, partition) in [(0, "t", 0), (1, "t", 1), (0, "view", 0)] {
+        let mut client = cluster.node(node).connect();
+        assert!(eventually(|| client
+            .read_all(topic, partition)
+            .is_ok_and(|it| it == [(0, values[0].clone())])));
+    }
+    assert!(eventually(
+        || counts(&status(cluster.node(2), "t")) == [6, 2, 2, 2]
+    ));
+    let over_http = || get(cluster.node(1), "/api/v1/topics/t").ok();
+    assert!(eventually(
+        || counts(&over_http()["transforms"][0]) == [6, 2, 2, 2]
+    ));
+
+    // The dedicated controller has a broker try the step.
+    let alter = [
+        "topic",
+        "alter",
+        "t",
+        "--set",
+        "produce.transforms=mask-json(field: n)",
+    ];
+    let error = run(cluster.node(0), &alter, b"").stderr;
+    assert!(error.contains("does not fit schema 1"), "{error}");
+}
