@@ -1,6 +1,7 @@
 //! Produce transforms and views, tested with the client libraries. Read `harness` first, then one
 //! file per scenario.
 
+mod encodings;
 mod examples;
 mod faulty_modules;
 mod filtered_tail;
@@ -24,13 +25,14 @@ use harness::Harness;
 /// Returns the number of failed checks.
 type Scenario = fn(&Harness<'_>, &mut Progress) -> Result<usize>;
 
-const SCENARIOS: [(&str, Scenario); 9] = [
+const SCENARIOS: [(&str, Scenario); 10] = [
     ("libraries", libraries::run_scenario),
     ("stretch", sparse_view::run_scenario),
     ("ends", filtered_tail::run_scenario),
     ("examples", examples::run_scenario),
     ("refusals", rejected_records::run_scenario),
     ("kinds", module_kinds::run_scenario),
+    ("encodings", encodings::run_scenario),
     ("projection", projection::run_scenario),
     ("bad", faulty_modules::run_scenario),
     ("unused", unused_modules::run_scenario),

@@ -183,13 +183,13 @@ fn through_view(
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a speed is known to two digits")]
-fn speed(records: usize, seconds: f64) -> String {
+pub(super) fn speed(records: usize, seconds: f64) -> String {
     let each = records as f64 / seconds.max(0.01);
     format!("{:.0},000 records a second and core", each / 1_000.0)
 }
 
 /// Processor time of the threads that run modules.
-fn cpu_seconds(node: &mut Node) -> Result<f64> {
+pub(super) fn cpu_seconds(node: &mut Node) -> Result<f64> {
     // Linux counts in hundredths of a second.
     Ok(f64::from(module_ticks(node)?) / 100.0)
 }

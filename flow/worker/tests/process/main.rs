@@ -19,6 +19,8 @@ mod commands;
 mod compacted;
 mod connectors;
 mod credentials;
+#[cfg(feature = "query")]
+mod crossings;
 mod dataflows;
 mod debezium;
 #[cfg(feature = "query")]
