@@ -33,6 +33,24 @@ pub(crate) fn list_over_tls<'a>(address: &'a str, settings: &[&'a str]) -> Vec<&
 }
 
 #[test]
+fn a_client_without_tls_is_told_that_the_port_requires_it() {
+    let dir = tempdir().unwrap();
+    let keystore = format!("ssl.keystore.location={}", store("new.p12").display());
+    let (broker, address) = start(
+        dir.path(),
+        "SSL",
+        &[&keystore, "ssl.keystore.password=secret"],
+    );
+    let error = run_failing(&broker, &["topic", "list", "-b", &address]);
+    assert!(
+        error.contains("this port requires TLS") && error.contains("security.protocol=SSL"),
+        "{error}"
+    );
+    let ca = format!("ssl.truststore.location={}", store("node.pem").display());
+    run_ok(&broker, &list_over_tls(&address, &[&ca]), b"");
+}
+
+#[test]
 fn sasl_ssl_users_produce_and_consume_across_a_restart() {
     let dir = tempdir().unwrap();
     let keystore = format!("ssl.keystore.location={}", store("new.p12").display());

@@ -140,6 +140,10 @@ fn unreachable_broker(address: &Address, cause: &io::Error) -> Failure {
             "start a broker with `{}`, or name another with -b HOST:PORT or THALWEG_BOOTSTRAP",
             start_command(address)
         ))
+    } else if kind == Unsupported && reason.contains("TLS") {
+        failure.why(reason).fix(
+            "pass --command-config FILE with security.protocol=SSL or SASL_SSL, and with ssl.truststore.location for a private CA",
+        )
     } else if kind == Unsupported {
         failure.why(reason).fix(format!(
             "name the broker's Kafka port, which is {DEFAULT_PORT} by default; the console and the schema registry use HTTP"

@@ -29,7 +29,7 @@ use crate::limits::{CONNECT_TIMEOUT, QUEUED_REQUESTS_MAX, RESPONSE_BYTES_MAX, TH
 use crate::security::SaslCredentials;
 use crate::token::TokenSource;
 use crate::versions::ApiRanges;
-use crate::{Address, Boxed, ClientError, Security, lock, produce_frame};
+use crate::{Address, Boxed, ClientError, Retry, Security, lock, produce_frame};
 
 /// A request whose response has not been read.
 pub(crate) struct InFlight<R> {
@@ -64,8 +64,8 @@ struct Shared {
     close_reason: OnceLock<String>,
     /// Whether TLS failed, in which case a retry would fail too.
     is_tls_error: AtomicBool,
-    /// Whether the server responded with HTTP.
-    is_http: AtomicBool,
+    /// Whether the server responded with HTTP, or with TLS to plain text.
+    is_other_protocol: AtomicBool,
 }
 
 impl Shared {
@@ -105,6 +105,7 @@ impl Connection {
     ) -> Boxed<'a, Self> {
         Box::pin(async move {
             let mut has_renewed_token = false;
+            let mut retry = Retry::within(wait);
             loop {
                 let connected = connect(&address, security).await;
                 let (input, output) = connected.map_err(|cause| ClientError::Connect {
@@ -121,6 +122,11 @@ impl Connection {
                 // A broker closes the connection after it has refused a cached token.
                 match connection.authenticate(credentials).await {
                     Err(ClientError::Token(_)) if !has_renewed_token => has_renewed_token = true,
+                    Err(error) if error.code() == Some(ErrorCode::ThrottlingQuotaExceeded) => {
+                        drop(connection);
+                        retry.spread();
+                        retry.after(error).await?;
+                    }
                     result => return result.map(|()| connection),
                 }
             }
@@ -536,11 +542,16 @@ impl Connection {
     ) -> Result<Bytes, ClientError> {
         let auth_bytes = message.into();
         let response = self.send(&SaslAuthenticateRequest { auth_bytes }).await?;
-        crate::check_text(
-            response.error_code,
-            response.error_message.as_ref(),
-            subject,
-        )?;
+        let message = response.error_message.as_ref();
+        // MSK reports its limit on logins per second with the code of a wrong password.
+        let is_throttled = response.error_code == ErrorCode::SaslAuthenticationFailed.code()
+            && message.is_some_and(|text| text.as_str().contains("Too many connects"));
+        let code = if is_throttled {
+            ErrorCode::ThrottlingQuotaExceeded.code()
+        } else {
+            response.error_code
+        };
+        crate::check_text(code, message, subject)?;
         if let Ok(lifetime_ms @ 1..) = u32::try_from(response.session_lifetime_ms) {
             let usable = Duration::from_millis(lifetime_ms.into()) * 4 / 5;
             self.expires.get_or_init(|| Instant::now() + usable);
@@ -560,7 +571,7 @@ impl Connection {
         let ended = self.shared.close_reason.get().cloned();
         let cause = ended.unwrap_or_else(|| "the connection was closed".to_owned());
         let address = self.address.clone();
-        if self.shared.is_http.load(Ordering::Relaxed) {
+        if self.shared.is_other_protocol.load(Ordering::Relaxed) {
             ClientError::Connect {
                 address,
                 cause: io::Error::new(io::ErrorKind::Unsupported, cause),
@@ -655,8 +666,10 @@ async fn read_responses(mut input: Input, shared: Arc<Shared>) {
                 let inner = cause.get_ref();
                 let refused = inner.is_some_and(|inner| inner.is::<rustls::Error>());
                 shared.is_tls_error.store(refused, Ordering::Relaxed);
-                let is_http = cause.kind() == io::ErrorKind::Unsupported;
-                shared.is_http.store(is_http, Ordering::Relaxed);
+                let is_other_protocol = cause.kind() == io::ErrorKind::Unsupported;
+                shared
+                    .is_other_protocol
+                    .store(is_other_protocol, Ordering::Relaxed);
                 return shared.close(describe(&cause));
             }
         };
@@ -683,8 +696,15 @@ async fn read_frame(input: &mut Input) -> io::Result<Bytes> {
     let mut length = [0; 4];
     input.read_exact(&mut length).await?;
 
-    if length == *b"HTTP" {
-        let text = "this port serves HTTP, not the Kafka protocol";
+    let other_protocol = match &length {
+        b"HTTP" => Some("this port serves HTTP, not the Kafka protocol"),
+        // A TLS alert starts so. As a length, the bytes would exceed the limit.
+        [0x15, 0x03, ..] => {
+            Some("this port requires TLS, but security.protocol is not SSL or SASL_SSL")
+        }
+        _ => None,
+    };
+    if let Some(text) = other_protocol {
         return Err(io::Error::new(io::ErrorKind::Unsupported, text));
     }
 

@@ -32,6 +32,12 @@ impl Retry {
         }
     }
 
+    /// Lengthens the next pause at random, up to twice, so that clients which were refused together
+    /// do not return together.
+    pub(crate) fn spread(&mut self) {
+        self.pause += self.pause * (getrandom::u32().unwrap_or_default() % 100) / 100;
+    }
+
     /// As [`Self::after`], for every [transient](ClientError::is_transient) error.
     pub(crate) async fn after_transient(&mut self, error: ClientError) -> Result<(), ClientError> {
         let is_transient = error.is_transient();

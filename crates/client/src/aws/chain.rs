@@ -1,114 +1,154 @@
-//! Chooses the source of credentials by the variables that AWS's own clients read.
+//! Chooses the source of credentials, for both programs. A source is used only if a setting or an
+//! environment variable names it.
 
-use std::fs::File;
-use std::io::Write;
-use std::os::fd::AsRawFd;
-use std::sync::OnceLock;
-use std::time::Duration;
+use std::sync::{Arc, OnceLock};
 
-use object_store::RetryConfig;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
+use async_trait::async_trait;
+use object_store::CredentialProvider;
+use object_store::aws::AwsCredential;
+use rustls::ClientConfig;
 
-use super::{Credentials, Prebuilt, process_endpoint, process_region, variable};
-use crate::http::client_builder;
+use super::credentials_file::CredentialsFile;
+use super::role::Role;
+use super::{Credentials, process_endpoint, process_region, variable};
+use crate::http::root_cause;
 
+const ACCESS_KEY: &str = "AWS_ACCESS_KEY_ID";
+const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
+const SHARED_FILE: &str = "AWS_SHARED_CREDENTIALS_FILE";
+const WEB_IDENTITY: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
+const CONTAINER_PATH: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
+const CONTAINER_URL: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
 /// AWS's clients fall back to the instance metadata service. Here it needs this variable.
 const INSTANCE_ROLE: &str = "THALWEG_AWS_INSTANCE_ROLE";
-const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The base URL that ECS defines for [`CONTAINER_PATH`].
+const ECS_AGENT: &str = "http://169.254.170.2";
+/// The URL that EC2 defines for its metadata service.
+const INSTANCE_METADATA: &str = "http://169.254.169.254";
 
 pub(super) const MISSING: &str = "this process has no AWS credentials; give it a role through web identity or its \
-    container, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or set THALWEG_AWS_INSTANCE_ROLE=true";
+    container, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or AWS_SHARED_CREDENTIALS_FILE, or set \
+    THALWEG_AWS_INSTANCE_ROLE=true";
+
+/// A value, and the name of the setting or variable that it comes from.
+type Named<T> = (&'static str, T);
+
+/// Loads the certificates that verify an HTTPS endpoint.
+pub(super) type Trust<'a> = &'a dyn Fn() -> Result<Arc<ClientConfig>, String>;
+
+/// What a program's settings add to the environment.
+#[derive(Debug, Default)]
+pub struct Chain {
+    /// Credentials that come before all others.
+    pub configured: Option<Named<Credentials>>,
+    /// The URL of the instance metadata service, which also allows its use.
+    pub instance_endpoint: Option<Named<String>>,
+    /// The region of STS.
+    pub region: Option<String>,
+    /// The name of a web identity's session, unless the environment has one.
+    pub session_name: Option<String>,
+}
 
 /// All users in a process share one provider, and so its cached credentials.
 pub(super) fn of_process() -> Result<Option<Credentials>, String> {
     static CHOSEN: OnceLock<Result<Option<Credentials>, String>> = OnceLock::new();
+    let choose = || {
+        let chosen = Chain::default().choose(&|| crate::trust(&[]))?;
+        Ok(chosen.map(|(_, credentials)| credentials))
+    };
     CHOSEN.get_or_init(choose).clone()
 }
 
-fn choose() -> Result<Option<Credentials>, String> {
-    match (
-        variable("AWS_ACCESS_KEY_ID"),
-        variable("AWS_SECRET_ACCESS_KEY"),
-    ) {
-        (Some(id), Some(key)) => Ok(Some(Credentials::fixed(
-            id,
-            key,
-            variable("AWS_SESSION_TOKEN"),
-        ))),
-        (None, None) => role()?.map(provider).transpose(),
-        _ => Err("set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither".to_owned()),
+impl Chain {
+    /// Returns the first source that is configured, with its name. It sends no request.
+    ///
+    /// # Errors
+    /// The settings of that source are incomplete or invalid.
+    pub fn choose(self, trust: Trust<'_>) -> Result<Option<Named<Credentials>>, String> {
+        let chosen = self.first(trust)?;
+        Ok(chosen.map(|(name, inner)| (name, Credentials(Arc::new(Source { name, inner })))))
+    }
+
+    fn first(self, trust: Trust<'_>) -> Result<Option<Named<Credentials>>, String> {
+        let of_role = |name: &'static str, role: Role, url: &str| {
+            let credentials = role.credentials(url, trust);
+            credentials
+                .map(|credentials| (name, credentials))
+                .map_err(|cause| format!("cannot use {name}: {cause}"))
+        };
+        let file = variable(SHARED_FILE);
+        let has_keys = |path: &String| CredentialsFile::new(path.clone()).read().is_ok();
+
+        Ok(Some(if let Some(configured) = self.configured {
+            configured
+        } else if let Some((id, secret)) = variable(ACCESS_KEY).zip(variable(SECRET_KEY)) {
+            let token = variable("AWS_SESSION_TOKEN");
+            (ACCESS_KEY, Credentials::fixed(id, secret, token))
+        } else if let Some(token_file) = variable(WEB_IDENTITY) {
+            let role = Role::WebIdentity {
+                token_file,
+                arn: variable("AWS_ROLE_ARN").ok_or_else(|| {
+                    format!("{WEB_IDENTITY} is set without AWS_ROLE_ARN; set both")
+                })?,
+                session_name: variable("AWS_ROLE_SESSION_NAME").or(self.session_name),
+            };
+            let region = self.region.or_else(process_region);
+            let region = region.as_deref().unwrap_or("us-east-1");
+            let url = process_endpoint("STS")
+                .unwrap_or_else(|| format!("https://sts.{region}.amazonaws.com"));
+            of_role(WEB_IDENTITY, role, &url)?
+        } else if let Some(path) = file.clone().filter(has_keys) {
+            (SHARED_FILE, Credentials::of_file(path))
+        } else if let Some(path) = variable(CONTAINER_PATH) {
+            let url = format!("{ECS_AGENT}/{}", path.trim_start_matches('/'));
+            of_role(CONTAINER_PATH, Role::Container, &url)?
+        } else if let Some(url) = variable(CONTAINER_URL) {
+            of_role(CONTAINER_URL, Role::Container, &url)?
+        } else if let Some((name, url)) = self.instance_endpoint.or_else(allowed_instance) {
+            of_role(name, Role::Instance, &url)?
+        } else if let Some(path) = file {
+            // The file may get its keys later. Until then each request says what it lacks.
+            (SHARED_FILE, Credentials::of_file(path))
+        } else if variable(ACCESS_KEY).is_some() || variable(SECRET_KEY).is_some() {
+            return Err(format!(
+                "set both {ACCESS_KEY} and {SECRET_KEY}, or neither"
+            ));
+        } else {
+            return Ok(None);
+        }))
     }
 }
 
-/// Returns the library's settings for the first role that the environment offers.
-fn role() -> Result<Option<Vec<(Key, String)>>, String> {
-    let optional = |key, value: Option<String>| value.map(|value| (key, value));
-    let mut settings = Vec::new();
-    if let Some(file) = variable("AWS_WEB_IDENTITY_TOKEN_FILE") {
-        let role =
-            variable("AWS_ROLE_ARN").ok_or("AWS_WEB_IDENTITY_TOKEN_FILE needs AWS_ROLE_ARN")?;
-        settings.extend([(Key::WebIdentityTokenFile, file), (Key::RoleArn, role)]);
-        settings.extend(optional(
-            Key::RoleSessionName,
-            variable("AWS_ROLE_SESSION_NAME"),
-        ));
-        settings.extend(optional(Key::StsEndpoint, process_endpoint("STS")));
-        settings.extend(optional(Key::Region, process_region()));
-    } else if let Some(path) = variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") {
-        settings.push((Key::ContainerCredentialsRelativeUri, path));
-    } else if let Some(url) = variable("AWS_CONTAINER_CREDENTIALS_FULL_URI") {
-        settings.push((Key::ContainerCredentialsFullUri, url));
-        settings.push((
-            Key::ContainerAuthorizationTokenFile,
-            container_token_file()?,
-        ));
-    } else if variable(INSTANCE_ROLE).is_some_and(|value| value.eq_ignore_ascii_case("true")) {
-        let endpoint = variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");
-        let endpoint = endpoint.map(|url| url.trim_end_matches('/').to_owned());
-        settings.extend(optional(Key::MetadataEndpoint, endpoint));
-    } else {
-        return Ok(None);
-    }
-    Ok(Some(settings))
-}
-
-/// The library takes the container's token only from a file, and without one it would fall back to
-/// the instance metadata service. A token in a variable, or none, therefore gets an unnamed file.
-fn container_token_file() -> Result<String, String> {
-    static UNNAMED: OnceLock<File> = OnceLock::new();
-    if let Some(path) = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
-        return Ok(path);
-    }
-    let token = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN").unwrap_or_default();
-    let written =
-        tempfile::tempfile().and_then(|mut file| file.write_all(token.as_bytes()).map(|()| file));
-    let file = written.map_err(|error| format!("cannot store the container's token: {error}"))?;
-    Ok(format!(
-        "/proc/self/fd/{}",
-        UNNAMED.get_or_init(|| file).as_raw_fd()
+/// Returns the URL of the instance metadata service, if the environment allows its use.
+fn allowed_instance() -> Option<Named<String>> {
+    variable(INSTANCE_ROLE).filter(|value| value.eq_ignore_ascii_case("true"))?;
+    let url = variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");
+    Some((
+        INSTANCE_ROLE,
+        url.unwrap_or_else(|| INSTANCE_METADATA.to_owned()),
     ))
 }
 
-/// The library offers its providers only as a part of a bucket's client.
-fn provider(settings: Vec<(Key, String)>) -> Result<Credentials, String> {
-    let trust = crate::trust(&[]).ok();
-    // An idle connection would belong to the runtime that made it, which may have ended.
-    let client = client_builder(trust.as_deref())
-        .timeout(TIMEOUT)
-        .pool_max_idle_per_host(0);
-    let client = client.build().map_err(|error| error.to_string())?;
-    let mut builder = AmazonS3Builder::new()
-        .with_bucket_name("unused")
-        .with_http_connector(Prebuilt(client))
-        .with_retry(RetryConfig {
-            max_retries: 3,
-            ..RetryConfig::default()
-        });
-    for (key, value) in settings {
-        builder = builder.with_config(key, value);
+/// A provider whose errors name the setting or variable that selected it.
+#[derive(Debug)]
+struct Source {
+    name: &'static str,
+    inner: Credentials,
+}
+
+#[async_trait]
+impl CredentialProvider for Source {
+    type Credential = AwsCredential;
+
+    async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
+        let found = self.inner.0.get_credential().await;
+        let found = found.map_err(|error| root_cause(&error));
+        found
+            .and_then(super::checked)
+            .map_err(|cause| object_store::Error::Generic {
+                store: "S3",
+                source: format!("cannot get AWS credentials from {}: {cause}", self.name).into(),
+            })
     }
-    let store = builder
-        .build()
-        .map_err(|error| format!("AWS credentials: {error}"))?;
-    Ok(Credentials(store.credentials().clone()))
 }

@@ -3,7 +3,9 @@
 //! `object_store` fetches and renews the credentials, and signs HTTP requests.
 
 mod chain;
+mod credentials_file;
 pub(crate) mod msk;
+mod role;
 
 use std::sync::Arc;
 
@@ -11,6 +13,8 @@ use object_store::StaticCredentialProvider;
 use object_store::aws::{AwsAuthorizer, AwsCredential, AwsCredentialProvider};
 use object_store::client::{HttpClient, HttpConnector, HttpRequest};
 
+pub use self::chain::Chain;
+use self::credentials_file::CredentialsFile;
 use crate::http::root_cause;
 
 /// Returns the value of an environment variable, unless it is empty.
@@ -74,6 +78,12 @@ impl Credentials {
         })))
     }
 
+    /// Creates credentials that are read from a shared credentials file for every request.
+    #[must_use]
+    pub fn of_file(path: String) -> Self {
+        Self(Arc::new(CredentialsFile::new(path)))
+    }
+
     /// Returns the credentials that the environment names, or `None` if it names none.
     ///
     /// # Errors
@@ -91,23 +101,8 @@ impl Credentials {
     }
 
     async fn current(&self) -> Result<Arc<AwsCredential>, String> {
-        let credential = self.0.get_credential().await.map_err(|error| {
-            // The body of a refusal can repeat the token, and its code says enough.
-            let cause = root_cause(&error);
-            let code = cause
-                .split_once("<Code>")
-                .and_then(|(_, it)| it.split_once('<'));
-            let cause = code.map_or(&*cause, |(code, _)| code);
-            format!("cannot get AWS credentials: {cause}")
-        })?;
-        let parts = credential.token.iter().chain([&credential.key_id]);
-        if parts
-            .flat_map(|part| part.bytes())
-            .all(|it| it.is_ascii_graphic())
-        {
-            return Ok(credential);
-        }
-        Err("the AWS key id or session token has a character that no header can hold".to_owned())
+        let found = self.0.get_credential().await;
+        checked(found.map_err(|error| root_cause(&error))?)
     }
 
     /// Adds the headers of Signature Version 4 to a request.
@@ -142,6 +137,17 @@ impl Credentials {
         *request.headers_mut() = signed.into_parts().0.headers;
         Ok(())
     }
+}
+
+/// Refuses credentials that no HTTP header can hold.
+fn checked(credential: Arc<AwsCredential>) -> Result<Arc<AwsCredential>, String> {
+    let mut parts = credential.token.iter().chain(Some(&credential.key_id));
+    if parts.any(|part| part.contains(char::is_control)) {
+        return Err(
+            "the access key or session token contains a line break or control character".to_owned(),
+        );
+    }
+    Ok(credential)
 }
 
 #[cfg(test)]

@@ -1,8 +1,6 @@
 //! S3 through `object_store`. Callers block; one thread, started by the first request, drives the
 //! connections.
 
-mod credentials;
-mod credentials_file;
 mod transport;
 
 use std::io;
@@ -18,10 +16,11 @@ use object_store::path::Path;
 use object_store::{BackoffConfig, ObjectStoreExt, RetryConfig};
 use ring::digest::{Context, SHA256};
 use thalweg_cli::http::root_cause;
+use thalweg_client::aws::{Chain, Credentials};
 use thalweg_metadata::start::TieredSettings;
 use tokio::runtime::{Builder, Handle};
 
-use self::transport::{Route, Transport};
+use self::transport::{Transport, trust};
 use super::{Content, Store};
 
 /// Larger objects are uploaded in parts of this size; an upload holds one part in memory.
@@ -77,9 +76,8 @@ pub(super) fn open(settings: &TieredSettings) -> Result<Box<dyn Store>, String> 
         endpoint.replacen("://", &format!("://{bucket}."), 1)
     };
 
-    let source = "thalweg.tiered.s3.endpoint";
-    let transport = Transport::new(source, &url, settings, Route::Bucket)?;
-    let credentials = credentials::provider(settings)?;
+    let transport = Transport::new(&url, settings)?;
+    let credentials = credentials(settings)?;
 
     let stem_at = settings.prefix.rfind('/').map_or(0, |slash| slash + 1);
     let (folder, stem) = settings.prefix.split_at(stem_at);
@@ -114,12 +112,32 @@ pub(super) fn open(settings: &TieredSettings) -> Result<Box<dyn Store>, String> 
     }))
 }
 
-fn builder(settings: &TieredSettings, transport: Transport) -> AmazonS3Builder {
-    AmazonS3Builder::new()
-        .with_bucket_name(&settings.bucket)
-        .with_region(&settings.region)
-        .with_retry(RETRY)
-        .with_http_connector(transport)
+/// Returns `None` for unsigned requests.
+fn credentials(settings: &TieredSettings) -> Result<Option<AwsCredentialProvider>, String> {
+    let keys = settings.keys.clone().map(|(id, secret)| {
+        (
+            "thalweg.tiered.s3.access.key",
+            Credentials::fixed(id, secret.0, None),
+        )
+    });
+    let file = settings.credentials_file.clone().map(Credentials::of_file);
+    let instance = settings.instance_metadata_endpoint.clone();
+    let chain = Chain {
+        configured: keys.or_else(|| Some(("thalweg.tiered.s3.credentials.file", file?))),
+        instance_endpoint: instance
+            .map(|url| ("thalweg.tiered.s3.instance.metadata.endpoint", url)),
+        region: Some(settings.region.clone()),
+        session_name: Some("thalweg".to_owned()),
+    };
+    // STS may be a public service although the bucket has a private CA.
+    let Some((name, credentials)) = chain.choose(&|| trust(settings, true))? else {
+        tracing::warn!(
+            "no S3 credentials are configured, so requests are unsigned; see docs/reference/tiered-storage.md"
+        );
+        return Ok(None);
+    };
+    tracing::info!("using S3 credentials from {name}");
+    Ok(Some(credentials.0))
 }
 
 fn client(
@@ -128,7 +146,11 @@ fn client(
     transport: Transport,
     credentials: Option<AwsCredentialProvider>,
 ) -> AmazonS3Builder {
-    let builder = builder(settings, transport)
+    let builder = AmazonS3Builder::new()
+        .with_bucket_name(&settings.bucket)
+        .with_region(&settings.region)
+        .with_retry(RETRY)
+        .with_http_connector(transport)
         .with_endpoint(url)
         // The URL includes the bucket in either style.
         .with_virtual_hosted_style_request(true)

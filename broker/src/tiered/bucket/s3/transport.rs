@@ -11,7 +11,7 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
     HttpResponseBody, HttpService,
 };
-use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_RANGE, HeaderValue, RANGE};
+use reqwest::header::{CONTENT_LENGTH, CONTENT_RANGE, HeaderValue, RANGE};
 use reqwest::{StatusCode, Url};
 use rustls::ClientConfig;
 use thalweg_cli::http::{client_builder, root_cause};
@@ -39,27 +39,14 @@ const RESPONSE_BYTES_MAX: usize = 4 << 20;
 /// Characters of a server's error message that are logged.
 const ERROR_CHARS_MAX: usize = 500;
 
-/// The kind of endpoint that a transport connects to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Route {
-    Bucket,
-    /// May be a public service although the bucket has a private CA.
-    Sts,
-    /// The container credentials endpoint: no proxy, and its own authorization token.
-    Container,
-    /// No proxy.
-    InstanceMetadata,
-}
-
 #[derive(Clone, Debug)]
 pub(super) struct Transport {
     client: reqwest::Client,
-    route: Route,
     /// Set if the responses are listings: the folder to remove from their keys.
     listed_folder: Option<String>,
 }
 
-/// The loggable part of an S3 or STS error. Other elements can repeat the session token.
+/// The loggable part of an S3 error. Other elements can repeat the session token.
 #[derive(Default, serde::Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct ErrorBody {
@@ -67,36 +54,21 @@ struct ErrorBody {
     message: String,
 }
 
-/// STS wraps its error.
-#[derive(serde::Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct StsError {
-    error: ErrorBody,
-}
-
 impl Transport {
-    /// A transport to `url`, which comes from the setting or variable `source`.
-    pub(super) fn new(
-        source: &str,
-        url: &str,
-        settings: &TieredSettings,
-        route: Route,
-    ) -> Result<Self, String> {
+    /// A transport to the bucket at `url`.
+    pub(super) fn new(url: &str, settings: &TieredSettings) -> Result<Self, String> {
+        let source = "thalweg.tiered.s3.endpoint";
         let url = Url::parse(url).map_err(|error| format!("invalid URL in {source}: {error}"))?;
         let trust = match url.scheme() {
-            "https" => Some(trust(settings, route)?),
+            "https" => Some(trust(settings, false)?),
             "http" => None,
             _ => return Err(format!("{source} must start with https:// or http://")),
         };
-        let mut builder = client_builder(trust.as_deref())
+        let builder = client_builder(trust.as_deref())
             .connect_timeout(CONNECT_TIMEOUT)
             .pool_idle_timeout(IDLE_TIMEOUT);
-        if matches!(route, Route::Container | Route::InstanceMetadata) {
-            builder = builder.no_proxy();
-        }
         Ok(Self {
             client: builder.build().map_err(|error| root_cause(&error))?,
-            route,
             listed_folder: None,
         })
     }
@@ -107,7 +79,10 @@ impl Transport {
     }
 }
 
-fn trust(settings: &TieredSettings, route: Route) -> Result<Arc<ClientConfig>, String> {
+pub(super) fn trust(
+    settings: &TieredSettings,
+    adds_system: bool,
+) -> Result<Arc<ClientConfig>, String> {
     let mut trusted = Vec::new();
     let file = settings.ca_file.clone();
     if let Some(path) = file.or_else(|| variable("SSL_CERT_FILE")) {
@@ -115,7 +90,7 @@ fn trust(settings: &TieredSettings, route: Route) -> Result<Arc<ClientConfig>, S
         let bytes = std::fs::read(&path).map_err(|error| failed(error.to_string()))?;
         trusted = keystore::trusted(&bytes, None).map_err(|error| failed(error.to_string()))?;
     }
-    if trusted.is_empty() || route == Route::Sts {
+    if trusted.is_empty() || adds_system {
         trusted.extend(keystore::system_certificates().unwrap_or_default());
     }
     if trusted.is_empty() {
@@ -136,14 +111,7 @@ impl HttpConnector for Transport {
 
 #[async_trait]
 impl HttpService for Transport {
-    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        if self.route == Route::Container {
-            match container_token()? {
-                Some(token) => request.headers_mut().insert(AUTHORIZATION, token),
-                None => request.headers_mut().remove(AUTHORIZATION),
-            };
-        }
-
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let range = requested_range(&request);
         let expected = range.map_or(RESPONSE_BYTES_MAX, |(_, length)| length);
         let sent = request.body().content_length();
@@ -178,17 +146,6 @@ fn header(text: &str) -> Result<HeaderValue, HttpError> {
     HeaderValue::from_str(text).map_err(|error| invalid(&error.to_string()))
 }
 
-fn container_token() -> Result<Option<HeaderValue>, HttpError> {
-    let token = match variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
-        Some(path) => Some(
-            std::fs::read_to_string(&path)
-                .map_err(|error| invalid(&format!("cannot read token file {path}: {error}")))?,
-        ),
-        None => variable("AWS_CONTAINER_AUTHORIZATION_TOKEN"),
-    };
-    token.map(|token| header(token.trim())).transpose()
-}
-
 /// The first byte and the length of a request's `Range`.
 fn requested_range(request: &HttpRequest) -> Option<(usize, usize)> {
     let text = request.headers().get(RANGE)?.to_str().ok()?;
@@ -221,10 +178,7 @@ async fn read(body: HttpResponseBody, limit: usize) -> Result<Vec<u8>, HttpError
 }
 
 fn error_summary(body: &[u8]) -> String {
-    let error = match quick_xml::de::from_reader(body) {
-        Ok(StsError { error }) => error,
-        Err(_) => quick_xml::de::from_reader(body).unwrap_or_default(),
-    };
+    let error: ErrorBody = quick_xml::de::from_reader(body).unwrap_or_default();
     let text = format!("{} {}", error.code, error.message).replace(char::is_control, " ");
     text.trim().chars().take(ERROR_CHARS_MAX).collect()
 }
@@ -246,9 +200,7 @@ mod tests {
     #[test]
     fn only_the_code_and_message_of_an_error_are_kept() {
         let s3 = "<Error><Code>ExpiredToken</Code><Message>a\nb</Message><Token-0>secret</Token-0></Error>";
-        let sts = format!("<ErrorResponse>{s3}</ErrorResponse>");
         assert_eq!(error_summary(s3.as_bytes()), "ExpiredToken a b");
-        assert_eq!(error_summary(sts.as_bytes()), "ExpiredToken a b");
         assert_eq!(error_summary(b"secret"), "");
     }
 

@@ -4,8 +4,8 @@
 
 The HTTP port serves STS, a container's credentials, the instance metadata service, an Iceberg
 catalog, a search cluster, and a bucket. The bucket has Object Lock, requires a KMS key, and
-throttles a fifth of the uploads. The MSK port checks AWS_MSK_IAM, and then relays to a broker.
-Each event is a line on standard output.
+throttles a fifth of the uploads. The MSK port checks AWS_MSK_IAM, throttles every other
+login of the first twenty, and then relays to a broker. Each event is a line on standard output.
 """
 
 import datetime
@@ -27,8 +27,8 @@ from botocore.credentials import Credentials
 
 REGION = "eu-west-1"
 MODIFIED = "Thu, 01 Jan 2026 00:00:00 GMT"
-serials, uploads = itertools.count(), itertools.count()
-issued, objects = {}, {}
+serials, uploads, logins = itertools.count(), itertools.count(), itertools.count()
+issued, objects = {"AKIAFILE": (Credentials("AKIAFILE", "key/file"), float("inf"))}, {}
 
 
 def log(line):
@@ -195,6 +195,11 @@ def relay(client, broker_port):
             elif key == 17 and frame.endswith(b"AWS_MSK_IAM"):  # SaslHandshake
                 client.sendall(struct.pack(">iihi", 10, correlation, 0, 0))
             elif (key, version) == (36, 2) and is_presigned(json.loads(re.search(rb'\{".*\}', frame)[0])):
+                if next(logins) in range(0, 20, 2):
+                    text = b"[c4c1210b]: Too many connects"
+                    body = struct.pack(f">ibhb{len(text)}sbqb", correlation, 0, 58, len(text) + 1, text, 1, 0, 0)
+                    log("throttled by MSK")
+                    return client.sendall(struct.pack(">i", len(body)) + body)
                 log("connected to MSK")
                 client.sendall(struct.pack(">iibhbbqb", 18, correlation, 0, 0, 0, 1, 0, 0))
                 threading.Thread(target=copy, args=(broker, client), daemon=True).start()

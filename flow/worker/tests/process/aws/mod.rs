@@ -12,6 +12,8 @@ enum Role {
     WebIdentity,
     Container,
     Instance,
+    /// The keys are in a shared credentials file.
+    File,
     /// The instance has a role, but no setting allows using it.
     UnusedInstance,
 }
@@ -44,6 +46,10 @@ impl Aws {
         });
         let workspace = Workspace::new("");
         workspace.write("token", "identity");
+        workspace.write(
+            "keys",
+            "[jobs]\naws_access_key_id = AKIAFILE\naws_secret_access_key = key/file",
+        );
         let url = format!("http://127.0.0.1:{port}");
         Self {
             mock,
@@ -60,6 +66,10 @@ impl Aws {
             .env("AWS_ENDPOINT_URL_S3", &self.url)
             .env("AWS_ENDPOINT_URL_STS", format!("{}/sts", self.url))
             .env("AWS_EC2_METADATA_SERVICE_ENDPOINT", &self.url);
+        if !matches!(role, Role::UnusedInstance) {
+            // The file lacks the default profile, so it does not hide a role.
+            command.env("AWS_SHARED_CREDENTIALS_FILE", "keys");
+        }
         match role {
             Role::WebIdentity => command
                 .env("AWS_ROLE_ARN", "arn:aws:iam::1:role/jobs")
@@ -71,6 +81,7 @@ impl Aws {
                 )
                 .env("AWS_CONTAINER_AUTHORIZATION_TOKEN", "identity"),
             Role::Instance => command.env("THALWEG_AWS_INSTANCE_ROLE", "true"),
+            Role::File => command.env("AWS_PROFILE", "jobs"),
             Role::UnusedInstance => &mut command,
         };
         Process::spawn(&mut command)
@@ -123,7 +134,7 @@ fn each_kind_of_role_reaches_a_bucket_and_the_instance_only_if_allowed() {
         .fails_with("AccessDenied");
     assert_eq!(aws.count("issued"), 0);
     aws.run(Role::WebIdentity, &write).succeeds();
-    for role in [Role::Container, Role::Instance] {
+    for role in [Role::Container, Role::Instance, Role::File] {
         assert_eq!(sorted_numbers(&aws.run(role, &read).succeeds()), [1, 2, 3]);
     }
 
@@ -231,6 +242,7 @@ fn a_table_is_read_from_msk_with_iam() {
         [1, 2]
     );
     assert_eq!(aws.count("refused"), 0);
+    assert_ne!(aws.count("throttled by MSK"), 0);
     aws.workspace.write("job.sql", script("GSSAPI"));
     aws.flow(Role::WebIdentity, "check job.sql")
         .fails_with("sasl.mechanism is GSSAPI");

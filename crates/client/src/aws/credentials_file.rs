@@ -14,12 +14,17 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct CredentialsFile {
-    pub(super) path: String,
-    pub(super) profile: String,
+    path: String,
+    profile: String,
 }
 
 impl CredentialsFile {
-    fn read(&self) -> io::Result<AwsCredential> {
+    pub(super) fn new(path: String) -> Self {
+        let profile = super::variable("AWS_PROFILE").unwrap_or_else(|| "default".to_owned());
+        Self { path, profile }
+    }
+
+    pub(super) fn read(&self) -> io::Result<AwsCredential> {
         let mut file = File::open(&self.path)?.take(FILE_BYTES_MAX + 1);
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
