@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Runs the `sh migration` blocks of docs/from-kafka.md with Apache Kafka and Flink, and does what the text between them asks for.
-# Two exactly-once jobs must process each order once, across the cutover and the rollback. It uses 10 loopback ports from THALWEG_MIGRATION_PORT.
+# Two exactly-once jobs must process each order once, across the cutover and the rollback. Kafka has changed settings, a consumer
+# is tried on the mirror, a producer stops late, and a topic is created before the rollback. Each is put right as the messages say.
+# It uses 10 loopback ports from THALWEG_MIGRATION_PORT.
 #   scripts/test-migration.sh    builds the programs unless THALWEG_BIN and THALWEG_FLOW_BIN are set, and resolves Kafka unless KAFKA_JARS is
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -35,8 +37,14 @@ next_block() {
 guide() {
     next_block "$1"
     # shellcheck source=/dev/null
-    source "block-$block" >output
-    cat output
+    source "block-$block" >output 2>notices.log
+    cat output notices.log
+}
+# refused TEXT: the current block must fail for this reason, and must not advise --force.
+refused() {
+    if bash -e "block-$block" 2>notices.log; then echo "Block $block of the guide was not refused." >&2 && exit 1; fi
+    cat notices.log
+    grep -qF "$1" notices.log && ! grep -qF -e --force notices.log
 }
 # For a command that runs until `interrupt`.
 guide_in_background() {
@@ -63,10 +71,16 @@ printf '%s\n' "rest.port: $flink_port" "rest.bind-port: $flink_port" {rest.addre
 printf '%s\n' node.id=1 process.roles=broker,controller log.dirs=kafka controller.listener.names=CONTROLLER \
     "controller.quorum.voters=1@127.0.0.1:$((port + 1))" "listeners=PLAINTEXT://$kafka,CONTROLLER://127.0.0.1:$((port + 1))" \
     {offsets.topic,transaction.state.log}.{num.partitions,replication.factor}=1 transaction.state.log.min.isr=1 \
-    group.initial.rebalance.delay.ms=0 log.cleaner.dedupe.buffer.size=16777216 >server.properties
+    group.initial.rebalance.delay.ms=0 log.cleaner.dedupe.buffer.size=16777216 \
+    log.retention.hours=-1 num.partitions=6 offsets.retention.minutes=86400 transaction.max.timeout.ms=3600000 >server.properties
 "${jvm[@]}" -cp "$jars/*" kafka.tools.StorageTool format -t bWlncmF0aW9uLWd1aWRlMQ -c server.properties >kafka.log 2>&1
 "${jvm[@]}" -cp "$jars/*" kafka.Kafka server.properties >>kafka.log 2>&1 &
-thalweg start --data thalweg --override "listeners=PLAINTEXT://$thalweg" --override "thalweg.metrics.listener=$registry" >thalweg.log 2>&1 &
+printf '%s\n' "listeners=PLAINTEXT://$thalweg" "thalweg.metrics.listener=$registry" >node.properties
+start_thalweg() {
+    thalweg start -f node.properties --data thalweg >>thalweg.log 2>&1 &
+    node=$!
+    await thalweg cluster health --wait -b "$thalweg"
+}
 echo "bootstrap.servers=$kafka" >kafka.properties
 
 # job NAME COLUMNS QUERY
@@ -76,7 +90,7 @@ job() {
 CREATE TABLE orders (amount INT, arrived AS PROCTIME()) WITH ($options, 'topic' = 'orders', 'properties.group.id' = '$1',
     'scan.startup.mode' = 'group-offsets', 'properties.auto.offset.reset' = 'earliest');
 CREATE TABLE results ($2) WITH ($options, 'topic' = '$1', 'sink.delivery-guarantee' = 'exactly-once',
-    'sink.transactional-id-prefix' = '$1', 'properties.transaction.timeout.ms' = '600000');
+    'sink.transactional-id-prefix' = '$1');
 INSERT INTO results $3;
 END
 }
@@ -98,13 +112,25 @@ check() {
 has_no_lag() { thalweg group lag totals large -b "$1" -o json >lag && grep -q '"lag"' lag && ! grep -E '"lag": *[^0 ]' lag; }
 
 await thalweg cluster health --wait -b "$kafka"
-await thalweg cluster health --wait -b "$thalweg"
+start_thalweg
 thalweg -b "$kafka" topic create orders totals large payments --partitions 2
 thalweg -b "$kafka" topic create _schemas --partitions 1 -c cleanup.policy=compact
 kcat -b "$kafka" -P -t _schemas -K '|' <<'END'
 {"keytype":"SCHEMA","subject":"payments-value","version":1,"magic":1}|{"subject":"payments-value","version":1,"id":41,"schema":"\"string\"","deleted":false}
 END
 printf '\0\0\0\0\051\010paid' | kcat -b "$kafka" -P -t payments
+thalweg -b "$kafka" topic create invoices --partitions 2
+invoices=0
+invoice() {
+    seq $((invoices + 1)) $((invoices + $2)) | timeout 60 kcat -b "$1" -P -t invoices
+    invoices=$((invoices + $2))
+}
+bill() { timeout 60 kcat -b "$1" -G billing -X auto.offset.reset=earliest -eq invoices; }
+# The application in the group `billing` has seen every invoice once.
+check_billing() { bill "$1" >>billed && sort -n billed | diff - <(seq "$invoices"); }
+invoice "$kafka" 500
+check_billing "$kafka"
+invoice "$kafka" 2500
 await curl --fail "http://127.0.0.1:$flink_port/overview"
 TOTALS_JOB="$(flink run --detached sql-runner.jar totals.sql | submitted)"
 LARGE_JOB="$(flink run --detached sql-runner.jar large.sql | submitted)"
@@ -120,13 +146,21 @@ guide 'compat replay'
 check "$kafka"
 
 await has_no_lag "$kafka"
-guide 'link create'
+guide 'link plan'
 grep -qP '^group\ttotals\tworks' output
+grep = notices.log >>node.properties
+kill "$node" && wait "$node"
+start_thalweg
+thalweg link plan --source-config kafka.properties >output
+if grep ^setting output; then exit 1; fi
+guide 'link create'
 order "$kafka"
 check "$kafka"
 await thalweg link verify old --source-config kafka.properties
 guide 'link verify'
 grep -q payments-value output
+# This trial has the application's group.
+[ "$(bill "$thalweg" | wc -l)" -ge 2500 ]
 
 order "$kafka"
 check "$kafka"
@@ -134,7 +168,23 @@ await has_no_lag "$kafka"
 guide 'group lag'
 [ "$(grep -c 'orders:0$' output)" -eq 2 ]
 guide 'flink stop'
-guide 'link promote'
+(
+    until [ -e stop ]; do invoice "$kafka" 1 && sleep 0.05; done
+    echo "$invoices" >last-invoice
+) &
+late=$!
+next_block 'link promote'
+refused 'stop its producers'
+touch stop && wait "$late"
+invoices="$(cat last-invoice)"
+refused 'choose --source-offsets for a group that was only tried here'
+sed -i "/link promote/s/$/ $(grep -o -e "--source-offsets '[^']*'" notices.log)/" "block-$block"
+bash -e "block-$block"
+check_billing "$thalweg"
+invoice "$thalweg" 100
+seq 10 | thalweg produce returns
+kcat -b "$thalweg" -L -t returns | grep 'with 6 partitions'
+thalweg topic describe returns --all-configs | grep -P '^retention.ms\t-1'
 [ "$(thalweg consume payments --from-beginning --decode --registry "http://$registry")" = '"paid"' ]
 echo '"long"' >refund.avsc
 thalweg schema register refunds-value refund.avsc --registry "http://$registry" | grep -w 42
@@ -148,9 +198,13 @@ check "$thalweg"
 await has_no_lag "$thalweg"
 interrupt
 guide 'link rollback'
+grep -q "topic 'returns' stays behind with 10 offsets" notices.log
+thalweg consume returns --from-beginning --committed -o json | thalweg produce returns --json -b "$kafka"
+thalweg consume returns -b "$kafka" --from-beginning | sort -n | diff - <(seq 10)
+check_billing "$kafka"
 order "$kafka"
 check "$kafka"
 thalweg consume _schemas -b "$kafka" --from-beginning | grep -F '"id":42'
 guide 'link delete'
 [ ! -e "block-$((block + 1))" ] || { echo "The guide has a block that was not run." >&2 && exit 1; }
-echo "$orders orders were processed exactly once, across the cutover and the rollback."
+echo "$orders orders and $invoices invoices were processed exactly once, across the cutover and the rollback."

@@ -76,7 +76,7 @@ impl Links {
                 .map(|status| (status.source_end_offset - status.promoted_offset).max(0))
                 .sum::<i64>()
             {
-                notices.push(format!("topic '{}' has {left} offsets at the source beyond its promotion; unless a rollback wrote them, they are missing here", mirror.name));
+                notices.push(format!("topic '{}' has {left} offsets at the source beyond its promotion; unless a rollback wrote them, they are missing here: see docs/reference/links.md#late-producers", mirror.name));
             }
             if let missed @ 1.. = reports
                 .of(mirror.topic)

@@ -11,6 +11,7 @@ mod epochs;
 mod fetcher;
 mod history;
 mod leaders;
+mod positions;
 mod promote;
 mod reports;
 mod slot;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use thalweg_link::cutover::Observed;
 use thalweg_link::groups;
+use thalweg_link::positions::differences;
 use thalweg_link::survey::{self, Bound};
 use thalweg_metadata::controller::Refusal;
 use thalweg_metadata::record::{LinkSet, MirrorSet, MirrorState};
@@ -14,10 +15,9 @@ use thalweg_model::{ErrorCode, ProducerId};
 use thalweg_wire::messages::AlterLinkRequest;
 use tokio::time::{sleep, timeout};
 
-use super::Links;
 use super::admin::invalid;
-use super::syncer::group_warnings;
-use crate::limits::{LINK_QUIET, LINK_SOURCE_TIMEOUT};
+use super::{Links, positions};
+use crate::limits::{LINK_QUIET, LINK_REPORT_TIMEOUT, LINK_SOURCE_TIMEOUT};
 
 impl Links {
     /// Commits the start of the promotion, which the leaders then carry out. The syncer records its
@@ -42,6 +42,7 @@ impl Links {
             checking.await
         };
 
+        let is_unchecked = blockers.is_err();
         let blockers = blockers.unwrap_or_else(|reason| vec![reason]);
         if !blockers.is_empty() && !request.force {
             *notices = blockers;
@@ -62,6 +63,11 @@ impl Links {
             checked
         };
         let reports = self.collect_reports(&link.name).await;
+        if let Some(local) = self.local.get().filter(|_| is_unchecked) {
+            let ends = positions::ends(&mirrors, &reports);
+            let warnings = timeout(LINK_REPORT_TIMEOUT, positions::uncompared(local, &ends));
+            notices.extend(warnings.await.unwrap_or_default());
+        }
         let partitions = || mirrors.iter().flat_map(|mirror| reports.of(mirror.topic));
         if partitions().any(|report| report.open_transactions > 0) {
             notices.push("open transactions are aborted; one that spans partitions may be committed in some of them only".to_owned());
@@ -159,6 +165,11 @@ impl Links {
         let synced = self
             .sync_group_offsets(&syncer, checked, &reports, true)
             .await?;
+        let local = self.local.get().ok_or("the controller is starting")?;
+        let ends = positions::ends(checked, &reports);
+        let differences = differences(&syncer.source, local, &syncer.selection.groups, &ends)
+            .await
+            .map_err(|error| format!("group offsets cannot be compared: {error}"))?;
         let observed = Observed {
             source_ends: [
                 before,
@@ -182,11 +193,22 @@ impl Links {
                 format!("group '{group}' has members at the source; stop its consumers")
             }),
         );
-        notices.extend([sync_notices, group_warnings(&synced)].concat());
+        notices.extend([sync_notices, synced.unmatched].concat());
         blockers.extend(synced.errors);
+        blockers.extend(
+            differences
+                .iter()
+                .filter_map(|it| positions::blocker(request, it)),
+        );
+
+        if blockers.is_empty() || request.force {
+            for difference in &differences {
+                notices.push(positions::settle(local, request, difference).await?);
+            }
+        }
 
         // A forced promotion keeps stale group offsets, because the source may have lost them.
-        if let Some(local) = self.local.get().filter(|_| blockers.is_empty()) {
+        if blockers.is_empty() {
             for (group, stale) in &synced.stale {
                 let deleted = groups::delete(local, group, stale).await;
                 deleted.map_err(|error| {

@@ -362,9 +362,11 @@ impl Links {
     }
 }
 
-pub(super) fn group_warnings(synced: &Synced) -> Vec<String> {
+fn group_warnings(synced: &Synced) -> Vec<String> {
     let kept = |group| {
-        format!("group '{group}' has joined or committed here, so its offsets are no longer copied")
+        format!(
+            "group '{group}' has joined or committed here, so its offsets are no longer copied; the promotion compares them with the source's"
+        )
     };
     let kept = synced.local.iter().map(kept);
     kept.chain(synced.unmatched.iter().cloned()).collect()

@@ -25,7 +25,7 @@ use crate::settings::{CLIENT_ID, Patterns};
 
 /// The leader epoch of the offsets that a link commits. It tells them from a consumer's own, also
 /// after a change of the controller.
-const COPIED_EPOCH: i32 = i32::MAX;
+pub(crate) const COPIED_EPOCH: i32 = i32::MAX;
 
 /// The last version for one group, and the last one with topic names.
 const OFFSET_FETCH_VERSION: i16 = 7;
@@ -108,7 +108,7 @@ pub async fn commit(
     commit_with_epoch(coordinator, group, offsets, -1).await
 }
 
-async fn commit_with_epoch(
+pub(crate) async fn commit_with_epoch(
     coordinator: &Connection,
     group: &str,
     offsets: &GroupOffsets,
@@ -305,7 +305,10 @@ impl GroupSync {
     }
 }
 
-async fn coordinator_of(client: &Client, group: &str) -> Result<Arc<Connection>, ClientError> {
+pub(crate) async fn coordinator_of(
+    client: &Client,
+    group: &str,
+) -> Result<Arc<Connection>, ClientError> {
     client.broker(client.coordinator(group).await?).await
 }
 

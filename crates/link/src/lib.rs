@@ -1,8 +1,8 @@
 //! Links: copying another Kafka cluster with its offsets (ADR 0042).
 //!
 //! [`survey`] reads a cluster and [`rating`] judges what it found; neither needs a link. [`groups`]
-//! sends requests to both clusters. All other modules decide without I/O or a clock, and
-//! `broker/src/links` drives them.
+//! and `positions` send requests to both clusters. All other modules decide without I/O or a clock,
+//! and `broker/src/links` drives them.
 
 #![expect(
     clippy::missing_errors_doc,
@@ -14,6 +14,8 @@ pub mod cursor;
 pub mod cutover;
 pub mod edge;
 pub mod groups;
+#[doc(hidden)]
+pub mod positions;
 pub mod rating;
 pub mod report;
 pub mod settings;

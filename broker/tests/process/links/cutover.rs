@@ -18,7 +18,7 @@ const SHARED_PRODUCER: Option<ProducerStamp> = Some(ProducerStamp {
 });
 
 /// The offset, leader epoch and metadata that a group has committed for its one partition.
-fn committed(broker: &Broker, group: &str) -> Option<(i64, i32, String)> {
+pub(super) fn committed(broker: &Broker, group: &str) -> Option<(i64, i32, String)> {
     let request = OffsetFetchRequest {
         group_id: group.into(),
         topics: None,
@@ -97,7 +97,7 @@ fn offsets_groups_and_transactions_move_and_come_back() {
     assert!(cli_error(&mirror, "link delete l").contains("are not promoted"));
     let unsafe_cutover = cli_error(&mirror, "link promote l");
     assert!(
-        unsafe_cutover.contains("1 open transactions"),
+        unsafe_cutover.contains("1 open transactions") && !unsafe_cutover.contains("--force"),
         "{unsafe_cutover}"
     );
     assert_eq!(producer.end(true).unwrap(), 0);
@@ -272,7 +272,11 @@ fn source_group_rewinds_and_deletions_are_mirrored_after_a_restart() {
     assert_eq!(offsets(&mirror)[0], Some(3));
     assert_eq!(producer.end(true).unwrap(), 0);
     assert!(eventually(|| records(&mirror, "t").len() == 5));
-    let promoted = run(&mirror, &["link", "promote", "l", "--wait"], b"");
+    let promoted = run(
+        &mirror,
+        &["link", "promote", "l", "--wait", "--keep-offsets", "moved"],
+        b"",
+    );
     assert!(
         promoted
             .stderr

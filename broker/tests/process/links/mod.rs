@@ -6,6 +6,7 @@ mod cutover;
 mod failures;
 mod fixture;
 mod messages;
+mod mistakes;
 mod rollback;
 mod security;
 

@@ -168,6 +168,11 @@ fn compacted_tombstone_deletes_its_key_but_retention_does_not() {
     let (_, notices) = pair.roll_back("");
     assert!(notices.contains("wrote 1 tombstone "), "{notices}");
     assert_eq!(table(source), ["expired=0", "filler=x", "kept=2"]);
+    assert!(notices.contains("configs of topic 't' stay"), "{notices}");
+    cli(
+        mirror,
+        "topic alter t --unset max.compaction.lag.ms --unset delete.retention.ms",
+    );
     let expected = ("t\t0\t3\t0\n".to_owned(), String::new());
     assert_eq!(pair.roll_back(""), expected);
 }

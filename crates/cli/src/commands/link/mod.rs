@@ -1,5 +1,6 @@
 //! `thalweg link`: mirrors the topics of another cluster, and migrates from it.
 
+mod broker_settings;
 mod options;
 mod plan;
 mod promote;
@@ -31,7 +32,7 @@ pub(crate) struct LinkArgs {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Read a cluster and show what a link would copy; changes nothing
+    /// Show what a link would copy, and which broker settings differ; changes nothing
     Plan {
         #[command(flatten)]
         source: SourceArgs,

@@ -4,6 +4,7 @@ use thalweg_link::rating::{Destination, Finding, Rating, rate};
 use thalweg_link::settings::Selection;
 use thalweg_link::survey::{acls, catalog, survey};
 
+use super::broker_settings;
 use super::options::{SelectionArgs, SourceArgs};
 use crate::failure::Failure;
 use crate::output::Row;
@@ -38,10 +39,21 @@ pub(super) async fn execute(
     };
 
     let survey = survey(&source, |name| selection.has_topic(name)).await?;
-    let findings = rate(&survey, &selection, Some(&destination));
+    let mut findings = rate(&survey, &selection, Some(&destination));
+    let settings =
+        broker_settings::compare(&source, &session.client, session.ignores_topic_config).await;
+    findings.extend(settings.findings);
     session
         .out
         .rows_or(&findings, "the source has nothing to copy")?;
+    if !settings.lines.is_empty() {
+        session.out.notice(
+            "A link does not copy broker settings. Add these lines to the properties file of every node, and restart the nodes:",
+        );
+        for line in settings.lines {
+            session.out.notice(line);
+        }
+    }
 
     match findings
         .iter()

@@ -4,12 +4,16 @@ use std::time::Duration;
 
 use clap::Args;
 use thalweg_link::Action;
+use thalweg_link::positions::{CHOICE_PREFIX, DESTINATION, SOURCE, TWO_POSITIONS};
+use thalweg_link::settings::Settings;
 use thalweg_model::ErrorCode;
+use thalweg_wire::Str;
 use thalweg_wire::messages::AlterLinkRequest;
 use tokio::time::{Instant, sleep};
 
+use super::options::UNREADABLE_SOURCE;
 use super::status::describe;
-use super::{NameArgs, check_response, request, warn};
+use super::{NameArgs, check_response, request_with_settings, warn};
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -30,12 +34,58 @@ pub(super) struct PromoteArgs {
     /// here
     #[arg(long)]
     allow_active_groups: bool,
-    /// Fail over: abandon records that are not yet copied, and abort open transactions
+    /// Continue this group at the source's offsets, because it was only tried here; * means all
+    /// others. May be repeated
+    #[arg(long, value_name = "GROUP")]
+    source_offsets: Vec<String>,
+    /// Continue this group at its offsets here, because its application has already moved; * means
+    /// all others. May be repeated
+    #[arg(long, value_name = "GROUP")]
+    keep_offsets: Vec<String>,
+    /// Fail over from a lost source: abandon records that are not yet copied, and abort open transactions
     #[arg(long, conflicts_with = "wait")]
     force: bool,
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
+}
+
+impl PromoteArgs {
+    /// Returns the settings that say whose offsets each group gets.
+    fn choices(&self) -> Result<Settings, Failure> {
+        let mut settings = Settings::new();
+        for (groups, side) in [
+            (&self.source_offsets, SOURCE),
+            (&self.keep_offsets, DESTINATION),
+        ] {
+            for group in groups {
+                let other = settings.insert(format!("{CHOICE_PREFIX}{group}").into(), side.into());
+                if other.is_some_and(|other| *other != *side) {
+                    return Err(Failure::new(format!(
+                        "--source-offsets and --keep-offsets both name '{group}'"
+                    )));
+                }
+            }
+        }
+        Ok(settings)
+    }
+}
+
+/// Returns the way out of a refusal. It names `--force` only if the source does not respond.
+fn remedy(name: &str, reasons: &[Str]) -> String {
+    let has = |text: &str| reasons.iter().any(|reason| reason.contains(text));
+    if has(&format!("{UNREADABLE_SOURCE}: cannot reach")) {
+        "try again when the source responds; only if it is lost for good, --force abandons what is not copied".to_owned()
+    } else if has("the link is paused") {
+        format!("run `thalweg link resume {name}`, and try again with --wait")
+    } else if has("' has failed: ") || has("cannot be found at the source") {
+        "see docs/reference/links.md#when-a-topic-stops, or promote the other topics with --topic"
+            .to_owned()
+    } else if has(TWO_POSITIONS) {
+        "choose --source-offsets for a group that was only tried here, and --keep-offsets for one whose application has already moved".to_owned()
+    } else {
+        "remove the causes, and try again; --wait retries until the mirror has caught up, or --timeout expires".to_owned()
+    }
 }
 
 pub(super) async fn execute(session: &mut Session, args: &PromoteArgs) -> Result<(), Failure> {
@@ -46,19 +96,19 @@ pub(super) async fn execute(session: &mut Session, args: &PromoteArgs) -> Result
         topics: args.topics.iter().map(Into::into).collect(),
         force: args.force,
         allow_active_groups: args.allow_active_groups,
-        ..request(&args.link, Action::Promote)
+        ..request_with_settings(&args.link, Action::Promote, &args.choices()?)
     };
 
     let deadline = Instant::now() + session.timeout;
     let response = loop {
         let response = session.client.send(&request).await?;
         let is_unsafe = response.error_code == ErrorCode::PolicyViolation.code();
-        if !(is_unsafe && args.wait && Instant::now() < deadline) {
-            let remedy = "remove the causes and try again, or accept them with --force";
+        let needs_choice = response.notices.iter().all(|it| it.contains(TWO_POSITIONS));
+        if !(is_unsafe && args.wait && !needs_choice && Instant::now() < deadline) {
             let outcome = check_response(&response, "nothing was promoted");
             outcome.map_err(|failure| {
                 if is_unsafe {
-                    failure.fix(remedy)
+                    failure.fix(remedy(name, &response.notices))
                 } else {
                     failure
                 }
@@ -80,7 +130,10 @@ pub(super) async fn execute(session: &mut Session, args: &PromoteArgs) -> Result
             for notice in link
                 .notices
                 .iter()
-                .filter(|notice| !response.notices.contains(notice))
+                // The promotion has settled the groups that an earlier pass warned of.
+                .filter(|notice| {
+                    !response.notices.contains(notice) && !notice.starts_with("group '")
+                })
             {
                 session.out.notice(format!("warning: {notice}"));
             }

@@ -8,6 +8,7 @@ mod checkpoint;
 mod copy;
 mod deletions;
 mod divergence;
+mod left_behind;
 mod offsets;
 
 use std::collections::BTreeMap;
@@ -110,6 +111,10 @@ pub(super) async fn execute(session: &mut Session, args: &RollbackArgs) -> Resul
     let checkpoints = Checkpoints::take(&mut groups, &link.source_cluster_id);
     let starts = check(session, args, &routes, &checkpoints, &groups).await?;
 
+    let copied_earlier = routes
+        .keys()
+        .zip(starts.iter().map(|it| it.first..=it.source))
+        .collect();
     let (mut copier, mut rows) = (Copier::new(checkpoints), Vec::new());
     for (route, checkpoint) in routes.values().zip(starts) {
         let committed = offsets::Translation::new(&mut groups, route);
@@ -138,14 +143,47 @@ pub(super) async fn execute(session: &mut Session, args: &RollbackArgs) -> Resul
             .fix("stop its producers, and run the command again"));
         }
     }
-    offsets::advance(&source, groups).await?;
+    for warning in offsets::advance(&source, groups, &copied_earlier).await? {
+        session.out.notice(format!("warning: {warning}"));
+    }
     if rows.is_empty() {
         let name = &link.name;
         session.out.notice(format!(
             "nothing to copy back: no selected topic of link '{name}' is promoted"
         ));
     }
-    Ok(session.out.rows(&rows)?)
+    session.out.rows(&rows)?;
+    let named = Box::pin(name_what_stays(session, &source, &link.name, &routes)).await;
+    named.map_err(|failure| {
+        failure.partly_done(
+            "the records and offsets are copied back, but what stays behind is not known",
+        )
+    })
+}
+
+async fn name_what_stays(
+    session: &mut Session,
+    source: &Client,
+    link: &str,
+    routes: &BTreeMap<TopicPartition, Route>,
+) -> Result<(), Failure> {
+    let link = describe(&session.client, link, &[]).await?;
+    let mirrors = link
+        .topics
+        .iter()
+        .filter(|it| matches!(it.state.as_str(), "mirroring" | "failed"));
+    let mirrors = mirrors.map(|it| it.name.as_str()).collect();
+    let copied = routes.keys().map(|it| &*it.topic).collect();
+    let found = left_behind::find(source, &session.client, &copied, &mirrors).await?;
+    for item in &found {
+        session.out.notice(format!("warning: {item}"));
+    }
+    if !found.is_empty() {
+        session
+            .out
+            .notice("To copy what you still need, see docs/reference/links.md#what-stays-behind.");
+    }
+    Ok(())
 }
 
 /// Finds where the copy of each partition starts. Warns of accepted data loss, and fails on any

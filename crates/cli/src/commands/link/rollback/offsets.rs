@@ -1,6 +1,7 @@
 //! Reads local group offsets, translates them, and commits them at the source.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use thalweg_link::groups::{self, GroupOffsets};
 
@@ -65,11 +66,15 @@ impl<'a> Translation<'a> {
     }
 }
 
-/// Commits at the source those offsets that are ahead of its committed offsets.
+/// Commits at the source those offsets that are ahead of its committed offsets. Returns a warning
+/// for each that is behind. `copied_earlier` has the source's offsets that earlier runs wrote, where
+/// a translation can be too low.
 pub(super) async fn advance(
     source: &Client,
     all: BTreeMap<String, GroupOffsets>,
-) -> Result<(), Failure> {
+    copied_earlier: &BTreeMap<&TopicPartition, RangeInclusive<i64>>,
+) -> Result<Vec<String>, Failure> {
+    let mut warnings = Vec::new();
     for (group, mut offsets) in all {
         let coordinator = source.broker(source.coordinator(&group).await?).await?;
         let known = groups::fetch(&coordinator, &group, true, |partition| {
@@ -77,9 +82,17 @@ pub(super) async fn advance(
         })
         .await?;
         offsets.retain(|partition, committed| {
-            known
-                .get(partition)
-                .is_none_or(|known| known.offset < committed.offset)
+            let (here, there) = (committed.offset, known.get(partition).map(|it| it.offset));
+            let inexact = &copied_earlier[partition];
+            let is_ahead =
+                |there: &i64| *there > here && !(inexact.contains(&here) && inexact.contains(there));
+            warnings.extend(there.filter(is_ahead).map(|there| {
+                format!(
+                    "group '{group}' keeps offset {there} of {partition} at the source, although it has only reached {here} here; \
+                     reset it there if it must read the records between"
+                )
+            }));
+            there < Some(here)
         });
         if !offsets.is_empty() {
             commit(source, &group, &offsets).await.map_err(|error| {
@@ -90,7 +103,7 @@ pub(super) async fn advance(
             })?;
         }
     }
-    Ok(())
+    Ok(warnings)
 }
 
 /// Commits with metadata, and waits for a coordinator that is loading or moving.
