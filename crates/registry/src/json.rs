@@ -2,7 +2,8 @@
 //! this would change the whole workspace.
 
 use indexmap::IndexMap;
-use serde::{Serialize, Serializer};
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
 use crate::error::Checked;
@@ -21,31 +22,38 @@ pub(crate) enum Json {
 }
 
 impl Json {
+    /// Parses a record. A repeated member is an error, because one of its values would be lost.
     pub(crate) fn parse(text: &str) -> Checked<Self> {
-        Self::nested(text, NESTING_MAX)
+        Self::nested(text, NESTING_MAX, false)
     }
 
     pub(crate) fn parse_schema(text: &str) -> Checked<Self> {
-        Self::nested(text, SCHEMA_NESTING_MAX)
+        Self::nested(text, SCHEMA_NESTING_MAX, true)
     }
 
-    fn nested(text: &str, levels: usize) -> Checked<Self> {
+    fn nested(text: &str, levels: usize, allows_repeats: bool) -> Checked<Self> {
         let raw: &RawValue = read(text)?;
         check_nesting(text, levels)?;
-        Self::of(raw)
+        Self::of(raw, allows_repeats)
     }
 
-    fn of(raw: &RawValue) -> Checked<Self> {
+    fn of(raw: &RawValue, allows_repeats: bool) -> Checked<Self> {
         let text = raw.get();
         Ok(match text.as_bytes().first() {
             Some(b'{') => {
-                let entries = read::<IndexMap<String, &RawValue>>(text)?.into_iter();
-                let entries = entries.map(|(key, value)| Ok((key, Self::of(value)?)));
-                Self::Object(entries.collect::<Checked<_>>()?)
+                let mut object = Object::new();
+                for (key, value) in read::<Members<'_>>(text)?.0 {
+                    if !allows_repeats && object.contains_key(&key) {
+                        return Err(format!("the field '{key:.100}' is given twice"));
+                    }
+                    object.insert(key, Self::of(value, allows_repeats)?);
+                }
+                Self::Object(object)
             }
             Some(b'[') => {
                 let items = read::<Vec<&RawValue>>(text)?.into_iter();
-                Self::Array(items.map(Self::of).collect::<Checked<_>>()?)
+                let items = items.map(|item| Self::of(item, allows_repeats));
+                Self::Array(items.collect::<Checked<_>>()?)
             }
             Some(b'"') => Self::String(read(text)?),
             Some(b't' | b'f') => Self::Bool(text == "true"),
@@ -109,7 +117,31 @@ impl Json {
     }
 }
 
-fn read<'a, T: serde::Deserialize<'a>>(text: &'a str) -> Checked<T> {
+/// The members of an object, with any repeats.
+struct Members<'a>(Vec<(String, &'a RawValue)>);
+
+impl<'de> Deserialize<'de> for Members<'de> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_map(Self(Vec::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Members<'de> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some(member) = map.next_entry()? {
+            self.0.push(member);
+        }
+        Ok(self)
+    }
+}
+
+fn read<'a, T: Deserialize<'a>>(text: &'a str) -> Checked<T> {
     serde_json::from_str(text).map_err(|error| format!("not JSON: {error}"))
 }
 

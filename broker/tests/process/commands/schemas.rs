@@ -154,7 +154,11 @@ fn records_are_encoded_and_decoded() {
     let lines = "a|{\"id\":9007199254740993,\"item\":\"TEA\"}\nb|\nc|{\"id\":1.5}\nd|{\"id\":1}\n";
     let produce = "produce t --key-separator | --tombstones --key-schema topic --value-schema 2";
     call(produce, lines).fails_with("record 3: the value does not match schema 2");
-    call("produce t", "plain\n\0\0\0\0\x09\n\0\0\0\0\x02\x02\n").succeeds();
+    call(
+        "produce t --value-schema none",
+        "plain\n\0\0\0\0\x09\n\0\0\0\0\x02\x02\n",
+    )
+    .succeeds();
     let route = "POST /api/v1/topics/t/records?value_schema=t-value@1&key_schema=topic";
     send(
         &broker,

@@ -9,6 +9,7 @@ mod records;
 mod registry;
 mod rest_proxy;
 mod validation;
+mod whole_input;
 
 use std::io::Write;
 use std::process::{Command, Stdio};

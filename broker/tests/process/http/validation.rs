@@ -80,7 +80,11 @@ fn records_need_a_schema_of_their_subject() {
         (0, ErrorCode::InvalidRecord.code())
     );
     run_ok(&broker, &["produce", "t", "--tombstones"], b"\n");
-    let refused = run(&broker, &["produce", "t", "-z", "gzip"], b"text\n");
+    let refused = run(
+        &broker,
+        &["produce", "t", "-z", "gzip", "--value-schema", "none"],
+        b"text\n",
+    );
     assert!(
         refused.stderr.contains("the value is invalid"),
         "{}",

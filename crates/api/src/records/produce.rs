@@ -33,7 +33,8 @@ pub(super) struct Defaults {
     /// The partition of records that name none.
     partition: Option<i32>,
     /// Encode the values, which are JSON, with a schema: `topic` for the latest of `TOPIC-value`,
-    /// an id, or `SUBJECT@VERSION`.
+    /// an id, `SUBJECT@VERSION`, or `none`. If only keys or only values name a schema, the others
+    /// get that of the topic, if it has one.
     value_schema: Option<String>,
     /// The same for keys.
     key_schema: Option<String>,
@@ -51,7 +52,7 @@ impl Defaults {
         ];
         let selections = given
             .into_iter()
-            .filter(|it| it.1.is_some() || it.2.is_some());
+            .filter(|it| (it.1.is_some() || it.2.is_some()) && it.1.as_deref() != Some("none"));
         let selections = selections.map(|(part, schema, message)| {
             let missing =
                 || ApiError::invalid(format!("{0}_message needs {0}_schema", part.name()));
@@ -62,6 +63,14 @@ impl Defaults {
             })
         });
         selections.collect()
+    }
+
+    /// Returns the parts for which the request chooses nothing.
+    fn unnamed(&self) -> Vec<Part> {
+        let parts = [Part::Key, Part::Value].into_iter();
+        parts
+            .filter(|part| part.of(&self.key_schema, &self.value_schema).is_none())
+            .collect()
     }
 
     fn apply_to(&self, mut records: Vec<PendingRecord>) -> ApiResult<Vec<PendingRecord>> {
@@ -81,15 +90,25 @@ impl Defaults {
     }
 }
 
-/// Replaces JSON keys and values with their encodings. Null stays null.
+/// Replaces JSON keys and values with their encodings. Null stays null, and an `implied` part stays
+/// as it is if it has a schema id.
 pub(super) fn encode(
     mut records: Vec<PendingRecord>,
     codecs: &[(Part, Codec)],
+    implied: &[Part],
     encode: impl Fn(&Codec, Part, &[u8]) -> Result<Vec<u8>, String>,
 ) -> ApiResult<Vec<PendingRecord>> {
     let (started, mut bytes) = (Instant::now(), 0);
     for (record, number) in records.iter_mut().zip(1..) {
         for (part, codec) in codecs {
+            let headers = record
+                .headers
+                .iter()
+                .map(|(name, value)| (name.as_bytes(), value.as_deref()));
+            let data = part.of(&record.key, &record.value).as_deref();
+            if implied.contains(part) && data.is_none_or(|it| part.split(it, headers).is_ok()) {
+                continue;
+            }
             // Deserializers prefer the header, which a copied record may bring along.
             record
                 .headers
@@ -140,18 +159,21 @@ pub(super) async fn produce(
     body: Bytes,
 ) -> ApiResult<(StatusCode, Json<Produced>)> {
     let (media_type, selections) = (media_type(&headers), defaults.schemas()?);
-    let size = body.len();
+    let (size, implied) = (body.len(), defaults.unnamed());
 
     let prepare = move || defaults.apply_to(parse(&media_type, &body, defaults.raw)?);
     let mut records = offload_large(size, prepare).await?;
-    if !selections.is_empty() {
+    if !selections.is_empty() || records.iter().any(|it| it.is_decoded) {
         let encoding = Encoding {
             topic: topic.clone(),
             selections,
+            implied: implied.clone(),
         };
         records = encoding
-            .apply(&caller, |codecs| {
-                encode(records, codecs, |codec, _, text| codec.encode(text))
+            .apply(&caller, move |codecs| {
+                encode(records, codecs, &implied, |codec, _, text| {
+                    codec.encode(text)
+                })
             })
             .await?;
     }
@@ -210,10 +232,8 @@ fn parse(media_type: &str, body: &[u8], is_raw: bool) -> ApiResult<Vec<PendingRe
         if is_raw {
             return Ok(whole(item.as_bytes()));
         }
-        let record = serde_json::from_str(item)
-            .map_err(invalid)
-            .and_then(NewRecord::into_pending);
-        record.map_err(|error| ApiError::invalid(format!("record {number}: {}", error.message)))
+        NewRecord::parse(item)
+            .map_err(|error| ApiError::invalid(format!("record {number}: {}", error.message)))
     });
     records.collect()
 }

@@ -4,8 +4,10 @@ use std::borrow::Cow;
 use std::fmt;
 
 use base64ct::{Base64, Encoding};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
+use thalweg_client::exported;
 use thalweg_model::batch::{Headers, Record};
 use utoipa::ToSchema;
 
@@ -38,10 +40,13 @@ pub(super) struct StoredRecord<'a> {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct Header {
+    #[serde(alias = "key")]
     name: String,
     value: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
+    /// In an export of the console: how `value` shows the bytes.
+    value_format: Option<String>,
 }
 
 /// Bytes that are encoded while they are written, so that a large value is not copied.
@@ -114,6 +119,7 @@ impl<'a> StoredRecord<'a> {
 /// A record to produce. A string is stored as its text, and any other JSON as it is written. A null
 /// value is a tombstone.
 #[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub(super) struct NewRecord {
     #[schema(value_type = Option<Value>)]
     key: Option<Box<RawValue>>,
@@ -128,6 +134,14 @@ pub(super) struct NewRecord {
     partition: Option<i32>,
     /// Milliseconds since 1970; by default now.
     timestamp: Option<i64>,
+    /// Where a consumed record was read. It needs `partition`, and is not stored.
+    offset: Option<i64>,
+    /// The topic of a consumed record. It needs `offset`, and is not stored.
+    topic: Option<String>,
+    /// In an export of the console: how `key` shows the bytes. It needs `offset`.
+    key_format: Option<String>,
+    /// The same for `value`.
+    value_format: Option<String>,
 }
 
 /// Keeps a null, which would otherwise look like a missing field.
@@ -139,44 +153,118 @@ pub(super) fn from_base64(text: &str) -> ApiResult<Vec<u8>> {
     Base64::decode_vec(text).map_err(|error| ApiError::invalid(format!("invalid Base64: {error}")))
 }
 
-fn bytes(json: Option<&RawValue>, base64: Option<&str>) -> ApiResult<Option<Vec<u8>>> {
-    match (
-        json.map(RawValue::get).filter(|text| *text != "null"),
-        base64,
-    ) {
-        (Some(_), Some(_)) => Err(ApiError::invalid(
+/// Returns the text of a string, and any other JSON as it is written.
+fn text_of(json: Option<&RawValue>) -> ApiResult<Option<String>> {
+    match json.map(RawValue::get).filter(|text| *text != "null") {
+        Some(text) if text.starts_with('"') => {
+            serde_json::from_str(text).map_err(|error| ApiError::invalid(error.to_string()))
+        }
+        other => Ok(other.map(str::to_owned)),
+    }
+}
+
+/// Returns the bytes, and whether they are JSON that was decoded with a schema.
+fn bytes(
+    text: Option<String>,
+    base64: Option<String>,
+    format: Option<String>,
+) -> ApiResult<(Option<Vec<u8>>, bool)> {
+    match (text.map(String::into_bytes), base64, format) {
+        (Some(_), Some(_), _) => Err(ApiError::invalid(
             "a field is given both as JSON and as Base64",
         )),
-        (None, base64) => base64.map(from_base64).transpose(),
-        (Some(text), None) if text.starts_with('"') => {
-            let string = serde_json::from_str::<String>(text);
-            Ok(Some(
-                string
-                    .map_err(|error| ApiError::invalid(error.to_string()))?
-                    .into_bytes(),
-            ))
+        (None, base64, _) => Ok((base64.as_deref().map(from_base64).transpose()?, false)),
+        (text, None, None) => Ok((text, false)),
+        (Some(text), None, Some(format)) => {
+            let exact = exported::bytes(&format, &text).map_err(ApiError::invalid)?;
+            let is_decoded = exact.is_none();
+            // The format of a schema ends with its id.
+            if is_decoded && !format.ends_with(char::is_numeric) {
+                return Err(ApiError::invalid(format!(
+                    "the format '{format:.60}' is unknown"
+                )));
+            }
+            Ok((exact.or(Some(text)), is_decoded))
         }
-        (Some(text), None) => Ok(Some(text.into())),
+    }
+}
+
+fn not_a_record(cause: &str) -> ApiError {
+    ApiError::invalid(format!(
+        "{cause}: send {{\"value\": ...}}, or add ?raw=true to store the whole body"
+    ))
+}
+
+/// Says why a text is not a record.
+fn explain(text: &str, error: &serde_json::Error) -> ApiError {
+    #[derive(Deserialize)]
+    struct Values {
+        #[serde(default, deserialize_with = "present")]
+        value: Option<Box<RawValue>>,
+        value_base64: Option<IgnoredAny>,
+        value_bytes: Option<IgnoredAny>,
+    }
+
+    let message = error.to_string();
+    match (
+        serde_json::from_str::<Values>(text),
+        message.split_once(", expected"),
+    ) {
+        (Ok(it), _) if it.value.is_none() && it.value_base64.is_none() => {
+            not_a_record("it has no value")
+        }
+        (Ok(it), _) if it.value_bytes.is_some() => {
+            ApiError::invalid("its value was cut when it was read: read it without ?truncate")
+        }
+        (_, Some((unknown, _))) if unknown.starts_with("unknown field") => {
+            not_a_record(&format!("the {unknown:.200} would be lost"))
+        }
+        _ => ApiError::invalid(message),
     }
 }
 
 impl NewRecord {
-    pub(super) fn into_pending(self) -> ApiResult<PendingRecord> {
-        if self.value.is_none() && self.value_base64.is_none() {
-            return Err(ApiError::invalid(
-                "it has no value: send {\"value\": ...}, or add ?raw=true to store the whole body",
-            ));
+    /// Reads a record, and refuses it if any of its members would be lost.
+    pub(super) fn parse(text: &str) -> ApiResult<PendingRecord> {
+        let record: Self = serde_json::from_str(text).map_err(|error| explain(text, &error))?;
+        if record.value.is_none() && record.value_base64.is_none() {
+            return Err(not_a_record("it has no value"));
         }
-        let headers = self.headers.into_iter().map(|of| {
-            let base64 = of.value_base64.as_deref().map(from_base64).transpose()?;
-            Ok((of.name, base64.or_else(|| of.value.map(String::into_bytes))))
-        });
+        // Every consumer prints both. Without them, the members below are the sender's own data.
+        let is_consumed = record.partition.is_some() && record.offset.is_some();
+        let of_consumer = [
+            ("offset", record.offset.is_some()),
+            ("topic", record.topic.is_some()),
+            ("key_format", record.key_format.is_some()),
+            ("value_format", record.value_format.is_some()),
+        ];
+        if let Some((name, _)) = of_consumer.iter().find(|it| it.1 && !is_consumed) {
+            return Err(not_a_record(&format!("the field `{name}` would be lost")));
+        }
+
+        let (key, value) = (
+            text_of(record.key.as_deref())?,
+            text_of(record.value.as_deref())?,
+        );
+        let (key, is_key_decoded) = bytes(key, record.key_base64, record.key_format)?;
+        let (value, is_value_decoded) = bytes(value, record.value_base64, record.value_format)?;
+        let header = |of: Header| {
+            Ok((
+                of.name,
+                bytes(of.value, of.value_base64, of.value_format)?.0,
+            ))
+        };
         Ok(PendingRecord {
-            key: bytes(self.key.as_deref(), self.key_base64.as_deref())?,
-            value: bytes(self.value.as_deref(), self.value_base64.as_deref())?,
-            headers: headers.collect::<ApiResult<_>>()?,
-            partition: self.partition,
-            timestamp: self.timestamp,
+            key,
+            value,
+            headers: record
+                .headers
+                .into_iter()
+                .map(header)
+                .collect::<ApiResult<_>>()?,
+            partition: record.partition,
+            timestamp: record.timestamp,
+            is_decoded: is_key_decoded || is_value_decoded,
         })
     }
 }

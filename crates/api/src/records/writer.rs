@@ -28,6 +28,8 @@ pub(super) struct PendingRecord {
     pub(super) headers: Vec<(String, Option<Vec<u8>>)>,
     pub(super) partition: Option<i32>,
     pub(super) timestamp: Option<i64>,
+    /// Whether the console has decoded the key or the value with a schema.
+    pub(super) is_decoded: bool,
 }
 
 /// The result of writing a record.

@@ -24,6 +24,8 @@ pub(crate) struct SchemaSelection {
 pub(crate) struct Encoding {
     pub(crate) topic: String,
     pub(crate) selections: Vec<SchemaSelection>,
+    /// The parts that get the topic's latest schema, if it has one.
+    pub(crate) implied: Vec<Part>,
 }
 
 /// The id of a schema in a subject. It is registered if it is not there.
@@ -121,13 +123,27 @@ impl Encoding {
             let codec = |it: &SchemaSelection| {
                 Ok((it.part, it.codec(&state.registry, &caller, &self.topic)?))
             };
-            work(
-                &self
-                    .selections
-                    .iter()
-                    .map(codec)
-                    .collect::<ApiResult<Vec<_>>>()?,
-            )
+            let mut codecs = self
+                .selections
+                .iter()
+                .map(codec)
+                .collect::<ApiResult<Vec<_>>>()?;
+            for &part in &self.implied {
+                let subject = part.subject(&self.topic);
+                let subject = state.registry.unaliased(&subject);
+                if state
+                    .registry
+                    .version(&subject, Selector::Latest, false)
+                    .is_ok()
+                {
+                    codecs.push(codec(&SchemaSelection {
+                        part,
+                        schema: "topic".to_owned(),
+                        message: None,
+                    })?);
+                }
+            }
+            work(&codecs)
         });
         compute.await
     }

@@ -68,8 +68,8 @@ impl LineReader {
     }
 
     /// Parses headers, key and value, in this order.
-    fn read(&self, number: usize, line: &str) -> Result<Draft, String> {
-        let mut rest = line;
+    fn read(&self, number: usize, line: impl AsRef<[u8]>) -> Result<Draft, String> {
+        let mut rest = line.as_ref();
         let mut headers = Vec::new();
         if let Some(delimiter) = &self.headers {
             let found = self.part(rest, delimiter, "headers delimiter", number)?;
@@ -90,45 +90,60 @@ impl LineReader {
             value: self.bytes(rest),
             headers,
             timestamp: None,
+            is_copy: false,
         })
     }
 
     fn part<'l>(
         &self,
-        line: &'l str,
+        line: &'l [u8],
         end: &str,
         separator_name: &str,
         number: usize,
-    ) -> Result<Option<(&'l str, &'l str)>, String> {
-        match line.split_once(end) {
+    ) -> Result<Option<Halves<'l>>, String> {
+        match split_once(line, end) {
             Some(parts) => Ok(Some(parts)),
             None if self.ignores_errors => Ok(None),
             None => Err(format!(
-                "No {separator_name} found on line number {number}: '{line}'"
+                "No {separator_name} found on line number {number}: '{}'",
+                String::from_utf8_lossy(line)
             )),
         }
     }
 
-    fn headers(&self, text: &str, number: usize) -> Result<Headers, String> {
-        let headers = text.split(self.header_separator.as_str());
-        headers
-            .filter(|header| !header.is_empty())
-            .map(
-                |header| match header.split_once(self.header_key_separator.as_str()) {
-                    Some((name, value)) => Ok((name.as_bytes().to_vec(), self.bytes(value))),
-                    None if self.ignores_errors => Ok((header.as_bytes().to_vec(), None)),
-                    None => Err(format!(
+    fn headers(&self, mut rest: &[u8], number: usize) -> Result<Headers, String> {
+        let mut headers = Headers::new();
+        while !rest.is_empty() {
+            let (header, after) = split_once(rest, &self.header_separator).unwrap_or((rest, &[]));
+            rest = after;
+            match split_once(header, &self.header_key_separator) {
+                Some((name, value)) => headers.push((name.to_vec(), self.bytes(value))),
+                None if header.is_empty() => {}
+                None if self.ignores_errors => headers.push((header.to_vec(), None)),
+                None => {
+                    let header = String::from_utf8_lossy(header);
+                    return Err(format!(
                         "No header key separator found in pair '{header}' on line number {number}"
-                    )),
-                },
-            )
-            .collect()
+                    ));
+                }
+            }
+        }
+        Ok(headers)
     }
 
-    fn bytes(&self, text: &str) -> Option<Vec<u8>> {
-        let is_null = self.null.as_deref() == Some(text);
-        (!is_null).then(|| text.as_bytes().to_vec())
+    fn bytes(&self, text: &[u8]) -> Option<Vec<u8>> {
+        let is_null = self.null.as_deref().map(str::as_bytes) == Some(text);
+        (!is_null).then(|| text.to_vec())
     }
+}
+
+type Halves<'a> = (&'a [u8], &'a [u8]);
+
+/// Splits bytes, so that a line which is not UTF-8 is stored as it is.
+fn split_once<'a>(bytes: &'a [u8], separator: &str) -> Option<Halves<'a>> {
+    let mut windows = bytes.windows(separator.len().max(1));
+    let at = windows.position(|window| window == separator.as_bytes())?;
+    Some((&bytes[..at], &bytes[at + separator.len()..]))
 }
 
 type Headers = Vec<(Vec<u8>, Option<Vec<u8>>)>;
@@ -251,8 +266,8 @@ fn read(reader: LineReader) -> mpsc::Receiver<Result<Draft, String>> {
                     return;
                 }
             }
-            let text = String::from_utf8_lossy(&line);
-            let draft = reader.read(number, text.trim_end_matches(['\r', '\n']));
+            let text = line.strip_suffix(b"\n").unwrap_or(&line);
+            let draft = reader.read(number, text.strip_suffix(b"\r").unwrap_or(text));
             let failed = draft.is_err();
             if read.blocking_send(draft).is_err() || failed {
                 return;
@@ -287,6 +302,9 @@ mod tests {
         let draft = all.read(1, "h1:v1,h2:v2\tkey\tNULL").unwrap();
         assert_eq!(draft.headers.len(), 2);
         assert_eq!((draft.key, draft.value), (Some(b"key".to_vec()), None));
+        let latin = all.read(1, b"h:\xe4\t\xf6\t\xfc").unwrap();
+        let parts = [latin.headers[0].1.clone(), latin.key, latin.value];
+        assert_eq!(parts, [0xe4, 0xf6, 0xfc].map(|byte| Some(vec![byte])));
         let keyed = reader(&[("parse.key", "true"), ("key.separator", ":")]);
         assert_eq!(
             keyed.read(7, "x"),

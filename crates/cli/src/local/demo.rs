@@ -138,6 +138,7 @@ impl Orders {
             value: Some(value.map_err(Failure::new)?),
             headers: Vec::new(),
             timestamp: Some(now),
+            is_copy: false,
         })
     }
 }

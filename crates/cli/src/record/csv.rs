@@ -242,6 +242,7 @@ impl RowReader {
             value: Some(value.into_bytes()),
             headers: Vec::new(),
             timestamp: time.map(field_time).transpose()?.flatten(),
+            is_copy: false,
         })
     }
 
@@ -290,6 +291,9 @@ impl Cells<'_> {
         let bytes = |name: &str, base64_field: &str, blank_is_none: bool| {
             let encoded = self.text(base64_field);
             if !encoded.is_empty() {
+                if !self.text(name).is_empty() {
+                    return Err(fields::given_twice(name, base64_field));
+                }
                 let bytes = Base64::decode_vec(encoded).ok();
                 return bytes.map(Some).ok_or_else(|| {
                     InputError::new(format!("field '{base64_field}' is not valid base64"))
@@ -299,7 +303,10 @@ impl Cells<'_> {
             let found = found
                 .filter(|(text, cell)| !blank_is_none || cell.quoted || !text.is_empty())
                 .map(|(text, _)| text.as_bytes().to_vec());
-            Ok(found)
+            let format = self.text(&format!("{name}_format"));
+            found
+                .map(|text| fields::unformatted(text, format))
+                .transpose()
         };
 
         let either = |name, other| {
@@ -319,6 +326,7 @@ impl Cells<'_> {
                 headers_of(headers)?
             },
             timestamp: record_time(self.text(either("timestamp", "ts")), exact)?,
+            is_copy: exact,
         })
     }
 
@@ -407,6 +415,7 @@ mod tests {
                 (b"h".to_vec(), None),
             ],
             timestamp: Some(1_700_000_000),
+            is_copy: true,
         });
         for delimiter in [",", ";", "tab"] {
             let writer = CsvWriter(delimiter.parse().unwrap());
@@ -438,6 +447,7 @@ mod tests {
                 value: value.map(String::into_bytes),
                 headers: Vec::new(),
                 timestamp: Some(0),
+                is_copy: true,
             };
             let writer = CsvWriter(delimiter.parse().unwrap());
             let mut out = Vec::new();

@@ -1,5 +1,6 @@
 //! Maps the fields of a JSON object, or the columns of a row, to the parts of a record.
 
+use crate::client::exported;
 use crate::source::InputError;
 use crate::suggest::nearest;
 
@@ -46,8 +47,9 @@ const RECORD_FIELDS: &[&str] = &[
     "headers",
 ];
 
-/// Fields that give a record's origin. They count only if both offset and partition are present.
-const ORIGIN_FIELDS: &[&str] = &["offset", "partition", "topic"];
+/// Fields that say where and how a record was read. They count only if both offset and partition
+/// are present.
+const ORIGIN_FIELDS: &[&str] = &["offset", "partition", "topic", "key_format", "value_format"];
 
 /// Further fields of a record as `kcat -J` writes it.
 const KCAT_FIELDS: &[&str] = &["payload", "ts", "tstype", "broker"];
@@ -81,6 +83,21 @@ pub(crate) fn check(names: &[&str]) -> Result<(), InputError> {
         (true, false) => (ORIGIN_FIELDS, &[][..]),
         (false, _) => (&[][..], &[][..]),
     };
+
+    if has_origin(names) && has("value_bytes") {
+        return Err(
+            InputError::new("the value was cut when it was read").fix("read it without ?truncate")
+        );
+    }
+    for (one, other) in [
+        ("value", "payload"),
+        ("value_base64", "payload"),
+        ("timestamp", "ts"),
+    ] {
+        if !kcat.is_empty() && has(one) && has(other) {
+            return Err(given_twice(one, other));
+        }
+    }
 
     let known = |name: &str| {
         let all = RECORD_FIELDS.iter().chain(origin).chain(kcat);
@@ -120,6 +137,25 @@ pub(crate) fn check(names: &[&str]) -> Result<(), InputError> {
             "'{foreign}' is not a record field"
         ))),
     }
+}
+
+/// The error for two fields that fill the same part of a record.
+pub(super) fn given_twice(one: &str, other: &str) -> InputError {
+    InputError::new(format!(
+        "both '{one}' and '{other}' are given, so one would be lost"
+    ))
+    .fix("remove one, or pass --whole to use all fields as the value")
+}
+
+/// Returns the bytes that a text stands for, if the console has exported it in this format.
+pub(super) fn unformatted(text: Vec<u8>, format: &str) -> Result<Vec<u8>, InputError> {
+    let exact = exported::bytes(format, &text).map_err(InputError::new)?;
+    // The format of a schema ends with its id.
+    let is_text = format.is_empty() || format.ends_with(char::is_numeric);
+    let unknown = || InputError::new(format!("the format '{format:.60}' is unknown"));
+    exact
+        .or_else(|| is_text.then_some(text))
+        .ok_or_else(unknown)
 }
 
 /// Whether a consumer wrote this input, which then always has partition and offset.

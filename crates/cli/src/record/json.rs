@@ -9,8 +9,14 @@ use thalweg_model::batch::{Header, Record};
 
 use super::fields::{self, FieldSelection, Layout};
 use super::{Draft, Origin};
+use crate::client::exported;
 use crate::source::{InputError, shortened};
 use crate::time_text::{field_time, record_time};
+
+/// The fields that hold a key as text and as Base64, and the one with the format of the text.
+const KEY_FIELDS: [&str; 3] = ["key", "key_base64", "key_format"];
+/// The same for the value of a record or a header.
+const VALUE_FIELDS: [&str; 3] = ["value", "value_base64", "value_format"];
 
 /// The JSON form of a consumed record. Bytes that are not UTF-8 go to the `_base64` fields.
 #[derive(Debug, serde::Serialize)]
@@ -281,17 +287,24 @@ fn record_fields(object: &Object<'_>, exact: bool) -> Result<Draft, InputError> 
         .transpose()?;
     let value = match object.get("payload")? {
         Some(value) => raw_bytes(value)?,
-        None => bytes_of(object, "value", "value_base64")?,
+        None => bytes_of(object, VALUE_FIELDS)?,
     };
     Ok(Draft {
-        key: bytes_of(object, "key", "key_base64")?,
+        key: bytes_of(object, KEY_FIELDS)?,
         value,
         headers: match object.get("headers")? {
             Some(headers) => headers_of(headers.get())?,
             None => Vec::new(),
         },
         timestamp: timestamp.flatten(),
+        is_copy: exact && !is_decoded(object),
     })
+}
+
+/// Whether the console has decoded the key or the value with a schema.
+fn is_decoded(object: &Object<'_>) -> bool {
+    let mut formats = object.0.iter().filter(|it| it.0.ends_with("_format"));
+    formats.any(|(_, format)| exported::is_schema(format.get().trim_matches('"')))
 }
 
 fn timestamp_of(time: &RawValue, exact: bool) -> Result<Option<i64>, InputError> {
@@ -303,17 +316,18 @@ fn timestamp_of(time: &RawValue, exact: bool) -> Result<Option<i64>, InputError>
 
 fn bytes_of(
     object: &Object<'_>,
-    text: &str,
-    base64_field: &str,
+    [text, base64_field, format]: [&str; 3],
 ) -> Result<Option<Vec<u8>>, InputError> {
-    let value = object.get(text)?.map(raw_bytes).transpose()?.flatten();
-    let Some(code) = object
-        .get(base64_field)?
-        .map(raw_bytes)
-        .transpose()?
-        .flatten()
-    else {
-        return Ok(value);
+    let field = |name: &str| object.get(name)?.map_or(Ok(None), raw_bytes);
+    let code = match (field(text)?, field(base64_field)?, field(format)?) {
+        (Some(value), Some(_), _) if !value.is_empty() => {
+            return Err(fields::given_twice(text, base64_field));
+        }
+        (_, Some(code), _) => code,
+        (Some(value), None, Some(format)) => {
+            return fields::unformatted(value, &String::from_utf8_lossy(&format)).map(Some);
+        }
+        (value, None, _) => return Ok(value),
     };
     let bytes = std::str::from_utf8(&code)
         .ok()
@@ -375,8 +389,12 @@ pub(super) fn headers_of(text: &str) -> Result<Headers, InputError> {
             .get("name")?
             .or(object.get("key")?)
             .ok_or_else(invalid)?;
+        let is_value = |name: &str| VALUE_FIELDS.iter().any(|it| fields::same(it, name));
+        if object.0.iter().filter(|(name, _)| !is_value(name)).count() > 1 {
+            return Err(invalid());
+        }
         let name = raw_bytes(name)?.ok_or_else(invalid)?;
-        Ok((name, bytes_of(&object, "value", "value_base64")?))
+        Ok((name, bytes_of(&object, VALUE_FIELDS)?))
     };
     list.into_iter().map(header).collect()
 }
@@ -407,6 +425,7 @@ mod tests {
                 (b"b".to_vec(), Some(vec![0xfe])),
             ],
             timestamp: Some(77),
+            is_copy: true,
         };
         let line = written(&draft);
         assert_eq!(
@@ -416,6 +435,7 @@ mod tests {
         assert_eq!(read(&line), Ok(draft));
         let tombstone = Draft {
             timestamp: Some(1_700_000_000),
+            is_copy: true,
             ..Draft::default()
         };
         assert_eq!(read(&written(&tombstone)), Ok(tombstone));

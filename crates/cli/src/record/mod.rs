@@ -24,6 +24,8 @@ pub(crate) struct Draft {
     pub(crate) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     /// The timestamp, if the input has one.
     pub(crate) timestamp: Option<i64>,
+    /// Whether a consumer has printed it, so that it is encoded only on request.
+    pub(crate) is_copy: bool,
 }
 
 impl Draft {

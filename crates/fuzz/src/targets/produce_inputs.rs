@@ -152,6 +152,13 @@ fn objects(rng: &mut Rng) -> String {
     }
 
     if rng.below(4) == 0 {
+        let format: &&str = rng.pick(&["hex", "Base64", "Int32", "Double", "UUID", "Avro 1"]);
+        let value = word(rng).escape_default().to_string();
+        let exported =
+            format!(r#"{{"partition":0,"offset":0,"value":"{value}","value_format":"{format}"}}"#);
+        objects.insert(0, exported);
+    }
+    if rng.below(4) == 0 {
         return format!("[{}]", objects.join(",\n"));
     }
     objects

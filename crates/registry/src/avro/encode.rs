@@ -1,5 +1,8 @@
-//! JSON to Avro's binary encoding. Nothing is rounded or dropped, except the digits of a number
+//! JSON to Avro's binary encoding. Nothing is rounded or dropped, except the digits of a fraction
 //! that a float cannot hold.
+
+use std::fmt::Display;
+use std::str::FromStr;
 
 use indexmap::IndexMap;
 
@@ -9,7 +12,7 @@ use crate::budget::Budget;
 use crate::error::Checked;
 use crate::json::Json;
 use crate::limits::ENCODED_BYTES_MAX;
-use crate::{uuid, varint};
+use crate::{float, uuid, varint};
 
 struct Encoder<'a> {
     schema: &'a Avro,
@@ -50,14 +53,6 @@ fn expected(description: &str, found: &Json) -> String {
     format!("expected {description}, found {}", found.excerpt())
 }
 
-/// A finite number, or a string that names one that JSON lacks.
-fn float<T: std::str::FromStr + Copy + Into<f64>>(value: &Json) -> Option<T> {
-    match value.str() {
-        Some(name @ ("NaN" | "Infinity" | "-Infinity")) => name.parse().ok(),
-        _ => value.number::<T>().filter(|it| (*it).into().is_finite()),
-    }
-}
-
 impl Encoder<'_> {
     fn value(&mut self, value: &Json, ty: &Type) -> Checked {
         if self.out.len() > ENCODED_BYTES_MAX {
@@ -76,6 +71,15 @@ impl Encoder<'_> {
         written
     }
 
+    /// Reads a number that the type can hold, or a string that names one that JSON lacks.
+    fn float<T: FromStr + Display + Copy + Into<f64>>(&self, value: &Json) -> Option<T> {
+        match (value, value.str()) {
+            (_, Some(name @ ("NaN" | "Infinity" | "-Infinity"))) => name.parse().ok(),
+            (Json::Number(digits), _) if !self.is_default => float::parse(digits),
+            _ => value.number::<T>().filter(|it| (*it).into().is_finite()),
+        }
+    }
+
     fn count(&mut self, count: usize) {
         varint::write(i64::try_from(count).unwrap_or(i64::MAX), &mut self.out);
     }
@@ -87,6 +91,7 @@ impl Encoder<'_> {
 
     fn primitive(&mut self, value: &Json, name: &str, logical: Logical) -> Checked {
         let wrong = || expected(&format!("{name}{}", logical.example()), value);
+        let inexact = || format!("{}, which that type cannot hold", wrong());
         match (name, value) {
             ("null", Json::Null) => {}
             ("boolean", Json::Bool(flag)) => self.out.push((*flag).into()),
@@ -97,12 +102,14 @@ impl Encoder<'_> {
                 let number = number.filter(|it| name == "long" || i32::try_from(*it).is_ok());
                 varint::write(number.ok_or_else(wrong)?, &mut self.out);
             }
-            ("float", _) => self
-                .out
-                .extend(float::<f32>(value).ok_or_else(wrong)?.to_le_bytes()),
-            ("double", _) => self
-                .out
-                .extend(float::<f64>(value).ok_or_else(wrong)?.to_le_bytes()),
+            ("float", _) => {
+                let number: f32 = self.float(value).ok_or_else(inexact)?;
+                self.out.extend(number.to_le_bytes());
+            }
+            ("double", _) => {
+                let number: f64 = self.float(value).ok_or_else(inexact)?;
+                self.out.extend(number.to_le_bytes());
+            }
             ("string", Json::String(text)) => self.sized(text.as_bytes()),
             ("bytes", _) => self.sized(&self.binary(value, logical, None)?),
             _ => return Err(wrong()),

@@ -105,6 +105,85 @@ fn lossy_or_invalid_avro_values_are_rejected() {
 }
 
 #[test]
+fn numbers_and_members_are_kept_or_refused() {
+    let avro = avro(&record(&json!([
+        {"name": "f", "type": "float", "default": 16_777_217},
+        {"name": "d", "type": ["null", "double"]},
+        {"name": "user_id", "type": ["null", "long"]},
+        {"name": "m", "type": ["null", {"type": "map", "values": "float"}]},
+    ])));
+    let protobuf = codec(
+        "PROTOBUF",
+        "syntax = 'proto3'; import 'google/protobuf/any.proto'; import 'google/protobuf/struct.proto';
+        import 'google/protobuf/wrappers.proto';
+        message M { float f = 1; double d = 2; int64 user_id = 3; map<string, float> m = 4; repeated uint64 u = 5;
+            google.protobuf.Struct s = 6; google.protobuf.FloatValue w = 7; google.protobuf.Any a = 8; }",
+    );
+    let encode = |codec: &Codec, members: &str| codec.encode(format!("{{{members}}}").as_bytes());
+
+    for codec in [&avro, &protobuf] {
+        for (name, number) in [
+            ("f", "0.1"),
+            ("f", "16777216"),
+            ("f", "3.4028235e38"),
+            ("d", "123456789012345680000"),
+            ("d", "9223372036854775808"),
+            ("d", "0e-999"),
+        ] {
+            let encoded = encode(codec, &format!(r#""{name}":{number}"#)).unwrap();
+            let printed = decode(codec, &encoded[5..]).unwrap();
+            let read: Value = serde_json::from_str(&printed).unwrap();
+            assert_eq!(read[name].as_f64(), number.parse().ok());
+            assert_eq!(codec.encode(printed.as_bytes()).unwrap(), encoded);
+        }
+        for members in [
+            r#""f":16777217"#,
+            r#""f":1e-60"#,
+            r#""f":"1e39""#,
+            r#""d":9007199254740993"#,
+            r#""user_id":-9223372036854775809"#,
+            r#""user_id":9007199254740992.5"#,
+            r#""user_id":1,"user_id":2"#,
+            r#""user_id":1,"userId":2"#,
+            r#""m":{"k":1,"k":2}"#,
+            r#""m":{"k":16777217}"#,
+            r#""other":null"#,
+        ] {
+            assert!(encode(codec, members).is_err(), "{members}");
+        }
+    }
+    for members in [
+        r#""u":[18446744073709551616]"#,
+        r#""s":{"ids":[9007199254740993]}"#,
+        r#""w":16777217"#,
+        r#""a":{"@type":"type.googleapis.com/M","f":16777217}"#,
+    ] {
+        let error = encode(&protobuf, members).unwrap_err();
+        assert!(error.contains("cannot hold"), "{members}: {error}");
+    }
+    assert!(encode(&codec("JSON", "{}"), r#""a":1,"a":2"#).is_err());
+}
+
+#[test]
+fn mutated_json_is_refused_or_can_be_printed_and_encoded_again() {
+    let codec = codec(
+        "PROTOBUF",
+        "syntax = 'proto3'; message M { float f = 1; repeated int64 n = 2; map<string, M> m = 3; }",
+    );
+    let seed = br#"{"f":-1.5e30,"n":[9007199254740993.0,"7"],"m":{"k":{"f":16777216}}}"#;
+    for at in 0..seed.len() {
+        for byte in *b"09.-efnm\"[]{} " {
+            let mut text = *seed;
+            text[at] = byte;
+            if let Ok(encoded) = codec.encode(&text) {
+                let printed = decode(&codec, &encoded[5..]).unwrap();
+                assert_eq!(codec.encode(printed.as_bytes()), Ok(encoded), "{printed}");
+            }
+        }
+    }
+}
+
+#[test]
 fn damaged_and_endless_data_is_refused() {
     let nulls = avro(&json!({"type": "array", "items": "null"}));
     let list = avro(&record(&json!([{"name": "next", "type": ["null", "R"]}])));

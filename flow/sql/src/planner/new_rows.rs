@@ -1,7 +1,7 @@
 //! `INSERT … VALUES` into a table of the cluster. As in PostgreSQL, text and numbers are converted
 //! to the types of their columns, and a value that does not fit is an error.
 
-use flow_expr::{Expr, standard};
+use flow_expr::{Context, Expr, ExprKind, standard};
 use flow_model::time::{parse_short_time, parse_short_timestamp};
 use flow_model::{DataType, Options, Value, Zone};
 
@@ -66,6 +66,45 @@ fn convert(value: Expr, to: &DataType, zone: Zone) -> Result<Expr, String> {
         Some(converted) => Ok(converted),
         None if is_text => flow_expr::cast(value, to, None, false),
         None => flow_expr::assign(value, to),
+    }
+}
+
+/// Whether it consists of literals, casts and arithmetic, which can be evaluated while planning.
+fn is_constant(expr: &Expr) -> bool {
+    let ExprKind::Call(function, args) = &expr.kind else {
+        return expr.as_literal().is_some();
+    };
+    matches!(function.name(), "CAST" | "NEGATE" | "+" | "-" | "*" | "/")
+        && args.iter().all(is_constant)
+}
+
+fn evaluated(expr: &Expr) -> Option<Expr> {
+    let value = expr.eval(&[], &mut Context::new(Zone::UTC, 0)).ok()?;
+    Some(Expr::literal(value, expr.data_type.clone()))
+}
+
+/// Whether a literal has lost its fraction to an integer, or its magnitude or an integer's digits
+/// to a floating-point type.
+fn is_changed(given: &Expr, stored: &Expr) -> bool {
+    match (given.as_literal(), stored.as_literal(), &given.data_type) {
+        (Some(Value::Decimal(digits)), Some(Value::Int(_)), DataType::Decimal(_, scale)) => {
+            digits % 10_i128.pow(u32::from(*scale)) != 0
+        }
+        (Some(Value::Double(number)), Some(Value::Int(_)), _) => number.fract() != 0.0,
+        (Some(Value::Int(whole)), Some(Value::Double(number)), _) => {
+            // A FLOAT shows fewer digits than it holds.
+            format!("{number:.0}") != whole.to_string()
+                && stored
+                    .to_string()
+                    .parse::<f64>()
+                    .is_ok_and(|shown| shown.to_string() != whole.to_string())
+        }
+        (Some(_), Some(Value::Double(number)), _) if *number == 0.0 || number.is_infinite() => {
+            let text = given.to_string();
+            let mut mantissa = text.chars().take_while(|it| !matches!(it, 'e' | 'E'));
+            mantissa.any(|digit| matches!(digit, '1'..='9'))
+        }
+        _ => false,
     }
 }
 
@@ -144,10 +183,28 @@ impl Planner<'_> {
     }
 
     fn cell(&mut self, term: &Term, to: &DataType) -> Result<Expr> {
-        let value = match (&term.kind, term.function(), to) {
+        let given = self.unconverted(term, to)?;
+        let stored = convert(given.clone(), to, self.plan.settings.zone).at(term.position)?;
+        if to.is_numeric()
+            && is_constant(&given)
+            && let (Some(given), Some(stored)) = (evaluated(&given), evaluated(&stored))
+            && is_changed(&given, &stored)
+        {
+            return fail(
+                term.position,
+                format!("{to} cannot hold {given}; to store {stored}, write CAST({given} AS {to})"),
+            );
+        }
+        Ok(stored)
+    }
+
+    fn unconverted(&mut self, term: &Term, to: &DataType) -> Result<Expr> {
+        Ok(match (&term.kind, term.function(), to) {
             // Drivers write their parameters as casts of text.
             (TermKind::Cast(declared, false), ..) if declared.length.is_none() => {
-                self.cell(&term.args[0], &declared.data_type)?
+                let value = self.unconverted(&term.args[0], &declared.data_type)?;
+                convert(value, &declared.data_type, self.plan.settings.zone)
+                    .at(term.args[0].position)?
             }
             (_, "ARRAY", DataType::Array(_)) if term.args.is_empty() => {
                 Expr::literal(Value::List(Vec::new().into()), to.clone())
@@ -162,8 +219,7 @@ impl Planner<'_> {
                 self.constructed(term, fields.iter().map(|it| &it.data_type))?
             }
             _ => self.bind(&mut Scope::default(), term)?,
-        };
-        convert(value, to, self.plan.settings.zone).at(term.position)
+        })
     }
 
     /// Binds a constructor, whose arguments get these types.

@@ -19,6 +19,7 @@ use crate::records::writer::{PendingRecord, Written, write};
 use crate::registry::{Encoding, SchemaSelection, id_of_text};
 
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) struct Request {
     records: Capped<Record>,
     key_schema: Option<String>,
@@ -28,6 +29,7 @@ pub(super) struct Request {
 }
 
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Record {
     key: Option<Box<RawValue>>,
     value: Option<Box<RawValue>>,
@@ -230,6 +232,7 @@ async fn encode_records(
     let encoding = Encoding {
         topic: topic.to_owned(),
         selections: wanted.collect(),
+        implied: Vec::new(),
     };
 
     let encoded = encoding.apply(caller, move |codecs| {
@@ -241,7 +244,7 @@ async fn encode_records(
             );
             return Err(ApiError::new(INVALID_SCHEMA, reason));
         }
-        let encoded = encode(records, codecs, |codec, part, text| {
+        let encoded = encode(records, codecs, &[], |codec, part, text| {
             codec.encode_for_proxy(part, text)
         });
         encoded.map_err(|error| match error.error_code {

@@ -239,6 +239,7 @@ mod tests {
             value: Some(b"v".to_vec()),
             headers: vec![(b"h".to_vec(), None)],
             timestamp: None,
+            is_copy: false,
         });
         assert_eq!(own.key.as_deref(), Some(&b"own"[..]));
         assert_eq!(own.headers.len(), 2);

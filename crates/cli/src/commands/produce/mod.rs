@@ -34,6 +34,7 @@ use transform::Transform;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Every line of standard input becomes a record, byte for byte; --json and --csv parse JSON and CSV.
+If the topic has schemas, keys and values are JSON and are encoded with them, unless a consumer has printed them.
 Without --partition, records with a key are partitioned as by the Java client; the others are spread over all partitions.
 
 Examples:
@@ -58,7 +59,7 @@ pub(crate) struct ProduceArgs {
     #[arg(short, long)]
     key: Option<String>,
     /// Header to add to every record; may be repeated
-    #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = key_value)]
+    #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = header)]
     headers: Vec<(String, String)>,
     /// Send all records to this partition
     #[arg(short, long, value_name = "NUMBER", value_parser = clap::value_parser!(i32).range(0..))]
@@ -84,6 +85,13 @@ pub(crate) struct ProduceArgs {
     transform: ChainArgs,
     #[command(flatten)]
     schemas: EncodeArgs,
+}
+
+/// Unlike the value of a setting, that of a header keeps its spaces.
+fn header(text: &str) -> Result<(String, String), String> {
+    let (name, _) = key_value(text)?;
+    let (_, value) = text.split_once('=').unwrap_or_default();
+    Ok((name, value.to_owned()))
 }
 
 impl ProduceArgs {
@@ -152,7 +160,10 @@ pub(crate) async fn execute(session: &mut Session, args: ProduceArgs) -> Result<
     thalweg_model::check_topic_name(&args.topic)
         .map_err(|error| Failure::new("invalid topic name").why(error.to_string()))?;
     args.input.check()?;
-    let encoder = args.schemas.load(&session.registry, &args.topic).await?;
+    let mut encoder = args
+        .schemas
+        .load(&session.registry, &args.topic, [false; 2])
+        .await?;
     let chain = args.transform.load(&session.client).await?;
     let transform = chain.map(Transform::new).transpose()?;
     if args.dry_run {
@@ -174,6 +185,12 @@ pub(crate) async fn execute(session: &mut Session, args: ProduceArgs) -> Result<
         ));
     }
 
+    let implied = args.schemas.implied(registry, &args.topic, out).await;
+    // The real rpk encodes only what it is told to.
+    if cfg!(feature = "schemas") && args.output != Report::Rpk && implied.contains(&true) {
+        encoder = args.schemas.load(registry, &args.topic, implied).await?;
+    }
+
     let interactive = args.value.is_none() && args.input.is_stdin() && input::is_interactive();
     if interactive {
         out.notice("Each line becomes a record; press Ctrl-D to finish.");
@@ -184,7 +201,7 @@ pub(crate) async fn execute(session: &mut Session, args: ProduceArgs) -> Result<
 
     let mut totals = Totals::default();
     let mut interrupt = Interrupt::listen()?;
-    let mut has_plain_values = false;
+    let mut unwarned = implied;
     let outcome = loop {
         let round = tokio::select! {
             () = interrupt.wait() => break if interactive { Ok(()) } else { Err(interrupted(0)) },
@@ -197,20 +214,7 @@ pub(crate) async fn execute(session: &mut Session, args: ProduceArgs) -> Result<
             Err(failure) => break Err(failure),
         };
 
-        // An encoded value starts with a zero byte and the id of its schema.
-        let is_plain =
-            |draft: &Draft| !matches!(draft.value.as_deref(), None | Some([0, _, _, _, _, ..]));
-        if !has_plain_values && drafts.iter().any(is_plain) {
-            has_plain_values = true;
-            if let Some(warning) = args
-                .schemas
-                .warning_for_plain_values(registry, &args.topic)
-                .await
-            {
-                out.notice(warning);
-            }
-        }
-
+        warn_of_plain_data(out, &args.topic, &drafts, &mut unwarned);
         let count = drafts.len();
         let is_empty = |draft: &&Draft| draft.value.as_ref().is_some_and(Vec::is_empty);
         totals.empty += drafts.iter().filter(is_empty).count();
@@ -244,6 +248,24 @@ pub(crate) async fn execute(session: &mut Session, args: ProduceArgs) -> Result<
         out.notice(totals.text(&args.topic));
     }
     outcome
+}
+
+/// Warns once for keys and once for values that lack the id of a schema, where the topic has one.
+fn warn_of_plain_data(out: &mut Output, topic: &str, drafts: &[Draft], unwarned: &mut [bool; 2]) {
+    for (index, part) in ["key", "value"].into_iter().enumerate() {
+        // Encoded data starts with a zero byte and the id of its schema.
+        let is_plain = |draft: &Draft| {
+            let data = [&draft.key, &draft.value][index].as_deref();
+            !matches!(data, None | Some([0, _, _, _, _, ..]))
+        };
+        if unwarned[index] && drafts.iter().any(is_plain) {
+            unwarned[index] = false;
+            out.notice(format!(
+                "Warning: subject '{topic}-{part}' has a schema, but these {part}s are not encoded with it, so jobs and \
+                 deserializers will fail on them; pass --{part}-schema topic."
+            ));
+        }
+    }
 }
 
 fn options(args: &ProduceArgs) -> sender::Options {

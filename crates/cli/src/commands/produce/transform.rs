@@ -63,6 +63,7 @@ impl Transform {
                 value: item.value.map(Cow::into_owned),
                 headers: draft.headers.clone(),
                 timestamp: draft.timestamp,
+                is_copy: draft.is_copy,
             }
         }));
         refused.map_or(Ok(()), |refused| {

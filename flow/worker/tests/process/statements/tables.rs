@@ -306,6 +306,30 @@ fn a_new_table_keeps_its_key_its_constraints_and_its_watermark() {
 }
 
 #[test]
+fn a_number_that_its_column_would_change_needs_a_cast() {
+    let cluster = Cluster::start("");
+    cluster
+        .psql("CREATE TABLE t (n INT, f REAL, d DOUBLE)")
+        .succeeds();
+    for row in [
+        "9.99, 0, 0",
+        "-1e-1, 0, 0",
+        "0, 16777217, 0",
+        "0, 1e39, 0",
+        "0, '1e-60', 0",
+        "0, 0, 9007199254740993",
+    ] {
+        cluster
+            .psql(&format!("INSERT INTO t VALUES ({row})"))
+            .fails_with("write CAST(");
+    }
+    cluster
+        .psql("INSERT INTO t VALUES (CAST(9.99 AS INT), 0.5, 0.1), (2.0, 0.0, 3)")
+        .succeeds();
+    cluster.becomes("SELECT * FROM t ORDER BY n", "2|0|3\n10|0.5|0.1\n");
+}
+
+#[test]
 fn the_shell_inserts_into_topics_and_declared_tables_and_keeps_templates_to_itself() {
     let cluster = Cluster::start("");
     cluster.shell("CREATE TABLE template (n INT);

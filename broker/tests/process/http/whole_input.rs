@@ -1,0 +1,209 @@
+//! Input is kept or refused, alike over HTTP and on the command line.
+
+use serde_json::{Value, json};
+
+use super::{Reply, curl, get, send, url};
+use crate::commands::{assert_cli_fails, cli, run, run_ok, single_node};
+use crate::harness::Broker;
+
+fn post(broker: &Broker, topic: &str, query: &str, body: &str) -> Reply {
+    send(
+        broker,
+        &format!("POST /api/v1/topics/{topic}/records{query}"),
+        body,
+        &[],
+    )
+}
+
+fn stored(broker: &Broker, topic: &str) -> Value {
+    get(broker, &format!("/api/v1/topics/{topic}/records")).ok()["records"].clone()
+}
+
+#[test]
+fn a_record_that_would_lose_a_member_is_refused() {
+    let (broker, _data) = single_node();
+    cli(&broker, "topic create t");
+    let reading = r#"{"sensor":"a","value":21.5}"#;
+    for (record, cause) in [
+        (reading, "`sensor` would be lost"),
+        (r#"{"topic":"a","value":1}"#, "`topic` would be lost"),
+        (r#"{"offset":3,"value":1}"#, "`offset` would be lost"),
+        (r#"{"value_format":"hex","value":"00"}"#, "would be lost"),
+        (r#"{"value":1,"value":2}"#, "duplicate"),
+        (r#"{"value":1,"value_base64":"YQ=="}"#, "both"),
+        (r#"{"value":1,"headers":[{"name":"a","val":"1"}]}"#, "`val`"),
+        (
+            r#"{"value":1,"headers":[{"name":"a","key":"b"}]}"#,
+            "duplicate",
+        ),
+        (
+            r#"{"value":1,"headers":[{"name":"a","value":"1","value_base64":"YQ=="}]}"#,
+            "both",
+        ),
+        (
+            r#"{"partition":0,"offset":0,"value":1,"payload":2}"#,
+            "`payload`",
+        ),
+        (
+            r#"{"partition":0,"offset":0,"value":"a","value_bytes":9}"#,
+            "was cut",
+        ),
+        (
+            r#"{"partition":0,"offset":0,"value":"x","value_format":"hex"}"#,
+            "format hex",
+        ),
+        (
+            r#"{"partition":0,"offset":0,"value":"ff","value_format":"Hex"}"#,
+            "is unknown",
+        ),
+    ] {
+        post(&broker, "t", "", record).assert(400, cause);
+        let output = run(&broker, &["produce", "t", "--json"], record.as_bytes());
+        assert_eq!(output.code, Some(1), "{record}");
+        let proxy = ["-H", "Content-Type: application/vnd.kafka.json.v2+json"];
+        send(
+            &broker,
+            "POST /topics/t",
+            &format!(r#"{{"records":[{record}]}}"#),
+            &proxy,
+        )
+        .assert(400, "field");
+    }
+    let table = run(
+        &broker,
+        &["produce", "t", "--csv"],
+        b"value,value_base64\nb,YQ==\n",
+    );
+    assert!(table.stderr.contains("would be lost"), "{}", table.stderr);
+    // These are a euro sign in Windows-1252, and UTF-8 that is mixed with Latin-1.
+    for text in [&b"\x80"[..], b"\xc3\xa4\xe4"] {
+        let (body, json) = (
+            [b"{\"value\":\"", text, b"\"}"].concat(),
+            ["-H", "Content-Type: application/json"],
+        );
+        curl(
+            &url(&broker, "/api/v1/topics/t/records"),
+            &json,
+            Some(&body),
+        )
+        .assert(400, "UTF-8");
+    }
+    assert_eq!(stored(&broker, "t"), json!([]));
+
+    post(&broker, "t", "?raw=true", reading).ok();
+    run_ok(
+        &broker,
+        &["produce", "t", "--whole", "-H", "h= 1 "],
+        reading.as_bytes(),
+    );
+    let records = stored(&broker, "t");
+    assert_eq!([&records[0]["value"], &records[1]["value"]], [reading; 2]);
+    assert_eq!(records[1]["headers"][0]["value"], " 1 ");
+}
+
+#[test]
+fn printed_records_are_produced_again_as_they_are() {
+    let (broker, _data) = single_node();
+    let original = json!([
+        {"timestamp": 5, "key": " k", "value": "{\"a\":\n1.10}", "headers": [{"name": "h", "value": "1"}]},
+        {"timestamp": 6, "key_base64": "/////g==", "value_base64": "/wA=", "headers": [{"name": "h", "value_base64": "/g=="}]},
+        {"timestamp": 7, "key": "", "value": null},
+    ]);
+    post(&broker, "t", "", &original.to_string()).ok();
+    let expected = stored(&broker, "t");
+    let printed = |options: &str| {
+        let lines = cli(&broker, &format!("consume t --from-beginning {options}"));
+        format!("[{}]", lines.trim().replace('\n', ","))
+    };
+    let exported = json!([expected[0], {
+        "partition": 0, "offset": 1, "timestamp": 6, "key": -2, "key_format": "Int32", "value": "ff 00", "value_format": "hex",
+        "headers": [{"name": "h", "value": "fe", "value_format": "hex"}],
+    }]);
+
+    for (tool, text, count) in [
+        ("api", expected.to_string(), 3),
+        ("consume", printed("-o json"), 3),
+        ("console", exported.to_string(), 2),
+        ("rpk", printed("-o rpk-line -n 1"), 1),
+    ] {
+        let topics = ["http", "cli"].map(|way| format!("{tool}-{way}"));
+        post(&broker, &topics[0], "", &text).ok();
+        run_ok(&broker, &["produce", &topics[1], "--json"], text.as_bytes());
+        for topic in topics {
+            assert_eq!(
+                stored(&broker, &topic),
+                json!(expected.as_array().unwrap()[..count]),
+                "{topic}"
+            );
+        }
+    }
+}
+
+#[test]
+fn keys_and_values_get_the_schemas_of_their_topic_or_are_refused() {
+    let (broker, _data) = single_node();
+    for (part, field) in [("key", "shop"), ("value", "city")] {
+        let schema =
+            json!({"type": "record", "name": part, "fields": [{"name": field, "type": "string"}]});
+        let body = json!({"schema": schema.to_string()}).to_string();
+        send(
+            &broker,
+            &format!("POST /subjects/t-{part}/versions"),
+            &body,
+            &[],
+        )
+        .ok();
+    }
+    let (key, value) = (r#"{"shop":"south"}"#, r#"{"city":"Ulm"}"#);
+    for (options, part) in [
+        (format!("-k south -v {value} --value-schema topic"), "key"),
+        ("-k south --value= --tombstones".to_owned(), "key"),
+        (format!("-k {key} -v Ulm"), "value"),
+    ] {
+        let advice = format!("schema get t-{part}");
+        assert_cli_fails(&broker, &format!("produce t {options}"), &advice);
+    }
+    let plain_key = json!({"key": "south", "value": value}).to_string();
+    post(&broker, "t", "?value_schema=topic", &plain_key).assert(422, "the key does not match");
+
+    cli(&broker, &format!("produce t -k {key} -v {value}"));
+    let encoded = cli(&broker, "consume t --from-beginning -o json");
+    let decoded = cli(&broker, "consume t --from-beginning -o json --decode");
+    let exported = format!(
+        r#"{{"partition":0,"offset":0,"key":{key},"key_format":"Avro 1","value":{value},"value_format":"Avro 2"}}"#
+    );
+    for (text, query) in [
+        (encoded, ""),
+        (decoded, "?value_schema=topic"),
+        (exported, ""),
+    ] {
+        post(&broker, "t", query, &text).ok();
+        let mut args = vec!["produce", "t", "--json"];
+        args.extend((!query.is_empty()).then_some("--value-schema=topic"));
+        run_ok(&broker, &args, text.as_bytes());
+    }
+    let read = cli(
+        &broker,
+        "consume t --from-beginning --decode=key,value -f %k%v",
+    );
+    assert_eq!(read, [key, value].concat().repeat(7));
+
+    post(
+        &broker,
+        "t",
+        "?value_schema=topic&key_schema=none",
+        &plain_key,
+    )
+    .ok();
+    cli(
+        &broker,
+        &format!("produce t -k south -v {value} --key-schema none"),
+    );
+    let printed = cli(&broker, "consume t --offset 8 -o json");
+    let warning = run(&broker, &["produce", "t", "--json"], printed.as_bytes()).stderr;
+    assert!(warning.contains("pass --key-schema topic"), "{warning}");
+    assert_eq!(
+        cli(&broker, "consume t --offset 7 --decode -f %k%v"),
+        ["south", value].concat().repeat(3)
+    );
+}
