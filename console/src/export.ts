@@ -1,13 +1,16 @@
-// Records as JSON and CSV files. Numbers are copied as text, so none is rounded.
+// Records as JSON, XLSX and CSV files. Numbers are copied as text, so none is rounded.
 
 import type { Content, ShownRecord } from "./decoding/record";
+import { csvCell } from "./spreadsheet";
+import { sheetRow, workbookOf, XLSX_TYPE } from "./workbook";
 
-/** A JSON object or array, or what a decoder wrote, is embedded. Anything else is a string. */
+/** What a decoder wrote is embedded, and so is a JSON object or array that stays the same. The rest is a string. */
 function embedded({ text, isJson }: Content): string {
   try {
     const parsed: unknown = JSON.parse(text ?? "");
     // In valid JSON, a line break is only ever white space.
-    if (text && (isJson || (typeof parsed === "object" && parsed !== null))) return text.replace(/[\r\n]/g, " ").trim();
+    const line = text?.replace(/[\r\n]/g, " ").trim();
+    if (line && (isJson || (line === text && typeof parsed === "object" && parsed !== null))) return line;
   } catch {
     // It is text.
   }
@@ -25,36 +28,13 @@ function jsonRecord(record: ShownRecord): string {
   return `{${position},${part("key", record.key)},${part("value", record.value)},"headers":${headersOf(record)}}`;
 }
 
-/** Whether the text is a number whose digits a spreadsheet keeps. */
-function isExactInSpreadsheet(text: string): boolean {
-  return /^-?(0|[1-9]\d*)(\.\d+)?$/.test(text) && text.replace(/\D/g, "").length <= 15;
-}
+const COLUMNS = ["partition", "offset", "timestamp", "key", "value", "headers"];
 
-/**
- * Whether a value of a numeric column is exported as a number. A spreadsheet's sums skip text, so a fraction is one even
- * if it loses its sixteenth digit. A long integer is not, because it may be an id.
- */
-export function isNumberInSpreadsheet(text: string): boolean {
-  const isFraction = /^-?\d+(\.\d+(e[+-]?\d+)?|e[+-]?\d+)$/i.test(text) && Number.isFinite(Number(text));
-  return isFraction || isExactInSpreadsheet(text);
-}
-
-/** A cell that a spreadsheet would run as a formula, or change as a number, gets an apostrophe, which makes it text. */
-export function csvCell(text: string | null): string {
-  if (text === null) return "";
-  const trimmed = text.trim();
-  const isNumber = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(trimmed);
-  const needsMark = isNumber ? !isExactInSpreadsheet(trimmed) : /^[=+\-@]/.test(trimmed);
-  // Where the list separator is a semicolon, Excel begins a cell after each one, and after each line break.
-  const marked = text.replaceAll('"', '""').replace(/[;\r\n](?=[ \t"]*[=+\-@])/g, "$&'");
-  return `"${needsMark ? "'" : ""}${marked}"`;
-}
-
-function csvRecord(record: ShownRecord): string {
+function cells(record: ShownRecord): (string | null)[] {
   const { partition, offset, timestamp } = record.stored;
   const time = new Date(Number(timestamp)).toJSON() ?? String(timestamp);
   const headers = record.headers.length > 0 ? headersOf(record) : null;
-  return [String(partition), String(offset), time, record.key.text, record.value.text, headers].map(csvCell).join();
+  return [String(partition), String(offset), time, record.key.text, record.value.text, headers];
 }
 
 interface Format {
@@ -63,15 +43,25 @@ interface Format {
   line: (record: ShownRecord) => string;
   separator: string;
   tail: string;
+  /** Turns the text into the file, unless it is the file. */
+  pack?: (text: string) => BlobPart;
 }
 
 export const FORMATS = {
   JSON: { mediaType: "application/json", head: "[\n", line: jsonRecord, separator: ",\n", tail: "\n]\n" },
+  XLSX: {
+    mediaType: XLSX_TYPE,
+    head: sheetRow(COLUMNS, []),
+    line: (record: ShownRecord): string => sheetRow(cells(record), [true, true]),
+    separator: "",
+    tail: "",
+    pack: workbookOf,
+  },
   // Excel needs the byte order mark to read UTF-8.
   CSV: {
     mediaType: "text/csv",
-    head: "\ufeffpartition,offset,timestamp,key,value,headers\r\n",
-    line: csvRecord,
+    head: `\ufeff${COLUMNS.join()}\r\n`,
+    line: (record: ShownRecord): string => cells(record).map(csvCell).join(),
     separator: "\r\n",
     tail: "\r\n",
   },
@@ -104,7 +94,8 @@ export class Export {
   }
 
   download(name: string): void {
-    const { head, tail, mediaType } = this.format;
-    download(name, [head, ...this.parts, tail], mediaType);
+    const { head, tail, mediaType, pack } = this.format;
+    const parts = [head, ...this.parts, tail];
+    download(name, pack ? [pack(parts.join(""))] : parts, mediaType);
   }
 }

@@ -1,8 +1,9 @@
 // Sorts and exports the result of a query. Values are text throughout, so none is rounded.
 
-import { csvCell, download, isNumberInSpreadsheet } from "./export";
+import { download } from "./export";
+import { csvCell, isNumberInSpreadsheet } from "./spreadsheet";
 import type { Result, Row } from "./sql";
-import { workbook } from "./workbook";
+import { workbook, XLSX_TYPE } from "./workbook";
 
 const DECIMAL = /^(-?\d+)(?:\.(\d+))?$/;
 const JSON_NUMBER = /^-?(0|[1-9]\d*)(\.\d+)?(e[+-]?\d+)?$/i;
@@ -55,7 +56,7 @@ function json({ columns, rows }: Result): string {
 
 /** The file's media type and content, by the extension of its name. */
 export const RESULT_FORMATS = {
-  XLSX: ["application/vnd.openxmlformats-officedocument.spreadsheetml.sheet", workbook],
+  XLSX: [XLSX_TYPE, workbook],
   CSV: ["text/csv", csv],
   JSON: ["application/json", json],
 } satisfies Record<string, [string, (result: Result) => BlobPart]>;

@@ -1,8 +1,10 @@
-// A result as an XLSX file. Unlike CSV, it has a type for each cell, so text never becomes a date, a number or a formula.
+// Rows as an XLSX file. Unlike CSV, it has a type for each cell, so text never becomes a date, a number or a formula.
 
 import { strToU8, zipSync } from "fflate";
-import { isNumberInSpreadsheet } from "./export";
+import { isNumberInSpreadsheet } from "./spreadsheet";
 import type { Result } from "./sql";
+
+export const XLSX_TYPE = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 
 /** Excel cuts a longer text. */
 const CELL_CHARACTERS_MAX = 32_767;
@@ -41,10 +43,19 @@ function cell(text: string | null, isNumber: boolean): string {
   return `<c t="inlineStr"><is><t xml:space="preserve">${escaped(text)}</t></is></c>`;
 }
 
+/** `numeric` says for each column whether it holds numbers. */
+export function sheetRow(texts: (string | null)[], numeric: boolean[]): string {
+  return `<row>${texts.map((text, column) => cell(text, numeric[column] ?? false)).join("")}</row>`;
+}
+
 export function workbook({ columns, rows }: Result): Uint8Array<ArrayBuffer> {
-  const head = columns.map(([name]) => cell(name, false));
-  const body = rows.map((row) => row.map((text, column) => cell(text, columns[column]?.[1] ?? false)));
-  const data = [head, ...body].map((cells) => `<row>${cells.join("")}</row>`).join("");
+  const names = columns.map(([name]) => name);
+  const numeric = columns.map(([, isNumber]) => isNumber);
+  return workbookOf(sheetRow(names, []) + rows.map((row) => sheetRow(row, numeric)).join(""));
+}
+
+/** Returns the file for rows that `sheetRow` has written. */
+export function workbookOf(data: string): Uint8Array<ArrayBuffer> {
   const parts = { ...FRAME, "xl/sheet.xml": `<worksheet xmlns="${MAIN}"><sheetData>${data}</sheetData></worksheet>` };
   return new Uint8Array(zipSync(Object.fromEntries(Object.entries(parts).map(([name, xml]) => [name, strToU8(xml)]))));
 }

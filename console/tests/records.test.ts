@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { strFromU8, unzipSync } from "fflate";
 import { startCluster, visit } from "./cluster.js";
 
 const cluster = await startCluster(1);
@@ -32,7 +33,8 @@ async function exported(format: string, limit = "1000"): Promise<string> {
   await page.getByLabel("Format").selectOption(format);
   await page.getByLabel("Most records").fill(limit);
   const [download] = await Promise.all([page.waitForEvent("download"), click("Download")]);
-  return readFileSync(await download.path(), "utf8");
+  const file = readFileSync(await download.path());
+  return format === "XLSX" ? strFromU8(unzipSync(file)["xl/sheet.xml"]) : file.toString();
 }
 
 test("a search sees decoded values, newest first across partitions of unequal rates", async () => {
@@ -166,6 +168,23 @@ test("exports have whole values and exact numbers, and no formulas", async () =>
     orders((n) => n % 13 === 0),
   );
   assert.deepEqual(found.at(-1).value, { cents: 700_000, state: "REFUNDED" });
+});
+
+test("XLSX keeps what CSV changes, and JSON is produced again with the same bytes", async () => {
+  const texts = ["list\n- milk", '{"at":"52.1;-0.5"}', '{\n  "a": 1\n}\n'];
+  const binary = { key_base64: "/w==", value_base64: "/gA=", headers: [{ name: "h", value_base64: "/Q==" }] };
+  await create("lists");
+  await post("topics/lists/records", [...texts.map((value) => ({ value })), binary]);
+  await open("topics/lists?from=oldest");
+  const sheet = await exported("XLSX");
+  for (const text of texts) assert.ok(sheet.includes(`>${text}</t>`), text);
+
+  const json = await exported("JSON");
+  assert.equal(JSON.parse(json)[2].value, texts[2]);
+  await create("lists-again");
+  await post("topics/lists-again/records", JSON.parse(json));
+  await open("topics/lists-again?from=oldest");
+  assert.equal(await exported("JSON"), json);
 });
 
 test("on a phone, the first record is on the first screen", async (context) => {

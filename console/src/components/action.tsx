@@ -175,6 +175,6 @@ export function pairs(text = ""): [string, string][] {
   return lines.map((line) => {
     const at = line.indexOf("=");
     if (at < 1) throw new Error(`"${line}" is not of the form name=value`);
-    return [line.slice(0, at).trim(), line.slice(at + 1).trim()];
+    return [line.slice(0, at).trim(), line.slice(at + 1)];
   });
 }

@@ -41,8 +41,8 @@ function Export({ result }: { result: Result }): VNode {
     >
       <Choice label="Format" name="format" options={Object.keys(RESULT_FORMATS)} />
       <p class="muted">
-        XLSX keeps text as text in a spreadsheet. CSV puts an apostrophe before formulas and before numbers that a
-        spreadsheet would change. JSON has every value as it is.
+        XLSX keeps text as text in a spreadsheet. CSV changes values: it inserts apostrophes, also inside a value,
+        wherever a spreadsheet could run a formula or change a number. JSON has every value as it is.
       </p>
     </Action>
   );

@@ -12,9 +12,10 @@ async function produce(
   topic: string,
   { key, value, headers, partition, tombstone, ...encoding }: Values,
 ): Promise<string> {
+  if (tombstone && value) throw new Error("A tombstone has no value. Clear the value, or do not send a tombstone.");
   const { offsets } = await request<{ offsets: { partition: number; offset: Int }[] }>(
     "POST",
-    withQuery(path`topics/${topic}/records`, encoding),
+    withQuery(path`topics/${topic}/records`, { key_schema: "none", value_schema: "none", ...encoding }),
     {
       key: key || null,
       value: tombstone ? null : value,

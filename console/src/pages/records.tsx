@@ -272,6 +272,10 @@ function ExportRecords({ topic, query }: { topic: string; query: URLSearchParams
         <Field label="Most records" name="limit" type="number" min={1} defaultValue="1000" required />
       </div>
       <p class="muted">The start, search, filter and decoders of the page apply. Values are not cut.</p>
+      <p class="muted">
+        XLSX keeps text as text in a spreadsheet. CSV changes values: it inserts apostrophes, also inside a value,
+        wherever a spreadsheet could run a formula or change a number. JSON can be produced again.
+      </p>
     </Action>
   );
 }

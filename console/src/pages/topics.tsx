@@ -70,7 +70,7 @@ function create({ name, partitions, replicas, configs }: Values): Promise<void> 
     name,
     partitions: partitions ? Number(partitions) : null,
     replication_factor: replicas ? Number(replicas) : null,
-    configs: Object.fromEntries(pairs(configs).map(([key, value]) => [key, inUnitOf(key, value)])),
+    configs: Object.fromEntries(pairs(configs).map(([key, value]) => [key, inUnitOf(key, value.trim())])),
   });
 }
 
