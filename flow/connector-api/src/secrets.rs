@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use flow_state::secrets::Store;
+use flow_state::secrets::{self, Place, Store};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
@@ -38,10 +38,32 @@ impl Secrets {
         Ok(secrets)
     }
 
+    /// Takes the values that `names` have for a job.
+    #[doc(hidden)]
+    pub fn of_job<'a>(
+        job: &str,
+        names: impl IntoIterator<Item = &'a str>,
+        file: Option<&Path>,
+    ) -> Result<Self, String> {
+        let store = Store::read(file)?;
+        let mut own = Self::default();
+        for name in names {
+            own.insert(name, store.value_for(secrets::unbound(name, job), job)?);
+        }
+        Ok(own)
+    }
+
     fn insert(&mut self, name: &str, value: String) {
-        let url = url::Url::parse(&value).ok();
+        let url = url::Url::parse(value.trim().trim_start_matches("jdbc:")).ok();
         let password = url.as_ref().and_then(url::Url::password);
-        for part in [value.trim()].into_iter().chain(password) {
+        let parameters = url
+            .iter()
+            .filter_map(url::Url::query)
+            .flat_map(|it| it.split('&'));
+        let in_query = parameters.filter_map(|it| it.strip_prefix("password="));
+        for part in [value.trim()].into_iter().chain(password).chain(in_query) {
+            let places = [Place::JaasQuoted, Place::UserInfo, Place::UrlPassword];
+            self.forms.extend(places.map(|it| it.escape(part)));
             self.forms.extend([
                 part.to_owned(),
                 percent_decode(part),
@@ -56,14 +78,22 @@ impl Secrets {
     }
 
     /// Replaces the references in a text. Values are not searched for further references.
-    pub fn substitute(&self, mut text: &str) -> Result<String, String> {
-        let mut result = String::new();
-        while let Some((before, name, after)) = split_reference(text)? {
-            result += before;
-            result += self.values.get(name).ok_or_else(|| undeclared(name))?;
-            text = after;
+    pub fn substitute(&self, text: &str) -> Result<String, String> {
+        self.substitute_in("", text)
+    }
+
+    /// Replaces the references in the value of `key`, each escaped for its place.
+    #[doc(hidden)]
+    pub fn substitute_in(&self, key: &str, text: &str) -> Result<String, String> {
+        // In a connector file, a `${{` that starts no reference is an error.
+        let mut rest = text;
+        while let Some((_, _, after)) = split_reference(rest)? {
+            rest = after;
         }
-        Ok(result + text)
+        secrets::replace(text, |name, around| {
+            let value = self.values.get(name).ok_or_else(|| undeclared(name))?;
+            Ok(around.in_option(key).escape(value))
+        })
     }
 
     /// Replaces the references in all strings of a value.

@@ -100,9 +100,15 @@ impl Size {
     }
 }
 
-/// Parses the URL in `key`, without quoting it in an error.
+/// Parses the URL in `key`, without quoting it in an error. While a script is planned, an address
+/// that is a secret gives a placeholder.
 pub fn parse_url(key: &str, text: &str, schemes: &[&str]) -> Result<Url, String> {
-    let url = Url::parse(text.trim()).ok();
+    let url = match schemes.first() {
+        Some(scheme) if flow_state::secrets::hides_address(text) => {
+            Url::parse(&format!("{scheme}://secret.invalid")).ok()
+        }
+        _ => Url::parse(text.trim()).ok(),
+    };
     url.filter(|url| schemes.contains(&url.scheme()) && url.has_host())
         .ok_or_else(|| {
             let schemes = schemes.join(":// or ");

@@ -18,4 +18,6 @@ pub enum Progress {
     Completed(String),
     /// The statement has failed, with this message.
     Failed(String),
+    /// The user lacks a right, which this message names.
+    Denied(String),
 }

@@ -116,9 +116,9 @@ impl ClusterConfig {
     #[doc(hidden)]
     pub fn security(&self) -> Result<Security> {
         let mut properties = self.properties.clone();
-        for (_, value) in &mut properties {
+        for (key, value) in &mut properties {
             // A command may lack the secrets that the workers have.
-            *value = secrets::substitute(value).map_err(Error::Interrupted)?;
+            *value = secrets::resolve(key, value, None).map_err(Error::Interrupted)?;
         }
         Ok(Security::of(&properties)?)
     }

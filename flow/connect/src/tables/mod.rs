@@ -17,7 +17,7 @@ use crate::registry::{DATAFLOW_TABLES, TABLES};
 
 pub use ids::{sink_ids, source_checkpoints, source_ids, source_owners};
 pub use planning::{BuiltIn, EMIT_STRATEGY, idle_timeout};
-pub use secrets::{holds_password, with_secrets};
+pub use secrets::holds_password;
 
 /// Returns the connector that the options of a table select.
 pub fn connector_of(options: &Options) -> Result<&'static dyn TableConnector, String> {
@@ -45,7 +45,7 @@ pub fn open_source(
     checkpoints: Checkpoints,
 ) -> Result<Box<dyn Source>> {
     let mut source = source.clone();
-    source.table = secrets::resolve(&source.table)?;
+    source.table = secrets::resolve(&source.table, &context.job)?;
     let options = &source.table.options;
     let connector = match DATAFLOW_TABLES.iter().find(|it| it.serves(options)) {
         Some(connector) => *connector,
@@ -60,7 +60,7 @@ pub fn open_lookup(
     context: &Context,
 ) -> Result<Box<dyn flow_engine::LookupTable>> {
     let mut lookup = lookup.clone();
-    lookup.table = secrets::resolve(&lookup.table)?;
+    lookup.table = secrets::resolve(&lookup.table, &context.job)?;
     connector_of(&lookup.table.options)?.open_lookup(&lookup, context)
 }
 
@@ -70,7 +70,7 @@ pub fn open_sink(
     context: &Context,
     checkpoints: &Checkpoints,
 ) -> Result<Box<dyn Sink>> {
-    let table = secrets::resolve(&sink.table)?;
+    let table = secrets::resolve(&sink.table, &context.job)?;
     connector_of(&table.options)?.open_sink(&table, context, checkpoints)
 }
 

@@ -61,17 +61,11 @@ pub(super) fn check(options: &Options) -> Result<(), String> {
     }
 }
 
-/// Returns the options with the values of the secrets that they refer to.
-pub fn with_secrets(options: &Options) -> Result<Options, String> {
-    let substitute = |(key, value)| Ok((key, secrets::substitute(value)?));
-    options.iter().map(substitute).collect()
-}
-
 /// Returns the table as its connector opens it. A command may lack secrets that the workers have,
 /// and then cannot reach the table.
-pub(super) fn resolve(table: &Table) -> Result<Table> {
+pub(super) fn resolve(table: &Table, job: &str) -> Result<Table> {
     Ok(Table {
-        options: with_secrets(&table.options).map_err(Error::Interrupted)?,
+        options: secrets::resolve_all(&table.options, Some(job)).map_err(Error::Interrupted)?,
         ..table.clone()
     })
 }

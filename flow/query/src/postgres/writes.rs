@@ -218,6 +218,7 @@ impl Session {
             match progress.next().await {
                 Some(Progress::Notice(message)) => client.send(notice(&message)).await?,
                 Some(Progress::Completed(tag)) => return Ok(Tag::new(&tag)),
+                Some(Progress::Denied(cause)) => return Err(Error::denied(cause).into()),
                 Some(Progress::Failed(cause)) => {
                     return Err(Error::new(code::INVALID, cause).into());
                 }

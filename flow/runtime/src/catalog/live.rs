@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, Mutex};
 
-use flow_connect::iceberg;
 use flow_connector_api::table::wait;
 use flow_kafka::table::registry;
 use flow_model::Options;
@@ -12,6 +11,7 @@ use flow_state::cluster::ClusterConfig;
 use thalweg_client::Client;
 use tokio::sync::OnceCell;
 
+use super::iceberg::{Delegate, iceberg_declaration};
 use super::records::Records;
 use super::sample::Sample;
 use super::topic::{DELAY_SECONDS, TopicDefinition};
@@ -27,6 +27,7 @@ pub struct LiveCatalog {
     pub cluster: ClusterConfig,
     rights: Option<Arc<Rights>>,
     client: OnceCell<Arc<Client>>,
+    delegate: Option<Delegate>,
 }
 
 impl LiveCatalog {
@@ -39,7 +40,38 @@ impl LiveCatalog {
             cluster,
             rights,
             client: OnceCell::new(),
+            delegate: None,
         })
+    }
+
+    /// Creates a catalog that leaves an Iceberg table to `delegate` if its secrets are missing.
+    #[doc(hidden)]
+    pub fn delegating(cluster: ClusterConfig, delegate: Delegate) -> Arc<Self> {
+        Arc::new(Self {
+            cluster,
+            rights: None,
+            client: OnceCell::new(),
+            delegate: Some(delegate),
+        })
+    }
+
+    pub(super) fn iceberg_table_for(
+        &self,
+        options: &Options,
+        job: Option<&str>,
+    ) -> Result<Option<String>, String> {
+        // That would use the worker's files, network and credentials.
+        if self.rights.is_some() {
+            return Err(
+                "the console does not look up Iceberg tables; declare the table".to_owned(),
+            );
+        }
+        match (iceberg_declaration(options, job), &self.delegate, job) {
+            (Err(cause), Some(delegate), Some(job)) if flow_state::secrets::is_missing(&cause) => {
+                delegate(options, job, cause)
+            }
+            (result, ..) => result,
+        }
     }
 
     /// Returns the cluster's client, and connects on first use.
@@ -137,13 +169,7 @@ impl Catalog for LiveCatalog {
     }
 
     fn iceberg_table(&self, options: &Options) -> Result<Option<String>, String> {
-        // That would use the worker's files, network and credentials.
-        if self.rights.is_some() {
-            return Err(
-                "the console does not look up Iceberg tables; declare the table".to_owned(),
-            );
-        }
-        iceberg::declaration(&flow_connect::tables::with_secrets(options)?)
+        self.iceberg_table_for(options, None)
     }
 
     fn registry(&self) -> Result<Option<String>, String> {

@@ -2,6 +2,7 @@
 //! definitions from here.
 
 pub mod created;
+mod iceberg;
 mod json_shape;
 mod live;
 mod pinned;
@@ -19,6 +20,7 @@ use flow_state::{Error, Result};
 use futures::{StreamExt, TryStreamExt, stream};
 use thalweg_client::Client;
 
+pub use iceberg::iceberg_declaration;
 pub use live::LiveCatalog;
 pub(crate) use pinned::PinnedCatalog;
 

@@ -3,12 +3,11 @@
 
 use std::sync::{Arc, Mutex};
 
-use flow_connect::iceberg;
-use flow_connect::tables::{location_of, with_secrets};
+use flow_connect::tables::location_of;
 use flow_model::Options;
 use flow_sql::{Access, Catalog, TYPED_SCHEMA};
 
-use super::{LiveCatalog, lock};
+use super::{LiveCatalog, iceberg_declaration, lock};
 use crate::state::manifest::Definitions;
 
 const REGISTRY: &str = "registry";
@@ -16,6 +15,8 @@ const REGISTRY: &str = "registry";
 /// Gives the stored answers, and asks a cluster for the others if it has one.
 #[derive(Default)]
 pub(crate) struct PinnedCatalog {
+    /// The job whose secrets open Iceberg catalogs.
+    job: String,
     stored: Definitions,
     live: Option<Arc<LiveCatalog>>,
     /// Whether it asks Iceberg catalogs itself, and stores nothing of that.
@@ -26,17 +27,27 @@ pub(crate) struct PinnedCatalog {
 }
 
 impl PinnedCatalog {
-    pub(crate) fn new(stored: Definitions, live: Option<Arc<LiveCatalog>>) -> Arc<Self> {
+    /// Creates a catalog that has only the stored answers.
+    pub(crate) fn new(stored: Definitions) -> Arc<Self> {
         Arc::new(Self {
             stored,
-            live,
+            ..Self::default()
+        })
+    }
+
+    pub(crate) fn in_cluster(job: &str, stored: Definitions, live: Arc<LiveCatalog>) -> Arc<Self> {
+        Arc::new(Self {
+            job: job.to_owned(),
+            stored,
+            live: Some(live),
             ..Self::default()
         })
     }
 
     /// Creates the catalog of a job that has no cluster to store definitions in.
-    pub(crate) fn of_iceberg() -> Arc<Self> {
+    pub(crate) fn of_iceberg(job: &str) -> Arc<Self> {
         Arc::new(Self {
+            job: job.to_owned(),
             asks_iceberg: true,
             ..Self::default()
         })
@@ -100,8 +111,10 @@ impl Catalog for PinnedCatalog {
 
     fn iceberg_table(&self, options: &Options) -> Result<Option<String>, String> {
         match self.asks_iceberg {
-            true => iceberg::declaration(&with_secrets(options)?),
-            false => self.answer(location_of(options), |live| live.iceberg_table(options)),
+            true => iceberg_declaration(options, Some(&self.job)),
+            false => self.answer(location_of(options), |live| {
+                live.iceberg_table_for(options, Some(&self.job))
+            }),
         }
     }
 

@@ -46,9 +46,7 @@ pub fn plan_change(job: &Job, home: &Arc<Client>, defaults: &ClusterConfig) -> R
     // A worker plans for the users of the console, and a server's error can quote a secret.
     let secrets = job.known_secrets();
     let mut plan = planned.map_err(|error| secrets.redact_error(error))?;
-    for text in plan.warnings.iter_mut().chain(&mut plan.refusal) {
-        *text = secrets.redact(text);
-    }
+    plan.redact(&secrets);
     Ok(plan)
 }
 

@@ -1,5 +1,6 @@
 //! What a change would do, as users see it.
 
+use flow_connector_api::Secrets;
 use flow_state::Result;
 use serde::Serialize;
 
@@ -50,6 +51,13 @@ impl ChangePlan {
             tracing::warn!("{warning}");
         }
         Ok(())
+    }
+
+    /// Hides the secrets that the error of a server may have quoted.
+    pub(super) fn redact(&mut self, secrets: &Secrets) {
+        for text in self.warnings.iter_mut().chain(&mut self.refusal) {
+            *text = secrets.redact(text);
+        }
     }
 
     pub(super) fn add_repair(&mut self, table: &str, deletes: bool) {

@@ -45,14 +45,14 @@ const PARTIAL_REMEDY: &str = "--reset would replace the results with those of a 
 pub struct Reset {
     /// What it does, or why it is refused.
     pub plan: ChangePlan,
-    job: String,
-    results: Vec<EarlierResult>,
+    pub(super) job: String,
+    pub(super) results: Vec<EarlierResult>,
     /// The sinks to correct, and where to start reading for that.
-    remainder: Lineage,
+    pub(super) remainder: Lineage,
     /// The tables that the job has published.
-    published: PublishedTables,
+    pub(super) published: PublishedTables,
     /// Whether the repair needs the keys that the job has written.
-    keeps_keys: bool,
+    pub(super) keeps_keys: bool,
 }
 
 impl Reset {
@@ -102,6 +102,7 @@ impl Reset {
             return Ok(reset);
         };
         let context = job.reading_context(defaults);
+        let secrets = job.known_secrets();
         tokio::task::block_in_place(|| {
             let overwritten = reset.check_sinks(&job, &mut matching, home, &context)?;
             reset.check_sources(
@@ -112,7 +113,9 @@ impl Reset {
                 home,
                 &context,
             )
-        })?;
+        })
+        .map_err(|error| secrets.redact_error(error))?;
+        reset.plan.redact(&secrets);
         Ok(reset)
     }
 

@@ -56,7 +56,22 @@ pub(crate) fn rows_prefix(id: u64) -> Vec<u8> {
 /// Stores a savepoint. `job` says how to reach the sinks that are not topics of `home`. It needs a
 /// multi-threaded runtime.
 pub fn take(savepoint: &Savepoint, job: Option<Job>, home: &Cluster) -> Result<Description> {
-    let plan = job.map(|it| it.in_cluster(&home.config).plan);
+    take_with(savepoint, job, home, &|text| tracing::warn!("{text}"))
+}
+
+/// Works as [`take`], and passes its warnings to `warn`. No message shows a secret of the job.
+#[doc(hidden)]
+pub fn take_with(
+    savepoint: &Savepoint,
+    job: Option<Job>,
+    home: &Cluster,
+    warn: &dyn Fn(&str),
+) -> Result<Description> {
+    let job = job.map(|it| it.in_cluster(&home.config));
+    job.iter()
+        .try_for_each(|it| it.check_credentials(&home.config))?;
+    let secrets = job.as_ref().map(Job::known_secrets).unwrap_or_default();
+    let plan = job.map(|it| it.plan);
     let plan = plan.unwrap_or_else(|| Arc::new(Plan::new(Settings::new(Zone::UTC))));
     let context = reading_context(&savepoint.job, plan.settings.zone, &home.config);
     let taker = Taker {
@@ -65,8 +80,9 @@ pub fn take(savepoint: &Savepoint, job: Option<Job>, home: &Cluster) -> Result<D
         home,
         context,
         control: Control::default(),
+        warn: &|text| warn(&secrets.redact(text)),
     };
-    tokio::task::block_in_place(|| taker.take())
+    tokio::task::block_in_place(|| taker.take()).map_err(|error| secrets.redact_error(error))
 }
 
 /// What taking one savepoint needs.
@@ -76,6 +92,7 @@ struct Taker<'a> {
     home: &'a Cluster,
     context: Context,
     control: Control,
+    warn: &'a dyn Fn(&str),
 }
 
 impl Taker<'_> {
@@ -118,7 +135,7 @@ impl Taker<'_> {
         cut::check_settled(&store)?;
         for (id, saved) in &sinks {
             if records_keys(&saved.sink) && !saved.record.has_unrecorded_rows {
-                remove_other_rows(&saved.sink, *id, &rows, &store)?;
+                remove_other_rows(&saved.sink, *id, &rows, &store, self.warn)?;
             }
         }
         let recorded = changelog::recorded_ends(&store)?;
@@ -134,7 +151,7 @@ impl Taker<'_> {
                 0 => "its retractions do not tell which of its rows remain",
                 _ => "it retracts rows that it never got",
             };
-            warn_of_lack(&saved.sink, obstacle);
+            self.warn_of_lack(&saved.sink, obstacle);
             sinks.remove(id);
         }
         for (id, saved) in sinks.iter().filter(|(_, it)| !is_kafka(&it.sink.table)) {
@@ -224,7 +241,7 @@ impl Taker<'_> {
                 Changelog::Upsert | Changelog::Append => None,
             };
             match obstacle {
-                Some(cause) => warn_of_lack(&sink, &cause),
+                Some(cause) => self.warn_of_lack(&sink, &cause),
                 None => sinks.extend([(rows_id(id, contents), Saved { sink, id, record })]),
             }
         }
@@ -349,11 +366,13 @@ impl Taker<'_> {
                 .into(),
         )
     }
-}
 
-fn warn_of_lack(sink: &Sink, cause: &str) {
-    let place = location(&sink.table);
-    tracing::warn!("the savepoint lacks the rows of {place}, because {cause}");
+    fn warn_of_lack(&self, sink: &Sink, cause: &str) {
+        let place = location(&sink.table);
+        (self.warn)(&format!(
+            "the savepoint lacks the rows of {place}, because {cause}"
+        ));
+    }
 }
 
 /// Applies the rows that the job's `state` still holds for a sink to the saved ones.
@@ -377,6 +396,7 @@ fn remove_other_rows(
     id: u64,
     rows: &Arc<LocalStore>,
     state: &LocalStore,
+    warn: &dyn Fn(&str),
 ) -> Result<()> {
     let open = || RowSet::new(rows, rows_prefix(id), Identity::of(sink, &BTreeSet::new()));
     let (mut kept, mut keys, mut others) = (open(), WrittenKeys::of(&sink.table), 0_u64);
@@ -389,10 +409,10 @@ fn remove_other_rows(
         kept.store_beyond(BUDGET.collected_rows())
     })?;
     if others > 0 {
-        tracing::warn!(
+        warn(&format!(
             "the savepoint leaves out {others} rows of {}, whose keys the job has not written",
             location(&sink.table)
-        );
+        ));
     }
     kept.store_beyond(0)
 }

@@ -3,12 +3,27 @@
 use flow_connect::tables::holds_password;
 use flow_connector_api::Secrets;
 use flow_kafka::table as kafka;
-use flow_plan::Table;
+use flow_plan::{Plan, Table};
 use flow_state::cluster::ClusterConfig;
 use flow_state::{Error, Result, allowed_paths, secrets};
 use serde_json::Value;
 
 use super::Job;
+
+/// Marks the references in Kafka tables as the job's, since many places connect with their options.
+pub(crate) fn bind_secrets(plan: &mut Plan, job: &str) {
+    let sources = plan.sources.iter_mut().map(|source| &mut source.table);
+    let tables = sources.chain(plan.sinks.iter_mut().map(|sink| &mut sink.table));
+    for table in tables.filter(|it| kafka::is_kafka(it)) {
+        let options = table.options.iter();
+        table.options = options
+            .map(|(key, text)| (key, secrets::bind(text, job)))
+            .collect();
+    }
+    if let Some(earlier) = &mut plan.earlier {
+        bind_secrets(earlier, job);
+    }
+}
 
 impl Job {
     fn tables(&self) -> impl Iterator<Item = &Table> {
@@ -24,7 +39,8 @@ impl Job {
 
     fn secret_names(&self) -> Vec<&str> {
         let options = self.tables().flat_map(|table| table.options.iter());
-        let mut names = Vec::from_iter(options.flat_map(|(_, value)| secrets::references(value)));
+        let references = options.flat_map(|(_, value)| secrets::references(value));
+        let mut names = Vec::from_iter(references.map(|it| secrets::unbound(it, &self.name)));
         names.extend(
             self.connector
                 .iter()
@@ -45,24 +61,26 @@ impl Job {
                 .try_for_each(|name| store.check_job(name, &self.name))?;
         }
         self.tables()
-            .try_for_each(|table| check_key_files(table, process))
+            .try_for_each(|table| check_key_files(table, &self.name, process))
             .map_err(|error| self.known_secrets().redact_error(error))
     }
 
     /// Returns the secrets that the job refers to, so that messages can hide them.
     pub(crate) fn secrets(&self) -> Result<Secrets> {
-        Ok(Secrets::load(
+        Ok(Secrets::of_job(
+            &self.name,
             self.secret_names(),
             secrets::file().as_deref(),
         )?)
     }
 
     /// Returns those of [`Self::secrets`] that this process has. A command may lack some.
-    pub(crate) fn known_secrets(&self) -> Secrets {
+    #[doc(hidden)]
+    pub fn known_secrets(&self) -> Secrets {
         let store = secrets::Store::of_process().unwrap_or_default();
         let names = self.secret_names().into_iter();
-        let known = names.filter(|name| store.value(name).is_ok());
-        Secrets::load(known, secrets::file().as_deref()).unwrap_or_default()
+        let known = names.filter(|name| store.value_for(name, &self.name).is_ok());
+        Secrets::of_job(&self.name, known, secrets::file().as_deref()).unwrap_or_default()
     }
 
     /// Returns a warning if the job's script, whose text is given, has passwords.
@@ -89,7 +107,7 @@ impl Job {
         places.dedup();
         (!places.is_empty()).then(|| {
             format!(
-                "the script has a password in {}, which every user who may list jobs can read; write \
+                "the script has a password in {}, which every user who may deploy jobs can read; write \
                  ${{{{ secrets.NAME }}}} there, and give the secret to the workers",
                 places.join(", ")
             )
@@ -111,9 +129,9 @@ fn find_passwords(key: &str, value: &Value, places: &mut Vec<String>) {
 }
 
 /// A table of the process's own cluster may name the process's key, which it would get anyway.
-fn check_key_files(table: &Table, process: &ClusterConfig) -> Result<()> {
+fn check_key_files(table: &Table, job: &str, process: &ClusterConfig) -> Result<()> {
     let is_own = kafka::cluster_config(&table.options).is_ok_and(|it| it.overlaps(process));
-    let options = flow_connect::tables::with_secrets(&table.options);
+    let options = secrets::resolve_all(&table.options, Some(job));
     let mut named = ClusterConfig::default();
     for (key, value) in options.as_ref().unwrap_or(&table.options).iter() {
         // The option `properties` of a registry is a list of `KEY:VALUE`.

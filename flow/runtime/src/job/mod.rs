@@ -12,7 +12,7 @@ pub(crate) mod operators;
 mod status;
 pub(crate) mod takeover;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +32,7 @@ use takeover::Request;
 pub(crate) use connector::ConnectorJob;
 pub(crate) use context::reading_context;
 pub(crate) use control::Control;
+pub(crate) use credentials::bind_secrets;
 pub use environment::{ConnectorOptions, Environment, cache_directory, java_program, local_policy};
 pub use name::{check_name, legal_name};
 pub use operator_log::{LogLine, OperatorLog};
@@ -157,6 +158,20 @@ impl Job {
         self.plan.is_dataflow()
             || self.connector.is_some()
             || tables.any(|table| kafka::lacks_servers(&table.options))
+    }
+
+    /// Returns the topics of `cluster` that it reads or writes by name. A name that ends with `*`
+    /// stands for all topics with that prefix.
+    #[doc(hidden)]
+    pub fn topics(&self, cluster: &ClusterConfig) -> BTreeSet<String> {
+        if let Some((read, written)) = self.connector.as_ref().map(|it| it.topics()) {
+            return read.into_iter().chain(written).collect();
+        }
+        let plan = self.clone().in_cluster(cluster).plan;
+        let sources = plan.sources.iter().map(|source| &source.table);
+        let tables = sources.chain(plan.sinks.iter().map(|sink| &sink.table));
+        let names = tables.flat_map(|it| crate::retention::topics_of(it, cluster));
+        names.map(str::to_owned).collect()
     }
 
     /// Gives the topics for which it names no servers those of `cluster`.

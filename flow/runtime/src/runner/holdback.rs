@@ -7,7 +7,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use flow_connect::tables::{connector_of, sink_ids, with_secrets};
+use flow_connect::tables::{connector_of, sink_ids};
 use flow_connector_api::table::Context;
 use flow_kafka::table::is_kafka;
 use flow_model::{Changelog, Row};
@@ -176,7 +176,8 @@ pub(super) fn deliver(
             Some(table) => table.clone(),
             None => shape.connected_as(destination.table(plan))?,
         };
-        table.options = with_secrets(&table.options).map_err(Error::Interrupted)?;
+        table.options = flow_state::secrets::resolve_all(&table.options, Some(&context.job))
+            .map_err(Error::Interrupted)?;
         let checkpoints = Checkpoints::new(Arc::clone(store), &format!("sink {sink_id}"));
         let sink = connector_of(&table.options)?.open_sink(&table, context, &checkpoints);
         let mut sink = sink.map_err(|error| refusal(error).in_table(&table.name))?;

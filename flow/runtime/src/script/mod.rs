@@ -21,7 +21,7 @@ use crate::handover::assessment::Assessment;
 use crate::job::change::ChangeFlags;
 use crate::job::operators::Operators;
 use crate::job::takeover::Request;
-use crate::job::{Bundle, Job, check_name, legal_name};
+use crate::job::{Bundle, Job, bind_secrets, check_name, legal_name};
 use resolve::RESULT_TABLE;
 
 pub use resolve::Purpose;
@@ -133,7 +133,7 @@ impl Script {
     }
 
     fn plan_stored(&self, name: Option<&str>) -> Result<Job> {
-        let catalog = PinnedCatalog::new(self.bundle.tables.clone(), None);
+        let catalog = PinnedCatalog::new(self.bundle.tables.clone());
         let result_table = self.bundle.tables.get(RESULT_TABLE).map(String::as_str);
         self.plan_quietly(name, &catalog, result_table, None)
     }
@@ -214,6 +214,7 @@ impl Script {
             }
         }
         let name = self.job_name(name, plan.settings.name.as_deref());
+        bind_secrets(&mut plan, &name);
         Ok(Job {
             name: check_name(&name)?,
             takeover: Request::of(&plan.settings).map_err(|cause| format!("{file}: {cause}"))?,

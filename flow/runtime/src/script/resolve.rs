@@ -71,8 +71,8 @@ impl Script {
         let result_table =
             (purpose.is_deployed && outline.is_one_query).then_some(job_name.as_str());
         let offline = match purpose.names_cluster || purpose.is_deployed {
-            true => PinnedCatalog::new(Definitions::new(), None),
-            false => PinnedCatalog::of_iceberg(),
+            true => PinnedCatalog::new(Definitions::new()),
+            false => PinnedCatalog::of_iceberg(&job_name),
         };
         let planned = self.plan_quietly(name, &offline, result_table, inspection);
         let has_topics = purpose.is_deployed && planned.as_ref().is_ok_and(result_topics::has_any);
@@ -89,7 +89,7 @@ impl Script {
             Ok(_) | Err(_) => Definitions::new(),
         };
         let plan_with = |stored| {
-            let catalog = PinnedCatalog::new(stored, Some(Arc::clone(live)));
+            let catalog = PinnedCatalog::in_cluster(&job_name, stored, Arc::clone(live));
             let planned = self.plan_quietly(name, &catalog, result_table, inspection);
             planned.map(|job| (job, catalog.used()))
         };

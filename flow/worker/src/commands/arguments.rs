@@ -80,7 +80,13 @@ impl ScriptFile {
             names_cluster: connection.bootstrap.is_some(),
             ..purpose
         };
-        let catalog = || Ok(LiveCatalog::new(connection.config_or_default()?, None));
+        let catalog = || {
+            let cluster = connection.config_or_default()?;
+            Ok(match purpose.is_deployed {
+                true => crate::fleet::requests::catalog(cluster),
+                false => LiveCatalog::new(cluster, None),
+            })
+        };
         let job = script.resolve(self.name.as_deref(), purpose, Some(&inspection), catalog)?;
         Ok((script, job))
     }
@@ -229,6 +235,7 @@ impl AllowedFiles {
         mut credentials: Vec<PathBuf>,
     ) -> Result<()> {
         let aws = [
+            "AWS_SHARED_CREDENTIALS_FILE",
             "AWS_WEB_IDENTITY_TOKEN_FILE",
             "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
         ];

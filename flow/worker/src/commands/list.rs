@@ -12,7 +12,7 @@ use super::arguments::OutputFormat;
 use super::{deploy, print};
 use crate::fleet::history::{Event, History};
 use crate::fleet::registry::{Deployment, Registry, Report, StandbyReport, history_key};
-use crate::fleet::view::{JobView, PENDING};
+use crate::fleet::view::{JobView, PENDING, STOPPED};
 
 /// The brokers list only the topics that the user may describe.
 pub(super) async fn pools(registry: &Registry, output: OutputFormat) -> Result<()> {
@@ -30,24 +30,33 @@ pub(super) async fn pools(registry: &Registry, output: OutputFormat) -> Result<(
 
 pub(super) async fn list(registry: &Registry, output: OutputFormat) -> Result<()> {
     let (jobs, reports) = (
-        registry.read(jobs_topic()).await?,
+        registry.jobs_if_allowed().await?,
         registry.read(status_topic()).await?,
     );
-    let views = JobView::all(&jobs, &reports);
+    let views = JobView::all(jobs.as_ref(), &reports);
     match output {
         OutputFormat::Json => print(format_args!(
             "{:#}",
             Value::from_iter(views.iter().map(JobView::json))
         )),
-        OutputFormat::Table => print_jobs(&views),
+        OutputFormat::Table => {
+            print_jobs(&views)?;
+            for view in &views {
+                for warning in view.report.iter().flat_map(|it| &it.warnings) {
+                    tracing::warn!("job '{}': {warning}", view.name);
+                }
+            }
+            Ok(())
+        }
     }
 }
 
 pub(super) async fn describe(registry: &Registry, name: &str, output: OutputFormat) -> Result<()> {
-    let deployment: Option<Deployment> = registry.read(jobs_topic()).await?.get(name)?;
+    let jobs = registry.jobs_if_allowed().await?;
     let reports = registry.read(status_topic()).await?;
-    let view = JobView::new(name, deployment.as_ref(), &reports);
+    let view = JobView::find(name, jobs.as_ref(), &reports)?;
     let view = view.ok_or_else(|| deploy::not_deployed(name))?;
+    let deployment: Option<Deployment> = jobs.map_or(Ok(None), |it| it.get(name))?;
     let seen: Option<History> = reports.get(&history_key(name)).unwrap_or_default();
     let lists = [deployment.map(|it| it.changes), seen]
         .into_iter()
@@ -64,6 +73,9 @@ pub(super) async fn describe(registry: &Registry, name: &str, output: OutputForm
     if let Some(report) = view.report {
         if let Some(upgrade) = &report.upgrade {
             print(format_args!("\nUpgrade: {upgrade}"))?;
+        }
+        for warning in &report.warnings {
+            print(format_args!("\nWarning: {warning}"))?;
         }
         print_status(report.status)?;
     }
@@ -221,6 +233,12 @@ fn print_jobs(views: &[JobView]) -> Result<()> {
         &["JOB", "STATE", "WORKER", "ROWS/S", "LAG", "STATE SIZE"],
         views.iter().map(row),
     ))?;
+    if views.iter().any(|view| view.state == STOPPED) {
+        tracing::info!(
+            "stopped jobs are paused or wait for a worker; only topic '{}' tells which",
+            jobs_topic()
+        );
+    }
     if views.iter().any(|view| view.state == PENDING) {
         tracing::info!(
             "pending jobs wait for a worker; `{} worker` starts one",

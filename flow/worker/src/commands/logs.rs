@@ -7,8 +7,16 @@ use super::{deploy, print};
 use crate::fleet::registry::{Registry, Report};
 
 pub(super) async fn logs(registry: &Registry, name: &str, follow: bool) -> Result<()> {
-    deploy::find(registry, name).await?;
+    let jobs = registry.jobs_if_allowed().await?;
     let mut reports = registry.read(status_topic()).await?;
+    if !jobs
+        .as_ref()
+        .unwrap_or(&reports)
+        .keys()
+        .any(|it| it == name)
+    {
+        return Err(deploy::not_deployed(name));
+    }
     let (mut shown, mut error) = (i64::MIN, None);
     loop {
         if let Some(report) = reports.get::<Report>(name)? {

@@ -8,12 +8,13 @@ use flow_runtime::handover::TakeoverFlags;
 use flow_runtime::job::{check_name, local_policy};
 use flow_runtime::script::Purpose;
 use flow_state::names::jobs_topic;
-use flow_state::{Result, clock};
+use flow_state::{Result, clock, secrets};
 use indicatif::HumanBytes;
 
 use super::arguments::{Connection, ScriptFile};
 use super::{list, print};
 use crate::fleet::registry::{Deployment, Registry};
+use crate::fleet::requests::{Work, ask};
 
 /// The subcommands of `savepoint`.
 #[derive(Subcommand)]
@@ -50,29 +51,40 @@ pub(super) async fn execute(command: SavepointCommand, connection: &Connection) 
     match command {
         SavepointCommand::Create { job, name, file } => {
             let savepoint = Savepoint::new(&job, &name)?;
-            let planned = match file {
+            let (planned, deployed) = match file {
                 Some(file) => {
                     let script = ScriptFile {
                         file,
-                        name: Some(job),
+                        name: Some(job.clone()),
                         takeover: TakeoverFlags::default(),
                         policy: local_policy(),
                     };
-                    Some(script.plan(connection, Purpose::RUN)?.1)
+                    (Some(script.plan(connection, Purpose::RUN)?.1), None)
                 }
                 None => {
                     let jobs = Registry::new(home.client.clone())
                         .read(jobs_topic())
                         .await?;
-                    jobs.get::<Deployment>(&job)?
-                        .map(|it| it.script.plan_again(&job))
-                        .transpose()?
+                    let script = jobs.get::<Deployment>(&job)?.map(|it| it.script);
+                    let planned = script.as_ref().map(|it| it.plan_again(&job));
+                    (planned.transpose()?, script)
                 }
             };
-            let taken = savepoint::take(&savepoint, planned, &home)?;
+            let bytes = match (savepoint::take(&savepoint, planned, &home), deployed) {
+                (Err(lack), Some(script)) if secrets::is_missing(&lack) => {
+                    ask(
+                        &home.client,
+                        &job,
+                        Work::TakeSavepoint { script, name },
+                        lack,
+                    )
+                    .await?
+                }
+                (taken, _) => taken?.bytes,
+            };
             print(format_args!(
                 "{savepoint} created with {}",
-                HumanBytes(taken.bytes)
+                HumanBytes(bytes)
             ))
         }
         SavepointCommand::List { job } => {

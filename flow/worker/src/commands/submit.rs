@@ -60,7 +60,7 @@ pub(super) async fn submit(options: &SubmitOptions, connection: &Connection) -> 
     let setting = flow_sql::outline(&script.text).pipeline_name;
     let name = script.job_name(options.script.name.as_deref(), setting.as_deref());
     if options.as_written || check_name(&name).is_err() {
-        return send_as_written(options, &script);
+        return send_as_written(options, &script, &name);
     }
 
     // Planning also finds the types of the script's functions. It fails if only Flink can run it.
@@ -69,7 +69,7 @@ pub(super) async fn submit(options: &SubmitOptions, connection: &Connection) -> 
     let mut script = resolved.unwrap_or(script);
     let Some(home) = find_home(&script, job.as_ref(), &name, connection).await? else {
         tracing::info!("found no state of job '{name}', so Flink starts it as the script says");
-        return send_as_written(options, &script);
+        return send_as_written(options, &script, &name);
     };
 
     let registry = Registry::new(Arc::clone(&home.client));
@@ -91,7 +91,7 @@ pub(super) async fn submit(options: &SubmitOptions, connection: &Connection) -> 
         tracing::info!(
             "the script differs from that of job '{name}', so Flink starts it as it says"
         );
-        return send_as_written(options, &script);
+        return send_as_written(options, &script, &name);
     }
 
     let job = job.map_err(|error| format!("{error}\n{AS_WRITTEN}"))?;
@@ -231,7 +231,7 @@ async fn find_home(
     Ok(None)
 }
 
-fn send_as_written(options: &SubmitOptions, script: &Script) -> Result<()> {
+fn send_as_written(options: &SubmitOptions, script: &Script, name: &str) -> Result<()> {
     let statements = flow_sql::split_with_positions(&script.text)
         .map_err(|error| format!("{}:{error}", script.file))?;
     let stem = options
@@ -243,7 +243,7 @@ fn send_as_written(options: &SubmitOptions, script: &Script) -> Result<()> {
     let properties = properties(options.script.name.as_deref().unwrap_or(&stem), script);
 
     let session = Session::open(&options.flink, &properties)?;
-    execute(&session, script, &statements)?
+    execute(&session, script, name, &statements)?
         .map(drop)
         .ok_or_else(|| no_job(script))
 }
@@ -264,13 +264,18 @@ fn no_job(script: &Script) -> Error {
 fn execute(
     session: &Session,
     script: &Script,
+    name: &str,
     statements: &[(Position, String)],
 ) -> Result<Option<String>> {
     let mut last = None;
     for (at, statement) in statements {
         // Flink has no references, so it gets the values, within the quotes of their options.
-        let secrets = Secrets::load(secrets::references(statement), secrets::file().as_deref())?;
-        let statement = secrets::substitute_with(statement, |value| value.replace('\'', "''"))?;
+        let secrets = Secrets::of_job(
+            name,
+            secrets::references(statement),
+            secrets::file().as_deref(),
+        )?;
+        let statement = secrets::resolve_statement(statement, name)?;
         let job = session.execute(&statement).map_err(|cause| {
             format!(
                 "{}:{}: the statement failed on Flink: {}",
@@ -331,7 +336,7 @@ impl Handover<'_> {
             if let Some((_, output)) = job.statements.last_mut() {
                 output.insert_str(0, "EXPLAIN ");
             }
-            execute(&self.session()?, &self.script, &job.statements)?;
+            execute(&self.session()?, &self.script, name, &job.statements)?;
         }
         Ok(())
     }
@@ -400,7 +405,7 @@ impl Handover<'_> {
             let session = self.session()?;
             print(&job.summary)?;
             record(&sink, None).await?;
-            let id = execute(&session, &self.script, &job.statements)?;
+            let id = execute(&session, &self.script, name, &job.statements)?;
             record(&sink, Some(id.ok_or_else(|| no_job(&self.script))?)).await?;
         }
         Ok(())

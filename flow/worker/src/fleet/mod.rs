@@ -8,6 +8,7 @@ pub(crate) mod metrics;
 pub(crate) mod proposal;
 pub(crate) mod registry;
 mod reporter;
+pub(crate) mod requests;
 mod standby;
 pub(crate) mod view;
 pub(crate) mod worker;

@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
-use flow_runtime::change::{ChangeFlags, ChangePlan, Reset, plan_change};
+use flow_runtime::change::{ChangeFlags, ChangePlan, Reset, ResetRecord, plan_change};
 use flow_runtime::job::Job;
+use flow_runtime::retention::expired_inputs;
 use flow_runtime::script::Script;
 use flow_runtime::state::changelog;
 use flow_state::cluster::ClusterConfig;
 use flow_state::names::jobs_topic;
-use flow_state::{Result, clock};
+use flow_state::{Result, clock, secrets};
 
 use super::dependents::broken_reader;
 use super::registry::{DeployedPlan, Deployment, Registry};
+use super::requests::{Work, ask};
 
 /// The limits of each list of a [`DeployedPlan`], which shares one record with the script.
 const PLAN_LINES_MAX: usize = 100;
@@ -74,7 +76,17 @@ impl Proposal {
         }
 
         let (mut plan, reset) = if reset {
-            let reset = Reset::new(&job, client, cluster).await?;
+            let reset = match Reset::new(&job, client, cluster).await {
+                Err(lack) if secrets::is_missing(&lack) => {
+                    let work = Work::PlanReset {
+                        script: script.clone(),
+                        flags: flags.clone(),
+                    };
+                    let record: ResetRecord = ask(client, name, work, lack).await?;
+                    record.into_reset(&job, client).await?
+                }
+                planned => planned?,
+            };
             (reset.plan.clone(), Some(reset))
         } else {
             (plan_change(&job, client, cluster)?, None)
@@ -83,6 +95,10 @@ impl Proposal {
             plan.refuse(name, &cause);
         }
         plan.warnings.extend(job.password_warning(&script.text));
+        if deployed.is_none() || reset.is_some() {
+            plan.warnings
+                .extend(expired_inputs(&job.plan, client, cluster).await);
+        }
         let deployment = Deployment {
             script,
             revision: clock::now_ms(),

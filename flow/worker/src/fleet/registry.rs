@@ -1,5 +1,5 @@
 //! The two compacted topics through which commands and workers communicate. Both are keyed by job
-//! name.
+//! name. [Requests](super::requests) pass through them too.
 //!
 //! Other keys of the status topic have a `/`, which no name has, so release 0.3.0 never looks them
 //! up. The broker's HTTP API (`crates/api/src/jobs`) reads and writes these records too.
@@ -47,6 +47,11 @@ pub(crate) fn history_key(job: &str) -> String {
 /// The key of a [`StandbyReport`].
 pub(crate) fn standby_key(job: &str, role: Role) -> String {
     format!("{job}/{}", role.name())
+}
+
+/// Whether an error says that the brokers have denied a request.
+pub(crate) fn is_denial(error: &impl ToString) -> bool {
+    error.to_string().contains("_AUTHORIZATION_FAILED")
 }
 
 /// The host and the id of this process.
@@ -108,6 +113,12 @@ pub(crate) struct Report {
     /// The change that is being prepared. The status is that of the previous version meanwhile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) upgrade: Option<UpgradeStatus>,
+    /// What needs a person although the job runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<String>,
+    /// The topics that it reads or writes, for whoever deletes one. A final `*` marks a prefix.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) topics: Vec<String>,
     #[serde(flatten)]
     pub(crate) status: JobStatus,
 }
@@ -118,7 +129,12 @@ impl Report {
         matches!(
             self.status.phase,
             Phase::Starting | Phase::Restoring | Phase::Running
-        ) && clock::now_ms() - self.reported_at_ms < REPORT_AGE_MS_MAX
+        ) && self.is_recent()
+    }
+
+    /// Whether a worker still reports the job.
+    pub(crate) fn is_recent(&self) -> bool {
+        clock::now_ms() - self.reported_at_ms < REPORT_AGE_MS_MAX
     }
 }
 
@@ -144,11 +160,9 @@ pub(crate) struct StandbyReport {
 }
 
 impl StandbyReport {
-    /// Whether its worker is following this deployment.
-    pub(crate) fn follows(&self, deployment: &Deployment) -> bool {
-        self.revision == deployment.revision
-            && !deployment.is_paused
-            && clock::now_ms() - self.reported_at_ms < REPORT_AGE_MS_MAX
+    /// Whether its worker is following this revision of the job.
+    pub(crate) fn follows(&self, revision: i64) -> bool {
+        self.revision == revision && clock::now_ms() - self.reported_at_ms < REPORT_AGE_MS_MAX
     }
 }
 
@@ -200,6 +214,14 @@ impl Registry {
 
     pub(crate) async fn read(&self, topic: &str) -> Result<CompactedMap> {
         CompactedMap::read(&self.client, TopicPartition::new(topic, 0)).await
+    }
+
+    /// Reads the topic of jobs, unless the user may only watch them.
+    pub(crate) async fn jobs_if_allowed(&self) -> Result<Option<CompactedMap>> {
+        match self.read(jobs_topic()).await {
+            Err(error) if is_denial(&error) => Ok(None),
+            read => read.map(Some),
+        }
     }
 
     pub(crate) async fn put(

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use flow_runtime::job::Phase;
 use flow_runtime::state::compacted::CompactedMap;
+use flow_state::Result;
 use flow_state::names::jobs_topic;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -15,6 +16,8 @@ use super::registry::{
 
 /// Deployed, and not running on any worker.
 pub(crate) const PENDING: &str = "pending";
+/// Paused or pending, for a user who may read only the reports.
+pub(crate) const STOPPED: &str = "stopped";
 
 /// A job as `list`, `describe` and `SHOW JOBS` show it.
 #[derive(Serialize)]
@@ -31,47 +34,59 @@ pub(crate) struct JobView {
 }
 
 impl JobView {
-    /// Returns the jobs that are deployed or running, by name.
-    pub(crate) fn all(jobs: &CompactedMap, reports: &CompactedMap) -> Vec<Self> {
+    /// Returns the jobs that are deployed or running, by name. Without the topic of `jobs`, these are
+    /// the ones that a worker has reported.
+    pub(crate) fn all(jobs: Option<&CompactedMap>, reports: &CompactedMap) -> Vec<Self> {
+        let deployed = jobs
+            .unwrap_or(reports)
+            .keys()
+            .filter(|key| !key.contains('/'));
         let names: BTreeSet<&str> = reports
             .keys()
             .filter_map(|key| key.strip_suffix(FOREGROUND_SUFFIX))
-            .chain(jobs.keys().map(String::as_str))
+            .chain(deployed.map(String::as_str))
             .collect();
         let mut views = Vec::new();
         for name in names {
-            match jobs.get::<Deployment>(name) {
-                Ok(deployment) => views.extend(Self::new(name, deployment.as_ref(), reports)),
+            match Self::find(name, jobs, reports) {
+                Ok(view) => views.extend(view),
                 Err(error) => tracing::warn!("topic '{}': {error}", jobs_topic()),
             }
         }
         views
     }
 
-    /// None for a job that is neither deployed nor running.
-    pub(crate) fn new(
+    /// Returns `None` for a job that is neither deployed nor running.
+    pub(crate) fn find(
         name: &str,
-        deployment: Option<&Deployment>,
+        jobs: Option<&CompactedMap>,
         reports: &CompactedMap,
-    ) -> Option<Self> {
+    ) -> Result<Option<Self>> {
         let read = |key: &str| reports.get::<Report>(key).unwrap_or_default();
+        let latest = read(name);
+        let (revision, is_paused) = match jobs {
+            Some(jobs) => {
+                let deployment = jobs.get::<Deployment>(name)?;
+                deployment.map_or((None, false), |it| (Some(it.revision), it.is_paused))
+            }
+            None => (latest.as_ref().map(|it| it.revision), false),
+        };
         let foreground = read(&foreground_key(name)).filter(Report::is_active);
         let is_foreground = foreground.is_some();
-        let (report, is_paused) = match foreground {
-            Some(report) => (Some(report), false),
-            None => {
-                let deployment = deployment?;
-                let is_current = |report: &Report| {
-                    let has_ended = matches!(report.status.phase, Phase::Finished | Phase::Failed);
-                    report.revision == deployment.revision && (has_ended || report.is_active())
-                };
-                (read(name).filter(is_current), deployment.is_paused)
-            }
+        if revision.is_none() && !is_foreground {
+            return Ok(None);
+        }
+        let is_current = |report: &Report| {
+            let has_ended = matches!(report.status.phase, Phase::Finished | Phase::Failed)
+                && (jobs.is_some() || report.is_recent());
+            Some(report.revision) == revision && (has_ended || report.is_active())
         };
+        let report = foreground.or(latest.filter(is_current));
         let state = match &report {
-            _ if is_paused => "paused".to_owned(),
+            _ if is_paused && !is_foreground => "paused".to_owned(),
             Some(report) => report.status.phase.to_string(),
-            None => PENDING.to_owned(),
+            None if jobs.is_some() => PENDING.to_owned(),
+            None => STOPPED.to_owned(),
         };
         let standbys = Role::ALL
             .into_iter()
@@ -80,16 +95,16 @@ impl JobView {
                     .get::<StandbyReport>(&standby_key(name, role))
                     .ok()?
             })
-            .filter(|standby| deployment.is_some_and(|it| standby.follows(it)));
-        Some(Self {
+            .filter(|standby| !is_paused && revision.is_some_and(|it| standby.follows(it)));
+        Ok(Some(Self {
             name: name.to_owned(),
             state,
-            is_deployed: deployment.is_some(),
+            is_deployed: revision.is_some(),
             is_foreground,
             lag: report.as_ref().and_then(|report| report.status.known_lag()),
             standbys: standbys.collect(),
             report,
-        })
+        }))
     }
 
     pub(crate) fn json(&self) -> Value {

@@ -23,6 +23,7 @@ use super::history::Event;
 use super::metrics::Snapshot;
 use super::registry::{Deployment, REPORT_INTERVAL, Registry, Report};
 use super::reporter::{self, Update};
+use super::requests;
 use super::standby::Standby;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
@@ -57,6 +58,8 @@ struct Task {
     /// The last one in its history.
     event: Option<Event>,
     leftover: Option<String>,
+    warnings: Vec<String>,
+    topics: Vec<String>,
 }
 
 /// The deployments that a worker knows, and the jobs and standbys that it runs.
@@ -107,6 +110,8 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
         .runtime
         .spawn(reporter::run(registry, queue));
     tracing::info!("worker '{}' is ready", config.id);
+    let cluster = config.environment.cluster.clone();
+    let server = requests::Server::new(config.id.clone(), Arc::clone(&client), cluster);
     let mut worker = Worker {
         config,
         deployments: deployments.subscribe(),
@@ -120,7 +125,14 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
     };
 
     let copies = worker.copies.subscribe();
-    let following = follow(jobs, &deployments, &runnable, copies, &state_directory);
+    let following = follow(
+        jobs,
+        server,
+        &deployments,
+        &runnable,
+        copies,
+        &state_directory,
+    );
     tokio::pin!(shutdown, following);
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -170,12 +182,14 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
 /// Follows the jobs topic through outages.
 async fn follow(
     mut jobs: CompactedMap,
+    mut server: requests::Server,
     deployments: &watch::Sender<Deployments>,
     runnable: &watch::Sender<Runnable>,
     mut copies: watch::Receiver<Copies>,
     state_directory: &Path,
 ) -> Error {
     loop {
+        server.update(&jobs);
         for name in std::mem::take(&mut jobs.removed) {
             // `delete` waits for the job to close its store, but not for a standby.
             drop(copies.wait_for(|copies| !copies.contains_key(&name)).await);
@@ -210,7 +224,7 @@ fn publish(
     runnable: &watch::Sender<Runnable>,
 ) {
     let mut active = Deployments::new();
-    for name in jobs.keys() {
+    for name in jobs.keys().filter(|it| requests::job_of(it).is_none()) {
         match jobs.get::<Deployment>(name) {
             Ok(deployment) => active.extend(
                 deployment
@@ -324,7 +338,7 @@ impl Task {
         environment: &Environment,
         standby: Option<LocalStore>,
     ) -> Self {
-        let (mut log, mut leftover) = (Arc::default(), None);
+        let (mut log, mut leftover, mut topics) = (Arc::default(), None, Vec::new());
         let plan = || {
             let mut job = deployment.script.plan(Some(name))?;
             job.change = deployment.change.clone();
@@ -340,6 +354,7 @@ impl Task {
             .unwrap_or_else(|_| Err("internal error: the planner panicked".to_owned().into()))
             .inspect(|job| {
                 log = Arc::clone(&job.operators.log);
+                topics.extend(job.topics(&environment.cluster));
                 leftover = deployment.script.leftover(name);
             })
             .and_then(|job| RunningJob::start_from(standby, job, environment.clone()));
@@ -364,6 +379,8 @@ impl Task {
             event: None,
             upgrade: None,
             leftover,
+            warnings: Vec::new(),
+            topics,
         }
     }
 
@@ -373,6 +390,7 @@ impl Task {
         // The status of the previous version must not pass for that of the new one.
         let upgrade = running.upgrade();
         self.status = running.status();
+        self.warnings = running.warnings();
         self.upgrade = running.upgrade().or(upgrade);
         if has_ended {
             (self.running, self.ended) = (None, clock::now());
@@ -411,6 +429,8 @@ impl Task {
                     log: self.log.latest(),
                     leftover: self.leftover.clone(),
                     upgrade: self.upgrade.clone(),
+                    warnings: self.warnings.clone(),
+                    topics: self.topics.clone(),
                     status: self.status.clone(),
                 }),
                 event,

@@ -12,7 +12,9 @@ use flow_state::{Result, clock};
 use thalweg_client::Client;
 
 use crate::fleet::history::{Event, History};
-use crate::fleet::registry::{Deployment, Registry, Report, foreground_key, history_key};
+use crate::fleet::registry::{
+    Deployment, Registry, Report, foreground_key, history_key, is_denial,
+};
 use crate::fleet::view::JobView;
 
 /// An older copy is read anew, since compaction may have removed tombstones that it has not seen.
@@ -128,12 +130,17 @@ impl JobStates {
             ("worker", DataType::String),
             ("lag", DataType::BigInt),
             ("error", DataType::String),
+            ("warnings", DataType::String),
         ];
-        let jobs = self.jobs.as_ref().map_err(flow_query::Error::unreadable)?;
+        let jobs = match &self.jobs {
+            Err(error) if !is_denial(error) => return Err(flow_query::Error::unreadable(error)),
+            jobs => jobs.as_ref().ok(),
+        };
         let rows = JobView::all(jobs, &self.reports).into_iter().map(|view| {
             let event = self
                 .last_event(&view.name)
                 .filter(|it| it.event == view.state);
+            let warnings = view.report.as_ref().map(|it| it.warnings.join("\n"));
             let (worker, error) = view.report.map(|it| (it.worker, it.status.error)).unzip();
             vec![
                 view.name.into(),
@@ -142,6 +149,7 @@ impl JobStates {
                 worker.into(),
                 view.lag.map(u64::cast_signed).into(),
                 error.flatten().into(),
+                warnings.filter(|it| !it.is_empty()).into(),
             ]
         });
         flow_query::batch(

@@ -13,7 +13,8 @@ use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 
 use super::catalog::ClusterCatalog;
-use super::changes::{Changes, Message, Origin};
+use super::changes::{Changes, Message, Origin, needs};
+use crate::fleet::registry::is_denial;
 
 /// Each statement has a session of its own, so nothing can be declared.
 fn plan(changes: &Changes, statement: &str, zone: &str) -> Result<Command> {
@@ -32,6 +33,14 @@ fn plan(changes: &Changes, statement: &str, zone: &str) -> Result<Command> {
         "this listener writes only with CREATE TABLE without a connector, CREATE MATERIALIZED VIEW, their DROP, and INSERT … VALUES; \
          use `thalweg-flow sql` or `thalweg-flow deploy` for other statements".to_owned().into()
     })
+}
+
+fn failure(cause: String) -> Progress {
+    if cause.starts_with(needs::REFUSAL) || is_denial(&cause) {
+        Progress::Denied(cause)
+    } else {
+        Progress::Failed(cause)
+    }
 }
 
 impl Changes {
@@ -61,7 +70,7 @@ impl Writer for Changes {
                 |message| match message {
                     Message::Notice(text) => Progress::Notice(text),
                     Message::Ended(Ok(tag)) => Progress::Completed(tag),
-                    Message::Ended(Err(error)) => Progress::Failed(error.to_string()),
+                    Message::Ended(Err(error)) => failure(error.to_string()),
                     Message::Authorize(..) => {
                         unreachable!("only the console authorizes statements")
                     }

@@ -351,3 +351,177 @@ fn a_process_that_only_checks_scripts_guards_its_files_and_secrets() {
         );
     }
 }
+
+#[test]
+fn each_job_sends_the_value_of_its_own_section() {
+    // These characters need escapes in a JAAS line or in a URL.
+    let password = |job: &str| format!(r#"{job}\"/?#@;x"#);
+    let postgres = Postgres::start("CREATE TABLE seen (k int, who text DEFAULT current_user)");
+    let other = Broker::start_from(
+        None,
+        "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+    );
+    other.produce("events", &[r#"{"k":1}"#]);
+    let fleet = Fleet::new("");
+    postgres.0.directory.write(
+        "pg/data/pg_hba.conf",
+        "host all postgres all trust\nhost all all all scram-sha-256\n",
+    );
+    postgres.sql("SELECT pg_reload_conf()");
+    let mut sections = String::new();
+    for job in ["shop", "sink", "payroll"] {
+        let password = password(job);
+        postgres.sql(&format!(
+            "CREATE USER {job} SUPERUSER PASSWORD '{password}'"
+        ));
+        other.admin(&format!("user set {job} --password {password}"));
+        sections += &format!("[{job}]\nUSER={job}\nPW={password}\n");
+    }
+    // The worker's own login has a secret of the same name.
+    fleet
+        .workspace
+        .write("secrets", format!("[]\nPW=secret\n{sections}"));
+    let login = format!("sasl.jaas.config={LOGIN} password=\"${{{{ secrets.PW }}}}\";");
+    fleet.workspace.write(
+        "client",
+        format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n{login}"),
+    );
+    let address = &fleet.broker.sasl_address;
+    let _worker = fleet.workspace.flow(&format!(
+        "worker --secrets secrets --command-config client -b {address}"
+    ));
+
+    let (user, password) = ("${{ secrets.USER }}", "${{ secrets.PW }}");
+    let url = format!(
+        "postgresql://{user}:{password}@127.0.0.1:{}/postgres",
+        postgres.0.port
+    );
+    let options = format!(
+        "{EARLIEST}, 'properties.security.protocol' = 'SASL_PLAINTEXT', 'properties.sasl.mechanism' = 'SCRAM-SHA-512',
+        'properties.sasl.jaas.config' = 'ScramLoginModule required username=\"JOB\" password=\"{password}\";'"
+    );
+    let script = other.table("events", "k INT", &options).replace(&other.address, &other.sasl_address)
+        + &format!(
+            "CREATE TABLE seen (k INT) WITH ('connector' = 'jdbc', 'table-name' = 'seen', 'url' = 'jdbc:{url}');
+            INSERT INTO seen SELECT k FROM events;"
+        );
+    for job in ["shop", "payroll"] {
+        fleet.deploy(&format!("{job}.sql"), &script.replace("JOB", job));
+    }
+    let insert =
+        r#"{"Insert":{"table":"seen","values":[{"column":"k","raw_value":"1","type":"Int"}]}}"#;
+    fleet.broker.produce("t", &[insert]);
+    let meta = "{name: sink, type: sql-sink, topic: t, secrets: [{name: USER}, {name: PW}], consumer: {offset: {start: beginning}}}";
+    fleet.deploy("sink.yaml", &format!("meta: {meta}\nsql: {{url: '{url}'}}"));
+    postgres.shows(
+        "SELECT DISTINCT who FROM seen ORDER BY who",
+        "payroll\nshop\nsink",
+    );
+}
+
+#[test]
+fn commands_leave_what_needs_a_secret_to_a_worker() {
+    let mut postgres = Postgres::start("CREATE TABLE totals (k int PRIMARY KEY, n bigint)");
+    postgres.secure();
+    let url = format!(
+        "postgresql://app:{PASSWORD}@127.0.0.1:{}/postgres",
+        postgres.0.port
+    );
+    let fleet = Fleet::new(&format!(
+        "[job, lake*]\nURL={url}\nURI=jdbc:{url}\n[other]\nURL=x\nURI=x\n"
+    ));
+    let workers =
+        ["a", "b"].map(|it| fleet.flow(&format!("worker --secrets secrets --state-dir {it}")));
+    let mut texts = Vec::new();
+    let mut command = |arguments: &str, exit_code| {
+        let mut process = fleet.flow(arguments);
+        assert_eq!(process.exit_code(), Some(exit_code), "{arguments}");
+        let text = process.stdout() + &process.stderr();
+        texts.push(text.clone());
+        text
+    };
+    let totals = "SELECT * FROM totals ORDER BY k";
+    fleet
+        .broker
+        .produce("events", &[r#"{"k":1}"#, r#"{"k":1}"#]);
+    let sink = "CREATE TABLE totals (k INT PRIMARY KEY NOT ENFORCED, n BIGINT)
+        WITH ('connector' = 'jdbc', 'table-name' = 'totals', 'url' = '${{ secrets.URL }}');";
+    let script = fleet.broker.table("events", "k INT", EARLIEST)
+        + sink
+        + "INSERT INTO totals SELECT k, COUNT(*) FROM events GROUP BY k;";
+    fleet.deploy("job.sql", &script);
+    postgres.shows(totals, "1|2");
+    postgres.sql("INSERT INTO totals VALUES (9, 9)");
+    assert!(command("savepoint create job first", 0).contains("leaves out 1 rows"));
+    postgres.sql("DELETE FROM totals WHERE k = 9");
+
+    // A paused job has no worker of its own.
+    command("pause job", 0);
+    fleet
+        .workspace
+        .write("edit.sql", script.replace("SELECT k,", "SELECT k + 1,"));
+    assert!(command("deploy edit.sql --name job --reset", 0).contains("repair  `totals`"));
+    command("resume job", 0);
+    postgres.shows(totals, "2|2");
+    command("deploy job.sql --from-savepoint first", 0);
+    postgres.shows(totals, "1|2");
+    assert!(command("deploy job.sql --name third --reset", 1).contains("may not use secret 'URL'"));
+
+    if cfg!(feature = "iceberg") {
+        let catalog = "CREATE CATALOG lake WITH ('type' = 'iceberg', 'catalog-type' = 'jdbc', 'uri' = '${{ secrets.URI }}', 'warehouse' = 'lake');";
+        let fill = "CREATE TABLE lake.db.t (k INT, n BIGINT); INSERT INTO lake.db.t VALUES (5, 6);";
+        fleet
+            .workspace
+            .write("lake-fill.sql", format!("{catalog}{fill}"));
+        command("run lake-fill.sql --secrets secrets", 0);
+        fleet.workspace.write(
+            "lake.sql",
+            format!("{catalog}{sink} INSERT INTO totals SELECT * FROM lake.db.t;"),
+        );
+        assert!(command("deploy lake.sql --name third", 1).contains("may not use secret 'URI'"));
+        command("deploy lake.sql", 0);
+        postgres.shows(totals, "1|2\n5|6");
+    }
+
+    texts.extend(workers.iter().map(Process::stderr));
+    for topic in ["_flow-jobs", "_flow-status"] {
+        texts.extend(fleet.broker.values(topic));
+    }
+    assert!(!texts.iter().any(|it| it.contains(PASSWORD)));
+}
+
+#[test]
+fn a_script_is_planned_although_an_address_is_a_secret() {
+    let login = "'username' = 'u', 'password' = 'p', 'database-name' = 'd', 'table-name' = 't'";
+    let (write, read) = ("INSERT INTO t VALUES (1)", "SELECT * FROM t");
+    for (options, statement) in [
+        ("'jdbc', 'table-name' = 't', 'url' = '$'", read),
+        ("'jdbc', 'table-name' = 't', 'url' = 'jdbc:$'", write),
+        (
+            "'jdbc', 'table-name' = 't', 'url' = 'jdbc:postgresql://$:$/$'",
+            write,
+        ),
+        (
+            "'jdbc', 'table-name' = 't', 'url' = 'jdbc:mysql://$/d'",
+            write,
+        ),
+        (
+            &format!("'postgres-cdc', 'hostname' = '$', 'schema-name' = 's', {login}"),
+            read,
+        ),
+        (&format!("'mysql-cdc', 'hostname' = '$', {login}"), read),
+        ("'opensearch', 'index' = 'i', 'hosts' = '$'", write),
+        (
+            "'filesystem', 'path' = 's3://bucket/a', 'format' = 'json', 's3.endpoint' = '$'",
+            write,
+        ),
+        (
+            "'kafka', 'topic' = 't', 'format' = 'avro-confluent', 'avro-confluent.url' = '$'",
+            write,
+        ),
+    ] {
+        let options = options.replace('$', "${{ secrets.A }}");
+        let script = format!("CREATE TABLE t (k INT) WITH ('connector' = {options}); {statement}");
+        Workspace::new(&script).flow("check job.sql").succeeds();
+    }
+}

@@ -94,7 +94,15 @@ impl Config {
             only_reads: false,
         };
         options.choice("io-impl", &FILE_IOS)?;
-        Catalog::new(&config).map_err(|cause| cause.to_string())?;
+        // An address that is a secret is checked when the job opens the catalog.
+        let is_secret = |key| {
+            options
+                .get(key)
+                .is_some_and(flow_state::secrets::hides_address)
+        };
+        if !["uri", "oauth2-server-uri"].into_iter().any(is_secret) {
+            Catalog::new(&config).map_err(|cause| cause.to_string())?;
+        }
         Ok(config)
     }
 

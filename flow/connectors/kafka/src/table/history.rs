@@ -14,7 +14,7 @@ use thalweg_model::batch::{BatchHeader, Record};
 use super::decoder::RecordDecoder;
 use super::scan::Bound;
 use super::{KafkaTable, registry};
-use crate::client::{MARK, Position};
+use crate::client::{CleanupPolicy, MARK, Position, Removals};
 
 /// The offsets of one partition.
 pub struct Extent {
@@ -74,7 +74,11 @@ pub fn flink_group(table: &Table) -> Option<String> {
 impl History {
     /// Connects to the cluster of a source, and lists the offsets of its partitions.
     pub async fn open(source: &Source, defaults: &ClusterConfig) -> Result<Self> {
-        let table = KafkaTable::parse(&registry::with_defaults(&source.table, defaults))?;
+        let mut resolved = source.table.clone();
+        // A command may lack the secrets that the workers have.
+        resolved.options = flow_state::secrets::resolve_all(&resolved.options, None)
+            .map_err(flow_state::Error::Interrupted)?;
+        let table = KafkaTable::parse(&registry::with_defaults(&resolved, defaults))?;
         let client = table
             .cluster
             .with_defaults(defaults)
@@ -162,16 +166,19 @@ impl History {
     pub async fn compacted_topic(&self) -> Result<Option<String>> {
         for Extent { partition, .. } in self.extents.iter().filter(|it| it.partition.partition == 0)
         {
-            match self.client.topic_configs(&partition.topic).await {
-                Ok(configs)
-                    if configs
-                        .get("cleanup.policy")
-                        .is_some_and(|it| it.contains("compact")) =>
-                {
-                    return Ok(Some(partition.topic.to_string()));
-                }
+            let configs = match self.client.topic_configs(&partition.topic).await {
                 Err(error) if error.is_transient() => return Err(error.into()),
-                Ok(_) | Err(_) => {}
+                configs => configs.unwrap_or_default(),
+            };
+            // A topic that delays compaction, as that of a captured table does, can still be whole.
+            let is_rewritten = match configs.get("min.compaction.lag.ms") {
+                Some(lag) if lag != "0" => {
+                    Removals::is_rewritten(&self.client, &partition.topic).await?
+                }
+                _ => None,
+            };
+            if is_rewritten.or(CleanupPolicy::of(&configs).is_compacted) == Some(true) {
+                return Ok(Some(partition.topic.to_string()));
             }
         }
         Ok(None)

@@ -151,7 +151,7 @@ impl Change {
             // The brokers will see the worker's credentials when the job runs, and not the user's.
             Origin::ClusterUser => {
                 let used = confine::check(&job, &catalog.cluster).await?;
-                needs(used).await?.check_topics(&registry.client).await?;
+                self.authorize(needs(used).await?).await?;
             }
             Origin::Console => {
                 let used = resources(&job, &catalog.cluster).await?;

@@ -8,6 +8,7 @@ use flow_state::Result;
 use thalweg_model::acl::Operation;
 
 use super::{Change, Needs, Origin, confine};
+use crate::fleet::registry::is_denial;
 
 impl Change {
     pub(super) async fn insert(&self, rows: NewRows) -> Result<String> {
@@ -53,10 +54,21 @@ impl Change {
             }
         }
 
+        let sink = &job.plan.sinks[0].table;
+        let topic = sink.options.get("topic").filter(|_| !rows.is_declared);
+        let needs = topic.map(|it| Needs::of("Insert", &sink.name).topic(&[Operation::Write], it));
         let running = RunningJob::start(job.in_cluster(cluster), self.shared.environment.clone())?;
         running.ended().await;
         match running.status().error {
-            Some(error) => Err(error.into()),
+            Some(error) => {
+                // The brokers blame the cluster if a producer may write no topic at all.
+                if let Some(needs) = needs.filter(|_| is_denial(&error)) {
+                    needs
+                        .check_topics(self.shared.catalog.client().await?)
+                        .await?;
+                }
+                Err(error.into())
+            }
             None => Ok(format!("INSERT 0 {}", rows.count)),
         }
     }

@@ -117,6 +117,10 @@ impl Change {
     async fn authorize(&self, needs: Needs) -> Result<()> {
         if self.messages.is_closed() {
             return Err(Error::Stopped);
+        } else if self.shared.origin == Origin::ClusterUser {
+            return needs
+                .check_topics(self.shared.catalog.client().await?)
+                .await;
         } else if self.shared.origin != Origin::Console {
             return Ok(());
         }

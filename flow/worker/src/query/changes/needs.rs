@@ -11,6 +11,8 @@ use crate::query::permissions;
 
 /// The action of a statement that creates or replaces a job.
 pub(super) const DEPLOY_JOB: &str = "DeployJob";
+/// Starts the error for a missing right, as in the console.
+pub(in crate::query) const REFUSAL: &str = "cannot run this statement: that needs";
 
 /// A request for authorization, as `crates/api/src/jobs/authorization.rs` reads it.
 #[derive(Serialize)]
@@ -66,9 +68,7 @@ impl Needs {
                 && !permissions::allows(client, operation, topic).await?
             {
                 let right = operation.name();
-                return Err(
-                    format!("cannot deploy this job: it needs {right} on topic '{topic}'").into(),
-                );
+                return Err(format!("{REFUSAL} {right} on topic '{topic}'").into());
             }
         }
         Ok(())

@@ -206,6 +206,7 @@ impl Cluster {
         );
         let mut psql = tools::psql();
         psql.args(["-XAtw", &address, "-U", user, "-c", sql]);
+        psql.args(["-v", "VERBOSITY=verbose"]);
         self.outcome(psql.env("PGPASSWORD", password).env("LC_ALL", "C.UTF-8"))
     }
 

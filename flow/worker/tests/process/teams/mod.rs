@@ -83,6 +83,7 @@ fn a_team_cannot_read_write_or_stop_what_belongs_to_another() {
     statements_are_refused(&cluster, &mut failures);
     jobs_are_refused(&cluster, &mut failures);
     the_check_covers_future_topics(&cluster, &mut failures);
+    a_guest_only_watches(&cluster, &mut failures);
     listeners_follow_the_cluster(&cluster, &mut failures);
 
     // The job of `hr` has run all along, with no other input.
@@ -460,6 +461,36 @@ fn the_check_covers_future_topics(cluster: &Cluster, failures: &mut Failures) {
         "CREATE TABLE sales_closed AS SELECT * FROM sales_events",
     );
     failures.expect("psql", &response, "WRITE on topic 'sales_closed'");
+}
+
+fn a_guest_only_watches(cluster: &Cluster, failures: &mut Failures) {
+    for topic in ["_flow.hr.status", "sales_events"] {
+        cluster
+            .broker
+            .admin(&format!("acl allow {GUEST} read --topic {topic}"));
+    }
+    let flow = |command| cluster.flow(GUEST, "hr", command);
+    let psql = |sql| cluster.psql(GUEST, "hr", sql);
+    let insert = "INSERT INTO sales_events VALUES ('a')";
+    let refusal = "cannot run this statement: that needs WRITE on topic 'sales_events'";
+    assert_eq!(flow("logs totals"), "");
+    for (response, expected) in [
+        (flow("list"), "totals  running"),
+        (flow("describe totals"), "OPERATOR"),
+        (flow("describe other"), "is not deployed"),
+        (flow("explain totals"), DENIED),
+        (flow("pause totals"), DENIED),
+        (psql("SHOW JOBS"), "totals|running"),
+        (psql(insert), &format!("42501: {refusal}")),
+        (cluster.shell(GUEST, "hr", insert), refusal),
+        (
+            psql("CREATE TABLE hr_new (n INT)"),
+            "42501: cannot run this statement: that needs CREATE",
+        ),
+        (psql("DROP TABLE sales_events"), "42501"),
+    ] {
+        failures.expect("a guest", &response, expected);
+    }
 }
 
 fn listeners_follow_the_cluster(cluster: &Cluster, failures: &mut Failures) {

@@ -314,6 +314,10 @@ fn connect(options: &Options, prefix: &str) -> Result<SchemaRegistry, String> {
                 ..super::any_cluster_config(options)?
             })
         }
+        // This is a table that is being planned. Its job opens it with the address.
+        Some(urls) if flow_state::secrets::hides_address(urls) => {
+            http_endpoint("https://secret.invalid", properties, prefix)?
+        }
         Some(urls) => http_endpoint(urls, properties, prefix)?,
     };
     let subject = registry_option(options, prefix, "subject");
