@@ -62,11 +62,11 @@ pub(super) async fn run<'a>(
     runtime.commit(Vec::new(), Epoch::default()).await?;
 
     let (mut writer, mut offsets) = (sink.open(context).await?, reader.starts.clone());
-    writer.fence_with(Rc::new(Owner {
+    writer.fence_with(Rc::new(Owner::new(
         client,
-        job: context.name.clone(),
-        token: runtime.claim.token,
-    }));
+        &context.name,
+        runtime.claim.token,
+    )));
     for (partition, offset) in &mut offsets {
         *offset = writer.resume(*partition, *offset).await?;
         reader.seek(*partition, *offset);

@@ -54,11 +54,7 @@ impl Claimant {
     }
 
     pub(super) fn owner(&self, home: &Cluster, job: &str) -> Owner {
-        Owner {
-            client: Arc::clone(&home.client),
-            job: job.to_owned(),
-            token: self.token,
-        }
+        Owner::new(Arc::clone(&home.client), job, self.token)
     }
 
     /// Keeps a zombie from fencing the rightful runner.

@@ -29,7 +29,7 @@ const STATE_PARTITION: i32 = 0;
 const CONTROL_PARTITION: i32 = 1;
 const MANIFEST_KEY: &str = "manifest";
 const TABLES_KEY: &str = "tables";
-const OWNER_KEY: &str = "owner";
+pub(super) const OWNER_KEY: &str = "owner";
 const CLAIMS_KEY: &str = "claims";
 /// Written to the state partition by each new owner. Everything before it is committed or aborted.
 pub(super) const CLAIM_KEY: &[u8] = b"\xffo";

@@ -15,6 +15,7 @@ use crate::sources::postgres::PostgresCapture;
 use crate::{mysql, postgres};
 
 const STARTUP_MODE: &str = "scan.startup.mode";
+const FAILOVER: &str = "debezium.slot.failover";
 const INCREMENTAL: &str = "scan.incremental.snapshot.enabled";
 /// The options that tune how Flink reads, and change no result.
 const TUNING: [&str; 22] = [
@@ -68,7 +69,8 @@ const SIGNIFICANT: [&str; 19] = [
 /// The settings of the reader for one kind of server.
 pub(super) enum Capture {
     MySql(Box<MySqlCapture>, IgnoredTables),
-    Postgres(Box<PostgresCapture>),
+    /// The flag is the option [`FAILOVER`].
+    Postgres(Box<PostgresCapture>, Option<bool>),
 }
 
 /// The validated options of a table.
@@ -112,7 +114,13 @@ impl CdcTable {
                 ),
                 "database-name",
             ),
-            Database::Postgres => (Capture::Postgres(postgres(options)?.into()), "schema-name"),
+            Database::Postgres => {
+                let failover = options.get(FAILOVER).map(|_| options.flag(FAILOVER, true));
+                (
+                    Capture::Postgres(postgres(options)?.into(), failover.transpose()?),
+                    "schema-name",
+                )
+            }
         };
         let skipped = options
             .parsed("debezium.skipped.operations", operations)?

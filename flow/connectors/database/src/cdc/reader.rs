@@ -84,9 +84,9 @@ impl Reader {
                     .read_with(request, context, positions, self, mirror, &ignored)
                     .await
             }
-            Capture::Postgres(capture) => {
+            Capture::Postgres(capture, failover) => {
                 capture
-                    .read_with(request, context, positions, self, mirror)
+                    .read_with(request, context, positions, self, mirror, failover)
                     .await
             }
         }

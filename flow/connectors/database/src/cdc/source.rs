@@ -50,7 +50,7 @@ impl CdcSource {
         let maker = RowMaker::new(source, database, &table)?;
         table.request.id = String::from_utf8_lossy(&checkpoints.key("")).into_owned();
         table.request.columns = Some(maker.columns());
-        if let Capture::Postgres(capture) = &mut table.capture {
+        if let Capture::Postgres(capture, _) = &mut table.capture {
             capture.is_temporary = context.generation.is_none();
         }
 

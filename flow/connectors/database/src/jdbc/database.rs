@@ -1,5 +1,7 @@
 //! What the sink, the lookup and the scan need of a database.
 
+use async_trait::async_trait;
+use flow_connector_api::sink::Ownership;
 use flow_connector_api::{Error, Result};
 use flow_model::{DataType, Value};
 use flow_plan::{Column, Lookup, Table};
@@ -23,14 +25,14 @@ pub(super) trait Database: Send {
     /// A value as part of a change or of a key. None for NULL.
     fn text(&self, value: &Value, data_type: &DataType) -> Option<String>;
 
-    /// Connects in place of an earlier connection with the same `session`, and fits the shape of
-    /// the table's rows to the columns in the database.
+    /// Connects as the successor of the writers with the same `session`, and fits the shape of the
+    /// table's rows to the columns in the database.
     fn writer<'a>(
-        &'a mut self,
+        &'a self,
         table: &'a Table,
         shape: &'a mut Shape,
         session: Option<&'a str>,
-    ) -> Pending<'a, Box<dyn ChangeWriter>>;
+    ) -> Pending<'a, Box<dyn Writer>>;
 
     fn finder<'a>(&'a self, lookup: &'a Lookup) -> Pending<'a, Box<dyn Finder>>;
 
@@ -41,6 +43,18 @@ pub(super) trait Database: Send {
         scan: &'a Scan,
         take: &'a mut dyn FnMut(Scanned) -> bool,
     ) -> Pending<'a, ()>;
+}
+
+/// The connection of a sink. A predecessor that was only paused must not overwrite its rows.
+#[async_trait(?Send)]
+pub(super) trait Writer {
+    /// Returns when no predecessor can commit any more. It fails if this process is one itself.
+    async fn take_over(&mut self, ownership: &dyn Ownership) -> Result<()>;
+
+    /// Starts a transaction, which cannot commit after a successor has taken over.
+    async fn begin(&mut self, ownership: Option<&dyn Ownership>) -> Result<()>;
+
+    fn changes(&mut self) -> &mut dyn ChangeWriter;
 }
 
 /// A connection for lookups.

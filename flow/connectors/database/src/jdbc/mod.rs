@@ -6,6 +6,7 @@ mod database;
 mod lookup;
 mod mysql;
 mod postgres;
+mod postgres_fence;
 mod scan;
 mod sink;
 mod text;
@@ -16,6 +17,7 @@ use std::time::Duration;
 use flow_connector_api::table::TypedOptions;
 use flow_model::{Changelog, Options};
 use flow_plan::Table;
+use flow_state::secrets;
 
 pub use connector::JdbcConnector;
 
@@ -27,6 +29,8 @@ pub(super) struct JdbcTable {
     bounds: Option<Bounds>,
     name: String,
     has_key: bool,
+    /// Whether only a secret tells which kind of database it is.
+    is_of_unknown_kind: bool,
     retries: u32,
     cache: Option<Cache>,
 }
@@ -43,12 +47,16 @@ struct Cache {
 impl JdbcTable {
     pub(super) fn parse(table: &Table) -> Result<Self, String> {
         let options = &table.options;
-        let url = options
-            .required("url")?
-            .strip_prefix("jdbc:")
-            .unwrap_or_default();
-        let database: Box<dyn Database> = match url.split_once("://") {
-            Some(("postgresql", _)) => Box::new(postgres::Postgres::parse(url, options)?),
+        let written = options.required("url")?.trim().trim_start_matches("jdbc:");
+        let is_of_unknown_kind = written.starts_with("${{");
+        // A script is planned without its secrets. PostgreSQL takes all types that MySQL takes.
+        let url = match written.split_once("://") {
+            _ if !secrets::hides_address(written) => written,
+            Some((scheme, _)) if !is_of_unknown_kind => &format!("{scheme}://secret.invalid"),
+            _ => "postgresql://secret.invalid",
+        };
+        let database: Box<dyn Database> = match url.split_once(':') {
+            Some(("postgresql" | "postgres", _)) => Box::new(postgres::Postgres::parse(url, options)?),
             Some(("mysql" | "mariadb", _)) => Box::new(mysql::MySql::parse(url, options)?),
             _ => return Err("option 'url' must start with jdbc:postgresql://, jdbc:mysql:// or jdbc:mariadb://; other databases are not supported".to_owned()),
         };
@@ -77,6 +85,7 @@ impl JdbcTable {
             bounds: bounds(options)?,
             name: options.required("table-name")?.to_owned(),
             has_key: !table.primary_key.is_empty(),
+            is_of_unknown_kind,
             retries: options.number("lookup.max-retries")?.unwrap_or(3),
             cache: Cache::parse(table)?,
         })
@@ -91,7 +100,7 @@ impl JdbcTable {
     }
 
     pub(super) fn collates_keys(&self) -> bool {
-        self.database.collates_keys()
+        self.is_of_unknown_kind || self.database.collates_keys()
     }
 
     pub(super) fn guarantee(&self) -> &'static str {

@@ -1,6 +1,8 @@
 //! A table of MySQL or MariaDB, with the conversions of Connector/J.
 
+use async_trait::async_trait;
 use flow_connector_api::Result;
+use flow_connector_api::sink::Ownership;
 use flow_connector_api::table::machine_zone;
 use flow_model::time::{self, DAY_MS};
 use flow_model::{DataType, Options, Timestamp, Value, Zone};
@@ -8,7 +10,9 @@ use flow_plan::{Column, Lookup, Table};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row, Value as Cell};
 
-use super::database::{Database, Finder, Key, Pending, Scan, ScanQuery, Scanned, unreadable};
+use super::database::{
+    Database, Finder, Key, Pending, Scan, ScanQuery, Scanned, Writer, unreadable,
+};
 use super::text;
 use crate::change::{ChangeWriter, Shape};
 use crate::mysql::columns::{self as stored, Kind};
@@ -123,6 +127,22 @@ impl MySql {
     }
 }
 
+/// A successor ends this session, unless it was there before the session began.
+#[async_trait(?Send)]
+impl Writer for TableWriter {
+    async fn take_over(&mut self, ownership: &dyn Ownership) -> Result<()> {
+        ownership.confirm().await
+    }
+
+    async fn begin(&mut self, _: Option<&dyn Ownership>) -> Result<()> {
+        self.run("BEGIN").await
+    }
+
+    fn changes(&mut self) -> &mut dyn ChangeWriter {
+        self
+    }
+}
+
 impl Database for MySql {
     fn supports(&self, data_type: &DataType) -> bool {
         text::is_supported(data_type)
@@ -150,11 +170,11 @@ impl Database for MySql {
     }
 
     fn writer<'a>(
-        &'a mut self,
+        &'a self,
         table: &'a Table,
         shape: &'a mut Shape,
         session: Option<&'a str>,
-    ) -> Pending<'a, Box<dyn ChangeWriter>> {
+    ) -> Pending<'a, Box<dyn Writer>> {
         Box::pin(async move {
             self.find_zone().await?;
             let mut writer = TableWriter::open(&self.server, session).await?;

@@ -3,14 +3,17 @@
 use flow_connector_api::Result;
 use flow_model::{DataType, Options, Value};
 use flow_plan::{Column, Lookup, Table};
-use futures::TryStreamExt;
+use futures::{FutureExt, TryStreamExt};
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 
-use super::database::{Database, Finder, Key, Pending, Scan, ScanQuery, Scanned, unreadable};
+use super::database::{
+    Database, Finder, Key, Pending, Scan, ScanQuery, Scanned, Writer, unreadable,
+};
+use super::postgres_fence::FencedWriter;
 use super::text;
-use crate::change::{ChangeWriter, Shape, quote};
-use crate::postgres::{self, Server, TableWriter};
+use crate::change::{Shape, quote};
+use crate::postgres::{self, Server, Transactions};
 
 /// The primary key, unless the tables that inherit from this one can repeat its values.
 const PRIMARY_KEY: &str =
@@ -20,7 +23,7 @@ const PRIMARY_KEY: &str =
     ORDER BY array_position(conkey, attnum)";
 /// With these, an unchanged table gives its rows in the same order each time.
 const SCAN_SETTINGS: &str =
-    "SET synchronize_seqscans = off; SET max_parallel_workers_per_gather = 0";
+    "SET LOCAL synchronize_seqscans = off; SET LOCAL max_parallel_workers_per_gather = 0;";
 
 /// A `jdbc` table in PostgreSQL.
 pub(super) struct Postgres {
@@ -54,32 +57,27 @@ impl Database for Postgres {
     }
 
     fn writer<'a>(
-        &'a mut self,
+        &'a self,
         _: &'a Table,
         shape: &'a mut Shape,
         session: Option<&'a str>,
-    ) -> Pending<'a, Box<dyn ChangeWriter>> {
-        if let Some(session) = session {
-            self.server.config.application_name(session);
-        }
+    ) -> Pending<'a, Box<dyn Writer>> {
         Box::pin(async move {
-            let mut writer = TableWriter::new(self.server.connect().await?);
-            // A predecessor that was only paused must not overwrite newer rows when it wakes up.
-            let fence = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-                WHERE application_name = $1 AND usename = session_user AND pid <> pg_backend_pid()";
-            writer
-                .client
-                .execute_typed(fence, &[(&session, Type::TEXT)])
-                .await?;
-            writer.check(shape).await?;
+            let (client, transactions) = self.server.connect_stateless().await?;
+            let writer = FencedWriter::new(client, transactions, session);
+            writer.tables.check(shape).await?;
             Ok(Box::new(writer) as _)
         })
     }
 
     fn finder<'a>(&'a self, lookup: &'a Lookup) -> Pending<'a, Box<dyn Finder>> {
         Box::pin(async move {
-            let (client, declared) = (self.server.connect().await?, &lookup.table.columns);
-            let stored = postgres::Table::find(&client, &self.name).await?;
+            let (client, transactions) = self.server.connect_stateless().await?;
+            let (finding, declared) = (
+                postgres::Table::find(&client, &self.name),
+                &lookup.table.columns,
+            );
+            let stored = transactions.run(&client, finding).await?;
             let selected = selected(&stored, declared)?.join(", ");
 
             let (mut arrays, mut aliases, mut conditions) = (Vec::new(), String::new(), Vec::new());
@@ -107,6 +105,7 @@ impl Database for Postgres {
             );
             let mut join = Join {
                 client,
+                transactions,
                 query,
                 key_width: arrays.len(),
                 columns: declared.clone(),
@@ -123,8 +122,8 @@ impl Database for Postgres {
         take: &'a mut dyn FnMut(Scanned) -> bool,
     ) -> Pending<'a, ()> {
         Box::pin(async move {
-            let client = self.server.connect().await?;
-            client.batch_execute(SCAN_SETTINGS).await?;
+            let (client, transactions) = self.server.connect_stateless().await?;
+            transactions.with(SCAN_SETTINGS).begin(&client).await?;
             let stored = postgres::Table::find(&client, &self.name).await?;
 
             let mut query = ScanQuery {
@@ -152,6 +151,8 @@ impl Database for Postgres {
             let sql = query.sql(&stored.sql_name, scan)?;
             let after = Vec::from_iter(scan.after.iter().map(|it| (it, Type::TEXT)));
             let mut rows = std::pin::pin!(client.query_typed_raw(&sql, after).await?);
+            // The first poll sends it, so the transaction ends with the query however slow the job is.
+            drop(client.batch_execute("COMMIT").now_or_never());
             while let Some(row) = rows.try_next().await? {
                 let values = values(&row, &scan.columns)?;
                 let key = (values.len() + 1..row.len())
@@ -170,6 +171,7 @@ impl Database for Postgres {
 /// columns.
 struct Join {
     client: Client,
+    transactions: Transactions,
     query: String,
     key_width: usize,
     columns: Vec<Column>,
@@ -183,7 +185,8 @@ impl Finder for Join {
             let parameters = postgres::text_arrays(&arrays);
 
             let mut found = vec![Vec::new(); keys.len()];
-            for row in self.client.query_typed(&self.query, &parameters).await? {
+            let query = self.client.query_typed(&self.query, &parameters);
+            for row in self.transactions.run_one(&self.client, query).await? {
                 found[row.get::<_, i64>(0) as usize - 1].push(values(&row, &self.columns)?);
             }
             Ok(found)

@@ -12,7 +12,7 @@ use flow_state::{Checkpoints, Result};
 use tokio::runtime::Handle;
 
 use super::JdbcTable;
-use super::database::Database;
+use super::database::{Database, Writer};
 use crate::change::{Action, Change, ChangeWriter, Children, Shape, overwritten_deletions};
 
 /// What a value takes in memory beside its text.
@@ -22,7 +22,8 @@ const CELL_BYTES: usize = 48;
 pub(crate) struct JdbcSink {
     runtime: Handle,
     database: Box<dyn Database>,
-    writer: Box<dyn ChangeWriter>,
+    writer: Box<dyn Writer>,
+    ownership: Option<Rc<dyn Ownership>>,
     types: Vec<DataType>,
     key: Vec<usize>,
     write: Rc<Shape>,
@@ -42,7 +43,7 @@ impl JdbcSink {
         context: &Context,
         checkpoints: &Checkpoints,
     ) -> Result<Self> {
-        let (mut jdbc, key) = (JdbcTable::parse(table)?, &table.primary_key);
+        let (jdbc, key) = (JdbcTable::parse(table)?, &table.primary_key);
         let name = |index: usize| table.columns[index].name.clone();
         let mut write = Shape {
             action: if jdbc.has_key {
@@ -78,6 +79,7 @@ impl JdbcSink {
             database: jdbc.database,
             runtime: context.runtime.clone(),
             writer,
+            ownership: None,
             types: table.columns.iter().map(|c| c.data_type.clone()).collect(),
             key: key.clone(),
             write: write.into(),
@@ -92,9 +94,9 @@ impl JdbcSink {
 }
 
 impl Sink for JdbcSink {
-    /// A successor ends this session, unless it was there before the session began.
     fn fence_with(&mut self, ownership: Rc<dyn Ownership>) -> Result<()> {
-        Ok(self.runtime.block_on(ownership.confirm())?)
+        let ownership = &**self.ownership.insert(ownership);
+        Ok(self.runtime.block_on(self.writer.take_over(ownership))?)
     }
 
     fn skip_refused_rows(&mut self) {
@@ -143,24 +145,31 @@ impl Sink for JdbcSink {
             kept.map(|at| changes[at].borrowed()).collect()
         };
 
-        let (begin, undo): (_, &[_]) = match std::mem::replace(&mut self.is_open, true) {
-            false => ("BEGIN", &["ROLLBACK", "BEGIN"]),
-            true => ("SAVEPOINT spill", &["ROLLBACK TO spill"]),
-        };
-        let writer = &mut *self.writer;
+        let was_open = std::mem::replace(&mut self.is_open, true);
+        let (writer, ownership) = (&mut *self.writer, self.ownership.as_deref());
         Ok(self.runtime.block_on(async {
-            writer.run(begin).await?;
-            let mut applied = writer.apply(&without(&|at| overwritten[at])).await;
+            if was_open {
+                writer.changes().run("SAVEPOINT spill").await?;
+            } else {
+                writer.begin(ownership).await?;
+            }
+            let mut applied = writer
+                .changes()
+                .apply(&without(&|at| overwritten[at]))
+                .await;
             if let Err(Error::Rejected(_)) = applied {
-                for command in undo {
-                    writer.run(command).await?;
+                if was_open {
+                    writer.changes().run("ROLLBACK TO spill").await?;
+                } else {
+                    writer.changes().run("ROLLBACK").await?;
+                    writer.begin(ownership).await?;
                 }
                 let steps = without(&|at| overwritten[at] && kinds[at] == Kind::UpdateBefore);
-                applied = apply_in_parts(writer, &steps, self.skips_refused).await;
+                applied = apply_in_parts(writer.changes(), &steps, self.skips_refused).await;
             }
             match applied {
                 Ok(()) => Ok(()),
-                failed => writer.finish(failed).await,
+                failed => writer.changes().finish(failed).await,
             }
         })?)
     }
@@ -168,7 +177,8 @@ impl Sink for JdbcSink {
     fn flush(&mut self, epoch: &mut Epoch) -> Result<()> {
         self.spill(epoch)?;
         if std::mem::take(&mut self.is_open) {
-            self.runtime.block_on(self.writer.finish(Ok(())))?;
+            self.runtime
+                .block_on(self.writer.changes().finish(Ok(())))?;
         }
         Ok(())
     }

@@ -78,6 +78,14 @@ impl Server {
     /// Parses `[jdbc:]mysql://user:password@host:port/database?key=value`, also with `mariadb`.
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim().trim_start_matches("jdbc:");
+        let (scheme, rest) = text.split_once("://").unwrap_or_default();
+        let hosts = rest
+            .split(['/', '?'])
+            .next()
+            .and_then(|it| it.rsplit('@').next());
+        if scheme.contains(':') || hosts.is_some_and(|it| it.contains([',', '('])) {
+            return Err("`url`: lists of hosts and modes such as loadbalance are not supported for MySQL; name the primary or a router, as in mysql://HOST:PORT/DATABASE".to_owned());
+        }
         let url = parse_url("url", text, &["mysql", "mariadb"])?;
         let decoded = |text: &str| (!text.is_empty()).then(|| percent_decode(text));
 
@@ -141,7 +149,7 @@ impl Server {
         match &*normalized(key) {
             "usessl" => switch(SslMode::Required, Some(SslMode::Disabled))?,
             "requiressl" => switch(SslMode::Required, None)?,
-            "verifyservercertificate" => switch(SslMode::Verified, None)?,
+            "verifyservercertificate" => switch(SslMode::Signed, None)?,
             "trustservercertificate" => switch(SslMode::Preferred, Some(SslMode::Verified))?,
             "sslmode" => {
                 self.ssl_mode = Some(match &*normalized(value) {
@@ -311,6 +319,10 @@ mod tests {
                 SslMode::Disabled,
             ),
             ("requireSSL=true&useSSL=false", SslMode::Disabled),
+            (
+                "useSSL=true&verifyServerCertificate=true&trustCertificateKeyStoreUrl=file:a.jks",
+                SslMode::Signed,
+            ),
             ("ssl-ca=ca.pem", SslMode::Verified),
             ("sslMode=VERIFY_CA&sslCa=ca.pem", SslMode::Signed),
             ("sslCert=a.pem&sslKey=b.pem", SslMode::Required),
@@ -318,6 +330,25 @@ mod tests {
             let server = Server::parse(&format!("jdbc:mysql://db/shop?{query}")).unwrap();
             assert_eq!(server.ssl_mode(), mode, "{query}");
         }
+    }
+
+    #[test]
+    fn a_list_of_hosts_is_refused_by_name() {
+        for rest in [
+            "//a:1,b:2/d",
+            "//u:p@a,b",
+            "loadbalance://a/d",
+            "//address=(host=a)/d",
+        ] {
+            let error = Server::parse(&format!("jdbc:mysql:{rest}")).err().unwrap();
+            assert!(error.contains("lists of hosts"), "{rest}: {error}");
+        }
+        assert_eq!(
+            Server::parse("mysql://u:p,(@a:1/d?x=1,2")
+                .unwrap()
+                .address(),
+            "a:1"
+        );
     }
 
     #[test]

@@ -4,8 +4,10 @@ mod catalog;
 mod driver_url;
 mod server;
 mod tables;
+mod transactions;
 
 pub use catalog::{Column, Table};
 pub use server::Server;
 pub use tables::TableWriter;
 pub(crate) use tables::text_arrays;
+pub use transactions::Transactions;

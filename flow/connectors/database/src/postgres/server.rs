@@ -6,6 +6,7 @@ use std::time::Duration;
 use flow_connector_api::tls::{Files, Verification};
 use flow_connector_api::values::{parse_url, percent_decode};
 use flow_connector_api::{Error, Result};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::ClientConfig;
 use tokio::runtime::Handle;
 use tokio_postgres::config::SslMode;
@@ -14,13 +15,15 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use url::Position;
 
 use super::driver_url;
+use super::transactions::{Transactions, set};
 
+const APPLICATION_NAME: &str = "thalweg-flow";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long one of several hosts may take to accept a connection.
 const HOST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How soon a server that has vanished is noticed.
 const NETWORK_TIMEOUT: Duration = Duration::from_secs(60);
-/// The session settings that give a value the same text, whatever the server's defaults.
+/// The settings that give a value the same text, whatever the server's defaults.
 const SETTINGS: [(&str, &str); 5] = [
     ("TimeZone", "UTC"),
     ("DateStyle", "ISO"),
@@ -36,6 +39,25 @@ pub struct Server {
     address: String,
     verification: Verification,
     files: Files,
+    /// It is no startup option, because a pooler would refuse or ignore that.
+    search_path: Option<String>,
+}
+
+/// Returns the `search_path` among libpq's `options`, and the other options.
+fn split_search_path(options: &str) -> (Option<String>, String) {
+    // A backslash makes a space part of a word.
+    let options = options.replace(r"\ ", "\0");
+    let (mut path, mut others) = (None, Vec::new());
+    for word in options.split_whitespace() {
+        match word.split_once('=') {
+            Some(("search_path" | "-csearch_path" | "--search_path" | "--search-path", value)) => {
+                others.pop_if(|last| *last == "-c");
+                path = Some(value.replace('\0', " ").replace(r"\,", ","));
+            }
+            _ => others.push(word),
+        }
+    }
+    (path, others.join(" ").replace('\0', r"\ "))
 }
 
 /// Returns the `host:port` list of a URL, and the URL with only the first of them.
@@ -58,6 +80,7 @@ impl Server {
         let (hosts, with_first_host) = split_hosts(text.trim());
         let mut url = parse_url("url", &with_first_host, &["postgresql", "postgres"])?;
         let (mut mode, mut files, mut rest) = (None, Files::default(), Vec::new());
+        let mut search_path = None;
         for pair in url.query().unwrap_or_default().split('&') {
             let path = |text| {
                 Some(percent_decode(text))
@@ -72,6 +95,12 @@ impl Server {
                 Some(("sslcert", value)) => files.certificate = path(value),
                 Some(("sslkey", value)) => files.key = path(value),
                 Some(("sslpassword", value)) => files.key_password = Some(percent_decode(value)),
+                Some(("options", value)) => {
+                    let others;
+                    (search_path, others) = split_search_path(&percent_decode(value));
+                    let encoded = utf8_percent_encode(&others, NON_ALPHANUMERIC);
+                    rest.extend((!others.is_empty()).then(|| format!("options={encoded}")));
+                }
                 Some(_) => rest.push(pair.to_owned()),
             }
         }
@@ -114,9 +143,6 @@ impl Server {
             .ssl_mode(ssl_mode)
             .keepalives_idle(NETWORK_TIMEOUT / 2)
             .tcp_user_timeout(NETWORK_TIMEOUT);
-        if config.get_application_name().is_none() {
-            config.application_name("thalweg-flow");
-        }
         if config.get_hosts().len() > 1 && config.get_connect_timeout().is_none() {
             config.connect_timeout(HOST_TIMEOUT);
         }
@@ -125,6 +151,7 @@ impl Server {
             address: hosts.to_owned(),
             verification,
             files,
+            search_path,
         })
     }
 
@@ -132,18 +159,30 @@ impl Server {
     pub fn parse_jdbc(url: &str) -> Result<Self, String> {
         let (url, schema) = driver_url::translate(url)?;
         let mut server = Self::parse(&url)?;
-        if let Some(schema) = schema {
-            let options = server.config.get_options().unwrap_or_default();
-            let options = format!("{options} -c search_path={}", percent_decode(schema));
-            server.config.options(options.trim_start());
-        }
+        server.search_path = schema.map(percent_decode).or(server.search_path);
         Ok(server)
     }
 
-    /// The settings of a session, as `SET` commands.
-    pub(crate) fn settings() -> String {
-        let commands = SETTINGS.map(|(name, value)| format!("SET {name} = '{value}';"));
-        commands.concat()
+    /// Returns the `SET` commands that give values their text, with the scope `SESSION` or `LOCAL`.
+    pub(crate) fn settings(scope: &str) -> String {
+        SETTINGS
+            .map(|(name, value)| format!("SET {scope} {name} = '{value}';"))
+            .concat()
+    }
+
+    /// Returns the commands for all settings of a session, or of a transaction if `is_local`.
+    fn all_settings(&self, is_local: bool) -> String {
+        let scope = if is_local { "LOCAL" } else { "SESSION" };
+        let mut commands = Self::settings(scope);
+        if self.config.get_application_name().is_none() {
+            commands += &format!("SET {scope} application_name = '{APPLICATION_NAME}';");
+        }
+        commands.extend(
+            self.search_path
+                .iter()
+                .map(|it| set("search_path", it, is_local)),
+        );
+        commands
     }
 
     /// Returns the TLS configuration, or `None` if TLS is disabled.
@@ -154,8 +193,45 @@ impl Server {
         Ok(Some(self.files.client(self.verification)?))
     }
 
-    /// Opens a connection, which closes when the client is dropped.
+    /// Opens a connection, which closes when the client is dropped. It keeps its settings in its
+    /// session, so it is not for a transaction pooler.
     pub async fn connect(&self) -> Result<Client> {
+        self.open(Some(self.all_settings(false))).await
+    }
+
+    /// Works as [`Self::connect`], but sets nothing and fails if it notices a transaction pooler.
+    pub(crate) async fn connect_unpooled(&self) -> Result<Client> {
+        let client = self.open(None).await?;
+        let backend = async |client: &Client| {
+            let row = client
+                .query_typed_one("SELECT pg_backend_pid()", &[])
+                .await?;
+            Result::<i32>::Ok(row.try_get(0)?)
+        };
+        // Such a pooler gives two clients the same backend in turn, or one client different ones.
+        let is_shared = async {
+            let (other, first) = (self.open(None).await?, backend(&client).await?);
+            Result::<_>::Ok(backend(&other).await? == first || backend(&client).await? != first)
+        };
+        // The server may have no room for a second connection.
+        if let Ok(Ok(true)) = tokio::time::timeout(HOST_TIMEOUT, is_shared).await {
+            return Err(format!(
+                "{} is a transaction pooler, and reading changes needs a session; connect to PostgreSQL itself",
+                self.address
+            ).into());
+        }
+        client.batch_execute(&self.all_settings(false)).await?;
+        Ok(client)
+    }
+
+    /// Opens a connection without session state. All statements must run in its transactions.
+    #[doc(hidden)]
+    pub async fn connect_stateless(&self) -> Result<(Client, Transactions)> {
+        let transactions = Transactions::default().with(&self.all_settings(true));
+        Ok((self.open(None).await?, transactions))
+    }
+
+    async fn open(&self, settings: Option<String>) -> Result<Client> {
         let tls = self.tls()?;
         let connecting = async {
             let client = match tls {
@@ -171,7 +247,9 @@ impl Server {
                     client
                 }
             };
-            client.batch_execute(&Self::settings()).await?;
+            if let Some(settings) = &settings {
+                client.batch_execute(settings).await?;
+            }
             Ok::<_, tokio_postgres::Error>(client)
         };
         let what = format!("cannot connect to PostgreSQL at {}", self.address);
@@ -213,11 +291,34 @@ mod tests {
     }
 
     #[test]
+    fn the_search_path_is_no_startup_option() {
+        for (options, path, others) in [
+            ("-csearch_path%3Da", Some("a"), None),
+            ("--search_path=a,%5C%20b", Some("a, b"), None),
+            (
+                "-c%20search_path=a%20-c%20x=y%5C%20z",
+                Some("a"),
+                Some(r"-c x=y\ z"),
+            ),
+            ("endpoint%3De", None, Some("endpoint=e")),
+        ] {
+            let server = Server::parse(&format!("postgres://db?options={options}")).unwrap();
+            assert_eq!(
+                (server.search_path.as_deref(), server.config.get_options()),
+                (path, others)
+            );
+        }
+    }
+
+    #[test]
     fn the_drivers_parameters_are_applied_ignored_or_refused() {
         let url = "postgresql://u:p%2C@a:1,b:2/shop?targetServerType=primary&connectTimeout=3&socketTimeout=9\
             &characterEncoding=UTF-8&prepareThreshold=0&currentSchema=x%2Cy&options=-c%20a=b";
         let Server {
-            config, address, ..
+            config,
+            address,
+            search_path,
+            ..
         } = Server::parse_jdbc(url).unwrap();
         assert_eq!(
             config.get_hosts(),
@@ -229,7 +330,8 @@ mod tests {
             TargetSessionAttrs::ReadWrite
         );
         assert_eq!(config.get_connect_timeout(), Some(&Duration::from_secs(3)));
-        assert_eq!(config.get_options(), Some("-c a=b -c search_path=x,y"));
+        assert_eq!(config.get_options(), Some("-c a=b"));
+        assert_eq!(search_path.as_deref(), Some("x,y"));
         for query in [
             "socketFactory=x.Y",
             "sslfactory=x.Y",

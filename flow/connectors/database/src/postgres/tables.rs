@@ -14,8 +14,8 @@ use tokio::time::Instant;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Statement};
 
-use super::Table;
 use super::catalog::OnInsert;
+use super::{Table, Transactions};
 use crate::change::{
     Action, Change, ChangeWriter, Children, MISSING_ROW, Shape, join, quote, statements,
 };
@@ -32,6 +32,7 @@ const OUT_OF_REACH: &str = "the deletion cannot reach the rows that a trigger wr
 pub struct TableWriter {
     /// The connection, which callers may use for statements of other kinds.
     pub client: Client,
+    pub(crate) transactions: Transactions,
     prepared: HashMap<Shape, Arc<Prepared>>,
     cleared_at: Instant,
     /// The tables without children whose triggers were seen to keep a row out of them.
@@ -64,8 +65,14 @@ pub(crate) fn text_arrays<'a>(
 impl TableWriter {
     /// Takes over a connection.
     pub fn new(client: Client) -> Self {
+        Self::stateless(client, Transactions::default())
+    }
+
+    /// Takes over a connection whose settings are those of its transactions.
+    pub(crate) fn stateless(client: Client, transactions: Transactions) -> Self {
         Self {
             client,
+            transactions,
             prepared: HashMap::new(),
             cleared_at: Instant::now(),
             diverting: BTreeSet::new(),
@@ -141,8 +148,14 @@ impl TableWriter {
     }
 
     /// Fails if the table or a column of a shape is missing.
-    pub(crate) async fn check(&mut self, shape: &Shape) -> Result<()> {
-        self.prepared(shape).await.map(drop)
+    pub(crate) async fn check(&self, shape: &Shape) -> Result<()> {
+        sql(shape, &self.find(&shape.table).await?).map(drop)
+    }
+
+    /// Describes a table. No transaction may be open.
+    pub(crate) async fn find(&self, table: &str) -> Result<Table> {
+        let finding = Table::find(&self.client, table);
+        self.transactions.run(&self.client, finding).await
     }
 
     async fn prepared(&mut self, shape: &Shape) -> Result<Arc<Prepared>> {

@@ -7,7 +7,7 @@ use tokio_postgres::types::{ToSql, Type};
 use super::destination::{Column, Destination};
 use super::{CREATE_OFFSETS, Database, MOVE_OFFSET, OFFSETS_TABLE, READ_OFFSET, check_moved};
 use crate::change::Change;
-use crate::postgres::{Server, Table, TableWriter};
+use crate::postgres::{Server, TableWriter};
 
 /// Beside the offsets, a row under this name and that of a table says that its trigger diverts
 /// rows.
@@ -26,48 +26,54 @@ fn texts<'a>(values: &'a [&str]) -> Vec<(&'a (dyn ToSql + Sync), Type)> {
 }
 
 pub(super) async fn open(server: &Server) -> Result<TableWriter> {
-    let client = server.connect().await?;
+    let (client, transactions) = server.connect_stateless().await?;
     // A process that hangs in a transaction must not keep its successor waiting for the offset's
     // row.
-    client
-        .batch_execute("SET idle_in_transaction_session_timeout = '60s'")
-        .await?;
+    let settings =
+        "SET LOCAL idle_in_transaction_session_timeout = '60s'; SET CONSTRAINTS ALL DEFERRED;";
+    let writer = TableWriter::stateless(client, transactions.with(settings));
     // Even with IF NOT EXISTS, creating takes a privilege that using does not.
-    if Table::find(&client, OFFSETS_TABLE).await.is_err() {
+    if writer.find(OFFSETS_TABLE).await.is_err() {
         let script =
             format!("SELECT pg_advisory_xact_lock(hashtext('{OFFSETS_TABLE}')); {CREATE_OFFSETS}");
-        client
-            .batch_execute(&script)
+        writer
+            .transactions
+            .run_one(&writer.client, writer.client.batch_execute(&script))
             .await
-            .map_err(|cause| match cause.into() {
+            .map_err(|cause| match cause {
                 Error::Failed(cause) => {
                     Error::Failed(format!("cannot create table {OFFSETS_TABLE}: {cause}"))
                 }
                 other => other,
             })?;
     }
-    Ok(TableWriter::new(client))
+    Ok(writer)
 }
 
 #[async_trait(?Send)]
 impl Database for TableWriter {
     async fn offset(&mut self, [state, partition]: [&str; 2]) -> Result<i64> {
-        let tables = self
-            .client
-            .query_typed(READ_DIVERTING, &texts(&[state, DIVERTING_PREFIX]))
+        let (client, transactions) = (&self.client, &self.transactions);
+        let tables = transactions
+            .run_one(
+                client,
+                client.query_typed(READ_DIVERTING, &texts(&[state, DIVERTING_PREFIX])),
+            )
             .await?;
         self.diverting
             .extend(tables.iter().map(|row| row.get::<_, String>(0)));
 
-        let row = self
-            .client
-            .query_typed_one(READ_OFFSET, &texts(&[state, partition]))
+        let row = transactions
+            .run_one(
+                client,
+                client.query_typed_one(READ_OFFSET, &texts(&[state, partition])),
+            )
             .await?;
         Ok(row.try_get(0)?)
     }
 
     async fn columns(&mut self, table: &str) -> Result<Vec<Column>> {
-        let columns = Table::find(&self.client, table).await?.columns.into_iter();
+        let columns = self.find(table).await?.columns.into_iter();
         let columns = columns.map(|column| Column {
             name: column.name,
             base_type: column.base_type,
@@ -83,9 +89,7 @@ impl Database for TableWriter {
         changes: &[Change<'_>],
         _: &Destination,
     ) -> Result<()> {
-        self.client
-            .batch_execute("BEGIN; SET CONSTRAINTS ALL DEFERRED")
-            .await?;
+        self.transactions.begin(&self.client).await?;
         check_moved(
             self.client
                 .execute_typed(MOVE_OFFSET, &texts(&parameters))

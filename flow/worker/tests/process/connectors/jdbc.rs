@@ -84,7 +84,7 @@ fn a_lookup_sees_changes_unless_it_is_cached() {
     let _job = rig.workspace.run();
     rig.values("found", 1);
     server.sql("CREATE OR REPLACE VIEW fresh AS SELECT 'a' AS k, 2 AS v;
-        SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'thalweg-flow'");
+        SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()");
     rig.broker
         .produce("keys", &[r#"{"k":"a' OR ''='"}"#, r#"{"k":"a"}"#]);
     assert_eq!(
@@ -194,21 +194,19 @@ fn an_upsert_table_ends_up_right_through_kills() {
     wait_until("all rows are counted", || counts.progress(&rig) == rows);
     counts.0.shows("TABLE few", &format!("0|{}", rows / 10));
 
-    // A successor ends the sessions of a process that could still write.
-    let sessions = "FROM pg_stat_activity WHERE application_name LIKE 'thalweg-flow %'";
-    let mut old = String::new();
-    wait_until("the job is paused with a session for each sink", || {
-        running[0].signal("STOP");
-        let both = format!("SELECT array_agg(pid) {sessions} HAVING count(*) = 2");
-        old = counts.0.sql(&both);
-        if old.is_empty() {
-            running[0].signal("CONT");
-        }
-        !old.is_empty()
-    });
+    // A process that wakes up with unread input does not overwrite the rows of its successor.
+    running[0].signal("STOP");
     let _successor = rig.flow("run job.sql --state-dir second");
-    let query = format!("SELECT count(*), bool_or(pid = ANY ('{old}')) {sessions}");
-    counts.0.shows(&query, "2|f");
+    (1..=2).for_each(|more| counts.feed(&rig, rounds + more));
+    let rows = rows + 2 * ROUND;
+    wait_until("the successor has counted", || {
+        counts.progress(&rig) == rows
+    });
+    for predecessor in running {
+        predecessor.signal("CONT");
+        predecessor.fails_with("fenced");
+    }
+    assert_eq!(counts.progress(&rig), rows);
 }
 
 #[test]

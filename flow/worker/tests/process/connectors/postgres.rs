@@ -109,13 +109,7 @@ impl Postgres {
     }
 
     pub(crate) fn connect(&self, database: &str) -> Connection {
-        let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-        let url = format!("{}?options=-cTimeZone%3DUTC", self.url(database));
-        let (client, socket) = runtime
-            .block_on(tokio_postgres::connect(&url, NoTls))
-            .unwrap();
-        runtime.spawn(socket);
-        Connection { client, runtime }
+        Connection::open(&format!("{}?options=-cTimeZone%3DUTC", self.url(database)))
     }
 
     #[track_caller]
@@ -131,6 +125,15 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
+    pub(crate) fn open(url: &str) -> Self {
+        let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+        let (client, socket) = runtime
+            .block_on(tokio_postgres::connect(url, NoTls))
+            .unwrap();
+        runtime.spawn(socket);
+        Self { client, runtime }
+    }
+
     /// Returns the same text as [`Postgres::sql`].
     #[track_caller]
     pub(crate) fn sql(&self, sql: &str) -> String {

@@ -114,7 +114,7 @@ impl Postgres {
         let slot = self.slot(&context.name);
         check_name("slot", &slot)?;
         let server = Server::parse(&context.resolve(&self.url)?)?;
-        let client = server.connect().await?;
+        let client = server.connect_unpooled().await?;
         let row = check_server(&client).await?;
 
         let stored = position::<Position>(positions, POSITION)?;
@@ -137,6 +137,7 @@ impl Postgres {
             tables: &self.tables,
             request: None,
             policy: self.policy(),
+            failover: session::failover::Failover::default(),
             resolves_domains_in_keys: stored.is_none_or(|it| it.resolves_domains_in_keys),
         };
         let mut monitor = Monitor::new(&session, positions).await?;
@@ -144,7 +145,7 @@ impl Postgres {
             Some(stored) => resume(&session, &mut monitor, stored).await?,
             None => start(&session, &mut monitor, self.has_snapshot(), true).await?,
         };
-        publisher.create_topics(&monitor.names()).await?;
+        publisher.create_topics(&monitor.keys()).await?;
 
         loop {
             position = stream::follow(&session, &mut monitor, position, None).await?;
@@ -210,6 +211,10 @@ impl Endpoint for Postgres {
 
 #[async_trait(?Send)]
 impl Source for Postgres {
+    fn captures_tables(&self) -> bool {
+        true
+    }
+
     fn has_topic_per_table(&self) -> bool {
         self.topic_per_table
     }
@@ -270,13 +275,14 @@ async fn start(
         ..Position::default()
     };
     monitor.adopt(needs_snapshot, !needs_snapshot).await?;
+    session.publisher.create_topics(&monitor.keys()).await?;
 
     if needs_snapshot {
         session.publisher.output.set_connected();
         if is_first {
             session.publisher.restore(&monitor.names()).await?;
         }
-        session.publisher.create_topics(&monitor.names()).await?;
+        session.publisher.create_topics(&monitor.keys()).await?;
         let unfinished = Position {
             needs_snapshot,
             ..position

@@ -75,6 +75,7 @@ pub(super) async fn follow(
         monitor.check_if_due(position.lsn).await?;
         if now >= next_lag {
             next_lag = now + LAG_INTERVAL;
+            session.check_standbys().await?;
             session
                 .publisher
                 .output

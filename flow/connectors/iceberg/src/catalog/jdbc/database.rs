@@ -7,7 +7,7 @@ use flow_database::{mysql, postgres};
 use flow_model::Options;
 use mysql_async::prelude::Queryable;
 use rusqlite::{ErrorCode, OptionalExtension, params_from_iter};
-use tokio_postgres::types::ToSql;
+use tokio_postgres::types::{ToSql, Type};
 
 use crate::catalog::Config;
 
@@ -65,7 +65,10 @@ impl Database {
     /// Commits are rare, so each has a connection of its own.
     pub(super) async fn connect(&self) -> Result<Connection> {
         Ok(match self {
-            Self::Postgres(server) => Connection::Postgres(server.connect().await?),
+            Self::Postgres(server) => {
+                let (client, transactions) = server.connect_stateless().await?;
+                Connection::Postgres(client, transactions)
+            }
             Self::MySql(server) => Connection::MySql(server.connect().await?),
             Self::Sqlite(path) => {
                 flow_connector_api::drivers::sqlite::check_path(&path.to_string_lossy())?;
@@ -77,7 +80,7 @@ impl Database {
 
 /// An open connection to the database of a catalog.
 pub(super) enum Connection {
-    Postgres(tokio_postgres::Client),
+    Postgres(tokio_postgres::Client, postgres::Transactions),
     MySql(mysql_async::Conn),
     Sqlite(rusqlite::Connection),
 }
@@ -86,7 +89,7 @@ impl Connection {
     /// Whether the table `iceberg_tables` exists.
     pub(super) async fn has_catalog(&mut self) -> Result<bool> {
         let query = match self {
-            Self::Postgres(_) => "SELECT to_regclass('iceberg_tables')::text",
+            Self::Postgres(..) => "SELECT to_regclass('iceberg_tables')::text",
             Self::MySql(_) => "SHOW TABLES LIKE 'iceberg_tables'",
             Self::Sqlite(_) => "SELECT name FROM sqlite_master WHERE name = 'iceberg_tables'",
         };
@@ -100,10 +103,11 @@ impl Connection {
         parameters: Vec<String>,
     ) -> Result<Option<String>> {
         let value: Option<Option<String>> = match self {
-            Self::Postgres(client) => {
-                let parameters =
-                    Vec::from_iter(parameters.iter().map(|it| it as &(dyn ToSql + Sync)));
-                let row = client.query_opt(&numbered(query), &parameters).await?;
+            Self::Postgres(client, transactions) => {
+                let (query, parameters) = (numbered(query), texts(&parameters));
+                let row = transactions
+                    .run_one(client, client.query_typed_opt(&query, &parameters))
+                    .await?;
                 row.map(|row| row.try_get(0)).transpose()?
             }
             Self::MySql(connection) => connection.exec_first(query, parameters).await?,
@@ -123,7 +127,12 @@ impl Connection {
         parameters: Vec<String>,
     ) -> Result<u64> {
         Ok(match self {
-            Self::Postgres(client) => client.execute_raw(&numbered(statement), parameters).await?,
+            Self::Postgres(client, transactions) => {
+                let (statement, parameters) = (numbered(statement), texts(&parameters));
+                transactions
+                    .run_one(client, client.execute_typed(&statement, &parameters))
+                    .await?
+            }
             Self::MySql(connection) => {
                 connection.exec_drop(statement, parameters).await?;
                 connection.affected_rows()
@@ -134,6 +143,11 @@ impl Connection {
             }
         })
     }
+}
+
+/// Returns the parameters of an unnamed statement of PostgreSQL.
+fn texts(values: &[String]) -> Vec<(&(dyn ToSql + Sync), Type)> {
+    values.iter().map(|it| (it as _, Type::TEXT)).collect()
 }
 
 /// Replaces each `?` with PostgreSQL's `$1`, `$2` and so on.

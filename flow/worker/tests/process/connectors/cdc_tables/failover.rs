@@ -96,3 +96,36 @@ fn a_failover_slot_needs_no_new_reading_unless_the_standby_lacks_changes() {
     logs(&mut source, LACKS_CHANGES);
     logs(&mut direct.process, LACKS_CHANGES);
 }
+
+#[test]
+fn a_standby_that_is_down_is_named_and_holds_back_only_failover_slots() {
+    const OPTION: &str = "'debezium.slot.failover' = 'false'";
+    let server = Postgres::start_newest("", "CREATE USER app SUPERUSER");
+    let stage = Stage::new(Database::Postgres(server));
+    let mut held = stage.follow("t", "");
+    stage.write_source("tables: [t]");
+    let mut source = stage.rig.run("source");
+    for command in [
+        "SELECT pg_create_physical_replication_slot('standby', true)",
+        "ALTER SYSTEM SET synchronized_standby_slots = standby",
+        "SELECT pg_reload_conf()",
+    ] {
+        stage.database.sql(command);
+    }
+    let mut free = stage.total("t", &format!(", {OPTION}"));
+    stage.reaches(&mut free, "2|30");
+    logs(&mut source, "the standby of slot 'standby' is down");
+    logs(&mut held.process, OPTION);
+    stage.database.sql("INSERT INTO t VALUES (3, 30)");
+    stage.reaches(&mut free, "3|60");
+    assert!(!free.process.stderr().contains("is down"));
+
+    let job = held.kill();
+    stage.edit(&job, "'hostname'", &format!("{OPTION}, 'hostname'"));
+    stage.reaches(&mut stage.resume(job), "3|60");
+    stage
+        .database
+        .sql("ALTER SYSTEM RESET synchronized_standby_slots");
+    stage.database.sql("SELECT pg_reload_conf()");
+    assert_eq!(stage.rig.values("changes", 3).len(), 3);
+}

@@ -102,6 +102,8 @@ impl<'a> Postgres<'a> {
                 .create_plain_slot(&mut replication, is_temporary)
                 .await?;
             monitor.adopt(false, true).await?;
+        } else {
+            session.apply_failover(&mut replication).await?;
         }
         monitor.check(start.lsn).await?;
         replication.client.start().await?;
@@ -145,6 +147,7 @@ impl<'a> Postgres<'a> {
             return Ok(());
         }
 
+        self.session.check_standbys().await?;
         publication::extend(self.session, self.request).await?;
         let query = "SELECT (pg_current_wal_flush_lsn() - '0/0')::int8";
         self.end_lsn = self

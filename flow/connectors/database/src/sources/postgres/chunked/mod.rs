@@ -14,6 +14,7 @@ use flow_connector_api::{Context, Result, external_name};
 use tokio::time::timeout;
 
 use super::session::Session;
+use super::session::failover::Failover;
 use super::{NAME_BYTES_MAX, POSITION, PREFIX, Position};
 use crate::capture::{self, Consumer, Mirror, Progress, Request, stable_hash};
 use crate::postgres::Server;
@@ -65,11 +66,11 @@ impl PostgresCapture {
         positions: &Positions,
         consumer: &dyn Consumer,
     ) -> Result<()> {
-        self.read_with(request, context, positions, consumer, None)
+        self.read_with(request, context, positions, consumer, None, None)
             .await
     }
 
-    /// Reads for a consumer that may have a mirror.
+    /// Reads for a consumer that may have a mirror. `failover` says whether standbys copy the slot.
     pub(crate) async fn read_with(
         self,
         request: &Request,
@@ -77,9 +78,10 @@ impl PostgresCapture {
         positions: &Positions,
         consumer: &dyn Consumer,
         mirror: Option<&dyn Mirror>,
+        failover: Option<bool>,
     ) -> Result<()> {
         let connecting = Box::pin(async {
-            let client = self.server.connect().await?;
+            let client = self.server.connect_unpooled().await?;
             let row = super::check_server(&client).await?;
             let [slot, publication] = match position(positions, NAMES)? {
                 Some(names) => names,
@@ -111,6 +113,7 @@ impl PostgresCapture {
             tables: &[],
             request: Some(request),
             policy: request.policy,
+            failover: Failover::new(failover),
             resolves_domains_in_keys: true,
         };
         let committed = Arc::<Committed>::default();

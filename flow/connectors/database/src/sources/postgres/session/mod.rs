@@ -1,5 +1,6 @@
 //! The connector's ordinary connection, and its publication and slots.
 
+pub(super) mod failover;
 pub(super) mod replication;
 
 use std::time::Duration;
@@ -43,6 +44,7 @@ pub(crate) struct Session<'a> {
     /// Set for the table of a SQL job, which has neither `tables` nor a use for `publisher`.
     pub(super) request: Option<&'a Request>,
     pub(super) policy: Policy,
+    pub(super) failover: failover::Failover,
     /// A copy of the flag of this name in the stored position.
     pub(super) resolves_domains_in_keys: bool,
 }
@@ -167,16 +169,10 @@ impl Session<'_> {
         }
     }
 
-    /// From version 17 on, a standby can keep a copy of a slot.
-    async fn has_failover_slots(&self) -> Result<bool> {
-        let query = "SELECT current_setting('server_version_num')::int >= 170000";
-        Ok(self.client.query_one(query, &[]).await?.get(0))
-    }
-
     /// Replaces the slot of an earlier state.
     pub(super) async fn create_slot(&self, holder: &mut Replication) -> Result<Exported> {
         self.drop_slot().await?;
-        let options = if self.has_failover_slots().await? {
+        let options = if self.creates_failover_slot().await? {
             "(SNAPSHOT 'export', FAILOVER)"
         } else {
             "EXPORT_SNAPSHOT"
@@ -193,7 +189,7 @@ impl Session<'_> {
         holder: &mut Replication,
         is_temporary: bool,
     ) -> Result<u64> {
-        let options = if !is_temporary && self.has_failover_slots().await? {
+        let options = if !is_temporary && self.creates_failover_slot().await? {
             "(SNAPSHOT 'nothing', FAILOVER)"
         } else {
             "NOEXPORT_SNAPSHOT"

@@ -53,7 +53,7 @@ impl Replication {
                 .with_status_interval(Duration::from_millis(500))
                 .with_application_name("thalweg-flow");
             let mut client = ReplicationClient::connect_gated(config).await?;
-            client.simple_query(&Server::settings()).await?;
+            client.simple_query(&Server::settings("SESSION")).await?;
             Ok(Self {
                 client,
                 _tunnel: tunnel,
