@@ -1,5 +1,7 @@
 //! Reads and writes Apache Iceberg tables.
 
+#[cfg(test)]
+mod aws_tests;
 pub mod catalog;
 mod commit;
 mod files;

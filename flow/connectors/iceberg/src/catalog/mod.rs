@@ -111,6 +111,11 @@ impl Catalog {
         matches!(self.0, Backend::Rest(_))
     }
 
+    /// Whether the service compacts its tables, expires their snapshots and deletes their files.
+    pub(crate) fn maintains_tables(&self) -> bool {
+        matches!(&self.0, Backend::Rest(rest) if rest.is_s3_tables())
+    }
+
     /// Whether a rollback restores a table's properties too, so that the offsets in them are always
     /// right. Nessie does that, and shows no history from which they could be proved.
     pub(crate) async fn rolls_back_properties(&self) -> Result<bool> {
@@ -166,7 +171,7 @@ impl Catalog {
         }
     }
 
-    /// Removes a table from the catalog. Its data files stay where they are.
+    /// Removes a table from the catalog. Its data files stay where they are, except in S3 Tables.
     pub async fn drop_table(&self, table: &Table) -> Result<()> {
         match &self.0 {
             Backend::Rest(rest) => rest.drop_table(&table.ident).await,

@@ -33,8 +33,20 @@ impl Properties {
         ("write.metadata.delete-after-commit.enabled", "true"),
         (Self::VERSIONS_MAX, "20"),
     ];
+    /// A new table gets these if its catalog maintains it.
+    pub(crate) const OF_MANAGED_TABLES: [(&str, &str); 2] =
+        [(MAINTENANCE, "false"), (CODEC, "zstd")];
     /// Iceberg's default for the age of snapshots.
     pub(crate) const FIVE_DAYS_MS: i64 = 5 * 86_400_000;
+
+    /// Returns the writer's own limits on history among a table's properties. They turn off the
+    /// snapshot management of S3 Tables.
+    pub(crate) fn own_history_limits(all: &HashMap<String, String>) -> Vec<String> {
+        let own = Self::OF_NEW_TABLES.iter().filter(|(key, value)| {
+            key.starts_with("history.") && all.get(*key).is_some_and(|it| it == value)
+        });
+        own.map(|it| it.0.to_owned()).collect()
+    }
 
     pub(crate) fn read(all: &HashMap<String, String>) -> Result<Self, String> {
         let compression = match &*parse(all, CODEC, "zstd".to_owned())? {

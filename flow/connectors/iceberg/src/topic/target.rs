@@ -280,6 +280,7 @@ impl Target {
                 schema,
                 &partitioning,
                 plan.properties.clone(),
+                self.catalog.maintains_tables(),
             )
         });
         let new = new.map_err(|cause| {

@@ -33,29 +33,42 @@ pub struct Definition {
 impl Definition {
     /// Finds the mistakes that take no catalog to find.
     pub fn check(&self) -> Result<(), String> {
-        self.creation("").map(drop)
+        self.creation("", false).map(drop)
     }
 
     /// Creates the table, or loads it if it exists.
     pub async fn create(&self, catalog: &Catalog, ident: &TableIdent) -> Result<Table> {
-        catalog.create(ident, self.creation(ident.name())?).await
+        catalog
+            .create(
+                ident,
+                self.creation(ident.name(), catalog.maintains_tables())?,
+            )
+            .await
     }
 
-    fn creation(&self, name: &str) -> Result<TableCreation, String> {
+    fn creation(&self, name: &str, is_managed: bool) -> Result<TableCreation, String> {
         let mut columns = columns_of(&self.fields)?;
         for column in columns.iter_mut().map(Arc::make_mut) {
             column.doc = self.comments.get(&column.name).cloned();
         }
         let schema = new_schema(&columns, &self.key)?;
-        creation(name, schema, &self.partitioning, self.properties.clone())
+        creation(
+            name,
+            schema,
+            &self.partitioning,
+            self.properties.clone(),
+            is_managed,
+        )
     }
 }
 
+/// Describes a new table. It `is_managed` if its catalog maintains it.
 pub(crate) fn creation(
     name: &str,
     schema: Schema,
     partitioning: &[Partitioning],
     mut properties: HashMap<String, String>,
+    is_managed: bool,
 ) -> Result<TableCreation, String> {
     let mut spec = PartitionSpec::builder(schema.clone());
     for field in partitioning {
@@ -76,7 +89,11 @@ pub(crate) fn creation(
             "'format-version' is {version}; only version 2 can be written"
         ));
     }
-    for (key, value) in Properties::OF_NEW_TABLES {
+    let defaults: &[_] = match is_managed {
+        true => &Properties::OF_MANAGED_TABLES,
+        false => &Properties::OF_NEW_TABLES,
+    };
+    for &(key, value) in defaults {
         properties.entry(key.to_owned()).or_insert(value.to_owned());
     }
     Properties::read(&properties)?;

@@ -105,7 +105,20 @@ impl Rest {
         Ok(self.properties().await?.get("nessie.is-nessie-catalog") == Some("true"))
     }
 
+    /// Whether the tables are in a table bucket of Amazon S3 Tables, directly or through Glue.
+    pub(super) fn is_s3_tables(&self) -> bool {
+        let warehouse = self.own_properties.get("warehouse").unwrap_or_default();
+        (warehouse.starts_with("arn:") && warehouse.contains(":s3tables:"))
+            || warehouse
+                .split([':', '/'])
+                .any(|it| it == "s3tablescatalog")
+    }
+
     async fn send(&self, method: Method, path: &[&str], body: Option<Value>) -> Result<Reply> {
+        self.session.send(method, self.url(path).await?, body).await
+    }
+
+    async fn url(&self, path: &[&str]) -> Result<Url> {
         let properties = self.properties().await?;
         // The server can move its endpoints, but credentials go only to the host that the user
         // named.
@@ -116,7 +129,7 @@ impl Rest {
         if let Some(prefix) = properties.get("prefix") {
             base.set_path(&format!("{}/{prefix}", base.path()));
         }
-        self.session.send(method, join(&base, path), body).await
+        Ok(join(&base, path))
     }
 
     async fn send_to_table(
@@ -184,6 +197,16 @@ impl Rest {
             .succeeded_or(409)
     }
 
+    /// Returns a directory for the table under the location of its namespace, if that has one.
+    async fn default_location(&self, ident: &TableIdent) -> Result<Option<String>> {
+        let path = ["namespaces", &namespace(ident)];
+        let described: Value = self.send(Method::GET, &path, None).await?.json()?;
+        let parent = described["properties"]["location"]
+            .as_str()
+            .filter(|it| !it.is_empty());
+        Ok(parent.map(|it| format!("{}/{}", it.trim_end_matches('/'), ident.name)))
+    }
+
     pub(super) async fn create(
         &self,
         ident: &TableIdent,
@@ -201,7 +224,7 @@ impl Rest {
         let spec = creation
             .partition_spec
             .map(|it| it.bind(creation.schema.clone()));
-        let body = json!({
+        let mut body = json!({
             "name": ident.name,
             "location": creation.location,
             "schema": creation.schema,
@@ -211,7 +234,22 @@ impl Rest {
             "properties": creation.properties,
         });
         let path = ["namespaces", &namespace(ident), "tables"];
-        let reply = self.send(Method::POST, &path, Some(body)).await?;
+        let mut reply = self.send(Method::POST, &path, Some(body.clone())).await?;
+        // Glue assigns no location. Other catalogs choose a better one than a client can.
+        if let Err(refusal) = reply.succeeded()
+            && reply.status == 400
+            && creation.location.is_none()
+            && refusal.to_string().to_lowercase().contains("location")
+        {
+            let location = self.default_location(ident).await?.ok_or_else(|| {
+                format!(
+                    "{refusal}; give namespace {} a location, or the table the property 'location'",
+                    ident.namespace.join(".")
+                )
+            })?;
+            body["location"] = location.into();
+            reply = self.send(Method::POST, &path, Some(body)).await?;
+        }
         // This status means that another writer was first, or that the server refuses a property.
         if reply.status == 409 && self.fetch(ident).await?.is_some() {
             return Ok(());
@@ -242,7 +280,12 @@ impl Rest {
     }
 
     pub(super) async fn drop_table(&self, ident: &TableIdent) -> Result<()> {
-        self.send_to_table(Method::DELETE, ident, None)
+        let path = ["namespaces", &namespace(ident), "tables", &ident.name];
+        let mut url = self.url(&path).await?;
+        // S3 Tables drops a table only with its files, and Glue's own catalog only without them.
+        url.set_query(self.is_s3_tables().then_some("purgeRequested=true"));
+        self.session
+            .send(Method::DELETE, url, None)
             .await?
             .succeeded_or(404)
     }

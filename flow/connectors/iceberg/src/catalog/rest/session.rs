@@ -85,7 +85,12 @@ impl Reply {
             "message"
         };
         let mut message = format!("{} responded with status {}", self.server, self.status);
-        if let Some(cause) = body["error"][part].as_str().or(body["error"].as_str()) {
+        let cause = body["error"][part].as_str().or(body["error"].as_str());
+        // AWS's gateways use no envelope. After a wrong signature they quote the signed headers, with
+        // the session token, in further lines.
+        let plain = body["message"].as_str().or(body["Message"].as_str());
+        let plain = plain.filter(|_| !self.is_unauthenticated());
+        if let Some(cause) = cause.or(plain.and_then(|it| it.lines().next())) {
             message += &format!(": {cause:.MESSAGE_CHARS_MAX$}");
         }
         match self.status {
@@ -246,7 +251,8 @@ impl Session {
         let mut request = client
             .request(method, url.clone())
             .headers(self.headers.clone());
-        if let Some(token) = self.token().await? {
+        let token = self.token().await?;
+        if let Some(token) = &token {
             request = request.bearer_auth(token);
         }
         if let Some(body) = body {
@@ -257,6 +263,13 @@ impl Session {
         if let Some(signer) = &self.signer {
             request = signer.sign(request).await?;
         }
-        Reply::to(request, "Iceberg catalog", url).await
+        let mut reply = Reply::to(request, "Iceberg catalog", url).await?;
+        // A gateway that expects a signature quotes the header that it has got instead.
+        if let Some(token) = token.filter(|it| reply.status == 403 && !it.is_empty()) {
+            reply.body = String::from_utf8_lossy(&reply.body)
+                .replace(&token, "***")
+                .into();
+        }
+        Ok(reply)
     }
 }
