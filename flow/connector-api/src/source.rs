@@ -40,6 +40,12 @@ pub trait Source: Endpoint {
         false
     }
 
+    /// Whether its topics hold the rows of tables. It then [prepares](Host::keep) each of them.
+    #[doc(hidden)]
+    fn captures_tables(&self) -> bool {
+        false
+    }
+
     /// Reads as [`Self::read`] does, with the services of a job. The runtime calls this method.
     #[doc(hidden)]
     async fn read_in(

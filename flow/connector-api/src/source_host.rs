@@ -22,6 +22,32 @@ pub trait Host {
 
     /// Opens the committed records of a topic that is [open](Self::open).
     async fn history(&self, topic: &str) -> Result<Box<dyn History>>;
+
+    /// Makes a topic of captured tables keep these records, and creates it if it is missing.
+    #[doc(hidden)]
+    async fn keep(&self, _topic: &str, _records: Needed) -> Result<()> {
+        Ok(())
+    }
+
+    /// Whether the compaction that [`Self::keep`] has set up may have removed records of a topic.
+    #[doc(hidden)]
+    async fn has_compacted(&self, _topic: &str) -> Result<bool> {
+        Ok(false)
+    }
+}
+
+/// The records that the readers of a captured topic need, from fewer to more.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Needed {
+    /// The table is not known to have a key. A new topic keeps all, and another stays as it is.
+    Unknown,
+    /// They need the last record of each key of the table with this qualified name.
+    LastOfKey(String),
+    /// They need all records.
+    All,
+    /// They need all records, and the next one has no key.
+    Keyless,
 }
 
 /// The settings of a topic that a source has to respect.

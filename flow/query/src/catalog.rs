@@ -15,7 +15,7 @@ pub(crate) const DATABASE: &str = "thalweg";
 /// A name in this schema is looked up in all schemas.
 pub(crate) const DEFAULT_SCHEMA: &str = "public";
 /// The schema of the [typed](Table::typed) tables of topics. It is not listed.
-const TYPED_SCHEMA: &str = "typed";
+pub(crate) const TYPED_SCHEMA: &str = "typed";
 /// The catalog in which each topic that has a typed table stands for that.
 pub(crate) const TYPED_DATABASE: &str = "thalweg_typed";
 

@@ -19,7 +19,7 @@ use flow_model::Value;
 use flow_model::Zone;
 use futures::{StreamExt, TryStreamExt, stream};
 
-use crate::catalog::{DATABASE, DEFAULT_SCHEMA, TYPED_DATABASE, resolve, spelling};
+use crate::catalog::{DATABASE, DEFAULT_SCHEMA, TYPED_DATABASE, TYPED_SCHEMA, resolve, spelling};
 use crate::erased::Erased;
 use crate::error::code;
 use crate::key_catalogs::{KEY_CATALOGS, reads_keys, replace_functions};
@@ -180,11 +180,16 @@ impl Engine {
         for named in &named {
             let (schema, name) = syntax::table_name(named);
             let (schema, name) = spelling(&tables, schema, name).unwrap_or((schema, name));
-            let table = tables
-                .iter()
-                .find(|it| it.name == name && (schema == DEFAULT_SCHEMA || it.schema == schema));
-            if let Some(table) = table {
-                notices.extend(self.catalog.notices(table).await);
+            let table = tables.iter().find(|it| {
+                let is_typed = it.is_topic && schema == TYPED_SCHEMA;
+                it.name == name && (schema == DEFAULT_SCHEMA || it.schema == schema || is_typed)
+            });
+            if let Some(mut table) = table.cloned() {
+                // The schema in the statement tells whether it reads a topic's records or its rows.
+                if table.is_topic {
+                    schema.clone_into(&mut table.schema);
+                }
+                notices.extend(self.catalog.notices(&table).await);
             }
         }
         notices

@@ -14,6 +14,8 @@ pub mod job;
 pub mod log;
 mod replicas;
 pub mod result_topics;
+#[doc(hidden)]
+pub mod retention;
 pub mod runner;
 pub mod script;
 pub mod state;

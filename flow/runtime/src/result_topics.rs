@@ -4,22 +4,17 @@ use std::sync::Arc;
 
 use flow_kafka::table as kafka;
 use flow_plan::Table;
-use flow_state::Result;
-use flow_state::cluster::ClusterConfig;
+use flow_state::cluster::{Cluster, ClusterConfig};
+use flow_state::{Error, Result};
 use thalweg_client::{Client, NewTopic, OffsetAt, Topic};
-use thalweg_wire::messages::DescribeConfigsRequest;
-use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
 
 use crate::catalog::created::CreatedTopic;
 use crate::job::Job;
+use crate::retention::{self, own_configs};
 use crate::state::changelog;
 use crate::state::compacted;
 use crate::state::pending_reset::PendingReset;
 use crate::state::tables::{PublishedTable, PublishedTables};
-
-const RESOURCE_TYPE_TOPIC: i8 = 2;
-/// The source of a config that was set for the topic itself.
-const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 
 fn result_tables(job: &Job) -> impl Iterator<Item = &Table> {
     let tables = job.plan.sinks.iter().map(|sink| &sink.table);
@@ -136,14 +131,14 @@ pub async fn check_new(client: &Arc<Client>, cluster: &ClusterConfig, job: &Job)
 /// A job that `has_results` continues only in the topics that hold them, since it would not write
 /// its earlier rows again.
 pub(crate) async fn open(
-    client: &Arc<Client>,
+    home: &Cluster,
     cluster: &ClusterConfig,
     job: &Job,
     tables: &mut PublishedTables,
     has_results: bool,
 ) -> Result<()> {
-    let sinks = job.plan.sinks.iter().map(|sink| &sink.table);
-    for table in sinks.filter(|table| kafka::owns_topic(table)) {
+    let (client, sinks) = (&home.client, job.plan.sinks.iter().map(|sink| &sink.table));
+    for (sink, table) in sinks.enumerate().filter(|it| kafka::owns_topic(it.1)) {
         let Some(published) = tables.get_mut(&table.name) else {
             continue;
         };
@@ -159,14 +154,36 @@ pub(crate) async fn open(
             }
         }
 
+        let is_new = !has_results || client.find_topic(name).await?.is_none();
+        let limits = match is_new {
+            true => retention::result_limits(&job.plan, sink, home, cluster).await?,
+            false => None,
+        };
+        let limits = limits.map(|it| it.configs());
+        let mut configs = Vec::from_iter(limits.iter().flatten().map(|it| (it.0, &*it.1)));
+        match limits {
+            Some(_) => configs.push(("cleanup.policy", "delete")),
+            None => configs.extend(kafka::configs_for(table)?),
+        }
         let wanted = NewTopic {
             name,
             partitions: None,
             replication_factor: flow_kafka::client::durable_replicas(client).await?,
-            configs: kafka::configs_for(table)?,
+            configs: &configs,
         };
-        if let Some(created) = CreatedTopic::create(client, cluster, table, &wanted).await? {
-            record(client, &created).await;
+        let created = match CreatedTopic::create(client, cluster, table, &wanted).await {
+            // A hosted cluster may not allow these limits. The job's status then has a warning.
+            Err(Error::Failed(_)) if limits.is_some() => {
+                let configs = kafka::configs_for(table)?;
+                CreatedTopic::create(client, cluster, table, &NewTopic { configs, ..wanted })
+                    .await?
+            }
+            created => created?,
+        };
+        match created {
+            Some(created) => record(client, &created).await,
+            None if limits.is_some() => retention::adopt(client, name, &configs).await?,
+            None => {}
         }
         published.own_topic_id = Some(client.ensure_topic(&wanted).await?.id.to_string());
     }
@@ -271,25 +288,4 @@ impl EarlierResult {
         }
         Ok(())
     }
-}
-
-/// The configs that were set for the topic, without the defaults of its brokers.
-async fn own_configs(client: &Client, topic: &str) -> Result<Vec<(String, String)>> {
-    let request = DescribeConfigsRequest {
-        resources: vec![DescribeConfigsResource {
-            resource_type: RESOURCE_TYPE_TOPIC,
-            resource_name: topic.into(),
-            configuration_keys: None,
-        }],
-        ..DescribeConfigsRequest::default()
-    };
-    let mut configs = Vec::new();
-    for result in client.send(&request).await?.results {
-        let subject = format!("cannot read the configuration of topic '{topic}'");
-        thalweg_client::check_text(result.error_code, result.error_message.as_ref(), &subject)?;
-        let entries = result.configs.into_iter();
-        let own = entries.filter(|entry| entry.config_source == DYNAMIC_TOPIC_CONFIG);
-        configs.extend(own.filter_map(|entry| Some((entry.name.into(), entry.value?.into()))));
-    }
-    Ok(configs)
 }

@@ -1,5 +1,6 @@
 //! The `meta` section, which all connector types share.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use flow_kafka::client::{
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use thalweg_client::{Client, NewTopic};
+use thalweg_client::{Client, ClientError, NewTopic};
 use thalweg_model::compression::Compression;
 
 /// The name, topic and secrets of a connector, and how it uses the topic.
@@ -283,20 +284,41 @@ impl Meta {
 
     /// Creates the topic and the dead-letter topic unless they exist. Returns the topic's id.
     pub async fn create_topics(&self, client: &Client) -> Result<String> {
-        self.create_topics_as(client, self.topic()).await
+        let id = self.create_topic(client, self.topic(), &[]).await?;
+        self.create_dead_letter_topic(client).await?;
+        Ok(id)
     }
 
-    /// Does what [`Self::create_topics`] does, with another name for the topic.
+    /// Whether the file limits how long its topics keep records.
     #[doc(hidden)]
-    pub async fn create_topics_as(&self, client: &Client, name: &str) -> Result<String> {
+    pub fn limits_retention(&self) -> bool {
+        self.topic.retention.time.is_some() || self.topic.partition.max_size.is_some()
+    }
+
+    /// Creates the dead-letter topic, if the file names one that is missing.
+    #[doc(hidden)]
+    pub async fn create_dead_letter_topic(&self, client: &Client) -> Result<()> {
+        if let Some(name) = &self.dead_letter_topic {
+            self.ensure_topic(client, name, 1, &[]).await?;
+        }
+        Ok(())
+    }
+
+    /// Creates a topic like `meta.topic` unless it exists, and returns its id. The file's settings
+    /// override the `defaults`.
+    #[doc(hidden)]
+    pub async fn create_topic(
+        &self,
+        client: &Client,
+        name: &str,
+        defaults: &[(&str, &str)],
+    ) -> Result<String, ClientError> {
         let Topic {
             partition,
             retention,
             ..
         } = &self.topic;
         let settings = [
-            // Room for the key, the headers and an envelope.
-            ("max.message.bytes", Some(RECORD_BYTES_MAX + (1 << 20))),
             ("retention.bytes", partition.max_size.map(|size| size.0)),
             ("segment.bytes", retention.segment_size.map(|size| size.0)),
             (
@@ -305,28 +327,31 @@ impl Meta {
             ),
         ]
         .map(|(key, value)| Some((key, value?.to_string())));
-        let configs = settings.iter().flatten();
-        let configs: Vec<_> = configs.map(|(key, value)| (*key, &**value)).collect();
+        let own = settings.iter().flatten().map(|(key, it)| (*key, &**it));
+        let configs = BTreeMap::from_iter(defaults.iter().copied().chain(own));
+        let partitions = partition.count.map_or(1, i32::from);
+        self.ensure_topic(client, name, partitions, &Vec::from_iter(configs))
+            .await
+    }
+
+    async fn ensure_topic(
+        &self,
+        client: &Client,
+        name: &str,
+        partitions: i32,
+        configs: &[(&str, &str)],
+    ) -> Result<String, ClientError> {
+        // The limit leaves room for the key, the headers and an envelope.
+        let message_bytes = (RECORD_BYTES_MAX + (1 << 20)).to_string();
+        let configs = [&[("max.message.bytes", &*message_bytes)], configs].concat();
+        let replicas = self.topic.partition.replication.map(i16::from);
         let topic = NewTopic {
             name,
-            partitions: Some(partition.count.map_or(1, i32::from)),
-            replication_factor: partition
-                .replication
-                .map(i16::from)
-                .or(kafka::durable_replicas(client).await?),
+            partitions: Some(partitions),
+            replication_factor: replicas.or(kafka::durable_replicas(client).await?),
             configs: &configs,
         };
-        let optional = ["max.message.bytes"];
-        let id = kafka::ensure_topic(client, &topic, &optional).await?.id;
-        if let Some(name) = &self.dead_letter_topic {
-            let topic = NewTopic {
-                name,
-                partitions: Some(1),
-                configs: &configs[..1],
-                ..topic
-            };
-            kafka::ensure_topic(client, &topic, &optional).await?;
-        }
-        Ok(id.to_string())
+        let created = kafka::ensure_topic(client, &topic, &["max.message.bytes"]).await?;
+        Ok(created.id.to_string())
     }
 }

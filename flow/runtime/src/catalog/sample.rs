@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use flow_format::json::parse_record;
 use flow_format::{Fault, HeaderIds};
 use flow_kafka::table::CHANGES_HEADER;
 use flow_model::Field;
-use flow_state::{Error, Result};
+use flow_state::{Error, Result, clock};
 use futures::TryStreamExt;
 use thalweg_client::{Fetched, OffsetAt};
 
@@ -17,6 +18,8 @@ use super::records::{Extent, Records};
 use super::typed::Newest;
 
 const PARTITIONS_MAX: usize = 8;
+/// How long a topic is searched for its first value, if its ends have none.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(5);
 /// Records that are kept as examples: of how many schemas, and how many of each.
 const SCHEMAS_MAX: usize = 32;
 const EXAMPLES_MAX: usize = 8;
@@ -74,6 +77,10 @@ impl Framing {
         }
     }
 
+    fn is_empty(&self) -> bool {
+        self.with_id + self.without_id == 0
+    }
+
     /// Also if nothing was seen, since the registry may then know more.
     pub(super) fn may_have_schema(&self) -> bool {
         self.with_id >= self.without_id
@@ -115,11 +122,21 @@ impl Sample {
             *lock(sample) = Self::default();
         }
 
+        let has_grown = earlier.as_ref().is_none_or(|it| it.ranges != extent.ranges);
         for end in ends(&extent, earlier.filter(is_same_topic), count) {
             let mut chunks = records.read(end);
             while let Some(chunk) = chunks.try_next().await? {
                 lock(sample).learn(&chunk)?;
             }
+        }
+        // Compaction can leave nothing but holes and tombstones at both ends.
+        let (mut chunks, started) = (records.read(extent.clone()), clock::now());
+        while has_grown
+            && lock(sample).values.is_empty()
+            && started.elapsed() < SEARCH_TIME_MAX
+            && let Some(chunk) = chunks.try_next().await?
+        {
+            lock(sample).learn(&chunk)?;
         }
         lock(sample).extent = Some(extent);
         Ok(())

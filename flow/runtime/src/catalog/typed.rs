@@ -46,12 +46,18 @@ impl Newest {
             event if is_event(event) => event["after"].is_object(),
             row => row.is_object() && !std::ptr::eq(row, value),
         };
-        let place = (record.timestamp.0, record.offset.value());
-        if has_row && (self.value.is_empty() || place >= self.place) {
-            let types = record
-                .headers
-                .into_iter()
-                .find(|it| it.key == TYPES_HEADER.as_bytes());
+        let types = record
+            .headers
+            .into_iter()
+            .find(|it| it.key == TYPES_HEADER.as_bytes());
+        // A deletion may have the former key of its row, so it counts only if nothing else does.
+        let time = if has_row {
+            record.timestamp.0
+        } else {
+            i64::MIN
+        };
+        let place = (time, record.offset.value());
+        if (has_row || types.is_some()) && (self.value.is_empty() || place >= self.place) {
             *self = Self {
                 place,
                 key: record.key.unwrap_or_default().to_vec(),

@@ -19,6 +19,7 @@ use super::Runtime;
 use super::chain::Chain;
 use super::repair::{Doubt, NEW_TOPIC, Repair, check_tables, has_tables, note_table, transformed};
 use super::written_keys::WrittenKeys;
+use crate::retention::Losses;
 
 const CURRENT_AT: &str = "current at";
 const DOUBT: &str = "doubt";
@@ -45,6 +46,8 @@ pub(super) struct DeletionWatch {
     reported: Hole,
     pub(super) has_changes: bool,
     knows_topic: bool,
+    /// Whether the sink has begun at the start of a topic whose first records are gone.
+    lacks_start: bool,
     /// The last record of each partition's previous delivery.
     last: BTreeMap<i32, Record>,
     unused_tombstones: u64,
@@ -93,6 +96,7 @@ impl DeletionWatch {
             hole: Hole::Filtered,
             reported: Hole::Filtered,
             knows_topic: false,
+            lacks_start: is_new && *offsets == starts && starts.values().any(|it| *it > 0),
             last: BTreeMap::new(),
             unused_tombstones: 0,
         })
@@ -173,6 +177,12 @@ impl DeletionWatch {
         let first = first.or(polled.records.first());
         self.has_changes = self.has_changes || first.is_some_and(|it| self.format.is_change(it));
 
+        if self.has_changes && std::mem::take(&mut self.lacks_start) {
+            let notice = Losses::default().notice(client, topic).await;
+            if let Ok(Some(notice)) = notice {
+                context.log(format_args!("warning: {notice}"));
+            }
+        }
         if self.has_changes && hole == Hole::Keyless {
             context.gap(format_args!(
                 "compaction has removed an unread record without a key from topic '{topic}'; {NEW_TOPIC}"

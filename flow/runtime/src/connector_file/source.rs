@@ -1,17 +1,15 @@
 //! Runs a source connector, and commits its records. The source keeps reading while a transaction
 //! is open.
 
-use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 
 use flow_connect::ErrorPolicy;
 use flow_connector_api::Record;
 use flow_connector_api::source::{Acknowledgement, Chunk, Input, Positions, Source, queue};
-use flow_connector_api::source_host::{Attachment, Writes};
+use flow_connector_api::source_host::{Attachment, Host, Needed, Writes};
 use flow_connector_api::table_job::{Interruption, TICK, Transforms};
-use flow_kafka::client::TopicWriter;
 use flow_state::epoch::Epoch;
 use flow_state::{Error, clock};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -20,6 +18,7 @@ use super::Runtime;
 use super::chain::Chain;
 use super::source_host::SourceHost;
 use crate::job::Phase;
+use crate::retention::CapturedTopics;
 
 /// The shortest time between two transactions. MQTT brokers send few messages ahead of the
 /// acknowledgements, so it is short.
@@ -52,13 +51,20 @@ pub(super) async fn run(
 ) -> Result<Phase, Interruption> {
     let (file, context, client) = (runtime.file, runtime.context, &runtime.claim.client);
     let ((output, input), positions) = (queue(), runtime.positions.clone());
-    let writer = TopicWriter::open(client, &context.topic, file.meta.writer_options()).await?;
     let host = SourceHost {
         file,
         client: Arc::clone(client),
         checkpoints: runtime.checkpoints.clone(),
-        writers: BTreeMap::from([(context.topic.clone(), writer)]).into(),
+        writers: RefCell::default(),
+        captured: CapturedTopics::new(file, client),
     };
+    if !source.captures_tables() {
+        host.open(&context.topic, None).await?;
+    } else if host.has_transforms() && !source.has_topic_per_table() {
+        // A transform may look back at the topic.
+        host.keep(&context.topic, Needed::All).await?;
+    }
+    let control = runtime.control;
     let mut pump = Pump {
         chain: Chain::load(runtime, &Positions::new()).await?,
         host: &host,
@@ -84,6 +90,7 @@ pub(super) async fn run(
     let result = tokio::select! {
         result = pump.run(input) => result,
         never = reading => never,
+        never = host.captured.watch(&context.name, &control.warnings) => match never {},
     };
     // A job that is interrupted aborts with its next claim.
     if !matches!(

@@ -7,12 +7,14 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use flow_connect::Connector;
 use flow_connector_api::source::Positions;
-use flow_connector_api::source_host::{History, Host, TopicLimits};
+use flow_connector_api::source_host::{History, Host, Needed, TopicLimits};
 use flow_connector_api::{Record, Result};
 use flow_format::change_event::SHARED_KEY;
 use flow_kafka::client::{Partitions, ReaderOptions, Start, TopicReader, TopicWriter};
 use flow_state::Checkpoints;
 use thalweg_client::{Batch, Client, TopicPartition, murmur2};
+
+use crate::retention::CapturedTopics;
 
 /// A history holds one response of each partition in memory.
 const FETCH_BYTES: i32 = 256 << 10;
@@ -23,6 +25,7 @@ pub(super) struct SourceHost<'a> {
     pub(super) client: Arc<Client>,
     pub(super) checkpoints: Checkpoints,
     pub(super) writers: RefCell<BTreeMap<String, TopicWriter>>,
+    pub(super) captured: CapturedTopics<'a>,
 }
 
 impl SourceHost<'_> {
@@ -54,7 +57,7 @@ impl Host for SourceHost<'_> {
     async fn open(&self, topic: &str, partitions_max: Option<usize>) -> Result<TopicLimits> {
         let meta = &self.file.meta;
         if topic != meta.topic() {
-            meta.create_topics_as(&self.client, topic).await?;
+            meta.create_topic(&self.client, topic, &[]).await?;
         }
         let mut writer = TopicWriter::open(&self.client, topic, meta.writer_options()).await?;
         let limits = writer.limits();
@@ -63,6 +66,14 @@ impl Host for SourceHost<'_> {
         }
         self.writers.borrow_mut().insert(topic.to_owned(), writer);
         Ok(limits)
+    }
+
+    async fn keep(&self, topic: &str, records: Needed) -> Result<()> {
+        self.captured.keep(topic, records).await
+    }
+
+    async fn has_compacted(&self, topic: &str) -> Result<bool> {
+        Ok(self.captured.has_compacted(topic).await?)
     }
 
     async fn history(&self, topic: &str) -> Result<Box<dyn History>> {

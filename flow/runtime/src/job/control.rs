@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use super::JobStatus;
 use super::change::UpgradeStatus;
+use crate::retention::Warnings;
 
 /// What a job's thread shares with its handle.
 #[derive(Default)]
@@ -18,6 +19,7 @@ pub(crate) struct Control {
     pub(crate) stop: Arc<AtomicBool>,
     pub(crate) status: watch::Sender<JobStatus>,
     pub(crate) upgrade: watch::Sender<Option<UpgradeStatus>>,
+    pub(crate) warnings: Warnings,
 }
 
 impl Control {

@@ -39,12 +39,14 @@ use flow_state::names::topic_name;
 use flow_state::{Error, LocalStore, MemoryBudget, Result, clock};
 use thalweg_model::backoff::Backoff;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use crate::change::{Change, UpgradeStatus, beginning};
 use crate::connector_file::Claim;
 use crate::handover::replay::Replay;
 use crate::job::{Control, Environment, Job, JobStatus, Phase};
 use crate::result_topics;
+use crate::retention::{Warnings, watch_tables};
 use crate::state::changelog::Changelog;
 use crate::state::manifest::Manifest;
 use crate::state::tables::{self, PublishedTables};
@@ -78,6 +80,7 @@ pub struct RunningJob {
     pub stop: Arc<AtomicBool>,
     status: watch::Receiver<JobStatus>,
     upgrade: watch::Receiver<Option<UpgradeStatus>>,
+    warnings: Warnings,
     recent: Mutex<Recent>,
     thread: JoinHandle<()>,
 }
@@ -100,6 +103,7 @@ impl RunningJob {
         environment.connectors.share_secrets();
 
         let control = Control::default();
+        let warnings = control.warnings.clone();
         let (stop, status, upgrade) = (
             Arc::clone(&control.stop),
             control.status.subscribe(),
@@ -125,6 +129,7 @@ impl RunningJob {
             stop,
             status,
             upgrade,
+            warnings,
             recent: Mutex::default(),
             thread: thread.map_err(|cause| format!("cannot start a thread: {cause}"))?,
         })
@@ -143,6 +148,12 @@ impl RunningJob {
     #[doc(hidden)]
     pub fn upgrade(&self) -> Option<UpgradeStatus> {
         self.upgrade.borrow().clone()
+    }
+
+    /// Returns what needs a person although the job runs, such as rows that will expire.
+    #[doc(hidden)]
+    pub fn warnings(&self) -> Vec<String> {
+        self.warnings.reported()
     }
 
     /// Asks the job to commit what it has read and end.
@@ -247,6 +258,7 @@ impl Runner {
             store: self.store.clone(),
             control: Control {
                 status: self.control.status.clone(),
+                warnings: self.control.warnings.clone(),
                 ..Control::default()
             },
             has_connected: true,
@@ -402,6 +414,7 @@ impl Runner {
                 committer.commit_ahead(delivery)?;
             }
             let sinks = open_sinks(&job, &context, &store)?;
+            let _watch = self.watch_tables(&context);
             Pipeline::open(&job, sinks, &context, Arc::clone(&store), committer, memory)?
                 .owned_by(owner)?
                 .with_sweeper(sweeper)
@@ -417,6 +430,17 @@ impl Runner {
             Error::Failed(cause) if store.is_damaged() => Error::Interrupted(cause),
             other => other,
         })
+    }
+
+    /// Renews the job's warnings until the result is dropped.
+    fn watch_tables(&self, context: &Context) -> JoinSet<()> {
+        let mut task = JoinSet::new();
+        if let Some(home) = context.home.clone().filter(|_| self.job.is_sql()) {
+            let (name, plan) = (self.job.name.clone(), Arc::clone(&self.job.plan));
+            let watch = watch_tables(name, plan, home, self.control.warnings.clone());
+            task.spawn_on(watch, &context.runtime);
+        }
+        task
     }
 
     /// Returns the context of the job's tables, without a home.
@@ -596,7 +620,7 @@ impl Runner {
         let (client, cluster) = (&home.client, &self.environment.cluster);
         self.job.operators.create_topics(client).await?;
         let mut tables = tables::of(&self.job.plan, home, cluster).await?;
-        result_topics::open(client, cluster, &self.job, &mut tables, has_results).await?;
+        result_topics::open(home, cluster, &self.job, &mut tables, has_results).await?;
         Ok(tables)
     }
 

@@ -113,7 +113,8 @@ impl PublishedTable {
     }
 
     /// Whether its records update and delete rows.
-    pub(crate) fn has_changes(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_changes(&self) -> bool {
         let options = self.options.iter().collect();
         let is_debezium = |key| {
             self.options

@@ -6,9 +6,12 @@ use std::time::Duration;
 
 use flow_connect::tables::capabilities;
 use flow_connector_api::table::Output;
+use flow_kafka::table::cluster_config;
+use flow_model::Changelog;
 use flow_runtime::change::Reset;
 use flow_runtime::job::{Environment, Job, JobStatus, Phase};
 use flow_runtime::result_topics;
+use flow_runtime::retention::expired_inputs;
 use flow_runtime::runner::RunningJob;
 use flow_state::cluster::ClusterConfig;
 use flow_state::{Result, clock};
@@ -69,6 +72,23 @@ pub(super) async fn run(
     }
 }
 
+/// Tells of tables that lack rows, before a job that may end sooner than it checks them itself.
+async fn warn_of_expired_inputs(job: &Job, defaults: &ClusterConfig) {
+    let plan = job.clone().in_cluster(defaults).plan;
+    let is_watched = job.home(defaults).is_some();
+    let table = plan.sources.iter().find(|it| {
+        let is_bounded = it.table.options.get("scan.bounded.mode").is_some();
+        it.changelog != Changelog::Append && (is_bounded || !is_watched)
+    });
+    if let Some(Ok(config)) = table.map(|it| cluster_config(&it.table.options))
+        && let Ok(cluster) = config.with_defaults(defaults).connect().await
+    {
+        for notice in expired_inputs(&plan, &cluster.client, &config).await {
+            tracing::warn!("{notice}");
+        }
+    }
+}
+
 async fn run_until(
     job: Job,
     reset: bool,
@@ -90,6 +110,7 @@ async fn run_until(
         }
         reset.apply(&client, &environment.cluster).await?;
     }
+    warn_of_expired_inputs(&job, &environment.cluster).await;
     let name = job.name.clone();
     let prints = job
         .plan
@@ -118,7 +139,7 @@ async fn run_until(
                 .map_or_else(|| summary(&status), |it| it.to_string());
             progress.set_message(format!("{name}: {text}"));
             progress.tick();
-            announcement.update(&status);
+            announcement.update(&status, running.warnings());
             metrics.send_replace(metrics::Snapshot {
                 ready_at: (status.phase == Phase::Running).then(clock::now),
                 jobs: vec![(name.clone(), status)],
@@ -132,7 +153,7 @@ async fn run_until(
         () = show => {}
     }
     progress.finish_and_clear();
-    announcement.update(&running.status());
+    announcement.update(&running.status(), running.warnings());
     announcement.close().await;
 
     let status = running.status();

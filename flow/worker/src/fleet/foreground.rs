@@ -14,6 +14,7 @@ use super::registry::{REPORT_INTERVAL, Registry, Report, foreground_key, process
 /// Reports a job until it is closed. The last report of a process that is killed expires.
 pub(crate) struct Announcement {
     status: watch::Sender<JobStatus>,
+    warnings: watch::Sender<Vec<String>>,
     /// None for a job that keeps nothing in a cluster.
     task: Option<JoinHandle<()>>,
 }
@@ -21,21 +22,28 @@ pub(crate) struct Announcement {
 impl Announcement {
     pub(crate) fn start(job: &Job, environment: &Environment) -> Self {
         let (status, updates) = watch::channel(JobStatus::default());
+        let (warnings, warned) = watch::channel(Vec::new());
         let name = job.name.clone();
         let home = job.clone().in_cluster(&environment.cluster);
         let task = home.home(&environment.cluster).map(|home| {
+            let topics = Vec::from_iter(job.topics(&home));
             environment.runtime.spawn(async move {
-                if let Err(error) = announce(&home, &name, updates).await {
+                if let Err(error) = announce(&home, &name, &topics, updates, warned).await {
                     tracing::error!(
                         "job '{name}' runs, but `list` and the console do not show it: {error}"
                     );
                 }
             })
         });
-        Self { status, task }
+        Self {
+            status,
+            warnings,
+            task,
+        }
     }
 
-    pub(crate) fn update(&self, status: &JobStatus) {
+    pub(crate) fn update(&self, status: &JobStatus, warnings: Vec<String>) {
+        self.warnings.send_replace(warnings);
         self.status.send_replace(status.clone());
     }
 
@@ -51,7 +59,9 @@ impl Announcement {
 async fn announce(
     home: &ClusterConfig,
     job: &str,
+    topics: &[String],
     mut updates: watch::Receiver<JobStatus>,
+    warnings: watch::Receiver<Vec<String>>,
 ) -> Result<()> {
     // A job that is refused must not replace the report of the process that owns its name.
     let has_claimed =
@@ -68,6 +78,8 @@ async fn announce(
             log: Vec::new(),
             leftover: None,
             upgrade: None,
+            warnings: warnings.borrow().clone(),
+            topics: topics.to_vec(),
             status: updates.borrow().clone(),
         };
         let written = async {

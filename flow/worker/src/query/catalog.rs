@@ -11,6 +11,8 @@ use flow_query::{Catalog, RecordBatch, Table, TableName};
 use flow_runtime::catalog::records::Records;
 use flow_runtime::catalog::sample::Sample;
 use flow_runtime::catalog::{self, JobTableEntry, Rights, TOPICS_SCHEMA, is_internal, lock};
+use flow_runtime::retention::{Losses, expired_inputs};
+use flow_sql::TYPED_SCHEMA;
 use flow_state::cluster::ClusterConfig;
 use flow_state::names::status_topic;
 use flow_state::{Error, Result, clock};
@@ -56,6 +58,9 @@ pub(super) struct ClusterCatalog {
     listing: Mutex<Listing>,
     /// The states of jobs if they could be read, and when to read them again.
     states: tokio::sync::Mutex<(Option<JobStates>, Option<Instant>)>,
+    losses: Losses,
+    /// The recent results of `losses`, by topic, so that a burst of lookups asks the brokers once.
+    loss_notices: Mutex<BTreeMap<String, (Instant, Option<String>)>>,
 }
 
 impl ClusterCatalog {
@@ -68,6 +73,8 @@ impl ClusterCatalog {
             store: LazyStore::new(store_bytes),
             listing: Mutex::default(),
             states: Default::default(),
+            losses: Losses::default(),
+            loss_notices: Mutex::default(),
         }
     }
 
@@ -140,12 +147,57 @@ impl ClusterCatalog {
             .collect()
     }
 
+    async fn loss_of_topic(&self, topic: &str) -> Option<String> {
+        let is_recent = |it: &(Instant, _)| it.0.elapsed() < LISTING_AGE_MAX;
+        let known = lock(&self.loss_notices).get(topic).cloned();
+        if let Some((_, notice)) = known.filter(is_recent) {
+            return notice;
+        }
+        let records = self.records().await.ok()?;
+        let notice = self.losses.notice(&records.client, topic).await.ok()?;
+        let mut known = lock(&self.loss_notices);
+        known.retain(|_, it| is_recent(it));
+        known.insert(topic.to_owned(), (clock::now(), notice.clone()));
+        notice
+    }
+
+    /// Returns the notice for a table whose first records have expired. A topic of events has none.
+    async fn loss_of_table(&self, rights: Option<&Rights>, name: &TableName) -> Option<String> {
+        let mut listed = name.clone();
+        if name.is_topic {
+            TOPICS_SCHEMA.clone_into(&mut listed.schema);
+        }
+        let entry = lock(&self.listing).entries.get(&listed).cloned()?;
+        match entry {
+            Entry::Job(JobTableEntry { published, .. }, _) => {
+                let is_table = published.owns_topic() || published.has_changes();
+                self.loss_of_topic(published.topic().filter(|_| is_table)?)
+                    .await
+            }
+            Entry::Topic(_) if name.schema == TOPICS_SCHEMA => None,
+            Entry::Topic(sample) => {
+                let (topic, records) = (&name.name, self.records().await.ok()?);
+                let notice = self.loss_of_topic(topic).await?;
+                let table =
+                    TopicTable::open(records, &self.cluster, topic, sample, rights, &self.store);
+                let table = table.await.ok()?;
+                // A table without any record left has no columns.
+                let is_gone = name.schema == TYPED_SCHEMA && table.typed().is_none();
+                (table.has_changes || is_gone).then_some(notice)
+            }
+        }
+    }
+
     async fn notices_of_table(&self, rights: Option<&Rights>, name: &TableName) -> Vec<String> {
-        self.notices_where(rights, |table| match name.is_topic {
-            true => table.published.topic() == Some(&name.name),
-            false => table.job == name.schema && table.name == name.name,
-        })
-        .await
+        let mut notices = self
+            .notices_where(rights, |table| match name.is_topic {
+                true => table.published.topic() == Some(&name.name),
+                false => table.job == name.schema && table.name == name.name,
+            })
+            .await;
+        let loss = tokio::time::timeout(STATES_TIMEOUT, self.loss_of_table(rights, name));
+        notices.extend(loss.await.ok().flatten());
+        notices
     }
 
     /// Returns the notices for a streaming query.
@@ -163,13 +215,18 @@ impl ClusterCatalog {
         if topics.is_empty() || self.list(true).await.is_err() {
             return Vec::new();
         }
-        self.notices_where(rights, |table| {
-            table
-                .published
-                .topic()
-                .is_some_and(|it| topics.contains(&it))
-        })
-        .await
+        let mut notices = self
+            .notices_where(rights, |table| {
+                table
+                    .published
+                    .topic()
+                    .is_some_and(|it| topics.contains(&it))
+            })
+            .await;
+        if let Ok(records) = self.records().await {
+            notices.extend(expired_inputs(plan, &records.client, &self.cluster).await);
+        }
+        notices
     }
 
     async fn records(&self) -> Result<Arc<Records>> {

@@ -15,7 +15,7 @@ use thalweg_client::OffsetAt;
 use tokio::sync::mpsc;
 
 use super::job_table::{ORIGIN, panicked, stream_of_task};
-use super::outdated::check_outdated_rows;
+use super::outdated::{check_lost_key, check_outdated_rows};
 use super::row_store::{LazyStore, Merge, RowSet};
 
 /// Each scan applies all events, but decodes only its own columns. So a value that no SQL type
@@ -73,6 +73,8 @@ impl ChangeTable {
         let mut last = None;
         let ends = extent.ranges.iter().map(|(at, it)| (*at, it.end)).collect();
         let mut signs = KeySigns::new(extent.ranges.len(), &ends, false);
+        // The timestamp and the offset of the newest record with a key, and of the newest TRUNCATE.
+        let (mut keyed, mut emptied, mut has_keyless) = (None, None, false);
         loop {
             let (known, mut rows) = (last, store.new_set());
             let mut chunks = self.records.read(extent.clone());
@@ -80,8 +82,15 @@ impl ChangeTable {
                 let (mut changes, index) = (reader.read(&chunk)?, chunk.partition.partition);
                 chunk.for_each(|record| {
                     record.key.inspect(|key| signs.note(index, key));
+                    keyed = keyed.max(
+                        record
+                            .key
+                            .map(|_| (record.timestamp.0, record.offset.value())),
+                    );
+                    has_keyless |= record.key.is_none();
                     Ok::<_, Error>(())
                 })?;
+                emptied = emptied.max(changes.truncation);
                 match changes.truncation {
                     Some(_) if is_ordered => rows = store.new_set(),
                     found => last = last.max(found.map(|(time, offset)| (time, index, offset))),
@@ -101,6 +110,8 @@ impl ChangeTable {
             let Some((_, partition, offset)) = last.filter(|_| known.is_none()) else {
                 if signs.are_doubtful() && !key.is_empty() {
                     check_outdated_rows(&self.records, &self.table.name).await?;
+                } else if key.is_empty() && has_keyless && keyed > emptied {
+                    check_lost_key(&self.records, &self.table.name).await?;
                 }
                 return Ok(rows);
             };

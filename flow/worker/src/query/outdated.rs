@@ -7,6 +7,17 @@ use flow_runtime::catalog::records::Records;
 use flow_state::Result;
 use thalweg_client::TopicPartition;
 
+/// Fails if compaction has removed changes of a table that has since lost its key.
+pub(super) async fn check_lost_key(records: &Records, topic: &str) -> Result<()> {
+    match Removals::is_rewritten(&records.client, topic).await? {
+        Some(true) => Err(format!(
+            "topic '{topic}' was compacted by a key that its table no longer has, so its rows are unknown until \
+             its source has written a TRUNCATE and all of them"
+        ).into()),
+        Some(false) | None => Ok(()),
+    }
+}
+
 /// Reads a topic whose keys have changed partitions or schemas, and fails if the record of a current
 /// row may have outlived its tombstone.
 pub(super) async fn check_outdated_rows(records: &Records, topic: &str) -> Result<()> {

@@ -132,6 +132,12 @@ impl Broker {
         self.node.as_ref().unwrap().log()
     }
 
+    /// Makes the next starts run this program, which takes the arguments of `thalweg`.
+    #[cfg(all(feature = "query", feature = "iceberg"))]
+    pub(crate) fn set_program(&mut self, program: PathBuf) {
+        self.config.program = Program::Thalweg(program);
+    }
+
     /// Changes lines of `server.properties` for the next start.
     pub(crate) fn set(&mut self, lines: &str) {
         self.config.set(lines);

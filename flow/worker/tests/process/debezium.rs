@@ -1,8 +1,10 @@
 //! Change events as Debezium itself writes them, and records that a job is told to tolerate.
 
+use std::collections::BTreeMap;
+
 use thalweg_model::batch::NewRecord;
 
-use crate::broker::{BOUNDED, Broker, EARLIEST, batches, record};
+use crate::broker::{BOUNDED, Broker, EARLIEST, batches, record, text};
 use crate::harness::{Workspace, wait_until};
 
 /// Writes changes of the row with the id 1. Each is an operation, the old row and the new one.
@@ -224,20 +226,35 @@ fn a_truncate_deletes_the_rows_while_the_topic_has_them_and_is_never_skipped() {
             "v\n8\n"
         );
     }
+    // A copy stores no keys, so it can find its rows only in the topic.
+    let copy = |options: &str, flags: &str| {
+        let source = broker.table("t", "id INT PRIMARY KEY NOT ENFORCED, v INT", options);
+        let script = source.replace("'json'", "'debezium-json'")
+            + &broker.upsert_table("copied", "k INT, v INT", "")
+            + "INSERT INTO copied SELECT id, v FROM t";
+        job.write("copy.sql", script);
+        job.flow(&format!("run copy.sql {flags}"))
+    };
+    let copies_only = |mut process: crate::harness::Process, id: u8| {
+        wait_until("the copy has one row", || {
+            assert!(process.is_running());
+            let changes = broker.read("copied", |it| (text(it.key), it.value.is_some()));
+            let rows = BTreeMap::from_iter(changes).into_iter().filter(|it| it.1);
+            rows.map(|it| it.0).eq([format!(r#"{{"k":{id}}}"#)])
+        });
+        process.stops();
+    };
+    copies_only(copy(EARLIEST, ""), 8);
     broker.admin("topic delete-records t --partition 0 --before-offset 2 --yes");
     reaches(&broker, &job, "", 8);
 
     send_events(&broker, &[("t", "t", 0), ("t", "r", 16)]);
     broker.admin("topic delete-records t --partition 0 --before-offset 7 --yes");
     let offsets = "'scan.startup.specific-offsets' = 'partition:0,offset:8'";
-    job.run().fails_with(offsets);
+    reaches(&broker, &job, "", 16);
+    copy(EARLIEST, "").fails_with(offsets);
     let options = format!(", 'scan.startup.mode' = 'specific-offsets', {offsets}");
-    reaches(
-        &broker,
-        &total(&broker, &options),
-        " --reset --allow-inexact",
-        16,
-    );
+    copies_only(copy(&options, "--reset --allow-inexact"), 16);
 }
 
 #[test]

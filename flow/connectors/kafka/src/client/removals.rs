@@ -96,6 +96,28 @@ impl Removals {
         Self::open(client, names.collect()).await
     }
 
+    /// Whether compaction has passed over any record of a topic, if its brokers know that.
+    pub async fn is_rewritten(
+        client: &Arc<Client>,
+        topic: &str,
+    ) -> Result<Option<bool>, ClientError> {
+        let found = client.topic(topic).await?;
+        let names = found
+            .partitions
+            .iter()
+            .map(|it| TopicPartition::new(topic, it.index));
+        let (names, mut is_certain) = (Vec::from_iter(names), true);
+        let mut removals = Self::open(client, names.clone()).await;
+        for name in &names {
+            let removed = removals.look_up(name).await?.since(0);
+            if removed.is_rewritten {
+                return Ok(Some(true));
+            }
+            is_certain &= removed.is_certain;
+        }
+        Ok(is_certain.then_some(false))
+    }
+
     async fn ask(
         &mut self,
         of_topic: &[TopicPartition],

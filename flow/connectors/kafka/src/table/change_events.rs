@@ -40,6 +40,8 @@ pub(super) struct ChangeEvents {
     width: usize,
     /// The columns that get a tombstone's timestamp, because a deletion needs an event time.
     pub(super) time_columns: Vec<usize>,
+    /// Whether the reader takes the topic as it is now, and has no rows from an earlier time.
+    reads_all: bool,
     format: Format,
     tables: SourceTables,
     notes: BTreeMap<TopicPartition, EventNotes>,
@@ -68,6 +70,7 @@ impl ChangeEvents {
             primary_key: layout.primary_key.clone(),
             width: layout.width,
             time_columns: Vec::new(),
+            reads_all: false,
             format: format.clone(),
             tables: SourceTables::default(),
             notes: BTreeMap::new(),
@@ -110,6 +113,8 @@ impl ChangeEvents {
             };
             match deletion {
                 Some(row) => decoded.insert(offset, vec![row]),
+                // Our sources have deleted the row under a former key, and nothing else is left of it.
+                None if self.reads_all && table_of_tombstone(&entry.0).is_some() => {}
                 None => {
                     let cause = RecordError::of(Fault::Record, UNUSABLE_TOMBSTONE);
                     decoded.tolerated.push((offset, Outcome::Skipped(cause)));
@@ -230,7 +235,10 @@ impl ChangeReader {
         let layout = Layout::parse(table, false)?;
         Ok(Self {
             decoder: RecordDecoder::of_events(&layout, needs),
-            events: ChangeEvents::new(&layout).ok_or("the format is not one of Debezium's")?,
+            events: ChangeEvents {
+                reads_all: true,
+                ..ChangeEvents::new(&layout).ok_or("the format is not one of Debezium's")?
+            },
         })
     }
 

@@ -25,7 +25,7 @@ use super::decoder::{Decoded, Entry, RecordDecoder};
 use super::latest_rows::{Key, LatestRows, Version};
 use super::rows::for_each_batch;
 use super::second_reading::{SecondReading, partition_counts};
-use super::truncation::unordered;
+use super::truncation::{EXPIRED, unfollowed, unordered};
 use crate::client::{Placement, Removals, SharedKeys, key_columns};
 
 /// The job's other sources, its commits and a stop wait at most this long for a response.
@@ -45,7 +45,7 @@ pub(super) struct Doubts {
     /// Whether unread records are gone, and whether a tombstone is likely to be one.
     pub(super) lacks_records: bool,
     pub(super) is_overdue: bool,
-    /// Whether the job has passed a `TRUNCATE` that also concerns other partitions.
+    /// Whether the job has passed a `TRUNCATE` whose rows are in other partitions, or have expired.
     pub(super) is_truncated: bool,
     /// Whether compaction has removed unread records from a topic of several tables.
     #[serde(default)]
@@ -87,6 +87,8 @@ pub(super) struct Comparison {
     /// partitions, as our own sources do.
     placements: BTreeMap<String, [Placement; 2]>,
     truncation: Option<Place>,
+    /// Whether a `TRUNCATE` may delete rows that are neither in the topic nor among the stored keys.
+    lacks_truncated_rows: bool,
     /// Such records are spread freely, and the two halves of an update can share a timestamp.
     has_keyless_records: bool,
     /// The timestamp of the last record that the job has read in each partition.
@@ -108,6 +110,7 @@ impl Comparison {
         let starts = table.offsets(partitions(), OffsetAt::Earliest)?;
         let needs_all = doubts.lacks_records || doubts.is_truncated;
         let (mut fetcher, mut findings) = (table.fetcher(), Findings::default());
+        let mut lacks_truncated_rows = false;
         for ((partition, recent), &start) in extents.iter().zip(&starts) {
             fetcher.seek(
                 partition.clone(),
@@ -119,12 +122,8 @@ impl Comparison {
             );
             if start > 0 {
                 findings.other_cause = Some("retention has removed records too");
-                if doubts.is_truncated && (stored.is_none() || start > recent.start) {
-                    return Err(unordered(
-                        partition,
-                        "the topic no longer has all the rows to delete",
-                    ));
-                }
+                let has_keys = stored.as_ref().is_some_and(|it| it.covers_sinks);
+                lacks_truncated_rows |= doubts.is_truncated && (!has_keys || start > recent.start);
             }
         }
         if table.layout.value.format.expects_several_tables() {
@@ -168,6 +167,7 @@ impl Comparison {
             removals,
             decoder: table.decoder(),
             truncation: None,
+            lacks_truncated_rows,
             has_keyless_records: false,
             table,
             doubts,
@@ -185,6 +185,13 @@ impl Comparison {
     pub(super) fn step(&mut self, partition: usize) -> Result<Option<Vec<Row>>> {
         let mut changes = Vec::new();
         if self.unread.is_empty() {
+            if self.lacks_truncated_rows {
+                let used = self.extents.iter().filter(|it| it.1.end > 0).count();
+                return Err(match self.truncation.filter(|_| used == 1) {
+                    Some((_, index, offset)) => unfollowed(&self.extents[index].0, offset, EXPIRED),
+                    None => unordered(&self.extents[0].0, EXPIRED),
+                });
+            }
             let Some(keys) = self.rows.next_keys()? else {
                 return Ok(None);
             };

@@ -122,7 +122,7 @@ impl KafkaTable {
     fn topic_configs(&self) -> &'static [(&'static str, &'static str)] {
         match self.layout.value.format.changelog() {
             _ if self.layout.is_upsert => &[("cleanup.policy", "compact")],
-            Changelog::Retract if self.owns_topic => &[("retention.ms", "-1")],
+            Changelog::Retract => &[("retention.ms", "-1")],
             _ => &[],
         }
     }

@@ -20,7 +20,7 @@ use super::comparison::{Comparison, Doubts, OTHER_TOPIC};
 use super::decoder::Entry;
 use super::reader::Split;
 use super::second_reading::{SecondReading, partition_counts};
-use super::truncation::unordered;
+use super::truncation::{can_compare, unordered};
 use crate::client::{ExpiryWatch, Hole, Placement, Removals, SharedKeys};
 
 /// Comparisons take at most one part in so many of the time.
@@ -240,11 +240,9 @@ impl Repairs {
         }
     }
 
-    /// Notes a `TRUNCATE` of a topic that has records in several partitions.
+    /// Notes a `TRUNCATE` whose rows are in several partitions, or have expired.
     pub(super) fn on_truncation(&mut self, partition: &TopicPartition) -> Result<()> {
-        let is_one_table = self.table.scan.topics.single().is_some()
-            && !self.table.layout.value.format.expects_several_tables();
-        if !self.has_key() || !is_one_table {
+        if !can_compare(&self.table) {
             return Err(unordered(
                 partition,
                 "the job can find those rows only in a single table with a PRIMARY KEY",

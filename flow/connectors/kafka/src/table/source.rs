@@ -111,7 +111,8 @@ impl KafkaSource {
 
         // The startup mode applies to the first start only. A partition that appears later is read
         // whole.
-        let start = if checkpoints.is_empty()? {
+        let is_new = checkpoints.is_empty()?;
+        let start = if is_new {
             scan.start.clone()
         } else {
             Bound::At(OffsetAt::Earliest)
@@ -128,6 +129,10 @@ impl KafkaSource {
             }
         }
         let splits = context.runtime.block_on(reader.discover(&start))?;
+        let origins = splits.iter().filter(|_| is_new);
+        let origins = origins
+            .map(|it| (it.partition.clone(), it.position.offset))
+            .collect();
         let (sender, events) = channel();
         let (consumed, receiver) = unbounded_channel();
 
@@ -196,6 +201,7 @@ impl KafkaSource {
             truncations: Truncations {
                 table,
                 emptied_at: Default::default(),
+                origins,
             },
         })
     }

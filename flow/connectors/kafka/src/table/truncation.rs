@@ -17,6 +17,26 @@ use super::scan::Bound;
 use super::second_reading::SecondReading;
 use crate::client::has_all_records;
 
+pub(super) const EXPIRED: &str = "the topic no longer has all the rows to delete";
+
+/// Whether a comparison can apply the `TRUNCATE` events of a table.
+pub(super) fn can_compare(table: &SecondReading) -> bool {
+    !table.layout.primary_key.is_empty()
+        && table.scan.topics.single().is_some()
+        && !table.layout.value.format.expects_several_tables()
+}
+
+/// Returns the error at a `TRUNCATE` whose rows in its own partition cannot be found.
+pub(super) fn unfollowed(partition: &TopicPartition, offset: i64, cause: &str) -> Error {
+    format!(
+        "{partition} offset {offset}: the source table was truncated or read again, and {cause}; set \
+         'scan.startup.mode' = 'specific-offsets' and 'scan.startup.specific-offsets' = 'partition:{},offset:{}', \
+         and start the job with --reset --allow-inexact",
+        partition.partition,
+        offset + 1
+    ).into()
+}
+
 /// Returns the error at a `TRUNCATE` whose rows in other partitions cannot be found.
 pub(super) fn unordered(partition: &TopicPartition, cause: &str) -> Error {
     format!(
@@ -67,19 +87,19 @@ pub(super) struct Truncations {
     pub(super) table: Rc<SecondReading>,
     /// The offset after the latest `TRUNCATE` of each source table that this process has followed.
     pub(super) emptied_at: BTreeMap<(TopicPartition, String), i64>,
+    /// The first offset that the job has read in each partition, if it has begun in this process.
+    pub(super) origins: BTreeMap<TopicPartition, i64>,
 }
 
 impl Truncations {
     /// Returns the deletions for a `TRUNCATE`, or fails unless it can find exactly those. Returns
-    /// `None` if other partitions have records too.
+    /// `None` if a comparison has to find them, because they are in other partitions or have expired.
     pub(super) fn follow(
         &mut self,
         partition: &TopicPartition,
         record: &Record<'_>,
     ) -> Result<Option<Vec<Row>>> {
         let (offset, runtime) = (record.offset.value(), self.table.context.runtime.clone());
-        let event =
-            format!("{partition} offset {offset}: the source table was truncated or read again");
         if !runtime.block_on(has_all_records(&self.table.client, partition))? {
             return Ok(None);
         }
@@ -89,14 +109,10 @@ impl Truncations {
             partition.clone(),
             table.map(|it| it.qualified).unwrap_or_default(),
         );
-        let rows = runtime.block_on(self.rows_before(&place, offset))?.map_err(|cause| {
-            format!(
-                "{event}, and {cause}; set 'scan.startup.mode' = 'specific-offsets' and \
-                 'scan.startup.specific-offsets' = 'partition:{},offset:{}', and start the job with --reset --allow-inexact",
-partition.partition,
-                offset + 1
-            )
-        })?;
+        let rows = match runtime.block_on(self.rows_before(&place, offset))? {
+            Err(EXPIRED) if can_compare(&self.table) => return Ok(None),
+            rows => rows.map_err(|cause| unfollowed(partition, offset, cause))?,
+        };
         self.emptied_at.insert(place, offset + 1);
 
         let deletions = rows.rows.into_values().flat_map(|(count, values)| {
@@ -121,7 +137,7 @@ partition.partition,
         let index = partition.partition;
         let start = match (self.emptied_at.get(place), &self.table.scan.start) {
             (Some(offset), _) if *offset <= end => *offset,
-            (_, Bound::At(OffsetAt::Earliest)) => 0,
+            (_, Bound::At(OffsetAt::Earliest)) => self.origins.get(partition).copied().unwrap_or(0),
             (_, Bound::Specific(offsets)) if offsets.contains_key(&index) => offsets[&index],
             _ => {
                 return Ok(Err(
@@ -143,7 +159,7 @@ partition.partition,
         // An earlier `TRUNCATE` removes either error.
         let mut net = match next == start {
             true => Ok(NetRows::default()),
-            false => Err("the topic no longer has all the rows to delete"),
+            false => Err(EXPIRED),
         };
 
         let (mut fetcher, mut decoder) = (self.table.fetcher(), self.table.decoder());

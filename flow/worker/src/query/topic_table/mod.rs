@@ -42,6 +42,8 @@ pub(super) struct TopicTable {
     /// The number of the first fields that were inferred from JSON values.
     sampled_width: usize,
     typed: Option<Arc<dyn Table>>,
+    /// Whether `typed` has the current rows of change events.
+    pub(super) has_changes: bool,
 }
 
 impl TopicTable {
@@ -70,6 +72,7 @@ impl TopicTable {
                 ambiguity: None,
                 sampled_width: 0,
                 typed: None,
+                has_changes: false,
             })
         };
         let typed: Option<Arc<dyn Table>> = match definition.typed.as_ref().map(bind) {
@@ -85,6 +88,8 @@ impl TopicTable {
         };
         Ok(Self {
             typed,
+            has_changes: (definition.typed.iter())
+                .any(|it| it.options.get(ROW_PER_RECORD).is_none()),
             ambiguity: definition.ambiguity,
             sampled_width: if definition.is_sampled {
                 definition.value_width

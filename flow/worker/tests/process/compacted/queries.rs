@@ -1,7 +1,11 @@
 //! A query of a compacted topic's current rows never shows a row whose tombstone has expired.
 
+use thalweg_model::Timestamp;
+use thalweg_model::batch::NewRecord;
+
 use super::jobs::keys_of;
 use super::{Changes, event};
+use crate::broker::{batches, record};
 use crate::harness::{Process, wait_until};
 use crate::serving::{psql, url};
 
@@ -67,6 +71,53 @@ fn keys_with_two_schemas_are_refused_once_a_tombstone_may_have_expired() {
     changes
         .current_rows()
         .fails_with("the keys have more than one schema");
+}
+
+#[test]
+fn rows_are_found_between_ends_that_have_only_tombstones() {
+    let (changes, key) = (Changes::new(true, 1), super::key(0));
+    let tombstone = |_| NewRecord {
+        key: Some(key.as_bytes()),
+        value: None,
+        ..record("")
+    };
+    let add_tombstones = || {
+        changes
+            .rig
+            .broker
+            .send(batches("t", 0, (0..2000).map(tombstone)))
+    };
+    add_tombstones();
+    changes.put(0, 1, 7);
+    add_tombstones();
+    assert_eq!(changes.current_rows().succeeds(), "k,v\n1,7\n");
+}
+
+#[test]
+fn a_table_that_has_lost_its_key_is_refused_until_it_is_written_again() {
+    let changes = Changes::new(true, 1);
+    changes.put(0, 1, 777);
+    changes.compact(0, 1, "777");
+    changes.set("cleanup.policy=delete");
+    let insert_without_key = || {
+        let value = event("t", "c", 2, 2).to_string();
+        let timestamp = Timestamp(changes.time.get());
+        changes.rig.broker.send(batches(
+            "t",
+            0,
+            [NewRecord {
+                timestamp,
+                ..record(&value)
+            }],
+        ));
+    };
+    insert_without_key();
+    changes
+        .current_rows()
+        .fails_with("a key that its table no longer has");
+    changes.truncate(0);
+    insert_without_key();
+    assert_eq!(changes.current_rows().succeeds(), "k,v\n2,2\n");
 }
 
 #[test]

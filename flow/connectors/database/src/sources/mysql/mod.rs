@@ -37,7 +37,7 @@ use async_trait::async_trait;
 use flow_connector_api::source::{Output, Positions, Source};
 use flow_connector_api::source_host::Host;
 use flow_connector_api::values::Text;
-use flow_connector_api::{Context, Endpoint, Record, Result};
+use flow_connector_api::{Context, Endpoint, Error, Record, Result};
 use serde::Deserialize;
 
 pub use database::MySqlCapture;
@@ -49,6 +49,7 @@ use crate::capture::{
     Extent, Mirror, Names, Policy, Request, TableFilter, Truncation, tables_with_rows,
 };
 use crate::mysql::Server;
+use session::Session;
 use topic::Topic;
 
 /// The section `mysql` of a `mysql-source`.
@@ -121,7 +122,8 @@ impl MySql {
             has_long_transactions: false,
         };
         let publisher = Publisher::open(host, context, output, settings, positions).await?;
-        publisher.create_topics(&tables).await?;
+        let keys = find_keys(&capture.server, &tables).await?;
+        publisher.create_topics(&keys).await?;
         match positions.is_empty() && extent == Extent::Everything {
             true => publisher.restore(&tables).await?,
             false => publisher.adopt(&tables_with_rows(positions)?)?,
@@ -149,6 +151,20 @@ impl MySql {
     }
 }
 
+/// Returns each table, and whether it is known to have a key.
+async fn find_keys(server: &Server, tables: &[Names]) -> Result<Vec<(Names, bool)>> {
+    let (mut session, mut keys) = (Session::open(server).await?, Vec::new());
+    for table in tables {
+        let has_key = match session.describe(table).await {
+            // The capture reports a table that is missing or unsupported.
+            Err(Error::Failed(_) | Error::Rejected(_)) => false,
+            schema => !schema?.key.is_empty(),
+        };
+        keys.push((session.normalize(table.clone()), has_key));
+    }
+    Ok(keys)
+}
+
 impl Endpoint for MySql {
     fn guarantee(&self) -> &'static str {
         "exactly once"
@@ -170,6 +186,10 @@ impl Endpoint for MySql {
 
 #[async_trait(?Send)]
 impl Source for MySql {
+    fn captures_tables(&self) -> bool {
+        true
+    }
+
     fn has_topic_per_table(&self) -> bool {
         self.topic_per_table
     }

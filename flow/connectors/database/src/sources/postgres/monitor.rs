@@ -146,6 +146,14 @@ impl<'a> Monitor<'a> {
             .collect()
     }
 
+    /// Returns each tracked table, and whether it has a key.
+    pub(super) fn keys(&self) -> Vec<(Names, bool)> {
+        let tables = self.tables.values().map(|it| &it.table);
+        tables
+            .map(|it| (it.names.clone(), it.key.is_some()))
+            .collect()
+    }
+
     /// Returns the names that records in the topic may have.
     pub(super) fn used_names(&self) -> Vec<Names> {
         self.publication.names.iter().cloned().collect()

@@ -79,9 +79,11 @@ impl<'a> Event<'a> {
         [self.before, self.after].map(|row| Some(row.get().as_bytes()).filter(|it| *it != b"null"))
     }
 
-    /// Returns an envelope with the origin of this one, and with these whole rows.
+    /// Returns an envelope with the origin of this one, and with these whole rows. Without any,
+    /// it is a `TRUNCATE`.
     pub(super) fn with_rows(&self, before: Option<&[u8]>, after: Option<&[u8]>) -> Vec<u8> {
         let op = match (before, after, self.op) {
+            (None, None, _) => 't',
             (_, None, _) => 'd',
             (Some(_), ..) => 'u',
             (None, _, 'r' | 't') => 'r',

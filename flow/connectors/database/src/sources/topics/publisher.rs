@@ -6,12 +6,12 @@ use std::rc::Rc;
 
 use flow_cdc::envelope::{SHARED_KEY, TOMBSTONE_SOURCE, TYPES};
 use flow_connector_api::source::{Chunk, Output, Positions};
-use flow_connector_api::source_host::{Attachment, Host, TopicLimits};
+use flow_connector_api::source_host::{Attachment, Host, Needed, TopicLimits};
 use flow_connector_api::{Context, Record, Result};
 use flow_state::{clock, to_json};
 use serde_json::json;
 
-use super::event::Event;
+use super::event::{Event, may_lack_values};
 use super::key_owners::KeyOwners;
 use super::ledger::{Ledger, Note, Verdict};
 use crate::capture::{Deletion, Names, Parent};
@@ -22,6 +22,9 @@ const PART_BYTES: usize = 2 << 20;
 
 /// A larger envelope is not stored. The changelog would refuse it, and so does a topic by default.
 const STORED_BYTES_MAX: usize = 60 << 20;
+
+/// Stands for all tables of a source that writes one topic.
+static SHARED: Names = [String::new(), String::new()];
 
 /// Describes what the stored positions of a source refer to.
 pub(crate) fn subject(tables: String, has_topic_per_table: bool) -> String {
@@ -66,6 +69,8 @@ pub(crate) struct Publisher<'a> {
     staged: RefCell<Option<Ledger>>,
     topics: RefCell<BTreeMap<Names, Topic>>,
     key_owners: RefCell<KeyOwners>,
+    /// What each topic has been asked to keep, under its key in `topics`.
+    needed: RefCell<BTreeMap<Names, Needed>>,
     unsent: RefCell<Unsent>,
     /// The lowest timestamp that the next record may have.
     timestamp_ms_min: Cell<i64>,
@@ -122,6 +127,7 @@ impl<'a> Publisher<'a> {
             staged: RefCell::default(),
             topics: RefCell::default(),
             key_owners: RefCell::default(),
+            needed: RefCell::default(),
             unsent: RefCell::default(),
             timestamp_ms_min: Cell::new(0),
             is_continued: false,
@@ -239,9 +245,16 @@ impl<'a> Publisher<'a> {
         Ok(!(is_empty && history.has_expired()) || host.has_transforms() || !self.has_mirror())
     }
 
-    /// Creates the topics of tables that may have no rows yet, so that consumers can start.
-    pub(crate) async fn create_topics(&self, tables: &[Names]) -> Result<()> {
-        for table in tables {
+    /// Creates the topics of tables that may have no rows yet, so that consumers can start. Each
+    /// flag says whether the table is known to have a key.
+    pub(crate) async fn create_topics(&self, tables: &[(Names, bool)]) -> Result<()> {
+        if tables.len() != 1 && !self.has_topic_per_table() {
+            self.keep(&SHARED, Needed::All).await?;
+        }
+        for (table, has_key) in tables {
+            if *has_key {
+                self.keep(table, Needed::LastOfKey(table.join("."))).await?;
+            }
             self.topic(table).await?;
             if self.has_mirror() && !self.has_topic_per_table() {
                 let key = self.sent().note(table)?.key.clone();
@@ -252,19 +265,73 @@ impl<'a> Publisher<'a> {
         Ok(())
     }
 
+    /// Returns the names that a table's topic has after its prefix.
+    fn suffix<'t>(&self, table: &'t Names) -> &'t Names {
+        if self.has_topic_per_table() {
+            table
+        } else {
+            &SHARED
+        }
+    }
+
+    /// Tells the host if the topic of a table has to keep more than it has been asked to.
+    async fn keep(&self, table: &Names, mut needed: Needed) -> Result<()> {
+        let Some(host) = self.host else {
+            return Ok(());
+        };
+        // Only the mirror gives each record its whole row, and a transform may change keys.
+        if !self.has_mirror() || host.has_transforms() {
+            needed = needed.max(Needed::All);
+        }
+        let suffix = self.suffix(table);
+        match (self.needed.borrow().get(suffix), &needed) {
+            (Some(Needed::LastOfKey(first)), Needed::LastOfKey(other)) if first != other => {
+                needed = Needed::All;
+            }
+            (Some(known), _) if *known >= needed => return Ok(()),
+            _ => {}
+        }
+        host.keep(&topic_name(&self.context.topic, suffix), needed.clone())
+            .await?;
+        self.needed.borrow_mut().insert(suffix.clone(), needed);
+        Ok(())
+    }
+
+    /// Comes before a table's topic gets a record with or without a key.
+    async fn admit(&self, table: &Names, has_key: bool) -> Result<()> {
+        let needed = match has_key {
+            true => Needed::LastOfKey(table.join(".")),
+            false if self.host.is_some_and(|it| it.has_transforms()) => Needed::All,
+            false => Needed::Keyless,
+        };
+        self.keep(table, needed).await
+    }
+
+    /// Whether a reader can make sense of the table's earlier records only by their keys.
+    async fn has_compacted(&self, table: &Names) -> Result<bool> {
+        match self.host {
+            Some(host) => host.has_compacted(&self.topic(table).await?.name).await,
+            None => Ok(false),
+        }
+    }
+
+    /// Whether the table has had a key, and the mirror has none of its rows.
+    fn is_empty_with_key(&self, table: &Names) -> Result<bool> {
+        Ok(self.has_mirror()
+            && !self.sent().note(table)?.key.is_empty()
+            && !self.is_partial(table)?
+            && !self.has_rows(table)?)
+    }
+
     /// Opens the topic of a table. With a mirror, it keeps the number of partitions that it had at
     /// first, because consumers could otherwise apply the changes of a row in the wrong order.
     async fn topic(&self, table: &Names) -> Result<Topic> {
-        let shared = Names::default();
-        let table = if self.has_topic_per_table() {
-            table
-        } else {
-            &shared
-        };
+        let table = self.suffix(table);
         if let Some(topic) = self.topics.borrow().get(table) {
             return Ok(topic.clone());
         }
 
+        self.keep(table, Needed::Unknown).await?;
         let name = topic_name(&self.context.topic, table);
         let mut limits = TopicLimits {
             partitions: 1,
@@ -368,6 +435,16 @@ impl<'a> Publisher<'a> {
         for mut record in std::mem::take(&mut chunk.records) {
             let (event, parents) = (own_event(&record), parents.next().unwrap_or_default());
             let table = event.table();
+            if event.op != 't' || !self.has_mirror() {
+                self.admit(&table, record.key.is_some()).await?;
+                if record.key.is_none()
+                    && self.is_empty_with_key(&table)?
+                    && self.has_compacted(&table).await?
+                {
+                    self.start_over(&Record::new(event.with_rows(None, None)), false)
+                        .await?;
+                }
+            }
             let topic = self.topic(&table).await?;
             let tombstone = tombstone(&event, record.key.as_ref().filter(|_| event.op == 'd'));
             let verdict = match (self.has_mirror(), event.op) {
@@ -380,13 +457,22 @@ impl<'a> Publisher<'a> {
                 (true, _) => self.sent().apply(&table, &event, &record, parents)?,
             };
             match verdict {
+                // The row may lack values, or have earlier records under another key.
+                Verdict::Unchanged if self.is_partial(&table)? => {
+                    self.keep(&table, Needed::All).await?
+                }
                 Verdict::Unchanged => {}
                 Verdict::Dropped => continue,
                 Verdict::Completed(value) => {
                     let logged = record.value.replace(value);
                     match record.bytes() <= topic.limits.record_bytes_max {
                         true => record.headers.retain(|(name, _)| name == TYPES.as_bytes()),
-                        false => record.value = logged,
+                        false => {
+                            if logged.as_deref().is_some_and(may_lack_values) {
+                                self.keep(&table, Needed::All).await?;
+                            }
+                            record.value = logged;
+                        }
                     }
                 }
             }
@@ -437,13 +523,24 @@ impl<'a> Publisher<'a> {
             false => old.clone(),
         };
 
+        self.admit(table, new.may_have_key()).await?;
+
+        // Compacted records are of no use once their key is gone, as it may be before a baseline. Only
+        // a long transaction can replace that, because a baseline is repeated after a crash.
+        let may_lose_key = match is_baseline {
+            true => self.settings.has_long_transactions,
+            false => old.may_have_key() && !new.may_have_key(),
+        };
+        let is_unreadable = may_lose_key && self.has_compacted(table).await?;
+        let is_baseline = is_baseline && !is_unreadable;
+
         // A row's deletion under its old key must precede its insertion under the new one, and must
         // name columns that a copy still has.
         let can_change_key = self.topic(table).await?.limits.partitions == 1
             && old.key.iter().all(|(name, _)| new.columns.contains(name));
         let is_lost =
             old.is_partial || !old.has_keys_of(&new) && !can_change_key && self.has_rows(table)?;
-        if is_lost && !is_baseline {
+        if is_unreadable || is_lost && !is_baseline {
             self.start_over(marker, new.may_have_key()).await?;
         }
         self.sent().edit_note(table, |note| {
@@ -551,6 +648,7 @@ impl<'a> Publisher<'a> {
     /// Tells consumers to empty a table. A compacted topic needs a key even for that.
     async fn start_over(&self, marker: &Record, has_key: bool) -> Result<()> {
         let table = own_event(marker).table();
+        self.admit(&table, has_key).await?;
         let topic = self.topic(&table).await?;
         self.forget(&table).await?;
         let key = has_key.then(|| to_json(&json!({"__truncated": table.join(".")})));

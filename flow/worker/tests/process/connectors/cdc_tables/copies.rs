@@ -130,6 +130,8 @@ fn held_rows_outlast_edits_and_are_part_of_a_savepoint() {
     agree(&stage, &mut job, "t");
 
     // Without its input, the job cannot replay. It skips only the row that is refused.
+    rig.broker
+        .admin("topic alter changes --set cleanup.policy=delete");
     rig.broker.admin("topic delete-records changes --all --yes");
     database.sql(&format!("{RESTRICT} NOT VALID"));
     database.sql("INSERT INTO t VALUES (5, 5), (6, 96), (7, 7)");

@@ -9,6 +9,8 @@ mod options;
 mod pipelines;
 mod postgres;
 mod rereads;
+#[cfg(all(feature = "query", feature = "iceberg"))]
+mod retention;
 mod shards;
 mod snapshots;
 mod values;

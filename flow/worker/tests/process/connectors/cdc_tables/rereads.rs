@@ -79,6 +79,8 @@ fn only_differences_are_sent(stage: &Stage, [columns, types]: [&str; 2]) {
 
     // Without the start of the topic, a reset cannot know what consumers have.
     source.stops();
+    rig.broker
+        .admin("topic alter changes --set cleanup.policy=delete");
     rig.broker.admin("topic delete-records changes --all --yes");
     let source = rig.flow("run source.yaml --reset");
     wait_until("the table is sent anew", || operations(stage) == "t0 r6");
