@@ -51,6 +51,8 @@ export interface Upgrade {
 
 export interface Report {
   upgrade?: Upgrade;
+  /** What needs a person although the job runs. */
+  warnings?: string[];
   worker: string;
   error: string | null;
   restarts: Int;
@@ -82,6 +84,8 @@ export interface Job {
   lag: Int | null;
   report: Report | null;
   leftover: string | null;
+  /** What it reads and writes. A final `*` marks a prefix. */
+  topics?: string[];
   history?: JobEvent[];
 }
 

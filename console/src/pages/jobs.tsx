@@ -80,6 +80,7 @@ const JOB_COLUMNS: Column<Job>[] = [
       <>
         <a href={path`#/jobs/${of.name}`}>{of.name}</a>
         {of.report?.error && <p class="job-error">{of.report.error}</p>}
+        {of.report?.warnings && <p class="job-error">{of.report.warnings[0]}</p>}
         {of.report?.upgrade && <Replay job={of.name} {...of.report.upgrade} />}
       </>
     ),
@@ -275,6 +276,11 @@ function Details({ job }: { job: Job }): VNode {
   return (
     <>
       {report?.error && <p class="alert">{report.error}</p>}
+      {report?.warnings?.map((warning) => (
+        <p key={warning} class="alert">
+          {warning}
+        </p>
+      ))}
       {report?.upgrade && <Replay job={job.name} {...report.upgrade} />}
       {job.is_foreground && (
         <p class="muted">

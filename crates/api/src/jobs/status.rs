@@ -39,6 +39,10 @@ pub(super) struct Job {
     report: Option<Value>,
     /// What a connector leaves in the other system when it is deleted.
     leftover: Option<String>,
+    /// The topics that it read or wrote when it last ran. A final `*` marks a prefix.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Vec<String>>)]
+    topics: Option<Value>,
     /// Deployments, changes of state and failures, newest first. Lists leave it out.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Vec<Object>>)]
@@ -80,6 +84,8 @@ impl Job {
         let (is_deployed, is_foreground) = (deployment.is_some(), foreground.is_some());
         let leftover = latest.as_ref().and_then(|it| it["leftover"].as_str());
         let leftover = leftover.map(str::to_owned);
+        let last = foreground.as_ref().or(latest.as_ref());
+        let topics = last.and_then(|it| it.get("topics")).cloned();
 
         let (mut report, is_paused) = match foreground {
             Some(report) => (Some(report), false),
@@ -103,6 +109,7 @@ impl Job {
             lag: report.as_mut().and_then(known_lag),
             report,
             leftover,
+            topics,
             history: None,
         })
     }

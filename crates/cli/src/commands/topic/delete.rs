@@ -25,6 +25,9 @@ pub(crate) struct DeleteArgs {
 }
 
 pub(crate) async fn execute(session: &mut Session, args: &DeleteArgs) -> Result<(), Failure> {
+    for warning in super::jobs::warnings(&session.client, &args.names).await {
+        session.out.notice(warning);
+    }
     let prompt = format!(
         "Delete {} with all records? It cannot be undone.",
         quoted_names("topic", &args.names)

@@ -1,0 +1,28 @@
+// The jobs that use a topic, for the dialog that deletes it.
+
+import type { VNode } from "preact";
+import { type Listing, withQuery } from "../api";
+import type { Job } from "../jobs";
+import { pools } from "../pool";
+import { useOnce } from "../resource";
+
+function InPool({ topic, pool }: { topic: string; pool?: string }): VNode {
+  const jobs = useOnce<Listing<Job>>(withQuery("jobs", { pool, limit: 1000 })).data?.items ?? [];
+  const matches = (name: string): boolean =>
+    name === topic || (name.endsWith("*") && topic.startsWith(name.slice(0, -1)));
+  const users = jobs.filter((job) => job.topics?.some(matches));
+  const place = pool ? ` of pool ${pool}` : "";
+  return <strong>{users.map(({ name }) => ` Job ${name}${place} uses it, and may fail without it.`)}</strong>;
+}
+
+/** Names the jobs of all pools whose state the user may read. */
+export function TopicUsers({ topic }: { topic: string }): VNode {
+  const { names } = pools();
+  return (
+    <>
+      {(names.length ? names : [undefined]).map((pool) => (
+        <InPool key={pool} topic={topic} pool={pool} />
+      ))}
+    </>
+  );
+}
