@@ -12,12 +12,22 @@ use super::Partitions;
 use crate::limits::{DIRECTORY_CHECK, DIRECTORY_CHECK_PARTITIONS};
 use crate::storage::data_dir::DataDir;
 
-/// Applies retention at Kafka's interval, `log.retention.check.interval.ms`.
+/// Erasure can write the whole journal, so frequent retention checks do not repeat it sooner. This
+/// is a little below their default interval.
+const ERASURE_INTERVAL_MS_MIN: u64 = 270_000;
+
+/// Applies retention at Kafka's interval, `log.retention.check.interval.ms`, and erases the
+/// journal's old copies of records.
 pub(crate) async fn retention_loop(partitions: Rc<Partitions>) {
+    let mut erase_from = partitions.clock.now().tick;
     loop {
         tokio::time::sleep(partitions.config.retention_check_interval()).await;
         let now = partitions.clock.for_expiry();
         partitions.with_shard(|shard| shard.retain(now));
+        if now.tick >= erase_from {
+            erase_from = now.tick.after_ms(ERASURE_INTERVAL_MS_MIN);
+            partitions.with_shard(Shard::schedule_erasure);
+        }
         partitions.with_shard(|shard| shard.start_checkpoint());
         partitions.run_effects();
     }

@@ -175,6 +175,7 @@ impl<D: Disk> Shard<D> {
             return;
         }
 
+        self.erase_released();
         let may_checkpoint = self.latest.tick >= self.checkpoints.retry_from;
         if may_checkpoint && self.journal.wants_settling() {
             self.settle();
@@ -207,6 +208,26 @@ impl<D: Disk> Shard<D> {
             self.health.low_space != LowSpace::Everywhere || self.health.is_journal_blocked;
         if may_grow && let Some(job) = self.journal.wants_growth() {
             self.effects.push(Effect::Grow(job));
+        }
+    }
+
+    /// Erases the journal's copies of all records so far, after the next two checkpoints.
+    #[doc(hidden)]
+    pub fn schedule_erasure(&mut self) {
+        self.journal.schedule_erasure();
+    }
+
+    fn erase_released(&mut self) {
+        // The checkpoint that recovery found may not be durable. A job that queued behind a
+        // running checkpoint would keep its chunk from the writer for too long.
+        if self.checkpoints.completed > 0
+            && !self.is_checkpointing()
+            && let Some(job) = self.journal.wants_erasure()
+        {
+            self.effects.push(Effect::Grow(job));
+        }
+        if self.journal.wants_roll() {
+            self.write_empty_block();
         }
     }
 
@@ -570,14 +591,16 @@ impl<D: Disk> Shard<D> {
         self.directories.release(&name.to_string_lossy());
     }
 
-    /// Handles the result of allocating a journal chunk.
+    /// Handles the result of allocating or erasing a journal chunk.
     pub fn journal_grown(&mut self, growth: GrowResult<D>) {
+        let task = growth.task();
         if let Err(error) = self.journal.grown(growth) {
             if is_shortage(&error) {
-                self.effects
-                    .push(Effect::Warning(format!("the journal cannot grow: {error}")));
+                self.effects.push(Effect::Warning(format!(
+                    "the journal cannot {task}: {error}"
+                )));
             } else {
-                self.fail(format!("the journal could not grow: {error}"));
+                self.fail(format!("the journal could not {task}: {error}"));
             }
         }
     }

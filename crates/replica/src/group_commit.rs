@@ -277,11 +277,17 @@ impl<D: Disk> Shard<D> {
     /// without a successor looks like a torn write. The shell calls this after a period without
     /// writes, which limits that ambiguity to a crash within the period.
     pub fn write_successor_block(&mut self) {
-        let is_quiet = self.is_quiet() && self.failed.is_none();
-        if !is_quiet || self.group_commit.last_block_is_empty {
-            return;
+        if !self.group_commit.last_block_is_empty {
+            self.write_empty_block();
         }
-        if let Some(block) = self.journal.begin_block() {
+    }
+
+    /// Writes an empty block, if the journal is idle.
+    pub(crate) fn write_empty_block(&mut self) {
+        if self.is_quiet()
+            && self.failed.is_none()
+            && let Some(block) = self.journal.begin_block()
+        {
             self.group_commit.last_block_is_empty = true;
             self.submit_block(block, BlockAttachments::default());
         }

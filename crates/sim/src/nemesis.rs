@@ -123,7 +123,8 @@ impl World {
             3 if self.swarm.checkpoints => {
                 let now = self.schedule.now();
                 self.node(id).apply_retention(now);
-                self.node(id).checkpoint();
+                let erases = self.swarm.erases;
+                self.node(id).checkpoint(erases);
                 return self.process_outputs(id);
             }
             4 if self.swarm.net_cuts => self.cut_network(id, &ids),
@@ -188,7 +189,8 @@ impl World {
         }
         for &id in all {
             self.node(id).apply_retention(now);
-            self.node(id).checkpoint();
+            let erases = self.swarm.erases;
+            self.node(id).checkpoint(erases);
             self.process_outputs(id)?;
         }
         Ok(())

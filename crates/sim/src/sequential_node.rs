@@ -258,6 +258,11 @@ impl SequentialNode {
         self.settle()
     }
 
+    /// Has the next checkpoints erase the journal.
+    pub(crate) fn schedule_erasure(&mut self) {
+        self.shard.schedule_erasure();
+    }
+
     /// Runs a checkpoint to completion.
     pub(crate) fn checkpoint(&mut self) -> Result<(), Violation> {
         self.drain_background()?;

@@ -56,6 +56,8 @@ pub(crate) struct Swarm {
     pub(crate) checkpoints: bool,
     /// The share of finished jobs after which a checkpoint begins before the next group commit.
     pub(crate) early_checkpoints_percent: u64,
+    /// A checkpoint that the simulator starts also has the journal erased.
+    pub(crate) erases: bool,
     pub(crate) network: Network,
     /// Links between nodes are cut for a while.
     pub(crate) net_cuts: bool,
@@ -156,6 +158,7 @@ impl Swarm {
         const KEPT: [u64; 8] = [
             6_510, 22_854, 40_419, 60_675, 400_506, 401_043, 402_249, 409_491,
         ];
+        self.erases = thresholds::erases_journal(seed);
         if seed > 1_000 && seed.is_multiple_of(3) && !KEPT.contains(&seed) {
             let random = &mut Random::new(!seed);
             self.thresholds = thresholds::draw_storage(random);
@@ -220,6 +223,7 @@ impl Swarm {
             power_cuts: random.percent(50),
             checkpoints: random.percent(50),
             early_checkpoints_percent: 0,
+            erases: false,
             network: network(random),
             net_cuts: random.percent(50),
             clock_offset_ms_max: if random.percent(50) { 3_600_000 } else { 0 },

@@ -35,3 +35,9 @@ pub(crate) fn draw_log(random: &mut Random, usual: &LogConfig) -> LogConfig {
         ..usual.clone()
     }
 }
+
+/// Whether a run erases the journal at its checkpoints, where the broker waits for minutes. The
+/// seeds that tests and the bug bank have recorded are lower, and so keep their runs.
+pub(crate) fn erases_journal(seed: u64) -> bool {
+    seed >= 5_000_000 && seed % 5 < 3
+}

@@ -347,7 +347,8 @@ impl World {
                 // The broker may delay a group commit, to gather more for it.
                 let percent = self.swarm.early_checkpoints_percent;
                 if percent > 0 && self.random.percent(percent) {
-                    self.node(node).checkpoint();
+                    let erases = self.swarm.erases;
+                    self.node(node).checkpoint(erases);
                 }
                 self.process_outputs(node)?;
                 if let Some(ends) = ends {

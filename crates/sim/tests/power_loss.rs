@@ -78,3 +78,8 @@ fn low_thresholds_survive_power_loss() {
         situations(seed, 80);
     }
 }
+
+#[test]
+fn erasing_the_journal_survives_power_loss() {
+    situations(5_000_000, 60);
+}

@@ -552,3 +552,8 @@ fn a_loss_without_a_witness_is_recognized_after_a_restart() {
 fn replica_is_removed_only_after_the_remaining_replicas_have_responded() {
     production(5).reach(&[500_343], &["loses its disk"]);
 }
+
+#[test]
+fn nodes_erase_their_journals_under_faults() {
+    runs(Lag, 3, 2).sample([5_000_000, 5_000_001]);
+}

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 
 use thalweg_model::defect::{self, Defect};
 
+use super::ShardId;
+use super::erase::erase;
 use crate::disk::{Disk, DiskFile, OpenMode};
 
 /// Number of a chunk file. Numbers are never reused.
@@ -38,9 +40,30 @@ pub(super) fn is_temp_file(name: &Path) -> bool {
 /// A chunk, ready to be written.
 #[derive(Clone, Debug)]
 pub(super) struct Chunk<D: Disk> {
+    pub(super) id: ChunkId,
+    pub(super) payloads: OldPayloads,
     pub(super) bytes: u64,
     /// Opened so that a write is durable when it returns.
     pub(super) file: D::File,
+}
+
+/// Whether a chunk has payloads, of this lap or of an earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum OldPayloads {
+    Absent,
+    Present,
+    /// They are erased as soon as the chunk is free.
+    Due,
+    /// A job is erasing them, so the chunk takes no block.
+    Erasing,
+}
+
+impl<D: Disk> Chunk<D> {
+    pub(super) fn schedule_erasure(&mut self) {
+        if self.payloads == OldPayloads::Present {
+            self.payloads = OldPayloads::Due;
+        }
+    }
 }
 
 /// Zeros are written in pieces of this size.
@@ -64,7 +87,12 @@ pub(super) fn create<D: Disk>(
         disk.sync_dir(dir)?;
     }
     let file = disk.open(&path, OpenMode::DirectSync)?;
-    Ok(Chunk { bytes, file })
+    Ok(Chunk {
+        id,
+        payloads: OldPayloads::Absent,
+        bytes,
+        file,
+    })
 }
 
 fn prewrite<D: Disk>(disk: &D, path: &Path, bytes: u64) -> io::Result<()> {
@@ -80,28 +108,60 @@ fn prewrite<D: Disk>(disk: &D, path: &Path, bytes: u64) -> io::Result<()> {
     file.sync_data()
 }
 
-/// A job for an I/O thread that adds one chunk.
+/// A job for an I/O thread that prepares one chunk: it adds a new one, or erases a free one.
 #[derive(Debug)]
 pub struct GrowJob<D: Disk> {
     pub(super) disk: D,
     pub(super) dir: PathBuf,
     pub(super) id: ChunkId,
-    pub(super) bytes: u64,
+    pub(super) task: Task,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Task {
+    Create { bytes: u64 },
+    Erase(ShardId),
 }
 
 impl<D: Disk> GrowJob<D> {
-    /// Creates the chunk, which takes a few milliseconds. Pass the result to
+    /// Prepares the chunk, which takes a few milliseconds. Pass the result to
     /// [`super::Journal::grown`].
     #[must_use]
     pub fn perform(self) -> GrowResult<D> {
-        GrowResult {
-            chunk: create(&self.disk, &self.dir, self.id, self.bytes),
-        }
+        let Self {
+            disk,
+            dir,
+            id,
+            task,
+        } = self;
+        let outcome = match task {
+            Task::Create { bytes } => Outcome::Created(create(&disk, &dir, id, bytes)),
+            Task::Erase(shard) => Outcome::Erased(erase(&disk, &id.path(&dir), shard)),
+        };
+        GrowResult { outcome }
     }
 }
 
 /// The result of a [`GrowJob`].
 #[derive(Debug)]
 pub struct GrowResult<D: Disk> {
-    pub(super) chunk: io::Result<Chunk<D>>,
+    pub(super) outcome: Outcome<D>,
+}
+
+#[derive(Debug)]
+pub(super) enum Outcome<D: Disk> {
+    Created(io::Result<Chunk<D>>),
+    Erased(io::Result<()>),
+}
+
+impl<D: Disk> GrowResult<D> {
+    /// What the journal was to do, for a message.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn task(&self) -> &'static str {
+        match self.outcome {
+            Outcome::Created(_) => "grow",
+            Outcome::Erased(_) => "erase old records",
+        }
+    }
 }

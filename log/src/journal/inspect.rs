@@ -35,12 +35,12 @@ pub struct FoundBlock {
 }
 
 /// Reads the block chain of every chunk in `dir`, sorted by sequence. Stale blocks from earlier
-/// laps of the ring, after the end of a chunk's chain, are omitted.
+/// laps of the ring, after the end of a chunk's chain, are omitted, and so are erased chunks.
 ///
 /// # Errors
 /// An I/O error.
 pub fn inspect<D: Disk>(disk: &D, dir: &Path) -> Result<Vec<FoundBlock>, JournalError> {
-    let mut found = Vec::new();
+    let (mut found, mut blank) = (Vec::new(), Vec::new());
     for name in disk.list(dir).map_err(io_at(dir))? {
         let Some(id) = ChunkId::from_name(&name) else {
             continue;
@@ -51,10 +51,20 @@ pub fn inspect<D: Disk>(disk: &D, dir: &Path) -> Result<Vec<FoundBlock>, Journal
             continue;
         };
         let mut reader = ChunkReader::new(id, path, file, shard)?;
-        found.extend(read_chain(&mut reader, &name.to_string_lossy())?);
+        let chain = read_chain(&mut reader, &name.to_string_lossy())?;
+        if let [(head, _)] = &chain[..]
+            && reader.is_blank_after(head)?
+        {
+            blank.push(head.header.sequence);
+        }
+        found.extend(chain);
     }
 
     found.sort_by_key(|(block, _)| block.header.sequence);
+    // The newest block may be an empty one in a new chunk, which looks like an erased chunk.
+    let newest = found.pop();
+    found.retain(|(block, _)| !blank.contains(&block.header.sequence));
+    found.extend(newest);
     let mut previous: Option<Block> = None;
     let blocks = found.into_iter().map(|(block, mut info)| {
         info.follows = previous

@@ -6,6 +6,7 @@
 mod block;
 mod chunk;
 mod entry;
+mod erase;
 mod error;
 mod format;
 mod identity;

@@ -11,7 +11,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
 
-use super::chunk::{Chunk, ChunkId, is_temp_file};
+use super::chunk::{Chunk, ChunkId, OldPayloads, is_temp_file};
 use super::repair::StartupRepair;
 use super::replay::ReplayedEntry;
 use super::ring::{Ring, UsedChunk};
@@ -54,8 +54,6 @@ pub(super) struct ManifestCheckpoint {
 struct Recovery<'a, D: Disk> {
     disk: &'a D,
     dir: &'a Path,
-    /// Largest block that was ever written here.
-    block_bytes_max: usize,
     readers: Vec<ChunkReader<D::File>>,
     /// The first block of each chunk.
     heads: Vec<Option<Block>>,
@@ -71,7 +69,7 @@ pub(super) fn recover<D: Disk>(
     manifest: ManifestCheckpoint,
     options: &JournalOptions,
 ) -> Result<Recovered<D>, JournalError> {
-    let mut recovery = Recovery::open(disk, dir, shard, options.block_bytes_max)?;
+    let mut recovery = Recovery::open(disk, dir, shard)?;
     recovery.check_chunks(options)?;
     recovery.build_chain(manifest.checkpoint)?;
     recovery.check_count()?;
@@ -90,12 +88,7 @@ fn io_at<'a>(path: &'a Path) -> impl FnOnce(std::io::Error) -> JournalError + 'a
 }
 
 impl<'a, D: Disk> Recovery<'a, D> {
-    fn open(
-        disk: &'a D,
-        dir: &'a Path,
-        shard: ShardId,
-        block_bytes_max: usize,
-    ) -> Result<Self, JournalError> {
+    fn open(disk: &'a D, dir: &'a Path, shard: ShardId) -> Result<Self, JournalError> {
         let mut readers = Vec::new();
         for name in disk.list(dir).map_err(io_at(dir))? {
             let path = dir.join(&name);
@@ -118,7 +111,6 @@ impl<'a, D: Disk> Recovery<'a, D> {
         Ok(Self {
             disk,
             dir,
-            block_bytes_max,
             readers,
             heads,
             chain: Vec::new(),
@@ -208,27 +200,23 @@ impl<'a, D: Disk> Recovery<'a, D> {
         Ok(known_durable)
     }
 
-    /// Chunks that may hold blocks beyond the end of the chain: its last chunk and those that start
-    /// with a later block. If the next block may not have fit the last chunk, also those with an
-    /// unreadable start and the oldest, which is written next.
+    /// Chunks that may hold blocks beyond the end of the chain: its last chunk, those that start
+    /// with a later or an unreadable block, and the oldest, which is written next. Erasure can end
+    /// a chunk at any block, so free space in the last one proves nothing.
     fn chunks_to_search(&self) -> BTreeSet<usize> {
         let all = 0..self.readers.len();
-        let Some((last, end)) = self.end() else {
+        let Some((last, _)) = self.end() else {
             return all.collect();
         };
         let tail = self.tail().sequence;
         let visited: BTreeSet<usize> = self.chain.iter().map(|(reader, _)| *reader).collect();
         let unvisited = all.filter(|reader| !visited.contains(reader));
-        let remaining = self.readers[last].bytes - end;
-        let may_have_rolled =
-            usize::try_from(remaining).is_ok_and(|remaining| remaining < self.block_bytes_max);
         let oldest = unvisited
             .clone()
             .filter(|&reader| self.head_sequence(reader).is_some())
             .min_by_key(|&reader| self.head_sequence(reader));
-        let is_candidate = |reader: &usize| match self.head_sequence(*reader) {
-            Some(head) => head > tail || (may_have_rolled && Some(*reader) == oldest),
-            None => may_have_rolled,
+        let is_candidate = |reader: &usize| {
+            Some(*reader) == oldest || self.head_sequence(*reader).is_none_or(|head| head > tail)
         };
         unvisited.filter(is_candidate).chain([last]).collect()
     }
@@ -436,6 +424,8 @@ impl<'a, D: Disk> Recovery<'a, D> {
         let reader = &self.readers[reader];
         let file = self.disk.open(&reader.path, OpenMode::DirectSync);
         Ok(Chunk {
+            id: reader.id,
+            payloads: OldPayloads::Present,
             bytes: reader.bytes,
             file: file.map_err(io_at(&reader.path))?,
         })

@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 
 use super::BlockSequence;
-use super::chunk::Chunk;
+use super::chunk::{Chunk, ChunkId, OldPayloads};
+use super::format::Header;
 use crate::disk::Disk;
 
 /// The chunks of a journal, grouped by state.
@@ -15,6 +16,8 @@ pub(super) struct Ring<D: Disk> {
     active: Option<UsedChunk<D>>,
     /// Written next in this order.
     free: VecDeque<Chunk<D>>,
+    /// Whether a free chunk may have become due. This spares each group commit a search.
+    may_erase: bool,
 }
 
 /// A chunk with blocks in it.
@@ -53,7 +56,12 @@ impl<D: Disk> Ring<D> {
             ordered.is_sorted(),
             "chunks are in the order of their blocks"
         );
-        Self { full, active, free }
+        Self {
+            full,
+            active,
+            free,
+            may_erase: false,
+        }
     }
 
     pub(super) fn chunks(&self) -> usize {
@@ -82,7 +90,54 @@ impl<D: Disk> Ring<D> {
             .active
             .as_ref()
             .is_some_and(|active| active.remaining() >= block_bytes);
-        fits_active || !self.free.is_empty()
+        fits_active
+            || self
+                .next_payloads()
+                .is_some_and(|it| it != OldPayloads::Erasing)
+    }
+
+    fn next_payloads(&self) -> Option<OldPayloads> {
+        self.free.front().map(|chunk| chunk.payloads)
+    }
+
+    /// Whether the next block leaves the active chunk early, so that it can be erased.
+    pub(super) fn wants_roll(&self) -> bool {
+        let active = self.active.as_ref();
+        active.is_some_and(|it| it.chunk.payloads == OldPayloads::Due)
+            && self.next_payloads().is_some_and(|it| it < OldPayloads::Due)
+    }
+
+    pub(super) fn schedule_erasure(&mut self) {
+        let used = self.full.iter_mut().chain(&mut self.active);
+        let chunks = used.map(|used| &mut used.chunk).chain(&mut self.free);
+        chunks.for_each(Chunk::schedule_erasure);
+        self.may_erase = true;
+    }
+
+    /// Chooses the free chunk to erase. It starts with the one that the writer will need last.
+    pub(super) fn begin_erasure(&mut self) -> Option<ChunkId> {
+        if !std::mem::take(&mut self.may_erase) {
+            return None;
+        }
+        let chunk = self.free.iter_mut().max_by_key(|chunk| chunk.payloads)?;
+        (chunk.payloads == OldPayloads::Due).then(|| {
+            chunk.payloads = OldPayloads::Erasing;
+            chunk.id
+        })
+    }
+
+    /// After a failure, the chunk waits until erasure is scheduled again.
+    pub(super) fn end_erasure(&mut self, is_erased: bool) {
+        let chunk = self
+            .free
+            .iter_mut()
+            .find(|it| it.payloads == OldPayloads::Erasing);
+        chunk.expect("the chunk has stayed free").payloads = if is_erased {
+            OldPayloads::Absent
+        } else {
+            OldPayloads::Present
+        };
+        self.may_erase = is_erased;
     }
 
     /// Free bytes in the active chunk.
@@ -94,10 +149,16 @@ impl<D: Disk> Ring<D> {
     ///
     /// # Panics
     /// If there is no room. The caller checks first.
-    pub(super) fn allocate(&mut self, sequence: BlockSequence, block_bytes: u64) -> BlockSlot<D> {
+    pub(super) fn allocate(&mut self, header: &Header) -> BlockSlot<D> {
+        let (sequence, block_bytes) = (header.sequence, u64::from(header.block_bytes));
         let fits = |active: &UsedChunk<D>| active.remaining() >= block_bytes;
-        if !self.active.as_ref().is_some_and(fits) {
+        if !self.active.as_ref().is_some_and(fits) || self.wants_roll() {
             let chunk = self.free.pop_front().expect("the caller checked for room");
+            assert_ne!(
+                chunk.payloads,
+                OldPayloads::Erasing,
+                "the caller checked for room"
+            );
             let next = UsedChunk {
                 chunk,
                 end: 0,
@@ -110,6 +171,9 @@ impl<D: Disk> Ring<D> {
         let position = active.end;
         active.end += block_bytes;
         active.last = sequence;
+        if header.payload_bytes > 0 {
+            active.chunk.payloads = active.chunk.payloads.max(OldPayloads::Present);
+        }
         assert!(
             active.end <= active.chunk.bytes,
             "blocks never straddle chunks"
@@ -122,6 +186,7 @@ impl<D: Disk> Ring<D> {
     }
 
     pub(super) fn add(&mut self, chunk: Chunk<D>) {
+        self.may_erase |= chunk.payloads == OldPayloads::Due;
         self.free.push_back(chunk);
     }
 
@@ -133,7 +198,7 @@ impl<D: Disk> Ring<D> {
             .full
             .pop_front_if(|oldest| oldest.last <= released && oldest.last < durable)
         {
-            self.free.push_back(oldest.chunk);
+            self.add(oldest.chunk);
         }
         self.free.len() > before
     }

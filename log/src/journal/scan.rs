@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use thalweg_model::defect::{self, Defect};
 
 use super::chunk::ChunkId;
+use super::erase::used_bytes;
 use super::format::{Header, InvalidBlock, PAGE_BYTES, Row};
 use super::{BlockSequence, JournalError, ShardId};
 use crate::checksum::crc32c;
@@ -111,7 +112,10 @@ impl<F: DiskFile> ChunkReader<F> {
         let offset = if let Some(offset) = self.in_window(position, wanted) {
             offset
         } else {
-            self.window.resize(ahead.max(wanted).min(remaining), 0);
+            let len = ahead.max(wanted).min(remaining);
+            if len != self.window.len() {
+                self.window = vec![0; len];
+            }
             self.window_at = position;
             let read = self.file.read_exact_at(&mut self.window, position);
             read.map_err(|source| self.io(source))?;
@@ -205,6 +209,12 @@ impl<F: DiskFile> ChunkReader<F> {
             position += page_bytes;
         }
         Ok(durable)
+    }
+
+    /// Whether only zeros follow a block's table, up to the end of the chunk.
+    pub(super) fn is_blank_after(&mut self, block: &Block) -> Result<bool, JournalError> {
+        let rest = self.view(block.position, usize::MAX, 0)?;
+        Ok(used_bytes(&rest[block.header.table_end()..]) == 0)
     }
 
     /// Whether a block's payloads match their checksums.

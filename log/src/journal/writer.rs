@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::block::{BlockBody, BlockBuilder, BlockWrite};
-use super::chunk::{self, Chunk, ChunkId, GrowJob, GrowResult};
+use super::chunk::{self, Chunk, ChunkId, GrowJob, GrowResult, Outcome, Task};
 use super::format::Header;
 use super::payloads::Payloads;
 use super::progress::Progress;
@@ -313,7 +313,7 @@ impl<D: Disk> Journal<D> {
 
         self.tail.checksum = checksum;
         self.tail.sequence = sequence;
-        let slot = self.ring.allocate(sequence, u64::from(header.block_bytes));
+        let slot = self.ring.allocate(&header);
 
         let entries = builder.entries();
         builder.clear();
@@ -445,24 +445,55 @@ impl<D: Disk> Journal<D> {
             // Only one job runs at a time, and the number advances only after the chunk exists, so
             // chunk numbers have no gaps.
             id: self.next_chunk,
-            bytes,
+            task: Task::Create { bytes },
         })
     }
 
-    /// Adds the chunk that a job created. After a failure the journal continues in its existing
+    /// Has every payload that was written so far erased, once a checkpoint has released it.
+    #[doc(hidden)]
+    pub fn schedule_erasure(&mut self) {
+        self.ring.schedule_erasure();
+        self.unsettled.iter_mut().for_each(Chunk::schedule_erasure);
+    }
+
+    /// Whether erasure waits for another block, which may be empty, to end the active chunk.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wants_roll(&self) -> bool {
+        self.ring.wants_roll()
+    }
+
+    /// A job that erases a chunk. The checkpoint with which the journal was loaded must be durable,
+    /// and no block may be begun and not yet sealed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wants_erasure(&mut self) -> Option<GrowJob<D>> {
+        Some(GrowJob {
+            id: self.ring.begin_erasure()?,
+            disk: self.disk.clone(),
+            dir: self.dir.clone(),
+            task: Task::Erase(self.shard),
+        })
+    }
+
+    /// Takes the chunk that a job prepared. After a failure the journal continues in its existing
     /// space and retries when some is released.
     ///
     /// # Errors
     /// The job's error. A full disk means back-pressure; anything else means a failed directory.
     pub fn grown(&mut self, growth: GrowResult<D>) -> io::Result<()> {
-        match growth.chunk {
-            Ok(chunk) => {
+        match growth.outcome {
+            Outcome::Erased(result) => {
+                self.ring.end_erasure(result.is_ok());
+                result
+            }
+            Outcome::Created(Ok(chunk)) => {
                 self.next_chunk = ChunkId(self.next_chunk.0 + 1);
                 self.ring.add(chunk);
                 self.growth = GrowthState::Idle;
                 Ok(())
             }
-            Err(error) => {
+            Outcome::Created(Err(error)) => {
                 self.growth = GrowthState::Failed;
                 Err(error)
             }

@@ -129,8 +129,11 @@ impl SimNode {
     }
 
     /// Starts a checkpoint, as the journal or retention would.
-    pub(crate) fn checkpoint(&mut self) {
+    pub(crate) fn checkpoint(&mut self, erases: bool) {
         if let Some(running) = &mut self.running {
+            if erases {
+                running.shard.schedule_erasure();
+            }
             running.shard.start_checkpoint();
         }
     }

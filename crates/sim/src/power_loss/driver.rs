@@ -54,6 +54,7 @@ pub(super) struct Driver {
     quiet_percent: u64,
     timestamp: Timestamp,
     incarnations: u64,
+    erases: bool,
 }
 
 impl Driver {
@@ -102,6 +103,7 @@ impl Driver {
             varied_random,
             producers,
             quiet_percent,
+            erases: thresholds::erases_journal(seed),
             timestamp: NOW.wall,
             incarnations: 0,
         })
@@ -117,6 +119,9 @@ impl Driver {
 
     /// Performs the next random operation.
     pub(super) fn run_operation(&mut self) -> Result<InFlight, Violation> {
+        if self.erases {
+            self.node.schedule_erasure();
+        }
         if self.background_lag > 0 && self.extra_random.below(self.background_lag) == 0 {
             self.node.run_background_job()?;
         }

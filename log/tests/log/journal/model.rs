@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use thalweg_log::disk::SimDisk;
 use thalweg_log::disk::sim::PowerCut;
-use thalweg_log::journal::{BlockSequence, BlockWrite, Journal, JournalError, Replay};
+use thalweg_log::journal::{BlockSequence, BlockWrite, GrowJob, Journal, JournalError, Replay};
 
 use super::fixture::{append, disk, open, payload};
 
@@ -18,6 +18,7 @@ pub(crate) struct JournalModel {
     pub(crate) disk: SimDisk,
     journal: Option<Journal<SimDisk>>,
     in_flight: Vec<BlockWrite<SimDisk>>,
+    erasure: Option<GrowJob<SimDisk>>,
     /// The index and payload length of each entry, by block, in the surviving history.
     planned: BTreeMap<u64, Vec<(u64, usize)>>,
     /// The last block reported as durable.
@@ -33,6 +34,7 @@ impl JournalModel {
             disk: disk(seed),
             journal: None,
             in_flight: Vec::new(),
+            erasure: None,
             planned: BTreeMap::new(),
             acknowledged: 0,
             checkpoint: 0,
@@ -47,6 +49,7 @@ impl JournalModel {
     /// Opens the journal and compares its replay with the model. Each earlier failed attempt may
     /// have left one block.
     pub(crate) fn open(&mut self, failed_openings: u64) -> Result<(), DiskFailed> {
+        self.erasure = None;
         let opened = open(&self.disk, self.checkpoint);
         let (journal, replay) = match opened {
             Ok(opened) => opened,
@@ -171,6 +174,34 @@ impl JournalModel {
         Ok(())
     }
 
+    pub(crate) fn schedule_erasure(&mut self) {
+        self.journal().schedule_erasure();
+    }
+
+    /// Performs the erasure in flight and starts the next. Returns whether there is one.
+    pub(crate) fn erase(&mut self) -> Result<bool, DiskFailed> {
+        if let Some(job) = self.erasure.take() {
+            let erased = job.perform();
+            self.journal().grown(erased).map_err(|_error| DiskFailed)?;
+        }
+        self.erasure = self.journal().wants_erasure();
+        Ok(self.erasure.is_some())
+    }
+
+    /// Does what an idle shard does in the two checkpoints after erasure is scheduled.
+    pub(crate) fn erase_all(&mut self) -> Result<(), DiskFailed> {
+        self.schedule_erasure();
+        for _ in 0..2 {
+            self.complete_all()?;
+            self.checkpoint(true);
+            while self.erase()? {}
+            if self.journal().wants_roll() {
+                self.plan(&[]);
+            }
+        }
+        Ok(())
+    }
+
     /// Kills the process. The writes in flight with a bit set in `completed` reach the disk.
     pub(crate) fn kill_process(&mut self, completed: u64) {
         for (number, write) in self.in_flight.drain(..).enumerate() {
@@ -209,6 +240,7 @@ impl JournalModel {
             disk: self.disk.fork(),
             journal: None,
             in_flight: Vec::new(),
+            erasure: None,
             planned: self.planned.clone(),
             ..*self
         }

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use thalweg_log::disk::Disk;
 use thalweg_log::disk::sim::Fault;
 
+use super::erasure::has_payload;
 use super::fixture::DIR;
 use super::model::{DiskFailed, JournalModel};
 
@@ -18,6 +19,8 @@ enum Step {
         release: bool,
     },
     Grow,
+    ScheduleErasure,
+    Erase,
     KillProcess {
         completed: u64,
     },
@@ -46,6 +49,8 @@ fn step() -> impl Strategy<Value = Step> {
         20 => (0..4_usize).prop_map(Step::Complete),
         4 => any::<bool>().prop_map(|release| Step::Checkpoint { release }),
         2 => Just(Step::Grow),
+        3 => Just(Step::ScheduleErasure),
+        8 => Just(Step::Erase),
         2 => (0..16_u64).prop_map(|completed| Step::KillProcess { completed }),
         4 => (0..16_u64, any::<u64>(), 0..30_u64)
             .prop_map(|(torn, seed, again_after)| Step::LosePower { torn, seed, again_after }),
@@ -58,6 +63,8 @@ fn apply_step(model: &mut JournalModel, step: &Step) -> Result<(), DiskFailed> {
         Step::Complete(pick) => model.complete(*pick)?,
         Step::Checkpoint { release } => model.checkpoint(*release),
         Step::Grow => model.grow()?,
+        Step::ScheduleErasure => model.schedule_erasure(),
+        Step::Erase => _ = model.erase()?,
         Step::KillProcess { completed } => {
             model.kill_process(*completed);
             model.open(0)?;
@@ -102,6 +109,8 @@ proptest! {
         }
         model.lose_power(0, 9);
         model.open(0).unwrap();
+        model.erase_all().unwrap();
+        prop_assert!(!has_payload(&model.disk));
     }
 }
 
