@@ -37,7 +37,8 @@ pub struct LookBackSpec {
 /// A syntax error in a transforms setting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "cannot parse the transforms: {0}; write NAME or NAME(parameter: value), and separate steps with |"
+    "cannot parse the transforms: {0}; write NAME or NAME(parameter: value), and separate steps with |. \
+     Quote a value that has a comma or a bracket, as in jq(filter: 'select(.n > 3)')"
 )]
 pub struct TransformsError(String);
 
@@ -327,6 +328,22 @@ mod tests {
             step("c", &[]),
         ];
         assert_eq!(parse_transforms(text).unwrap(), expected);
+    }
+
+    #[test]
+    fn the_error_for_an_unquoted_filter_shows_a_form_that_works() {
+        for text in [
+            "jq(.card)",
+            "jq(filter: select(.n > 3))",
+            "jq(filter: {card, n})",
+        ] {
+            let error = parse_transforms(text).unwrap_err().to_string();
+            let (_, example) = error.split_once("as in ").unwrap();
+            assert_eq!(
+                parse_transforms(example).unwrap(),
+                [step("jq", &[("filter", "select(.n > 3)")])]
+            );
+        }
     }
 
     #[test]

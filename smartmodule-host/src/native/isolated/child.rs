@@ -88,6 +88,13 @@ fn answer_requests(watchdog: &Watchdog) -> io::Result<()> {
             Some(at) => Ok(parsed.remove(at).2),
             None => watchdog.guard(0, || Step::new(&name, &parameters)),
         };
+        // A request without records checks a step that is about to be set.
+        let step = match step {
+            Ok(step) if records.is_empty() => {
+                watchdog.guard(0, || step.flaw()).map_or(Ok(step), Err)
+            }
+            step => step,
+        };
         match step {
             Err(text) => refusal(text).write(&mut *answers())?,
             Ok(step) => {
@@ -135,6 +142,15 @@ impl Step {
         }
         let transform = Transform::new(name, parameters)?.map(Self::Connector);
         transform.ok_or_else(|| "the edge build does not have this step".to_owned())
+    }
+
+    /// Why the step cannot be set, although it loads.
+    fn flaw(&self) -> Option<String> {
+        match self {
+            #[cfg(feature = "jq")]
+            Self::Jq(jq) => jq.check().err(),
+            Self::Connector(_) => None,
+        }
     }
 
     #[cfg_attr(

@@ -43,3 +43,13 @@ def from_entries:
   map({key: (.key // .Key // .name // .Name), value: (if has("Value") then .Value else .value end)})
   | _jq_from_entries;
 def todate: floor | todateiso8601;
+
+# The library fails on null here, which is what a missing member gives.
+def _jq_slice(value; $from; $to): value | if . == null then .[{start: $from, "end": $to}] else .[$from:$to] end;
+def _jq_try_slice(value; $from; $to): value | _jq_slice(.; $from; $to)?;
+def _jq_indices($part): indices($part);
+def indices($part): if . != null then _jq_indices($part) end;
+def index($part): indices($part)[0];
+def rindex($part): indices($part)[-1];
+def _jq_reverse: reverse;
+def reverse: if . == null then [] else _jq_reverse end;

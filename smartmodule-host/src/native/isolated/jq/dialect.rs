@@ -1,7 +1,7 @@
 //! Gives the step `jq` the results of the program jq, where the library has other ones.
 //!
-//! The library cannot assign or delete below a missing member, deletes several elements one after
-//! the other, divides by zero, and keeps a whole quotient apart from the integer.
+//! The library cannot slice a missing member or change what is below it, deletes several elements
+//! one after the other, divides by zero, and keeps a whole quotient apart from the integer.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use jaq_core::load::parse::{BinaryOp, Def, Term};
 use jaq_core::load::{self, Parser};
 use jaq_core::native::{self, Fun, bome, unary, v};
 use jaq_core::ops::Math;
-use jaq_core::path::Part;
+use jaq_core::path::{Opt, Part, Path};
 use jaq_core::{Error, ValT};
 use jaq_json::{Num, Val};
 
@@ -103,10 +103,31 @@ fn replace_operators(term: &mut Term<&str>) {
     {
         let operands = [left, right].map(|operand| std::mem::take(&mut **operand));
         *term = Term::Call(name, operands.into());
+    } else if let Term::Path(start, path) = term {
+        replace_slices(start, path);
     }
 }
 
-fn children<'t, 's>(term: &'t mut Term<&'s str>) -> Vec<&'t mut Term<&'s str>> {
+/// Turns `.a[1:].b` into `_jq_slice(.a; 1; null).b`.
+fn replace_slices<'s>(start: &mut Term<&'s str>, path: &mut Path<Term<&'s str>>) {
+    for (part, optional) in std::mem::take(&mut path.0) {
+        match part {
+            Part::Range(from, to) if from.is_some() || to.is_some() => {
+                let before = Path(std::mem::take(&mut path.0));
+                let value = Term::Path(Box::new(std::mem::take(start)), before);
+                let [from, to] = [from, to].map(|it| it.unwrap_or(Term::Call("null", Vec::new())));
+                let name = match optional {
+                    Opt::Essential => "_jq_slice",
+                    Opt::Optional => "_jq_try_slice",
+                };
+                *start = Term::Call(name, vec![value, from, to]);
+            }
+            _ => path.0.push((part, optional)),
+        }
+    }
+}
+
+pub(super) fn children<'t, 's>(term: &'t mut Term<&'s str>) -> Vec<&'t mut Term<&'s str>> {
     let mut all = Vec::new();
     match term {
         Term::Id | Term::Recurse | Term::Num(_) | Term::Break(_) | Term::Var(_) => {}

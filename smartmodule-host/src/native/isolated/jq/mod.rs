@@ -6,6 +6,7 @@
 )]
 
 mod dialect;
+mod patterns;
 
 use std::cell::Cell;
 
@@ -22,12 +23,15 @@ use super::frames::Limit;
 use crate::limits::{JSON_DEPTH_MAX, jq_steps_max};
 use crate::module::Parameters;
 
+/// Without quotes, a comma in a filter begins another parameter.
+const QUOTE: &str = "quote the filter, as in jq(filter: '{a: .x, b: .y}')";
 const NO_IMPORTS: &str = "modules cannot be imported";
 /// A view gives the same result on nodes in different time zones.
 const IN_UTC: &str = "def localtime: gmtime; def strflocaltime(f): strftime(f);";
 
 /// A compiled filter.
 pub(super) struct Jq {
+    code: String,
     filter: Filter<Metered>,
     /// The library keeps its own rules, and no result or several results become an array.
     is_fluvios: bool,
@@ -46,6 +50,7 @@ struct Evaluation<'a> {
     lut: &'a Lut<Metered>,
     steps_left: Cell<u64>,
     timestamp: i64,
+    is_fluvios: bool,
 }
 
 impl<'a> HasLut<'a, Metered> for &'a Evaluation<'a> {
@@ -66,17 +71,25 @@ impl Jq {
             return Ok(None);
         }
         let code = parameters.get("filter");
-        let code = code.ok_or("the parameter `filter` is required")?;
+        let code = code.ok_or_else(|| format!("the parameter `filter` is required; {QUOTE}"))?;
         // Files for early releases of Fluvio have `invoke`, which modules ignore.
         let is_unknown = |name: &&String| !matches!(name.as_str(), "filter" | "invoke");
         if let Some(unknown) = parameters.keys().find(is_unknown) {
-            return Err(format!("unknown parameter `{unknown}`"));
+            return Err(format!("unknown parameter `{unknown}`; {QUOTE}"));
         }
         let is_fluvios = name == "jaq";
         Ok(Some(Self {
+            code: code.clone(),
             filter: compile(code, is_fluvios).map_err(|cause| format!("`filter`: {cause}"))?,
             is_fluvios,
         }))
+    }
+
+    /// Refuses a new filter with an invalid pattern. A stored one still runs, since only the records
+    /// that reach the pattern fail.
+    pub(super) fn check(&self) -> Result<(), String> {
+        let mut filter = load::parse(&self.code, |parser| parser.term()).unwrap_or_default();
+        patterns::check(&mut filter).map_err(|cause| format!("`filter`: {cause}"))
     }
 
     /// The record's new value, or none if the record is dropped.
@@ -85,6 +98,7 @@ impl Jq {
             lut: &self.filter.lut,
             steps_left: Cell::new(jq_steps_max(value.len())),
             timestamp,
+            is_fluvios: self.is_fluvios,
         };
         let context = Ctx::<Metered>::new(&evaluation, Vars::new([]));
         let mut results = Vec::new();
@@ -125,10 +139,12 @@ fn compile(code: &str, is_fluvios: bool) -> Result<Filter<Metered>, String> {
 }
 
 fn link<'s>(code: &'s str, own: Vec<Def<&'s str>>) -> Result<Filter<Metered>, String> {
-    let utc = load::parse(IN_UTC, |parser| parser.defs());
+    let common = [IN_UTC, patterns::DEFINITIONS].map(|text| {
+        load::parse(text, |parser| parser.defs()).expect("the tests parse the definitions")
+    });
     let library = jaq_core::defs().chain(jaq_std::defs());
     let mut definitions: Vec<Def<&str>> = library.chain(jaq_json::defs()).collect();
-    definitions.extend(utc.into_iter().flatten().chain(own));
+    definitions.extend(common.into_iter().flatten().chain(own));
     let loader = Loader::new(definitions);
     let arena = Arena::default();
     let modules = loader.load(&arena, File { code, path: () });
@@ -170,9 +186,16 @@ fn functions() -> impl Iterator<Item = Fun<Metered>> {
     }));
     let library = jaq_core::funs().chain(jaq_std::funs());
     let library = library.chain(jaq_json::funs());
-    let library = library.filter(|(name, ..)| !matches!(*name, "env" | "now" | "fromjson"));
-    let own = [env, now, from_json].into_iter();
-    library.chain(own).chain(dialect::functions())
+    let mut all = vec![env, now, from_json];
+    all.extend(
+        dialect::functions()
+            .into_iter()
+            .chain(patterns::functions()),
+    );
+    let own = Vec::from_iter(all.iter().map(|(name, ..)| *name));
+    library
+        .filter(move |(name, ..)| !own.contains(name))
+        .chain(all)
 }
 
 /// The library's parser keeps numbers exact, but it accepts more than JSON, and any depth.
@@ -247,9 +270,13 @@ fn write(value: &Val, is_fluvios: bool, json: &mut Vec<u8>) -> Result<(), String
 mod tests {
     use super::*;
 
-    fn run(name: &str, filter: &str, value: &str) -> Result<Option<String>, String> {
+    pub(super) fn compiled(name: &str, filter: &str) -> Result<Jq, String> {
         let parameters = Parameters::from([("filter".to_owned(), filter.to_owned())]);
-        let jq = Jq::new(name, &parameters)?.unwrap();
+        Jq::new(name, &parameters).map(Option::unwrap)
+    }
+
+    pub(super) fn run(name: &str, filter: &str, value: &str) -> Result<Option<String>, String> {
+        let jq = compiled(name, filter)?;
         let value = jq.apply(1_700_000_000_500, value.as_bytes())?;
         Ok(value.map(|value| String::from_utf8(value).unwrap()))
     }
@@ -285,6 +312,20 @@ mod tests {
             ("del(.[] | select(. > 2))", array, "[1,2]"),
             ("del(.. | nulls)", r#"[null,{"a":null},1]"#, "[{},1]"),
             ("delpaths([[0], [1]])", array, "[3,4]"),
+            (
+                "[.x[0:2], .x[1:][0].y, .x[:1]?, .a[1:]?]",
+                object,
+                "[null,null,null]",
+            ),
+            (".[.[0]:][:.[1]]", array, "[2,3]"),
+            (".x |= .[:2]", "{}", r#"{"x":null}"#),
+            (".x[1:] = [1]", "{}", r#"{"x":[1]}"#),
+            ("del(.x[1:])", r#"{"x":null}"#, r#"{"x":null}"#),
+            (
+                r#"[index("a"), rindex("a"), reverse]"#,
+                "null",
+                "[null,null,[]]",
+            ),
             ("del(.)", array, "null"),
             (".x.y = .x", "{}", r#"{"x":{"y":null}}"#),
             (".x[1].y += 2", "{}", r#"{"x":[null,{"y":2}]}"#),
