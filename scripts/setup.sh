@@ -25,6 +25,7 @@
 #   functions      a JDK, and PyFlink with Flink's jars; part of connectors
 #   iceberg        Iceberg's Java library, MinIO and iceberg-readers; part of connectors
 #   iceberg-readers    PyIceberg, and DuckDB with its Iceberg extension
+#   valgrind       Callgrind, for the short benchmark
 #   flow-test      the clients that the tests of thalweg-flow use
 #   postgres, mqtt, console, browser, cost    PostgreSQL, Mosquitto, Node.js, Chromium, wrk
 #   s3, upgrade, link, compat, migration, registry, telemetry    what test-GROUP.sh needs
@@ -92,6 +93,7 @@ add_groups() {
                 ;;
             wasm | console | opensearch | failover | actionlint | nextest) ;;
             kcat) need kcat:kcat ;;
+            valgrind) need valgrind:valgrind ;;
             psql) need psql:postgresql-client ;;
             kerberos)
                 need krb5kdc:krb5-kdc kadmin.local:krb5-admin-server kinit:krb5-user kcat:kcat

@@ -37,6 +37,7 @@ type load struct {
 	connections int
 	groups      int
 	sharers     int
+	isTailed    bool
 	secure      string
 	certificate string
 	user        string
@@ -69,6 +70,7 @@ var commands = map[string]command{
 	"beside":   {"produce to a second topic at a fixed rate, before and while the first one is compacted", beside},
 	"during":   {"produce at a fixed rate while the program after the flags runs", during},
 	"fill":     {"write prebuilt batches", fill},
+	"lockstep": {"write prebuilt batches, and wait for the responses after each step", lockstep},
 	"stream":   {"write prebuilt batches on many connections, and read them in groups or afterwards", stream},
 	"catch-up": {"read the topic once while more is written", catchUp},
 	"resume":   {"stop a group, write a backlog, and read it from the committed offsets", resume},
@@ -111,6 +113,7 @@ func run(args []string) error {
 	flags.IntVar(&l.connections, "connections", 0, "connections that write prebuilt batches")
 	flags.IntVar(&l.groups, "groups", 0, "consumer groups that read a stream")
 	flags.IntVar(&l.sharers, "sharers", 0, "members of a share group that reads a stream")
+	flags.BoolVar(&l.isTailed, "tail", false, "one consumer reads all partitions in lockstep")
 	flags.StringVar(&l.secure, "secure", "", "address of a single broker's SASL_SSL listener, which then carries the records")
 	flags.StringVar(&l.certificate, "certificate", "", "PEM file with that listener's certificate")
 	flags.StringVar(&l.user, "user", "", "SASL/PLAIN user of that listener")

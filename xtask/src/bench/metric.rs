@@ -45,6 +45,13 @@ macro_rules! metrics {
 }
 
 metrics! {
+    InstructionsPerRecord: Main, "instructions per record";
+    ShardInstructionsPerRecord: Main, "shard thread, instructions per record";
+    ShardMicrosPerRecord: Main, "shard threads, CPU-µs per record";
+    WakeUpsPerRecord: Detail, "wake-ups per record";
+    JournalBlocksPerRecord: Detail, "synced journal blocks per record";
+    DeviceBytesPerRecord: Detail, "bytes written to the device per record";
+
     DeviceBytesPerByte: Main, "bytes written to the device per byte";
     ShareOfSequentialRead: Main, "share of the sequential read rate";
     ShareOfSyncedWrite: Main, "share of the synced write rate";

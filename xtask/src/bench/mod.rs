@@ -3,6 +3,7 @@
 //! A suite starts its systems, measures them in alternating rounds and records one result for each
 //! scenario. The report is generated from the recorded results of one build.
 
+mod callgrind;
 mod cgroup;
 mod command;
 mod deployment;

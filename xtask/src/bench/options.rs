@@ -88,7 +88,7 @@ pub(super) struct Options {
     /// An older broker to compare with. Without this flag, the report leaves older builds out.
     #[arg(long, help_heading = "Programs")]
     pub(super) before: Option<PathBuf>,
-    /// An older thalweg-flow, for worker/keys [default: the one beside --before, if there is one].
+    /// An older thalweg-flow, for worker/keys and short [default: the one beside --before, if there is one].
     #[arg(long, help_heading = "Programs")]
     pub(super) before_worker: Option<PathBuf>,
     /// The program that runs the worker's scenarios [default: a release build of flow/bench].
@@ -107,6 +107,10 @@ pub(super) struct Options {
     /// How often each cluster is formed [default: 5].
     #[arg(long, help_heading = "Suite cluster")]
     pub(super) starts: Option<u32>,
+
+    /// The size of each load, in percent of its usual one.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..), help_heading = "Suite short")]
+    pub(super) percent: u32,
 
     /// Partitions, each with three replicas.
     #[arg(long, default_value_t = 10_000, help_heading = "Suite scale")]

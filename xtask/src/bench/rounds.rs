@@ -30,6 +30,7 @@ pub(super) struct Rounds<'a> {
     pub(super) session: &'a Session<'a>,
     pub(super) scenario: &'a str,
     pub(super) count: u32,
+    pub(super) has_probes: bool,
 }
 
 impl<'a> Rounds<'a> {
@@ -39,6 +40,15 @@ impl<'a> Rounds<'a> {
             session,
             scenario,
             count: session.options.rounds.unwrap_or(default),
+            has_probes: true,
+        }
+    }
+
+    /// Leaves out the probes of the device, which take longer than a short round.
+    pub(super) fn without_probes(self) -> Self {
+        Self {
+            has_probes: false,
+            ..self
         }
     }
 
@@ -91,7 +101,9 @@ impl<'a> Rounds<'a> {
                 series[index].push(measured);
             }
             order.reverse();
-            probes.push(device::probe(self.session.home)?);
+            if self.has_probes {
+                probes.push(device::probe(self.session.home)?);
+            }
         }
         Ok(Outcome {
             conditions: vec![format!("rounds: {}", self.count)],

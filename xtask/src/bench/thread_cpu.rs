@@ -119,6 +119,22 @@ impl Threads {
     }
 }
 
+/// How often the running threads of these processes have gone to sleep.
+pub(super) fn wake_ups(processes: &[Pid]) -> Result<f64> {
+    let mut sum = 0.0;
+    for process in processes {
+        for task in fs::read_dir(format!("/proc/{}/task", process.raw()))? {
+            // A thread that has ended since the listing has no status.
+            let status = fs::read_to_string(task?.path().join("status")).unwrap_or_default();
+            let count = status
+                .lines()
+                .find_map(|it| it.strip_prefix("voluntary_ctxt_switches:"));
+            sum += count.unwrap_or("0").trim().parse::<f64>()?;
+        }
+    }
+    Ok(sum)
+}
+
 fn pool_name(name: &str, is_main: bool) -> &str {
     if is_main && name != "java" {
         return SHARD;

@@ -75,6 +75,7 @@ fn run(session: &Session<'_>, names: &[&str]) -> Result<()> {
         session,
         scenario: FORM.name,
         count: options.starts.unwrap_or(default),
+        has_probes: true,
     };
     if starts.count > 0 {
         let run = starts.alternate(labels(), |index, _| {

@@ -10,6 +10,7 @@ pub(super) mod node;
 mod node_loads;
 mod replicated;
 mod scale;
+mod short;
 mod threads;
 pub(super) mod worker;
 mod workloads;
@@ -19,7 +20,7 @@ use anyhow::Result;
 use super::session::Session;
 
 /// In the order of the report.
-pub(super) const SUITES: [&Suite; 11] = [
+pub(super) const SUITES: [&Suite; 12] = [
     &replicated::SUITE,
     &workloads::SUITE,
     &disk::SUITE,
@@ -30,6 +31,7 @@ pub(super) const SUITES: [&Suite; 11] = [
     &link::SUITE,
     &threads::SUITE,
     &builds::SUITE,
+    &short::SUITE,
     &worker::SUITE,
 ];
 

@@ -241,7 +241,7 @@ fn rounds(session: &Session<'_>) -> u32 {
     session.options.rounds.unwrap_or(1).max(1)
 }
 
-fn older_worker(session: &Session<'_>) -> Result<Option<PathBuf>> {
+pub(super) fn older_worker(session: &Session<'_>) -> Result<Option<PathBuf>> {
     let options = session.options;
     let sibling = options
         .before
