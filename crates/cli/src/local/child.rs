@@ -137,6 +137,7 @@ impl Child {
 
     /// Starts a child that shares this process's output and process group, so that it can show
     /// progress and prompt on the terminal. Ctrl-C reaches it directly.
+    #[cfg(feature = "schemas")]
     pub(super) fn start_in_foreground(
         name: &str,
         program: &Path,
