@@ -33,7 +33,11 @@ fn a_job_reads_domains_bytes_and_arrays() {
     let rig = &copying.rig;
     // An earlier release wrote the domain as text.
     let earlier = r#"{"op":"c","after":{"id":3,"ok":"t","data":"aGk=","list":[1,2]}}"#;
-    rig.broker.produce("changes", &[earlier]);
+    let earlier = NewRecord {
+        key: Some(br#"{"id":3}"#),
+        ..record(earlier)
+    };
+    rig.broker.send(batches("changes", 0, [earlier]));
 
     let columns = "id INT, ok BOOLEAN, data BYTES, list ARRAY<INT>, texts ARRAY<STRING>";
     let table = copying.changes_table(columns, &format!("{EARLIEST}{BOUNDED}"));
