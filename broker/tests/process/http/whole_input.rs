@@ -207,3 +207,75 @@ fn keys_and_values_get_the_schemas_of_their_topic_or_are_refused() {
         ["south", value].concat().repeat(3)
     );
 }
+
+#[test]
+fn an_export_with_a_schema_header_and_a_malformed_value_is_restored() {
+    let (broker, _data) = single_node();
+    let body = json!({"schema": "\"long\""}).to_string();
+    send(&broker, "POST /subjects/t-value/versions", &body, &[]).ok();
+    let header =
+        json!({"name": "__value_schema_id", "value": "00 00 00 00 01", "value_format": "hex"});
+    let exported = json!([
+        {"partition": 0, "offset": 0, "value": 7, "value_format": "Avro 1", "headers": [header]},
+        {"partition": 0, "offset": 1, "value": "malformed"},
+    ]);
+    let exported = exported.to_string();
+    post(&broker, "t", "", &exported).ok();
+    run_ok(&broker, &["produce", "t", "--json"], exported.as_bytes());
+    assert_eq!(
+        cli(&broker, "consume t --from-beginning -f %H:%v;"),
+        "0:\0\0\0\0\x01\x0e;0:malformed;".repeat(2)
+    );
+}
+
+#[test]
+fn a_registry_that_cannot_be_asked_is_named_in_a_warning() {
+    let (broker, _data) = single_node();
+    let (right, wrong) = (url(&broker, ""), url(&broker, "/wrong"));
+    for (registry, warnings) in [(right.as_str(), 0), (wrong.as_str(), 1), ("ftp://", 1)] {
+        let notices = run(&broker, &["produce", "t", "--registry", registry], b"a").stderr;
+        assert_eq!(
+            notices.matches("are not known").count(),
+            warnings,
+            "{notices}"
+        );
+    }
+    assert_eq!(cli(&broker, "consume t --from-beginning"), "a\na\na\n");
+}
+
+#[test]
+fn a_schema_that_the_user_cannot_read_stops_only_records_that_need_it() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start_with(
+        data.path(),
+        &[
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "allow.everyone.if.no.acl.found=true",
+        ],
+    );
+    let part = r#"{"type":"enum","name":"part","symbols":["A"]}"#;
+    let register = |subject: &str, schema: &str, options: &[&str]| {
+        let args = [&["schema", "register", subject, "-", "-t", "avro"], options].concat();
+        run_ok(&broker, &args, schema.as_bytes());
+    };
+    register("part", part, &[]);
+    register(
+        "t-value",
+        r#"{"type":"array","items":"part"}"#,
+        &["--reference", "part=part@1"],
+    );
+    cli(&broker, "produce t -v []");
+    cli(&broker, "acl allow ann read --topic part");
+
+    assert_cli_fails(&broker, "produce t -v []", "--value-schema none");
+    let printed = cli(&broker, "consume t --from-beginning -o json");
+    run_ok(&broker, &["produce", "t", "--json"], printed.as_bytes());
+    cli(
+        &broker,
+        "produce t -v [] --key-schema none --value-schema none",
+    );
+    assert_eq!(
+        cli(&broker, "consume t --from-beginning"),
+        "\0\0\0\0\x02\0\n\0\0\0\0\x02\0\n[]\n"
+    );
+}

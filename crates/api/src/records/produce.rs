@@ -91,7 +91,7 @@ impl Defaults {
 }
 
 /// Replaces JSON keys and values with their encodings. Null stays null, and an `implied` part stays
-/// as it is if it has a schema id.
+/// as it is if it has a schema id. If all parts are implied, only decoded records are encoded.
 pub(super) fn encode(
     mut records: Vec<PendingRecord>,
     codecs: &[(Part, Codec)],
@@ -99,7 +99,11 @@ pub(super) fn encode(
     encode: impl Fn(&Codec, Part, &[u8]) -> Result<Vec<u8>, String>,
 ) -> ApiResult<Vec<PendingRecord>> {
     let (started, mut bytes) = (Instant::now(), 0);
+    let is_implied = codecs.iter().all(|(part, _)| implied.contains(part));
     for (record, number) in records.iter_mut().zip(1..) {
+        if is_implied && !record.is_decoded {
+            continue;
+        }
         for (part, codec) in codecs {
             let headers = record
                 .headers

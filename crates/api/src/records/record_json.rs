@@ -254,12 +254,19 @@ impl NewRecord {
                 bytes(of.value, of.value_base64, of.value_format)?.0,
             ))
         };
+        // Readers would take the JSON for data that is encoded with the schema in this header.
+        let is_outdated = |of: &Header| match of.name.as_str() {
+            "__key_schema_id" => is_key_decoded,
+            "__value_schema_id" => is_value_decoded,
+            _ => false,
+        };
         Ok(PendingRecord {
             key,
             value,
             headers: record
                 .headers
                 .into_iter()
+                .filter(|it| !is_outdated(it))
                 .map(header)
                 .collect::<ApiResult<_>>()?,
             partition: record.partition,

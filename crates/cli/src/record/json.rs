@@ -289,22 +289,30 @@ fn record_fields(object: &Object<'_>, exact: bool) -> Result<Draft, InputError> 
         Some(value) => raw_bytes(value)?,
         None => bytes_of(object, VALUE_FIELDS)?,
     };
+    let key = bytes_of(object, KEY_FIELDS)?;
+    let mut headers = match object.get("headers")? {
+        Some(headers) => headers_of(headers.get())?,
+        None => Vec::new(),
+    };
+    let mut is_copy = exact;
+    for (format, header) in [
+        ("key_format", "__key_schema_id"),
+        ("value_format", "__value_schema_id"),
+    ] {
+        let format = object.get(format)?;
+        if format.is_some_and(|it| exported::is_schema(it.get().trim_matches('"'))) {
+            // The console has decoded this part, so the header with its schema no longer applies.
+            headers.retain(|(name, _)| name != header.as_bytes());
+            is_copy = false;
+        }
+    }
     Ok(Draft {
-        key: bytes_of(object, KEY_FIELDS)?,
+        key,
         value,
-        headers: match object.get("headers")? {
-            Some(headers) => headers_of(headers.get())?,
-            None => Vec::new(),
-        },
+        headers,
         timestamp: timestamp.flatten(),
-        is_copy: exact && !is_decoded(object),
+        is_copy,
     })
-}
-
-/// Whether the console has decoded the key or the value with a schema.
-fn is_decoded(object: &Object<'_>) -> bool {
-    let mut formats = object.0.iter().filter(|it| it.0.ends_with("_format"));
-    formats.any(|(_, format)| exported::is_schema(format.get().trim_matches('"')))
 }
 
 fn timestamp_of(time: &RawValue, exact: bool) -> Result<Option<i64>, InputError> {

@@ -27,7 +27,7 @@ pub(crate) const DEFAULT_HTTP_PORT: u16 = 9644;
 pub(crate) const REGISTRY_VARIABLE: &str = "THALWEG_REGISTRY";
 
 /// How long `produce` waits to learn whether its topic has a schema.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The option that names a registry.
 #[derive(Args, Debug)]
@@ -178,7 +178,7 @@ impl EncodeArgs {
     }
 
     /// Returns for keys and for values whether the topic has a schema, although no option chooses
-    /// one. A registry that fails counts as one without schemas.
+    /// one. A registry that fails counts as one without schemas, with a warning.
     pub(crate) async fn implied(
         &self,
         settings: &RegistrySettings,
@@ -187,6 +187,10 @@ impl EncodeArgs {
     ) -> [bool; 2] {
         let mut found = [false; 2];
         let Ok(registry) = self.access(settings) else {
+            out.notice(unknown_schemas(
+                topic,
+                "the schema registry's settings are invalid",
+            ));
             return found;
         };
         let parts = [("key", &self.key_schema), ("value", &self.value_schema)];
@@ -194,12 +198,19 @@ impl EncodeArgs {
             let subject = format!("{topic}-{part}");
             let path = ["subjects", &subject, "versions", "latest"];
             let lookup = Box::pin(registry.send(Method::GET, &path, &[], None));
-            match tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await {
-                Ok(response) => *found = response.is_ok(),
-                Err(_elapsed) => out.notice(format!(
-                    "Warning: the schema registry did not respond, so {part}s are stored as they are."
-                )),
-            }
+            // Kafka and the edge build have no registry of their own.
+            let is_own = matches!(registry, RegistryAccess::Cluster(_));
+            let cause = match tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await {
+                Ok(Ok(_)) => {
+                    *found = true;
+                    continue;
+                }
+                Ok(Err(error)) if error.is_missing() || (is_own && !error.is_transient) => continue,
+                Ok(Err(error)) => error.message,
+                Err(_elapsed) => "the schema registry did not respond".to_owned(),
+            };
+            out.notice(unknown_schemas(topic, &cause));
+            break;
         }
         found
     }
@@ -218,6 +229,12 @@ impl EncodeArgs {
             .await
             .map(Some)
     }
+}
+
+fn unknown_schemas(topic: &str, cause: &str) -> String {
+    format!(
+        "Warning: the schemas of topic '{topic}' are not known, so data is stored as it is: {cause}"
+    )
 }
 
 impl DecodeArgs {

@@ -30,6 +30,9 @@ use sender::Sent;
 use source::InputArgs;
 use transform::Transform;
 
+const UNUSABLE_SCHEMA: &str = "make the topic's schemas and their references readable; --key-schema none \
+    --value-schema none stores the data as it is, but jobs and deserializers then fail on it";
+
 /// Arguments of `thalweg produce`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -186,9 +189,13 @@ pub(crate) async fn execute(session: &mut Session, args: ProduceArgs) -> Result<
     }
 
     let implied = args.schemas.implied(registry, &args.topic, out).await;
+    let mut unusable = None;
     // The real rpk encodes only what it is told to.
     if cfg!(feature = "schemas") && args.output != Report::Rpk && implied.contains(&true) {
-        encoder = args.schemas.load(registry, &args.topic, implied).await?;
+        match args.schemas.load(registry, &args.topic, implied).await {
+            Ok(loaded) => encoder = loaded,
+            Err(failure) => unusable = Some(failure.fix(UNUSABLE_SCHEMA)),
+        }
     }
 
     let interactive = args.value.is_none() && args.input.is_stdin() && input::is_interactive();
@@ -214,6 +221,9 @@ pub(crate) async fn execute(session: &mut Session, args: ProduceArgs) -> Result<
             Err(failure) => break Err(failure),
         };
 
+        if let Some(failure) = unusable.take_if(|_| needs_encoding(&drafts, implied)) {
+            break Err(failure);
+        }
         warn_of_plain_data(out, &args.topic, &drafts, &mut unwarned);
         let count = drafts.len();
         let is_empty = |draft: &&Draft| draft.value.as_ref().is_some_and(Vec::is_empty);
@@ -250,15 +260,21 @@ pub(crate) async fn execute(session: &mut Session, args: ProduceArgs) -> Result<
     outcome
 }
 
+/// Returns for the key and for the value whether it lacks the prefix with the id of a schema.
+fn plain_parts(draft: &Draft) -> [bool; 2] {
+    [&draft.key, &draft.value].map(|it| !matches!(it.as_deref(), None | Some([0, _, _, _, _, ..])))
+}
+
+/// Whether one of these records needs a schema of its topic.
+fn needs_encoding(drafts: &[Draft], implied: [bool; 2]) -> bool {
+    let mut parts = drafts.iter().filter(|it| !it.is_copy).map(plain_parts);
+    parts.any(|[key, value]| (key && implied[0]) || (value && implied[1]))
+}
+
 /// Warns once for keys and once for values that lack the id of a schema, where the topic has one.
 fn warn_of_plain_data(out: &mut Output, topic: &str, drafts: &[Draft], unwarned: &mut [bool; 2]) {
     for (index, part) in ["key", "value"].into_iter().enumerate() {
-        // Encoded data starts with a zero byte and the id of its schema.
-        let is_plain = |draft: &Draft| {
-            let data = [&draft.key, &draft.value][index].as_deref();
-            !matches!(data, None | Some([0, _, _, _, _, ..]))
-        };
-        if unwarned[index] && drafts.iter().any(is_plain) {
+        if unwarned[index] && drafts.iter().any(|draft| plain_parts(draft)[index]) {
             unwarned[index] = false;
             out.notice(format!(
                 "Warning: subject '{topic}-{part}' has a schema, but these {part}s are not encoded with it, so jobs and \
