@@ -78,6 +78,8 @@ fn a_group_with_two_positions_continues_where_the_user_chooses() {
     cli_error(&mirror, "link promote l --source-offsets moved");
     let both = "link promote l --source-offsets moved --keep-offsets moved";
     assert_has(&cli_error(&mirror, both), &["both name 'moved'"]);
+    let misspelled = "link promote l --source-offsets bills --keep-offsets *";
+    assert_has(&cli_error(&mirror, misspelled), &["no group 'bills'"]);
 
     cli(
         &mirror,
@@ -171,4 +173,31 @@ fn late_records_and_what_a_rollback_leaves_are_named_and_can_be_copied() {
         cli(&mirror, print).as_bytes(),
     );
     assert_eq!(cli(&source, print), cli(&mirror, print));
+}
+
+#[test]
+fn a_topic_that_was_written_in_both_clusters_can_be_merged() {
+    let ((source, _source_data), (mirror, _data)) = (single_node(), single_node());
+    produce(&source, "t", "a=0\n");
+    commit(&source, "g", "t", 1);
+    create(&mirror, &source, "");
+    cli(&mirror, "link promote l --wait");
+    produce(&source, "t", "late=1\n");
+    produce(&mirror, "t", "new=2\n");
+    assert_has(
+        &cli_error(&mirror, "link rollback l"),
+        &["promotion at offset 1", "#late-producers"],
+    );
+
+    let new = cli(&mirror, "consume t -p 0 --offset 1 --committed -o json");
+    run_ok(
+        &source,
+        &["produce", "t", "-p", "0", "--json"],
+        new.as_bytes(),
+    );
+    assert_eq!(cli(&source, "consume t -g g -n 2"), "1\n2\n");
+    assert_has(
+        &notices(&mirror, "link delete l"),
+        &["partition 0 from offset 1"],
+    );
 }

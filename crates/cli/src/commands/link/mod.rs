@@ -147,6 +147,7 @@ pub(crate) async fn execute(session: &mut Session, args: LinkArgs) -> Result<(),
                 "Delete link '{}' and its topics that are not promoted?",
                 link.name
             );
+            Box::pin(status::warn_of_late_records(session, &link.name)).await;
             session.out.confirm(yes || !delete_topics, &prompt)?;
             let request = AlterLinkRequest {
                 delete_topics,

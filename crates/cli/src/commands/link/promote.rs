@@ -14,6 +14,8 @@ use tokio::time::{Instant, sleep};
 use super::options::UNREADABLE_SOURCE;
 use super::status::describe;
 use super::{NameArgs, check_response, request_with_settings, warn};
+use crate::client::Client;
+use crate::client::groups::list::listed;
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -69,6 +71,22 @@ impl PromoteArgs {
         }
         Ok(settings)
     }
+
+    /// Refuses a misspelled name beside `*`, which would give its group the opposite choice.
+    async fn check_groups(&self, client: &Client) -> Result<(), Failure> {
+        let all = self.source_offsets.iter().chain(&self.keep_offsets);
+        let (wildcards, mut names): (Vec<&String>, Vec<_>) = all.partition(|it| it.as_str() == "*");
+        if wildcards.is_empty() || names.is_empty() {
+            return Ok(());
+        }
+        let known = listed(client, &[]).await?;
+        names.retain(|name| known.iter().all(|it| it.group != **name));
+        names.first().map_or(Ok(()), |name| {
+            Err(Failure::new("nothing was promoted")
+                .why(format!("this cluster has no group '{name}'"))
+                .fix("`thalweg group list` shows the groups"))
+        })
+    }
 }
 
 /// Returns the way out of a refusal. It names `--force` only if the source does not respond.
@@ -90,6 +108,7 @@ fn remedy(name: &str, reasons: &[Str]) -> String {
 
 pub(super) async fn execute(session: &mut Session, args: &PromoteArgs) -> Result<(), Failure> {
     let name = &args.link.name;
+    args.check_groups(&session.client).await?;
     let prompt = format!("Promote the topics of link '{name}' even if that loses records?");
     session.out.confirm(args.yes || !args.force, &prompt)?;
     let request = AlterLinkRequest {

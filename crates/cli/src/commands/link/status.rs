@@ -88,6 +88,33 @@ impl Row for TopicStatus<'_> {
     }
 }
 
+/// Names the offsets from which the source has further records, because only the link knows them.
+pub(super) async fn warn_of_late_records(session: &mut Session, name: &str) {
+    let Ok(link) = describe(&session.client, name, &[]).await else {
+        return;
+    };
+    for topic in &link.topics {
+        let partitions = topic.partitions.iter();
+        let late: Vec<_> = partitions
+            .filter(|it| (0..it.source_end_offset).contains(&it.promoted_offset))
+            .map(|it| {
+                format!(
+                    "partition {} from offset {}",
+                    it.partition_index, it.promoted_offset
+                )
+            })
+            .collect();
+        if !late.is_empty() {
+            session.out.notice(format!(
+                "warning: topic '{}' has records at the source beyond its promotion, in {}; unless a rollback wrote \
+                 them, they are missing here: see docs/reference/links.md#late-producers",
+                topic.name,
+                late.join(", ")
+            ));
+        }
+    }
+}
+
 fn non_negative(offset: i64) -> Option<i64> {
     (offset >= 0).then_some(offset)
 }

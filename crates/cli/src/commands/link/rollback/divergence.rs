@@ -107,7 +107,7 @@ fn diverged(route: &Route, detail: &str) -> Failure {
             "{} has changed at the source since its promotion at offset {}: {detail}",
             route.partition, route.promoted
         ))
-        .fix("name the other topics with --topic, and merge this one yourself")
+        .fix("name the other topics with --topic, and merge this one yourself: see docs/reference/links.md#late-producers")
 }
 
 fn foreign_record(route: &Route, offset: i64) -> Failure {
