@@ -14,6 +14,7 @@ def setpath($path; $new):
     | if isarray and ($key | isnumber) and $key >= length then . + [range($key - length + 1) | null] end
     | .[$key] |= setpath($path[1:]; $new)
   end;
+def pick(places): . as $all | reduce path(places) as $path (null; setpath($path; $all | getpath($path)));
 def delpaths($paths): _jq_delete($paths);
 def del(places): _jq_delete([path(places)]);
 
@@ -28,6 +29,8 @@ def _jq_update(places; f):
       | .result
       | delpaths($gone)
     end;
+# The last path comes first, because the update may delete elements.
+def _jq_resolve(places): getpath([path(places)] | reverse[]);
 def _jq_assign(places; $new): _jq_update(places; $new);
 def _jq_default_to(places; $new): _jq_update(places; . // $new);
 def _jq_add_to(places; $b): _jq_update(places; _jq_add(.; $b));
@@ -45,7 +48,8 @@ def from_entries:
 def todate: floor | todateiso8601;
 
 # The library fails on null here, which is what a missing member gives.
-def _jq_slice(value; $from; $to): value | if . == null then .[{start: $from, "end": $to}] else .[$from:$to] end;
+def _jq_slice(value; $from; $to):
+  value | if . == null then .[{start: $from, "end": $to}] else .[($from | if . then floor end):($to | if . then ceil end)] end;
 def _jq_try_slice(value; $from; $to): value | _jq_slice(.; $from; $to)?;
 def _jq_indices($part): indices($part);
 def indices($part): if . != null then _jq_indices($part) end;

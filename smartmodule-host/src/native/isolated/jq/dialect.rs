@@ -101,10 +101,29 @@ fn replace_operators(term: &mut Term<&str>) {
     if let Term::BinOp(left, operator, right) = term
         && let Some(name) = definition_of(operator)
     {
+        if !matches!(operator, BinaryOp::Math(_)) && filters_member(left) {
+            **left = Term::Call("_jq_resolve", vec![std::mem::take(&mut **left)]);
+        }
         let operands = [left, right].map(|operand| std::mem::take(&mut **operand));
         *term = Term::Call(name, operands.into());
     } else if let Term::Path(start, path) = term {
         replace_slices(start, path);
+    }
+}
+
+/// Whether a place is like `(.a | strings)`, whose update by the library adds a missing `a` as null.
+fn filters_member(place: &Term<&str>) -> bool {
+    fn is_member(term: &Term<&str>) -> bool {
+        match term {
+            Term::Path(_, path) => matches!(path.0.last(), Some((Part::Index(_), _))),
+            Term::BinOp(left, _, right) => is_member(left) || is_member(right),
+            _ => false,
+        }
+    }
+    match place {
+        Term::BinOp(left, BinaryOp::Pipe(_), _) if is_member(left) => true,
+        Term::BinOp(left, _, right) => filters_member(left) || filters_member(right),
+        _ => false,
     }
 }
 

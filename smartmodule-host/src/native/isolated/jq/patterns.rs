@@ -4,7 +4,7 @@
 //! each record, and its `gsub` needs quadratic memory.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
 use jaq_core::box_iter::box_once;
@@ -37,8 +37,15 @@ const POSIX_CLASSES: [(&str, &str); 10] = [
     ("word", r"\w"),
 ];
 
+/// A larger pattern is [`narrowed`], since compiling it could exceed the limits of a record.
+const WHOLE_BYTES_MAX: usize = 1 << 20;
+const NARROWED_BYTES_MAX: usize = 10 << 20;
+
+/// A pattern, its flags and its size limit.
+type Source = (String, String, usize);
+
 thread_local! {
-    static CACHE: RefCell<HashMap<(String, String), Rc<Pattern>>> = RefCell::default();
+    static CACHE: RefCell<HashMap<Source, Result<Rc<Pattern>, regex::Error>>> = RefCell::default();
 }
 
 struct Pattern {
@@ -48,47 +55,53 @@ struct Pattern {
 }
 
 impl Pattern {
-    fn compile(text: &str, flags: &str) -> Result<Self, String> {
+    /// The pattern in a form that is right at least for this text.
+    fn for_text(pattern: &str, flags: &str, text: &str) -> Result<Rc<Self>, String> {
         if let Some(flag) = flags.chars().find(|flag| !"gimnpslx".contains(*flag)) {
             return Err(format!("a pattern has the unknown flag `{flag}`"));
         }
-        let mut unicode = text.to_owned();
-        for (name, class) in POSIX_CLASSES {
-            unicode = unicode.replace(&format!("[:{name}:]"), &format!("[{class}]"));
-            unicode = unicode.replace(&format!("[:^{name}:]"), &format!("[^{class}]"));
-        }
-        let regex = RegexBuilder::new(&unicode)
+        let compiled = match Self::cached(pattern, flags, WHOLE_BYTES_MAX) {
+            Err(regex::Error::CompiledTooBig(_)) => narrowed(&with_unicode(pattern), text)
+                .and_then(|it| Self::cached(&it, flags, NARROWED_BYTES_MAX)),
+            whole => whole,
+        };
+        compiled.map_err(|error| invalid(pattern, &error))
+    }
+
+    fn compile((pattern, flags, bytes_max): &Source) -> Result<Rc<Self>, regex::Error> {
+        let regex = RegexBuilder::new(&with_unicode(pattern))
+            .size_limit(*bytes_max)
             .case_insensitive(flags.contains('i'))
             .multi_line(flags.contains(['m', 'p']))
             .dot_matches_new_line(flags.contains(['s', 'p']))
             .swap_greed(flags.contains('l'))
             .ignore_whitespace(flags.contains('x'))
-            .build();
-        Ok(Self {
-            regex: regex.map_err(|error| invalid(text, &error))?,
+            .build()?;
+        Ok(Rc::new(Self {
+            regex,
             is_global: flags.contains('g'),
             skips_empty: flags.contains('n'),
-        })
+        }))
     }
 
-    fn cached(text: &str, flags: &str) -> Result<Rc<Self>, String> {
-        let key = (text.to_owned(), flags.to_owned());
+    fn cached(pattern: &str, flags: &str, bytes_max: usize) -> Result<Rc<Self>, regex::Error> {
         CACHE.with_borrow_mut(|cache| {
-            if let Some(known) = cache.get(&key) {
-                return Ok(Rc::clone(known));
-            } else if cache.len() == CACHED_MAX {
+            if cache.len() > CACHED_MAX {
                 cache.clear();
             }
-            let pattern = Rc::new(Self::compile(text, flags)?);
-            cache.insert(key, Rc::clone(&pattern));
-            Ok(pattern)
+            let entry = cache.entry((pattern.to_owned(), flags.to_owned(), bytes_max));
+            entry.or_insert_with_key(Self::compile).clone()
         })
     }
 
     /// Takes the last two arguments of a call, which are the pattern and its flags.
-    fn pop(context: &mut Ctx<'_, Metered>) -> Result<Rc<Self>, Error<Val>> {
-        let (flags, pattern) = (context.pop_var(), context.pop_var());
-        Self::cached(text(&pattern)?, text_or_null(&flags)?).map_err(Error::str)
+    fn pop<'v>(
+        context: &mut Ctx<'_, Metered>,
+        input: &'v Val,
+    ) -> Result<(Rc<Self>, &'v str), Error<Val>> {
+        let (flags, pattern, input) = (context.pop_var(), context.pop_var(), text(input)?);
+        let pattern = Self::for_text(text(&pattern)?, text_or_null(&flags)?, input);
+        Ok((pattern.map_err(Error::str)?, input))
     }
 
     fn find<'t>(&self, text: &'t str) -> impl Iterator<Item = Captures<'t>> {
@@ -96,6 +109,37 @@ impl Pattern {
         let wanted = all.filter(|found| !(self.skips_empty && found[0].is_empty()));
         wanted.take(if self.is_global { usize::MAX } else { 1 })
     }
+}
+
+fn with_unicode(pattern: &str) -> String {
+    let mut pattern = pattern.to_owned();
+    for (name, class) in POSIX_CLASSES {
+        pattern = pattern.replace(&format!("[:{name}:]"), &format!("[{class}]"));
+        pattern = pattern.replace(&format!("[:^{name}:]"), &format!("[^{class}]"));
+    }
+    pattern
+}
+
+/// Replaces the classes of letters by small ones that agree with them on each character of `text`.
+///
+/// `\w{1,255}` compiles to 255 copies of a table of 50 kB. For the text `é €`, `\w` becomes its
+/// ASCII part, and everything outside ASCII except `€`.
+fn narrowed(pattern: &str, text: &str) -> Result<String, regex::Error> {
+    let foreign = BTreeSet::from_iter(text.chars().filter(|it| !it.is_ascii()));
+    // In `\\w`, the second backslash starts no class.
+    let mut pattern = pattern.replace(r"\\", r"\x5C").replace(r"\W", r"[^\w]");
+    for class in [r"\w", r"\p{Alphabetic}", r"\p{L}"] {
+        let members = Pattern::cached(class, "", WHOLE_BYTES_MAX)?;
+        let others = foreign
+            .iter()
+            .filter(|it| !members.regex.is_match(&it.to_string()));
+        let others = String::from_iter(others.flat_map(|it| it.escape_unicode()));
+        pattern = pattern.replace(
+            class,
+            &format!(r"[[{class}&&\x00-\x7F][^\x00-\x7F{others}]]"),
+        );
+    }
+    Ok(pattern)
 }
 
 fn invalid(pattern: &str, error: &regex::Error) -> String {
@@ -147,13 +191,13 @@ pub(super) fn functions() -> [Fun<Metered>; 4] {
 }
 
 fn test((mut context, value): Cv<'_, Metered>) -> Result<Val, Error<Val>> {
-    let pattern = Pattern::pop(&mut context)?;
-    Ok(pattern.find(text(&value)?).next().is_some().into())
+    let (pattern, text) = Pattern::pop(&mut context, &value)?;
+    Ok(pattern.find(text).next().is_some().into())
 }
 
 /// An array for each match, which describes the whole match and then each of its groups.
 fn matches((mut context, value): Cv<'_, Metered>) -> Result<Val, Error<Val>> {
-    let (pattern, text) = (Pattern::pop(&mut context)?, text(&value)?);
+    let (pattern, text) = Pattern::pop(&mut context, &value)?;
     let follows_jq = !context.data().is_fluvios;
     // Offsets are in characters, which are counted from one match to the next.
     let (mut start, mut offset) = (0, 0);
@@ -183,7 +227,7 @@ fn matches((mut context, value): Cv<'_, Metered>) -> Result<Val, Error<Val>> {
 }
 
 fn split((mut context, value): Cv<'_, Metered>) -> Result<Val, Error<Val>> {
-    let (pattern, text) = (Pattern::pop(&mut context)?, text(&value)?);
+    let (pattern, text) = Pattern::pop(&mut context, &value)?;
     let (mut parts, mut end) = (Vec::new(), 0);
     for found in pattern.find(text) {
         parts.push(string(&text[end..found.get_match().start()]));
@@ -196,7 +240,7 @@ fn split((mut context, value): Cv<'_, Metered>) -> Result<Val, Error<Val>> {
 /// The replacement is a filter, which gets the named groups. Its n-th results make up the n-th text.
 fn replace((mut context, value): Cv<'_, Metered>) -> Result<Vec<String>, Exn<'_, Val>> {
     let (replacement, scope) = context.pop_fun();
-    let (pattern, text) = (Pattern::pop(&mut context)?, text(&value)?);
+    let (pattern, text) = Pattern::pop(&mut context, &value)?;
     let (mut results, mut end) = (vec![String::new()], 0);
 
     for (number, found) in pattern.find(text).enumerate() {
@@ -230,7 +274,7 @@ pub(super) fn check(term: &mut Term<&str>) -> Result<(), String> {
             && let Some(pattern) = literal(pattern)
             && let Some(flags) = flags.map_or(Some(String::new()), literal)
         {
-            Pattern::cached(&pattern, &flags)?;
+            Pattern::for_text(&pattern, &flags, "")?;
         }
     }
     children(term).into_iter().try_for_each(check)
@@ -265,6 +309,11 @@ mod tests {
             (r#"gsub("[[:^alpha:]]"; "")"#, "Зоя 1", r#""Зоя""#),
             (r#"gsub("\\d"; "*")"#, "1٢３a", r#""***a""#),
             (r#"gsub("é"; "*"; "i")"#, "Éé", r#""**""#),
+            (
+                r#"gsub("[\\w.+-]{1,64}@[\\w.-]{1,255}"; "*"; "i")"#,
+                "«José@é.fr» €a@b",
+                r#""«*» €*""#,
+            ),
             (r#"sub("a"; null)"#, "aba", r#""ba""#),
             (r#"gsub(""; "-")"#, "éa", r#""-é-a-""#),
             (r#"[gsub("a"; "1", "2")]"#, "aba", r#"["1b1","2b2"]"#),
