@@ -95,3 +95,23 @@ fn strict_json_gives_one_row_with_the_records_own_values_or_an_error() {
         assert_eq!(row.values[1].is_null(), json["s"].is_null(), "{shown}");
     }
 }
+
+#[test]
+fn malformed_json_after_a_schema_id_is_an_error() {
+    let fields = vec![Field::new("n", DataType::BigInt)];
+    let format = Format::new("json-confluent", "", &Options::default(), fields).unwrap();
+    let decoder = format.decoder(vec![Need::All]);
+    for (text, expected) in [
+        (r#"{"n":7}"#, Some(Value::Int(7))),
+        ("null", Some(Value::Null)),
+        (r#"{"n":7"#, None),
+        (r#"{"n":7}x"#, None),
+        ("\x0e", None),
+        ("", None),
+    ] {
+        let (record, mut rows) = (format!("\0\0\0\0\x01{text}"), Vec::new());
+        let result = decoder.decode(Some(record.as_bytes()), &mut rows);
+        let found = result.ok().map(|()| rows[0].values[0].clone());
+        assert_eq!(found, expected, "{text}");
+    }
+}

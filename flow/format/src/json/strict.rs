@@ -1,7 +1,7 @@
 //! The formats `json-strict` and `json-confluent`, for columns that were inferred and not declared.
 //!
 //! Flink's `json` converts values to the column's type, so that 2.5 becomes 2. These never change a value: one that its column cannot
-//! hold is an error. Each record is one row, which is all NULL if the record is not a JSON object.
+//! hold is an error. Each record is one row. One that is not a JSON object is all NULL, or an error if it has a schema id.
 
 use flow_model::{DataType, Field, Need, Row, Value};
 use serde_json::Value as Json;
@@ -67,8 +67,12 @@ fn is_json(data_type: &DataType) -> bool {
 
 /// The JSON of a record; null if it has none.
 pub fn parse_record(record: &[u8]) -> Json {
+    parse(record).unwrap_or_default()
+}
+
+fn parse(record: &[u8]) -> Option<Json> {
     let text = record.strip_prefix("\u{feff}".as_bytes()).unwrap_or(record);
-    serde_json::from_slice(text).unwrap_or_default()
+    serde_json::from_slice(text).ok()
 }
 
 /// Converts a number to a double. Returns `None` for an integer whose digits that would change.
@@ -92,10 +96,11 @@ impl Decode for StrictReader {
         }
 
         rows.truncate(before);
-        let json = parse_record(text);
-        if self.has_schema_id && !json.is_object() && !json.is_null() {
+        let json = parse(text);
+        if self.has_schema_id && !matches!(json, Some(Json::Object(_) | Json::Null)) {
             return Err(RecordError::new("the record is not a JSON object"));
         }
+        let json = json.unwrap_or_default();
         rows.push(Row::insert(members(&json, &self.fields, &self.need)?));
         Ok(())
     }

@@ -250,7 +250,8 @@ impl Rig {
         wait_until("the worker serves the topic", || {
             select("_key").exit_code() == Some(0)
         });
-        // A malformed record stops a query of its fields or makes them NULL, but `_value` shows it.
+        // A malformed record stops a query of its fields, or makes them NULL if it has no schema.
+        // `_value` shows it.
         let has_malformed = expected.contains(&Value::Malformed);
         let query = select(if has_malformed {
             "_value"
