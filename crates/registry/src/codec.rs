@@ -167,16 +167,18 @@ impl Codec {
         before: &[u8],
         after: &[u8],
     ) -> Checked<Option<Vec<u8>>> {
-        if before.len().max(after.len()) > RECORD_TEXT_BYTES_MAX {
+        let bytes = before.len().max(after.len());
+        if bytes > RECORD_TEXT_BYTES_MAX {
             return Err(format!("it exceeds {RECORD_TEXT_BYTES_MAX} bytes as JSON"));
         }
         let text = str::from_utf8(after).map_err(|_invalid| "it is not UTF-8")?;
         let (value, budget) = (Json::parse(text)?, Budget::for_record(text.len()));
-        if Json::parse(&String::from_utf8_lossy(before)).is_ok_and(|it| it == value) {
+        let before = Json::parse(&String::from_utf8_lossy(before)).ok();
+        if before.as_ref() == Some(&value) {
             return Ok(None);
         }
         let payload = match &*self.parsed {
-            Parsed::Avro(it) => it.encode(&value, budget, false)?,
+            Parsed::Avro(it) => it.encode_changed(before.as_ref(), &value, bytes)?,
             Parsed::Json(it) => it.validate(&value, budget).map(|()| after.to_vec())?,
             Parsed::Protobuf(it) => {
                 let encoded = it.encode_like(&original.payload.concat(), text)?;
@@ -204,7 +206,8 @@ impl Codec {
         let [_, data] = framed.payload;
         match &*self.parsed {
             Parsed::Avro(it) => it.decode(data, path, Budget::for_each_record(data.len())),
-            Parsed::Protobuf(_) | Parsed::Json(_) => self.decode(framed),
+            Parsed::Protobuf(it) => it.decode(&framed.payload.concat(), path),
+            Parsed::Json(_) => self.decode(framed),
         }
     }
 
@@ -213,7 +216,7 @@ impl Codec {
         let [_, data] = framed.payload;
         match &*self.parsed {
             Parsed::Avro(it) => it.decode(data, &[], Budget::for_record(data.len())),
-            Parsed::Protobuf(it) => it.decode(&framed.payload.concat()),
+            Parsed::Protobuf(it) => it.decode(&framed.payload.concat(), &[]),
             Parsed::Json(_) => match serde_json::from_slice::<IgnoredAny>(data) {
                 Ok(_) => Ok(data.to_vec()),
                 Err(error) => Err(format!("not JSON: {error}")),

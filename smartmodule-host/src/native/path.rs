@@ -33,8 +33,8 @@ impl Field {
         Ok(Self(paths))
     }
 
-    /// The names with which the path begins. Its literal reading names no other field of an Avro
-    /// record, because those have no punctuation.
+    /// The names with which the path begins. Its literal reading names no other field in Avro or
+    /// Protobuf, because those have no punctuation.
     pub(super) fn leading_names(&self) -> Vec<String> {
         let names = self.0[0].iter().map_while(|segment| match segment {
             Segment::Name(name) => Some(name.clone()),

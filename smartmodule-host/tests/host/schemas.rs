@@ -227,3 +227,52 @@ fn filter_key_decodes_keys_and_leaves_other_binary_keys_alone() {
         assert_eq!(counts(&mut session), expected, "{key:?}");
     }
 }
+
+#[test]
+fn a_mask_does_not_make_a_uuid_invalid() {
+    const ID: &str = "123e4567-e89b-12d3-a456-426614174000";
+    const NIL: &str = "00000000-0000-0000-0000-000000000000";
+    let schema = AVRO.replace(r#""long""#, r#"{"type": "string", "logicalType": "uuid"}"#);
+    let codec = Codec::compile(1, "AVRO", &schema, &[]).unwrap();
+    let order = |id: &str, card: &str| {
+        let json = format!(r#"{{"n": "{id}", "card": "{card}"}}"#);
+        String::from_utf8(codec.encode(json.as_bytes()).unwrap()).unwrap()
+    };
+    let with_nil = native("mask-json", &[("field", "n"), ("with", NIL)]);
+    for (id, step, expected) in [
+        (ID, mask("n"), vec![]),
+        (ID, with_nil, vec![order(NIL, "4111")]),
+        (ID, mask("card"), vec![order(ID, "**11")]),
+        ("other", mask("card"), vec![order("other", "**11")]),
+    ] {
+        let value = order(id, "4111");
+        let mut session = with_schema("AVRO", &schema, vec![step]);
+        let output = session.run(items(&[&value]), OnRefusal::Stop).unwrap();
+        assert_eq!(texts(&output), expected);
+        let has_remedy = output.refused.iter().any(|it| it.text.contains(NIL));
+        assert_eq!(has_remedy, expected.is_empty());
+    }
+}
+
+#[test]
+fn a_filter_reads_beside_an_any_of_an_unknown_type() {
+    let schema = r#"syntax = "proto3";
+        import "google/protobuf/any.proto"; import "google/protobuf/struct.proto";
+        message Event {
+            string kind = 1; google.protobuf.Any body = 2; Event cause = 3; google.protobuf.Struct tags = 4;
+        }"#;
+    let body = "\x12\x05\n\x03x/T";
+    let tags = "\x22\n\n\x08\n\x01k\x12\x03\x1a\x01c";
+    let value = format!("\0\0\0\0\x01\0\n\x01a{body}\x1a\n\n\x01b{body}{tags}");
+    for (field, equals, expected) in [
+        ("kind", "a", [1, 1, 0, 0]),
+        ("kind", "b", [1, 0, 1, 0]),
+        ("cause.kind", "b", [1, 1, 0, 0]),
+        ("tags.k", "c", [1, 1, 0, 0]),
+        ("body.kind", "a", [1, 0, 0, 1]),
+    ] {
+        let mut session = with_schema("PROTOBUF", schema, vec![filter(field, equals, "false")]);
+        session.run(items(&[&value]), OnRefusal::Stop).unwrap();
+        assert_eq!(counts(&mut session), expected, "{field}");
+    }
+}

@@ -23,6 +23,8 @@ struct Encoder<'a> {
     is_default: bool,
     /// Whether the input is Avro's own JSON encoding, in which they always have that form.
     is_avro_json: bool,
+    /// Whether a string of the logical type `uuid` has to be one.
+    checks_uuids: bool,
 }
 
 impl Avro {
@@ -32,12 +34,40 @@ impl Avro {
         budget: Budget,
         is_avro_json: bool,
     ) -> Checked<Vec<u8>> {
+        self.encode_with(value, budget, is_avro_json, false)
+    }
+
+    /// Encodes a changed value, whose JSON forms have at most `bytes`. Many readers fail on an
+    /// invalid UUID, so the result may have one only if the original had.
+    pub(crate) fn encode_changed(
+        &self,
+        before: Option<&Json>,
+        after: &Json,
+        bytes: usize,
+    ) -> Checked<Vec<u8>> {
+        let encode = |value: &Json, checks_uuids: bool| {
+            self.encode_with(value, Budget::for_record(bytes), false, checks_uuids)
+        };
+        match encode(after, true) {
+            Err(_) if before.is_some_and(|it| encode(it, true).is_err()) => encode(after, false),
+            encoded => encoded,
+        }
+    }
+
+    fn encode_with(
+        &self,
+        value: &Json,
+        budget: Budget,
+        is_avro_json: bool,
+        checks_uuids: bool,
+    ) -> Checked<Vec<u8>> {
         let mut encoder = Encoder {
             schema: self,
             out: Vec::new(),
             budget,
             is_default: false,
             is_avro_json,
+            checks_uuids,
         };
         // Confluent's serializers write no length if the bytes are the whole value.
         if let Type::Primitive("bytes", logical) = self.root {
@@ -110,7 +140,13 @@ impl Encoder<'_> {
                 let number: f64 = self.float(value).ok_or_else(inexact)?;
                 self.out.extend(number.to_le_bytes());
             }
-            ("string", Json::String(text)) => self.sized(text.as_bytes()),
+            ("string", Json::String(text)) => {
+                if self.checks_uuids && logical == Logical::Uuid && uuid::parse(text).is_none() {
+                    let example = uuid::show([0; 16]);
+                    return Err(expected(&format!("a UUID such as {example}"), value));
+                }
+                self.sized(text.as_bytes());
+            }
             ("bytes", _) => self.sized(&self.binary(value, logical, None)?),
             _ => return Err(wrong()),
         }

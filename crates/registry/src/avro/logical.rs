@@ -45,6 +45,7 @@ impl Logical {
                 }
             }
             ("uuid", 0, "fixed") if number("size") == Some(16) => Self::Uuid,
+            ("uuid", 0, "string") => Self::Uuid,
             ("date", 0, "int") => Self::Date,
             ("time", 3, "int") | ("time", 6, "long") => Self::Time { digits },
             ("timestamp" | "local-timestamp", 1.., "long") => Self::Timestamp {

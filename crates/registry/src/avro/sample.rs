@@ -1,8 +1,9 @@
 //! Makes up a value of an Avro schema.
 
+use super::logical::Logical;
 use super::{Avro, Shape, Type};
 use crate::sample::{SAMPLE_DEPTH, SAMPLE_TEXT, SAMPLE_VALUES_MAX};
-use crate::varint;
+use crate::{uuid, varint};
 
 impl Avro {
     /// Returns an encoded value, unless the schema has no small one.
@@ -17,9 +18,14 @@ impl Avro {
                 Some(Type::Primitive("null", _)) => {}
                 Some(Type::Primitive("float", _)) => out.extend([0; 4]),
                 Some(Type::Primitive("double", _)) => out.extend([0; 8]),
-                Some(Type::Primitive("string", _)) => {
-                    varint::write(SAMPLE_TEXT.len().try_into().ok()?, &mut out);
-                    out.extend(SAMPLE_TEXT.bytes());
+                Some(Type::Primitive("string", logical)) => {
+                    let text = if *logical == Logical::Uuid {
+                        uuid::show([0; 16])
+                    } else {
+                        SAMPLE_TEXT.to_owned()
+                    };
+                    varint::write(text.len().try_into().ok()?, &mut out);
+                    out.extend(text.bytes());
                 }
                 Some(Type::Array(item)) if is_filled => {
                     varint::write(1, &mut out);

@@ -51,6 +51,28 @@ fn encode_message(descriptor: MessageDescriptor, json: &str) -> Checked<Vec<u8>>
     Ok(message.encode_to_vec())
 }
 
+/// Clears the fields that are not on `path`. They may have no JSON form, such as an `Any` whose type
+/// the schema lacks.
+fn keep_path(message: &mut DynamicMessage, path: &[String]) {
+    let Some((name, rest)) = path.split_first() else {
+        return;
+    };
+    let descriptor = message.descriptor();
+    // The JSON form of a well-known type has other names than its fields.
+    if descriptor.full_name().starts_with("google.protobuf.") {
+        return;
+    }
+    for field in descriptor.fields() {
+        if marks::written(field.name()) != name.as_str() {
+            message.clear_field(&field);
+        } else if message.has_field(&field)
+            && let Some(inner) = message.get_field_mut(&field).as_message_mut()
+        {
+            keep_path(inner, rest);
+        }
+    }
+}
+
 /// Readers of proto2 refuse a message that lacks a required field.
 fn check_required(message: &DynamicMessage) -> Checked {
     let descriptor = message.descriptor();
@@ -178,10 +200,12 @@ impl Protobuf {
         Ok([&original[..original.len() - body.len()], &encoded].concat())
     }
 
-    pub(crate) fn decode(&self, mut input: &[u8]) -> Checked<Vec<u8>> {
+    /// Checks the whole input. The result may lack the fields that are not on `path`.
+    pub(crate) fn decode(&self, mut input: &[u8], path: &[String]) -> Checked<Vec<u8>> {
         let descriptor = self.message_of(&mut input)?;
-        let message =
+        let mut message =
             DynamicMessage::decode(descriptor, input).map_err(|error| error.to_string())?;
+        keep_path(&mut message, path);
         let options = SerializeOptions::new()
             .stringify_64_bit_integers(false)
             .use_proto_field_name(true)
