@@ -9,10 +9,11 @@ use std::time::Duration;
 use flow_connect::Connector;
 use flow_connector_api::source_host::Needed;
 use flow_format::change_event::SourceTable;
-use flow_kafka::client::{CleanupPolicy, Removals};
+use flow_kafka::client::{CleanupPolicy, Removals, is_authorized};
 use flow_state::{Error, Result, clock};
 use futures::TryStreamExt;
 use thalweg_client::{Client, ClientError, OffsetAt};
+use thalweg_model::acl::Operation;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -83,8 +84,11 @@ impl<'a> CapturedTopics<'a> {
 
     async fn create(&self, topic: &str, needed: &Needed) -> Result<(), ClientError> {
         let (meta, client) = (&self.file.meta, &self.client);
+        // A source that could not end the compaction would lose rows once it gets a second table.
+        let may_alter = is_authorized(client, Operation::AlterConfigs, topic).await;
+        let may_compact = if_allowed(may_alter)? == Some(true) && !meta.limits_retention();
         let configs: &[_] = match needed {
-            Needed::LastOfKey(_) if !meta.limits_retention() => &COMPACTED,
+            Needed::LastOfKey(_) if may_compact => &COMPACTED,
             Needed::LastOfKey(_) | Needed::Unknown | Needed::All | Needed::Keyless => &WHOLE,
         };
         match meta.create_topic(client, topic, configs).await {
@@ -157,7 +161,7 @@ impl<'a> CapturedTopics<'a> {
         for (name, topic) in topics.iter().filter(|_| !self.file.meta.limits_retention()) {
             warnings.extend(losses.notice(&self.client, name).await?);
             if !topic.may_describe {
-                warnings.push(format!("the job needs DESCRIBE_CONFIGS on topic '{name}' and a restart, to check that the topic keeps its rows"));
+                warnings.push(format!("the job needs DESCRIBE_CONFIGS on topic '{name}' and a restart, to check whether its rows will expire; `thalweg topic alter {name} --set retention.ms=-1 --set retention.bytes=-1` keeps them"));
                 continue;
             }
             let configs = self.client.topic_configs(name).await?;

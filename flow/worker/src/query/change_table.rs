@@ -108,7 +108,13 @@ impl ChangeTable {
                 rows.apply(changes.rows, identity, merge)?;
             }
             let Some((_, partition, offset)) = last.filter(|_| known.is_none()) else {
-                if signs.are_doubtful() && !key.is_empty() {
+                if is_ordered && reader.has_rows_of_former_key() {
+                    return Err(format!(
+                        "rows in topic '{}' lack a column of its table's key, which may have been renamed; start its \
+                         `postgres-source` or `mysql-source` with --reset, or capture the table into a new topic",
+                        self.table.name
+                    ).into());
+                } else if signs.are_doubtful() && !key.is_empty() {
                     check_outdated_rows(&self.records, &self.table.name).await?;
                 } else if key.is_empty() && has_keyless && keyed > emptied {
                     check_lost_key(&self.records, &self.table.name).await?;

@@ -2,33 +2,20 @@
 
 use std::sync::Arc;
 
+use flow_kafka::client::is_authorized;
 use flow_state::Result;
 use thalweg_client::{Client, Fetcher, FetcherConfig, TopicPartition};
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::Operation;
+use thalweg_wire::messages::CreateTopicsRequest;
 use thalweg_wire::messages::create_topics_request::CreatableTopic;
-use thalweg_wire::messages::metadata_request::MetadataRequestTopic;
-use thalweg_wire::messages::{CreateTopicsRequest, MetadataRequest};
 
-/// Whether the operation is allowed (KIP-430). The topic need not exist.
+/// Whether the operation is allowed. The topic need not exist.
 pub(super) async fn allows(client: &Client, operation: Operation, topic: &str) -> Result<bool> {
     if operation == Operation::Create {
         return allows_creating(client, topic).await;
     }
-    let request = MetadataRequest {
-        topics: Some(vec![MetadataRequestTopic {
-            name: Some(topic.into()),
-            ..Default::default()
-        }]),
-        allow_auto_topic_creation: false,
-        include_cluster_authorized_operations: false,
-        include_topic_authorized_operations: true,
-    };
-    let topics = client.send(&request).await?.topics;
-    let allowed = topics
-        .first()
-        .map_or(0, |it| it.topic_authorized_operations);
-    Ok(allowed & (1 << operation.number()) != 0)
+    Ok(is_authorized(client, operation, topic).await?)
 }
 
 /// A permission on the cluster allows this too, and the operations of a topic do not show that.

@@ -327,7 +327,8 @@ impl<'a> CompactionWatch<'a> {
             Need::AllChanges => {
                 return Some(
                     "with `source-table`, compaction loses changes, since keys and tombstones name no \
-                     table; give each table a topic of its own",
+                     table; if the topic has only ever had this table, just remove that option; otherwise \
+                     give each table a topic of its own",
                 );
             }
             Need::LastChanges => !self.history.has_keyed_truncations,

@@ -12,6 +12,7 @@ mod pace;
 mod placement;
 mod reader;
 mod removals;
+mod rights;
 mod shared_keys;
 mod survey;
 mod truncation;
@@ -38,6 +39,8 @@ pub use placement::{Placement, has_all_records};
 pub use reader::{Partitions, Polled, ReaderOptions, Start, TOPIC_ID, TopicReader, epoch_position};
 #[doc(hidden)]
 pub use removals::{Answer, Removals, Removed};
+#[doc(hidden)]
+pub use rights::is_authorized;
 #[doc(hidden)]
 pub use shared_keys::SharedKeys;
 pub(crate) use shared_keys::{is_same_table, key_columns};

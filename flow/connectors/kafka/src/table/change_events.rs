@@ -1,7 +1,7 @@
 //! The parts of a Debezium topic that no single value shows: tombstones, which are all that
 //! compaction leaves of a deletion, and the events of a second table.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use flow_format::change_event::{SourceTable, SourceTables, TOMBSTONE_SOURCE};
 use flow_format::{Decoder, Fault, Format, Outcome, RecordError};
@@ -15,7 +15,7 @@ use thalweg_model::batch::Record;
 use super::decoder::{Decoded, Entry, RecordDecoder, metadata_value};
 use super::layout::{Layout, Metadata};
 use super::rows::for_each_batch;
-use crate::client::is_same_table;
+use crate::client::{is_same_table, key_columns};
 
 const UNUSABLE_TOMBSTONE: &str = "a tombstone follows no deletion, so compaction may have removed \
     one; to apply it, the topic must have one table, whose PRIMARY KEY is in the record's key";
@@ -223,10 +223,16 @@ pub struct Changes {
     pub rows: Vec<Row>,
 }
 
+/// A reader follows at most this many former keys. One that is never deleted is proof enough.
+const FORMER_KEYS_MAX: usize = 100_000;
+
 /// Reads the events of a Debezium topic outside a job.
 pub struct ChangeReader {
     decoder: RecordDecoder,
     events: ChangeEvents,
+    key_names: Vec<String>,
+    /// The hashes of the record keys of some current rows that lack a column of the table's key.
+    former_keys: BTreeSet<u32>,
 }
 
 impl ChangeReader {
@@ -239,7 +245,52 @@ impl ChangeReader {
                 reads_all: true,
                 ..ChangeEvents::new(&layout).ok_or("the format is not one of Debezium's")?
             },
+            key_names: Vec::from_iter(
+                table
+                    .primary_key
+                    .iter()
+                    .map(|at| table.columns[*at].name.clone()),
+            ),
+            former_keys: BTreeSet::new(),
         })
+    }
+
+    /// Whether rows are left that the table's key cannot tell apart, as after its column was renamed.
+    /// The answer holds only if all records were in one partition.
+    #[doc(hidden)]
+    pub fn has_rows_of_former_key(&self) -> bool {
+        !self.former_keys.is_empty()
+    }
+
+    fn note_former_keys(&mut self, entries: &[Entry<'_>], decoded: &Decoded) {
+        let lacks_key = |row: &Row| {
+            row.kind.adds()
+                && self
+                    .events
+                    .primary_key
+                    .iter()
+                    .any(|at| row.values[*at].is_null())
+        };
+        if self.former_keys.is_empty() && !decoded.rows.iter().any(lacks_key) {
+            return;
+        }
+        for (record, _) in entries {
+            let offset = record.offset.value();
+            if decoded.truncations.contains(&offset) {
+                self.former_keys.clear();
+            } else if let Some(key) = record.key {
+                let [start, end] =
+                    [offset, offset + 1].map(|it| decoded.offsets.partition_point(|at| *at < it));
+                if !decoded.rows[start..end].iter().any(lacks_key) {
+                    self.former_keys.remove(&murmur2(key));
+                } else if self.former_keys.len() < FORMER_KEYS_MAX
+                    && key_columns(key)
+                        .is_some_and(|own| self.key_names.iter().any(|it| !own.contains(it)))
+                {
+                    self.former_keys.insert(murmur2(key));
+                }
+            }
+        }
     }
 
     /// Reads the next records of a partition.
@@ -256,6 +307,7 @@ impl ChangeReader {
             if let Some((offset, cause)) = decoded.rejected.first() {
                 return Err(format!("{partition}, offset {offset}: {cause}").into());
             }
+            self.note_former_keys(&entries, &decoded);
             if decoded.drop_truncated_rows() {
                 let mut places = entries
                     .iter()

@@ -139,6 +139,11 @@ fn a_compacted_deletion_stops_the_sinks_that_cannot_use_its_tombstone() {
         .fails_with("the records' key does not identify the rows");
     rig.spawn("chosen")
         .fails_with("at offset 2: with `source-table`");
+    sink_file(&rig, catalog(&rig), ["single", "in"], "", CHOSEN);
+    rig.spawn("single").fails_with("just remove that option");
+    sink_file(&rig, catalog(&rig), ["single", "in"], "", PLAIN);
+    rig.drain("single", end);
+    assert_eq!(ids(&rig, "single"), ["2"]);
     rig.broker
         .admin("topic alter in --set cleanup.policy=delete --set retention.ms=-1");
     rig.spawn("chosen")

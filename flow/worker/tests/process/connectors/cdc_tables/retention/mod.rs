@@ -2,10 +2,11 @@
 
 mod site;
 
-use super::Database;
-use crate::broker::thalweg;
+use super::{Database, Stage};
+use crate::broker::{Broker, thalweg};
 use crate::connectors::mysql::Flavor;
-use crate::harness::{Process, wait_until};
+use crate::connectors::rig::{Rig, logs};
+use crate::harness::{Process, Workspace, wait_until};
 use site::{Site, becomes};
 
 const COMPACTED: &str = "compact -1 604800000";
@@ -257,6 +258,87 @@ fn a_new_topic_keeps_what_its_readers_need() {
     site.has_settings("one", NO_LONGER_COMPACTED);
     site.capture("other", "prepared", "tables: [b]");
     site.has_settings("prepared", NO_LONGER_COMPACTED);
+}
+
+#[test]
+fn a_source_compacts_no_topic_that_it_may_not_alter() {
+    let broker = Broker::start_with(
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:ANONYMOUS",
+    );
+    for acl in [
+        "all --topic _flow --prefix",
+        "all --transactional-id thalweg-flow-source",
+        "all --group thalweg-flow-source",
+        "create,write --topic changes --prefix",
+        "alter-configs --topic changes.public.b",
+    ] {
+        broker.admin(&format!("acl allow alice {acl}"));
+    }
+    let stage = Stage {
+        rig: Rig {
+            broker,
+            workspace: Workspace::new(""),
+        },
+        database: Database::postgres(""),
+        jobs: 0.into(),
+    };
+    let Stage { rig, database, .. } = &stage;
+    database.create("a");
+    database.create("b");
+    stage.write_source("tables: [a, b], topic-per-table: true");
+    let mut source = rig.flow(&format!(
+        "run source.yaml -b {} -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN \
+         -X sasl.username=alice -X sasl.password=secret",
+        rig.broker.sasl_address
+    ));
+    logs(&mut source, "connector: connected");
+    logs(
+        &mut source,
+        "`thalweg topic alter changes.public.a --set retention.ms=-1",
+    );
+    for (topic, policy) in [
+        ("changes.public.a", "delete"),
+        ("changes.public.b", "compact"),
+    ] {
+        rig.values(topic, 2);
+        let configs = rig.broker.client.topic_configs(topic);
+        let configs = rig.broker.runtime.block_on(configs).unwrap();
+        assert_eq!(
+            [&configs["cleanup.policy"], &configs["retention.ms"]],
+            [policy, "-1"]
+        );
+    }
+
+    database.sql("ALTER TABLE a DROP CONSTRAINT a_pkey; INSERT INTO a VALUES (1, 777)");
+    wait_until("the row without a key has arrived", || {
+        assert!(source.is_running());
+        rig.broker
+            .values("changes.public.a")
+            .concat()
+            .contains(r#""v":777"#)
+    });
+}
+
+#[test]
+fn rows_under_a_renamed_key_are_refused_until_the_source_is_reset() {
+    let site = Site::start(Database::postgres(""));
+    site.database
+        .sql("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 10), (2, 20)");
+    site.capture("shop", "shop", "tables: [t]");
+    site.equals("typed.shop", "t");
+    site.database
+        .sql("ALTER TABLE t RENAME id TO num; INSERT INTO t VALUES (3, 30)");
+    wait_until("the query is refused", || {
+        let mut query = site.psql("SELECT sum(v) FROM typed.shop");
+        query.exit_code() != Some(0) && query.stderr().contains("with --reset")
+    });
+    site.flow("deploy shop.yaml --reset").succeeds();
+    site.equals("typed.shop", "t");
+
+    // The earlier records lack this key too, but the source deletes their rows.
+    site.database
+        .sql("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD k serial PRIMARY KEY");
+    site.gives("SELECT sum(k), sum(v) FROM typed.shop", "6|60");
 }
 
 #[test]

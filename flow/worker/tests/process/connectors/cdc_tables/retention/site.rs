@@ -121,7 +121,7 @@ impl Site {
         }
     }
 
-    fn psql(&self, sql: &str) -> Process {
+    pub(super) fn psql(&self, sql: &str) -> Process {
         psql(&url(self.worker.as_ref().unwrap(), "postgresql"), sql)
     }
 
