@@ -116,7 +116,7 @@ pub(crate) struct Report {
     /// What needs a person although the job runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) warnings: Vec<String>,
-    /// The topics that it reads or writes, for whoever deletes one. A final `*` marks a prefix.
+    /// The topics that it reads or writes, which `topic delete` checks. A final `*` marks a prefix.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) topics: Vec<String>,
     #[serde(flatten)]
