@@ -1,7 +1,7 @@
 //! Runs a plan: rows and the time go in, rows and state changes come out. There is no clock and no
 //! I/O here, and results depend neither on how input is cut into batches and epochs nor on the
-//! number of threads. The exception is a script that asks for mini-batches: it may get fewer
-//! updates, which leave the same table after each epoch.
+//! number of threads. The exceptions are views and scripts that ask for mini-batches: they may get
+//! fewer updates, which leave the same table after each epoch.
 
 mod crew;
 mod engine;
@@ -19,9 +19,9 @@ mod watermarks;
 
 #[doc(hidden)]
 pub use crew::Crew;
-#[doc(hidden)]
-pub use engine::Prepared;
 pub use engine::{Engine, EngineError, OperatorStats};
+#[doc(hidden)]
+pub use engine::{InputState, Prepared};
 pub use operators::lookup::{LookupTable, Matches};
 #[doc(hidden)]
 pub use segment::{CHUNK_ROWS, Encoded, Encoder};

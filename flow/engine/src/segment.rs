@@ -136,7 +136,7 @@ pub(crate) fn is_member(plan: &Plan, node: &Node, shared: &SharedTables, index: 
         Operator::Sink(sink) => !shared.shares(*sink),
         _ => false,
     };
-    is_stateless && plan.skipped_null_times(index) == [None]
+    is_stateless && !plan.is_in_view(index) && plan.skipped_null_times(index) == [None]
 }
 
 fn branches(plan: &Plan, nodes: &[Node], shared: &SharedTables, input: usize) -> Vec<Branch> {

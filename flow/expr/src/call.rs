@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use flow_model::{DataType, Value};
+use flow_model::{DataType, Value, infinity};
 
 use crate::shortcut::Form;
 use crate::{Context, Expr, ExprKind, Function, Result, cast, common_type};
@@ -46,6 +46,8 @@ pub(crate) struct Call {
     pub(crate) name: &'static str,
     pub(crate) parameters: String,
     pub(crate) args: Vec<Expr>,
+    /// Whether it computes with its dates and timestamps, and does not only compare or store them.
+    pub(crate) uses_calendar: bool,
 }
 
 impl Call {
@@ -54,6 +56,7 @@ impl Call {
             name,
             parameters: String::new(),
             args,
+            uses_calendar: false,
         }
     }
 
@@ -257,7 +260,23 @@ impl Call {
         )
     }
 
+    /// Makes a function of the calendar pass an infinite argument on, or fail if its result cannot.
+    fn with_infinity(&self, result: &DataType, kernel: Box<Kernel>) -> Box<Kernel> {
+        let (name, result) = (self.name, result.clone());
+        let types = Vec::from_iter(self.args.iter().map(|it| it.data_type.clone()));
+        if !self.uses_calendar || !types.iter().any(DataType::is_temporal) {
+            return kernel;
+        }
+        Box::new(move |values, context| {
+            match values.iter().zip(&types).find_map(|(value, it)| infinity::of(value, it)) {
+            None => kernel(values, context),
+            Some(days) => infinity::to_value(days, &result).ok_or_else(|| format!("{name} cannot take an infinite time; leave it out with NULLIF(x, 'infinity')")),
+        }
+        })
+    }
+
     fn eager(self, data_type: DataType, strict: usize, kernel: Box<Kernel>) -> Result<Expr> {
+        let kernel = self.with_infinity(&data_type, kernel);
         self.lazy(data_type, move |args, row, context| {
             let apply = |values: &[Value], context: &mut Context| {
                 if values.iter().take(strict).any(Value::is_null) {

@@ -1,7 +1,7 @@
 //! CAST and TRY_CAST.
 
 use flow_model::time::DAY_MS;
-use flow_model::{DataType as T, Timestamp, Value, Zone, decimal};
+use flow_model::{DataType as T, Timestamp, Value, Zone, decimal, infinity};
 
 use crate::call::Call;
 use crate::{Expr, Result, text_form};
@@ -127,6 +127,10 @@ pub fn resize(value: Value, length: usize, fixed: bool) -> Value {
 pub(crate) fn convert(value: &Value, from: &T, to: &T, zone: Zone) -> Result<Value> {
     Ok(match (value, from, to) {
         (Value::Null, ..) | (_, T::String, T::String) | (_, T::Bytes, T::Bytes) => value.clone(),
+        _ if let Some(days) = infinity::of(value, from) => match to {
+            T::String => infinity::name(days).map_or(Value::Null, Value::string),
+            _ => infinity::to_value(days, to).unwrap_or(Value::Null),
+        },
         (_, _, T::String) => text_form::to_text(value, from, zone),
         (Value::String(text), ..) => text_form::parse(text, to, zone).ok_or_else(|| {
             format!("cannot cast '{text:.100}' to {to}; TRY_CAST gives NULL instead")

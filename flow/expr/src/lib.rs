@@ -24,6 +24,8 @@ pub use functions::{
     call, call_external, function_names, guarded, standard, stream_function_names,
 };
 #[doc(hidden)]
+pub use functions::{numeric, source_types};
+#[doc(hidden)]
 pub use user_aggregate::aggregate_arguments;
 
 type Result<T, E = String> = std::result::Result<T, E>;

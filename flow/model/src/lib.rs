@@ -5,11 +5,16 @@ pub mod aggregation;
 pub mod codec;
 mod data_type;
 pub mod decimal;
+#[doc(hidden)]
+pub mod exact;
+#[doc(hidden)]
+pub mod infinity;
 mod need;
 pub mod number;
 mod options;
 mod print;
 mod row;
+mod source_type;
 pub mod text;
 pub mod time;
 mod value;
@@ -20,6 +25,8 @@ pub use need::Need;
 pub use options::{Options, parse_duration_ms};
 pub use print::{print_row, print_value};
 pub use row::{Changelog, Kind, Row};
+#[doc(hidden)]
+pub use source_type::{SOURCE_TYPE, SourceType};
 pub use time::Timestamp;
 pub use value::{Value, sort_as_hash_map};
 pub use zone::Zone;

@@ -257,7 +257,8 @@ pub fn write_date(out: &mut Vec<u8>, days: i64) {
             clamped.date()
         });
     let Ok(year @ 0..10_000) = u32::try_from(date.year()) else {
-        return out.extend(date.to_string().bytes());
+        let text = crate::infinity::name(days).map_or_else(|| date.to_string(), str::to_owned);
+        return out.extend(text.bytes());
     };
     let text = append(out, b"0000-00-00");
     for (at, value) in [
@@ -314,8 +315,10 @@ pub fn write_time(out: &mut Vec<u8>, time: Timestamp, fraction: Fraction) {
 /// Writes a date, `separator` and a time.
 pub fn write_timestamp(out: &mut Vec<u8>, value: Timestamp, separator: u8, fraction: Fraction) {
     write_date(out, value.days());
-    out.push(separator);
-    write_time(out, value, fraction);
+    if crate::infinity::name(value.days()).is_none() {
+        out.push(separator);
+        write_time(out, value, fraction);
+    }
 }
 
 #[cfg(test)]

@@ -246,7 +246,7 @@ impl Plan {
             .collect()
     }
 
-    /// The state of each stateful operator.
+    /// The state of each stateful operator, and of each sink that holds the changes of a view.
     pub fn states(&self) -> Vec<StateDescription> {
         if self.named_states.is_empty() {
             self.describe_states()
@@ -300,8 +300,10 @@ impl Plan {
             };
             let feeds = self.reachable(|index| index == root);
             for (index, node) in self.nodes.iter().enumerate() {
-                let Operator::Keyed { keys, .. } = &node.operator else {
-                    continue;
+                let key = match &node.operator {
+                    Operator::Keyed { keys, .. } => &keys[0][..],
+                    _ if index == root && self.is_view(sink) => &[],
+                    _ => continue,
                 };
                 if !feeds[index] || states.iter().any(|state| state.node == index) {
                     continue;
@@ -310,7 +312,7 @@ impl Plan {
                     "{}/{}({})",
                     self.sinks[sink].table.name,
                     node.operator.name(),
-                    self.names(node, &keys[0])
+                    self.names(node, key)
                 );
                 while states.iter().any(|state| state.prefix == prefix(&name)) {
                     name.push('+');
@@ -322,7 +324,11 @@ impl Plan {
                         self.stored_columns(&self.nodes[*input], &lineage[*input])
                     }))
                 );
-                let schema = schema + &self.conditions(index, &lineage);
+                let mut schema = schema + &self.conditions(index, &lineage);
+                if self.postpones_changes(index) {
+                    schema += " as net changes";
+                    schema.extend(self.rank_limit(index).map(|it| format!(" up to {it}")));
+                }
                 states.push(StateDescription {
                     node: index,
                     prefix: prefix(&name),

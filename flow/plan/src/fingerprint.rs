@@ -202,6 +202,15 @@ impl Plan {
                 own.watermarks.insert(pass.expr(watermark, &own.columns));
             }
             own.widen(node.columns.len());
+            if self.postpones_changes(index) {
+                own.state = match node.operator {
+                    Operator::Sink(sink) => {
+                        let table = &self.sinks[sink].table.name;
+                        digest(&(table, own.rows, &own.columns, self.result_key(sink)))
+                    }
+                    _ => digest(&(own.state, self.rank_limit(index))),
+                };
+            }
             pass.done.push(own);
         }
         pass.done

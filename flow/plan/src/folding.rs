@@ -7,7 +7,7 @@ const MINI_BATCH: &str = "table.exec.mini-batch.enabled";
 impl Plan {
     /// Whether a node may hold its updates back until the end of an epoch. The script must ask for
     /// mini-batches, and the node's rows must go nowhere but to upsert tables, which are then the
-    /// same after each commit.
+    /// same after each commit. The aggregates of a view always may.
     pub fn folds_updates(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         let can_fold = match &node.operator {
@@ -26,6 +26,15 @@ impl Plan {
             },
             _ => false,
         };
+        if can_fold && self.is_in_view(index) {
+            return matches!(
+                node.operator,
+                Operator::Keyed {
+                    logic: Keyed::Aggregate(..),
+                    ..
+                }
+            );
+        }
         let setting = self.settings.all.get(MINI_BATCH);
         // Only projections and upsert sinks with its key need no old rows.
         can_fold
@@ -37,7 +46,7 @@ impl Plan {
 
     /// Whether the sinks that a node feeds are the only ones of their destinations. Otherwise the
     /// order of changes decides which statement's row remains.
-    fn writes_alone(&self, index: usize) -> bool {
+    pub(crate) fn writes_alone(&self, index: usize) -> bool {
         self.nodes.iter().enumerate().all(|(root, node)| {
             let Operator::Sink(sink) = node.operator else {
                 return true;

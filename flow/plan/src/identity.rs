@@ -24,7 +24,7 @@ impl Plan {
             return None;
         };
         let input = self.nodes[index].inputs[side];
-        if !self.nodes[input].updates {
+        if !self.nodes[input].updates || self.is_in_view(index) {
             return None;
         }
 

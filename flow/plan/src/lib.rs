@@ -25,6 +25,7 @@ mod repeated_keys;
 mod replay;
 mod source_ids;
 mod table;
+mod views;
 
 use std::collections::BTreeMap;
 

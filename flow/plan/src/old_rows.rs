@@ -117,6 +117,10 @@ impl Plan {
             counts_rows: false,
         };
         match &node.operator {
+            _ if self.postpones_changes(index) => Demand {
+                is_by_key: false,
+                ..by_key(all(), true)
+            },
             Operator::Sink(sink) if self.sinks[*sink].changelog == Changelog::Upsert => {
                 let table = &self.sinks[*sink].table;
                 let routing = table.routing_columns();

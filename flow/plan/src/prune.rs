@@ -102,7 +102,7 @@ impl Plan {
             let node = &self.nodes[index];
             let update_before = match node.operator {
                 Operator::Project(_) => node.update_before,
-                Operator::Sink(sink) => {
+                Operator::Sink(sink) if !self.is_view(sink) => {
                     let (sink, key) = (&self.sinks[sink], &self.sinks[sink].table.primary_key);
                     let is_key = |other: &Vec<usize>| {
                         other.len() == key.len() && other.iter().all(|column| key.contains(column))

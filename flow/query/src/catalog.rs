@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use flow_model::{Field, Value};
+use flow_model::{Field, SourceType, Value};
 use futures::stream::BoxStream;
 
 use crate::error::code;
@@ -68,6 +68,11 @@ pub trait Table: Send + Sync {
     /// Connect.
     #[doc(hidden)]
     fn typed(&self) -> Option<Arc<dyn Table>> {
+        None
+    }
+    /// Returns the type that a column of text has in its database, if that compares differently.
+    #[doc(hidden)]
+    fn source_type(&self, _column: usize) -> Option<SourceType> {
         None
     }
     /// Its current rows, read no faster than they are consumed.

@@ -13,9 +13,11 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
+use flow_model::SourceType;
 use futures::StreamExt;
 
 use crate::catalog::{DEFAULT_SCHEMA, resolve};
+use crate::dialect::source_columns;
 use crate::erased::scan_without_waiting;
 use crate::{Catalog, Predicate, RowFilter, Scan, Table, Top, columns};
 
@@ -77,7 +79,8 @@ impl SchemaProvider for Namespace {
             .typed()
             .filter(|_| self.prefers_typed)
             .unwrap_or(table);
-        let schema = columns::batch(table.fields(), &[])?.schema();
+        let schema =
+            source_columns::schema(&*table, &columns::batch(table.fields(), &[])?.schema());
         Ok(Some(Arc::new(Provider {
             table,
             schema,
@@ -104,17 +107,24 @@ impl Provider {
         })
     }
 
+    pub(crate) fn source_type(&self, column: &str) -> Option<SourceType> {
+        self.table.source_type(self.schema.index_of(column).ok()?)
+    }
+
     /// The index of the column, if the expression is one.
     pub(crate) fn column(&self, expr: &Expr) -> Option<usize> {
         self.schema.index_of(&expr.try_as_col()?.name).ok()
     }
 
     /// What a query with these filters needs of the table.
-    fn needs(&self, session: &dyn Session, shown: &[usize], filters: &[Expr]) -> Scan {
-        let compile = |filters: &[Expr]| RowFilter::new(filters, &self.schema, session);
+    fn needs(&self, session: &dyn Session, shown: &[usize], filters: &[Expr]) -> Result<Scan> {
+        let schema = columns::batch(self.table.fields(), &[])?.schema();
+        let plain = |filter: &Expr| source_columns::plain_filter(&*self.table, filter);
+        let filters = &Vec::from_iter(filters.iter().filter_map(plain));
+        let compile = |filters: &[Expr]| RowFilter::new(filters, &schema, session);
         // A table can count the first rows only if it can apply every filter.
         let top = self.top.as_ref().and_then(|(top, filters)| {
-            let filter = compile(filters);
+            let filter = compile(&filters.iter().map(plain).collect::<Option<Vec<_>>>()?);
             (filter.is_some() || filters.is_empty()).then_some((*top, filter))
         });
         let (top, filter) = match top {
@@ -123,15 +133,15 @@ impl Provider {
         };
         let tested = filter.iter().flat_map(RowFilter::columns);
         let used = BTreeSet::from_iter(shown.iter().chain(tested).copied());
-        let implied = |filter| Predicate::implied_by(filter, &self.schema);
+        let implied = |filter| Predicate::implied_by(filter, &schema);
         let predicate = Predicate::All(filters.iter().map(implied).collect());
-        Scan {
+        Ok(Scan {
             columns: Vec::from_iter(used),
             conditions: predicate.conditions(),
             predicate,
             filter,
             top,
-        }
+        })
     }
 }
 
@@ -168,7 +178,7 @@ impl Provider {
         let reader = Reader {
             table: Arc::clone(&self.table),
             schema: Arc::clone(&schema),
-            scan: self.needs(session, &columns, filters),
+            scan: self.needs(session, &columns, filters)?,
             columns,
         };
         Ok(Arc::new(StreamingTableExec::try_new(
@@ -200,8 +210,11 @@ impl PartitionStream for Reader {
     fn execute(&self, _context: Arc<TaskContext>) -> SendableRecordBatchStream {
         let (table, columns) = (Arc::clone(&self.table), self.columns.clone());
         let chunks = Arc::clone(&table).scan(self.scan.clone());
-        let batches =
-            chunks.map(move |rows| Ok(columns::project(table.fields(), &columns, &rows?)?));
+        let schema = Arc::clone(&self.schema);
+        let batches = chunks.map(move |rows| {
+            let batch = columns::project(table.fields(), &columns, &rows?)?;
+            Ok(source_columns::convert(batch, &schema)?)
+        });
         Box::pin(RecordBatchStreamAdapter::new(
             Arc::clone(&self.schema),
             batches,

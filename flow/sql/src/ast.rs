@@ -34,6 +34,7 @@ pub(crate) enum Statement {
         name: Name,
         /// False for `DROP VIEW` and `DROP TEMPORARY`.
         is_permanent_table: bool,
+        cascades: bool,
         if_exists: bool,
     },
     Alter {
@@ -151,6 +152,8 @@ pub(crate) struct TableDefinition {
     pub(crate) position: Position,
     /// The rules of the statements that read the table.
     pub(crate) rules: crate::planner::Rules,
+    /// The columns of text that have another type in their database.
+    pub(crate) source_types: Vec<(String, flow_model::SourceType)>,
 }
 
 /// A stored or a computed column.

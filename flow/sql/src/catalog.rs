@@ -73,6 +73,13 @@ pub trait Catalog: Send + Sync {
         Ok(None)
     }
 
+    /// Whether statements that read only its tables keep decimals and source types, and can be
+    /// [views](flow_plan::Plan::is_view). Otherwise they are planned as in release 0.5.0.
+    #[doc(hidden)]
+    fn has_exact_rules(&self) -> bool {
+        false
+    }
+
     /// The value of the option `avro-confluent.url` for new tables; none if the cluster has no
     /// schema registry.
     fn registry(&self) -> Result<Option<String>, String>;

@@ -56,6 +56,7 @@ pub struct DroppedTable {
     pub schema: Option<String>,
     pub name: String,
     pub if_exists: bool,
+    pub cascades: bool,
     pub is_view: bool,
 }
 
@@ -176,6 +177,7 @@ impl Session<'_> {
                 name,
                 if_exists,
                 is_permanent_table: true,
+                cascades,
             } if planner.is_of_cluster(&name)
                 && !(if_exists && is_declared_later(&name, later)) =>
             {
@@ -184,6 +186,7 @@ impl Session<'_> {
                     schema: name.qualifiers.pop(),
                     name: name.text,
                     if_exists,
+                    cascades,
                     is_view,
                 }))
             }

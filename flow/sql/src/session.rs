@@ -144,6 +144,7 @@ impl<'a> Session<'a> {
                 name,
                 if_exists,
                 is_permanent_table,
+                ..
             } if (!if_exists || !is_permanent_table)
                 && !planner.is_declared(&name)
                 && !planner.is_in_iceberg(&name)

@@ -1,6 +1,7 @@
 //! Moves batches of events through the graph.
 
 mod prepared;
+mod settling;
 mod slicing;
 mod threads;
 
@@ -12,11 +13,14 @@ use flow_model::{Changelog, Kind, Row};
 use flow_plan::{Keyed, Node, Operator, Plan, Ties, UnknownRows};
 
 pub use self::prepared::Prepared;
+pub use self::settling::InputState;
+use self::settling::Settling;
 use self::slicing::Slicing;
 use crate::crew::Crew;
 use crate::event::{Body, Event, Failure, events_bytes, shared_events_bytes, watermarks};
 use crate::keyed::KeyedOperator;
 use crate::operators::lookup::{self, LookupTable};
+use crate::operators::view::HeldResult;
 use crate::operators::{Projection, sink, stateless, temporal_join, upsert};
 use crate::segment::{Encoded, Lane, Segment};
 use crate::services::Attached;
@@ -80,6 +84,11 @@ pub struct OperatorStats {
 /// The running state, watermarks and counters of one node of the plan.
 struct Stage {
     keyed: Option<KeyedOperator>,
+    /// The state of a view's sink.
+    result: Option<HeldResult>,
+    is_in_view: bool,
+    /// Whether this or an earlier operator of a view has postponed work.
+    is_pending: bool,
     projection: Option<Projection>,
     lookup: Option<Box<dyn LookupTable>>,
     context: Context,
@@ -148,6 +157,7 @@ pub struct Engine {
     /// Made by the first eviction.
     filter: Option<Arc<KeyFilter>>,
     filter_bytes: usize,
+    settling: Settling,
 }
 
 /// Returns the node of a source, and the expression of its watermark.
@@ -186,6 +196,9 @@ impl Engine {
                 .for_each(|(side, input)| stages[*input].last_consumer = (index, side));
             stages.push(Stage {
                 keyed: None,
+                result: None,
+                is_in_view: plan.is_in_view(index),
+                is_pending: false,
                 projection: stateless::prepare(&nodes, index),
                 lookup: None,
                 context: Context::new(plan.settings.zone, seed.wrapping_add(index as u64)),
@@ -219,6 +232,12 @@ impl Engine {
                 seed,
                 stages[state.node].ties[0],
             )?);
+        }
+        for state in plan.states() {
+            if let Operator::Sink(sink) = plan.nodes[state.node].operator {
+                let result = HeldResult::open(&store, state.prefix, plan.result_key(sink))?;
+                stages[state.node].result = Some(result);
+            }
         }
         let mut sources = Vec::new();
         for (source, key) in plan
@@ -254,6 +273,7 @@ impl Engine {
             is_pushing: false,
             filter: None,
             filter_bytes: FILTER_BYTES,
+            settling: Settling::default(),
         })
     }
 
@@ -322,9 +342,9 @@ impl Engine {
         self.filter_bytes = bytes;
     }
 
-    /// Whether watermarks have passed results that are not emitted yet.
+    /// Whether watermarks, or the end of a commit, have passed results that are not emitted yet.
     pub fn is_releasing(&self) -> bool {
-        self.stages.iter().any(|stage| stage.is_releasing)
+        self.settling.is_running || self.stages.iter().any(|stage| stage.is_releasing)
     }
 
     /// Promises that the caller [resumes](Self::resume) the engine between its reads. Pushes then
@@ -466,8 +486,11 @@ impl Engine {
     /// Fires due timers and returns the state changes since the last call.
     pub fn finish_epoch(&mut self, now_ms: i64) -> Result<Changes, EngineError> {
         self.is_pushing = false;
-        self.advance(now_ms, self.budget_bytes(), 0)?;
+        let budget_bytes = self.budget_bytes();
+        self.settle_if_due();
+        self.advance(now_ms, budget_bytes, 0)?;
         let mut changes = Changes::default();
+        self.result_tables().for_each(|it| it.drain(&mut changes));
         self.stages
             .iter_mut()
             .flat_map(|stage| &mut stage.keyed)
@@ -489,7 +512,8 @@ impl Engine {
     /// Memory of all cached state.
     pub fn cache_bytes(&self) -> usize {
         let operators = self.stages.iter().flat_map(|stage| &stage.keyed);
-        let mut bytes = operators.map(KeyedOperator::cache_bytes).sum();
+        let held = self.results().map(HeldResult::cache_bytes);
+        let mut bytes = operators.map(KeyedOperator::cache_bytes).chain(held).sum();
         self.visit_tables(|table| bytes += table.cache_bytes());
         bytes
     }
@@ -500,11 +524,14 @@ impl Engine {
         let new = || Arc::new(KeyFilter::new(self.filter_bytes));
         let filter = Arc::clone(self.filter.get_or_insert_with(new));
         let mut census = Census::default();
+        self.result_tables().for_each(|it| it.count(&mut census));
         self.visit_tables(|table| table.cells.count(&mut census));
         let operators = self.stages.iter().flat_map(|stage| &stage.keyed);
         operators.for_each(|keyed| keyed.count(&mut census));
 
         let mut eviction = Eviction::new(&census, target_bytes, filter);
+        self.result_tables()
+            .for_each(|it| it.evict(&mut eviction, 0));
         self.visit_tables(|table| table.cells.evict(&mut eviction));
         let operators = self.stages.iter_mut().flat_map(|stage| &mut stage.keyed);
         operators.for_each(|keyed| keyed.evict(&mut eviction));
@@ -614,6 +641,8 @@ impl Engine {
         budget_bytes: usize,
         held_bytes_max: usize,
     ) -> Result<(), EngineError> {
+        // Further rows belong to the next commit.
+        self.settling.is_running &= !self.is_pushing;
         let is_start = self.now_ms.is_none();
         self.now_ms = self.now_ms.max(Some(now_ms));
         if let Some(attached) = &mut self.services {
@@ -700,7 +729,9 @@ impl Engine {
             let rows_before = self.stages[index].rows_in;
             let (mut events, is_filtered) = merge_inputs(&mut self.stages, index, node)?;
             let stage = &mut self.stages[index];
-            if let Operator::Sink(index) = node.operator {
+            if stage.is_in_view {
+                self.run_in_view(index, events, budget_bytes, held_bytes_max)?;
+            } else if let Operator::Sink(index) = node.operator {
                 let (sink, output) = (&self.plan.sinks[index], &mut self.outputs[index]);
                 let queued = output.len();
                 let mut origins = self.shared_tables.shares(index).then(Vec::new);
@@ -755,6 +786,7 @@ impl Engine {
                 };
                 stage.rows_out += count_rows(&stage.output);
             }
+            let (node, stage) = (&self.nodes[index], &mut self.stages[index]);
             debug_assert!(
                 watermarks(&stage.output).all(|time| time <= stage.watermark),
                 "an operator's output watermark is at most that of its input"
@@ -779,6 +811,9 @@ impl Engine {
             self.finish_on_threads(index)?;
         }
         self.shared_tables.release(&mut self.outputs);
+        if self.settling.is_running && self.is_settled() {
+            (self.settling.is_running, self.settling.has_output) = (false, false);
+        }
         Ok(())
     }
 }
@@ -804,6 +839,7 @@ fn merge_inputs(
             std::mem::take(&mut input.output)
         } else if let Operator::Filter(condition) = &node.operator
             && !condition.is_batched()
+            && !stage.is_in_view
             && arrived.is_empty()
         {
             is_filtered = true;
@@ -846,7 +882,8 @@ fn merge_inputs(
     {
         upsert::delete_abandoned_keys(&mut events, &keys[0]);
     }
-    if inputs.len() > 1 {
+    // The postponed changes of a view have no origin.
+    if inputs.len() > 1 && !stage.is_in_view {
         events.sort_by_key(|event| event.origin);
     }
     stage.is_releasing = inputs.iter().any(|input| earlier[*input].is_releasing);

@@ -1,6 +1,7 @@
 //! Runs a stateful operator: spreads keys over shards, fires timers and expires state.
 
 mod parallel;
+mod postponed;
 mod release;
 mod shard;
 
@@ -14,8 +15,8 @@ use crate::crew::Crew;
 use crate::event::{Body, Event, Failure};
 use crate::operators::{self, DecodedRows, Deferred, Held, Logic, Scope};
 use crate::state::{
-    Backing, Cells, Census, ENTRY_TABLE, Eviction, Garbage, INDEX_TABLE, Name, Sorted, Timers,
-    decode_int, ints,
+    BACKLOG_TABLE, Backing, Backlog, Cells, Census, ENTRY_TABLE, Eviction, Garbage, INDEX_TABLE,
+    Name, Sorted, Timers, decode_int, ints,
 };
 use crate::{Changes, Store, StoreError};
 
@@ -44,6 +45,8 @@ pub(crate) struct KeyedOperator {
     /// The input's watermark when the last slice fired.
     releasing_to: i64,
     has_user_aggregate: bool,
+    /// The [postponed](postponed) tasks of all shards.
+    backlog: Option<Backlog>,
 }
 
 /// The logic and the settings that all shards of an operator use.
@@ -154,6 +157,10 @@ impl KeyedOperator {
                 buffer: Vec::new(),
                 scratch: Vec::new(),
                 name: Vec::new(),
+                is_in_view: plan.is_in_view(state.node),
+                allowance: 0,
+                postponed: Vec::new(),
+                errors: Vec::new(),
             };
             scope.context.watermark = stored_watermark;
             Ok(Shard {
@@ -172,7 +179,12 @@ impl KeyedOperator {
             keys: keys.clone(),
             shard_count: threads,
         };
+        let backlog = || Backlog::open(store, state.prefix, BACKLOG_TABLE);
         Ok(Self {
+            backlog: plan
+                .postpones_changes(state.node)
+                .then(backlog)
+                .transpose()?,
             watermark_key,
             stored_watermark,
             state_bytes,
@@ -290,6 +302,9 @@ impl KeyedOperator {
             changes.push(&[&self.watermark_key], Some(&ints(&[watermark])));
             self.stored_watermark = watermark;
         }
+        if let Some(backlog) = &mut self.backlog {
+            backlog.entries.drain(changes);
+        }
         let mut growth = 0;
         for Shard {
             scope,
@@ -327,6 +342,9 @@ impl KeyedOperator {
     }
 
     pub(crate) fn count(&self, census: &mut Census) {
+        if let Some(backlog) = &self.backlog {
+            backlog.entries.count(census);
+        }
         for shard in &self.shards {
             let scope = &shard.scope;
             for cells in [&scope.cells, &shard.written] {
@@ -342,6 +360,9 @@ impl KeyedOperator {
     }
 
     pub(crate) fn evict(&mut self, eviction: &mut Eviction) {
+        if let Some(backlog) = &mut self.backlog {
+            backlog.entries.evict(eviction, 0);
+        }
         let key_columns = self.shared.keys[0].len();
         for shard in &mut self.shards {
             let (scope, expiries) = (&mut shard.scope, &mut shard.expiries);
@@ -375,7 +396,8 @@ impl KeyedOperator {
                 + scope.clock_timers.bytes
                 + expiries.bytes
         };
-        self.shards.iter().map(bytes).sum()
+        let postponed = self.backlog.iter().map(|it| it.entries.bytes);
+        self.shards.iter().map(bytes).chain(postponed).sum()
     }
 
     pub(crate) fn entry_accesses(&self) -> u64 {

@@ -6,7 +6,7 @@
 //! In batch mode, `VALUES` counts the rows of an updating input until the only result is due.
 
 use flow_model::aggregation::SharedFunction;
-use flow_model::{DataType, Value, codec, decimal};
+use flow_model::{DataType, Value, codec, decimal, exact};
 use flow_plan::{Aggregate, Reducer};
 
 use super::deferred::UserCall;
@@ -57,6 +57,8 @@ struct Call {
     waits: bool,
     /// Whether it gets all rows again for each result.
     restarts: bool,
+    /// Whether sums are exact and NaN is the greatest number, as in PostgreSQL.
+    is_exact: bool,
 }
 
 impl Accumulators {
@@ -87,6 +89,7 @@ impl Accumulators {
                 expiring: None,
                 waits: false,
                 restarts: false,
+                is_exact: false,
                 aggregate,
                 retracts,
                 slot,
@@ -96,6 +99,14 @@ impl Accumulators {
             });
         }
         Self { calls, width }
+    }
+
+    /// Gives the results of PostgreSQL, which do not depend on the rows that were retracted.
+    pub(super) fn exact(mut self, is_exact: bool) -> Self {
+        for call in &mut self.calls {
+            call.is_exact = is_exact;
+        }
+        self
     }
 
     /// Lets each distinct value expire on its own.
@@ -325,6 +336,33 @@ impl Call {
             }
     }
 
+    /// An edited script may continue an exact sum under Flink's rules.
+    fn sums_exactly(&self, sum: &Value) -> bool {
+        (self.is_exact && !self.aggregate.data_type.is_integer()) || matches!(sum, Value::List(_))
+    }
+
+    fn exact_result(&self, sum: &Value, count: i64) -> Value {
+        let Aggregate {
+            reducer,
+            scale,
+            data_type,
+            ..
+        } = &self.aggregate;
+        let divisor = (*reducer == Reducer::Avg).then_some(count);
+        if data_type.is_approximate() {
+            return data_type
+                .narrow(exact::to_double(sum) / divisor.unwrap_or(1) as f64)
+                .into();
+        }
+        let digits = exact::to_digits(sum).and_then(|sum| match divisor {
+            Some(count) => exact::quotient((sum, *scale), (count.into(), 0), data_type.scale()),
+            None => Some(sum),
+        });
+        digits
+            .or(self.is_exact.then_some(exact::OUT_OF_RANGE))
+            .into()
+    }
+
     /// A running sum of FLOAT has its precision, unless it is for a mean.
     fn narrowed(&self, sum: f64) -> Value {
         Value::Double(if self.aggregate.reducer == Reducer::Sum {
@@ -468,6 +506,7 @@ impl Call {
             (Reducer::Sum | Reducer::Avg, _) => {
                 add(&mut slots[0], weight);
                 slots[1] = match value {
+                    _ if self.sums_exactly(&slots[1]) => exact::add(&slots[1], value, weight),
                     Value::Double(value) => {
                         self.narrowed(slots[1].as_double() + value * weight as f64)
                     }
@@ -495,6 +534,8 @@ impl Call {
             }
             (Reducer::Min | Reducer::Max | Reducer::FirstValue | Reducer::LastValue, false) => {
                 let wins = match reducer {
+                    Reducer::Min if self.is_exact && slots[0].as_double().is_nan() => true,
+                    Reducer::Max if self.is_exact && value.as_double().is_nan() => true,
                     Reducer::Min => *value < slots[0],
                     Reducer::Max => *value > slots[0],
                     _ => *reducer == Reducer::LastValue,
@@ -522,7 +563,16 @@ impl Call {
             (Reducer::Rank | Reducer::DenseRank, _) => {
                 let order = Value::List(all().into());
                 add(&mut slots[1], 1);
-                if slots[2] != order {
+                let is_nan = |it: &Value| it.as_double().is_nan();
+                let are_peers =
+                    |(a, b): (&Value, &Value)| a == b || (self.is_exact && is_nan(a) && is_nan(b));
+                if slots[2].is_null()
+                    || !slots[2]
+                        .as_list()
+                        .iter()
+                        .zip(order.as_list())
+                        .all(are_peers)
+                {
                     let rank = if *reducer == Reducer::Rank {
                         slots[1].as_int()
                     } else {
@@ -613,6 +663,9 @@ impl Call {
         Ok(match reducer {
             Reducer::Count => count.into(),
             Reducer::Sum | Reducer::Avg if count == 0 => Value::Null,
+            Reducer::Sum | Reducer::Avg if self.sums_exactly(&slots[1]) => {
+                self.exact_result(&slots[1], count)
+            }
             Reducer::Sum | Reducer::Avg => {
                 let divisor = if *reducer == Reducer::Avg { count } else { 1 };
                 match slots[1] {

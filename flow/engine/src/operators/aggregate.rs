@@ -81,7 +81,7 @@ impl GroupBy {
             (None, Some(new)) => emit(scope, Kind::Insert, new),
             (Some(old), None) => emit(scope, Kind::Delete, old),
             (Some(old), Some(new)) => {
-                if self.repeats || old != new {
+                if self.repeats || !scope.is_same(old, new) {
                     if scope.update_before || self.accumulators.has_tickets() {
                         emit(scope, Kind::UpdateBefore, old);
                     }

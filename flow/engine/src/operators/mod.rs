@@ -28,6 +28,7 @@ mod sorted_over;
 pub(crate) mod stateless;
 pub(crate) mod temporal_join;
 pub(crate) mod upsert;
+pub(crate) mod view;
 mod windows;
 
 use accumulators::Accumulators;
@@ -38,7 +39,7 @@ use flow_plan::{Aggregate, Clock, Frame, Keyed, Operator, Plan, Ties, Time, Wind
 pub(crate) use held::Held;
 pub(crate) use packed_rows::Packer;
 pub(crate) use projection::Projection;
-pub(crate) use scope::Scope;
+pub(crate) use scope::{Errors, Scope, Turn};
 
 use crate::event::Event;
 
@@ -59,6 +60,11 @@ pub(crate) trait Logic: Send + Sync {
 
     /// Stores and emits what it has [held](Held) for the key.
     fn settle(&self, _scope: &mut Scope, _held: Vec<Value>) -> Result {
+        Ok(())
+    }
+
+    /// Does a bounded part of a [postponed](Scope::postpone) task, and postpones the rest.
+    fn resume(&self, _scope: &mut Scope, _task: &[u8], _count: i64) -> Result {
         Ok(())
     }
 
@@ -134,12 +140,16 @@ pub(crate) fn create(plan: &Plan, index: usize, ties: Ties) -> Box<dyn Logic> {
     let Operator::Keyed { logic, ttl_ms, .. } = &node.operator else {
         unreachable!("only keyed operators have state")
     };
+    if let Some(logic) = view::create(plan, index) {
+        return logic;
+    }
     let (retracts, identity) = (plan.nodes[node.inputs[0]].updates, plan.identity(index, 0));
     let accepts_ties = ties == Ties::Accepted;
     let functions = &|call: &Aggregate| plan.user_aggregate(index, call);
     match logic.clone() {
         Keyed::Aggregate(calls, window) => Box::new(aggregate::GroupBy {
             accumulators: Accumulators::new(calls, retracts, functions)
+                .exact(plan.aggregates_exactly(index))
                 .with_ttl(*ttl_ms)
                 .for_batch(plan.settings.batch),
             window,
@@ -175,6 +185,7 @@ pub(crate) fn create(plan: &Plan, index: usize, ties: Ties) -> Box<dyn Logic> {
                 limit,
                 functions,
                 plan.settings.batch,
+                plan.aggregates_exactly(index),
             ))
         }
         Keyed::Over(time, frame, calls) => {
@@ -185,6 +196,7 @@ pub(crate) fn create(plan: &Plan, index: usize, ties: Ties) -> Box<dyn Logic> {
                 bounded,
                 accepts_ties,
                 accumulators: Accumulators::new(calls, bounded, functions)
+                    .exact(plan.aggregates_exactly(index))
                     .for_batch_frames(plan.settings.batch),
             })
         }

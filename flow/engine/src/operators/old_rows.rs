@@ -36,7 +36,7 @@ impl OneRow {
 
         scope.set_cell(&row.values)?;
         match stored.filter(|old| !old.is_empty()) {
-            Some(old) if old == row.values && !self.repeats => {}
+            Some(old) if scope.is_same(&old, &row.values) && !self.repeats => {}
             Some(old) => scope.replace(Some(old), Some(row.values)),
             None => scope.output.push(row),
         }

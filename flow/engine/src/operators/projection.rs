@@ -94,9 +94,14 @@ impl Projection {
         Ok(())
     }
 
-    /// `results` is empty, before and after.
+    /// `results` is empty before, and after a success.
     #[inline(always)]
-    fn apply(&self, row: &mut Row, results: &mut Vec<Value>, context: &mut Context) -> Result {
+    pub(super) fn apply(
+        &self,
+        row: &mut Row,
+        results: &mut Vec<Value>,
+        context: &mut Context,
+    ) -> Result {
         if results.capacity() < self.capacity {
             *results = Vec::with_capacity(self.capacity);
         }

@@ -5,7 +5,7 @@ use flow_model::{Kind, Row, Value, Zone, codec};
 use flow_plan::{Clock, Time};
 
 use super::{DecodedRows, Deferred, Held, Packer, Result};
-use crate::state::{Bytes, Cells, Sorted, Timers, decode, decode_int};
+use crate::state::{Bytes, Cells, Sorted, Timers, concat, decode, decode_int};
 
 /// An operator's access to the state, timers and output of the current key.
 pub(crate) struct Scope {
@@ -32,6 +32,24 @@ pub(crate) struct Scope {
     pub(crate) buffer: Vec<u8>,
     pub(crate) scratch: Vec<Value>,
     pub(crate) name: Vec<u8>,
+    /// Whether the operator belongs to a view. Only such an operator uses the fields below.
+    pub(crate) is_in_view: bool,
+    /// The results that the current batch may still have before its rows are postponed.
+    pub(crate) allowance: usize,
+    pub(crate) postponed: Vec<(Bytes, i64)>,
+    pub(crate) errors: Errors,
+}
+
+/// The causes for which rows have no result, each with the change in the number of those rows.
+pub(crate) type Errors = Vec<(String, i64)>;
+
+/// When a postponed task is done.
+#[derive(Clone, Copy)]
+pub(crate) enum Turn {
+    /// It is half done, and the operator applies no other row before it.
+    Next,
+    /// The tasks of a key are done in the order of their bytes.
+    Later,
 }
 
 /// The name and the values of a sorted entry.
@@ -180,6 +198,18 @@ impl Scope {
         let late = self.has_passed(clock, time);
         self.late_rows += u64::from(late);
         late
+    }
+
+    /// Changes the count of a task, which is [resumed](super::Logic::resume) at the end of a commit.
+    pub(super) fn postpone(&mut self, turn: Turn, task: &[u8], weight: i64) {
+        self.postponed
+            .push((concat(&[&[turn as u8], &self.key, task]), weight));
+    }
+
+    /// Whether an update changes nothing. A view finds rows by their encoding, in which the two
+    /// zeros differ.
+    pub(super) fn is_same(&self, old: &[Value], new: &[Value]) -> bool {
+        old == new && (!self.is_in_view || codec::to_bytes(old) == codec::to_bytes(new))
     }
 
     pub(super) fn emit(&mut self, kind: Kind, values: Vec<Value>) {

@@ -96,9 +96,11 @@ impl Partitions {
         limit: Option<i64>,
         functions: UserFunctions<'_>,
         is_batch: bool,
+        is_exact: bool,
     ) -> Self {
         let slides = matches!(over.frame, Frame::Rows(Some(_)));
         let accumulators = Accumulators::new(vec![over.call.clone()], slides, functions)
+            .exact(is_exact)
             .for_batch_frames(is_batch);
         let peers_share_names = !matches!(over.frame, Frame::Range(_))
             || (over.order.iter()).all(|key| has_one_encoding(&columns[key.column].data_type));

@@ -4,6 +4,7 @@
 //! is authoritative for what it has loaded or written, so the store may lag behind until the next
 //! eviction.
 
+mod backlog;
 mod cells;
 mod coverage;
 mod entries;
@@ -17,13 +18,14 @@ mod sorted;
 mod store;
 mod timers;
 
+pub(crate) use backlog::{BACKLOG_TABLE, Backlog, ERROR_TABLE};
 pub(crate) use cells::Cells;
 pub(crate) use eviction::{Census, Eviction};
 pub(crate) use filter::KeyFilter;
 use flow_model::{Value, codec};
 pub(crate) use name::Name;
 pub(crate) use slots::{Place, Slots};
-pub(crate) use sorted::Sorted;
+pub(crate) use sorted::{Sorted, key_length};
 #[doc(hidden)]
 pub use store::key_prefix;
 pub(crate) use store::{Backing, ENTRY_TABLE, INDEX_TABLE};

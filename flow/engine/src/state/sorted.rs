@@ -582,7 +582,7 @@ impl Sorted {
 }
 
 /// Where the name starts in the key of a stored entry.
-fn key_length(full: &[u8], key_columns: usize) -> usize {
+pub(crate) fn key_length(full: &[u8], key_columns: usize) -> usize {
     let mut name = full;
     (0..key_columns).for_each(|_| _ = codec::take_encoded(&mut name));
     full.len() - name.len()

@@ -18,3 +18,4 @@ mod release;
 mod select_lists;
 mod threads;
 mod time;
+mod views;

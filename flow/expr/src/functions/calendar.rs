@@ -186,6 +186,7 @@ pub(super) fn add_interval(call: Call) -> Result<Expr> {
     let result = call.type_of(0);
     call.binary(result.clone(), move |time, interval| {
         Ok(match (time, unit) {
+            _ if flow_model::infinity::of(time, &result).is_some() => time.clone(),
             (Value::Timestamp(time), Unit::Millis(_)) => unit.add(*time, interval.as_int()).into(),
             _ => shift(time, &result, unit, interval.as_int()).into(),
         })

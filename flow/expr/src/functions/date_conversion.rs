@@ -82,7 +82,9 @@ fn date_format(call: Call) -> Result<Expr> {
                 args[0].with(row, context, |time, context| {
                     let zone = if is_instant { context.zone } else { Zone::UTC };
                     Ok(match time {
-                        Value::Timestamp(time) => {
+                        Value::Timestamp(time)
+                            if flow_model::infinity::name(time.days()).is_none() =>
+                        {
                             context.recent_times.format(&pattern, *time, zone)
                         }
                         _ => Value::Null,

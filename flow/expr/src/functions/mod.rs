@@ -9,9 +9,11 @@ mod date_conversion;
 mod encoding;
 mod json;
 mod math;
+pub mod numeric;
 mod printf;
 mod random;
 mod regex;
+pub mod source_types;
 pub mod standard;
 mod string;
 mod variant;
@@ -55,7 +57,20 @@ const FAMILIES: [Family; 14] = [
 pub fn call(name: &str, args: Vec<Expr>) -> Result<Expr> {
     for (names, _, bind) in FAMILIES.into_iter().flatten() {
         if let Some(name) = names.iter().find(|known| **known == name) {
-            return bind(Call::new(name, args));
+            let computing = [
+                arithmetic::FUNCTIONS,
+                calendar::FUNCTIONS,
+                date_conversion::FUNCTIONS,
+                math::FUNCTIONS,
+            ];
+            let uses_calendar = computing
+                .into_iter()
+                .flatten()
+                .any(|it| it.0.contains(name));
+            return bind(Call {
+                uses_calendar,
+                ..Call::new(name, args)
+            });
         }
     }
     Err(format!("function {name} is not supported"))

@@ -7,7 +7,7 @@
 use std::cmp::Ordering;
 
 use flow_model::decimal::PRECISION_MAX;
-use flow_model::{DataType as T, Value};
+use flow_model::{DataType as T, Value, infinity};
 
 use super::conditional::best;
 use super::string::unary;
@@ -183,6 +183,13 @@ pub fn cast(expr: Expr, to: &T, length: Option<(usize, bool)>) -> Result<Option<
         _ if length.is_some_and(|(_, is_fixed)| is_fixed) => return Ok(None),
         (_, T::String) if has_same_text(&from) => crate::cast(expr, to, length, false),
         _ if from == *to || from == T::Null => crate::cast(expr, to, length, false),
+        (T::String, _)
+            if let Some(value) = expr
+                .as_literal()
+                .and_then(|it| infinity::to_value(infinity::parse(it.as_str())?, to)) =>
+        {
+            Ok(Expr::literal(value, to.clone()))
+        }
         (T::String, _) if to.is_integer() => checked(expr, to, |value, to| {
             let text = value.as_str().trim();
             fitting(
@@ -241,6 +248,16 @@ pub fn without_nan(expr: Expr) -> Result<Expr> {
             "MIN and MAX of a job cannot take NaN; leave it out with NULLIF(x, 'NaN')".to_owned(),
         ),
         number => Ok(number),
+    })
+}
+
+/// The `value` of a scalar subquery that has `count` rows.
+#[doc(hidden)]
+pub fn only_value(value: Expr, count: Expr) -> Result<Expr> {
+    let data_type = value.data_type.clone();
+    Call::new("ONLY_VALUE", vec![value, count]).nullable(data_type, 0, |a| match a[1].as_int() {
+        2.. => Err("a scalar subquery has more than one row".to_owned()),
+        _ => Ok(a[0].clone()),
     })
 }
 

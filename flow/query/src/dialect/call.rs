@@ -87,6 +87,7 @@ fn overloads() -> impl Iterator<Item = &'static Overload> {
         series::OVERLOADS,
         information::OVERLOADS,
         json::OVERLOADS,
+        super::source_types::OVERLOADS,
     ];
     tables.into_iter().flatten()
 }
@@ -164,6 +165,29 @@ impl Call {
         resolve(&self.name, &classes).ok_or_else(|| no_overload(&self.name, types))
     }
 
+    /// Returns the result of a function of the calendar, or of a cast to a time, for an infinite argument.
+    fn of_infinity(&self, arguments: &[Datum], result: &DataType) -> Option<Result<Datum>> {
+        let is_dated = || matches!(Class::of(result), Class::Date | Class::Timestamp);
+        if let (Some(_), [Datum::Text(text)]) = (&self.target, arguments) {
+            return flow_model::infinity::parse(text.trim())
+                .filter(|_| is_dated())
+                .map(|it| Ok(Datum::Date(it)));
+        }
+        let infinite = arguments.iter().find(|it| it.infinity().is_some())?;
+        let computes = match self.target {
+            Some(_) => is_dated() || Class::of(result) == Class::Time,
+            None => {
+                datetime::OVERLOADS.iter().any(|it| it.name == self.name)
+                    && !arguments.iter().any(Datum::is_null)
+            }
+        };
+        computes.then(|| match is_dated() {
+            true => Ok(infinite.clone()),
+            false if self.target.is_some() || self.name == "to_char" => Ok(Datum::Null),
+            false => Err(super::invalid("this operation cannot take an infinite time; leave it out with NULLIF(x, 'infinity')")),
+        })
+    }
+
     fn run(&self, call: &ScalarFunctionArgs) -> Result<ColumnarValue> {
         let zone = zone_of(&call.config_options);
         let (mut columns, mut rows) = (Vec::new(), None);
@@ -194,6 +218,7 @@ impl Call {
                 }
             }
             results.push(match (overload, &self.target) {
+                _ if let Some(result) = self.of_infinity(&arguments, call.return_type()) => result?,
                 (Some(overload), _)
                     if overload.is_variadic || !arguments.iter().any(Datum::is_null) =>
                 {

@@ -388,6 +388,15 @@ impl Datum {
         }
     }
 
+    /// Returns its text if it is an infinite date or timestamp.
+    pub(crate) fn infinity(&self) -> Option<&'static str> {
+        match self {
+            Self::Date(days) => flow_model::infinity::name(*days),
+            Self::Timestamp(micros, _) => flow_model::infinity::name(micros / DAY_MICROS),
+            _ => None,
+        }
+    }
+
     /// Returns the text that PostgreSQL sends for the value. NULL is empty.
     pub(crate) fn to_text(&self) -> Result<String> {
         let dated = |rest: &str| {
@@ -397,6 +406,7 @@ impl Datum {
             Ok(format!("{year:04}-{month:02}-{day:02}{rest}{era}"))
         };
         match self {
+            _ if let Some(text) = self.infinity() => Ok(text.to_owned()),
             Self::Null => Ok(String::new()),
             Self::Bool(value) => Ok(if *value { "t" } else { "f" }.to_owned()),
             Self::Int(value) => Ok(value.to_string()),

@@ -32,6 +32,8 @@ mod planner;
 mod representative;
 mod series;
 mod shared_columns;
+pub(crate) mod source_columns;
+mod source_types;
 mod strings;
 mod text_types;
 mod to_char;
@@ -66,6 +68,7 @@ pub(crate) fn install(builder: SessionStateBuilder) -> SessionState {
     let mut rules = Analyzer::new().rules;
     rules.insert(0, Arc::new(common_types::CommonTypes));
     rules.insert(0, Arc::new(dimensions::Dimensions));
+    rules.insert(0, Arc::new(source_types::SourceTypes));
     rules.push(Arc::new(analysis::AfterCoercion));
 
     let mut builder = builder.with_default_features();

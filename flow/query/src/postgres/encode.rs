@@ -7,6 +7,8 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{self as arrow, ArrowPrimitiveType, Schema};
 use datafusion::execution::SendableRecordBatchStream;
+use flow_model::infinity;
+use flow_model::time::DAY_MS;
 use futures::{StreamExt, TryStreamExt, stream};
 use pgwire::api::portal::Format;
 use pgwire::api::results::{FieldFormat, FieldInfo, QueryResponse};
@@ -185,12 +187,18 @@ fn write_binary(out: &mut BytesMut, postgres: &Type, column: &dyn Array, row: us
         Type::FLOAT8 => out.put_f64(value::<arrow::Float64Type>(column, row)),
         Type::NUMERIC => numeric::write(out, &text_form(postgres, column, row)?),
         Type::BYTEA => out.put_slice(column.as_binary::<i32>().value(row)),
-        Type::DATE => {
-            out.put_i32(value::<arrow::Date32Type>(column, row).saturating_sub(EPOCH_DAYS))
-        }
+        Type::DATE => out.put_i32(match value::<arrow::Date32Type>(column, row) {
+            days if infinity::name(days.into()).is_some() => days.saturating_mul(i32::MAX),
+            days => days.saturating_sub(EPOCH_DAYS),
+        }),
         Type::TIME => out.put_i64(value::<arrow::Time64NanosecondType>(column, row) / 1000),
         Type::TIMESTAMP | Type::TIMESTAMPTZ => out.put_i64(
-            value::<arrow::TimestampMicrosecondType>(column, row).saturating_sub(EPOCH_MICROS),
+            match value::<arrow::TimestampMicrosecondType>(column, row) {
+                micros if infinity::name(micros / 1000 / DAY_MS).is_some() => {
+                    micros.saturating_mul(i64::MAX)
+                }
+                micros => micros.saturating_sub(EPOCH_MICROS),
+            },
         ),
         Type::INTERVAL => {
             let interval = value::<arrow::IntervalMonthDayNanoType>(column, row);

@@ -344,7 +344,8 @@ impl Matching {
                 ttl_ms: (0..node.inputs.len())
                     .map(|side| node.ttl_of_input(side))
                     .collect(),
-                is_exact: print.is_repeatable(),
+                // A replay postpones other changes than the job has.
+                is_exact: print.is_repeatable() && !self.plan.postpones_changes(state.node),
                 is_mid_stream: false,
             });
         }

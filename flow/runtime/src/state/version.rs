@@ -142,7 +142,8 @@ impl Destination {
 
     /// Returns that key if its changes are the events of a source.
     pub(crate) fn copied_key<'a>(&self, plan: &'a Plan) -> &'a [usize] {
-        match copies_events(plan, plan.nodes[self.nodes[0]].inputs[0]) {
+        let input = plan.nodes[self.nodes[0]].inputs[0];
+        match copies_events(plan, input) && !plan.is_view(self.sinks[0]) {
             true => self.unique_key(plan),
             false => &[],
         }
@@ -216,6 +217,10 @@ impl Destination {
 
     /// Identifies its primary keys, if it takes upserts and every run has the same keys.
     pub(super) fn keys(&self, plan: &Plan, prints: &[Fingerprint]) -> Option<u64> {
+        // A view may hold back deletions.
+        if self.sinks.iter().any(|sink| plan.is_view(*sink)) {
+            return None;
+        }
         let parts = self.sinks.iter().zip(&self.nodes).map(|(sink, node)| {
             let (sink, print) = (&plan.sinks[*sink], &prints[*node]);
             let key = sink

@@ -60,8 +60,8 @@ impl Parser {
                 let is_permanent_table = self.is("TABLE") || self.is("MATERIALIZED");
                 self.object_kind()?;
                 let (if_exists, name) = (self.eat("IF EXISTS"), self.table_name()?);
-                self.eat_any(&["CASCADE", "RESTRICT"]);
                 Statement::Drop {
+                    cascades: self.eat_any(&["CASCADE", "RESTRICT"]) == Some("CASCADE"),
                     is_permanent_table,
                     if_exists,
                     name,

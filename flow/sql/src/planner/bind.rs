@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use flow_expr::{Expr, ExprKind};
+use flow_expr::{Expr, ExprKind, source_types};
 use flow_model::DataType;
 use flow_plan::Position;
 
 use super::flink_functions::Usage;
 use super::graph::Named;
-use super::rewrite::{as_column, columns_of, conjuncts, renumber};
+use super::rewrite::{as_column, columns_of, conjuncts, factored, renumber};
 use super::{Planner, unknown};
 use crate::ast::{Name, Term, TermKind, Window};
 use crate::{At, Result, fail};
@@ -62,7 +62,7 @@ pub(super) fn bindings(table: Option<&Name>, items: Vec<Named>) -> Vec<Binding> 
 }
 
 fn fields(row: &Expr) -> Vec<Named> {
-    let DataType::Row(fields) = &row.data_type else {
+    let (DataType::Row(fields), None) = (&row.data_type, source_types::of(&row.data_type)) else {
         return Vec::new();
     };
     fields
@@ -259,6 +259,9 @@ impl Planner<'_> {
             .assume(condition, &DataType::Boolean)
             .at(term.position)?
         {
+            expr if expr.data_type == DataType::Boolean && self.cluster.is_exact() => {
+                Ok(conjuncts(&expr).iter().flat_map(factored).collect())
+            }
             expr if expr.data_type == DataType::Boolean => Ok(conjuncts(&expr)),
             expr => fail(
                 term.position,
@@ -347,7 +350,14 @@ impl Planner<'_> {
                 )),
                 _ if call.name == "TYPEOF" => self.type_of(scope, args)?,
                 _ => {
-                    let args = args.iter().map(|arg| self.resolve(scope, arg));
+                    // `ILIKE` is parsed as calls of `LOWER` without a place of their own. It sees the
+                    // blanks of a `char(n)`.
+                    let is_ilike =
+                        call.name == "LOWER" && args.iter().any(|it| it.position == *position);
+                    let args = args.iter().map(|arg| match self.resolve(scope, arg)? {
+                        arg if is_ilike => source_types::shown(arg).at(*position),
+                        arg => Ok(arg),
+                    });
                     let args = args.collect::<Result<_>>()?;
                     match self.flink_function(term, Usage::Scalar) {
                         Some(function) => {

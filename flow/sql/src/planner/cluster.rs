@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use flow_model::{Options, Zone};
+use flow_model::{Options, SOURCE_TYPE, SourceType, Zone};
 use flow_plan::Position;
 
 use super::Planner;
@@ -54,9 +54,25 @@ pub(crate) struct Cluster {
     pub(super) has_bare_field: bool,
     /// Whether a topic of Debezium or Kafka Connect stands for its table in [`TYPED_SCHEMA`].
     prefers_typed: bool,
+    /// See [`Catalog::has_exact_rules`].
+    has_exact_rules: bool,
+    /// The sinks of the statements that were [exact](Self::is_exact).
+    pub(super) exact_sinks: Vec<usize>,
+    /// The columns of the latest result that have a source type.
+    pub(super) result_types: Vec<(String, SourceType)>,
 }
 
 impl Cluster {
+    /// Whether the statement has PostgreSQL's semantics without the exceptions of release 0.5.0.
+    pub(super) fn is_exact(&self) -> bool {
+        self.has_exact_rules && self.rules != Rules::Flink
+    }
+
+    /// Whether quotients and averages are decimals. A shell returns doubles, as for any query.
+    pub(super) fn keeps_decimals(&self) -> bool {
+        self.is_exact() && !self.is_interactive
+    }
+
     /// What a view's plan depends on, of the statement that reads it.
     pub(super) fn mode(&self) -> (Rules, [bool; 3]) {
         (
@@ -129,6 +145,8 @@ impl Planner<'_> {
         let tables = lenient.tables.iter();
         let rules = Vec::from_iter(tables.map(|(name, _)| self.rules_of(name)));
         self.cluster.is_read = rules.iter().any(|it| *it != Rules::Flink);
+        self.cluster.has_exact_rules =
+            self.cluster.is_read && self.cluster.catalog.iter().any(|it| it.has_exact_rules());
         let rules = rules.into_iter().max();
         let Some(rules) = rules.filter(|it| *it != Rules::Flink) else {
             // The grammar of queries has read further, and Flink's would only stop at one of its
@@ -307,6 +325,15 @@ fn definition_of(text: &str, position: Position) -> Result<Box<TableDefinition>>
         return fail(position, "expected CREATE TABLE");
     };
     definition.position = position;
+    for (key, value) in std::mem::take(&mut definition.options).iter() {
+        match key.strip_prefix(SOURCE_TYPE) {
+            Some(column) => {
+                let known = SourceType::parse(value).map(|it| (column.to_owned(), it));
+                definition.source_types.extend(known);
+            }
+            None => definition.options.set(key, value),
+        }
+    }
     for (name, _) in &mut definition.columns {
         name.position = position;
     }

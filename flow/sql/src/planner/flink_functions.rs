@@ -198,6 +198,10 @@ impl Planner<'_> {
         input: usize,
         items: &mut Vec<Named>,
     ) -> Result<Aggregate, String> {
+        let args = args
+            .into_iter()
+            .map(flow_expr::source_types::text)
+            .collect::<Result<_, _>>()?;
         let name = &function.identifier;
         let (args, bound) =
             self.bind_flink_function(function, Usage::Aggregate, Some(input), args)?;
@@ -220,6 +224,10 @@ impl Planner<'_> {
         rows: Option<usize>,
         args: Vec<Expr>,
     ) -> Result<Expr, String> {
+        let args = args
+            .into_iter()
+            .map(flow_expr::source_types::text)
+            .collect::<Result<_, _>>()?;
         let name = &function.identifier;
         match self.bind_flink_function(function, usage, rows, args)? {
             (args, Some(bound)) => flow_expr::call_batched(name, args, bound.result, bound.body),

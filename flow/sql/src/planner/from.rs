@@ -199,12 +199,12 @@ impl Planner<'_> {
             merged.push((
                 name.text.clone(),
                 if item.kind.keeps(1) {
-                    flow_expr::call("COALESCE", pair.clone()).at(name.position)?
+                    self.implied("COALESCE", pair.clone()).at(name.position)?
                 } else {
                     pair[0].clone()
                 },
             ));
-            conditions.push(flow_expr::call("=", pair).at(name.position)?);
+            conditions.push(self.implied("=", pair).at(name.position)?);
         }
         scope.bindings.extend(own.bindings);
         scope.bindings.iter_mut().for_each(|binding| {

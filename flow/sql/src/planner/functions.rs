@@ -63,7 +63,8 @@ impl Planner<'_> {
             ));
         }
         let args = args.into_iter().zip(&declared.parameters);
-        let args = args.map(|(arg, wanted)| flow_expr::assign(arg, wanted));
+        let args = args
+            .map(|(arg, wanted)| flow_expr::assign(flow_expr::source_types::text(arg)?, wanted));
         let args = args
             .collect::<Result<_, _>>()
             .map_err(|cause| format!("{name}: {cause}"))?;

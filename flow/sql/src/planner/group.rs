@@ -1,6 +1,6 @@
 //! `GROUP BY` and `DISTINCT`.
 
-use flow_expr::Expr;
+use flow_expr::{Expr, source_types};
 use flow_model::DataType;
 use flow_plan::{AGGREGATES, Aggregate, Clock, Keyed, Operator, Position, Reducer, Role};
 
@@ -194,7 +194,8 @@ impl Planner<'_> {
                             calls.push(call);
                             calls.len() - 1
                         });
-                    Expr::column(key_count + index, calls[index].data_type.clone())
+                    self.aggregate_result(&calls[index], key_count + index)
+                        .at(term.position)?
                 }
             });
         }
@@ -337,6 +338,9 @@ impl Planner<'_> {
                 .iter()
                 .filter(|arg| !matches!((reducer, &arg.kind), (Reducer::Count, TermKind::Star))),
         )?;
+        if let (Reducer::Count, true, [value]) = (reducer, call.distinct, &mut args[..]) {
+            *value = self.key(value.clone(), false).at(term.position)?;
+        }
         let widened = self
             .widen((&call.name, reducer), &mut args)
             .at(term.position)?;
@@ -394,8 +398,48 @@ impl Planner<'_> {
         Ok(conditions.transpose()?.and_then(all_of))
     }
 
-    /// Groups by the first `key_count` columns.
+    /// Groups by the first `key_count` columns. If equal keys can be spelled differently, a group
+    /// shows the least of its spellings.
     pub(super) fn aggregate(
+        &mut self,
+        input: usize,
+        key_count: usize,
+        mut calls: Vec<Aggregate>,
+        hint_ms: Option<i64>,
+    ) -> usize {
+        let (mut items, width) = (self.identity(input), key_count + calls.len());
+        let mut spelled = Vec::new();
+        for at in 0..key_count {
+            let (original, moved) = (items[at].clone(), items.len());
+            items[at].1 = self
+                .key(original.1.clone(), false)
+                .expect("all types have equality");
+            let data_type = original.1.data_type.clone();
+            if items[at].1 != original.1 && source_types::of(&data_type).is_some() {
+                let arguments = calls.iter_mut().flat_map(|call| &mut call.arguments);
+                arguments.filter(|it| **it == at).for_each(|it| *it = moved);
+                calls.push(Aggregate::new(Reducer::Min, vec![moved], data_type));
+                items.push(original);
+                spelled.push(at);
+            }
+        }
+        let input = if items == self.identity(input) {
+            input
+        } else {
+            self.project(input, items)
+        };
+        let groups = self.aggregate_by_encoding(input, key_count, calls, hint_ms);
+        if spelled.is_empty() {
+            return groups;
+        }
+        let mut items = self.identity(groups);
+        for (at, (_, spelling)) in spelled.into_iter().zip(items.split_off(width)) {
+            items[at].1 = spelling;
+        }
+        self.project(groups, items)
+    }
+
+    fn aggregate_by_encoding(
         &mut self,
         input: usize,
         key_count: usize,

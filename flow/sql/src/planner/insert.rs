@@ -251,6 +251,9 @@ impl Planner<'_> {
         }
         let input = self.expiring(input);
         self.add(self.after(input, Operator::Sink(self.plan.sinks.len())));
+        if self.cluster.is_exact() {
+            self.cluster.exact_sinks.push(self.plan.sinks.len());
+        }
         self.plan.sinks.push(Sink {
             table,
             changelog: accepts,

@@ -22,7 +22,7 @@ fn side_of(expr: &Expr, left_width: usize) -> Option<usize> {
 
 /// The operands of an equality between the inputs, each over its own input and with equal
 /// encodings.
-fn key_pair(condition: &Expr, left_width: usize) -> Option<[Expr; 2]> {
+pub(super) fn key_pair(condition: &Expr, left_width: usize) -> Option<[Expr; 2]> {
     let ("=", [a, b]) = parts(condition) else {
         return None;
     };
@@ -166,6 +166,13 @@ impl Planner<'_> {
         let kind = request.kind;
         for side in (0..2).filter(|side| !kind.keeps(*side)) {
             self.filter_side(&mut request.inputs, side, &mut request.conditions);
+        }
+        if self.cluster.is_exact()
+            && self.cluster.rules == super::Rules::Query
+            && let Some(node) = self.without_cross_product(&request)
+        {
+            self.joins.insert(node, request);
+            return node;
         }
         let (inputs, mut conditions) = (request.inputs, request.conditions.clone());
         let appends = inputs.iter().all(|input| !self.node(*input).updates);
@@ -346,6 +353,23 @@ impl Planner<'_> {
         Some((times, interval))
     }
 
+    /// Converts the operands of an equality, so that their encodings are equal exactly if they are.
+    /// A decimal that is too large for the other's type becomes NULL, and so matches nothing.
+    fn with_exact_keys(&self, condition: &Expr) -> Expr {
+        let mut converted = condition.clone();
+        if self.cluster.is_exact() && parts(condition).0 == "=" {
+            let to = flow_expr::numeric::unrounded_type(condition.children());
+            for operand in converted.children_mut() {
+                let key = match &to {
+                    Some(to) => flow_expr::cast(operand.clone(), to, None, false),
+                    None => self.key(operand.clone(), false),
+                };
+                *operand = key.expect("the operands were compared");
+            }
+        }
+        converted
+    }
+
     fn prepare(
         &mut self,
         inputs: [usize; 2],
@@ -355,7 +379,7 @@ impl Planner<'_> {
     ) -> Prepared {
         let (visible, mut pairs) = (inputs.map(|input| self.width(input)), Vec::new());
         conditions.retain(|condition| {
-            key_pair(condition, visible[0])
+            key_pair(&self.with_exact_keys(condition), visible[0])
                 .filter(|pair| is_key(&pair[1]))
                 .map(|pair| pairs.push(pair))
                 .is_none()

@@ -15,6 +15,7 @@ mod grouping_sets;
 mod iceberg;
 mod insert;
 mod join;
+mod join_order;
 mod lookup;
 mod namespace;
 mod new_rows;
@@ -117,6 +118,7 @@ impl<'a> Planner<'a> {
     fn execute_once(&mut self, statement: Statement, position: Position) -> Result {
         self.with.clear();
         self.names_columns = self.cluster.rules != Rules::Flink;
+        self.cluster.divides &= !self.retracts_errors(&statement);
         match statement {
             Statement::Create {
                 name,
@@ -152,6 +154,7 @@ impl<'a> Planner<'a> {
                 name,
                 if_exists,
                 is_permanent_table,
+                ..
             } => {
                 let is_stored = is_permanent_table && self.drop_from_iceberg(&name)?;
                 if self.drop_entry(&name) || is_stored || if_exists {
@@ -241,6 +244,16 @@ impl<'a> Planner<'a> {
                     ..
                 } => *ttl = None,
                 _ => {}
+            }
+        }
+        plan.find_views(&self.cluster.exact_sinks, &|it| {
+            it.options.get(crate::OWNS_TOPIC).is_some()
+        });
+        for (path, entry) in &self.catalog {
+            if let catalog::Entry::Table(table) = entry {
+                for (column, source) in &table.source_types {
+                    plan.set_source_type(&path.to_string(), column, source.to_string());
+                }
             }
         }
         plan.optimize_for(&|sink| self.connectors.stores_rows(sink));

@@ -76,6 +76,11 @@ impl Planner<'_> {
                 .iter()
                 .chain(order.iter().map(|order| &order.term)),
         )?;
+        let exprs = exprs
+            .into_iter()
+            .enumerate()
+            .map(|(at, it)| self.key(it, at >= partition.len()));
+        let exprs = exprs.collect::<Result<Vec<_>, _>>().at(term.position)?;
         let mut items = self.identity(input);
         let mut keys: Vec<_> = exprs
             .into_iter()
@@ -102,13 +107,14 @@ impl Planner<'_> {
         };
         let input = self.project(input, items);
         let node = self
-            .running(input, keys.clone(), &order, frame, call)
+            .running(input, keys.clone(), &order, frame, call.clone())
             .at(term.position)?;
         if is_row_number {
             self.row_numbers.insert(node, (input, keys, order));
         }
         scope.node = Some(node);
-        Ok(self.column(node, self.width(node) - 1))
+        self.aggregate_result(&call, self.width(node) - 1)
+            .at(term.position)
     }
 
     fn running(

@@ -127,6 +127,7 @@ impl Planner<'_> {
             options.set("value.fields-include", "EXCEPT_KEY");
         }
         table.options = options.iter().chain(table.options.iter()).collect();
+        table.source_types.clone_from(&self.cluster.result_types);
         table.rules = match self.cluster.rules {
             Rules::Flink => Rules::Flink,
             Rules::Query | Rules::Stream => Rules::Query,

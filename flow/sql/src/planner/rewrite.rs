@@ -55,6 +55,36 @@ pub(super) fn conjuncts(expr: &Expr) -> Vec<Expr> {
     }
 }
 
+fn disjuncts(expr: &Expr) -> Vec<&Expr> {
+    match parts(expr) {
+        ("OR", args) => args.iter().flat_map(disjuncts).collect(),
+        _ => vec![expr],
+    }
+}
+
+/// Splits off the conditions that each branch of an `OR` repeats, so that a join can use them.
+pub(super) fn factored(condition: &Expr) -> Vec<Expr> {
+    let is_same = |a: &Expr, b: &Expr| match (parts(a), parts(b)) {
+        (("=", a), ("=", b)) if a.iter().eq(b.iter().rev()) => true,
+        _ => a == b,
+    };
+    let has = |all: &[Expr], part: &Expr| all.iter().any(|it| is_same(it, part));
+    let branches = Vec::from_iter(disjuncts(condition).into_iter().map(conjuncts));
+    let mut common = branches[0].clone();
+    common.retain(|part| branches.iter().all(|branch| has(branch, part)));
+    if common.is_empty() {
+        return vec![condition.clone()];
+    }
+    let rests = branches.into_iter().map(|mut branch| {
+        branch.retain(|part| !has(&common, part));
+        all_of(branch)
+    });
+    // A branch of which nothing is left makes the others needless.
+    let rests: Option<_> = rests.collect();
+    common.extend(rests.map(|it| flow_expr::call("OR", it).expect("conditions are boolean")));
+    common
+}
+
 pub(super) fn all_of(mut conditions: Vec<Expr>) -> Option<Expr> {
     if conditions.len() > 1 {
         Some(flow_expr::call("AND", conditions).expect("conditions are boolean"))

@@ -133,6 +133,12 @@ impl Planner<'_> {
             let normalize = self.keyed(&[node], vec![key], Keyed::Normalize);
             node = self.add(normalize);
         }
+        for (name, expr) in items.iter_mut().filter(|_| self.cluster.is_exact()) {
+            let source = definition.source_types.iter().find(|it| it.0 == *name);
+            if let (Some((_, source)), DataType::String) = (source, &expr.data_type) {
+                expr.data_type = flow_expr::source_types::data_type(source);
+            }
+        }
         let mut computed = self.projection(node, items);
         if let Some(time) = definition.watermark.and_then(|(name, _)| {
             computed

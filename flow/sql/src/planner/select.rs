@@ -1,6 +1,6 @@
 //! `SELECT`, `VALUES`, `UNION` and `ORDER BY`.
 
-use flow_expr::Expr;
+use flow_expr::{Expr, numeric, source_types};
 use flow_model::DataType;
 use flow_plan::{Clock, Keyed, Node, Operator, Position, Role, SortKey, Time};
 
@@ -20,7 +20,7 @@ pub(super) const UNBOUNDED_SORT: &str =
     "in a stream, ORDER BY needs a LIMIT or must start with an ascending time attribute";
 
 /// Gives each column the common type of all rows.
-fn unify_columns(mut rows: Vec<Vec<Expr>>) -> Result<Vec<Vec<Expr>>, String> {
+fn unify_columns(mut rows: Vec<Vec<Expr>>, is_exact: bool) -> Result<Vec<Vec<Expr>>, String> {
     if rows.iter().any(|row| row.len() != rows[0].len()) {
         return Err(
             "the parts of UNION, INTERSECT, EXCEPT or VALUES differ in their number of columns"
@@ -28,7 +28,12 @@ fn unify_columns(mut rows: Vec<Vec<Expr>>) -> Result<Vec<Vec<Expr>>, String> {
         );
     }
     for index in 0..rows[0].len() {
-        let column = unify(rows.iter().map(|row| row[index].clone()).collect())?;
+        let mut column = Vec::from_iter(rows.iter().map(|row| row[index].clone()));
+        if is_exact {
+            source_types::unify(column.iter_mut().collect())?;
+            numeric::keep_fractions(&mut column)?;
+        }
+        let column = unify(column)?;
         rows.iter_mut()
             .zip(column)
             .for_each(|(row, expr)| row[index] = expr);
@@ -87,6 +92,16 @@ impl Planner<'_> {
         }
         self.with.truncate(views);
         let rows = scope.rows(query.position)?;
+        if query.limit.is_some() || self.plan.settings.batch || self.cluster.is_finite {
+            for column in &mut columns {
+                let key = self
+                    .key(items[*column].1.clone(), true)
+                    .at(query.position)?;
+                if key != items[*column].1 {
+                    *column = self.place(rows, &mut items, key);
+                }
+            }
+        }
         let correlation = self.expose(&scope, rows, &mut items);
         let (mut node, order) = (self.project(rows, items), sort_keys(&query.order, &columns));
         match query.limit {
@@ -237,7 +252,7 @@ impl Planner<'_> {
     }
 
     pub(super) fn values(&mut self, rows: Vec<Vec<Expr>>) -> Result<usize, String> {
-        let rows = unify_columns(rows)?
+        let rows = unify_columns(rows, self.cluster.is_exact())?
             .into_iter()
             .map(|row| flow_expr::call("ROW", row))
             .collect::<Result<_, _>>()?;
@@ -257,6 +272,7 @@ impl Planner<'_> {
                         .collect()
                 })
                 .collect(),
+            self.cluster.is_exact(),
         )?;
         let names: Vec<_> = self
             .identity(inputs[0])

@@ -1,13 +1,13 @@
 //! Applies PostgreSQL's semantics to a statement that reads only undeclared tables, so that a job
 //! and a query give the same results. If that is not possible, it reports the cause.
 
-use flow_expr::{Expr, standard};
+use flow_expr::{Expr, numeric, source_types, standard};
 use flow_model::DataType;
 use flow_plan::{Aggregate, Reducer};
 
 use super::Planner;
 use super::cluster::Rules;
-use crate::ast::{Declared, Select, Term, TermKind};
+use crate::ast::{Declared, Object, Select, Statement, Term, TermKind};
 use crate::parse::is_only_in_streams;
 
 const CLOCKS: [&str; 4] = ["NOW", "CURRENT_TIMESTAMP", "CURRENT_DATE", "LOCALTIMESTAMP"];
@@ -80,11 +80,36 @@ impl Planner<'_> {
         self.allow_difference(|| format!("ordering values of the type {data_type}"))
     }
 
+    /// Returns the value by which rows are grouped, or if it `orders`, sorted.
+    pub(super) fn key(&self, expr: Expr, orders: bool) -> Result<Expr, String> {
+        match self.cluster.is_exact() {
+            true => source_types::key(expr, orders),
+            false => Ok(expr),
+        }
+    }
+
+    /// Binds a call that the statement implies, such as the comparison of `USING` or `IN`.
+    pub(super) fn implied(&self, name: &str, mut args: Vec<Expr>) -> Result<Expr, String> {
+        if self.cluster.is_exact() && name == "COALESCE" {
+            numeric::keep_fractions(&mut args)?;
+        }
+        source_types::call(name, args, &flow_expr::call)
+    }
+
     pub(super) fn built_in(&self, name: &str, args: Vec<Expr>) -> Result<Expr, String> {
+        source_types::call(name, args, &|name, args| self.plain_built_in(name, args))
+    }
+
+    fn plain_built_in(&self, name: &str, args: Vec<Expr>) -> Result<Expr, String> {
         if self.cluster.rules == Rules::Flink {
             return flow_expr::call(name, args);
         }
-        if let Some(bound) = standard::call(name, args.clone())? {
+        let call = if self.cluster.keeps_decimals() {
+            numeric::call
+        } else {
+            standard::call
+        };
+        if let Some(bound) = call(name, args.clone())? {
             return Ok(bound);
         }
         let types = types_of(&args);
@@ -100,6 +125,7 @@ impl Planner<'_> {
     }
 
     pub(super) fn cast(&self, value: Expr, to: &Declared, or_null: bool) -> Result<Expr, String> {
+        let value = source_types::text(value)?;
         if self.cluster.rules != Rules::Flink {
             let agreed = standard::cast(value.clone(), &to.data_type, to.length)?;
             match agreed.filter(|_| !or_null) {
@@ -128,13 +154,33 @@ impl Planner<'_> {
                 return Ok(Some(standard::WHOLE_NUMBER));
             }
             (R::Sum, [value]) if value.data_type.is_integer() => convert(value, &DataType::BigInt)?,
+            (R::Avg, [value])
+                if self.cluster.keeps_decimals()
+                    && let Some((precision, scale)) = value.data_type.digits() =>
+            {
+                let result = numeric::average_type(&value.data_type);
+                convert(value, &DataType::Decimal(precision, scale))?;
+                return Ok(Some(result));
+            }
             (R::Avg, [value]) if value.data_type.is_numeric() => convert(value, &DataType::Double)?,
+            (R::Min | R::Max, [value]) if source_types::of(&value.data_type).is_some() => {
+                *value = source_types::ranked(value.clone())?;
+            }
+            (R::Sum | R::Avg, [value]) if let Some(source) = source_types::of(&value.data_type) => {
+                return Err(source.refusal(name));
+            }
+            (R::Lag | R::Lead, [value, _, default]) => source_types::unify(vec![value, default])?,
             (R::Min | R::Max, [value]) => {
                 self.check_order_of(&value.data_type)?;
-                *value = standard::without_nan(value.clone())?;
+                if !self.cluster.is_exact() || self.cluster.rules == Rules::Stream {
+                    *value = standard::without_nan(value.clone())?;
+                }
             }
             (R::Count, [] | [_]) | (R::Sum | R::Lag | R::Lead | R::Rank | R::DenseRank, _) => {}
             (_, args) => {
+                for arg in args.iter_mut() {
+                    *arg = source_types::text(arg.clone())?;
+                }
                 // No query has windows, so their aggregates have no other result to agree with.
                 if self.cluster.rules == Rules::Query && !is_only_in_streams(name) {
                     self.allow_difference(|| format!("{name}({})", types_of(args)))?;
@@ -149,19 +195,54 @@ impl Planner<'_> {
         Ok(None)
     }
 
+    /// Returns the value of an aggregate call whose operator puts its result into `column`.
+    pub(super) fn aggregate_result(&self, call: &Aggregate, column: usize) -> Result<Expr, String> {
+        let result = Expr::column(column, call.data_type.clone());
+        match (call.reducer, &call.data_type) {
+            (Reducer::Sum | Reducer::Avg, DataType::Decimal(38, _)) if self.cluster.is_exact() => {
+                numeric::in_range(result)
+            }
+            _ => Ok(source_types::unranked(result)),
+        }
+    }
+
+    /// Whether a statement is going to be a view, in which an error lasts only as long as its cause.
+    pub(super) fn retracts_errors(&self, statement: &Statement) -> bool {
+        matches!(
+            statement,
+            Statement::Create {
+                object: Object::Table { .. },
+                ..
+            }
+        ) && self.cluster.is_exact()
+            && self.cluster.rules == Rules::Query
+            && self.plan.settings.state_ttl_ms.is_none()
+            && self.functions.is_empty()
+    }
+
     /// Whether an aggregate without keys has a result before its first row, as in a query. A job
-    /// always passes through that state, so a division by its count of zero would always stop it.
+    /// always passes through that state, so a division by its count of zero would always stop it,
+    /// unless it [retracts errors](Self::retracts_errors).
     pub(super) fn has_row_without_input(&self, calls: &[Aggregate]) -> bool {
         let counts = calls.iter().any(|call| call.reducer == Reducer::Count);
         self.cluster.rules != Rules::Flink && !(counts && self.cluster.divides)
     }
 
     /// Turns sums of integers, and what was computed from them, into BIGINT, as a query returns
-    /// them.
+    /// them. Values of source types become text.
     pub(super) fn with_result_types(&mut self, input: usize) -> Result<usize, String> {
         let is_whole = |it: &Expr| matches!(it.data_type, DataType::Decimal(31..=37, 0));
         let mut items = self.identity(input);
-        if self.cluster.rules == Rules::Flink || !items.iter().any(|(_, it)| is_whole(it)) {
+        self.cluster.result_types.clear();
+        for (name, expr) in &mut items {
+            if let Some(source) = source_types::of(&expr.data_type) {
+                self.cluster.result_types.push((name.clone(), source));
+                expr.data_type = DataType::String;
+            }
+        }
+        let changes =
+            !self.cluster.result_types.is_empty() || items.iter().any(|(_, it)| is_whole(it));
+        if self.cluster.rules == Rules::Flink || !changes {
             return Ok(input);
         }
         for (_, expr) in items.iter_mut().filter(|(_, it)| is_whole(it)) {

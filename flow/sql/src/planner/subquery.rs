@@ -134,6 +134,10 @@ impl Planner<'_> {
                 continue;
             };
             let test = self.prepare_test(scope, query, value, term.position)?;
+            if negated && let Some(node) = self.not_in(scope.rows(term.position)?, &test) {
+                scope.node = Some(node);
+                continue;
+            }
             let (kind, conditions) = if negated {
                 (JoinKind::Anti, test.possible())
             } else {
@@ -143,6 +147,25 @@ impl Planner<'_> {
             scope.node = Some(self.correlate(rows, test.right, kind, &conditions));
         }
         Ok(())
+    }
+
+    /// Plans an uncorrelated `NOT IN` as a join by key, and a second one with at most two rows that
+    /// say whether the subquery has a NULL and any other value.
+    fn not_in(&mut self, rows: usize, test: &Test) -> Option<usize> {
+        let ([equality], []) = (&test.equalities[..], &test.correlation[..]) else {
+            return None;
+        };
+        let is_timeless = self.cluster.is_exact() && self.cluster.rules == super::Rules::Query;
+        let (("=", [value, other]), true) = (parts(equality), is_timeless) else {
+            return None;
+        };
+        let is_null = |expr: &Expr| flow_expr::call("IS NULL", vec![expr.clone()]).ok();
+        let kinds = self.project(test.right, vec![("is_null".to_owned(), is_null(other)?)]);
+        let kinds = self.distinct(kinds);
+        let is_unknown =
+            flow_expr::call("OR", vec![is_null(value)?, self.column(kinds, 0)]).ok()?;
+        let unequal = self.correlate(rows, test.right, JoinKind::Anti, &test.equalities);
+        Some(self.correlate(unequal, kinds, JoinKind::Anti, &[is_unknown]))
     }
 
     fn apply(&mut self, scope: &mut Scope, terms: &[&Term]) -> Result {
@@ -288,7 +311,7 @@ impl Planner<'_> {
                 renumber(value, |column| OUTER + column),
                 self.column(subquery.node, index),
             ];
-            flow_expr::call(operator, operands).at(position)
+            self.implied(operator, operands).at(position)
         };
         Ok(Test {
             equalities: values
@@ -357,14 +380,21 @@ impl Planner<'_> {
         }
         let keys = correlation_columns(&subquery.correlation, position)?;
         if self.key_within(subquery.node, &keys).is_none() {
+            if let Some(empty) = &mut subquery.empty_result {
+                empty.truncate(1);
+            }
             subquery = self.single_valued(subquery, &keys);
         }
         let (joined, mut results) = self.append_results(rows, &subquery).at(position)?;
         scope.node = Some(joined);
-        Ok(results.remove(0))
+        match results.pop_if(|_| subquery.width == 2) {
+            Some(count) => flow_expr::standard::only_value(results.remove(0), count).at(position),
+            None => Ok(results.remove(0)),
+        }
     }
 
-    /// Makes a second row for the same keys an error.
+    /// Makes a second row for the same keys an error. Under exact rules, the result has the number of
+    /// rows as its second column, so that only a row which reads the value fails.
     fn single_valued(&mut self, subquery: Subquery, keys: &[usize]) -> Subquery {
         let columns = self.identity(subquery.node);
         let items = keys
@@ -372,18 +402,23 @@ impl Planner<'_> {
             .chain(&[0])
             .map(|column| columns[*column].clone());
         let input = self.project(subquery.node, items.collect());
-        let call = Aggregate::new(
-            Reducer::SingleValue,
-            vec![keys.len()],
-            columns[0].1.data_type.clone(),
-        );
-        let grouped = self.aggregate(input, keys.len(), vec![call], None);
+        let call =
+            |reducer| Aggregate::new(reducer, vec![keys.len()], columns[0].1.data_type.clone());
+        let calls = match self.cluster.is_exact() {
+            true => vec![
+                call(Reducer::Min),
+                Aggregate::new(Reducer::Count, Vec::new(), DataType::BigInt),
+            ],
+            false => vec![call(Reducer::SingleValue)],
+        };
+        let width = calls.len();
+        let grouped = self.aggregate(input, keys.len(), calls, None);
         let mut items = self.identity(grouped);
-        items.rotate_right(1);
+        items.rotate_right(width);
         let moved = |column| {
             keys.iter()
                 .position(|key| *key == column)
-                .map_or(column, |index| index + 1)
+                .map_or(column, |index| index + width)
         };
         Subquery {
             node: self.project(grouped, items),
@@ -392,6 +427,7 @@ impl Planner<'_> {
                 .iter()
                 .map(|condition| renumber(condition, moved))
                 .collect(),
+            width,
             ..subquery
         }
     }
@@ -406,12 +442,14 @@ impl Planner<'_> {
         let (right, is_present) = self.extend(subquery.node, vec![truth(true)]);
         let joined = self.correlate(rows, right, JoinKind::Left, &subquery.correlation);
         let column = |index: usize| self.column(joined, self.width(rows) + index);
-        let results = (0..subquery.width).map(|index| match &subquery.empty_result {
-            Some(empty) => flow_expr::call(
-                "CASE",
-                vec![column(is_present[0]), column(index), empty[index].clone()],
-            ),
-            None => Ok(column(index)),
+        let results = (0..subquery.width).map(|index| {
+            match subquery.empty_result.as_ref().and_then(|it| it.get(index)) {
+                Some(empty) => flow_expr::call(
+                    "CASE",
+                    vec![column(is_present[0]), column(index), empty.clone()],
+                ),
+                None => Ok(column(index)),
+            }
         });
         Ok((joined, results.collect::<Result<_, _>>()?))
     }

@@ -1,0 +1,222 @@
+//! Errors that are retracted, and exact numbers. The expected values are those of PostgreSQL 15.
+
+use flow_engine::InputState;
+use flow_model::{DataType, SourceType, Value, exact};
+
+use super::{Cluster, NUMBERS, View};
+
+#[test]
+fn an_error_lasts_as_long_as_a_committed_row_causes_it() {
+    for (query, before, cause, after) in [
+        (
+            "SELECT id, 100 / a FROM t",
+            "1,10",
+            "division by zero",
+            "1,25 2,5",
+        ),
+        (
+            "SELECT id FROM t WHERE 100 / a > 6",
+            "1",
+            "division by zero",
+            "1",
+        ),
+        ("SELECT sum(100 / a) FROM t", "10", "division by zero", "30"),
+        (
+            "SELECT 100 / min(a), count(*) FROM t",
+            "10,1",
+            "division by zero",
+            "25,2",
+        ),
+        (
+            "SELECT count(*) FROM t, t u WHERE t.a / u.a > 0",
+            "1",
+            "division by zero",
+            "3",
+        ),
+        (
+            "SELECT sum(2147483647 - a + 1) FROM t",
+            "2147483638",
+            "out of range",
+            "4294967272",
+        ),
+        (
+            "SELECT id, (SELECT a FROM t WHERE a <> 4) FROM t",
+            "1,10",
+            "more than one row",
+            "1,20 2,20",
+        ),
+        (
+            "SELECT x FROM t, UNNEST(ARRAY[100 / a]) u (x)",
+            "10",
+            "division by zero",
+            "25 5",
+        ),
+    ] {
+        let mut view = View::new(NUMBERS, query);
+        view.job.engine.set_input(InputState::InTransaction);
+        view.set("t", 1, &[Value::Int(0)]);
+        view.job.restart(1);
+        view.set("t", 1, &[Value::Int(10)]);
+        assert_eq!(view.commit(), before, "{query}");
+        assert_eq!(view.job.engine.blocking_error(), None, "{query}");
+
+        view.set("t", 1, &[Value::Int(0)]);
+        view.set("t", 2, &[Value::Int(20)]);
+        for threads in [2, 1] {
+            assert_eq!(view.commit(), before, "{query}");
+            let error = view.job.engine.blocking_error().expect(query);
+            assert!(error.contains(cause), "{query}: {error}");
+            view.job.restart(threads);
+        }
+        view.set("t", 1, &[Value::Int(4)]);
+        assert_eq!(view.commit(), after, "{query}");
+        assert_eq!(view.job.engine.blocking_error(), None, "{query}");
+    }
+}
+
+#[test]
+fn an_update_is_not_seen_as_a_deletion_first() {
+    let mut view = View::new(NUMBERS, "SELECT count(*), sum(a) / sum(b) FROM t");
+    assert_eq!(view.commit(), "0,null");
+    view.set("t", 1, &[40, 10].map(Value::Int));
+    view.set("t", 2, &[0, 0].map(Value::Int));
+    assert_eq!(view.commit(), "2,4");
+    view.set("t", 1, &[40, 20].map(Value::Int));
+    assert_eq!(view.commit(), "2,2");
+}
+
+#[test]
+fn a_retracted_double_leaves_no_trace() {
+    for query in [
+        "SELECT sum(x), avg(x), max(x) FROM t",
+        "SELECT DISTINCT sum(x) OVER (), avg(x) OVER (), max(x) OVER () FROM t",
+    ] {
+        let mut view = View::new("x DOUBLE", query);
+        view.set("t", 2, &[2.0.into()]);
+        for (outlier, shown) in [
+            (1e20, "1.0E20,5.0E19,1.0E20"),
+            (f64::NAN, "NaN,NaN,NaN"),
+            (f64::NEG_INFINITY, "-Infinity,-Infinity,2.0"),
+            (5e-324, "2.0,1.0,2.0"),
+        ] {
+            view.set("t", 1, &[outlier.into()]);
+            assert_eq!(view.commit(), shown, "{query}");
+            view.job.restart(1);
+            view.set("t", 1, &[1.0.into()]);
+            assert_eq!(view.commit(), "3.0,1.5,2.0", "{query}");
+        }
+    }
+}
+
+#[test]
+fn an_exact_sum_is_rounded_once() {
+    let mut rng = fastrand::Rng::with_seed(1);
+    for _ in 0..5_000 {
+        let (first, outlier) = (rng.u64(..) >> rng.u8(..14), f64::from_bits(rng.u64(..)));
+        let [a, b] = [first, first ^ (rng.u64(..) & !(0x1f << 58))].map(f64::from_bits);
+        let terms = [(a, 1), (outlier, 1), (b, 1), (outlier, -1)].into_iter();
+        let sum = terms.fold(Value::Null, |sum, (term, weight)| {
+            exact::add(&sum, &term.into(), weight)
+        });
+        assert_eq!(
+            format!("{:e}", exact::to_double(&sum)),
+            format!("{:e}", a + b)
+        );
+    }
+}
+
+#[test]
+fn both_zeros_are_one_key_and_each_is_retracted() {
+    let query = "SELECT t.x, count(*) FROM t JOIN t u ON t.x = u.x GROUP BY t.x";
+    let mut view = View::new("x DOUBLE", query);
+    view.set("t", 1, &[0.0.into()]);
+    view.set("t", 2, &[0.0.into()]);
+    view.set("t", 2, &[(-0.0).into()]);
+    assert_eq!(view.commit(), "0.0,4");
+    view.set("t", 2, &[]);
+    assert_eq!(view.commit(), "0.0,1");
+}
+
+#[test]
+fn decimals_are_exact_again_after_an_overflow() {
+    let mut view = View::new("x DECIMAL(38, 2)", "SELECT sum(x), avg(x) FROM t");
+    let mut advised = View::new("x DECIMAL(38, 2)", "SELECT avg(x::double precision) FROM t");
+    for id in 0..3 {
+        for view in [&mut view, &mut advised] {
+            view.set("t", id, &[Value::Decimal(8 * 10_i128.pow(37))]);
+        }
+    }
+    assert_eq!((&*view.commit(), &*advised.commit()), ("", "8.0E35"));
+    assert!(
+        view.job
+            .engine
+            .blocking_error()
+            .unwrap()
+            .contains("double precision")
+    );
+    for (id, cents) in (0..).zip([419, 419, 420]) {
+        view.set("t", id, &[Value::Decimal(cents)]);
+    }
+    assert_eq!(view.commit(), "12.58,4.19333333333333330000");
+}
+
+#[test]
+fn a_job_of_an_earlier_release_keeps_its_types_and_states() {
+    let earlier = Cluster {
+        has_exact_rules: false,
+        ..Cluster::new("x DECIMAL(9, 2)")
+    };
+    let plan = earlier.plan("SELECT avg(x), sum(x) / 2 FROM t").unwrap();
+    assert!(
+        plan.sinks[0]
+            .table
+            .columns
+            .iter()
+            .all(|it| it.data_type == DataType::Double)
+    );
+    let names = Vec::from_iter(plan.states().into_iter().map(|it| it.name));
+    assert_eq!(names, ["v/Rank()", "v/Aggregate()", "v/OldRows(id)"]);
+}
+
+#[test]
+fn any_source_type_and_any_interval_is_read_or_refused() {
+    let parts = [
+        "'",
+        ",",
+        ")",
+        "é",
+        " ",
+        " ",
+        ":",
+        "-",
+        "1",
+        "99999999999999",
+        ".5",
+        "e9",
+        "years",
+        "day",
+    ];
+    let mut rng = fastrand::Rng::with_seed(1);
+    for _ in 0..500 {
+        let mut text =
+            || String::from_iter((0..rng.u8(..7)).map(|_| parts[rng.usize(..parts.len())]));
+        let labels = SourceType::Enum(vec![text(), text()]);
+        assert_eq!(SourceType::parse(&labels.to_string()), Some(labels));
+        assert!(SourceType::parse(&format!("enum({})", text())).is_some());
+
+        let cluster = Cluster {
+            options: ", 'source-type.x' = 'interval'".to_owned(),
+            ..Cluster::new("x STRING")
+        };
+        match cluster.plan(&format!(
+            "SELECT x FROM t WHERE x > '{}'",
+            text().replace('\'', "")
+        )) {
+            Ok(plan) => assert_eq!(
+                plan.source_types("v"),
+                [("x".to_owned(), "interval".to_owned())]
+            ),
+            Err(cause) => assert!(cause.contains("is not an interval"), "{cause}"),
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Gives the text of a captured `char(n)` or interval the type that the dialect has for it.
+
+use std::sync::Arc;
+
+use chrono_tz::Tz;
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
+use datafusion::logical_expr::{Expr, Operator, lit};
+use flow_model::SourceType;
+
+use super::cast::Target;
+use super::datum::Datum;
+use super::planner::literal_text;
+use super::text_types::TextType;
+use super::type_rules::INTERVAL;
+use crate::{Result, Table};
+
+/// Returns the schema that queries see of a table whose rows have the `plain` one.
+pub(crate) fn schema(table: &dyn Table, plain: &Schema) -> SchemaRef {
+    let fields = plain.fields().iter().enumerate().map(|(at, field)| {
+        let data_type = match (field.data_type(), table.source_type(at)) {
+            (DataType::Utf8, Some(SourceType::Padded(_))) => TextType::Padded.data_type(),
+            (DataType::Utf8, Some(SourceType::Interval)) => INTERVAL,
+            (own, _) => own.clone(),
+        };
+        (**field).clone().with_data_type(data_type)
+    });
+    Arc::new(Schema::new(Vec::from_iter(fields)))
+}
+
+/// Converts a table's rows to the same columns of its [`schema`].
+pub(crate) fn convert(batch: RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
+    if batch.schema() == *schema {
+        return Ok(batch);
+    }
+    let (_, mut columns, rows) = batch.into_parts();
+    for (column, field) in columns.iter_mut().zip(schema.fields()) {
+        if column.data_type() != field.data_type() {
+            let target = Target::from(field.data_type().clone());
+            let texts = Datum::column(column.as_ref())?;
+            let values = texts.iter().map(|it| target.convert(it, Tz::UTC));
+            *column = Datum::collect(values.collect::<Result<_>>()?, field.data_type())?;
+        }
+    }
+    let options = RecordBatchOptions::new().with_row_count(Some(rows));
+    Ok(RecordBatch::try_new_with_options(
+        Arc::clone(schema),
+        columns,
+        &options,
+    )?)
+}
+
+/// Returns a filter in a form that holds for the table's own rows, if there is one.
+pub(crate) fn plain_filter(table: &dyn Table, filter: &Expr) -> Option<Expr> {
+    let source =
+        |name: &str| table.source_type(table.fields().iter().position(|it| it.name == name)?);
+    let is_converted = |it| matches!(it, SourceType::Padded(_) | SourceType::Interval);
+    if !filter
+        .column_refs()
+        .iter()
+        .any(|it| source(&it.name).is_some_and(is_converted))
+    {
+        return Some(filter.clone());
+    }
+    // This lets a table find a row by a key of the type `char(n)`.
+    if let Expr::BinaryExpr(test) = filter
+        && let (Expr::ScalarFunction(key), Operator::Eq) = (&*test.left, test.op)
+        && let ("dialect_comparable", [Expr::Column(column)]) = (key.name(), &key.args[..])
+        && let SourceType::Padded(Some(length)) = source(&column.name)?
+    {
+        let text = literal_text(&test.right)?;
+        let blanks = " ".repeat((length as usize).saturating_sub(text.chars().count()));
+        return Some(key.args[0].clone().eq(lit(text.to_owned() + &blanks)));
+    }
+    None
+}
