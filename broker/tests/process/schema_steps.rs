@@ -208,3 +208,47 @@ fn a_node_waits_for_the_registry_and_all_nodes_are_counted() {
     let error = run(cluster.node(0), &alter, b"").stderr;
     assert!(error.contains("does not fit schema 1"), "{error}");
 }
+
+#[test]
+fn jq_reads_a_union_with_or_without_its_branch_and_keeps_the_branch() {
+    let (broker, _data) = single_node();
+    let refund = AVRO.replace("Order", "Refund");
+    let schema = format!(
+        r#"{{"type": "record", "name": "All", "fields": [
+        {{"name": "u", "type": ["null", "string", "int", "long"]}},
+        {{"name": "e", "type": [{AVRO}, {refund}]}},
+        {{"name": "all", "type": {{"type": "array", "items": ["Order", "Refund"]}}}}]}}"#
+    );
+    register(&broker, "t", "AVRO", &schema);
+    let rest = r#""e":{"Refund":{"n":1,"card":"41"}},"all":[{"Refund":{"n":2,"card":"55"}}]}"#;
+    let [text, number] =
+        [r#"{"string":"x"}"#, r#"{"long":7}"#].map(|u| format!("{{\"u\":{u},{rest}\n"));
+    let both = format!("{text}{number}");
+    run_ok(&broker, &["produce", "t"], both.as_bytes());
+    let consume = |filter: &str| {
+        let steps = format!("jq(filter: '{filter}')");
+        let view = format!("v{}", filter.bytes().map(u32::from).sum::<u32>());
+        create_view(&mut broker.connect(), &view, "t", &steps);
+        cli(
+            &broker,
+            &format!("consume {view} --from-beginning --decode"),
+        )
+    };
+
+    for (filter, expected) in [
+        (r#"select(.u != "x")"#, number.clone()),
+        (r#"select(.u.string != "x")"#, number),
+        (r#"select(.u | type == "string")"#, text),
+        ("(.u | numbers) += 1", both.replace('7', "8")),
+        (r#".e.card = "*""#, both.replace("41", "*")),
+        (
+            r#"(.all[].Refund | objects).card = "*""#,
+            both.replace("55", "*"),
+        ),
+    ] {
+        assert_eq!(consume(filter), expected, "{filter}");
+    }
+    let ambiguous = r#"produce.transforms=jq(filter: '.all = [{n: 3, card: "*"}]')"#;
+    let error = run(&broker, &["topic", "alter", "t", "--set", ambiguous], b"").stderr;
+    assert!(error.contains("name the branch in the path"), "{error}");
+}

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use serde::de::IgnoredAny;
 
+use crate::avro::Bare;
 use crate::budget::Budget;
 use crate::error::{Checked, Result};
 use crate::format::{Import, Parsed, Style};
@@ -198,6 +199,32 @@ impl Codec {
             Parsed::Avro(it) => it.branch_names().into_iter().map(str::to_owned).collect(),
             Parsed::Protobuf(_) | Parsed::Json(_) => Vec::new(),
         })
+    }
+
+    /// Removes those wrappers from a JSON form, except in unions with a branch that is `kept`. With
+    /// a `changed` form of that result, it restores them there instead.
+    #[doc(hidden)]
+    pub fn convert_unions(
+        &self,
+        json: &[u8],
+        changed: Option<&[u8]>,
+        kept: &[&str],
+    ) -> Checked<Vec<u8>> {
+        let Parsed::Avro(schema) = &*self.parsed else {
+            return Ok(changed.unwrap_or(json).to_vec());
+        };
+        let parse = |text: &[u8]| {
+            if text.len() > RECORD_TEXT_BYTES_MAX {
+                return Err(format!("it exceeds {RECORD_TEXT_BYTES_MAX} bytes as JSON"));
+            }
+            Json::parse(str::from_utf8(text).map_err(|_invalid| "it is not UTF-8")?)
+        };
+        let (bare, original) = (Bare { schema, kept }, parse(json)?);
+        let converted = match changed {
+            Some(changed) => bare.rewrap(&original, &parse(changed)?),
+            None => bare.unwrap(&original),
+        };
+        Ok(converted.to_string().into_bytes())
     }
 
     /// As [`Self::decode`], but the result may lack the fields that are not on this path of names.

@@ -38,6 +38,18 @@ pub trait Schema: Debug + Send + Sync {
 
     /// The sorted names of the members that only wrap a value, and which a path may leave out.
     fn wrappers(&self) -> &[String];
+
+    /// Removes the wrappers from a JSON form, except in unions with a branch that is `kept`. With a
+    /// `changed` form of that result, it restores them there instead.
+    ///
+    /// # Errors
+    /// A text is too large, or is not JSON.
+    fn unwrap_or_restore(
+        &self,
+        json: &[u8],
+        changed: Option<&[u8]>,
+        kept: &[&str],
+    ) -> Result<Vec<u8>, String>;
 }
 
 /// Why there is no schema for an id.

@@ -44,6 +44,15 @@ impl Schema for Codec {
         self.rewrite(&split(frame)?, before, after)
     }
 
+    fn unwrap_or_restore(
+        &self,
+        json: &[u8],
+        changed: Option<&[u8]>,
+        kept: &[&str],
+    ) -> Result<Vec<u8>, String> {
+        self.convert_unions(json, changed, kept)
+    }
+
     fn wrappers(&self) -> &[String] {
         self.branch_names()
     }

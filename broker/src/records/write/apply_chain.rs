@@ -1,6 +1,8 @@
 //! Applies a topic's `produce.transforms` chain to a batch before it is stored. Runs on a transform
 //! thread.
 
+use std::borrow::Cow;
+
 use thalweg_model::batch::{
     BatchBuilder, BatchOptions, CheckedBatch, NewRecord, ProducerStamp, Unpacked,
 };
@@ -176,6 +178,9 @@ fn reject_fault(fault: &Fault) -> Rejection {
 
 fn dead_letter(record: &Item<'_>, refused: &Refused) -> DeadLetter {
     let owned = |field: Option<&[u8]>| field.map(<[u8]>::to_vec);
+    // A mask that does not fit the schema leaves JSON, which must not be read with that schema.
+    let became_json = matches!(&record.value, Some(Cow::Owned(value))
+        if value.starts_with(b"{") && serde_json::from_slice::<serde_json::Value>(value).is_ok());
     DeadLetter {
         timestamp: record.timestamp,
         key: owned(record.key.as_deref()),
@@ -184,6 +189,7 @@ fn dead_letter(record: &Item<'_>, refused: &Refused) -> DeadLetter {
             .headers
             .into_iter()
             .flatten()
+            .filter(|header| !became_json || header.key != b"__value_schema_id")
             .map(|header| (header.key.to_vec(), owned(header.value)))
             .collect(),
         step: refused.step.clone(),
@@ -259,4 +265,40 @@ fn build(
         built.stamp_log_append_time(now);
     }
     Ok(built)
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_model::batch::Headers;
+
+    use super::*;
+
+    #[test]
+    fn a_dead_letter_that_became_json_loses_its_schema_header() {
+        let mut buffer = Vec::new();
+        let header = (&b"__value_schema_id"[..], Some(&b"\0\0\0\0\x01"[..]));
+        let headers = Headers::encode([header].into_iter(), &mut buffer);
+        let refused = Refused {
+            index: 0,
+            offset: 0,
+            step: "mask-json".to_owned(),
+            text: String::new(),
+            is_fault: false,
+        };
+        for (value, kept) in [
+            (Cow::Owned(b"{}".to_vec()), 0),
+            (Cow::Owned(b"\x04**".to_vec()), 1),
+            (Cow::Borrowed(&b"{}"[..]), 1),
+        ] {
+            let record = Item {
+                index: 0,
+                offset: 0,
+                timestamp: Timestamp(0),
+                key: None,
+                value: Some(value),
+                headers: Some(headers),
+            };
+            assert_eq!(dead_letter(&record, &refused).headers.len(), kept);
+        }
+    }
 }

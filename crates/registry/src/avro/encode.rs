@@ -23,8 +23,16 @@ struct Encoder<'a> {
     is_default: bool,
     /// Whether the input is Avro's own JSON encoding, in which they always have that form.
     is_avro_json: bool,
-    /// Whether a string of the logical type `uuid` has to be one.
-    checks_uuids: bool,
+    checks: Checks,
+}
+
+/// What a changed value is checked for, beyond its types.
+#[derive(Clone, Copy, Default)]
+struct Checks {
+    /// A string of the logical type `uuid` has to be one.
+    uuids: bool,
+    /// A value without a wrapper may fit only one named branch of its union.
+    branches: bool,
 }
 
 impl Avro {
@@ -34,7 +42,7 @@ impl Avro {
         budget: Budget,
         is_avro_json: bool,
     ) -> Checked<Vec<u8>> {
-        self.encode_with(value, budget, is_avro_json, false)
+        self.encode_with(value, budget, is_avro_json, Checks::default())
     }
 
     /// Encodes a changed value, whose JSON forms have at most `bytes`. Many readers fail on an
@@ -45,8 +53,12 @@ impl Avro {
         after: &Json,
         bytes: usize,
     ) -> Checked<Vec<u8>> {
-        let encode = |value: &Json, checks_uuids: bool| {
-            self.encode_with(value, Budget::for_record(bytes), false, checks_uuids)
+        let encode = |value: &Json, uuids: bool| {
+            let checks = Checks {
+                uuids,
+                branches: true,
+            };
+            self.encode_with(value, Budget::for_record(bytes), false, checks)
         };
         match encode(after, true) {
             Err(_) if before.is_some_and(|it| encode(it, true).is_err()) => encode(after, false),
@@ -59,7 +71,7 @@ impl Avro {
         value: &Json,
         budget: Budget,
         is_avro_json: bool,
-        checks_uuids: bool,
+        checks: Checks,
     ) -> Checked<Vec<u8>> {
         let mut encoder = Encoder {
             schema: self,
@@ -67,7 +79,7 @@ impl Avro {
             budget,
             is_default: false,
             is_avro_json,
-            checks_uuids,
+            checks,
         };
         // Confluent's serializers write no length if the bytes are the whole value.
         if let Type::Primitive("bytes", logical) = self.root {
@@ -141,7 +153,7 @@ impl Encoder<'_> {
                 self.out.extend(number.to_le_bytes());
             }
             ("string", Json::String(text)) => {
-                if self.checks_uuids && logical == Logical::Uuid && uuid::parse(text).is_none() {
+                if self.checks.uuids && logical == Logical::Uuid && uuid::parse(text).is_none() {
                     let example = uuid::show([0; 16]);
                     return Err(expected(&format!("a UUID such as {example}"), value));
                 }
@@ -252,6 +264,22 @@ impl Encoder<'_> {
         Ok(())
     }
 
+    fn check_unambiguous(&mut self, value: &Json, chosen: &Type, later: &[Type]) -> Checked {
+        let (end, named) = (self.out.len(), &self.schema.named);
+        for other in later {
+            let fits = matches!((chosen, other), (Type::Named(_), Type::Named(_)))
+                && self.value(value, other).is_ok();
+            self.out.truncate(end);
+            if fits {
+                let (chosen, other) = (chosen.name(named), other.name(named));
+                return Err(format!(
+                    "it could be {chosen} or {other}: name the branch in the path"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Accepts the bare value, and Avro's `{"branch": value}`. The form that decoding writes is
     /// tried first.
     fn union(&mut self, value: &Json, branches: &[Type]) -> Checked {
@@ -292,9 +320,14 @@ impl Encoder<'_> {
         }
         let (start, is_only) = (self.out.len(), attempts.len() == 1);
         let mut reasons = Vec::new();
-        for (at, value) in attempts {
+        for (at, inner) in attempts {
             self.count(at);
-            match self.value(value, &branches[at]) {
+            match self.value(inner, &branches[at]) {
+                Ok(())
+                    if self.checks.branches && !self.is_default && std::ptr::eq(inner, value) =>
+                {
+                    return self.check_unambiguous(value, &branches[at], &branches[at + 1..]);
+                }
                 Ok(()) => return Ok(()),
                 Err(reason) if is_only => return Err(reason),
                 Err(reason) if reasons.len() < 3 => reasons.push(format!("{reason:.200}")),

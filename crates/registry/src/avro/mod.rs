@@ -1,6 +1,7 @@
 //! Avro schemas. `apache-avro` is not used: it neither keeps the text that identifies a schema, nor
 //! applies aliases in its checks.
 
+mod bare;
 mod decode;
 mod definitions;
 mod encode;
@@ -13,6 +14,7 @@ use std::collections::BTreeSet;
 
 use indexmap::{IndexMap, IndexSet};
 
+pub(crate) use self::bare::Bare;
 use self::logical::Logical;
 pub(crate) use self::parse::resolve;
 use crate::json::Json;

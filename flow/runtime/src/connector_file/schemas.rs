@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use flow_format::{Fault, RecordError, Registry};
 use flow_kafka::table::registry::SchemaRegistry;
@@ -12,12 +13,15 @@ use thalweg_smartmodule_host::schemas::{
 /// The most unknown ids that are remembered.
 const UNKNOWN_MAX: usize = 1_000;
 
+/// How long an id counts as unknown. Its schema may be registered or imported later.
+const UNKNOWN_FOR: Duration = Duration::from_secs(1);
+
 #[derive(Debug)]
 pub(super) struct StepSchemas {
     /// Invalid settings matter only when a record has a schema id.
     registry: Result<SchemaRegistry, String>,
     /// Binary data can look like an id in every record, and must not cost a request each time.
-    unknown: Mutex<BTreeMap<SchemaRef, String>>,
+    unknown: Mutex<BTreeMap<SchemaRef, (Instant, String)>>,
 }
 
 impl StepSchemas {
@@ -54,7 +58,9 @@ impl StepSchemas {
 impl SchemaSource for StepSchemas {
     fn find(&self, schema: SchemaRef) -> Lookup {
         let mut unknown = self.unknown.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(reason) = unknown.get(&schema) {
+        if let Some((since, reason)) = unknown.get(&schema)
+            && since.elapsed() < UNKNOWN_FOR
+        {
             return Err(NoSchema::Unknown(reason.clone()));
         }
         let found = self.fetch(schema.id());
@@ -62,7 +68,7 @@ impl SchemaSource for StepSchemas {
             if unknown.len() >= UNKNOWN_MAX {
                 unknown.clear();
             }
-            unknown.insert(schema, reason.clone());
+            unknown.insert(schema, (Instant::now(), reason.clone()));
         }
         found
     }

@@ -7,9 +7,35 @@ use crate::fault::Fault;
 use crate::item::Item;
 use crate::limits::DECODED_BYTES_MAX;
 use crate::pass::Pass;
-use crate::schemas::{Content, Frame, SchemaReader};
+use crate::schemas::{Content, Decoded, Frame, SchemaReader};
+
+/// A record, its content, and the JSON that the process gets for it.
+type Input<'i, 'a> = (&'i Item<'a>, Content<'i>, Option<Vec<u8>>);
 
 impl Isolated {
+    /// The JSON for the process, or the JSON that its `result` stands for. A `jq` filter gets the
+    /// values of a union bare, unless it names one of the branches, as in `.id.string`.
+    fn convert(&self, decoded: &Decoded<'_>, result: Option<&[u8]>) -> Result<Vec<u8>, String> {
+        let wrappers = decoded.schema.wrappers();
+        let filter = self.parameters.get("filter");
+        let Some(filter) = filter.filter(|_| !wrappers.is_empty()) else {
+            return Ok(result.unwrap_or(&decoded.json).to_vec());
+        };
+        let is_named = |name: &&str| {
+            filter.match_indices(name).any(|(at, _)| {
+                let (before, after) = (&filter[..at], &filter[at + name.len()..]);
+                [".", ".\"", "[\"", "has(\""]
+                    .iter()
+                    .any(|it| before.ends_with(it))
+                    && !after.starts_with(|it: char| it.is_alphanumeric() || it == '_')
+            })
+        };
+        let kept = Vec::from_iter(wrappers.iter().map(String::as_str).filter(is_named));
+        decoded
+            .schema
+            .unwrap_or_restore(&decoded.json, result, &kept)
+    }
+
     pub(in crate::native) fn run_decoding<'a>(
         &self,
         schemas: &mut SchemaReader,
@@ -27,36 +53,34 @@ impl Isolated {
             {
                 let content = schemas.read(Frame::of_value(item), &[]);
                 let content = content.map_err(|cause| pass.fault(None, cause))?;
-                match &content {
-                    Content::Bytes(_) => {}
-                    Content::Decoded(decoded) => bytes += decoded.json.len(),
-                    Content::Unreadable(reason) => {
-                        if pass.refuse(item, reason.clone()) {
-                            continue;
+                let json = match &content {
+                    Content::Bytes(_) => Ok(None),
+                    Content::Decoded(decoded) => self.convert(decoded, None).map(Some),
+                    Content::Unreadable(reason) => Err(reason.clone()),
+                };
+                match json {
+                    Ok(json) => {
+                        bytes += json.as_ref().map_or(0, Vec::len);
+                        chunk.push((item, content, json));
+                    }
+                    Err(reason) => {
+                        if !pass.refuse(item, reason) {
+                            return Ok(());
                         }
-                        return Ok(());
                     }
                 }
-                chunk.push((item, content));
             }
             self.run_chunk(&chunk, pass)?;
         }
         Ok(())
     }
 
-    fn run_chunk<'a>(
-        &self,
-        chunk: &[(&Item<'a>, Content<'_>)],
-        pass: &mut Pass<'_, 'a>,
-    ) -> Result<(), Fault> {
+    fn run_chunk<'a>(&self, chunk: &[Input<'_, 'a>], pass: &mut Pass<'_, 'a>) -> Result<(), Fault> {
         // Records share an index after an array-map, so they are numbered by their place in the chunk.
-        let inputs = (0..).zip(chunk).map(|(index, (item, content))| Item {
+        let inputs = (0..).zip(chunk).map(|(index, (item, _, json))| Item {
             index,
             key: item.key.clone(),
-            value: match content {
-                Content::Decoded(decoded) => Some(Cow::Owned(decoded.json.clone())),
-                Content::Bytes(_) | Content::Unreadable(_) => item.value.clone(),
-            },
+            value: json.clone().map(Cow::Owned).or_else(|| item.value.clone()),
             ..**item
         });
         let (first_output, first_refusal) = (pass.emitted.len(), pass.refused.len());
@@ -67,7 +91,7 @@ impl Isolated {
             })?;
 
         for (refused, record) in &mut pass.refused[first_refusal..] {
-            let (original, content) = &chunk[refused.index as usize];
+            let (original, content, _) = &chunk[refused.index as usize];
             refused.index = original.index;
             record.clone_from(original);
             if let Content::Bytes(Some(reason)) = content {
@@ -75,10 +99,12 @@ impl Isolated {
             }
         }
         for mut output in pass.emitted.split_off(first_output) {
-            let (original, content) = &chunk[output.index as usize];
+            let (original, content, _) = &chunk[output.index as usize];
             output.index = original.index;
             if let Content::Decoded(decoded) = content {
-                match decoded.encode(output.value.as_deref().unwrap_or_default()) {
+                let result =
+                    self.convert(decoded, Some(output.value.as_deref().unwrap_or_default()));
+                match result.and_then(|json| decoded.encode(&json)) {
                     Ok(data) => {
                         output.value = data.map(Cow::Owned).or_else(|| original.value.clone());
                     }

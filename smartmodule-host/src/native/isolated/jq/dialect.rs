@@ -123,6 +123,7 @@ fn filters_member(place: &Term<&str>) -> bool {
     match place {
         Term::BinOp(left, BinaryOp::Pipe(_), _) if is_member(left) => true,
         Term::BinOp(left, _, right) => filters_member(left) || filters_member(right),
+        Term::Path(start, _) => filters_member(start),
         _ => false,
     }
 }

@@ -44,6 +44,9 @@ const NARROWED_BYTES_MAX: usize = 10 << 20;
 /// A pattern, its flags and its size limit.
 type Source = (String, String, usize);
 
+/// An internal flag, which selects the rules of the program jq instead of the library's.
+const JQ: char = 'J';
+
 thread_local! {
     static CACHE: RefCell<HashMap<Source, Result<Rc<Pattern>, regex::Error>>> = RefCell::default();
 }
@@ -52,14 +55,21 @@ struct Pattern {
     regex: Regex,
     is_global: bool,
     skips_empty: bool,
+    follows_jq: bool,
 }
 
 impl Pattern {
     /// The pattern in a form that is right at least for this text.
-    fn for_text(pattern: &str, flags: &str, text: &str) -> Result<Rc<Self>, String> {
+    fn for_text(
+        pattern: &str,
+        flags: &str,
+        text: &str,
+        follows_jq: bool,
+    ) -> Result<Rc<Self>, String> {
         if let Some(flag) = flags.chars().find(|flag| !"gimnpslx".contains(*flag)) {
             return Err(format!("a pattern has the unknown flag `{flag}`"));
         }
+        let flags = &String::from_iter(flags.chars().chain(follows_jq.then_some(JQ)));
         let compiled = match Self::cached(pattern, flags, WHOLE_BYTES_MAX) {
             Err(regex::Error::CompiledTooBig(_)) => narrowed(&with_unicode(pattern), text)
                 .and_then(|it| Self::cached(&it, flags, NARROWED_BYTES_MAX)),
@@ -69,7 +79,13 @@ impl Pattern {
     }
 
     fn compile((pattern, flags, bytes_max): &Source) -> Result<Rc<Self>, regex::Error> {
-        let regex = RegexBuilder::new(&with_unicode(pattern))
+        let (mut pattern, follows_jq) = (with_unicode(pattern), flags.contains(JQ));
+        if follows_jq {
+            pattern = (pattern.replace(r"\\", r"\x5C"))
+                .replace(r"\<", "<")
+                .replace(r"\>", ">");
+        }
+        let regex = RegexBuilder::new(&pattern)
             .size_limit(*bytes_max)
             .case_insensitive(flags.contains('i'))
             .multi_line(flags.contains(['m', 'p']))
@@ -81,6 +97,7 @@ impl Pattern {
             regex,
             is_global: flags.contains('g'),
             skips_empty: flags.contains('n'),
+            follows_jq,
         }))
     }
 
@@ -100,12 +117,49 @@ impl Pattern {
         input: &'v Val,
     ) -> Result<(Rc<Self>, &'v str), Error<Val>> {
         let (flags, pattern, input) = (context.pop_var(), context.pop_var(), text(input)?);
-        let pattern = Self::for_text(text(&pattern)?, text_or_null(&flags)?, input);
+        let pattern = Self::for_text(
+            text(&pattern)?,
+            text_or_null(&flags)?,
+            input,
+            !context.data().is_fluvios,
+        );
         Ok((pattern.map_err(Error::str)?, input))
     }
 
-    fn find<'t>(&self, text: &'t str) -> impl Iterator<Item = Captures<'t>> {
-        let all = self.regex.captures_iter(text);
+    /// In jq, an empty match may directly follow another match, and `$` also matches before a final
+    /// newline. The text is therefore searched with and without that newline.
+    fn find_as_jq<'t>(&self, text: &'t str) -> impl Iterator<Item = Captures<'t>> {
+        let trimmed = text
+            .strip_suffix('\n')
+            .filter(|_| self.regex.as_str().contains('$'));
+        let mut searches = [Some(text), trimmed].map(|text| (text, None::<Captures<'t>>));
+        let mut from = 0;
+        std::iter::from_fn(move || {
+            for (text, next) in &mut searches {
+                if next.as_ref().is_none_or(|it| it.get_match().start() < from) {
+                    let rest = text.filter(|it| from <= it.len());
+                    *next = rest.and_then(|it| self.regex.captures_at(it, from));
+                    *text = text.filter(|_| next.is_some());
+                }
+            }
+            let candidates = searches.iter_mut().map(|(_, next)| next);
+            let first = candidates
+                .min_by_key(|it| it.as_ref().map_or(usize::MAX, |it| it.get_match().start()));
+            let found = first?.take()?;
+            from = found.get_match().end();
+            if found[0].is_empty() {
+                from += text[from..].chars().next().map_or(1, char::len_utf8);
+            }
+            Some(found)
+        })
+    }
+
+    fn find<'t>(&'t self, text: &'t str) -> impl Iterator<Item = Captures<'t>> {
+        let all: Box<dyn Iterator<Item = Captures<'t>>> = if self.follows_jq {
+            Box::new(self.find_as_jq(text))
+        } else {
+            Box::new(self.regex.captures_iter(text))
+        };
         let wanted = all.filter(|found| !(self.skips_empty && found[0].is_empty()));
         wanted.take(if self.is_global { usize::MAX } else { 1 })
     }
@@ -274,7 +328,7 @@ pub(super) fn check(term: &mut Term<&str>) -> Result<(), String> {
             && let Some(pattern) = literal(pattern)
             && let Some(flags) = flags.map_or(Some(String::new()), literal)
         {
-            Pattern::for_text(&pattern, &flags, "")?;
+            Pattern::for_text(&pattern, &flags, "", true)?;
         }
     }
     children(term).into_iter().try_for_each(check)
@@ -314,6 +368,11 @@ mod tests {
                 "«José@é.fr» €a@b",
                 r#""«*» €*""#,
             ),
+            (r#"gsub("a*"; "-")"#, "ab", r#""--b-""#),
+            (r#"gsub("\\d+$"; "*")"#, r"1\n22\n", r#""1\n*\n""#),
+            (r#"sub("\\s+$"; "")"#, r"a \n", r#""a""#),
+            (r#"gsub("$"; "!")"#, r"a\n", r#""a!\n!""#),
+            (r#"gsub("\\<|\\>"; "")"#, "<a>", r#""a""#),
             (r#"sub("a"; null)"#, "aba", r#""ba""#),
             (r#"gsub(""; "-")"#, "éa", r#""-é-a-""#),
             (r#"[gsub("a"; "1", "2")]"#, "aba", r#"["1b1","2b2"]"#),
