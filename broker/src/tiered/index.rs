@@ -11,7 +11,7 @@ const ABORTED_BYTES: usize = 4 * 8;
 /// Whole batches that are fetched together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Chunk {
-    /// The first offset.
+    /// The offset after the previous batch. Compaction may have left a gap there.
     pub(super) first: Offset,
     /// First byte in the object.
     pub(super) position: u64,

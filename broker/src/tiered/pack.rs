@@ -47,7 +47,7 @@ struct Builder {
 impl Builder {
     fn add(&mut self, batch: &StoredBatch) -> Result<(), TierError> {
         let header = batch.header();
-        if header.first_offset() != self.next {
+        if header.first_offset() < self.next {
             return Err(TierError::Local(format!(
                 "expected a batch at offset {}, found one at {}",
                 self.next,
@@ -59,7 +59,7 @@ impl Builder {
         if is_full || self.index.chunks.is_empty() {
             self.chunk_start = self.position;
             self.index.chunks.push(Chunk {
-                first: header.first_offset(),
+                first: self.next,
                 position: self.position,
                 max_timestamp: Timestamp::NONE,
             });
@@ -127,7 +127,7 @@ pub(super) fn pack(copy: TierCopy<RealFile>) -> Result<Packed, TierError> {
         }
     }
 
-    if builder.next != copy.read.next || builder.position == 0 {
+    if builder.next > copy.read.next || builder.position == 0 {
         return Err(local_error(&"the segment ends before its last batch"));
     }
 

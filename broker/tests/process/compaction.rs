@@ -18,7 +18,7 @@ const TOPIC: &str = "table";
 /// A key and its value, or `None` for a tombstone.
 type Update = (u64, Option<Vec<u8>>);
 
-fn batch(updates: &[Update]) -> Bytes {
+pub(crate) fn batch(updates: &[Update]) -> Bytes {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     for (key, value) in updates {
         builder.push(&NewRecord {

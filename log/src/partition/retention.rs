@@ -69,6 +69,25 @@ impl<D: Disk> PartitionLog<D> {
         })
     }
 
+    /// Removes the segments of a tiered log that have passed `retention.ms` without being uploaded.
+    /// That advances the log start, so it waits until the remote tier holds no earlier records.
+    ///
+    /// # Errors
+    /// As [`Self::retention`].
+    #[doc(hidden)]
+    pub fn expire_before_upload(
+        &mut self,
+        now: Timestamp,
+        (up_to, committed): (Offset, LogIndex),
+    ) -> io::Result<Removed> {
+        let applies = self.config.tiering.is_some()
+            && self.config.delete_enabled
+            && self.tier.is_none_or(|tier| tier.end <= self.log_start);
+        self.remove_front(up_to, committed, |log, segment, _| {
+            applies && is_older(segment, now, log.config.retention_ms)
+        })
+    }
+
     /// Removes leading committed segments while `should_remove` holds.
     fn remove_front(
         &mut self,
@@ -134,15 +153,7 @@ impl<D: Disk> PartitionLog<D> {
             Some(tiering) => (tiering.local_retention_ms, tiering.local_retention_bytes),
             None => (self.config.retention_ms, self.config.retention_bytes),
         };
-        let too_old = retention_ms.is_some_and(|limit| {
-            let max_timestamp = if segment.latest.timestamp > Timestamp::NONE {
-                segment.latest.timestamp
-            } else {
-                segment.created
-            };
-            let age = now.0.saturating_sub(max_timestamp.0);
-            segment.bytes > 0 && u64::try_from(age).is_ok_and(|age| age > limit)
-        });
+        let too_old = is_older(segment, now, retention_ms);
         let too_large = retention_bytes
             .is_some_and(|limit| segment.bytes > 0 && size.saturating_sub(segment.bytes) >= limit);
         delete && (too_old || too_large)
@@ -193,4 +204,14 @@ impl<D: Disk> PartitionLog<D> {
         self.mark_dir_dirty();
         Ok(())
     }
+}
+
+fn is_older(segment: &Segment, now: Timestamp, limit_ms: Option<u64>) -> bool {
+    let max_timestamp = if segment.latest.timestamp > Timestamp::NONE {
+        segment.latest.timestamp
+    } else {
+        segment.created
+    };
+    let age = u64::try_from(now.0.saturating_sub(max_timestamp.0)).unwrap_or(0);
+    segment.bytes > 0 && limit_ms.is_some_and(|limit| age > limit)
 }

@@ -113,6 +113,10 @@ impl<D: Disk> PartitionLog<D> {
     /// The next batches to upload: the rest of the oldest sealed segment that is not fully
     /// uploaded, if it ends at or below `stable`. `None` if there is none or tiering is disabled.
     ///
+    /// A gap that compaction has left belongs to the batch after it, so that objects are contiguous
+    /// and a read at any offset finds a batch. An object ends with its last batch, which may be
+    /// before the end of the read.
+    ///
     /// # Errors
     /// The disk failed.
     pub fn next_to_tier(&mut self, stable: Offset) -> Result<Option<TierCopy<D::File>>, ReadError> {
@@ -121,17 +125,20 @@ impl<D: Disk> PartitionLog<D> {
         }
         let uploaded = self.tier.map_or(Offset::ZERO, |tier| tier.end);
         let from = uploaded.max(self.local_start);
-        let sealed = self.segments.split_last().map_or(&[][..], |(_, all)| all);
-        let next = sealed.iter().find(|segment| segment.next_offset > from);
-        let Some(end) = next.map(|segment| segment.next_offset) else {
-            return Ok(None);
-        };
-        if end > stable {
-            return Ok(None);
+        let first = self.segments.partition_point(|it| it.next_offset <= from);
+        for at in first..self.segments.len().saturating_sub(1) {
+            let end = self.segments[at].next_offset;
+            if end > stable {
+                break;
+            }
+            let mut read = self.read(from, u64::MAX, end, true)?;
+            if read.bytes > 0 {
+                read.first = read.first.min(from);
+                let aborted = self.aborted_transactions(read.first, end)?;
+                return Ok(Some(TierCopy { read, aborted }));
+            }
         }
-        let read = self.read(from, u64::MAX, end, true)?;
-        let aborted = self.aborted_transactions(read.first, end)?;
-        Ok(Some(TierCopy { read, aborted }))
+        Ok(None)
     }
 
     pub(super) fn tier_state(&self) -> Option<TierState> {

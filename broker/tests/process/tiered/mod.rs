@@ -4,6 +4,7 @@ mod cluster;
 mod deletion;
 mod fixture;
 mod lifecycle;
+mod once_compacted;
 mod outages;
 mod s3;
 

@@ -154,3 +154,21 @@ fn failed_remote_read_returns_an_error_and_later_succeeds() {
         |(offset, found)| *offset == 0 && *found == value(0)
     )));
 }
+
+#[test]
+fn records_expire_although_they_were_never_uploaded() {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    let broker = start(&dir, &bucket);
+    bucket.set_behavior(Behavior::Full);
+    let mut client = broker.connect();
+    assert_eq!(create(&mut client, SMALL), 0);
+    fill(&mut client, 0, 80);
+    assert_eq!(client.set_config(2, TOPIC, "retention.ms", "1"), 0);
+    assert!(eventually(|| offset_at(&mut client, super::EARLIEST) == 80));
+
+    assert_eq!(client.set_config(2, TOPIC, "retention.ms", "-1"), 0);
+    bucket.set_behavior(Behavior::Slow(Duration::ZERO));
+    fill(&mut client, 80, 160);
+    assert!(eventually(|| offset_at(&mut client, EARLIEST_LOCAL) > 120));
+    assert_records(&mut client, 80, 160);
+}
