@@ -315,12 +315,20 @@ impl Group {
     /// replica does not lead.
     #[must_use]
     pub fn min_active_match(&self) -> Option<LogIndex> {
+        self.min_live_match(|_| true)
+    }
+
+    /// As [`Self::min_active_match`], among the followers for which `is_live` holds. Only ticks end
+    /// a follower's activity, and a quiet group gets few.
+    #[doc(hidden)]
+    pub fn min_live_match(&self, is_live: impl Fn(ReplicaId) -> bool) -> Option<LogIndex> {
         if self.node.raft.state != StateRole::Leader {
             return None;
         }
         let others = self.node.raft.prs().iter();
-        let others =
-            others.filter(|(id, progress)| **id != self.config.replica.0 && progress.recent_active);
+        let others = others.filter(|&(&id, progress)| {
+            id != self.config.replica.0 && progress.recent_active && is_live(ReplicaId(id))
+        });
         others.map(|(_, progress)| LogIndex(progress.matched)).min()
     }
 

@@ -10,6 +10,7 @@ use thalweg_log::partition::{
 use thalweg_model::{Now, Offset, Tick, Timestamp};
 
 use crate::limits::{COMPACTION_CHECKPOINT_BYTES, COMPACTION_CHECKPOINT_MS, COMPACTION_RETRY_MS};
+use crate::liveness::Links;
 use crate::partition::Replica;
 use crate::{Effect, Shard};
 
@@ -105,7 +106,7 @@ impl<D: Disk> Shard<D> {
         }
         self.seal_overdue(now);
         let due = self.replicas.values().filter_map(|replica| {
-            let need = replica.compaction_need(now)?;
+            let need = replica.compaction_need(&self.links, now)?;
             let config = replica.spec.config.compaction?;
             let is_due = need.is_due(&config) && now.tick >= replica.compact_from;
             is_due.then_some((need.is_overdue, need.dirty_permille(), replica.id))
@@ -114,7 +115,7 @@ impl<D: Disk> Shard<D> {
             return;
         };
         let replica = self.replicas.get_mut(&group).expect("it was just found");
-        let bounds = replica.compaction_bounds();
+        let bounds = replica.compaction_bounds(&self.links);
         match replica.log.begin_compaction(bounds, now, key_bytes_max) {
             Ok(Some(pass)) => {
                 let dir = replica.dir.clone();
@@ -245,7 +246,7 @@ impl<D: Disk> Shard<D> {
     #[must_use]
     pub fn compaction_due_bytes(&self, now: Now) -> u64 {
         let replicas = self.replicas.values();
-        let needs = replicas.filter_map(|replica| replica.compaction_need(now));
+        let needs = replicas.filter_map(|replica| replica.compaction_need(&self.links, now));
         needs.map(|need| need.dirty_bytes).sum()
     }
 
@@ -284,24 +285,27 @@ impl<D: Disk> Shard<D> {
     /// compacted.
     #[must_use]
     pub fn compaction_need(&self, group: GroupId, now: Now) -> Option<CompactionNeed> {
-        self.replicas.get(&group)?.compaction_need(now)
+        self.replicas.get(&group)?.compaction_need(&self.links, now)
     }
 }
 
 impl<D: Disk> Replica<D> {
-    fn compaction_bounds(&self) -> CompactionBounds {
+    fn compaction_bounds(&self, links: &Links) -> CompactionBounds {
         let committed = self.group.committed();
         // Keep the entries that a slightly lagging follower needs, or it would have to copy
         // segments.
-        let held = self.group.min_active_match().unwrap_or(committed);
+        let held = self
+            .group
+            .min_live_match(|id| self.is_reachable(links, id))
+            .unwrap_or(committed);
         CompactionBounds {
             last: committed.min(held),
             stable: self.below_hold(self.last_stable_offset()),
         }
     }
 
-    fn compaction_need(&self, now: Now) -> Option<CompactionNeed> {
-        self.log.compaction_need(self.compaction_bounds(), now)
+    fn compaction_need(&self, links: &Links, now: Now) -> Option<CompactionNeed> {
+        self.log.compaction_need(self.compaction_bounds(links), now)
     }
 
     /// Swaps in a compacted segment. Returns false if the log no longer has all segments that it
