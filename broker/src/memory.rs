@@ -1,7 +1,6 @@
 //! The memory that the process may use, and the budgets that are shares of it.
 
 use std::fs;
-use std::path::Path;
 
 use rustix::process::{Resource, getrlimit};
 use thalweg_replica::limits::TAIL_BYTES_MAX;
@@ -10,6 +9,9 @@ use crate::limits::{
     MANY_PARTITIONS_BUFFER_BYTES_MAX, MEMORY_BYTES_MIN, PEER_BULK_BYTES_MAX, POOLED_BYTES_MAX,
     REQUEST_BYTES_MAX, RESPONSE_MEMORY_BYTES_MAX, TRANSFORM_QUEUES_TOTAL_BYTES_MAX,
 };
+
+/// The memory of one producer in one partition.
+pub(crate) const PRODUCER_STATE_BYTES: usize = 350;
 
 /// A limit in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,10 +23,8 @@ impl MemoryLimit {
     pub(crate) fn find(setting: Option<u64>) -> Self {
         let bytes = setting.or_else(|| {
             let own = [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current);
-            let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-            let cgroup_limit = group_limit(Path::new("/sys/fs/cgroup"), &groups);
             own.into_iter()
-                .chain([cgroup_limit, installed()])
+                .chain([thalweg_client::cgroup::memory_limit(), installed()])
                 .flatten()
                 .min()
         });
@@ -67,6 +67,17 @@ impl MemoryLimit {
         RESPONSE_MEMORY_BYTES_MAX.min(self.0 / 12)
     }
 
+    /// Unsent responses, beyond which connections are closed whose clients have stopped reading
+    /// large ones. At twice as much, a full socket is enough.
+    pub(crate) fn unread_responses(self) -> usize {
+        self.0 / 6
+    }
+
+    /// The number of producer states in all partitions.
+    pub(crate) fn producers(self) -> usize {
+        self.0 / 4 / PRODUCER_STATE_BYTES
+    }
+
     /// Records that wait for one peer.
     pub(crate) fn peer_queue(self) -> usize {
         PEER_BULK_BYTES_MAX.min(self.0 / 8)
@@ -83,27 +94,6 @@ impl MemoryLimit {
     }
 }
 
-/// The lowest limit of the control groups in `groups`, which has the format of `/proc/self/cgroup`,
-/// and of their ancestors. A container sees only its own group, at the root.
-fn group_limit(root: &Path, groups: &str) -> Option<u64> {
-    let limits = groups.lines().filter_map(|line| {
-        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        let (hierarchy, file) = match controllers {
-            "" => (root.to_path_buf(), "memory.max"),
-            "memory" => (root.join("memory"), "memory.limit_in_bytes"),
-            _ => return None,
-        };
-
-        let read = |group: &Path| {
-            let text = fs::read_to_string(hierarchy.join(group).join(file)).ok()?;
-            text.trim().parse::<u64>().ok()
-        };
-        let group = Path::new(group.trim_start_matches('/'));
-        group.ancestors().filter_map(read).min()
-    });
-    limits.min()
-}
-
 fn installed() -> Option<u64> {
     let text = fs::read_to_string("/proc/meminfo").ok()?;
     let line = text
@@ -111,28 +101,4 @@ fn installed() -> Option<u64> {
         .find_map(|line| line.strip_prefix("MemTotal:"))?;
     let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
     kib.checked_mul(1024)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lowest_limit_among_cgroup_and_ancestors_applies() {
-        let root = tempfile::tempdir().unwrap();
-        for (file, limit) in [
-            ("pod/memory.max", "1000\n"),
-            ("pod/broker/memory.max", "max\n"),
-            ("memory/memory.limit_in_bytes", "2000\n"),
-        ] {
-            let path = root.path().join(file);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, limit).unwrap();
-        }
-
-        let limit = |groups| group_limit(root.path(), groups);
-        assert_eq!(limit("0::/pod/broker\n"), Some(1000));
-        assert_eq!(limit("5:cpu:/pod\n4:memory:/docker/id\n"), Some(2000));
-        assert_eq!(limit("0::/other\n"), None);
-    }
 }

@@ -97,8 +97,8 @@ pub const INLINE_PRODUCERS_MAX: usize = 8;
 /// start scans the batch headers in that range.
 pub const SNAPSHOT_INTERVAL_BYTES: u64 = 256 << 10;
 
-/// Producers tracked per partition: 100,000 x 300 bytes = 30 MB. Beyond that, the longest idle ones
-/// without an open transaction are evicted.
+/// The default limit of producer states: 100,000 x 350 bytes = 35 MB. A broker derives its own from
+/// its memory.
 pub const PRODUCERS_MAX: usize = 100_000;
 
 /// Largest journal block, 320 x 4 KiB: the largest inline entry (about 1 MiB of batches), the

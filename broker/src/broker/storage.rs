@@ -32,6 +32,7 @@ pub(super) fn open(
     let ids = config.extra_data_dirs().iter().map(|_| fresh_id());
     let ids = ids.collect::<Result<_, _>>()?;
     let (disk, extra_dirs) = extra_dirs::open(&data, config.extra_data_dirs(), ids)?;
+    let disk = disk.with_producers_max(config.memory().producers());
     for notice in &extra_dirs.notices {
         tracing::warn!("{notice}");
     }

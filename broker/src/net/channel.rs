@@ -25,6 +25,7 @@ pub(crate) struct Channel<T> {
     queued: Charge,
 }
 
+#[expect(clippy::large_enum_variant, reason = "every connection begins inline")]
 enum Location<T> {
     Inline(Connection),
     Remote(Remote<T>),

@@ -20,8 +20,10 @@ use super::piece::Piece;
 use super::read_ahead::ReadAheadJobs;
 use super::stream::Stream;
 use super::watchdog::Watchdog;
-use crate::limits::TRANSFER_STALL_MAX;
+use crate::limits::{SMALL_RESPONSE_BYTES, TRANSFER_STALL_MAX, UNREAD_RESPONSE_CHECK};
+use crate::memory::MemoryLimit;
 use crate::metrics::Transfers;
+use crate::task::pause;
 
 /// The transport of a connection, on the shard thread or on a network thread.
 pub(crate) struct Connection {
@@ -42,6 +44,7 @@ pub(crate) struct Connection {
     requests: RequestShare,
     /// This connection's share of the memory for responses.
     responses: Charge,
+    memory: MemoryLimit,
 }
 
 impl Connection {
@@ -59,6 +62,7 @@ impl Connection {
             pace: None,
             requests: network.request_share(),
             responses: network.response_charge(),
+            memory: network.memory,
         }
     }
 
@@ -132,7 +136,8 @@ impl Connection {
 
     /// Queues a frame for the next [`Self::send`].
     pub(crate) fn push(&mut self, pieces: Vec<Piece>) {
-        self.output.push(pieces);
+        let room = (self.memory.responses()).saturating_sub(self.responses.total());
+        self.output.push(pieces, room as u64);
         self.count_responses();
     }
 
@@ -226,6 +231,9 @@ impl Connection {
                         .for_each(|pace: &mut Pace| pace.on_progress(sent));
                     self.transfers.sent(sent);
                     self.count_responses();
+                    if !self.output.is_empty() {
+                        pause().await;
+                    }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     self.transfers.stalled();
@@ -237,6 +245,7 @@ impl Connection {
             }
         }
 
+        self.output.shrink();
         self.last_activity = Instant::now();
         Ok(())
     }
@@ -244,13 +253,22 @@ impl Connection {
     async fn await_writable(&mut self, deadline: Option<Instant>) -> Result<(), CloseReason> {
         // Nothing is read during this wait, so a partly received request must not count as stalled.
         self.pace = None;
-        let writable = self.stream.writable();
-        let writable = match deadline {
-            Some(deadline) => timeout_at(deadline, writable).await,
-            None => Ok(writable.await),
-        };
-        writable.map_err(|_elapsed| CloseReason::SlowReader(self.output.memory()))??;
-        Ok(())
+        // Some responses cannot be sent from files, such as metadata and the records of views.
+        let mut others_max = 2 * self.memory.unread_responses();
+        loop {
+            let (held, now) = (self.responses.held(), Instant::now());
+            let others = self.responses.total().saturating_sub(held);
+            let takes_too_much = held > SMALL_RESPONSE_BYTES && others > others_max;
+            if takes_too_much || deadline.is_some_and(|deadline| now >= deadline) {
+                return Err(CloseReason::SlowReader(held));
+            }
+            let check = now + UNREAD_RESPONSE_CHECK;
+            let check = deadline.map_or(check, |deadline| deadline.min(check));
+            if let Ok(writable) = timeout_at(check, self.stream.writable()).await {
+                return Ok(writable?);
+            }
+            others_max = self.memory.unread_responses();
+        }
     }
 
     /// Ends the output and discards input until the client closes: with unread input, the kernel

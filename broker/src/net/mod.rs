@@ -44,7 +44,8 @@ use self::input::Input;
 use self::threads::Threads;
 use self::watchdog::Watchdog;
 use crate::environment::Environment;
-use crate::limits::EDGE_POOLED_BYTES_MAX;
+use crate::limits::{EDGE_POOLED_BYTES_MAX, SMALL_RESPONSE_BYTES};
+use crate::memory::MemoryLimit;
 use crate::metrics::Metrics;
 use crate::saturation::Saturation;
 
@@ -60,6 +61,7 @@ pub(crate) struct Network {
     receive_buffers: SharedPool,
     requests: RequestBudget,
     response_bytes: Total,
+    memory: MemoryLimit,
     /// One for each connection that may be open.
     permits: Arc<Semaphore>,
     connections_max: usize,
@@ -83,6 +85,7 @@ impl Network {
             }),
             requests: RequestBudget::new(env.config.memory().requests()),
             response_bytes: Total::default(),
+            memory: env.config.memory(),
             permits: Arc::new(Semaphore::new(connections_max)),
             connections_max,
             saturation: Rc::clone(&env.saturation),
@@ -134,6 +137,17 @@ impl Network {
     /// Bytes of unsent responses in memory.
     pub(crate) fn response_bytes(&self) -> usize {
         self.response_bytes.get()
+    }
+
+    /// The size limit for a response whose records cannot be sent from files.
+    pub(crate) fn room_for_records(&self) -> usize {
+        let room = (self.memory.responses()).saturating_sub(self.response_bytes());
+        room.max(SMALL_RESPONSE_BYTES / 2)
+    }
+
+    /// Whether unsent responses have all but used up their budget.
+    pub(crate) fn is_short_of_memory(&self) -> bool {
+        self.response_bytes() + SMALL_RESPONSE_BYTES >= self.memory.responses()
     }
 
     /// Closes connections at shutdown.

@@ -45,18 +45,19 @@ impl Output {
         self.pieces.is_empty()
     }
 
-    /// Bytes that wait in memory.
+    /// Bytes that wait in memory, including the queue itself.
     pub(crate) fn memory(&self) -> usize {
-        self.memory
+        self.memory + self.pieces.len() * size_of::<Piece>()
     }
 
     /// Queues a response. Short extents are copied into memory at once if they are in the page
-    /// cache.
-    pub(crate) fn push(&mut self, pieces: Vec<Piece>) {
+    /// cache, up to `room` bytes.
+    pub(crate) fn push(&mut self, pieces: Vec<Piece>, mut room: u64) {
         for piece in pieces {
             match piece {
                 Piece::Bytes(bytes) if bytes.is_empty() => {}
-                Piece::Extent(extent) if extent.0.length < SENDFILE_BYTES_MIN => {
+                Piece::Extent(extent) if extent.0.length < SENDFILE_BYTES_MIN.min(room) => {
+                    room -= extent.0.length;
                     self.add(load_cached(&extent).map_or(Piece::Extent(extent), Piece::Bytes));
                 }
                 piece @ (Piece::Bytes(_) | Piece::Extent(_)) => self.add(piece),
@@ -96,6 +97,11 @@ impl Output {
             extents: extents.collect(),
             is_continued,
         })
+    }
+
+    /// Releases the capacity that a response of many pieces has left behind.
+    pub(crate) fn shrink(&mut self) {
+        self.pieces.shrink_to(4 * WRITE_SLICES_MAX);
     }
 
     /// Records that a cold range is now in the page cache.

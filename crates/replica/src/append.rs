@@ -38,8 +38,9 @@ pub enum AppendError {
     /// The idempotent producer's sequence or epoch is invalid.
     #[error(transparent)]
     Producer(#[from] ProducerError),
-    /// Too many bytes are waiting for the disk. The append can be retried later.
-    #[error("too many appends are waiting for the disk")]
+    /// Too many bytes are waiting for the disk, or the producer is new and the node has no memory
+    /// for its state. The append can be retried later.
+    #[error("too many appends are waiting for the disk, or the node has too many producer ids")]
     Overloaded,
     /// The segment could not be written, as on a full disk; the batch is not in the log.
     #[error("the batch could not be written: {0}")]
@@ -105,6 +106,12 @@ impl<D: Disk> Shard<D> {
 
         if is_disk_full {
             return Err(AppendError::Write("the disk is full".to_owned()));
+        }
+
+        if let (Origin::Client { .. }, Some(stamp)) = (origin, batch.header().producer())
+            && !(self.producer_limit).admits(group, producers, stamp, self.disk.thresholds())
+        {
+            return Err(AppendError::Overloaded);
         }
 
         let stored = batch.assign(leader.next_offset, leader.epoch);

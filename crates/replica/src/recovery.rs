@@ -22,6 +22,7 @@ use crate::group_commit::journal_hard_state;
 use crate::limits::{BLOCKS_IN_FLIGHT_MAX, WRITE_BEHIND_BYTES_MAX};
 use crate::mirror::apply_mirror_note;
 use crate::partition::Replica;
+use crate::producer_limit::ProducerLimit;
 use crate::saved_entries::ReplayInput;
 use crate::snapshot::{StoredSnapshot, open_from_snapshot};
 use crate::spec_codec::{SpecError, StoredSpec};
@@ -133,6 +134,7 @@ impl<D: Disk> Shard<D> {
             damaged: Vec::new(),
             incomplete: Vec::new(),
             created: BTreeMap::new(),
+            producer_limit: ProducerLimit::default(),
         };
 
         let saved = Saved::new(disk.clone(), journal_dir);
@@ -150,6 +152,7 @@ impl<D: Disk> Shard<D> {
             mut damaged,
             incomplete,
             created,
+            producer_limit,
             ..
         } = recovery;
         history.created = created;
@@ -162,6 +165,7 @@ impl<D: Disk> Shard<D> {
         journal.start()?;
 
         let mut opened = Self::empty(disk, config, files, journal, manifest);
+        opened.producer_limit = producer_limit;
         for (group, recovering) in groups {
             let stored = recovering.identity();
             if let Err(failure) = opened.adopt(group, recovering, cached.get(&group)) {
@@ -257,6 +261,7 @@ struct Recovery<'a, D: Disk> {
     /// Replicas that lack the file of an older segment.
     incomplete: Vec<(GroupId, std::path::PathBuf)>,
     created: BTreeMap<GroupId, GroupManifest>,
+    producer_limit: ProducerLimit,
 }
 
 impl<D: Disk> Recovering<D> {
@@ -306,6 +311,7 @@ impl<D: Disk> Recovery<'_, D> {
             {
                 continue;
             }
+            let producers = self.producers_of(entry.group);
             let replayed = match entry.kind {
                 EntryKind::Begin => self.replay_snapshot(entry, payloads, superseded),
                 _ if superseded => Ok(()),
@@ -318,9 +324,26 @@ impl<D: Disk> Recovery<'_, D> {
             if let Err(failure) = replayed {
                 self.mark_damaged(entry.group, failure)?;
             }
+            self.limit_producers(entry.group, producers);
         }
 
         Ok(())
+    }
+
+    fn producers_of(&self, group: GroupId) -> usize {
+        let partition = self.groups.get(&group);
+        partition.map_or(0, |partition| partition.log.producers().len())
+    }
+
+    /// Counts the producers that a partition has loaded since it had `before` of them.
+    fn limit_producers(&mut self, group: GroupId, before: usize) {
+        let added = self.producers_of(group).saturating_sub(before);
+        let (limit, thresholds) = (&mut self.producer_limit, self.disk.thresholds());
+        limit.totals.states += added;
+        if added > 0 && limit.totals.states > thresholds.producers_ceiling() {
+            let all = self.groups.values_mut();
+            limit.evict_oldest(all.map(|it| it.log.producers_mut()), thresholds);
+        }
     }
 
     fn mark_damaged(&mut self, group: GroupId, failure: OpenFailure) -> Result<(), OpenError> {
@@ -444,7 +467,9 @@ impl<D: Disk> Recovery<'_, D> {
 
     /// Makes the logs ready for appends.
     fn finish(&mut self) -> Result<(), OpenError> {
-        for (group, mut partition) in std::mem::take(&mut self.groups) {
+        for group in self.groups.keys().copied().collect::<Vec<_>>() {
+            let producers = self.producers_of(group);
+            let mut partition = self.groups.remove(&group).expect("it was just listed");
             let stored = partition.identity();
             let mut opened = partition.log.finish_recovery();
             let can_be_left_out = stored.can_be_left_out(self.is_dispensable);
@@ -475,6 +500,7 @@ impl<D: Disk> Recovery<'_, D> {
                 )?);
             } else {
                 self.groups.insert(group, partition);
+                self.limit_producers(group, producers);
             }
         }
 

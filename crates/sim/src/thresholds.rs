@@ -20,6 +20,7 @@ pub(crate) fn draw_storage(random: &mut Random) -> Thresholds {
     Thresholds {
         files_max: lowered(random, usual.files_max, 8, 48),
         inline_producers_max: lowered(random, usual.inline_producers_max, 0, 1),
+        producers_max: usual.producers_max,
         snapshot_interval_bytes: lowered(random, usual.snapshot_interval_bytes, 0, 1_000),
         unsaved_entries_max: lowered(random, usual.unsaved_entries_max, 0, 8),
         unsaved_index_entries_max: lowered(random, usual.unsaved_index_entries_max, 0, 4),

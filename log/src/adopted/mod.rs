@@ -285,6 +285,8 @@ impl<D: Disk> Adoption<D> {
         }
         let marker = Marker::of(batch).map_err(|error| error.to_string())?;
         let ended = self.producers.append(header, marker);
+        self.producers
+            .limit_rebuild(&crate::disk::Thresholds::DEFAULT);
         if let Some(aborted) = ended.and_then(|ended| ended.aborted()) {
             segment.aborted.push(aborted);
         }

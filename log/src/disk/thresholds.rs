@@ -3,7 +3,7 @@
 use rustix::process::{Resource, getrlimit};
 
 use crate::limits::{
-    CACHED_FILES_MAX, INLINE_PRODUCERS_MAX, OPEN_FILES_MAX, SNAPSHOT_INTERVAL_BYTES,
+    CACHED_FILES_MAX, INLINE_PRODUCERS_MAX, OPEN_FILES_MAX, PRODUCERS_MAX, SNAPSHOT_INTERVAL_BYTES,
     UNSAVED_ENTRIES_MAX, UNSAVED_INDEX_ENTRIES_MAX,
 };
 
@@ -16,6 +16,8 @@ pub struct Thresholds {
     pub files_max: usize,
     /// See [`INLINE_PRODUCERS_MAX`].
     pub inline_producers_max: usize,
+    /// The producer states of all logs, at which leaders refuse new producers.
+    pub producers_max: usize,
     /// See [`SNAPSHOT_INTERVAL_BYTES`].
     pub snapshot_interval_bytes: u64,
     /// See [`UNSAVED_ENTRIES_MAX`].
@@ -31,6 +33,7 @@ impl Thresholds {
     pub const DEFAULT: Self = Self {
         files_max: 4 * OPEN_FILES_MAX,
         inline_producers_max: INLINE_PRODUCERS_MAX,
+        producers_max: PRODUCERS_MAX,
         snapshot_interval_bytes: SNAPSHOT_INTERVAL_BYTES,
         unsaved_entries_max: UNSAVED_ENTRIES_MAX,
         unsaved_index_entries_max: UNSAVED_INDEX_ENTRIES_MAX,
@@ -47,6 +50,12 @@ impl Thresholds {
             files_max: (limit / 8 * 3).min(OPEN_FILES_MAX).max(limit / 4),
             ..Self::DEFAULT
         }
+    }
+
+    /// The producer states beyond which the oldest are evicted, however recent they seem.
+    #[must_use]
+    pub fn producers_ceiling(&self) -> usize {
+        self.producers_max.saturating_add(self.producers_max / 2)
     }
 
     /// The capacity of the file cache: half of the descriptors.

@@ -212,6 +212,7 @@ impl<D: Disk> PartitionLog<D> {
                 if let Some(completed) = self.producers.append(&header, marker) {
                     self.index_aborted(at, &completed)?;
                 }
+                self.producers.limit_rebuild(self.files.disk().thresholds());
                 if promotion
                     .take_if(|at| *at <= header.next_offset())
                     .is_some()

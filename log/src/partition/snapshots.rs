@@ -119,6 +119,7 @@ impl<D: Disk> PartitionLog<D> {
                 if let Some(completed) = states.append(&header, marker) {
                     on_completed(completed);
                 }
+                states.limit_rebuild(self.files.disk().thresholds());
                 next = header.next_offset();
             }
             if next < segment.next_offset.min(end) {

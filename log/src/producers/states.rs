@@ -11,7 +11,7 @@ use super::transactions::Transactions;
 use super::{
     CheckContext, CompletedTxn, Marker, MarkerError, ProducerError, ProducerState, Verdict,
 };
-use crate::limits::PRODUCERS_MAX;
+use crate::disk::Thresholds;
 
 /// A producer with batches that have offsets and are not appended.
 #[derive(Clone, Copy, Debug)]
@@ -135,10 +135,6 @@ impl ProducerStates {
 
         self.changed = true;
         self.idle_since.remove(&stamp.id);
-        if self.appended.len() >= PRODUCERS_MAX && !self.appended.contains_key(&stamp.id) {
-            self.evict_oldest();
-        }
-
         let state = self
             .appended
             .entry(stamp.id)
@@ -236,23 +232,37 @@ impl ProducerStates {
         self.changed |= self.appended.len() != before;
     }
 
-    /// Makes room for a sixteenth of the limit at once, so that the search is rare.
-    fn evict_oldest(&mut self) {
-        let mut ages: Vec<_> = self
+    /// Evicts the producers whose last batches come first in the log, until `count` remain, and
+    /// returns their number. Those with an open transaction or a batch in flight always stay.
+    #[doc(hidden)]
+    pub fn keep_newest(&mut self, count: usize) -> usize {
+        let before = self.appended.len();
+        if before <= count {
+            return 0;
+        }
+        let mut oldest: Vec<_> = self
             .appended
             .iter()
             .filter(|(id, state)| state.txn_first.is_none() && !self.assigned.contains_key(id))
             .map(|(&id, state)| {
-                // Active producers are evicted last.
-                let since = self.idle_since.get(&id).copied();
-                (since.unwrap_or(Tick(u64::MAX)), state.last_timestamp, id)
+                let batch = state.recent().last().map(|batch| batch.last_offset);
+                (batch.max(self.last_marker(id)), id)
             })
             .collect();
-        ages.sort_unstable();
-        for (_, _, id) in ages.into_iter().take(PRODUCERS_MAX / 16) {
+        oldest.sort_unstable();
+        for (_, id) in oldest.into_iter().take(before - count) {
             self.appended.remove(&id);
             self.idle_since.remove(&id);
             self.last_markers.remove(&id);
+        }
+        self.changed = true;
+        before - self.appended.len()
+    }
+
+    /// Bounds the states while they are rebuilt from batches, which also name expired producers.
+    pub(crate) fn limit_rebuild(&mut self, thresholds: &Thresholds) {
+        if self.len() > thresholds.producers_ceiling() {
+            self.keep_newest(thresholds.producers_max);
         }
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_model::ErrorCode as KafkaError;
+use thalweg_model::batch::{BatchHeader, RawBatch};
 use thalweg_smartmodule_host::Session as ChainSession;
 use thalweg_wire::fetch::AbortedFilter;
 use thalweg_wire::fluvio::ErrorCode;
@@ -26,6 +27,7 @@ use super::chain::{self, Chained};
 use super::transcode::{AWAITING_SCHEMA, Converted, StoredRecordsError, to_fluvio};
 use super::{look_back, offsets};
 use crate::kafka::local::RequestError;
+use crate::limits::INLINE_VALIDATION_BYTES_MAX;
 
 /// This version identifies topics by name, and needs no fetch session.
 const VERSION: i16 = 12;
@@ -94,6 +96,8 @@ pub(super) async fn serve(session: &Rc<Session>, request: StreamFetch, to: Reply
                 if response.error.is_error() {
                     break;
                 }
+                // The client may be slow, and the frame is a copy.
+                drop((data, std::mem::take(&mut response.records)));
                 stream.taken.notified().await;
             }
             Err(error) => {
@@ -132,7 +136,13 @@ async fn next(
     mut waits: bool,
     chain: &mut Option<Chained>,
 ) -> Result<(PartitionData, Converted), ErrorCode> {
+    let network = &session.fluvio.network;
     loop {
+        let room = i32::try_from(network.room_for_records()).unwrap_or(i32::MAX);
+        let (bytes_max, mut reserved) = (bytes_max.min(room), network.response_charge());
+        if !waits {
+            reserved.set(usize::try_from(bytes_max).unwrap_or(0));
+        }
         let data = match fetch(session, &stream.partition, offset, bytes_max, waits).await {
             Ok(data) => data,
             Err(RequestError::NoResponse(_)) => {
@@ -251,11 +261,23 @@ async fn convert(
         let work = move |chain: &mut ChainSession| to_fluvio(stored, aborted, from, Some(chain));
         return chain.transform(session, topic, work).await;
     }
-    if stored.len() < LONG_BYTES {
+    if stored.len() < LONG_BYTES && uncompressed_bytes(&stored) < INLINE_VALIDATION_BYTES_MAX {
         return Ok(to_fluvio(stored, aborted, from, None));
     }
     let converted = spawn_blocking(move || to_fluvio(stored, aborted, from, None)).await;
     converted.map_err(ErrorCode::other)
+}
+
+/// An estimate of what the compressed ones of these batches expand to.
+fn uncompressed_bytes(mut batches: &[u8]) -> u64 {
+    let mut bytes = 0;
+    while let Some(header) = BatchHeader::decode(batches)
+        && let Some((batch, rest)) = batches.split_at_checked(header.batch_bytes.max(1))
+    {
+        bytes += RawBatch::uncompressed_size_hint(batch);
+        batches = rest;
+    }
+    bytes
 }
 
 /// Takes a client's acknowledgements, which let its streams send again.

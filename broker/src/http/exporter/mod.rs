@@ -7,6 +7,7 @@ mod edge;
 mod exposition;
 mod kafka;
 mod push;
+mod resources;
 mod text;
 
 use std::io;

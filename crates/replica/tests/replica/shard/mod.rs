@@ -4,6 +4,7 @@ mod bulk;
 mod during_checkpoint;
 mod many_partitions;
 mod node;
+mod producer_limit;
 mod transactions;
 mod write_caching;
 

@@ -1,0 +1,155 @@
+//! Slow consumers and short-lived producers keep a node within `thalweg.memory.bytes`.
+//!
+//! `THALWEG_MEMORY_SCALE=4` gives 256 MiB, 600 consumers and 50,000 producers.
+
+use std::path::Path;
+
+use thalweg_model::batch::ProducerStamp;
+use thalweg_model::{ErrorCode, ProducerEpoch, ProducerId};
+use thalweg_wire::messages::{FetchRequest, ProduceRequest};
+
+use crate::commands::cli;
+use crate::harness::{Broker, batch, env_number, eventually, fetch_request, produce_request};
+use crate::metrics::{ANY_PORT, MetricsPage};
+use crate::views::create_view;
+
+fn scale() -> u64 {
+    env_number("THALWEG_MEMORY_SCALE", 1)
+}
+
+fn start(data: &Path) -> Broker {
+    let limit = format!("thalweg.memory.bytes={}", scale() << 26);
+    Broker::start_with(data, &[ANY_PORT, &limit])
+}
+
+/// Anonymous resident memory, which is what a container is killed for.
+fn anonymous_mib(broker: &Broker) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).unwrap();
+    let (_, rest) = status.split_once("RssAnon:").unwrap();
+    rest.split_whitespace()
+        .next()
+        .unwrap()
+        .parse::<u64>()
+        .unwrap()
+        >> 10
+}
+
+#[expect(clippy::print_stdout, reason = "the figures are part of the result")]
+fn assert_within_limit(broker: &Broker, before: u64) {
+    let now = anonymous_mib(broker);
+    println!("{before} MiB before the load, and {now} MiB now");
+    assert!(now < before + (scale() << 6));
+}
+
+fn to_all(topic: &str, partitions: i32, records: bytes::Bytes) -> ProduceRequest {
+    let mut request = produce_request(topic, 0, records);
+    let all = &mut request.topic_data[0].partition_data;
+    for index in 1..partitions {
+        all.push(all[0].clone());
+        all.last_mut().unwrap().index = index;
+    }
+    request
+}
+
+#[test]
+fn slow_consumers_stay_within_the_limit() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = start(data.path());
+    cli(&broker, "topic create wide --partitions 500");
+    let value = vec![b'm'; 24_000];
+    let request = to_all("wide", 500, batch(std::slice::from_ref(&value), None));
+    broker.connect().call(&request, 9).unwrap();
+    create_view(
+        &mut broker.connect(),
+        "view",
+        "wide",
+        "regex-filter(regex: ^m)",
+    );
+
+    for topic in ["wide", "view"] {
+        let mut request = fetch_request(topic, 0, 0);
+        (request.max_bytes, request.max_wait_ms) = (50 << 20, 500);
+        let all = (0..500).flat_map(|at| fetch_request(topic, at, 0).topics.remove(0).partitions);
+        request.topics[0].partitions = all.collect();
+        let fetch = || {
+            let mut client = broker.connect();
+            client.send(&request, 11).unwrap();
+            client
+        };
+        fetch().receive_response::<FetchRequest>(11).unwrap();
+        let responses = || {
+            MetricsPage::scrape(&broker)
+                .count(r#"thalweg_request_duration_seconds_count{api="Fetch"}"#)
+        };
+        let (before, expected) = (anonymous_mib(&broker), responses() + 150 * scale());
+        let slow: Vec<_> = (0..150 * scale()).map(|_| fetch()).collect();
+        assert!(eventually(|| responses() >= expected));
+        assert_within_limit(&broker, before);
+        assert_eq!(
+            broker.connect().read_all(topic, 499).unwrap(),
+            [(0, value.clone())]
+        );
+
+        // Records in files need no memory, so none of their consumers is disconnected.
+        for mut client in slow.into_iter().filter(|_| topic == "wide") {
+            let response = client.receive_response::<FetchRequest>(11).unwrap();
+            let records = response.responses[0].partitions[0].records.as_ref();
+            assert!(records.unwrap().len() > value.len());
+        }
+    }
+}
+
+#[test]
+fn short_lived_producers_stay_within_the_limit_across_a_restart() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = start(data.path());
+    cli(&broker, "topic create busy --partitions 24");
+    cli(&broker, "topic create quiet --partitions 1");
+    let (before, mut client) = (anonymous_mib(&broker), broker.connect());
+    let records = |id| {
+        let stamp = ProducerStamp {
+            id: ProducerId(id),
+            epoch: ProducerEpoch(0),
+            base_sequence: 0,
+        };
+        batch(&[b"v".to_vec()], Some(stamp))
+    };
+
+    let (mut accepted, mut refused) = (0, 0);
+    for round in 0..i64::try_from(125 * scale() * scale()).unwrap() {
+        for id in 25 * round..25 * (round + 1) {
+            client.send(&to_all("busy", 24, records(id)), 9).unwrap();
+        }
+        for _ in 0..25 {
+            let response = client.receive_response::<ProduceRequest>(9).unwrap();
+            match ErrorCode::from_code(response.responses[0].partition_responses[0].error_code) {
+                Some(ErrorCode::None) => accepted += 1,
+                Some(ErrorCode::RequestTimedOut) => refused += 1,
+                other => panic!("{other:?}"),
+            }
+        }
+    }
+    assert_within_limit(&broker, before);
+    assert!(accepted > 1_900 && refused > 0, "{accepted} and {refused}");
+    assert!(
+        MetricsPage::scrape(&broker).count("thalweg_producer_batches_refused_total") >= refused
+    );
+    assert!(eventually(|| broker
+        .log()
+        .contains("too many producer ids, and busy-")));
+
+    broker.kill();
+    let broker = start(data.path());
+    assert_within_limit(&broker, before);
+    let mut client = broker.connect();
+    assert_eq!(
+        client.produce("busy", 0, records(1)).unwrap(),
+        (0, 1),
+        "a retry is recognized"
+    );
+    assert_eq!(client.read_all("busy", 0).unwrap().len(), accepted);
+    assert_eq!(
+        client.produce("quiet", 0, records(1 << 40)).unwrap(),
+        (0, 0)
+    );
+}

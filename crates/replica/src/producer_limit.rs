@@ -1,0 +1,151 @@
+//! Limits the producer states of all partitions together. A producer has one state in each
+//! partition that it has written to.
+//!
+//! With a limit of 200,000, for example:
+//! - From 150,000 on, producers are evicted after [`PRODUCER_RECENT_MS`] without a write.
+//! - From 200,000 on, leaders refuse new producers with a retriable error. Another 50,000 are
+//!   divided among all partitions, so that those with few producers are not affected.
+//! - Beyond 300,000, the oldest producers of the fullest partitions are evicted at once. Leaders
+//!   cannot get there. It takes a replica that catches up, a start with more stored states, or a
+//!   follower with less memory than its leaders.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use thalweg_log::GroupId;
+use thalweg_log::disk::{Disk, Thresholds};
+use thalweg_log::producers::ProducerStates;
+use thalweg_model::Tick;
+use thalweg_model::batch::ProducerStamp;
+
+use crate::Shard;
+
+/// How long a client may retry a batch: librdkafka's default delivery timeout. Java's is shorter.
+const PRODUCER_RECENT_MS: u64 = 300_000;
+
+/// One check looks for idle producers in further partitions until it has seen this many states.
+const SWEPT_STATES_MAX: usize = 50_000;
+
+/// For how many checks after a refusal later batches of that producer may still arrive.
+const REFUSAL_CHECKS: u8 = 5;
+
+/// The producer states of a shard, for metrics and logs.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ProducerTotals {
+    /// The states at the last check, and those that leaders have admitted since.
+    pub states: usize,
+    /// States that were evicted after five idle minutes.
+    pub evicted_idle: u64,
+    /// States that were evicted by their position in the log.
+    pub evicted_oldest: u64,
+    /// Batches of new producers that were refused.
+    pub refused: u64,
+    /// The partition with the most states at the last check.
+    pub fullest: Option<GroupId>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ProducerLimit {
+    pub(crate) totals: ProducerTotals,
+    /// The states that each partition may have even when the node is at its limit.
+    reserve: usize,
+    /// The position among the replicas at which the search for idle producers goes on.
+    sweep_from: usize,
+    /// The partitions that have refused a producer lately, with their remaining checks.
+    refusing: BTreeMap<GroupId, u8>,
+}
+
+impl ProducerLimit {
+    /// Whether a leader may append a client's batch.
+    pub(crate) fn admits(
+        &mut self,
+        group: GroupId,
+        producers: &ProducerStates,
+        batch: ProducerStamp,
+        thresholds: &Thresholds,
+    ) -> bool {
+        if producers.current(batch.id).is_some() {
+            return true;
+        }
+        let is_full =
+            self.totals.states >= thresholds.producers_max && producers.len() > self.reserve;
+        if is_full {
+            self.refusing.insert(group, REFUSAL_CHECKS);
+        }
+        // An unknown producer may begin with any sequence, so its second batch could overtake a
+        // refused first one.
+        if is_full || batch.base_sequence != 0 && self.refusing.contains_key(&group) {
+            self.totals.refused += 1;
+            return false;
+        }
+        self.totals.states += 1;
+        true
+    }
+
+    /// Cuts the fullest partitions down to one size, at which all have the limit together.
+    pub(crate) fn evict_oldest<'a>(
+        &mut self,
+        partitions: impl Iterator<Item = &'a mut ProducerStates>,
+        thresholds: &Thresholds,
+    ) {
+        let mut partitions: Vec<_> = partitions.collect();
+        partitions.sort_by_key(|producers| producers.len());
+        let mut kept = 0;
+        for (remaining, producers) in (1..=partitions.len()).rev().zip(partitions) {
+            let share = thresholds.producers_max.saturating_sub(kept) / remaining;
+            self.totals.evicted_oldest += producers.keep_newest(share) as u64;
+            kept += producers.len();
+        }
+        self.totals.states = kept;
+    }
+}
+
+impl<D: Disk> Shard<D> {
+    /// Counts the producer states, and evicts some if there are too many. Returns the time until
+    /// the next call, which grows with the partitions so that an idle node stays idle.
+    #[doc(hidden)]
+    pub fn limit_producers(&mut self, now: Tick) -> Duration {
+        let (limit, thresholds) = (&mut self.producer_limit, self.disk.thresholds());
+        let partitions = self.replicas.len();
+        limit.reserve = thresholds.producers_max / 4 / partitions.max(1);
+        limit.refusing.retain(|_, checks| {
+            *checks -= 1;
+            *checks > 0
+        });
+
+        let is_crowded = limit.totals.states >= thresholds.producers_max / 4 * 3;
+        let sweep_from = std::mem::take(&mut limit.sweep_from);
+        let (mut states, mut swept, mut fullest) = (0, 0, None);
+        for (at, replica) in self.replicas.values_mut().enumerate() {
+            let producers = replica.log.producers_mut();
+            let before = producers.len();
+            if is_crowded && at >= sweep_from && swept < SWEPT_STATES_MAX && before > limit.reserve
+            {
+                producers.expire(now, PRODUCER_RECENT_MS);
+                limit.totals.evicted_idle += (before - producers.len()) as u64;
+                swept += before;
+                if swept >= SWEPT_STATES_MAX {
+                    limit.sweep_from = at + 1;
+                }
+            }
+            states += producers.len();
+            fullest = fullest.max(Some((before, replica.id)));
+        }
+        limit.totals.states = states;
+        limit.totals.fullest = fullest.map(|(_, group)| group);
+
+        if states > thresholds.producers_ceiling() {
+            let all = self.replicas.values_mut();
+            limit.evict_oldest(all.map(|replica| replica.log.producers_mut()), thresholds);
+        }
+        Duration::from_millis((partitions as u64 / 4).max(1_000))
+    }
+
+    /// The counts of producer states.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn producer_totals(&self) -> ProducerTotals {
+        self.producer_limit.totals
+    }
+}
