@@ -8,7 +8,6 @@ use bytes::Bytes;
 use prost::Message;
 use thalweg_cluster::message::{self, ControllerCommand, Damaged, DamagedReplica};
 use thalweg_cluster::metadata_log::METADATA_PARTITION;
-use thalweg_cluster::rollback::HoldCause;
 use thalweg_cluster::unclean::PARTITIONS_MAX;
 use thalweg_metadata::controller::Refusal;
 use thalweg_model::{BrokerId, ErrorCode};
@@ -18,6 +17,7 @@ use super::Cluster;
 use super::ways_out::{RECOVER, named, stored_partitions};
 use crate::limits::{
     GIVE_UP_TIMEOUT, GUARD_WAITING_INTERVAL, MAINTENANCE_INTERVAL, OFFLINE_PARTITIONS_LOGGED_MAX,
+    PEER_REDIAL_MAX,
 };
 use crate::peers::{RequestError, subjects};
 
@@ -157,8 +157,10 @@ impl Cluster {
         }
 
         if !self.reaches_candidate() {
-            let reason =
-                format!("no running node can become the controller: start one, or {RECOVER}");
+            let reason = self.advise_repair_of_links(&self.metadata_voters());
+            let reason = reason.unwrap_or_else(|| {
+                format!("no running node can become the controller: start one, or {RECOVER}")
+            });
             return Err(Refusal::new(ErrorCode::InvalidRequest, reason));
         }
 
@@ -211,21 +213,33 @@ impl Cluster {
         }
     }
 
+    /// Explains which of the nodes shows a sign of life. One that has just been stopped does so
+    /// until it is dialled again, so a refusal takes a few seconds.
+    async fn refuse_running(&self, nodes: &BTreeSet<BrokerId>) -> Option<String> {
+        let find = || (nodes.iter()).find_map(|&node| Some((node, self.sign_of_life(node)?)));
+        find()?;
+        sleep(3 * PEER_REDIAL_MAX).await;
+        if let Some(node) = nodes.iter().find(|&&node| self.is_live(node)) {
+            return Some(format!("node {node} is running"));
+        }
+        let (node, cause) = find()?;
+        Some(format!(
+            "node {node} is running: {cause}. If its data is lost, first stop the process at its \
+             address"
+        ))
+    }
+
     async fn give_up_locally(&self, request: &GiveUpRequest) -> GiveUpResponse {
         let own = self.broker;
         let nodes: BTreeSet<_> = request.nodes.iter().copied().map(BrokerId).collect();
         if let Some(running) = nodes.iter().find(|&&node| self.is_live(node)) {
             return refused(format!("node {running} is running"));
         }
+        if let Some(reason) = self.refuse_running(&nodes).await {
+            return refused(reason);
+        }
         if !request.is_confirmed {
-            let cause = self.with_guard(|guard| guard.cause());
-            let crashes = [
-                HoldCause::Crashed,
-                HoldCause::AllCrashed,
-                HoldCause::LostCache,
-            ];
-            let is_crash = |cause| crashes.contains(&cause);
-            let warning = cause.filter(|&cause| !is_crash(cause)).map(|cause| {
+            let warning = self.restore_evidence().map(|cause| {
                 format!(
                     "node {own} may lack records and metadata changes that it had acknowledged, because {cause}; they are lost unless another remaining node has them"
                 )

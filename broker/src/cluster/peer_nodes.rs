@@ -87,6 +87,7 @@ pub(crate) fn listen(cluster: &Rc<Cluster>) {
             match event {
                 LinkEvent::Up => {
                     cluster.note_connected(peer);
+                    cluster.relayed.borrow_mut().nodes.remove(&peer);
                     // Leadership updates may have been lost while the link was down.
                     cluster.send_leadership(peer);
                     cluster.send_clock(peer);

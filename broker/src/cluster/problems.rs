@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use prost::Message;
+use thalweg_cli::show_time;
 use thalweg_cluster::message;
 use thalweg_metadata::config::BalancerMode;
 use tokio::task::JoinSet;
@@ -13,6 +14,7 @@ use super::Cluster;
 use super::ways_out::choose_history;
 use crate::limits::PROBLEMS_TIMEOUT;
 use crate::peers::subjects;
+use crate::security::Certificates;
 
 /// A kind of problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,10 +31,12 @@ pub(super) enum ProblemKind {
     RackViolation,
     WrongClock,
     SecondCluster,
+    BrokenLink,
+    ExpiredCertificate,
 }
 
 impl ProblemKind {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 14] = [
         Self::CannotWrite,
         Self::CannotAccept,
         Self::Restored,
@@ -45,6 +49,8 @@ impl ProblemKind {
         Self::RackViolation,
         Self::WrongClock,
         Self::SecondCluster,
+        Self::BrokenLink,
+        Self::ExpiredCertificate,
     ];
 
     /// Its name in responses and metrics.
@@ -62,6 +68,8 @@ impl ProblemKind {
             Self::RackViolation => "rack_violation",
             Self::WrongClock => "wrong_clock",
             Self::SecondCluster => "second_cluster",
+            Self::BrokenLink => "broken_link",
+            Self::ExpiredCertificate => "expired_certificate",
         }
     }
 }
@@ -135,6 +143,10 @@ impl Cluster {
         if let Some((waiting, hold)) = self.waiting_replicas().zip(self.describe_hold()) {
             add(ProblemKind::Restored, waiting.replicas, hold);
         }
+        let (expired, advice) = self.describe_expired_certificates();
+        add(ProblemKind::ExpiredCertificate, expired, advice);
+        let (broken, causes) = self.describe_broken_links();
+        add(ProblemKind::BrokenLink, broken, causes);
         if self.lacks_controller() {
             add(ProblemKind::NoController, 1, self.describe_no_controller());
         }
@@ -207,6 +219,21 @@ impl Cluster {
             );
         }
         problems
+    }
+
+    fn describe_expired_certificates(&self) -> (usize, String) {
+        let (node, now) = (self.broker, self.clock.now().wall);
+        let describe = |(listener, certificates): (&str, &Certificates)| {
+            let expiry = certificates.expiry().own.filter(|&expiry| expiry < now)?;
+            Some(format!(
+                "the certificate of the {listener} listener of node {node} expired at {}. New \
+                 connections fail, so replace it before any node is restarted",
+                show_time(expiry)
+            ))
+        };
+        let all = self.config.certificates().into_iter();
+        let sentences: Vec<_> = all.filter_map(describe).collect();
+        (sentences.len(), sentences.join(". "))
     }
 
     /// How many problems of each kind [`Self::problems`] has.

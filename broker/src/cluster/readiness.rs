@@ -4,6 +4,8 @@ use thalweg_replica::DiskProblem;
 use tokio::time::{Instant, timeout_at};
 
 use super::Cluster;
+use super::problems::ProblemKind;
+use super::ways_out::stored_partitions;
 use crate::lifecycle::Phase;
 use crate::limits::READINESS_TIMEOUT;
 
@@ -17,6 +19,8 @@ impl Cluster {
             None => Ok(self
                 .problems()
                 .into_iter()
+                // The errors of handshakes can name principals, and this page is public.
+                .filter(|problem| problem.kind != ProblemKind::BrokenLink.name())
                 .map(|problem| problem.message)
                 .collect()),
         }
@@ -54,6 +58,8 @@ impl Cluster {
                 hold
             } else if self.is_missing_from_quorum() {
                 "this voter of the metadata quorum is not in sync".to_owned()
+            } else if let behind @ 1.. = self.replicas_behind_since_start() {
+                return Some(format!("{behind} replicas of this node are catching up"));
             } else {
                 return None;
             };
@@ -61,6 +67,24 @@ impl Cluster {
                 return Some(reason);
             }
         }
+    }
+
+    /// Counts this node's replicas that a live leader does not have in sync, until there have once
+    /// been none. Until then, stopping another node could stop writes. Partitions without a leader
+    /// do not count, so nodes that start together do not wait for each other.
+    fn replicas_behind_since_start(&self) -> usize {
+        if self.has_caught_up.get() {
+            return 0;
+        }
+        let (image, own) = (self.image(), self.broker);
+        let assigned =
+            stored_partitions(&image).filter(|(_, it)| it.brokers().any(|node| node == own));
+        let leaders = assigned.filter_map(|(id, _)| self.leadership(id));
+        let behind = leaders
+            .filter(|it| self.is_live(it.broker) && !it.in_sync.contains(&own))
+            .count();
+        self.has_caught_up.set(behind == 0);
+        behind
     }
 
     /// Counts the local partitions without a reachable leader, and all local partitions.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use thalweg_cli::show_time;
 use thalweg_cluster::missing_voters::MissingVoters;
+use thalweg_cluster::rollback::HoldCause;
 use thalweg_metadata::MetadataImage;
 use thalweg_metadata::image::PartitionImage;
 use thalweg_metadata::record::Role;
@@ -21,7 +22,7 @@ use crate::limits::{
     ELECTION_STALL_TIMEOUT, METADATA_STALL_TIMEOUT, OFFLINE_CHECK_INTERVAL, QUORUM_LOSS_TIMEOUT,
 };
 
-/// The way out of any wait for a controller.
+/// The way out of a wait for metadata that is known to be lost.
 pub(super) const RECOVER: &str =
     "stop all nodes and use `thalweg recover`, with `--data` for each surviving data directory";
 
@@ -112,15 +113,6 @@ pub(super) fn named(nodes: &BTreeSet<BrokerId>) -> String {
     names.join(", ")
 }
 
-fn start_or_give_up(nodes: &BTreeSet<BrokerId>) -> String {
-    let ids: Vec<_> = nodes.iter().map(ToString::to_string).collect();
-    format!(
-        "Start {}, or if that data is lost for good, run `thalweg cluster give-up {}`",
-        named(nodes),
-        ids.join(" ")
-    )
-}
-
 /// The two ways out for a node whose logs differ from those with which the cluster has continued.
 pub(super) fn choose_history(node: BrokerId) -> String {
     format!(
@@ -132,6 +124,28 @@ pub(super) fn choose_history(node: BrokerId) -> String {
 }
 
 impl Cluster {
+    fn start_or_give_up(&self, nodes: &BTreeSet<BrokerId>) -> String {
+        self.advise_repair_of_links(nodes).unwrap_or_else(|| {
+            let ids: Vec<_> = nodes.iter().map(ToString::to_string).collect();
+            format!(
+                "Start {}, or if that data is lost for good, run `thalweg cluster give-up {}`",
+                named(nodes),
+                ids.join(" ")
+            )
+        })
+    }
+
+    /// Why this node's data may be an old copy. A crash is no such cause.
+    pub(super) fn restore_evidence(&self) -> Option<HoldCause> {
+        let crashes = [
+            HoldCause::Crashed,
+            HoldCause::AllCrashed,
+            HoldCause::LostCache,
+        ];
+        let cause = self.with_guard(|guard| guard.cause());
+        cause.filter(|cause| !crashes.contains(cause))
+    }
+
     /// Whether there is a controller whose metadata log does not reach this node: the two logs have
     /// diverged, or the controller has forgotten that this node has joined.
     pub(super) fn is_stranded(&self) -> bool {
@@ -185,7 +199,7 @@ impl Cluster {
         Some(format!(
             "node {node} waits for {names} with {count} of its replicas, because {cause}. \
              Committed records may exist only on {names}: do not wipe that data. {limit}. {}",
-            start_or_give_up(&absent)
+            self.start_or_give_up(&absent)
         ))
     }
 
@@ -228,7 +242,11 @@ impl Cluster {
         absent.retain(|&voter| self.is_absent(voter) && !given_up.contains(&voter));
         let lacks_majority = MissingVoters::of(&voters, |voter| self.is_live(voter)).is_some();
         let obstacle = self.outage.recovery_obstacle.borrow().clone();
-        let cause = if !absent.is_empty() && !self.reaches_candidate() {
+        let cause = if let Some(advice) = self.advise_repair_of_links(&absent) {
+            format!("it cannot reach all voters of the metadata quorum. {advice}")
+        } else if let Some(cause) = self.describe_one_way_links() {
+            cause
+        } else if !absent.is_empty() && !self.reaches_candidate() {
             format!(
                 "it is waiting for a majority of the metadata quorum, without a time limit. Start \
                  {} with its data. If the data of all controllers is lost, {RECOVER}",
@@ -237,7 +255,7 @@ impl Cluster {
         } else if lacks_majority && !absent.is_empty() {
             format!(
                 "it is waiting for a majority of the metadata quorum, without a time limit. {}",
-                start_or_give_up(&absent)
+                self.start_or_give_up(&absent)
             )
         } else if let Some(obstacle) = obstacle {
             obstacle
@@ -252,10 +270,14 @@ impl Cluster {
             } else {
                 "has not elected one yet"
             };
-            let remedy = if absent.is_empty() {
-                format!("If that lasts for a minute, {RECOVER}")
+            let remedy = if !absent.is_empty() {
+                self.start_or_give_up(&absent)
+            } else if let Some(cause) = self.restore_evidence().filter(|_| own.is_restrained) {
+                format!(
+                    "Its log may be incomplete, because {cause}. If that lasts for a minute, {RECOVER}"
+                )
             } else {
-                start_or_give_up(&absent)
+                "The logs of the voters say what they wait for".to_owned()
             };
             format!("a majority of the metadata quorum runs, but {state}. {remedy}")
         };
@@ -268,7 +290,9 @@ impl Cluster {
         let mut groups = BTreeMap::<Remedy, (usize, BTreeSet<BrokerId>)>::new();
         let mut awaits_nodes = false;
         for (&id, &since) in self.outage.leaderless_since.borrow().iter() {
-            let partition = image.partition(id).filter(|_| !self.has_live_leader(id));
+            let partition = image
+                .partition(id)
+                .filter(|_| !self.has_available_leader(id));
             let Some(partition) = partition.filter(|_| since.after(QUORUM_LOSS_TIMEOUT) <= now)
             else {
                 continue;
@@ -301,7 +325,7 @@ impl Cluster {
             Remedy::StartNodes => format!(
                 "{count} partitions have no leader, and wait for {}. {}",
                 named(nodes),
-                start_or_give_up(nodes)
+                self.start_or_give_up(nodes)
             ),
             // The command would also elect leaders for the partitions that can still be saved.
             Remedy::Elect if awaits_nodes => format!(

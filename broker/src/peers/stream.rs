@@ -2,6 +2,7 @@
 //!
 //! With TLS, the peer's certificate must name the address that was dialled.
 
+use std::cell::Cell;
 use std::fmt;
 use std::future::{Future, ready};
 use std::io;
@@ -157,8 +158,20 @@ impl Transport {
 
     /// Dials `host:port`.
     pub(super) async fn dial(&self, address: &str) -> io::Result<Connection> {
-        let connecting =
-            async { TcpStream::connect(&*self.resolver.resolve(address).await?).await };
+        self.dial_noting(address, &Cell::default()).await
+    }
+
+    /// As [`Self::dial`], and sets `is_accepted` if a process accepts the TCP connection.
+    pub(super) async fn dial_noting(
+        &self,
+        address: &str,
+        is_accepted: &Cell<bool>,
+    ) -> io::Result<Connection> {
+        let connecting = async {
+            let stream = TcpStream::connect(&*self.resolver.resolve(address).await?).await?;
+            is_accepted.set(true);
+            Ok(stream)
+        };
         self.open(Side::Dials, address, connecting).await
     }
 

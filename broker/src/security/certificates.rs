@@ -10,11 +10,15 @@ use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 use thalweg_credentials::keystore::{self, Identity, Passwords, inline_pem};
 use thalweg_credentials::mapping::Mapping;
-use thalweg_credentials::subject::subject;
+use thalweg_credentials::subject::{not_after, subject};
 use thalweg_credentials::tls::{self, ClientCertificates, ListenerOptions, ServerVerification};
 use thalweg_metadata::start::Problem;
+use thalweg_model::Timestamp;
 
 use super::listener_settings::ListenerSettings;
+
+/// The files of a keystore that is a directory, as in a TLS secret of Kubernetes.
+const SECRET_FILES: [&str; 2] = ["tls.key", "tls.crt"];
 
 /// The source of a keystore or truststore.
 #[derive(Clone)]
@@ -43,12 +47,31 @@ struct TlsSettings {
 /// The name of the offending setting, and the error message.
 type Failure = (&'static str, String);
 
+/// When the certificates of a keystore expire.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Expiry {
+    pub(crate) own: Option<Timestamp>,
+    /// The earliest among the rest of the chain.
+    pub(crate) issuer: Option<Timestamp>,
+}
+
+impl Expiry {
+    fn of(identity: &Identity) -> Self {
+        let mut ends = (identity.chain.iter()).map(|it| Some(Timestamp(not_after(it)? * 1_000)));
+        Self {
+            own: ends.next().flatten(),
+            issuer: ends.flatten().min(),
+        }
+    }
+}
+
 /// A listener's loaded TLS configuration.
 pub(crate) struct Certificates {
     tls_settings: TlsSettings,
     /// Maps the subjects of client certificates to principal names.
     principal_mapping: Mapping,
     current: RefCell<Arc<ServerConfig>>,
+    expiry: Cell<Expiry>,
     /// The configuration for outgoing connections, if this node uses these certificates for them.
     client_config: RefCell<Option<Arc<ClientConfig>>>,
     /// Modification times of the keystore and truststore at the last check.
@@ -146,13 +169,14 @@ impl Certificates {
                 "see docs/reference/security.md for the supported formats",
             )
         };
-        let server_config = tls_settings.build_server().map_err(to_problem)?;
+        let (server_config, expiry) = tls_settings.build_server().map_err(to_problem)?;
         let client_config = is_client.then(|| tls_settings.build_client());
         let client_config = client_config.transpose().map_err(to_problem)?;
         Ok(Self {
             tls_settings,
             principal_mapping: names,
             current: RefCell::new(server_config),
+            expiry: Cell::new(expiry),
             client_config: RefCell::new(client_config),
             modified_times: Cell::new(modified_times),
         })
@@ -167,6 +191,10 @@ impl Certificates {
     /// The server configuration for new connections.
     pub(crate) fn current(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.current.borrow())
+    }
+
+    pub(crate) fn expiry(&self) -> Expiry {
+        self.expiry.get()
     }
 
     /// The configuration for connections to other nodes.
@@ -186,7 +214,7 @@ impl Certificates {
         if modified_times == self.modified_times.replace(modified_times) {
             return Ok(false);
         }
-        let server_config = self
+        let (server_config, expiry) = self
             .tls_settings
             .build_server()
             .map_err(|(key, reason)| format!("{key}: {reason}"))?;
@@ -197,6 +225,7 @@ impl Certificates {
             *self.client_config.borrow_mut() = Some(client_config);
         }
         *self.current.borrow_mut() = server_config;
+        self.expiry.set(expiry);
         Ok(true)
     }
 }
@@ -268,7 +297,14 @@ impl TlsSettings {
 
     fn modified_times(&self) -> [Option<SystemTime>; 2] {
         [Some(&self.keystore), self.truststore.as_ref()].map(|store| match store {
-            Some(Store::File(path)) => path.metadata().and_then(|file| file.modified()).ok(),
+            Some(Store::File(path)) => {
+                let all = SECRET_FILES
+                    .map(|name| path.join(name))
+                    .into_iter()
+                    .chain([path.clone()]);
+                all.filter_map(|path| path.metadata().ok()?.modified().ok())
+                    .max()
+            }
             Some(Store::Text(_)) | None => None,
         })
     }
@@ -324,8 +360,9 @@ impl TlsSettings {
         client_config.map_err(|error| (self.truststore_setting(), error.to_string()))
     }
 
-    fn build_server(&self) -> Result<Arc<ServerConfig>, Failure> {
+    fn build_server(&self) -> Result<(Arc<ServerConfig>, Expiry), Failure> {
         let identity = self.identity()?;
+        let expiry = Expiry::of(&identity);
         let mut requirements = ListenerOptions {
             certificates: self.clients,
             accepts_server_certificates: self.accepts_server_certificates,
@@ -337,7 +374,8 @@ impl TlsSettings {
             requirements.trusted = self.trusted()?;
         }
 
-        tls::server(identity, requirements).map_err(|error| {
+        let config = tls::server(identity, requirements);
+        config.map(|config| (config, expiry)).map_err(|error| {
             let key = match error {
                 tls::TlsError::NoTruststore => "ssl.client.auth",
                 tls::TlsError::Trusted(_) => self.truststore_setting(),
@@ -358,6 +396,11 @@ fn read(key: &'static str, store: &Store) -> Result<Vec<u8>, Failure> {
             key,
             "it must be the path of a file, not the file's content".to_owned(),
         )),
+        Store::File(path) if path.is_dir() && key == "ssl.keystore.location" => {
+            let [private, chain] =
+                SECRET_FILES.map(|name| read(key, &Store::File(path.join(name))));
+            Ok([private?, chain?].join(&b'\n'))
+        }
         Store::File(path) => std::fs::read(path)
             .map_err(|error| (key, format!("{} cannot be read: {error}", path.display()))),
     }

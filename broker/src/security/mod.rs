@@ -21,13 +21,14 @@ use std::rc::Rc;
 pub(crate) use authentication::{ANONYMOUS, Authentication, SaslSettings};
 pub(crate) use authorizer::Authorizer;
 pub(crate) use authorizer::INTERNAL;
-pub(crate) use certificates::Certificates;
+pub(crate) use certificates::{Certificates, Expiry};
 use listener_settings::ListenerSettings;
 pub(crate) use node_sasl::NodeSasl;
 pub(crate) use quotas::{QuotaType, Quotas, Windows};
 use thalweg_metadata::start::{ClientListener, Problem, Protocol, Settings, client_listeners};
 pub(crate) use token_validator::{JwksLocation, TokenValidator};
 
+use crate::clock::Clock;
 use crate::limits::CERTIFICATES_CHECK;
 
 /// The TLS and SASL configuration of a listener.
@@ -141,11 +142,12 @@ pub(crate) fn named_certificates(settings: &Settings, name: &str) -> Result<Cert
     Certificates::from_settings(&ListenerSettings::new(settings, name), false)
 }
 
-/// Reloads the certificates of these listeners when their files change.
-pub(crate) async fn watch_certificates(all: Vec<(&str, &Certificates)>) {
+/// Reloads the certificates of these listeners when their files change, and logs their expiry.
+pub(crate) async fn watch_certificates(all: Vec<(&str, &Certificates)>, clock: Clock) {
     if all.is_empty() {
         return;
     }
+    let mut logged = BTreeMap::new();
     loop {
         tokio::time::sleep(CERTIFICATES_CHECK).await;
         for (listener, certificates) in &all {
@@ -157,6 +159,13 @@ pub(crate) async fn watch_certificates(all: Vec<(&str, &Certificates)>) {
                     tracing::warn!(%listener, %why, "TLS certificate reload failed; keeping the previous certificate");
                 }
                 Ok(false) => {}
+            }
+            let expired = certificates
+                .expiry()
+                .own
+                .filter(|&at| at < clock.now().wall);
+            if expired.is_some() && logged.insert(listener, expired) != Some(expired) {
+                tracing::error!(%listener, "the TLS certificate has expired, so new connections fail");
             }
         }
     }

@@ -42,6 +42,15 @@ pub fn subject(certificate: &[u8]) -> Option<String> {
     Some(names.join(","))
 }
 
+/// The end of a certificate's validity, in seconds since 1970; `None` if it is malformed.
+#[doc(hidden)]
+#[must_use]
+pub fn not_after(certificate: &[u8]) -> Option<i64> {
+    let mut parser = X509CertificateParser::new().with_deep_parse_extensions(false);
+    let (_, certificate) = parser.parse(certificate).ok()?;
+    Some(certificate.validity().not_after.timestamp())
+}
+
 /// The contents of consecutive elements, all of which must have `tag`.
 fn contents(mut der: &[u8], tag: Tag) -> Option<Vec<&[u8]>> {
     let mut all = Vec::new();
