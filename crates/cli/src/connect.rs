@@ -118,10 +118,13 @@ impl ConnectArgs {
             .filter_map(|(name, value)| Some(format!("{name} {}", value?)))
             .reduce(|a, b| format!("{a} {b}"));
 
-        let properties = [defaults, file, settings].concat();
-        let security = Security::of(&properties).map_err(|reason| {
-            with_profile(Failure::new("invalid client properties").why(reason))
-        })?;
+        let mut properties = [defaults, file, settings].concat();
+        let resolved = thalweg_client::providers::resolve(&mut properties);
+        let security = resolved
+            .and_then(|_| Security::of(&properties))
+            .map_err(|reason| {
+                with_profile(Failure::new("invalid client properties").why(reason))
+            })?;
         Ok(Target {
             addresses,
             security,

@@ -1,6 +1,7 @@
 //! The command-line client against a running broker: input files, output and error messages.
 
 mod administration;
+mod apply;
 mod consuming;
 mod emulated_tools;
 mod escaping;

@@ -1,6 +1,8 @@
 //! The commands that talk to brokers.
 
 mod acl;
+#[cfg(feature = "yaml")]
+mod apply;
 mod chain;
 pub(crate) mod checks;
 pub(crate) mod cluster;
@@ -54,6 +56,9 @@ pub(crate) enum Remote {
     Acl(acl::AclArgs),
     /// Manage client quotas
     Quota(quota::QuotaArgs),
+    /// Make topics, users, ACLs and quotas equal to a file
+    #[cfg(feature = "yaml")]
+    Apply(apply::ApplyArgs),
     /// Inspect and abort transactions
     #[command(visible_alias = "txn")]
     Transaction(transaction::TransactionArgs),
@@ -87,6 +92,8 @@ pub(crate) async fn execute(session: &mut Session, command: Remote) -> Result<()
         Remote::Schema(args) => Box::pin(schema::execute(session, args)).await,
         Remote::User(args) => Box::pin(user::execute(session, args)).await,
         Remote::Quota(args) => Box::pin(quota::execute(session, args)).await,
+        #[cfg(feature = "yaml")]
+        Remote::Apply(args) => Box::pin(apply::execute(session, args)).await,
         Remote::Transaction(args) => Box::pin(transaction::execute(session, args)).await,
         Remote::Acl(args) => Box::pin(acl::execute(session, args)).await,
         Remote::SmartModule(args) => Box::pin(smartmodule::execute(session, args)).await,

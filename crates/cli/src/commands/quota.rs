@@ -15,7 +15,7 @@ use crate::output::{FormatArgs, Row};
 use crate::session::Session;
 
 /// How a default entity is listed. It is accepted as a name too.
-const DEFAULT: &str = "<default>";
+pub(super) const DEFAULT: &str = "<default>";
 
 /// Arguments of `thalweg quota`.
 #[derive(Args, Debug)]
@@ -60,7 +60,7 @@ enum Action {
 const CLIENT_FLAGS: [&str; 4] = ["user", "default_user", "client_id", "default_client_id"];
 
 #[derive(Args, Debug)]
-struct EntityArgs {
+pub(super) struct EntityArgs {
     /// User name
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
@@ -83,12 +83,26 @@ struct EntityArgs {
 
 /// One part of a quota entity. Without a name it is the default of its type.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-struct Component {
-    r#type: String,
-    name: Option<String>,
+pub(super) struct Component {
+    pub(super) r#type: String,
+    pub(super) name: Option<String>,
 }
 
 impl EntityArgs {
+    /// The entity with a user, a client id and an address, each of which may be [`DEFAULT`].
+    #[cfg(feature = "yaml")]
+    pub(super) fn named([user, client_id, ip]: [Option<String>; 3]) -> Vec<Component> {
+        let entity = Self {
+            user,
+            default_user: false,
+            client_id,
+            default_client_id: false,
+            ip,
+            default_ip: false,
+        };
+        entity.components()
+    }
+
     fn components(self) -> Vec<Component> {
         // ACLs name principals and quotas name users: a quota for `User:alice` would never apply.
         let user = self
@@ -118,7 +132,7 @@ impl EntityArgs {
     }
 }
 
-fn label(entity: &[Component]) -> String {
+pub(super) fn label(entity: &[Component]) -> String {
     let part = |part: &Component| {
         format!(
             "{}={}",
@@ -130,10 +144,10 @@ fn label(entity: &[Component]) -> String {
 }
 
 #[derive(Serialize)]
-struct Quota {
-    entity: Vec<Component>,
-    key: String,
-    value: f64,
+pub(super) struct Quota {
+    pub(super) entity: Vec<Component>,
+    pub(super) key: String,
+    pub(super) value: f64,
 }
 
 impl Row for Quota {
@@ -148,7 +162,7 @@ impl Row for Quota {
     }
 }
 
-fn limit(text: &str) -> Result<(String, f64), String> {
+pub(super) fn limit(text: &str) -> Result<(String, f64), String> {
     let (key, value) = key_value(text)?;
     let size = quantity::size(value.trim_end_matches("/s")).filter(|_| key.ends_with("_byte_rate"));
     let number = size
@@ -178,7 +192,13 @@ pub(crate) async fn execute(session: &mut Session, args: QuotaArgs) -> Result<()
                 value,
                 remove: false,
             };
-            alter(client, &entity, limits.into_iter().map(set).collect()).await?;
+            alter(
+                client,
+                &entity,
+                limits.into_iter().map(set).collect(),
+                false,
+            )
+            .await?;
             out.notice(format!("quotas of {} updated", label(&entity)));
         }
         Action::Delete { entity, keys } => {
@@ -199,7 +219,7 @@ pub(crate) async fn execute(session: &mut Session, args: QuotaArgs) -> Result<()
                 value: 0.0,
                 remove: true,
             };
-            alter(client, &entity, quotas.iter().map(remove).collect()).await?;
+            alter(client, &entity, quotas.iter().map(remove).collect(), false).await?;
             for quota in quotas {
                 out.notice(format!("quota {} of {name} deleted", quota.key));
             }
@@ -209,7 +229,7 @@ pub(crate) async fn execute(session: &mut Session, args: QuotaArgs) -> Result<()
 }
 
 /// The quotas of entities that have these components and, if `strict`, no others.
-async fn describe(
+pub(super) async fn describe(
     client: &Client,
     filter: &[Component],
     strict: bool,
@@ -256,7 +276,12 @@ async fn describe(
     Ok(quotas)
 }
 
-async fn alter(client: &Client, entity: &[Component], ops: Vec<OpData>) -> Result<(), Failure> {
+pub(super) async fn alter(
+    client: &Client,
+    entity: &[Component],
+    ops: Vec<OpData>,
+    validate_only: bool,
+) -> Result<(), Failure> {
     let component = |part: &Component| EntityData {
         entity_type: (&part.r#type).into(),
         entity_name: part.name.as_ref().map(Str::from),
@@ -266,7 +291,7 @@ async fn alter(client: &Client, entity: &[Component], ops: Vec<OpData>) -> Resul
             entity: entity.iter().map(component).collect(),
             ops,
         }],
-        validate_only: false,
+        validate_only,
     };
     let subject = format!("cannot alter the quotas of {}", label(entity));
     for entry in client.send(&request).await?.entries {

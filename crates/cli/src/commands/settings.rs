@@ -297,6 +297,17 @@ pub(crate) async fn change(
     name: &str,
     changes: &[(String, Option<String>)],
 ) -> Result<(), Failure> {
+    alter(session, kind, name, changes, false).await
+}
+
+/// As [`change`], or only validates the changes.
+pub(super) async fn alter(
+    session: &mut Session,
+    kind: Kind,
+    name: &str,
+    changes: &[(String, Option<String>)],
+    validate_only: bool,
+) -> Result<(), Failure> {
     const SET: i8 = 0;
     const DELETE: i8 = 1;
 
@@ -331,7 +342,7 @@ pub(crate) async fn change(
             resource_name: name.into(),
             configs,
         }],
-        validate_only: false,
+        validate_only,
     };
     let response = match (kind, name.parse()) {
         (Kind::Broker | Kind::BrokerLogger, Ok(id)) => {
@@ -346,7 +357,7 @@ pub(crate) async fn change(
         check_text(result.error_code, result.error_message.as_ref(), &subject)?;
     }
 
-    if kind == Kind::Topic {
+    if kind == Kind::Topic && !validate_only {
         let set = changes.iter().filter(|(_, value)| value.is_some());
         warn_of_ignored(session, set.map(|(key, _)| key.as_str()).collect()).await;
     }

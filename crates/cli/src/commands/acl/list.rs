@@ -14,7 +14,7 @@ use crate::output::Row;
 use crate::session::Session;
 
 /// Kafka's filter code that matches any value.
-pub(super) const ANY: i8 = 1;
+pub(crate) const ANY: i8 = 1;
 
 /// Arguments of `thalweg acl list`.
 #[derive(Args, Debug)]

@@ -8,6 +8,8 @@ mod set;
 use clap::{Args, Subcommand};
 use thalweg_model::acl::Permission;
 
+#[cfg(feature = "yaml")]
+pub(super) use self::{list::ANY, resource::CLUSTER, set::operation};
 use crate::failure::Failure;
 use crate::output::FormatArgs;
 use crate::session::Session;
@@ -46,7 +48,7 @@ pub(crate) async fn execute(session: &mut Session, args: AclArgs) -> Result<(), 
 }
 
 /// Adds the `User:` prefix to a name that lacks it.
-fn principal(name: &str) -> String {
+pub(super) fn principal(name: &str) -> String {
     if name.starts_with("User:") {
         name.to_owned()
     } else {

@@ -4,7 +4,7 @@ use clap::Args;
 use thalweg_model::acl::{PatternType, ResourceType};
 
 /// Kafka's name for the cluster resource.
-const CLUSTER: &str = "kafka-cluster";
+pub(crate) const CLUSTER: &str = "kafka-cluster";
 
 /// Mutually exclusive options that name one resource or prefix.
 #[derive(Args, Debug)]

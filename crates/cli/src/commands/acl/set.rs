@@ -33,7 +33,7 @@ pub(crate) struct SetArgs {
     host: String,
 }
 
-pub(super) fn operation(text: &str) -> Result<Operation, String> {
+pub(crate) fn operation(text: &str) -> Result<Operation, String> {
     let wanted = text.to_ascii_uppercase().replace(['-', '_'], "");
     let mut all = Operation::ALL.iter().copied();
     let found = all.find(|operation| operation.name().replace('_', "") == wanted);

@@ -73,7 +73,7 @@ impl SourceArgs {
         let entries = client_properties::canonical(entries.map_err(invalid)?);
         let has_providers = properties::last(&entries, "config.providers").is_some();
         if has_providers && entries.iter().any(|(_, value)| value.contains("${")) {
-            return Err(invalid("commands do not resolve config providers".to_owned())
+            return Err(invalid("links do not resolve config providers".to_owned())
                 .fix("put the values into the file; `link create --source-on-nodes` lets the nodes resolve them"));
         }
 

@@ -4,7 +4,7 @@ use clap::{ArgGroup, Args};
 use thalweg_wire::messages::CreatePartitionsRequest;
 use thalweg_wire::messages::create_partitions_request::CreatePartitionsTopic;
 
-use crate::client::check_text;
+use crate::client::{Client, check_text};
 use crate::commands::checks::existing_topic;
 use crate::commands::settings::{self, Kind};
 use crate::failure::Failure;
@@ -84,25 +84,36 @@ pub(crate) async fn add_partitions(
         args.name
     );
     session.out.confirm(args.yes, &prompt)?;
-    let request = CreatePartitionsRequest {
-        topics: vec![CreatePartitionsTopic {
-            name: (&args.name).into(),
-            count,
-            assignments: None,
-        }],
-        timeout_ms: session.client.timeout_ms(),
-        validate_only: false,
-    };
-
-    let response = session.client.send(&request).await?;
-    for result in &response.results {
-        let subject = format!("cannot add partitions to '{}'", args.name);
-        check_text(result.error_code, result.error_message.as_ref(), &subject)?;
-    }
-
+    grow(&session.client, &args.name, count, false).await?;
     session.out.notice(format!(
         "topic '{}': {current} -> {count} partitions",
         args.name
     ));
+    Ok(())
+}
+
+/// Gives a topic `count` partitions in all.
+pub(crate) async fn grow(
+    client: &Client,
+    name: &str,
+    count: i32,
+    validate_only: bool,
+) -> Result<(), Failure> {
+    let request = CreatePartitionsRequest {
+        topics: vec![CreatePartitionsTopic {
+            name: name.into(),
+            count,
+            assignments: None,
+        }],
+        timeout_ms: client.timeout_ms(),
+        validate_only,
+    };
+
+    let response = client.send(&request).await?;
+    for result in &response.results {
+        let subject = format!("cannot add partitions to '{name}'");
+        check_text(result.error_code, result.error_message.as_ref(), &subject)?;
+    }
+
     Ok(())
 }

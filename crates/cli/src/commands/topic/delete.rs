@@ -62,3 +62,30 @@ pub(crate) async fn execute(session: &mut Session, args: &DeleteArgs) -> Result<
 
     failures.finish(|failure| session.out.failure(&failure))
 }
+
+#[cfg(feature = "yaml")]
+pub(crate) async fn delete_confirmed(
+    session: &mut Session,
+    names: Vec<String>,
+) -> Result<(), Failure> {
+    // A topic cannot be deleted before its views.
+    let views =
+        crate::commands::settings::view_sources(&session.client, names.iter().map(String::as_str))
+            .await?;
+    let (views, others): (Vec<_>, _) = names.into_iter().partition(|name| views.contains_key(name));
+    for names in [views, others]
+        .into_iter()
+        .filter(|names| !names.is_empty())
+    {
+        execute(
+            session,
+            &DeleteArgs {
+                names,
+                if_exists: true,
+                yes: true,
+            },
+        )
+        .await?;
+    }
+    Ok(())
+}

@@ -10,6 +10,8 @@ mod list;
 
 use clap::{Args, Subcommand};
 
+#[cfg(feature = "yaml")]
+pub(super) use self::{alter::grow, delete::delete_confirmed};
 use crate::failure::Failure;
 use crate::output::FormatArgs;
 use crate::session::Session;

@@ -6,6 +6,8 @@ mod set;
 
 use clap::{Args, Subcommand};
 
+#[cfg(feature = "yaml")]
+pub(super) use self::set::{ITERATIONS, store};
 use crate::failure::Failure;
 use crate::output::FormatArgs;
 use crate::session::Session;

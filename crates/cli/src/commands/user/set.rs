@@ -6,8 +6,11 @@ use std::num::NonZeroU32;
 use clap::Args;
 use thalweg_credentials::sasl::Mechanism;
 
+use crate::client::Client;
 use crate::failure::Failure;
 use crate::session::Session;
+
+pub(crate) const ITERATIONS: u32 = 8192;
 
 /// Arguments of `thalweg user set`.
 #[derive(Args, Debug)]
@@ -24,7 +27,7 @@ pub(crate) struct SetArgs {
     #[arg(long, value_name = "NAME", value_parser = mechanism)]
     mechanism: Option<Mechanism>,
     /// SCRAM iteration count
-    #[arg(long, value_name = "TIMES", default_value = "8192",
+    #[arg(long, value_name = "TIMES", default_value_t = ITERATIONS,
           value_parser = clap::value_parser!(u32).range(4096..=16384))]
     iterations: u32,
 }
@@ -52,18 +55,31 @@ pub(crate) async fn execute(session: &mut Session, args: SetArgs) -> Result<(), 
         return Err(failed("the password is empty".to_owned()));
     }
 
-    let iterations = NonZeroU32::new(args.iterations).expect("the range begins above 0");
-    let mut salt = [0; 16];
-    getrandom::fill(&mut salt).map_err(|error| failed(error.to_string()))?;
-    session
-        .client
-        .set_password((name, &password), args.mechanism, &salt, iterations)
-        .await?;
-
+    store(
+        &session.client,
+        (name, &password),
+        args.mechanism,
+        args.iterations,
+    )
+    .await?;
     session
         .out
         .notice(format!("SCRAM credentials of user '{name}' set"));
     Ok(())
+}
+
+/// Stores the credentials for a name and a password, with a new salt.
+pub(crate) async fn store(
+    client: &Client,
+    login: (&str, &str),
+    only: Option<Mechanism>,
+    iterations: u32,
+) -> Result<(), Failure> {
+    let iterations = NonZeroU32::new(iterations).expect("the range begins above 0");
+    let mut salt = [0; 16];
+    getrandom::fill(&mut salt)
+        .map_err(|error| Failure::new(format!("cannot make a salt: {error}")))?;
+    Ok(client.set_password(login, only, &salt, iterations).await?)
 }
 
 /// Reads the password from standard input. On a terminal, prompts and turns off echo.

@@ -1,0 +1,166 @@
+//! The steps of a plan: how each is shown, validated and made.
+
+use serde::Serialize;
+use thalweg_wire::Str;
+use thalweg_wire::messages::CreateTopicsRequest;
+use thalweg_wire::messages::alter_client_quotas_request::OpData;
+use thalweg_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+
+use super::acls::Acl;
+use crate::client::{Client, check_text};
+use crate::commands::quota::{self, Component};
+use crate::commands::{settings, topic, user};
+use crate::failure::Failure;
+use crate::output::Row;
+use crate::session::Session;
+
+pub(super) struct Step {
+    pub(super) change: Change,
+    /// Where its entry begins. A deletion has none.
+    pub(super) line: Option<u64>,
+    /// It names a topic that the plan creates, so the broker cannot validate it in advance.
+    pub(super) awaits_topic: bool,
+}
+
+/// This has no `Debug`, because it holds passwords. A value of `None` is a deletion.
+pub(super) enum Change {
+    CreateTopic(NewTopic),
+    AddPartitions(String, i32),
+    SetConfigs(String, Vec<(String, Option<String>)>),
+    DeleteTopics(Vec<String>),
+    SetPassword(String, String),
+    DeleteUser(String),
+    CreateAcl(Acl),
+    DeleteAcl(Acl),
+    SetQuota(Vec<Component>, String, Option<f64>),
+}
+
+pub(super) struct NewTopic {
+    pub(super) name: String,
+    pub(super) partitions: Option<i32>,
+    pub(super) replicas: Option<i16>,
+    pub(super) configs: Vec<(String, String)>,
+}
+
+#[derive(Serialize)]
+pub(super) struct StepRow {
+    action: &'static str,
+    target: String,
+}
+
+impl Row for StepRow {
+    const HEADERS: &'static [&'static str] = &["ACTION", "TARGET"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.action.to_owned(), self.target.clone()]
+    }
+}
+
+impl Step {
+    pub(super) fn row(&self) -> StepRow {
+        let (action, target) = match &self.change {
+            Change::CreateTopic(topic) => ("create topic", topic.name.clone()),
+            Change::AddPartitions(name, count) => (
+                "add partitions",
+                format!("{name}: {count} in all, so keys will move"),
+            ),
+            Change::SetConfigs(name, changes) => {
+                let changes = changes.iter().map(|(key, value)| {
+                    format!("{key}={}", value.as_deref().unwrap_or("(default)"))
+                });
+                (
+                    "alter topic",
+                    format!("{name}: {}", Vec::from_iter(changes).join(" ")),
+                )
+            }
+            Change::DeleteTopics(names) => ("delete topics", names.join(" ")),
+            Change::SetPassword(name, _) => ("set password", name.clone()),
+            Change::DeleteUser(name) => ("delete user", name.clone()),
+            Change::CreateAcl(acl) => ("create ACL", acl.to_yaml()),
+            Change::DeleteAcl(acl) => ("delete ACL", acl.to_yaml()),
+            Change::SetQuota(entity, key, Some(value)) => (
+                "set quota",
+                format!("{}: {key}={value}", quota::label(entity)),
+            ),
+            Change::SetQuota(entity, key, None) => {
+                ("delete quota", format!("{}: {key}", quota::label(entity)))
+            }
+        };
+        StepRow { action, target }
+    }
+
+    pub(super) async fn run(
+        &self,
+        session: &mut Session,
+        validate_only: bool,
+    ) -> Result<(), Failure> {
+        if validate_only && self.awaits_topic {
+            return Ok(());
+        }
+        let result = self.change.run(session, validate_only).await;
+        result.map_err(|failure| match self.line {
+            Some(line) => failure.why(format!("its entry begins at line {line}")),
+            None => failure,
+        })
+    }
+}
+
+impl Change {
+    async fn run(&self, session: &mut Session, validate_only: bool) -> Result<(), Failure> {
+        let client = &session.client;
+        match self {
+            Self::CreateTopic(topic) => topic.create(client, validate_only).await,
+            Self::AddPartitions(name, count) => {
+                topic::grow(client, name, *count, validate_only).await
+            }
+            Self::SetConfigs(name, changes) => {
+                settings::alter(session, settings::Kind::Topic, name, changes, validate_only).await
+            }
+            Self::SetQuota(entity, key, value) => {
+                let change = OpData {
+                    key: key.into(),
+                    value: value.unwrap_or_default(),
+                    remove: value.is_none(),
+                };
+                quota::alter(client, entity, vec![change], validate_only).await
+            }
+            // The protocol cannot validate the other requests.
+            _ if validate_only => Ok(()),
+            Self::DeleteTopics(names) => topic::delete_confirmed(session, names.clone()).await,
+            Self::SetPassword(name, password) => {
+                user::store(client, (name, password), None, user::ITERATIONS).await
+            }
+            Self::DeleteUser(name) => Ok(client.delete_user(name).await?),
+            Self::CreateAcl(acl) => acl.create(client).await,
+            Self::DeleteAcl(acl) => acl.delete(client).await,
+        }
+    }
+}
+
+impl NewTopic {
+    async fn create(&self, client: &Client, validate_only: bool) -> Result<(), Failure> {
+        let configs = self
+            .configs
+            .iter()
+            .map(|(name, value)| CreatableTopicConfig {
+                name: name.into(),
+                value: Some(Str::from(value)),
+            });
+        let request = CreateTopicsRequest {
+            topics: vec![CreatableTopic {
+                name: (&self.name).into(),
+                num_partitions: self.partitions.unwrap_or(-1),
+                replication_factor: self.replicas.unwrap_or(-1),
+                configs: configs.collect(),
+                ..CreatableTopic::default()
+            }],
+            timeout_ms: client.timeout_ms(),
+            validate_only,
+        };
+        for result in client.send(&request).await?.topics {
+            let subject = format!("cannot create topic '{}'", self.name);
+            check_text(result.error_code, result.error_message.as_ref(), &subject)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,95 @@
+//! `thalweg apply`: makes topics, users, ACLs and quotas equal to a file.
+
+mod acls;
+mod change;
+mod file;
+mod plan;
+mod state;
+
+use std::io::Read;
+
+use clap::{Args, ValueEnum};
+
+use self::change::Step;
+use self::file::File;
+use self::state::State;
+use crate::failure::Failure;
+use crate::output::FormatArgs;
+use crate::session::Session;
+
+/// Arguments of `thalweg apply`.
+#[derive(Args, Debug)]
+pub(crate) struct ApplyArgs {
+    /// A YAML or JSON file, or - for standard input
+    #[arg(required_unless_present = "export")]
+    file: Option<String>,
+    /// Print the cluster's present state in the form of that file
+    #[arg(long, conflicts_with_all = ["file", "prune", "dry_run"])]
+    export: bool,
+    /// Also delete what the file does not list, for these kinds, separated by commas
+    #[arg(long, value_name = "KINDS", value_delimiter = ',')]
+    prune: Vec<Kind>,
+    /// Only validate the file and show the plan
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    format: FormatArgs,
+}
+
+/// What can be pruned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Kind {
+    Topics,
+    Configs,
+    Users,
+    Acls,
+    Quotas,
+}
+
+pub(crate) async fn execute(session: &mut Session, args: ApplyArgs) -> Result<(), Failure> {
+    session.out.set_format(args.format);
+    let Some(path) = &args.file else {
+        let state = State::read(&session.client, None).await?;
+        return Ok(session.out.bytes(state.to_yaml().as_bytes())?);
+    };
+    let unchanged = |failure: Failure| failure.why("nothing was changed");
+    let file = read(path).map_err(|cause| unchanged(Failure::new(format!("{path}: {cause}"))))?;
+    let state = State::read(&session.client, Some(&file)).await?;
+    let steps = plan::plan(&file, &state, &args.prune, &mut session.out).map_err(unchanged)?;
+    for step in &steps {
+        step.run(session, true).await.map_err(unchanged)?;
+    }
+    session
+        .out
+        .rows(&Vec::from_iter(steps.iter().map(Step::row)))?;
+    if steps.is_empty() {
+        session.out.notice("the cluster already matches the file");
+    }
+    if steps.is_empty() || args.dry_run {
+        return Ok(());
+    }
+
+    session.out.confirm(args.yes, "Make these changes?")?;
+    for (done, step) in steps.iter().enumerate() {
+        let progress = format!("the first {done} steps are done, and the command can be repeated");
+        step.run(session, false)
+            .await
+            .map_err(|failure| failure.partly_done(progress))?;
+    }
+    session.out.notice("the plan has been applied");
+    Ok(())
+}
+
+fn read(path: &str) -> Result<File, String> {
+    let mut bytes = Vec::new();
+    let read = if path == "-" {
+        std::io::stdin().read_to_end(&mut bytes)
+    } else {
+        std::fs::File::open(path).and_then(|mut file| file.read_to_end(&mut bytes))
+    };
+    read.map_err(|cause| cause.to_string())?;
+    File::parse(&thalweg_model::encoding::decode(&bytes).map_err(|cause| cause.to_string())?)
+}
