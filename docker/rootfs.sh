@@ -32,7 +32,7 @@ add_licenses "$binary" "$into/small"
 
 cd "$into/compatible"
 root="$PWD"
-mkdir -p usr/bin usr/lib etc root opt/kafka opt/bitnami/kafka kafka var/lib mnt/shared/config etc/kafka/secrets
+mkdir -p usr/bin usr/lib etc root opt/kafka opt/bitnami/kafka/config kafka var/lib mnt/shared/config etc/kafka/secrets
 ln -s usr/bin/thalweg thalweg
 for link in bin sbin; do ln -s usr/bin "$link"; done
 cp -a "$OLDPWD/docker/files/." .
@@ -57,7 +57,7 @@ for tool in $("$binary" kafka-tools); do
 done
 ln -s ../../kafka/bin opt/bitnami/kafka/bin
 ln -s ../opt/kafka/bin kafka/bin
-chmod -R g+rwX etc/kafka etc/confluent opt/kafka/config
+chmod -R g+rwX etc/kafka etc/confluent opt/kafka/config opt/bitnami/kafka/config
 cd "$OLDPWD"
 
 if [ $# -ne 2 ]; then

@@ -5,9 +5,12 @@ use std::io::{self, Write};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 use thalweg_cli::escape_controls;
+use tracing::field::Field;
 use tracing::level_filters::LevelFilter;
-use tracing_subscriber::fmt::format::FmtSpan;
-use tracing_subscriber::layer::SubscriberExt;
+use tracing::{Event, Subscriber};
+use tracing_subscriber::fmt::format::{FmtSpan, Writer};
+use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
@@ -121,6 +124,23 @@ impl Write for LogWriter {
     }
 }
 
+/// Writes each event to standard error as a JSON object.
+struct JsonLines;
+
+impl<S: Subscriber> Layer<S> for JsonLines {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let (mut line, mut time) = (serde_json::json!({}), String::new());
+        event.record(&mut |field: &Field, value: &dyn std::fmt::Debug| {
+            line[field.name()] = format!("{value:?}").into();
+        });
+        let _infallible = SystemTime.format_time(&mut Writer::new(&mut time));
+        line["time"] = time.into();
+        line["level"] = event.metadata().level().as_str().into();
+        line["target"] = event.metadata().target().into();
+        let _closed = io::stderr().write_all(format!("{line}\n").as_bytes());
+    }
+}
+
 /// Installs the subscriber, with the filter in `THALWEG_LOG`.
 pub(crate) fn start() {
     FILTER.get_or_init(|| {
@@ -128,10 +148,15 @@ pub(crate) fn start() {
             EnvFilter::try_from_env("THALWEG_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
         let directives = Mutex::new(Directives::of(&filter));
         let (filter, handle) = reload::Layer::new(filter);
-        let output = fmt::layer()
+        let is_json =
+            std::env::var("THALWEG_LOG_FORMAT").is_ok_and(|it| it.eq_ignore_ascii_case("json"));
+        let text = fmt::layer()
             .with_span_events(FmtSpan::CLOSE)
             .with_writer(|| LogWriter);
-        Registry::default().with(filter).with(output).init();
+        let outputs = Registry::default()
+            .with(filter)
+            .with((!is_json).then_some(text));
+        outputs.with(is_json.then_some(JsonLines)).init();
         Filter { directives, handle }
     });
 }

@@ -74,6 +74,44 @@ pub(super) fn resolve(
     }
 }
 
+/// As [`resolve`]. A keystore whose placeholders name the two files of a mounted TLS secret then
+/// becomes that directory, so that a renewed secret is reloaded.
+pub(super) fn resolve_for_node(
+    settings: &mut Settings,
+    environment: &[(String, String)],
+) -> Result<Vec<String>, Vec<Problem>> {
+    let secrets = Vec::from_iter(settings.explicit().filter_map(|(key, setting)| {
+        let prefix = key
+            .strip_suffix("key")
+            .filter(|it| it.ends_with("ssl.keystore."))?;
+        let is_listeners = prefix.starts_with("ssl.") || prefix.starts_with("listener.name.");
+        let start = setting
+            .value
+            .strip_suffix(":tls.key}")
+            .filter(|_| is_listeners)?;
+        let (_, directory) = start.strip_prefix("${")?.split_once(':')?;
+        let chain = settings.given(&format!("{prefix}certificate.chain"))?;
+        (chain == format!("{start}:tls.crt}}") && Path::new(directory).is_dir()).then(|| {
+            (
+                prefix.to_owned(),
+                directory.to_owned(),
+                setting.origin.clone(),
+            )
+        })
+    }));
+    let warnings = resolve(settings, environment)?;
+    for (prefix, directory, origin) in secrets {
+        for (key, value) in [
+            ("key", ""),
+            ("certificate.chain", ""),
+            ("location", &directory),
+        ] {
+            settings.set(&format!("{prefix}{key}"), value, origin.clone());
+        }
+    }
+    Ok(warnings)
+}
+
 /// A name in `config.providers`.
 struct Provider<'a> {
     name: &'a str,

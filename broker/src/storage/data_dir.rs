@@ -38,7 +38,7 @@ pub(crate) struct DataDir {
 pub(crate) enum DataDirError {
     #[error(
         "the data directory {path} cannot be used: {cause}; choose another with --data DIR, or \
-         make it writable for this user"
+         make it writable for this user, under systemd with ReadWritePaths="
     )]
     Io { path: String, cause: io::Error },
     #[error(

@@ -24,14 +24,20 @@ pub fn start() -> Result<()> {
 
     // The events of libraries stay off, because they can quote URLs with credentials.
     let filter = Targets::new().with_target("flow_", level);
-    let subscriber = tracing_subscriber::registry().with(Lines).with(filter);
+    let is_json =
+        std::env::var("THALWEG_LOG_FORMAT").is_ok_and(|it| it.eq_ignore_ascii_case("json"));
+    let subscriber = tracing_subscriber::registry()
+        .with(Lines { is_json })
+        .with(filter);
     let _ = tracing::subscriber::set_global_default(subscriber);
     Ok(())
 }
 
 /// Writes a line for each event. On a terminal it replaces the progress line, which is then drawn
 /// again below.
-struct Lines;
+struct Lines {
+    is_json: bool,
+}
 
 impl<S: Subscriber> Layer<S> for Lines {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
@@ -42,7 +48,7 @@ impl<S: Subscriber> Layer<S> for Lines {
             clock::format_ms(clock::now_ms()) + " "
         };
 
-        let metadata = event.metadata();
+        let (metadata, start) = (event.metadata(), line.len());
         if *metadata.level() == Level::WARN && metadata.target() != RELAYED {
             line += WARNING;
         }
@@ -52,6 +58,11 @@ impl<S: Subscriber> Layer<S> for Lines {
                 name => write!(line, " {name}={value:?}"),
             };
         });
+        if self.is_json {
+            let (time, level) = (clock::format_ms(clock::now_ms()), metadata.level().as_str());
+            line = serde_json::json!({"time": time, "level": level, "message": &line[start..]})
+                .to_string();
+        }
         line.push('\n');
 
         // A job keeps running when its log is closed.
