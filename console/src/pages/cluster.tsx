@@ -2,13 +2,15 @@
 
 import type { VNode } from "preact";
 import { useMemo } from "preact/hooks";
-import { type Int, withQuery } from "../api";
+import { type Int, type Listing, withQuery } from "../api";
 import { Chart, Sparkline } from "../components/chart";
 import { Alarm, Badge, Empty, Header, Loaded, Stats } from "../components/page";
 import { type Column, Table, TopicLinks } from "../components/table";
 import { count, counted } from "../format";
+import type { Job } from "../jobs";
+import { poolParameter } from "../pool";
 import { Rates } from "../rates";
-import { useResource } from "../resource";
+import { useOnce, useResource } from "../resource";
 
 const BUSIEST = 5;
 
@@ -21,6 +23,7 @@ interface Broker {
   port: number;
   rack: string | null;
   up: boolean;
+  in_maintenance: boolean;
   leaders: number;
   replicas: number;
 }
@@ -53,7 +56,8 @@ export interface Cluster {
   reassigning_partitions: number;
 }
 
-export function Liveness({ up }: { up: boolean }): VNode {
+export function Liveness({ up, in_maintenance }: { up: boolean; in_maintenance?: boolean }): VNode {
+  if (up && in_maintenance) return <Badge tone="warn">Maintenance</Badge>;
   return <Badge tone={up ? "good" : "bad"}>{up ? "Up" : "Down"}</Badge>;
 }
 
@@ -139,6 +143,18 @@ function Throughput(): VNode {
   );
 }
 
+/** Shows nothing to a user who may not list jobs, and asks only once, since each denial is audited. */
+function FailedJobs(): VNode | null {
+  const jobs = useOnce<Listing<Job>>(withQuery("jobs", { sort: "state", ...poolParameter() }));
+  const failed = jobs.data?.items.filter((job) => job.state === "failed") ?? [];
+  if (failed.length === 0) return null;
+  return (
+    <p class="alert" role="alert">
+      <a href="#/jobs">{counted(failed.length, "failed job")}</a>: {failed.map((job) => job.name).join(", ")}
+    </p>
+  );
+}
+
 export function Overview(): VNode {
   const cluster = useResource<Cluster>("cluster");
   const { data, error } = cluster;
@@ -167,6 +183,7 @@ export function Overview(): VNode {
                 )}
               </p>
             ))}
+            <FailedJobs />
             <Stats
               values={{
                 "Brokers up": <BrokersUp brokers={of.brokers} />,

@@ -66,6 +66,7 @@ struct Broker {
     port: i32,
     rack: Option<String>,
     up: bool,
+    in_maintenance: bool,
     leaders: usize,
     replicas: usize,
 }
@@ -99,6 +100,9 @@ pub(super) async fn describe(caller: Caller) -> ApiResult<Json<Cluster>> {
         port: it.port,
         rack: it.rack.map(String::from),
         up: !it.is_fenced,
+        in_maintenance: image
+            .node_in_maintenance()
+            .is_some_and(|node| node.0 == it.broker_id),
         leaders: 0,
         replicas: 0,
     });

@@ -19,9 +19,9 @@ mod views;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::http::{HeaderValue, header};
+use axum::http::{HeaderMap, HeaderValue, header};
 use axum::middleware::map_response;
-use axum::response::Response;
+use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{delete, get, post};
 
 pub(crate) use self::encoding::{Encoding, SchemaSelection, id_of_text};
@@ -44,7 +44,7 @@ pub(crate) fn routes(store: Arc<Store>) -> Router {
 
     Router::new()
         // The health checks of Confluent's containers request this path.
-        .route("/", get(async || "{}"))
+        .route("/", get(root))
         .route("/schemas", get(schemas::list))
         .route("/schemas/types", get(schemas::types))
         .route("/schemas/guids/{guid}", get(schemas::by_id))
@@ -104,4 +104,13 @@ impl From<thalweg_registry::Error> for ApiError {
     fn from(error: thalweg_registry::Error) -> Self {
         Self::new(error.code as u32, error.message)
     }
+}
+
+/// Sends browsers to the console. Java's HTTP client also accepts HTML by default, but not XHTML.
+async fn root(headers: HeaderMap) -> Response {
+    let accepted = headers.get(header::ACCEPT).and_then(|it| it.to_str().ok());
+    if accepted.is_some_and(|it| it.contains("application/xhtml+xml")) {
+        return Redirect::temporary("ui").into_response();
+    }
+    "{}".into_response()
 }
