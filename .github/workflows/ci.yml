@@ -61,6 +61,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: rustup default 1.95
+      - run: cargo install --locked cargo-deny && cargo deny check advisories licenses sources
       - run: scripts/release.sh --tag "$GITHUB_REF_NAME"
       - run: sudo scripts/test-release.sh target/archives/thalweg-[0-9]*.tar.gz
       - run: docker/test.sh target/archives/thalweg-images-*.tar.gz
