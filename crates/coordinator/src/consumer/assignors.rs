@@ -1,6 +1,7 @@
 //! The server-side partition assignors, `uniform` and `range`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::rc::Rc;
 
 use thalweg_model::Uuid;
 
@@ -13,7 +14,8 @@ pub(crate) const ASSIGNORS: [&str; 2] = ["uniform", "range"];
 /// An assignor's input for one member.
 #[derive(Clone, Debug)]
 pub(crate) struct Subscriber {
-    pub(crate) topics: BTreeSet<Uuid>,
+    /// Members with the same subscription should share this, because the cost grows with the copies.
+    pub(crate) topics: Rc<BTreeSet<Uuid>>,
     /// The previous target assignment.
     pub(crate) target: Partitions,
 }
@@ -24,161 +26,163 @@ pub(crate) fn assign(
     members: &BTreeMap<MemberId, Subscriber>,
     counts: &BTreeMap<Uuid, i32>,
 ) -> BTreeMap<MemberId, Partitions> {
-    if assignor == "range" {
-        range(members, counts)
+    let subscribers: Vec<_> = members.values().collect();
+    let loads = Loads::new(&subscribers);
+    let targets = if assignor == "range" {
+        range(&loads, counts)
     } else {
-        uniform(members, counts)
-    }
+        uniform(&subscribers, loads, counts)
+    };
+    members.keys().cloned().zip(targets).collect()
 }
 
 /// Assigns contiguous ranges per topic, so that topics with equal partition counts are
 /// co-partitioned.
-fn range(
-    members: &BTreeMap<MemberId, Subscriber>,
-    counts: &BTreeMap<Uuid, i32>,
-) -> BTreeMap<MemberId, Partitions> {
-    let mut targets: BTreeMap<MemberId, Partitions> = members
-        .keys()
-        .map(|id| (id.clone(), Partitions::new()))
-        .collect();
-
-    for (topic, &count) in counts {
-        let subscribers = members
-            .iter()
-            .filter(|(_, entry)| entry.topics.contains(topic));
-        let subscribers: Vec<&MemberId> = subscribers.map(|(id, _)| id).collect();
-        let Ok(subscriber_count) = i32::try_from(subscribers.len()) else {
-            continue;
-        };
+fn range(loads: &Loads, counts: &BTreeMap<Uuid, i32>) -> Vec<Partitions> {
+    let mut targets = vec![Partitions::new(); loads.members.len()];
+    for (&topic, &count) in counts {
+        let total: usize = loads.subscribers(topic).map(BTreeSet::len).sum();
+        let total = i32::try_from(total).unwrap_or(i32::MAX);
+        // Only the first `count` subscribers get anything.
+        let first = loads
+            .subscribers(topic)
+            .flat_map(|class| class.iter().zip(0..count));
+        let first: BTreeSet<usize> = first.map(|(&(_, member), _)| member).collect();
         let mut from = 0;
-        for (index, id) in (0..subscriber_count).zip(subscribers) {
-            let to = from + count / subscriber_count + i32::from(index < count % subscriber_count);
-            if to > from
-                && let Some(target) = targets.get_mut(id)
-            {
-                target.insert(*topic, (from..to).collect());
-            }
+        for (index, member) in (0..count).zip(first) {
+            let to = from + count / total + i32::from(index < count % total);
+            targets[member].insert(topic, (from..to).collect());
             from = to;
         }
     }
-
     targets
 }
 
+/// The partitions of one topic, by the index of their member.
+type Owners = BTreeMap<usize, BTreeSet<i32>>;
+
 /// Spreads partitions as evenly as possible, with as few moves as possible.
 fn uniform(
-    members: &BTreeMap<MemberId, Subscriber>,
+    members: &[&Subscriber],
+    mut loads: Loads,
     counts: &BTreeMap<Uuid, i32>,
-) -> BTreeMap<MemberId, Partitions> {
-    let mut load = Load::default();
+) -> Vec<Partitions> {
+    let mut owners: BTreeMap<Uuid, Owners> = BTreeMap::new();
     let mut taken: BTreeSet<(Uuid, i32)> = BTreeSet::new();
-
-    for (id, member) in members {
-        load.add_member(id);
+    for (index, member) in members.iter().enumerate() {
         for (topic, partitions) in &member.target {
             let count = counts.get(topic).copied().unwrap_or(0);
             let is_subscribed = member.topics.contains(topic);
             for &partition in partitions {
                 if is_subscribed && partition < count && taken.insert((*topic, partition)) {
-                    load.add(id, (*topic, partition));
+                    loads.give(owners.entry(*topic).or_default(), index, partition);
                 }
             }
         }
     }
 
-    let subscribers = |topic: &Uuid| -> Vec<&MemberId> {
-        let subscribers = members
-            .iter()
-            .filter(|(_, entry)| entry.topics.contains(topic));
-        subscribers.map(|(id, _)| id).collect()
-    };
-    for (topic, &count) in counts {
-        let subscribers = subscribers(topic);
+    for (&topic, &count) in counts {
         for partition in 0..count {
-            if !taken.contains(&(*topic, partition))
-                && let Some(least) = load.least_loaded(&subscribers)
+            if !taken.contains(&(topic, partition))
+                && let Some((_, least)) = loads.least_loaded(topic)
             {
-                load.add(&least, (*topic, partition));
+                loads.give(owners.entry(topic).or_default(), least, partition);
             }
         }
     }
 
-    // Move partitions from the most loaded members while another subscriber has at least two fewer.
     let mut is_moving = true;
     while is_moving {
         is_moving = false;
-        for topic in counts.keys() {
-            let subscribers = subscribers(topic);
-            while let Some((from, to, partition)) = load.find_move(*topic, &subscribers) {
-                load.remove(&from, partition);
-                load.add(&to, partition);
-                is_moving = true;
-            }
+        for (&topic, owners) in &mut owners {
+            is_moving |= loads.balance(topic, owners);
         }
     }
 
-    load.targets()
+    let mut targets = vec![Partitions::new(); members.len()];
+    for (topic, owners) in owners {
+        for (member, partitions) in owners.into_iter().filter(|(_, it)| !it.is_empty()) {
+            targets[member].insert(topic, partitions);
+        }
+    }
+    targets
 }
 
-/// The partitions assigned to each member so far.
+/// The members with one subscription, as pairs of their partition count and their index.
+type Class = BTreeSet<(usize, usize)>;
+
+/// The number of partitions that each member has so far.
 #[derive(Default)]
-struct Load(BTreeMap<MemberId, BTreeSet<(Uuid, i32)>>);
+struct Loads {
+    /// The class and the partition count of each member.
+    members: Vec<(usize, usize)>,
+    classes: Vec<Class>,
+    classes_by_topic: BTreeMap<Uuid, Vec<usize>>,
+}
 
-impl Load {
-    fn add_member(&mut self, id: &MemberId) {
-        self.0.insert(id.clone(), BTreeSet::new());
-    }
-
-    fn len(&self, id: &MemberId) -> usize {
-        self.0.get(id).map_or(0, BTreeSet::len)
-    }
-
-    fn add(&mut self, id: &MemberId, partition: (Uuid, i32)) {
-        self.0.entry(id.clone()).or_default().insert(partition);
-    }
-
-    fn remove(&mut self, id: &MemberId, partition: (Uuid, i32)) {
-        if let Some(assigned) = self.0.get_mut(id) {
-            assigned.remove(&partition);
-        }
-    }
-
-    fn least_loaded(&self, subscribers: &[&MemberId]) -> Option<MemberId> {
-        let least = subscribers.iter().min_by_key(|id| self.len(id));
-        least.map(|id| (*id).clone())
-    }
-
-    /// Finds a move `(from, to, partition)` within a topic that improves the balance.
-    fn find_move(
-        &self,
-        topic: Uuid,
-        subscribers: &[&MemberId],
-    ) -> Option<(MemberId, MemberId, (Uuid, i32))> {
-        let to = self.least_loaded(subscribers)?;
-        let least = self.len(&to);
-        let last_owned = |id: &MemberId| {
-            let assigned = self.0.get(id)?;
-            assigned
-                .range((topic, 0)..=(topic, i32::MAX))
-                .next_back()
-                .copied()
-        };
-        let candidates = subscribers.iter().filter(|id| self.len(id) > least + 1);
-        let from = candidates
-            .filter_map(|id| Some((self.len(id), *id, last_owned(id)?)))
-            .max_by_key(|(len, _, _)| *len)?;
-        Some((from.1.clone(), to, from.2))
-    }
-
-    fn targets(self) -> BTreeMap<MemberId, Partitions> {
-        let targets = self.0.into_iter().map(|(id, assigned)| {
-            let mut target = Partitions::new();
-            for (topic, partition) in assigned {
-                target.entry(topic).or_default().insert(partition);
+impl Loads {
+    fn new(members: &[&Subscriber]) -> Self {
+        let (mut loads, mut known) = (Self::default(), BTreeMap::new());
+        for (index, member) in members.iter().enumerate() {
+            let class = *known
+                .entry(Rc::as_ptr(&member.topics))
+                .or_insert(loads.classes.len());
+            if class == loads.classes.len() {
+                loads.classes.push(Class::new());
+                for &topic in &*member.topics {
+                    loads.classes_by_topic.entry(topic).or_default().push(class);
+                }
             }
-            (id, target)
-        });
-        targets.collect()
+            loads.classes[class].insert((0, index));
+            loads.members.push((class, 0));
+        }
+        loads
+    }
+
+    fn subscribers(&self, topic: Uuid) -> impl Iterator<Item = &Class> {
+        let classes = self.classes_by_topic.get(&topic).into_iter().flatten();
+        classes.map(|&class| &self.classes[class])
+    }
+
+    fn least_loaded(&self, topic: Uuid) -> Option<(usize, usize)> {
+        self.subscribers(topic)
+            .filter_map(Class::first)
+            .min()
+            .copied()
+    }
+
+    fn set(&mut self, member: usize, load: usize) {
+        let (class, before) = &mut self.members[member];
+        self.classes[*class].remove(&(*before, member));
+        self.classes[*class].insert((load, member));
+        *before = load;
+    }
+
+    fn give(&mut self, owners: &mut Owners, member: usize, partition: i32) {
+        owners.entry(member).or_default().insert(partition);
+        self.set(member, self.members[member].1 + 1);
+    }
+
+    /// Moves a topic's partitions from the most loaded members while another subscriber has at least
+    /// two fewer. Returns whether any moved.
+    fn balance(&mut self, topic: Uuid, owners: &mut Owners) -> bool {
+        // The entry of a member that receives becomes outdated, but that member has too few to give.
+        let givers = owners
+            .keys()
+            .map(|&member| (self.members[member].1, member));
+        let (mut givers, mut has_moved) = (BinaryHeap::from_iter(givers), false);
+        while let Some((most, from)) = givers.pop()
+            && let Some((least, to)) = self.least_loaded(topic)
+            && most > least + 1
+        {
+            if let Some(partition) = owners.get_mut(&from).and_then(BTreeSet::pop_last) {
+                self.set(from, most - 1);
+                self.give(owners, to, partition);
+                givers.push((most - 1, from));
+                has_moved = true;
+            }
+        }
+        has_moved
     }
 }
 
@@ -192,7 +196,7 @@ mod tests {
 
     fn member(topics: &[u8], assigned: &[(u8, &[i32])]) -> Subscriber {
         Subscriber {
-            topics: topics.iter().copied().map(id).collect(),
+            topics: Rc::new(topics.iter().copied().map(id).collect()),
             target: assigned
                 .iter()
                 .map(|(topic, partitions)| (id(*topic), partitions.iter().copied().collect()))
@@ -265,6 +269,12 @@ mod tests {
             }
             for assignor in ASSIGNORS {
                 let targets = assign(assignor, &members, &counts);
+                let mut sharing = members.clone();
+                for member in sharing.values_mut() {
+                    let equal = members.values().find(|it| it.topics == member.topics);
+                    member.topics = Rc::clone(&equal.unwrap().topics);
+                }
+                assert_eq!(assign(assignor, &sharing, &counts), targets);
                 let len = |id: &MemberId| targets[id].values().map(BTreeSet::len).sum::<usize>();
                 for (topic, count) in &counts {
                     let subscribers: Vec<_> = members

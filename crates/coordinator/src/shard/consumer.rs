@@ -1,26 +1,25 @@
 //! Handles ConsumerGroupHeartbeat (KIP-848) and the expiry of consumer group members.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use thalweg_model::{ErrorCode, Now, Tick, Uuid};
 
-use super::modern::{GroupEditor, ModernGroups, Rejection, WorkingGroup, reject, topics_hash};
+use super::modern::{Batching, GroupEditor, ModernGroups, Rejection, WorkingGroup, reject};
 use super::pending::FollowUp;
 use super::step::Step;
+use super::subscriptions::{RegexMatches, ResolvedTopics};
 use super::timers::Timer;
 use super::{GroupShard, Groups};
 use crate::classic::{ClassicGroup, Phase};
 use crate::consumer::{
     ASSIGNORS, Consumer, ConsumerAssignment, ConsumerChange, ConsumerGroup, ConsumerMetadata,
-    ConsumerState, Partitions, STATIC_LEAVE_EPOCH, Subscriber, TopicNames, assign, is_subset,
-    reconcile,
+    ConsumerState, Partitions, STATIC_LEAVE_EPOCH, TopicNames, assign, is_subset, reconcile,
 };
 use crate::effects::{Effects, ReplyToken};
 use crate::messages::{ConsumerHeartbeat, ConsumerReply, Reply, Topics};
 use crate::modern::{FIRST_EPOCH, ModernGroup};
 use crate::stored::{DurableState, Record};
-use crate::{GroupId, MemberId, TopicName};
+use crate::{GroupId, MemberId};
 
 /// The member epoch with which a member leaves the group.
 const LEAVE_EPOCH: i32 = -1;
@@ -30,10 +29,8 @@ pub(super) struct TopicCache<'a> {
     pub(super) topics_refreshed_at: &'a mut Option<Tick>,
     pub(super) names: &'a mut TopicNames,
     pub(super) matches: &'a mut RegexMatches,
+    pub(super) batching: Batching<'a>,
 }
-
-/// For each member with a pattern: the topics that match, and whether the member may describe them.
-pub(super) type RegexMatches = BTreeMap<MemberId, BTreeMap<TopicName, bool>>;
 
 impl GroupEditor<'_, ConsumerGroup> {
     pub(super) fn bump_epoch(&mut self) {
@@ -77,8 +74,21 @@ impl GroupShard {
         request: &ConsumerHeartbeat,
         topics: &dyn Topics,
     ) -> Effects {
+        self.consumer_heartbeat_batched(now, token, request, topics, 0)
+    }
+
+    /// The same, but the group's assignment is computed at most once in the interval.
+    #[doc(hidden)]
+    pub fn consumer_heartbeat_batched(
+        &mut self,
+        now: Now,
+        token: ReplyToken,
+        request: &ConsumerHeartbeat,
+        topics: &dyn Topics,
+        interval_ms: u64,
+    ) -> Effects {
         let (modern_groups, groups, durable, mut step) = self.modern_step(now);
-        let outcome = step.heartbeat(modern_groups, groups, durable, request, topics);
+        let outcome = step.heartbeat(modern_groups, groups, durable, request, topics, interval_ms);
         let (records, reply) = outcome.unwrap_or_else(|(error, message)| {
             let reply = ConsumerReply {
                 member: request.member.clone(),
@@ -102,6 +112,7 @@ impl Step<'_> {
         durable: &DurableState,
         request: &ConsumerHeartbeat,
         topics: &dyn Topics,
+        interval_ms: u64,
     ) -> Result<(Vec<Record>, ConsumerReply), Rejection> {
         validate_request(request)?;
         self.recover_group(modern_groups, groups, durable, &request.group)?;
@@ -113,6 +124,10 @@ impl Step<'_> {
             topics_refreshed_at: &mut working.topics_refreshed_at,
             names: &mut working.names,
             matches: &mut working.matches,
+            batching: Batching {
+                assigned_at: &mut working.assigned_at,
+                interval_ms,
+            },
         };
         let Some(group) = working.group.as_consumer_mut() else {
             let message = format!("Group {} is not a consumer group.", request.group);
@@ -182,6 +197,10 @@ impl Step<'_> {
             topics_refreshed_at: &mut topics_refreshed_at,
             names: &mut names,
             matches: &mut matches,
+            batching: Batching {
+                assigned_at: &mut None,
+                interval_ms: 0,
+            },
         };
         let reply = self.update_consumer(&mut editor, &mut cache, request, topics)?;
         let records = editor.records;
@@ -195,6 +214,7 @@ impl Step<'_> {
         let mut working = WorkingGroup::new(ModernGroup::Consumer(group));
         (working.topics_refreshed_at, working.names, working.matches) =
             (topics_refreshed_at, names, matches);
+        working.assigned_at = Some(self.now.tick);
         modern_groups.insert(id.clone(), working);
         Ok((records, reply))
     }
@@ -216,12 +236,14 @@ impl Step<'_> {
             && (request.topics.is_some() || request.pattern.is_some())
             && request.owned.is_some();
         let sends_assignment = request.epoch == 0 || is_full_request || assignment_changed;
+        let usual_ms = request
+            .heartbeat_interval_ms
+            .unwrap_or(self.config.consumer_heartbeat_interval_ms);
+        let is_delayed = editor.group.epoch > editor.group.target_epoch;
         Ok(ConsumerReply {
             member: id,
             epoch: current.epoch,
-            heartbeat_interval_ms: request
-                .heartbeat_interval_ms
-                .unwrap_or(self.config.consumer_heartbeat_interval_ms),
+            heartbeat_interval_ms: cache.batching.heartbeat_interval_ms(usual_ms, is_delayed),
             assignment: sends_assignment.then_some(current.assigned),
             ..ConsumerReply::default()
         })
@@ -274,10 +296,22 @@ impl Step<'_> {
         let is_due = cache
             .topics_refreshed_at
             .is_none_or(|at| self.now.tick >= at.after_ms(interval_ms));
-        let mut matches = cache.matches.get(id).into_iter().flatten();
+        let mut matches = cache
+            .matches
+            .get(id)
+            .into_iter()
+            .flat_map(|names| names.iter());
         let permissions_changed =
             matches.any(|(name, &was_visible)| topics.is_visible(name) != was_visible);
-        if subscription_changed || is_due || lacks_target || permissions_changed {
+        // A member must not keep a target that it no longer wants, or may not see.
+        let is_urgent = permissions_changed || subscription_changed && !member.target.is_empty();
+        let is_wanted = subscription_changed || is_due || lacks_target;
+        if is_urgent
+            || is_wanted
+                && cache
+                    .batching
+                    .allows(self.now.tick, editor.group.members.len())
+        {
             *cache.topics_refreshed_at = Some(self.now.tick);
             let resolved = ResolvedTopics::resolve(editor.group, topics, id, cache.matches);
             *cache.names = resolved.names();
@@ -287,6 +321,7 @@ impl Step<'_> {
             }
             if editor.group.epoch > editor.group.target_epoch {
                 update_target_assignment(editor, &resolved);
+                *cache.batching.assigned_at = Some(self.now.tick);
             }
             *cache.matches = resolved.matches;
         }
@@ -576,100 +611,11 @@ fn merge_metadata(previous: &ConsumerMetadata, request: &ConsumerHeartbeat) -> C
     }
 }
 
-/// A group's subscriptions, resolved to existing topics.
-struct ResolvedTopics {
-    topics: BTreeMap<TopicName, (Uuid, i32)>,
-    matches: RegexMatches,
-    hash: i64,
-}
-
-impl ResolvedTopics {
-    /// Only the permissions of the request's `sender` are known. Other members keep theirs from
-    /// `previous`, and are assumed to have the sender's on new topics. Their own heartbeat corrects
-    /// that before it gives them an assignment.
-    fn resolve(
-        group: &ConsumerGroup,
-        topics: &dyn Topics,
-        sender: &MemberId,
-        previous: &RegexMatches,
-    ) -> Self {
-        let mut matching: BTreeMap<&str, Vec<TopicName>> = BTreeMap::new();
-        let mut matches = RegexMatches::new();
-        for (id, member) in &group.members {
-            let Some(pattern) = &member.about.pattern else {
-                continue;
-            };
-            let is_visible = |name: &TopicName| {
-                if id == sender {
-                    return topics.is_visible(name);
-                }
-                let resolved = previous.get(id).and_then(|names| names.get(name).copied());
-                let is_target = |(topic, _)| member.target.contains_key(&topic);
-                resolved.unwrap_or_else(|| {
-                    topics.is_visible(name) || topics.find(name).is_some_and(is_target)
-                })
-            };
-            let names = matching
-                .entry(pattern)
-                .or_insert_with(|| topics.matching(pattern));
-            let names = names.iter().map(|name| (name.clone(), is_visible(name)));
-            matches.insert(id.clone(), names.collect());
-        }
-
-        let members = group.members.values();
-        let named = members.flat_map(|member| &member.about.topics);
-        let names: BTreeSet<&TopicName> = named.chain(matching.values().flatten()).collect();
-        let found = names
-            .into_iter()
-            .filter_map(|name| Some((name.clone(), topics.find(name)?)));
-        let topics: BTreeMap<TopicName, (Uuid, i32)> = found.collect();
-
-        // A change in a member's permissions changes the hash, and so starts a new epoch.
-        let hidden = matches.values().zip(0..).flat_map(|(names, member)| {
-            let hidden = names.iter().filter(|(_, is_visible)| !**is_visible);
-            hidden
-                .filter_map(|(name, _)| topics.get(name))
-                .map(move |(id, _)| (*id, member))
-        });
-        let hash = topics_hash(topics.values().copied().chain(hidden));
-        Self {
-            topics,
-            matches,
-            hash,
-        }
-    }
-
-    fn names(&self) -> TopicNames {
-        let topics = self.topics.iter();
-        topics.map(|(name, (id, _))| (*id, name.clone())).collect()
-    }
-
-    fn subscribed_ids(&self, member: &MemberId, metadata: &ConsumerMetadata) -> BTreeSet<Uuid> {
-        let matches = self.matches.get(member).into_iter().flatten();
-        let visible = matches.filter_map(|(name, is_visible)| is_visible.then_some(name));
-        let names = metadata.topics.iter().chain(visible);
-        names
-            .filter_map(|name| self.topics.get(name))
-            .map(|(id, _)| *id)
-            .collect()
-    }
-}
-
 fn update_target_assignment(
     editor: &mut GroupEditor<'_, ConsumerGroup>,
     resolved: &ResolvedTopics,
 ) {
-    let members = editor.group.members.iter();
-    let subscribers: BTreeMap<MemberId, Subscriber> = members
-        .map(|(id, member)| {
-            let subscriber = Subscriber {
-                topics: resolved.subscribed_ids(id, &member.about),
-                target: member.target.clone(),
-            };
-            (id.clone(), subscriber)
-        })
-        .collect();
-
+    let subscribers = resolved.subscribers(editor.group);
     let counts = resolved.topics.values().copied().collect();
     let targets = assign(preferred_assignor(editor.group), &subscribers, &counts);
     for (id, target) in targets {

@@ -6,7 +6,7 @@ use thalweg_model::{ErrorCode, Uuid};
 
 use super::Groups;
 use super::consumer::TopicCache;
-use super::modern::{GroupEditor, Rejection, WorkingGroup, reject};
+use super::modern::{Batching, GroupEditor, Rejection, WorkingGroup, reject};
 use super::pending::FollowUp;
 use super::step::Step;
 use super::timers::Timer;
@@ -189,6 +189,11 @@ impl Step<'_> {
             topics_refreshed_at: &mut working.topics_refreshed_at,
             names: &mut working.names,
             matches: &mut working.matches,
+            // A classic member would have to join again for a later assignment.
+            batching: Batching {
+                assigned_at: &mut working.assigned_at,
+                interval_ms: 0,
+            },
         };
         let Some(group) = working.group.as_consumer_mut() else {
             let error = ErrorCode::InconsistentGroupProtocol;

@@ -23,6 +23,7 @@ mod share;
 mod static_member;
 mod step;
 mod streams;
+mod subscriptions;
 mod sync;
 mod tick;
 mod timers;

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_model::{ErrorCode, Tick, Uuid};
 
 use super::Groups;
-use super::consumer::RegexMatches;
 use super::pending::FollowUp;
 use super::step::Step;
 use super::streams::StreamsSoftState;
+use super::subscriptions::RegexMatches;
 use super::timers::Timer;
 use crate::consumer::TopicNames;
 use crate::effects::AppendId;
@@ -26,6 +26,8 @@ pub(super) struct WorkingGroup {
     pub(super) names: TopicNames,
     /// The topics that the members' regexes matched at the last refresh.
     pub(super) matches: RegexMatches,
+    /// When a consumer or share group's target assignment was last computed.
+    pub(super) assigned_at: Option<Tick>,
     /// An append failed. The group is unavailable until its in-flight appends have completed.
     pub(super) needs_recovery: bool,
     /// The records of the failed append and of those after it.
@@ -45,6 +47,7 @@ impl WorkingGroup {
             topics_refreshed_at: None,
             names: TopicNames::new(),
             matches: RegexMatches::new(),
+            assigned_at: None,
             needs_recovery: false,
             records_to_rewrite: Vec::new(),
             has_gap: false,
@@ -66,6 +69,28 @@ impl WorkingGroup {
             let matches = self.matches.get(id);
             member.about.pattern.is_some() && matches.is_none_or(|names| names.contains_key(topic))
         })
+    }
+}
+
+/// Lets the members that join or leave within an interval share one assignment.
+pub(super) struct Batching<'a> {
+    pub(super) assigned_at: &'a mut Option<Tick>,
+    pub(super) interval_ms: u64,
+}
+
+impl Batching<'_> {
+    /// Whether an assignment may be computed now. A member that is alone never waits.
+    pub(super) fn allows(&self, now: Tick, members: usize) -> bool {
+        members == 1
+            || self
+                .assigned_at
+                .is_none_or(|at| now >= at.after_ms(self.interval_ms))
+    }
+
+    /// A member whose assignment is delayed comes back as soon as that is due.
+    pub(super) fn heartbeat_interval_ms(&self, usual_ms: i32, is_delayed: bool) -> i32 {
+        let due_ms = i32::try_from(self.interval_ms).ok().filter(|_| is_delayed);
+        due_ms.map_or(usual_ms, |due_ms| due_ms.min(usual_ms))
     }
 }
 

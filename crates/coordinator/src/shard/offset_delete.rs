@@ -66,7 +66,7 @@ impl GroupShard {
             deleted.entry(&topic.name).or_default().push(topic.id);
         }
         let mut records = Vec::new();
-        for group in step.pending.offset_groups(durable) {
+        for group in step.pending.groups_with_offsets(durable, &deleted) {
             for ((topic, partition), id) in step.pending.offsets_of(group, durable) {
                 let ids = deleted.get(&topic).into_iter().flatten();
                 if ids.into_iter().any(|deleted| same_topic(id, *deleted)) {

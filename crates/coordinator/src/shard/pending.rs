@@ -231,10 +231,25 @@ impl PendingAppends {
         })
     }
 
-    /// A superset of the groups that will have offsets once all in-flight appends commit.
-    pub(super) fn offset_groups<'a>(&'a self, durable: &'a DurableState) -> BTreeSet<&'a GroupId> {
-        let durable = durable.offset_groups().map(|(group, _)| group);
-        durable.chain(self.projected.keys()).collect()
+    /// The groups that may have committed or in-flight offsets for one of these topics.
+    pub(super) fn groups_with_offsets<'a, T>(
+        &'a self,
+        durable: &'a DurableState,
+        topics: &BTreeMap<&TopicName, T>,
+    ) -> BTreeSet<&'a GroupId> {
+        let durable = durable.offset_groups().filter(|(_, offsets)| {
+            if offsets.len() <= topics.len() {
+                return offsets.keys().any(|(topic, _)| topics.contains_key(topic));
+            }
+            topics.keys().any(|&topic| {
+                let mut from = offsets.range((topic.clone(), PartitionIndex(i32::MIN))..);
+                from.next().is_some_and(|((found, _), _)| found == topic)
+            })
+        });
+        durable
+            .map(|(group, _)| group)
+            .chain(self.projected.keys())
+            .collect()
     }
 
     /// The partitions that will have offsets once all in-flight appends commit, with their topic

@@ -6,9 +6,12 @@ use std::sync::Arc;
 
 use thalweg_model::{ErrorCode, Now, Uuid};
 
-use super::modern::{GroupEditor, ModernGroups, Rejection, WorkingGroup, reject, topics_hash};
+use super::modern::{
+    Batching, GroupEditor, ModernGroups, Rejection, WorkingGroup, reject, topics_hash,
+};
 use super::pending::FollowUp;
 use super::step::Step;
+use super::subscriptions::find_named;
 use super::timers::Timer;
 use super::{GroupShard, Groups};
 use crate::effects::{Effects, ReplyToken};
@@ -49,8 +52,22 @@ impl GroupShard {
         request: &ShareHeartbeat,
         topics: &dyn Topics,
     ) -> Effects {
+        self.share_heartbeat_batched(now, token, request, topics, 0)
+    }
+
+    /// The same, but the group's assignment is computed at most once in the interval.
+    #[doc(hidden)]
+    pub fn share_heartbeat_batched(
+        &mut self,
+        now: Now,
+        token: ReplyToken,
+        request: &ShareHeartbeat,
+        topics: &dyn Topics,
+        interval_ms: u64,
+    ) -> Effects {
         let (modern_groups, groups, durable, mut step) = self.modern_step(now);
-        let outcome = step.share_heartbeat(modern_groups, groups, durable, request, topics);
+        let outcome =
+            step.share_heartbeat(modern_groups, groups, durable, request, topics, interval_ms);
         let (records, reply) = outcome.unwrap_or_else(|(error, message)| {
             let reply = ShareReply::refused(request.member.clone(), error, message);
             (Vec::new(), reply)
@@ -219,6 +236,7 @@ impl Step<'_> {
         durable: &DurableState,
         request: &ShareHeartbeat,
         topics: &dyn Topics,
+        interval_ms: u64,
     ) -> Result<(Vec<Record>, ShareReply), Rejection> {
         validate_request(request)?;
         let id = &request.group;
@@ -253,7 +271,11 @@ impl Step<'_> {
         let reply = if request.epoch == LEAVE_EPOCH {
             self.leave_share_group(&mut editor, &request.member)
         } else {
-            self.update_share_member(&mut editor, request, topics)
+            let mut batching = Batching {
+                assigned_at: &mut working.assigned_at,
+                interval_ms,
+            };
+            self.update_share_member(&mut editor, request, topics, &mut batching)
         };
 
         let records = editor.records;
@@ -269,6 +291,7 @@ impl Step<'_> {
         editor: &mut GroupEditor<'_, ShareGroup>,
         request: &ShareHeartbeat,
         topics: &dyn Topics,
+        batching: &mut Batching<'_>,
     ) -> Result<ShareReply, Rejection> {
         let id = &request.member;
         let member = editor.group.members.get(id);
@@ -296,13 +319,21 @@ impl Step<'_> {
             editor.apply(ShareChange::About(id.clone(), Some(metadata)));
         }
 
-        let resolved = resolve_topics(editor.group, topics);
-        let hash = topics_hash(resolved.values().copied());
-        if subscription_changed || hash != editor.group.topics_hash {
-            editor.bump_epoch(hash);
-        }
-        if editor.group.epoch > editor.group.target_epoch {
-            update_target_assignment(editor, &resolved, topics);
+        if batching.allows(self.now.tick, editor.group.members.len())
+            || subscription_changed && previous.is_some()
+        {
+            let members = editor.group.members.values();
+            let resolved = find_named(members.map(|member| &member.about.topics), topics);
+            let hash = topics_hash(resolved.values().copied());
+            if subscription_changed || hash != editor.group.topics_hash {
+                editor.bump_epoch(hash);
+            }
+            if editor.group.epoch > editor.group.target_epoch {
+                update_target_assignment(editor, &resolved, topics);
+                *batching.assigned_at = Some(self.now.tick);
+            }
+        } else if subscription_changed {
+            editor.bump_epoch(editor.group.topics_hash);
         }
 
         let member = &editor.group.members[id];
@@ -319,12 +350,14 @@ impl Step<'_> {
 
         let timeout_ms = request.session_timeout_ms;
         self.reset_share_session(editor.id, id, timeout_ms);
+        let usual_ms = request
+            .heartbeat_interval_ms
+            .unwrap_or(self.config.share_heartbeat_interval_ms);
+        let is_delayed = editor.group.epoch > editor.group.target_epoch;
         Ok(ShareReply {
             member: id.clone(),
             epoch: current.epoch,
-            heartbeat_interval_ms: request
-                .heartbeat_interval_ms
-                .unwrap_or(self.config.share_heartbeat_interval_ms),
+            heartbeat_interval_ms: batching.heartbeat_interval_ms(usual_ms, is_delayed),
             assignment: (request.epoch == 0 || assignment_changed).then_some(current.assigned),
             ..ShareReply::default()
         })
@@ -438,15 +471,6 @@ fn merge_metadata(previous: ShareMemberMetadata, request: &ShareHeartbeat) -> Sh
         client_host: Arc::clone(&request.client_host),
         topics: request.topics.clone().unwrap_or(previous.topics),
     }
-}
-
-/// The id and partition count of each subscribed topic that exists.
-fn resolve_topics(group: &ShareGroup, topics: &dyn Topics) -> BTreeMap<TopicName, (Uuid, i32)> {
-    let members = group.members.values();
-    let names: BTreeSet<&TopicName> = members.flat_map(|member| &member.about.topics).collect();
-    let found = names.into_iter();
-    let found = found.filter_map(|name| Some((name.clone(), topics.find(name)?)));
-    found.collect()
 }
 
 /// Recomputes the target assignment and records the partitions for which the group has state.

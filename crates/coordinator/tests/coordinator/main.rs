@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails where a value is missing")]
 
+mod batching;
 mod consumers;
 mod model;
 mod offsets_in_transactions;

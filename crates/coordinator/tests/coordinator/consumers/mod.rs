@@ -63,6 +63,7 @@ struct Harness {
     clients: Vec<Client>,
     tokens: u64,
     now_ms: u64,
+    assignment_interval_ms: u64,
 }
 
 fn group() -> GroupId {
@@ -101,6 +102,7 @@ impl Harness {
             clients: Vec::new(),
             tokens: 0,
             now_ms: 1,
+            assignment_interval_ms: 0,
         };
         harness.fail_over();
         harness
@@ -172,7 +174,13 @@ impl Harness {
         let token = ReplyToken(self.tokens);
         let now = self.now();
         let shard = self.shard.as_mut().unwrap();
-        let effects = shard.consumer_heartbeat(now, token, heartbeat, &self.topics);
+        let effects = shard.consumer_heartbeat_batched(
+            now,
+            token,
+            heartbeat,
+            &self.topics,
+            self.assignment_interval_ms,
+        );
         self.apply_effects(effects);
         token
     }
@@ -356,6 +364,7 @@ enum ClassicMode {
 
 fn run(steps: Vec<Step>, classic_mode: ClassicMode, last_is_classic: bool) {
     let mut harness = Harness::new();
+    harness.assignment_interval_ms = [0, 1_000][steps.len() % 2];
     harness.add_client();
 
     for step in steps {
