@@ -77,6 +77,13 @@ pub struct Follower {
     removed: BTreeSet<Uuid>,
 }
 
+fn is_acl(record: &MetadataRecord) -> bool {
+    matches!(
+        record,
+        MetadataRecord::AclSet(_) | MetadataRecord::AclRemoved(_)
+    )
+}
+
 impl Follower {
     /// The follower of a node that has read nothing yet.
     #[must_use]
@@ -211,7 +218,11 @@ impl Follower {
                         return Err(FollowError::BeginningLost);
                     }
                     None if self.has_gap => {}
-                    None if self.is_current => self.apply(&records, &mut events)?,
+                    // Each new image copies all ACLs, so successive changes to them share one.
+                    None if self.is_current && !records.iter().all(is_acl) => {
+                        pending.extend(records);
+                        self.apply(&std::mem::take(&mut pending), &mut events)?;
+                    }
                     None => pending.extend(records),
                 }
             }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_model::{BrokerId, LeaderEpoch, TopicPartition, Uuid};
+use thalweg_model::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition, Uuid};
 
 /// A leader's announcement for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,8 +73,15 @@ impl Leaders {
 
     /// Forgets a topic that is gone.
     pub fn forget(&mut self, topic: Uuid) {
-        self.by_partition
-            .retain(|partition, _| partition.topic != topic);
+        let first = TopicPartition {
+            topic,
+            partition: PartitionIndex(i32::MIN),
+        };
+        while let Some((&partition, _)) = self.by_partition.range(first..).next()
+            && partition.topic == topic
+        {
+            self.by_partition.remove(&partition);
+        }
     }
 }
 

@@ -25,6 +25,7 @@ type Pattern = (ResourceType, PatternType, Text);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Acls {
     by_id: BTreeMap<Uuid, Arc<Acl>>,
+    /// Each list is sorted, which is by principal.
     by_pattern: BTreeMap<Pattern, Vec<Arc<Acl>>>,
     /// The number of prefixed patterns of each length. Lookups try only these lengths.
     prefix_lengths: BTreeMap<(ResourceType, usize), usize>,
@@ -40,8 +41,8 @@ impl Acls {
     #[must_use]
     pub fn contains(&self, acl: &Acl) -> bool {
         let pattern = (acl.resource, acl.pattern, Text::clone(&acl.name));
-        let found = self.by_pattern.get(&pattern).into_iter().flatten();
-        found.into_iter().any(|known| **known == *acl)
+        let entries = self.by_pattern.get(&pattern);
+        entries.is_some_and(|entries| entries.binary_search_by(|known| (**known).cmp(acl)).is_ok())
     }
 
     pub(crate) fn insert(&mut self, id: Uuid, acl: Acl) {
@@ -55,7 +56,10 @@ impl Acls {
                 .entry((acl.resource, acl.name.len()))
                 .or_default() += 1;
         }
-        entries.push(Arc::clone(&acl));
+        entries.insert(
+            entries.partition_point(|known| *known < acl),
+            Arc::clone(&acl),
+        );
         self.by_id.insert(id, acl);
     }
 
@@ -68,7 +72,7 @@ impl Acls {
         let Some(entries) = self.by_pattern.get_mut(&pattern) else {
             return;
         };
-        if let Some(index) = entries.iter().position(|known| Arc::ptr_eq(known, &acl)) {
+        if let Ok(index) = entries.binary_search(&acl) {
             entries.remove(index);
         }
         if !entries.is_empty() {
@@ -96,9 +100,17 @@ impl Acls {
         (resource, name): (ResourceType, &str),
     ) -> Option<Permission> {
         let mut found = None;
-        for acl in self.for_resource(resource, name) {
+        for entries in self.for_resource(resource, name) {
             let decision = found.get_or_insert(Permission::Deny);
-            if acl.applies_to(requester, operation) {
+            let own = [requester.principal, "User:*"]
+                .into_iter()
+                .flat_map(|principal| {
+                    let first = entries.partition_point(|acl| &*acl.principal < principal);
+                    entries[first..]
+                        .iter()
+                        .take_while(move |acl| &*acl.principal == principal)
+                });
+            for acl in own.filter(|acl| acl.applies_to(requester, operation)) {
                 match acl.permission {
                     Permission::Deny => return Some(Permission::Deny),
                     Permission::Allow => *decision = Permission::Allow,
@@ -134,12 +146,17 @@ impl Acls {
                     && acl.applies_to(requester, operation)
             })
         };
+        let denials: Vec<_> = applicable(Permission::Deny).collect();
         applicable(Permission::Allow).any(|allowed| {
-            !applicable(Permission::Deny).any(|denied| match (denied.pattern, allowed.pattern) {
-                (PatternType::Literal, PatternType::Prefixed) => &*denied.name == ALL,
-                (PatternType::Prefixed, PatternType::Literal) if &*allowed.name == ALL => false,
-                (PatternType::Literal | PatternType::Prefixed, _) => denied.covers(&allowed.name),
-            })
+            !denials
+                .iter()
+                .any(|denied| match (denied.pattern, allowed.pattern) {
+                    (PatternType::Literal, PatternType::Prefixed) => &*denied.name == ALL,
+                    (PatternType::Prefixed, PatternType::Literal) if &*allowed.name == ALL => false,
+                    (PatternType::Literal | PatternType::Prefixed, _) => {
+                        denied.covers(&allowed.name)
+                    }
+                })
         })
     }
 
@@ -157,7 +174,7 @@ impl Acls {
         &'s self,
         resource: ResourceType,
         name: &'s str,
-    ) -> impl Iterator<Item = &'s Arc<Acl>> {
+    ) -> impl Iterator<Item = &'s Vec<Arc<Acl>>> {
         let lengths = self
             .prefix_lengths
             .range((resource, 0)..=(resource, name.len()))
@@ -169,11 +186,9 @@ impl Acls {
             .take(if name == ALL { 1 } else { 2 });
         let literal = literal.map(|name| (PatternType::Literal, name));
         let patterns = literal.chain(prefixed);
-        patterns
-            .filter_map(move |(pattern, name)| {
-                self.by_pattern.get(&(resource, pattern, Text::from(name)))
-            })
-            .flatten()
+        patterns.filter_map(move |(pattern, name)| {
+            self.by_pattern.get(&(resource, pattern, Text::from(name)))
+        })
     }
 }
 

@@ -7,7 +7,7 @@ use thalweg_model::acl::{PatternType, ResourceType};
 use thalweg_model::{ErrorCode, Uuid};
 
 use super::{Controller, Outcome, Refusal};
-use crate::acl::{Acl, AclFilter, CLUSTER_NAME};
+use crate::acl::{Acl, AclFilter, CLUSTER_NAME, PatternFilter};
 use crate::record::{AclRemoved, AclSet, MetadataRecord};
 
 impl Controller<'_> {
@@ -18,7 +18,7 @@ impl Controller<'_> {
         acls: &[Acl],
         mut new_id: impl FnMut() -> Uuid,
     ) -> Outcome<Vec<Result<(), Refusal>>> {
-        let mut new: Vec<AclSet> = Vec::new();
+        let (mut new, mut seen) = (Vec::new(), BTreeSet::new());
         let (mut copied, mut replaced) = (self.copied_acls(), Vec::new());
 
         let reply = acls.iter().map(|acl| {
@@ -27,7 +27,7 @@ impl Controller<'_> {
             let copy = copied.remove(acl);
             replaced.extend(copy.map(|id| MetadataRecord::AclRemoved(AclRemoved { id })));
             let is_missing = copy.is_some() || !self.image.acls().contains(acl);
-            if is_missing && !new.iter().any(|known| known.acl == *acl) {
+            if is_missing && seen.insert(acl) {
                 new.push(AclSet {
                     id: new_id(),
                     acl: acl.clone(),
@@ -59,8 +59,22 @@ impl Controller<'_> {
     #[must_use]
     pub fn delete_acls(&self, filters: &[AclFilter]) -> Outcome<Vec<Vec<Arc<Acl>>>> {
         let mut removed = BTreeSet::new();
+        // One pass finds the candidates of all filters that name a resource or a principal.
+        let mut named: BTreeMap<_, Vec<_>> = filters
+            .iter()
+            .map(|filter| (selector(filter), Vec::new()))
+            .collect();
+        for (id, acl) in self.image.acls().iter() {
+            for name in [None, Some(&*acl.name)] {
+                for principal in [None, Some(&*acl.principal)] {
+                    if let Some(candidates) = named.get_mut(&(name, principal)) {
+                        candidates.push((id, acl));
+                    }
+                }
+            }
+        }
         let reply = filters.iter().map(|filter| {
-            let matching = self.image.acls().iter();
+            let matching = named[&selector(filter)].iter().copied();
             let matching = matching.filter(|(_, acl)| filter.matches(acl));
             let matching = matching.map(|(id, acl)| {
                 removed.insert(id);
@@ -93,4 +107,13 @@ fn validate_acl(acl: &Acl) -> Result<(), Refusal> {
         return Ok(());
     };
     Err(Refusal::new(ErrorCode::InvalidRequest, reason))
+}
+
+/// The resource name and the principal that every match of a filter has, as far as it says.
+fn selector(filter: &AclFilter) -> (Option<&str>, Option<&str>) {
+    let name = filter
+        .name
+        .as_deref()
+        .filter(|_| filter.pattern != PatternFilter::Match);
+    (name, filter.principal.as_deref())
 }

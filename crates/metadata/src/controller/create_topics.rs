@@ -86,6 +86,38 @@ pub struct TopicReply<T> {
 /// The name of the metadata log, which no topic may use.
 const CLUSTER_METADATA: &str = "__cluster_metadata";
 
+impl CreateTopics {
+    /// Divides the command into some of about `partitions_max` partitions. It stays whole if it has a
+    /// fault that only the whole shows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_slices(self, default_partitions: i64, partitions_max: usize) -> Vec<Self> {
+        let (unique, duplicates) = split_duplicates(&self.topics);
+        let total = requested_partitions(&unique, default_partitions);
+        if !duplicates.is_empty() || !(partitions_max..=PARTITIONS_PER_REQUEST_MAX).contains(&total)
+        {
+            return vec![self];
+        }
+
+        let (mut slices, mut partitions) = (Vec::<Self>::new(), 0);
+        for topic in self.topics {
+            let own = requested_partitions(&[&topic], default_partitions);
+            partitions += own;
+            match slices.last_mut() {
+                Some(last) if partitions <= partitions_max => last.topics.push(topic),
+                Some(_) | None => {
+                    partitions = own;
+                    slices.push(Self {
+                        topics: vec![topic],
+                        validate_only: self.validate_only,
+                    });
+                }
+            }
+        }
+        slices
+    }
+}
+
 impl Controller<'_> {
     /// Creates topics. `new_id` generates a random id, and is called again on a collision.
     ///

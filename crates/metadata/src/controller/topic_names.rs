@@ -25,12 +25,20 @@ impl Controller<'_> {
 
     /// Finds a topic whose metric name would collide: metrics treat `.` and `_` as the same.
     fn colliding(&self, name: &str) -> Option<&str> {
-        let metric = |name: &str| name.replace('.', "_");
-        if !name.contains(['.', '_']) {
-            return None;
+        // These are the spellings of the name so far with which some topic begins.
+        let mut parts = name.split(['.', '_']);
+        let mut prefixes = vec![parts.next()?.to_owned()];
+        for part in parts {
+            let longer = prefixes
+                .iter()
+                .flat_map(|it| [format!("{it}.{part}"), format!("{it}_{part}")]);
+            prefixes = longer
+                .filter(|prefix| self.image.has_topic_prefix(prefix))
+                .collect();
         }
-        let metric_name = metric(name);
-        let mut names = self.image.topics().map(|topic| &*topic.name);
-        names.find(|existing| existing.len() == name.len() && metric(existing) == metric_name)
+        let found = prefixes.iter().find_map(|name| self.image.topic(name));
+        found
+            .filter(|_| name.contains(['.', '_']))
+            .map(|topic| &*topic.name)
     }
 }

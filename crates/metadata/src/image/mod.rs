@@ -64,6 +64,13 @@ pub struct MetadataImage {
 }
 
 impl MetadataImage {
+    /// Whether the name of any topic begins with this.
+    pub(crate) fn has_topic_prefix(&self, prefix: &str) -> bool {
+        let mut from = self.topics.range(Text::from(prefix)..);
+        from.next()
+            .is_some_and(|(name, _)| name.starts_with(prefix))
+    }
+
     /// Applies `records` in order and returns the next image.
     ///
     /// # Errors
